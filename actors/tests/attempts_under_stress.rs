@@ -363,7 +363,7 @@ async fn attempt_is_lost_if_its_node_cannot_prepare_it() {
     std::fs::write(&directory, "in the way").unwrap();
     let finished = rig.finish().await;
     assert_eq!(finished.outcome, Outcome::Lost, "{finished:?}");
-    assert!(finished.reason.contains("cannot make"), "{}", finished.reason);
+    assert!(finished.reason.contains("cannot prepare"), "{}", finished.reason);
 }
 
 #[tokio::test]

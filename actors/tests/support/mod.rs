@@ -282,7 +282,7 @@ impl Work for BenchWork {
             let live = async {
                 match task.start.confirm().await {
                     Ok(()) => ended.wait_for(Option::is_some).await.unwrap().clone().unwrap(),
-                    Err(why) => AttemptResult::new(Outcome::Lost, why),
+                    Err(refused) => AttemptResult::new(Outcome::Lost, refused.to_string()),
                 }
             };
             tokio::select! {

@@ -15,10 +15,12 @@
 //! | `prepared` | spares and warm containers |
 //! | `disk` | the files of an attempt |
 //! | [`work`], [`report`] | the interface to the runner, and reports to the cluster |
+//! | `error` | why an attempt cannot go on, and whose fault that is |
 
 mod builtin;
 mod container_work;
 mod disk;
+mod error;
 pub mod github_app;
 #[cfg(test)]
 pub(crate) mod golden;

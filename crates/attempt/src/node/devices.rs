@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use containers::Device;
-use domain::Outcome;
+
+use crate::error::AttemptError;
 
 /// A node's devices of one kind.
 #[derive(Debug, Clone)]
@@ -25,11 +26,11 @@ pub(crate) enum DeviceError {
     Fork { kind: Arc<str> },
 }
 
-impl DeviceError {
-    pub(crate) fn outcome(&self) -> Outcome {
-        match self {
-            Self::Removed { .. } => Outcome::Lost,
-            Self::Fork { .. } => Outcome::Failed,
+impl From<DeviceError> for AttemptError {
+    fn from(error: DeviceError) -> Self {
+        match error {
+            DeviceError::Removed { .. } => Self::Node(error.to_string()),
+            DeviceError::Fork { .. } => Self::Job(error.to_string()),
         }
     }
 }

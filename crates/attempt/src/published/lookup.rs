@@ -107,8 +107,8 @@ async fn try_resolve_action(
     };
     let mut needed = ActionNeeds::default();
     needed.add(&action);
-    if let Err(why) = provider.check_policies(&needed) {
-        return Ok(ActionLookup::Unusable(why));
+    if let Err(error) = provider.check_policies(&needed) {
+        return Ok(ActionLookup::Unusable(error.to_string()));
     }
     for material in needed.materials() {
         provider.node.record(attempt, material).await?;

@@ -13,6 +13,7 @@ use git::{ActionRepository, CloneUrl};
 use storage::traced::blocking;
 
 use crate::disk::directories::AttemptDirectory;
+use crate::error::AttemptError;
 use crate::inputs::job::JobInputs;
 use crate::node::options::PublishedActions;
 use crate::node::services::NodeServices;
@@ -126,12 +127,15 @@ impl ActionProvider {
     }
 
     /// Fails if an enforced policy does not allow the job's event or one of these actions.
-    pub(crate) fn check_policies(&self, needed: &ActionNeeds) -> Result<(), String> {
+    pub(crate) fn check_policies(&self, needed: &ActionNeeds) -> Result<(), AttemptError> {
         let Some(repo) = &self.repo else { return Ok(()) };
         let uses =
             Vec::from_iter(needed.sources.iter().map(|one| format!("{}@{}", one.repository, one.git_ref)));
         let violations = self.node.replica.state().policy_violations(repo, self.event.kind, &uses);
-        violations.into_iter().find(|one| one.is_enforced).map_or(Ok(()), |one| Err(one.message))
+        violations
+            .into_iter()
+            .find(|one| one.is_enforced)
+            .map_or(Ok(()), |one| Err(AttemptError::Job(one.message)))
     }
 
     /// The private repositories whose actions the job may use.

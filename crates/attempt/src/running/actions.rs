@@ -4,12 +4,13 @@ use std::path::Path;
 
 use containers::Mount;
 use containers::sidecar::Volume;
-use domain::{Outcome, Resource};
+use domain::Resource;
 use expansion::contexts::TOOL_CACHE;
 use tokio::time::Instant;
 
-use super::attempt::{RunningAttempt, StartError};
+use super::attempt::RunningAttempt;
 use crate::disk::directories::{ACTIONS_MOUNT, AttemptDirectory, CONTROL_MOUNT, RUNTIMES_MOUNT};
+use crate::error::AttemptError;
 use crate::node::images::ImageSource;
 use crate::published::provider::{
     ActionNeeds, ActionProvider, FETCH_RETRY_DELAY, FETCH_TIMEOUT, NEW_NODE, OLD_NODE, fetch_error,
@@ -26,7 +27,7 @@ pub(super) async fn tool_cache_volume(
     running: &RunningAttempt,
     image: ImageSource<'_>,
     has_snapshot: bool,
-) -> Result<Option<Volume>, StartError> {
+) -> Result<Option<Volume>, AttemptError> {
     let is_taken = running.inputs.containers.extras.volumes.iter().any(|volume| volume.path == TOOL_CACHE);
     let inputs = &running.inputs;
     let may_use =
@@ -56,26 +57,27 @@ pub(super) fn for_copying(tools: Volume) -> Volume {
 pub(super) async fn fetch(
     running: &RunningAttempt,
     image: ImageSource<'_>,
-) -> Result<(Vec<Mount>, Vec<String>), StartError> {
+) -> Result<(Vec<Mount>, Vec<String>), AttemptError> {
     let needed = ActionNeeds::from_steps(&running.inputs.spec.steps);
     if needed == ActionNeeds::default() {
         return Ok(Default::default());
     }
-    // Report failures as `Lost`, because another node may be able to fetch what this node cannot.
-    let lost = |why: String| StartError::Ended(Outcome::Lost, why);
+    // Most failures count as the node's, because another node may be able to fetch what this one cannot.
     let (provider, AttemptDirectory { actions, runtimes, .. }) =
         (ActionProvider::new(&running.node, &running.inputs, &running.directories), &running.directories);
-    create_directory(actions).await.and(create_directory(runtimes).await).map_err(lost)?;
+    create_directory(actions).await?;
+    create_directory(runtimes).await?;
     let mut mounts = vec![Mount::writable(actions.clone(), ACTIONS_MOUNT)];
     for source in &needed.sources {
-        let (repository, to) = (provider.repository(source).map_err(lost)?, actions.join(source.directory()));
+        let repository = provider.repository(source).map_err(AttemptError::Node)?;
+        let to = actions.join(source.directory());
         let extract = || async {
             let owner = running.inputs.expected_owner;
             match running.node.mirrors.extract_action(&repository, &source.commit, &to, owner).await {
                 Err(error @ git::Error::NoSuchCommit { .. }) => {
-                    Err(StartError::Ended(Outcome::Failed, fetch_error(source, error)))
+                    Err(AttemptError::Job(fetch_error(source, error)))
                 }
-                done => Ok(done.map_err(|error| fetch_error(source, error))),
+                done => done.map_err(|error| AttemptError::Node(fetch_error(source, error))),
             }
         };
         retry_fetch(extract).await?;
@@ -85,7 +87,8 @@ pub(super) async fn fetch(
     for version in needed.node {
         let libc = running.retry_executor(|| image.with_repull(|| provider.detect_libc())).await?;
         let (runtime, why_old) =
-            retry_fetch(|| async { Ok(provider.node_runtime(version, libc).await) }).await?;
+            retry_fetch(|| async { provider.node_runtime(version, libc).await.map_err(AttemptError::Node) })
+                .await?;
         lines.extend(
             why_old.map(|why| {
                 format!("actions run with Node.js {OLD_NODE}, where GitHub uses {NEW_NODE}: {why}")
@@ -93,33 +96,33 @@ pub(super) async fn fetch(
         );
         let name = format!("node{version}");
         if has_mounts {
-            create_directory(&runtimes.join(&name)).await.map_err(lost)?;
+            create_directory(&runtimes.join(&name)).await?;
             mounts.push(Mount::read_only(runtime, format!("{RUNTIMES_MOUNT}/{name}")));
         } else {
-            provider.install_runtime(runtime, &name).await.map_err(lost)?;
+            provider.install_runtime(runtime, &name).await.map_err(AttemptError::Node)?;
         }
     }
     Ok((mounts, lines))
 }
 
-/// Retries a fetch after transient errors. After a minute, ends the attempt as lost so that another node can
-/// try.
-async fn retry_fetch<T, F>(work: impl Fn() -> F) -> Result<T, StartError>
+/// Retries a fetch that fails by the node's fault. Gives up after a minute, so that another node can try.
+async fn retry_fetch<T, F>(work: impl Fn() -> F) -> Result<T, AttemptError>
 where
-    F: Future<Output = Result<Result<T, String>, StartError>>,
+    F: Future<Output = Result<T, AttemptError>>,
 {
     let until = Instant::now() + FETCH_TIMEOUT;
     loop {
-        match work().await? {
-            Ok(done) => return Ok(done),
-            Err(why) if Instant::now() >= until => return Err(StartError::Ended(Outcome::Lost, why)),
-            Err(why) => tracing::warn!(why, "an attempt waits for what its actions need"),
+        match work().await {
+            Err(AttemptError::Node(why)) if Instant::now() < until => {
+                tracing::warn!(why, "an attempt waits for what its actions need");
+            }
+            ended => return ended,
         }
         tokio::time::sleep(FETCH_RETRY_DELAY).await;
     }
 }
 
-async fn create_directory(directory: &Path) -> Result<(), String> {
+async fn create_directory(directory: &Path) -> Result<(), AttemptError> {
     let created = tokio::fs::create_dir_all(directory).await;
-    created.map_err(|error| format!("cannot make {}: {error}", directory.display()))
+    created.map_err(|error| AttemptError::cannot_prepare(directory, &error))
 }

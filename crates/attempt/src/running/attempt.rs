@@ -9,7 +9,6 @@ use domain::{Action, Artifact, Outcome, Runtime};
 use domain::{AttemptId, JobState, RecordJobSecrets, Release};
 use init::docker_wire::DEFAULT_SOCKET;
 use init::wire::GIT_OBJECTS_MOUNT;
-use storage::logs;
 use storage::traced::spawn_blocking;
 use tokio::time::Instant;
 
@@ -18,6 +17,7 @@ use super::timing::Stopwatch;
 use crate::disk::directories::{AttemptDirectory, PauseRecord};
 use crate::disk::stored;
 use crate::disk::watched::WatchedAttempt;
+use crate::error::AttemptError;
 use crate::inputs::job::JobInputs;
 use crate::inputs::{plan, tokens, variables};
 use crate::node::images::ImageSource;
@@ -25,18 +25,11 @@ use crate::node::services::{EXECUTOR_RETRY_DELAY, NodeServices};
 use crate::prepared::warm::Template;
 use crate::steps::driver::StepDriver;
 use crate::steps::log_pump::LogPump;
-use crate::work::{AttemptResult, Task};
+use crate::work::Task;
 
 /// Number of retries when the executor does not answer. After that the attempt is lost and may be placed
 /// elsewhere.
 pub(super) const MAX_EXECUTOR_TRIES: u32 = 30;
-
-pub(super) enum StartError {
-    /// The attempt was cancelled or cannot continue.
-    Ended(Outcome, String),
-    /// The container existed, but has disappeared.
-    ContainerGone,
-}
 
 pub(super) struct RunningAttempt {
     pub(super) node: Arc<NodeServices>,
@@ -70,7 +63,7 @@ async fn record_secrets(
     node: &NodeServices,
     attempt: AttemptId,
     names: &[String],
-) -> Result<(), AttemptResult> {
+) -> Result<(), AttemptError> {
     let state = node.replica.state();
     let is_new = state.jobs.get(&attempt.job).is_some_and(|job| job.state == JobState::Placed);
     if names.is_empty() || !is_new || state.release < Release::THIRD || node.peer.get().is_some() {
@@ -78,19 +71,15 @@ async fn record_secrets(
     }
     let record = RecordJobSecrets { node: node.options.node, attempt, names: names.to_vec() };
     node.storage.propose_and_apply(record.into()).await.map_err(|error| {
-        AttemptResult::new(Outcome::Lost, format!("cannot write the job's secrets to the audit log: {error}"))
+        AttemptError::Node(format!("cannot write the job's secrets to the audit log: {error}"))
     })
 }
 
 impl RunningAttempt {
-    pub(super) async fn open(node: Arc<NodeServices>, task: Task) -> Result<Self, AttemptResult> {
+    pub(super) async fn open(node: Arc<NodeServices>, task: Task) -> Result<Self, AttemptError> {
         let (attempt, stopwatch) = (task.attempt, Stopwatch::start());
         let directories = AttemptDirectory::new(node.attempt_directory(attempt));
-        // A disk error is not the job's fault, and another node may succeed.
-        let disk_error = |error: std::io::Error| {
-            let why = format!("cannot make {}: {error}", directories.root.display());
-            AttemptResult::new(Outcome::Lost, why)
-        };
+        let disk_error = |error| AttemptError::cannot_prepare(&directories.root, &error);
         let (state, own) = (node.replica.state(), directories.clone());
         let now = variables::of_job(&state, attempt.job);
         let stored = spawn_blocking(move || {
@@ -100,7 +89,7 @@ impl RunningAttempt {
         let variables =
             stored.await.unwrap_or_else(|join| Err(std::io::Error::other(join))).map_err(disk_error)?;
         let token = tokens::obtain(&node, attempt, &directories.root).await.map_err(|error| {
-            AttemptResult::new(Outcome::Lost, format!("cannot get the job's tokens and secrets: {error}"))
+            AttemptError::Node(format!("cannot get the job's tokens and secrets: {error}"))
         })?;
         let input = (Arc::clone(&node), task.slot, directories.clone());
         // Reading the inputs and creating the driver both evaluate expressions, which can take seconds.
@@ -112,16 +101,12 @@ impl RunningAttempt {
             Ok((if inputs.is_builder { driver.recording() } else { driver }, inputs))
         });
         let read = read.await.unwrap_or_else(|join| Err(format!("cannot prepare the job: {join}")));
-        let (driver, inputs) = read.map_err(|why| AttemptResult::new(Outcome::Failed, why))?;
+        let (driver, inputs) = read.map_err(AttemptError::Job)?;
         record_secrets(&node, attempt, &inputs.used_secrets).await?;
         let (events, progress) = (plan::max_events(&inputs.spec), task.progress.clone());
         let listening = inputs.log_filter_settings(&node, &directories);
         let log = LogPump::open(&node.logs, attempt, &directories.spool, driver, events, listening, progress)
-            .await
-            .map_err(|error| {
-                let own = matches!(error, logs::Error::Unmasked { .. });
-                AttemptResult::new(if own { Outcome::Failed } else { Outcome::Lost }, error.to_string())
-            })?;
+            .await?;
         let directory = directories.clone();
         let pause_record = spawn_blocking(move || directory.read_pause_record()).await.unwrap_or_default();
         let permits =
@@ -197,31 +182,31 @@ impl RunningAttempt {
         &self,
         deadline: Instant,
         activity: &str,
-        work: impl Future<Output = Result<T, StartError>>,
-    ) -> Result<T, StartError> {
+        work: impl Future<Output = Result<T, AttemptError>>,
+    ) -> Result<T, AttemptError> {
         let done = self.unless_ended(tokio::time::timeout_at(deadline, work)).await?;
         done.unwrap_or_else(|_| {
             let why = format!(
                 "timed out {activity} after the job's limit of {}",
                 duration::format(self.time_limit().as_millis() as u64)
             );
-            Err(StartError::Ended(Outcome::TimedOut, why))
+            Err(AttemptError::TimedOut(why))
         })
     }
 
     /// Retries a request until the executor answers, the attempt is stopped, or the retries run out. Never
     /// abandons an in-flight request, because only the response tells whether it took effect.
-    pub(super) async fn retry_executor<T, F>(&self, mut request: impl FnMut() -> F) -> Result<T, StartError>
+    pub(super) async fn retry_executor<T, F>(&self, mut request: impl FnMut() -> F) -> Result<T, AttemptError>
     where
         F: Future<Output = Result<T, Error>>,
     {
         let mut tries = 0;
         loop {
             if self.task.kill.is_cancelled() {
-                return Err(killed());
+                return Err(AttemptError::Killed);
             }
             if self.task.cancel.is_cancelled() {
-                return Err(cancelled());
+                return Err(AttemptError::Cancelled);
             }
             match request().await {
                 Ok(value) => return Ok(value),
@@ -230,21 +215,7 @@ impl RunningAttempt {
                     tracing::warn!(attempt = %self.task.attempt, %error, "the executor does not answer an attempt yet; retrying");
                     self.unless_ended(tokio::time::sleep(EXECUTOR_RETRY_DELAY)).await?;
                 }
-                Err(
-                    error @ (Error::Unreachable(_)
-                    | Error::NoLease
-                    | Error::Machine { .. }
-                    | Error::Gone(_)
-                    | Error::ImageGone(_)),
-                ) => {
-                    return Err(StartError::Ended(Outcome::Lost, error.to_string()));
-                }
-                // The job asks for something impossible, such as a missing image or one that cannot start.
-                Err(
-                    error @ (Error::ImageMissing { .. } | Error::NotAllowed { .. } | Error::Refused { .. }),
-                ) => {
-                    return Err(StartError::Ended(Outcome::Failed, error.to_string()));
-                }
+                Err(error) => return Err(error.into()),
             }
         }
     }
@@ -256,7 +227,7 @@ impl RunningAttempt {
         container: &str,
         deadline: Instant,
         activity: &str,
-    ) -> Result<String, StartError> {
+    ) -> Result<String, AttemptError> {
         let pulled = self.retry_executor(|| self.node.pull_image(self.task.attempt, container, image));
         self.with_deadline(deadline, activity, pulled).await
     }
@@ -265,7 +236,7 @@ impl RunningAttempt {
         &self,
         image: ImageSource<'_>,
         container: &str,
-    ) -> Result<(), StartError> {
+    ) -> Result<(), AttemptError> {
         self.retry_executor(|| {
             image.with_repull(|| self.node.record_image(self.task.attempt, container, image.name))
         })
@@ -273,12 +244,12 @@ impl RunningAttempt {
     }
 
     /// Runs `work`, but drops it and fails as soon as the attempt is cancelled or killed, or has filled a disk.
-    pub(super) async fn unless_ended<T>(&self, work: impl Future<Output = T>) -> Result<T, StartError> {
+    pub(super) async fn unless_ended<T>(&self, work: impl Future<Output = T>) -> Result<T, AttemptError> {
         tokio::select! {
             done = work => Ok(done),
-            () = self.task.kill.cancelled() => Err(killed()),
-            () = self.task.cancel.cancelled() => Err(cancelled()),
-            why = self.disk.stopped() => Err(StartError::Ended(Outcome::Failed, why)),
+            () = self.task.kill.cancelled() => Err(AttemptError::Killed),
+            () = self.task.cancel.cancelled() => Err(AttemptError::Cancelled),
+            why = self.disk.stopped() => Err(AttemptError::Job(why)),
         }
     }
 
@@ -292,12 +263,4 @@ impl RunningAttempt {
     pub(super) fn steps_outcome(&self) -> Option<(Outcome, String)> {
         self.log.driver()?.end.as_ref().map(|end| (end.outcome, self.log.masked(&end.reason)))
     }
-}
-
-pub(crate) fn cancelled() -> StartError {
-    StartError::Ended(Outcome::Cancelled, "cancelled before it began".to_owned())
-}
-
-pub(crate) fn killed() -> StartError {
-    StartError::Ended(Outcome::Lost, "given up by its node before it started".to_owned())
 }

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use containers::{ContainerRole, Error};
-use domain::{AttemptId, DockerAccess, Fence, Outcome};
+use domain::{AttemptId, DockerAccess, Fence};
 use futures::FutureExt;
 use init::docker_wire::{Access, NODE_SOCKET, SETTINGS_FILE, Service, Settings};
 use init::selinux::with_sockets_for_containers;
@@ -13,8 +13,9 @@ use tokio::sync::{OnceCell, mpsc};
 use tokio::task::JoinSet;
 use tracing::Instrument;
 
-use super::attempt::{RunningAttempt, StartError};
+use super::attempt::RunningAttempt;
 use super::rootless_engine::{EngineError, RootlessEngine};
+use crate::error::AttemptError;
 use crate::node::services::{EXECUTOR_RETRY_DELAY, NodeServices};
 use crate::node::toolkit;
 
@@ -53,7 +54,7 @@ struct Handler {
 }
 
 /// Tells the init about Docker. Call after the services have started, and before the job's container does.
-pub(super) async fn write_settings(running: &RunningAttempt) -> Result<(), StartError> {
+pub(super) async fn write_settings(running: &RunningAttempt) -> Result<(), AttemptError> {
     let containers = &running.inputs.containers;
     let Some((docker, sidecars)) = containers.docker.as_ref().zip(running.node.executor.sidecars()) else {
         return Ok(());
@@ -74,9 +75,9 @@ pub(super) async fn write_settings(running: &RunningAttempt) -> Result<(), Start
     let readers =
         [&directories.control].into_iter().chain((access == Access::Rootful).then_some(&directories.engine));
     for directory in readers {
-        tokio::fs::write(directory.join(SETTINGS_FILE), &text).await.map_err(|error| {
-            StartError::Ended(Outcome::Lost, format!("cannot prepare {}: {error}", directory.display()))
-        })?;
+        tokio::fs::write(directory.join(SETTINGS_FILE), &text)
+            .await
+            .map_err(|error| AttemptError::cannot_prepare(directory, &error))?;
     }
     Ok(())
 }

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use containers::sidecar::ServiceHealth;
 use containers::{ContainerId, ContainerRole, Mount, SidecarSpec};
-use domain::Outcome;
 use init::docker_wire::{ENGINE_DIRECTORY, NODE_DIRECTORY};
 use tokio::time::Instant;
 
-use super::attempt::{RunningAttempt, StartError, container_lease};
+use super::attempt::{RunningAttempt, container_lease};
 use crate::disk::directories::WORKSPACE_PARENT_MOUNT;
+use crate::error::AttemptError;
 use crate::inputs::containers::JobEngine;
 use crate::node::images::ImageSource;
 use crate::node::services::NodeServices;
@@ -25,12 +25,12 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) async fn start(
     running: &mut RunningAttempt,
     deadline: Instant,
-) -> Result<Option<ContainerId>, StartError> {
+) -> Result<Option<ContainerId>, AttemptError> {
     let Some(JobEngine { extras, resources }) = running.inputs.containers.engine.clone() else {
         return Ok(None);
     };
     let node = Arc::clone(&running.node);
-    let failed = |why: &str| StartError::Ended(Outcome::Failed, why.to_owned());
+    let failed = |why: &str| AttemptError::Job(why.to_owned());
     let sidecars = node.executor.sidecars();
     let sidecars = sidecars
         .ok_or_else(|| failed("this node runs jobs as plain processes, so it cannot run Docker engines"))?;

@@ -6,13 +6,14 @@ use common::{size, text};
 use containers::runner_images::RUNNER_IDS;
 use containers::sidecar::ImageIdentity;
 use diagnosis::{Lack, find_lack};
-use domain::{DockerAccess, NewDefault, Outcome, Repo};
+use domain::{DockerAccess, NewDefault, Repo};
 use expansion::clock;
 use replication::logs::Collector;
 use runner_image::{DEFAULT_NAME, ImageTag, NAME_PREFIX};
 use storage::logs::Line;
 
-use super::attempt::{RunningAttempt, StartError};
+use super::attempt::RunningAttempt;
+use crate::error::AttemptError;
 use crate::inputs::job::JobInputs;
 
 /// How many of a failed step's last lines are searched. A program that the step could do without is further up.
@@ -22,7 +23,7 @@ const MAX_LINE_BYTES: usize = 4096;
 
 /// Waits until this node has the job's image, if that is a runner image, and says in the log what it waits for.
 /// The wait does not count towards the job's time limit.
-pub(super) async fn wait_for_runner_image(running: &mut RunningAttempt) -> Result<(), StartError> {
+pub(super) async fn wait_for_runner_image(running: &mut RunningAttempt) -> Result<(), AttemptError> {
     let node = std::sync::Arc::clone(&running.node);
     let image = running.inputs.image.clone();
     let Some(images) = node.runner_images.get().filter(|images| images.knows(&image)) else { return Ok(()) };
@@ -45,11 +46,8 @@ pub(super) async fn wait_for_runner_image(running: &mut RunningAttempt) -> Resul
     }
     match result {
         Some(Err(error)) => {
-            let outcome = if error.is_of_this_node() { Outcome::Lost } else { Outcome::Failed };
-            Err(StartError::Ended(
-                outcome,
-                format!("cannot build the image {image}: {error}; see `troupe image`"),
-            ))
+            let why = format!("cannot build the image {image}: {error}; see `troupe image`");
+            Err(if error.is_of_this_node() { AttemptError::Node(why) } else { AttemptError::Job(why) })
         }
         _ => Ok(()),
     }

@@ -4,6 +4,7 @@ use domain::{Material, MaterialKind, Materials, RunId, TrustLevel};
 use expansion::clock;
 
 use super::attempt::RunningAttempt;
+use crate::error::AttemptError;
 use crate::node::materials::JOB_CONTAINER;
 use crate::published::provider::ActionNeeds;
 
@@ -32,14 +33,15 @@ pub(super) async fn collect(running: &RunningAttempt) -> Materials {
 }
 
 /// Records the volumes in which earlier jobs may have left files.
-pub(super) async fn record_volumes(running: &RunningAttempt) -> Result<(), String> {
+pub(super) async fn record_volumes(running: &RunningAttempt) -> Result<(), AttemptError> {
     let containers = &running.inputs.containers;
     let of_services = containers.services.iter().flat_map(|service| &service.extras.volumes);
     for volume in containers.extras.volumes.iter().chain(of_services).filter(|volume| volume.name.is_some()) {
         running
             .node
             .record(running.task.attempt, Material::named(MaterialKind::Volume, &volume.path))
-            .await?;
+            .await
+            .map_err(AttemptError::Node)?;
     }
     Ok(())
 }

@@ -35,11 +35,12 @@ use faults::Point;
 use futures::FutureExt;
 use storage::traced::blocking;
 
+use crate::error::AttemptError;
 use crate::node::services::NodeServices;
 use crate::node::toolkit;
 use crate::steps::outcome::{StopCause, conclude};
 use crate::work::{AttemptResult, Task};
-use attempt::{RunningAttempt, StartError};
+use attempt::RunningAttempt;
 use shells::AttemptShells;
 
 /// Runs an attempt, and serves caches and artifacts to it meanwhile. Ad hoc jobs get neither service.
@@ -80,11 +81,11 @@ async fn open_and_run(node: Arc<NodeServices>, task: Task) -> AttemptResult {
     let (attempt, fence, adopted) = (task.attempt, task.fence, task.adopted);
     match RunningAttempt::open(Arc::clone(&node), task).await {
         Ok(running) => Box::pin(run_to_end(running)).await,
-        Err(result) => {
+        Err(error) => {
             if adopted {
                 node.remove_containers(attempt, fence).await;
             }
-            result
+            AttemptResult::new(error.outcome(), error.to_string())
         }
     }
 }
@@ -115,12 +116,12 @@ async fn run_to_end(mut owned: RunningAttempt) -> AttemptResult {
             }
             end
         }
-        Err(StartError::Ended(outcome, reason)) => conclude_failed_start(running, outcome, reason).await,
-        Err(StartError::ContainerGone) => {
+        Err(AttemptError::ContainerGone) => {
             running.node.remove_containers(running.task.attempt, running.task.fence).await;
             let drain_error = lookups::drain(running).await.err();
             conclude_gone(running, drain_error)
         }
+        Err(error) => conclude_failed_start(running, error.outcome(), error.to_string()).await,
     };
     if outcome == Outcome::Cancelled
         && let Some(by) = preempted_by(running).await

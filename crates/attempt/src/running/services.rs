@@ -10,10 +10,11 @@ use std::time::Duration;
 use common::{Backoff, duration};
 use containers::sidecar::ServiceHealth;
 use containers::{ContainerId, ContainerRole, Error, SidecarExecutor, SidecarSpec, options};
-use domain::{Container, Outcome};
+use domain::Container;
 use tokio::time::Instant;
 
-use super::attempt::{RunningAttempt, StartError, container_lease};
+use super::attempt::{RunningAttempt, container_lease};
+use crate::error::AttemptError;
 use crate::inputs::containers::{ServiceContainer, credentials};
 use crate::node::images::ImageSource;
 
@@ -27,14 +28,13 @@ const FAILURE_LOG_LINES: u32 = 200;
 const FAILURE_LOG_BYTES: usize = 64 * 1024;
 
 /// Starts the services and waits until they are healthy or the deadline passes.
-pub(super) async fn start(running: &mut RunningAttempt, deadline: Instant) -> Result<(), StartError> {
+pub(super) async fn start(running: &mut RunningAttempt, deadline: Instant) -> Result<(), AttemptError> {
     if !running.inputs.containers.has_services() {
         return Ok(());
     }
     let node = Arc::clone(&running.node);
-    let failed = |why: String| StartError::Ended(Outcome::Failed, why);
     let none = "this node runs jobs as plain processes, so it cannot run services";
-    let sidecars = node.executor.sidecars().ok_or_else(|| failed(none.to_owned()))?;
+    let sidecars = node.executor.sidecars().ok_or_else(|| AttemptError::Job(none.to_owned()))?;
     let mut started = Vec::new();
     for service in running.inputs.containers.services.clone() {
         let (image, credentials) = (&service.container.image, credentials(&service.container));
@@ -45,7 +45,10 @@ pub(super) async fn start(running: &mut RunningAttempt, deadline: Instant) -> Re
         let image = running.pull(source, &container, deadline, &doing).await?;
         let source = ImageSource { name: &image, ..source };
         running.record_image(source, &container).await?;
-        let spec = SidecarSpec { image: image.clone(), ..container_spec(running, &service).map_err(failed)? };
+        let spec = SidecarSpec {
+            image: image.clone(),
+            ..container_spec(running, &service).map_err(AttemptError::Job)?
+        };
         let start = || sidecars.start_sidecar(spec.clone(), false);
         let (id, _) = running.retry_executor(|| source.with_repull(start)).await?;
         running.log.write_message(0, &format!("service {}: started {image}", service.name)).await;
@@ -62,15 +65,15 @@ pub(super) async fn start(running: &mut RunningAttempt, deadline: Instant) -> Re
             };
             match health {
                 Ok(health) => health,
-                Err(_) => Err(failure_with_output(sidecars, id, Outcome::TimedOut, why()).await),
+                Err(_) => Err(failure_with_output(sidecars, id, AttemptError::TimedOut(why())).await),
             }
         };
-        if let Err(ServiceFailure { outcome, why, output }) = running.unless_ended(health).await? {
+        if let Err(ServiceFailure { error, output }) = running.unless_ended(health).await? {
             let from = output.len().saturating_sub(FAILURE_LOG_BYTES);
             for line in String::from_utf8_lossy(&output[from..]).lines() {
                 running.log.write_message(0, &format!("{name} | {line}")).await;
             }
-            return Err(StartError::Ended(outcome, why));
+            return Err(error);
         }
     }
     if running.inputs.containers.is_on_host {
@@ -85,7 +88,7 @@ async fn forward_ports(
     running: &mut RunningAttempt,
     sidecars: &dyn SidecarExecutor,
     started: &[(String, ContainerId)],
-) -> Result<(), StartError> {
+) -> Result<(), AttemptError> {
     let mut forwards = String::new();
     for (service, (name, id)) in running.inputs.containers.services.clone().into_iter().zip(started) {
         if service.ports.is_empty() {
@@ -112,9 +115,7 @@ async fn forward_ports(
         }
     }
     let written = running.directories.write_forwards(&forwards);
-    written.map_err(|error| {
-        StartError::Ended(Outcome::Lost, format!("cannot write the list of forwarded ports: {error}"))
-    })
+    written.map_err(|error| AttemptError::Node(format!("cannot write the list of forwarded ports: {error}")))
 }
 
 fn container_spec(running: &RunningAttempt, service: &ServiceContainer) -> Result<SidecarSpec, String> {
@@ -144,8 +145,7 @@ fn container_spec(running: &RunningAttempt, service: &ServiceContainer) -> Resul
 
 /// Why a service did not become healthy.
 struct ServiceFailure {
-    outcome: Outcome,
-    why: String,
+    error: AttemptError,
     /// The end of the service's output.
     output: Vec<u8>,
 }
@@ -167,22 +167,21 @@ async fn wait_until_healthy(
             Ok(ServiceHealth::Starting) => {}
             Err(Error::Gone(_)) => {
                 let why = format!("container of service {name} was removed by someone else");
-                return Err(ServiceFailure { outcome: Outcome::Lost, why, output: Vec::new() });
+                return Err(ServiceFailure { error: AttemptError::Node(why), output: Vec::new() });
             }
             Err(error) => tracing::warn!(?id, %error, "cannot check a service yet; retrying"),
         }
         tokio::time::sleep(pause).await;
         pause = HEALTH_BACKOFF.next(Some(pause));
     };
-    Err(failure_with_output(sidecars, id, Outcome::Failed, why).await)
+    Err(failure_with_output(sidecars, id, AttemptError::Job(why)).await)
 }
 
 async fn failure_with_output(
     sidecars: &dyn SidecarExecutor,
     id: &ContainerId,
-    outcome: Outcome,
-    why: String,
+    error: AttemptError,
 ) -> ServiceFailure {
     let output = sidecars.last_output(id, FAILURE_LOG_LINES).await.unwrap_or_default();
-    ServiceFailure { outcome, why, output }
+    ServiceFailure { error, output }
 }

@@ -15,10 +15,11 @@ use storage::traced::blocking;
 use tokio::time::Instant;
 use tokio_util::io::{StreamReader, SyncIoBridge};
 
-use super::attempt::{RunningAttempt, StartError};
+use super::attempt::RunningAttempt;
 use super::snapshot_lookup::{container_facts, image_id, list_commit, snapshot_key};
 use crate::builtin::cache;
 use crate::disk::checked_out::CheckedOut;
+use crate::error::AttemptError;
 use crate::prepared::spares::Recipe;
 use crate::setup::manifest::{MAX_MANIFEST_BYTES, Manifest};
 use crate::setup::recording::{Recorder, Recording};
@@ -28,16 +29,15 @@ const MAX_TRACE_BYTES: u64 = 256 << 20;
 
 /// Returns the attempt's outcome. The container must have ended, and its steps must have succeeded.
 pub(super) async fn store(running: &mut RunningAttempt, id: &ContainerId) -> (Outcome, String) {
-    let stored = async { build(running, id).await.map_err(|why| StartError::Ended(Outcome::Failed, why)) };
+    let stored = async { build(running, id).await.map_err(AttemptError::Job) };
     let deadline = Instant::now() + running.time_limit();
     let (outcome, reason, line) = match running.with_deadline(deadline, "storing the snapshot", stored).await
     {
         Ok(bytes) => (Outcome::Succeeded, String::new(), format!("stored the snapshot ({bytes} bytes)")),
-        Err(StartError::Ended(outcome, why)) => {
-            let why = running.log.masked(&why);
-            (outcome, why.clone(), format!("no snapshot: {}", why.escape_debug()))
+        Err(error) => {
+            let why = running.log.masked(&error.to_string());
+            (error.outcome(), why.clone(), format!("no snapshot: {}", why.escape_debug()))
         }
-        Err(StartError::ContainerGone) => (Outcome::Lost, "its container is gone".to_owned(), String::new()),
     };
     running.log.write_message(running.inputs.spec.steps.len() as u16 - 1, &line).await;
     (outcome, reason)

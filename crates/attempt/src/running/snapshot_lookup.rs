@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use domain::limits::MAX_NAME_BYTES;
 use domain::{
-    CacheEntry, ClusterState, EventKind, JobId, Material, MaterialKind, Outcome, RepoId, Reuse, RunId,
-    SetupReport, SnapshotKey,
+    CacheEntry, ClusterState, EventKind, JobId, Material, MaterialKind, RepoId, Reuse, RunId, SetupReport,
+    SnapshotKey,
 };
 use expansion::{clock, contexts};
 use git::{Listing, Source};
@@ -15,8 +15,9 @@ use storage::caches::CacheAccess;
 use storage::traced::blocking;
 use tokio::sync::OnceCell;
 
-use super::attempt::{RunningAttempt, StartError};
+use super::attempt::RunningAttempt;
 use crate::builtin::cache;
+use crate::error::AttemptError;
 use crate::inputs::job::JobInputs;
 use crate::node::services::NodeServices;
 use crate::prepared::spares::{Again, Recipe};
@@ -38,7 +39,7 @@ struct Hit {
 }
 
 /// Decides whether the job reuses its set-up, and records that. Returns the snapshot's image for a hit.
-pub(super) async fn decide(running: &mut RunningAttempt) -> Result<Option<String>, StartError> {
+pub(super) async fn decide(running: &mut RunningAttempt) -> Result<Option<String>, AttemptError> {
     let reuses = running.inputs.repo.as_ref().is_some_and(|(_, repo)| *repo.reuses_setup);
     let was_decided = running.log.driver().is_some_and(|driver| driver.setup.is_some());
     if !(reuses || was_decided) || running.inputs.is_builder || running.inputs.is_rebuild {
@@ -83,7 +84,7 @@ pub(super) async fn decide(running: &mut RunningAttempt) -> Result<Option<String
         }
     };
     let recorded = running.log.record(ReplayEntry::Setup(Box::new(decision))).await;
-    recorded.map(|()| image).map_err(|error| StartError::Ended(Outcome::Lost, error.to_string()))
+    recorded.map(|()| image).map_err(|error| AttemptError::Node(error.to_string()))
 }
 
 fn check_eligible(running: &RunningAttempt, state: &ClusterState) -> Result<(), String> {

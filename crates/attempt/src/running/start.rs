@@ -10,8 +10,9 @@ use storage::traced::blocking;
 use tokio::time::Instant;
 use workflow::contexts::payload_text;
 
-use super::attempt::{RunningAttempt, StartError, cancelled, container_lease, killed};
+use super::attempt::{RunningAttempt, container_lease};
 use super::{actions, docker_server, engine, machine, materials, pausing, services, snapshot_lookup};
+use crate::error::AttemptError;
 use crate::inputs::plan;
 use crate::node::images::ImageSource;
 use crate::node::materials::JOB_CONTAINER;
@@ -21,7 +22,9 @@ use crate::published::provider::{ActionNeeds, ActionProvider};
 
 /// Starts the job's container, or adopts the one from before a restart. Returns its id and whether it is
 /// paused.
-pub(super) async fn start_container(running: &mut RunningAttempt) -> Result<(ContainerId, bool), StartError> {
+pub(super) async fn start_container(
+    running: &mut RunningAttempt,
+) -> Result<(ContainerId, bool), AttemptError> {
     if running.task.adopted
         && let Some(found) = adopt(running).await?
     {
@@ -30,20 +33,15 @@ pub(super) async fn start_container(running: &mut RunningAttempt) -> Result<(Con
     // If the first step cannot be computed, no container is needed.
     let end = running.log.driver().and_then(|driver| driver.end.as_ref());
     if let Some(end) = end.filter(|end| end.outcome == Outcome::Failed) {
-        return Err(StartError::Ended(end.outcome, end.reason.clone()));
+        return Err(AttemptError::Job(end.reason.clone()));
     }
     // The run may be a rerun, or older than a policy.
     ActionProvider::new(&running.node, &running.inputs, &running.directories)
-        .check_policies(&ActionNeeds::from_steps(&running.inputs.spec.steps))
-        .map_err(|why| StartError::Ended(Outcome::Failed, why))?;
-    let devices = running.node.devices(running.task.attempt.job, &running.inputs.event);
+        .check_policies(&ActionNeeds::from_steps(&running.inputs.spec.steps))?;
     running.inputs.containers.extras.devices =
-        devices.map_err(|error| StartError::Ended(error.outcome(), error.to_string()))?;
-    prepare_directories(running).await.map_err(|why| StartError::Ended(Outcome::Lost, why))?;
-    running
-        .unless_ended(fetch_trial(running))
-        .await?
-        .map_err(|why| StartError::Ended(Outcome::Failed, why))?;
+        running.node.devices(running.task.attempt.job, &running.inputs.event)?;
+    prepare_directories(running).await?;
+    running.unless_ended(fetch_trial(running)).await??;
     running.stopwatch.lap(Phase::Preparation);
     faults::at(Point::Prepared).await;
     Box::pin(machine::wait_for_runner_image(running)).await?;
@@ -75,7 +73,7 @@ pub(super) async fn start_container(running: &mut RunningAttempt) -> Result<(Con
     running.stopwatch.lap(Phase::Preparation);
     let tools = actions::tool_cache_volume(running, source, snapshot.is_some()).await?;
     running.inputs.containers.extras.volumes.extend(tools);
-    materials::record_volumes(running).await.map_err(|why| StartError::Ended(Outcome::Lost, why))?;
+    materials::record_volumes(running).await?;
     let (published, lines) =
         running.with_deadline(deadline, "fetching actions", actions::fetch(running, source)).await?;
     running.stopwatch.lap(if published.is_empty() { Phase::Preparation } else { Phase::Actions });
@@ -86,14 +84,13 @@ pub(super) async fn start_container(running: &mut RunningAttempt) -> Result<(Con
     let paused = Instant::now();
     let (kill, cancel) = (running.task.kill.clone(), running.task.cancel.clone());
     tokio::select! {
-        () = pausing::wait_while_paused(running, ) => {}
-        () = kill.cancelled() => return Err(killed()),
-        () = cancel.cancelled() => return Err(cancelled()),
+        () = pausing::wait_while_paused(running) => {}
+        () = kill.cancelled() => return Err(AttemptError::Killed),
+        () = cancel.cancelled() => return Err(AttemptError::Cancelled),
     }
     deadline += paused.elapsed();
     running.stopwatch.skip();
-    let accepted = running.unless_ended(running.task.start.confirm()).await?;
-    accepted.map_err(|why| StartError::Ended(Outcome::Lost, why))?;
+    running.unless_ended(running.task.start.confirm()).await??;
     faults::at(Point::Accepted).await;
     running.start_requested = true;
     if running.may_have_sidecars() {
@@ -116,7 +113,7 @@ pub(super) async fn start_container(running: &mut RunningAttempt) -> Result<(Con
 }
 
 /// Returns the container from before a restart, or `None` if the attempt must start a new one.
-async fn adopt(running: &RunningAttempt) -> Result<Option<(ContainerId, bool)>, StartError> {
+async fn adopt(running: &RunningAttempt) -> Result<Option<(ContainerId, bool)>, AttemptError> {
     match find_adopted_container(running).await {
         Some(found) if found.state == ListedState::Created => {
             running.node.remove_containers(running.task.attempt, running.task.fence).await;
@@ -131,14 +128,14 @@ async fn adopt(running: &RunningAttempt) -> Result<Option<(ContainerId, bool)>, 
         None => {}
     }
     // The container may have started just before its removal. Its first step must not run twice in one attempt.
-    if running.directories.init_has_started() { Err(StartError::ContainerGone) } else { Ok(None) }
+    if running.directories.init_has_started() { Err(AttemptError::ContainerGone) } else { Ok(None) }
 }
 
 /// Gives the attempt a warm container, if one is waiting.
 async fn claim_warm(
     running: &mut RunningAttempt,
     spec: &ContainerSpec,
-) -> Result<Option<ContainerId>, StartError> {
+) -> Result<Option<ContainerId>, AttemptError> {
     // Sidecars know the job's container by its name or share its network. A waiting container would answer for its
     // names on the slot's network. Nodes of earlier releases would not find a warm container after a restart.
     let options = &spec.extras.options;
@@ -155,12 +152,13 @@ async fn claim_warm(
     running.template = running.node.warm.template(spec, &running.directories).await;
     let Some(template) = &running.template else { return Ok(None) };
     let claimed = running.node.warm.claim(template, spec, &running.directories).await;
-    let claimed = claimed.map_err(|error| StartError::Ended(Outcome::Lost, error.to_string()))?;
+    // A new container would have done, so no failure of a warm one is the job's fault.
+    let claimed = claimed.map_err(|error| AttemptError::Node(error.to_string()))?;
     // A renewal may have gone to the file that was just replaced.
     running.permits.set_paused_total(running.permits.paused_total()).await;
     match claimed {
         Some(_) if !running.send_to_init(START_LINE) => {
-            Err(StartError::Ended(Outcome::Lost, "cannot reach the init of a warm container".to_owned()))
+            Err(AttemptError::Node("cannot reach the init of a warm container".to_owned()))
         }
         claimed => Ok(claimed),
     }
@@ -194,7 +192,7 @@ async fn find_adopted_container(running: &RunningAttempt) -> Option<ListedContai
     }
 }
 
-async fn prepare_directories(running: &mut RunningAttempt) -> Result<(), String> {
+async fn prepare_directories(running: &mut RunningAttempt) -> Result<(), AttemptError> {
     let (attempt, fence, directories) =
         (running.task.attempt, running.task.fence, running.directories.clone());
     let plan = plan::init_plan(
@@ -217,19 +215,16 @@ async fn prepare_directories(running: &mut RunningAttempt) -> Result<(), String>
         if is_builder { directories.create_trace() } else { Ok(()) }
     })
     .await;
-    prepared.map_err(|error| format!("cannot prepare {}: {error}", running.directories.root.display()))
+    prepared.map_err(|error| AttemptError::cannot_prepare(&running.directories.root, &error))
 }
 
 /// Writes the first order before the container starts, so that its first step need not wait for the node.
-async fn write_first_order(running: &mut RunningAttempt) -> Result<(), StartError> {
+async fn write_first_order(running: &mut RunningAttempt) -> Result<(), AttemptError> {
     let Some((number, order)) = running.log.take_next_order() else { return Ok(()) };
     let directories = running.directories.clone();
-    blocking(move || directories.write_order(number, &order)).await.map_err(|error| {
-        StartError::Ended(
-            Outcome::Lost,
-            format!("cannot prepare {}: {error}", running.directories.root.display()),
-        )
-    })
+    blocking(move || directories.write_order(number, &order))
+        .await
+        .map_err(|error| AttemptError::cannot_prepare(&running.directories.root, &error))
 }
 
 fn container_spec(running: &RunningAttempt, engine: Option<ContainerId>) -> ContainerSpec {
@@ -260,17 +255,17 @@ fn container_spec(running: &RunningAttempt, engine: Option<ContainerId>) -> Cont
 }
 
 /// Puts the commit of a trial into this node's mirror, where checkouts find it like any other.
-async fn fetch_trial(running: &RunningAttempt) -> Result<(), String> {
+async fn fetch_trial(running: &RunningAttempt) -> Result<(), AttemptError> {
     let (node, inputs) = (&running.node, &running.inputs);
     let Some((id, repo)) = inputs.repo.as_ref().filter(|_| inputs.event.is_trial()) else { return Ok(()) };
     let source = git::Source {
         repo: *id,
-        url: node.mirrors.clone_url(repo)?,
+        url: node.mirrors.clone_url(repo).map_err(AttemptError::Job)?,
         git_ref: String::new(),
         commit: String::new(),
     };
     node.mirrors
         .ensure_trial(&node.replica.state(), &inputs.event, source)
         .await
-        .map_err(|error| error.to_string())
+        .map_err(|error| AttemptError::Job(error.to_string()))
 }

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::shells::{InputResult, ShellEvent, ShellInput};
-pub use start::StartRequest;
+pub use start::{StartRefused, StartRequest};
 
 /// One attempt to run.
 pub struct Task {

@@ -3,10 +3,11 @@
 //!
 //! Once the cluster confirms, the placement cannot be withdrawn until the node's lease ends.
 
-use domain::{AttemptId, AttemptReport, Fence, NodeId, Progress};
+use domain::{AttemptId, AttemptReport, Fence, NodeId, Progress, Refusal};
 use expansion::clock;
 use raft_store::replica::SharedReplica;
 
+use crate::error::AttemptError;
 use crate::report::{ReportOutcome, report};
 
 /// Asks the cluster for permission to start an attempt.
@@ -17,15 +18,30 @@ pub struct StartRequest {
     pub fence: Fence,
 }
 
+/// Why an attempt may not start on this node.
+#[derive(Debug, thiserror::Error)]
+pub enum StartRefused {
+    #[error("cannot start here any more: {0}")]
+    ByCluster(Refusal),
+    #[error("{0}")]
+    TooLarge(String),
+}
+
+impl From<StartRefused> for AttemptError {
+    fn from(refused: StartRefused) -> Self {
+        Self::Node(refused.to_string())
+    }
+}
+
 impl StartRequest {
-    /// Waits until the replicated state records the start. The error says why the attempt may not start.
-    pub async fn confirm(&self) -> Result<(), String> {
+    /// Waits until the replicated state records the start.
+    pub async fn confirm(&self) -> Result<(), StartRefused> {
         let what = Progress::Started { at: clock::now() };
         let started = AttemptReport { attempt: self.attempt, fence: self.fence, node: self.node, what };
         match report(&self.replica, started).await {
             ReportOutcome::Applied => Ok(()),
-            ReportOutcome::Refused(refusal) => Err(format!("cannot start here any more: {refusal}")),
-            ReportOutcome::TooLarge(why) => Err(why),
+            ReportOutcome::Refused(refusal) => Err(StartRefused::ByCluster(refusal)),
+            ReportOutcome::TooLarge(why) => Err(StartRefused::TooLarge(why)),
             // This process is stopping. The attempt continues after the restart.
             ReportOutcome::Stopped => std::future::pending().await,
         }
