@@ -157,6 +157,6 @@ async fn post(url: &str, secret_file: &Path, fields: &Value) -> Result<String, S
             .await?;
     let status = answer.status();
     let text =
-        String::from_utf8_lossy(&notify::http::read_body_prefix(answer, MAX_ANSWER_BYTES).await).into_owned();
+        String::from_utf8_lossy(&egress::http::read_body_prefix(answer, MAX_ANSWER_BYTES).await).into_owned();
     if status.is_success() { Ok(text) } else { Err(format!("{text} ({status})")) }
 }

@@ -3,9 +3,10 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use egress::Trust;
+use egress::http::{check_ip_literal, client, read_body_prefix, root_cause};
 use forge::Forge;
 use forge::status::{Request, RetryDecision, classify_response, is_commit_missing};
-use notify::http::{check_ip_literal, client, read_body_prefix, root_cause};
 use reqwest::Client;
 
 /// Maximum bytes to read from the response to a commit status update. Enough for an error message.
@@ -49,7 +50,7 @@ impl ForgeClient {
     /// # Errors
     /// Fails if this machine's certificates cannot be read.
     pub fn new(timeout: Duration) -> Result<Self, reqwest::Error> {
-        Ok(Self { client: client(timeout)? })
+        Ok(Self { client: client(Trust::Registered, timeout)? })
     }
 
     pub async fn send(&self, forge: Forge, request: Request) -> ForgeResponse {
@@ -63,7 +64,7 @@ impl ForgeClient {
 
     async fn exchange(&self, forge: Forge, request: Request, limit: usize) -> (ForgeResponse, Vec<u8>) {
         let unsent = |next, why| (ForgeResponse::unanswered(next, why), Vec::new());
-        if let Err(refused) = check_ip_literal(&request.url).await {
+        if let Err(refused) = check_ip_literal(Trust::Registered, &request.url).await {
             let next = RetryDecision::GiveUp { why: refused.to_string() };
             return unsent(next, String::new());
         }

@@ -1,15 +1,16 @@
-//! The HTTP client for servers that an administrator names: forges and receivers of webhooks. It has a time
-//! limit, calls only permitted addresses, and follows no redirects.
+//! Builds the HTTP clients with which a node calls other servers. Building one blocks, because it reads the machine's
+//! TLS certificates.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use egress::{Refused, Trust, resolve};
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use reqwest::redirect::Policy;
-use reqwest::{Client, Response, Url};
+use reqwest::{Client, ClientBuilder, Response, Url};
 
-/// A DNS resolver that rejects the addresses that the `egress` crate forbids.
+use crate::{Refused, Trust, resolve};
+
+/// A DNS resolver that rejects the addresses that [`resolve`] refuses.
 #[derive(Debug)]
 struct EgressResolver(Trust);
 
@@ -24,33 +25,31 @@ impl Resolve for EgressResolver {
     }
 }
 
-/// Builds a client whose requests time out after `timeout`. Call [`check_ip_literal`] before each request.
-///
-/// # Errors
-/// The certificates of this machine cannot be read.
-pub fn client(timeout: Duration) -> Result<Client, reqwest::Error> {
-    client_for(Trust::Registered, timeout)
-}
-
-pub(crate) fn client_for(trust: Trust, timeout: Duration) -> Result<Client, reqwest::Error> {
+/// Begins a client for a server that a node's own configuration names for downloads. It follows redirects, and uses
+/// the proxies of the environment.
+pub fn for_downloads() -> ClientBuilder {
     // This fails only if a TLS crypto provider is already installed, which is fine.
     drop(rustls::crypto::ring::default_provider().install_default());
     Client::builder()
-        .timeout(timeout)
-        .connect_timeout(timeout / 2)
-        .redirect(Policy::none())
-        .no_proxy()
-        .dns_resolver(Arc::new(EgressResolver(trust)))
-        .build()
+}
+
+/// Begins a client that calls only the addresses that `trust` allows. It follows no redirect and uses no proxy, because
+/// either would lead past that check. Call [`check_ip_literal`] before each request.
+pub fn checked(trust: Trust) -> ClientBuilder {
+    for_downloads().redirect(Policy::none()).no_proxy().dns_resolver(Arc::new(EgressResolver(trust)))
+}
+
+/// Builds a [`checked`] client whose requests time out after `timeout`.
+///
+/// # Errors
+/// The certificates of this machine cannot be read.
+pub fn client(trust: Trust, timeout: Duration) -> Result<Client, reqwest::Error> {
+    checked(trust).timeout(timeout).connect_timeout(timeout / 2).build()
 }
 
 /// Applies the egress check to a URL whose host is an IP address. Such URLs bypass the client's resolver,
 /// which does the check for host names.
-pub async fn check_ip_literal(url: &str) -> Result<(), Refused> {
-    check_ip_literal_for(Trust::Registered, url).await
-}
-
-pub(crate) async fn check_ip_literal_for(trust: Trust, url: &str) -> Result<(), Refused> {
+pub async fn check_ip_literal(trust: Trust, url: &str) -> Result<(), Refused> {
     let host = Url::parse(url).ok().and_then(|url| url.host_str().map(str::to_owned));
     match host.filter(|host| host.starts_with('[') || host.parse::<std::net::IpAddr>().is_ok()) {
         Some(host) => resolve(&host, 0, trust).await.map(drop),

@@ -1,6 +1,8 @@
 //! Protects against server-side request forgery when the node contacts a user-supplied host. The host name is
 //! resolved once, its addresses are checked, and callers connect only to those addresses.
 
+pub mod http;
+
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

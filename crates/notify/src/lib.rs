@@ -1,7 +1,6 @@
 //! Builds and sends notifications, by webhook and by mail.
 
 mod chat;
-pub mod http;
 mod mail;
 mod message;
 mod webhook;

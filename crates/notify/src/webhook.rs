@@ -6,13 +6,13 @@ use std::time::{Duration, SystemTime};
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 use domain::WebhookFormat;
-use egress::{Refused, Trust};
+use egress::{Refused, Trust, http};
 use hmac::{Hmac, KeyInit, Mac};
 use reqwest::{RequestBuilder, Response, StatusCode, Url};
 use sha2::Sha256;
 
 use crate::message::Message;
-use crate::{Error, Failure, chat, http, invalid};
+use crate::{Error, Failure, chat, invalid};
 
 const SECRET_PREFIX: &str = "whsec_";
 const MAX_URL_BYTES: usize = 2048;
@@ -83,9 +83,10 @@ pub async fn post_signed(
     timeout: Duration,
 ) -> Result<Response, String> {
     let key = parse_signing_key(secret).map_err(|_| "give it a secret from `openssl rand -base64 32`")?;
-    http::check_ip_literal(url).await.map_err(|refused| refused.to_string())?;
-    let client =
-        tokio::task::spawn_blocking(move || http::client(timeout)).await.map_err(|join| join.to_string())?;
+    http::check_ip_literal(Trust::Registered, url).await.map_err(|refused| refused.to_string())?;
+    let client = tokio::task::spawn_blocking(move || http::client(Trust::Registered, timeout))
+        .await
+        .map_err(|join| join.to_string())?;
     let unsent = |error: reqwest::Error| http::root_cause(&error.without_url());
     with_signed_body(client.map_err(unsent)?.post(url), key, id, body).send().await.map_err(unsent)
 }
@@ -101,7 +102,7 @@ pub(crate) async fn send(
     // A repository's maintainers must not reach servers of the cluster's own network.
     let trust =
         if domain::split_rule_name(&message.rule).0.is_some() { Trust::Others } else { Trust::Registered };
-    http::check_ip_literal_for(trust, url).await.map_err(|refused| refusal(&refused))?;
+    http::check_ip_literal(trust, url).await.map_err(|refused| refusal(&refused))?;
     let unsent = |error: reqwest::Error| {
         let mut causes = std::iter::successors(error.source(), |cause| (*cause).source());
         if let Some(refused @ Refused::Private { .. }) = causes.find_map(|cause| cause.downcast_ref()) {
@@ -110,7 +111,7 @@ pub(crate) async fn send(
         Failure::temporary(format!("failed to post the webhook: {}", http::root_cause(&error.without_url())))
     };
     // Building the client blocks, because it reads the system's TLS certificates.
-    let client = tokio::task::spawn_blocking(move || http::client_for(trust, timeout));
+    let client = tokio::task::spawn_blocking(move || http::client(trust, timeout));
     let client = client.await.map_err(Failure::temporary)?.map_err(unsent)?;
     let request = match format {
         WebhookFormat::Matrix => {

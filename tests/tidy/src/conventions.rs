@@ -24,6 +24,9 @@ const KNOW_FORKS: [&str; 4] = [
     "crates/domain/src/trust.rs",
 ];
 
+/// The places that build HTTP clients: one for all calls of a node, the command line's, and those of tests.
+const BUILD_HTTP_CLIENTS: [&str; 3] = ["crates/egress/src/http.rs", "node/src/cli/client/", "tests/"];
+
 /// Reports forbidden patterns.
 pub fn habits(file: &File) -> Vec<Violation> {
     if !file.is_rust() {
@@ -48,6 +51,11 @@ pub fn habits(file: &File) -> Vec<Violation> {
         let reads = product.match_indices(".from_fork");
         found.extend(reads.map(|(at, _)| Violation::new(&file.path, line_of(&code, at), why.to_owned())));
     }
+    if file.path.contains("/src/") && !BUILD_HTTP_CLIENTS.iter().any(|known| file.path.starts_with(known)) {
+        let why = "`Client::builder`: take the client from `egress::http`";
+        let builds = product.match_indices("Client::builder(");
+        found.extend(builds.map(|(at, _)| Violation::new(&file.path, line_of(&code, at), why.to_owned())));
+    }
     found
 }
 
@@ -62,6 +70,7 @@ mod tests {
             "cfg!(not(test))",
             "enum E { Other(String) }",
             "event.from_fork",
+            "reqwest::Client::builder()",
         ] {
             assert_eq!(habits(&File::sample("actors/src/a.rs", code)).len(), 1, "{code}");
         }

@@ -44,9 +44,8 @@ impl<'a> Download<'a> {
         if url.is_empty() {
             return Err(Error::NoUrl { major: runtime.major, name: runtime.to_string() });
         }
-        // An error only means that a crypto provider is already installed.
-        drop(rustls::crypto::ring::default_provider().install_default());
-        let http = Client::builder().timeout(options.timeout).connect_timeout(CONNECT_TIMEOUT).build();
+        let http =
+            egress::http::for_downloads().timeout(options.timeout).connect_timeout(CONNECT_TIMEOUT).build();
         let http = http.map_err(|error| failed(runtime, url, root_cause(error)))?;
         Ok(Self { options, runtime, http })
     }

@@ -23,7 +23,7 @@ fn client() -> Result<ForgeClient> {
 
 /// Follows no redirects.
 fn browser() -> Result<reqwest::Client> {
-    Ok(notify::http::client(TIMEOUT)?)
+    Ok(egress::http::client(egress::Trust::Registered, TIMEOUT)?)
 }
 
 fn rights(repos: &[ForgeRepo]) -> Vec<(&str, Option<Right>)> {

@@ -11,7 +11,6 @@ use std::time::{Duration, UNIX_EPOCH};
 use bytes::Bytes;
 use futures::{Stream, StreamExt, TryStreamExt};
 use reqwest::header::{LOCATION, RETRY_AFTER};
-use reqwest::redirect::Policy;
 use reqwest::{Client, Response, StatusCode, Url};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -353,13 +352,9 @@ impl Server {
         let found = resolve(host, port, trust)
             .await
             .map_err(|why| format!("refused to contact the server: {why}"))?;
-        // This fails only if a TLS crypto provider is already installed, which is fine.
-        drop(rustls::crypto::ring::default_provider().install_default());
-        let client = Client::builder()
+        let client = egress::http::checked(trust)
             .connect_timeout(CONNECT_TIMEOUT)
             .read_timeout(STALL_TIMEOUT)
-            .redirect(Policy::none())
-            .no_proxy()
             .resolve_to_addrs(host, &found)
             .build()
             .map_err(|error| error.to_string())?;
