@@ -19,6 +19,15 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use crate::types::{NodeAddress, Proposal, TypeConfig};
 use crate::wire::AppendAnswer;
 
+/// A record that decodes, but that no node writes.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum InvalidRecord {
+    #[error("a vote without a node")]
+    VoteWithoutNode,
+    #[error(transparent)]
+    Membership(Box<dyn std::error::Error + Send + Sync>),
+}
+
 /// Converts an openraft type to and from Troupe's stable format.
 pub(crate) trait Encodable: Sized {
     /// The form that is serialised. It borrows commands, because one append may write thousands of them.
@@ -31,10 +40,7 @@ pub(crate) trait Encodable: Sized {
     fn to_encoded(&self) -> Self::Encoded<'_>;
 
     /// Converts the deserialised form back to the openraft type.
-    ///
-    /// # Errors
-    /// Returns a message if the decoded values are invalid.
-    fn from_encoded(encoded: Self::Read) -> Result<Self, String>;
+    fn from_encoded(encoded: Self::Read) -> Result<Self, InvalidRecord>;
 }
 
 pub(crate) fn serialize<T: Encodable, S: Serializer>(value: &T, serializer: S) -> Result<S::Ok, S::Error> {
@@ -56,7 +62,7 @@ impl<T: Encodable> Encodable for Option<T> {
         self.as_ref().map(T::to_encoded)
     }
 
-    fn from_encoded(encoded: Self::Read) -> Result<Self, String> {
+    fn from_encoded(encoded: Self::Read) -> Result<Self, InvalidRecord> {
         encoded.map(T::from_encoded).transpose()
     }
 }
@@ -75,7 +81,7 @@ impl Encodable for LogIdOf<TypeConfig> {
         LogId { term: self.leader_id.term, index: self.index }
     }
 
-    fn from_encoded(LogId { term, index }: LogId) -> Result<Self, String> {
+    fn from_encoded(LogId { term, index }: LogId) -> Result<Self, InvalidRecord> {
         Ok(RaftLogId { leader_id: term.into(), index })
     }
 }
@@ -97,8 +103,8 @@ impl Encodable for VoteOf<TypeConfig> {
         Vote { term, voted_for, committed: self.committed }
     }
 
-    fn from_encoded(Vote { term, voted_for, committed }: Vote) -> Result<Self, String> {
-        let voted_for = voted_for.ok_or("a vote without a node")?;
+    fn from_encoded(Vote { term, voted_for, committed }: Vote) -> Result<Self, InvalidRecord> {
+        let voted_for = voted_for.ok_or(InvalidRecord::VoteWithoutNode)?;
         Ok(if committed { Self::new_committed(term, voted_for) } else { Self::new(term, voted_for) })
     }
 }
@@ -119,8 +125,8 @@ impl Encodable for RaftMembership<u64, NodeAddress> {
         Membership { voters: self.get_joint_config().clone(), nodes }
     }
 
-    fn from_encoded(Membership { voters, nodes }: Membership) -> Result<Self, String> {
-        Self::new(voters, nodes).map_err(|error| error.to_string())
+    fn from_encoded(Membership { voters, nodes }: Membership) -> Result<Self, InvalidRecord> {
+        Self::new(voters, nodes).map_err(|error| InvalidRecord::Membership(error.into()))
     }
 }
 
@@ -138,7 +144,9 @@ impl Encodable for StoredMembershipOf<TypeConfig> {
         StoredMembership { log_id: self.log_id().to_encoded(), membership: self.membership().to_encoded() }
     }
 
-    fn from_encoded(StoredMembership { log_id, membership }: StoredMembership) -> Result<Self, String> {
+    fn from_encoded(
+        StoredMembership { log_id, membership }: StoredMembership,
+    ) -> Result<Self, InvalidRecord> {
         Ok(Self::new(Encodable::from_encoded(log_id)?, Encodable::from_encoded(membership)?))
     }
 }
@@ -161,7 +169,9 @@ impl Encodable for SnapshotMetaOf<TypeConfig> {
         SnapshotMeta { last_log_id, last_membership, snapshot_id: String::new() }
     }
 
-    fn from_encoded(SnapshotMeta { last_log_id, last_membership, .. }: SnapshotMeta) -> Result<Self, String> {
+    fn from_encoded(
+        SnapshotMeta { last_log_id, last_membership, .. }: SnapshotMeta,
+    ) -> Result<Self, InvalidRecord> {
         Ok(Self {
             last_log_id: Encodable::from_encoded(last_log_id)?,
             last_membership: Encodable::from_encoded(last_membership)?,
@@ -196,7 +206,7 @@ impl Encodable for EntryOf<TypeConfig> {
         Entry { log_id: self.log_id.to_encoded(), payload }
     }
 
-    fn from_encoded(Entry { log_id, payload }: Entry<Proposal>) -> Result<Self, String> {
+    fn from_encoded(Entry { log_id, payload }: Entry<Proposal>) -> Result<Self, InvalidRecord> {
         let payload = match payload {
             Payload::Blank => EntryPayload::Blank,
             Payload::Command(proposal) => EntryPayload::Normal(proposal),
@@ -236,7 +246,9 @@ impl Encodable for AppendEntriesRequest<TypeConfig> {
         }
     }
 
-    fn from_encoded(Append { vote, previous, entries, committed }: Self::Read) -> Result<Self, String> {
+    fn from_encoded(
+        Append { vote, previous, entries, committed }: Self::Read,
+    ) -> Result<Self, InvalidRecord> {
         Ok(Self {
             vote: Encodable::from_encoded(vote)?,
             prev_log_id: Encodable::from_encoded(previous)?,
@@ -267,7 +279,7 @@ impl Encodable for AppendAnswer {
         }
     }
 
-    fn from_encoded(encoded: AppendResult) -> Result<Self, String> {
+    fn from_encoded(encoded: AppendResult) -> Result<Self, InvalidRecord> {
         Ok(match encoded {
             AppendResult::Success => Self::Success,
             AppendResult::PartialSuccess(last) => Self::PartialSuccess(Encodable::from_encoded(last)?),
@@ -295,7 +307,7 @@ impl Encodable for VoteRequest<TypeConfig> {
 
     fn from_encoded(
         EncodedVoteRequest { vote, last_log_id, leadership_transfer }: EncodedVoteRequest,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, InvalidRecord> {
         let vote: VoteOf<TypeConfig> = Encodable::from_encoded(vote)?;
         Ok(Self {
             vote,
@@ -324,7 +336,7 @@ impl Encodable for VoteResponse<TypeConfig> {
 
     fn from_encoded(
         EncodedVoteResponse { vote, granted, last_log_id }: EncodedVoteResponse,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, InvalidRecord> {
         Ok(Self {
             vote: Encodable::from_encoded(vote)?,
             vote_granted: granted,
@@ -349,7 +361,9 @@ impl Encodable for TransferLeaderRequest<TypeConfig> {
         TransferRequest { from: self.from_leader().to_encoded(), to: *self.to_node_id(), last_log_id }
     }
 
-    fn from_encoded(TransferRequest { from, to, last_log_id }: TransferRequest) -> Result<Self, String> {
+    fn from_encoded(
+        TransferRequest { from, to, last_log_id }: TransferRequest,
+    ) -> Result<Self, InvalidRecord> {
         Ok(Self::new(Encodable::from_encoded(from)?, to, Encodable::from_encoded(last_log_id)?))
     }
 }
@@ -376,7 +390,7 @@ impl Encodable for TransferLeaderResponse<TypeConfig> {
         })
     }
 
-    fn from_encoded(encoded: Result<(), TransferFailure>) -> Result<Self, String> {
+    fn from_encoded(encoded: Result<(), TransferFailure>) -> Result<Self, InvalidRecord> {
         Ok(match encoded {
             Ok(()) => Ok(()),
             Err(TransferFailure::VoteChanged { expected, actual }) => Err(TransferLeaderError::VoteChanged {
@@ -401,7 +415,7 @@ impl Encodable for SnapshotResponse<TypeConfig> {
         self.vote.to_encoded()
     }
 
-    fn from_encoded(vote: Vote) -> Result<Self, String> {
+    fn from_encoded(vote: Vote) -> Result<Self, InvalidRecord> {
         Ok(Self::new(Encodable::from_encoded(vote)?))
     }
 }

@@ -54,7 +54,8 @@ fn encode<T: Encodable>(kind: u8, value: &T, out: &mut Vec<u8>) -> Result<(), Er
 
 fn decode<T: Encodable>(bytes: &[u8]) -> Result<T, Error> {
     let encoded = codec::decode(bytes, codec::MAX_BYTES)?;
-    T::from_encoded(encoded).map_err(|why| Error::Malformed { what: RECORD_DESCRIPTION, why })
+    T::from_encoded(encoded)
+        .map_err(|error| Error::Malformed { what: RECORD_DESCRIPTION, why: error.to_string() })
 }
 
 const RECORD_DESCRIPTION: &str = "a record of the log";
