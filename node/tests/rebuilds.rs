@@ -109,11 +109,15 @@ async fn job_that_may_deploy_is_rebuilt_only_on_request_and_after_its_review() {
     assert_eq!(team.cli("rebuild team/demo#1/token --any-node").await.code, 1);
 
     team.node.put("/v1/repos/team/demo/environments/live", json!({ "approval": true })).await;
+    // Nothing answers there, so a status would stay in the outbox.
+    let statuses = json!({ "forge": "gitea", "api_url": "http://127.0.0.1:1", "token": "t0ken" });
+    team.register("team/demo", json!({ "statuses": statuses })).await;
     let run = team.set("rebuild team/demo#1/live --any-node --with-secrets --no-wait").await;
     assert_eq!(team.node.get(&format!("/v1/jobs/{}.0", run.trim())).await.1["state"], "held");
     team.set(&format!("job approve {}.0", run.trim())).await;
     team.ended(run.trim()).await.is("protected_ref", "succeeded");
     assert!(team.node.store().state().groups.is_empty());
+    assert!(team.node.store().state().outbox.is_empty(), "the rebuild has made its commit pending");
     assert_has(&team.set("audit --action job.rebuild").await, &["secrets=true"]);
 }
 

@@ -661,6 +661,16 @@ fn commands_of_machines() -> Vec<Command> {
         domain::ReportImage { node: NodeId(1), image, report: domain::ImageReport::Built(built) }.into(),
         domain::RefreshImages.into(),
         domain::SetTime { to: Timestamp(7) }.into(),
+        domain::StartRerun {
+            id: RunId(1),
+            of: RunId(2),
+            scope: Some(RerunScope::Job(3)),
+            options: domain::RerunOptions { is_fresh: true, debug_seconds: Some(60) },
+            sender: "t".to_owned(),
+            is_from_forge: false,
+            key: "k".to_owned(),
+        }
+        .into(),
     ]
 }
 

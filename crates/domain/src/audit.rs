@@ -29,9 +29,9 @@ impl ClusterState {
             _ => None,
         };
         let subject = match (command, command.authority()) {
+            _ if let Some(rerun) = command.as_rerun() => Subject::Run(rerun.of),
             (Command::RemoveRepo(remove), _) => Subject::Repo(remove.id),
             (Command::UpdateLinkedRepo(update), _) => Subject::Repo(update.repo),
-            (Command::RerunFromForge(asked), _) => Subject::Run(asked.rerun.of),
             (Command::RecordJobSecrets(record), _) => Subject::Run(record.attempt.job.run),
             (_, Authority::Person(_, subject)) => subject,
             _ => Subject::Cluster,
@@ -87,7 +87,9 @@ impl ClusterState {
             Command::RecordRefusedSignIn(record) => {
                 Some(Actor { name: shorten(&record.name), address: record.address, ..Actor::default() })
             }
-            Command::RerunFromForge(asked) => named(asked.rerun.sender.clone()),
+            _ if let Some(rerun) = command.as_rerun().filter(|rerun| rerun.is_from_forge) => {
+                named(rerun.sender)
+            }
             Command::EnableRepo(enable) => named(format!("connection:{}", enable.connection)),
             Command::UpdateLinkedRepo(update) if update.facts.is_some() => {
                 named(format!("connection:{}", self.repo_links.get(&update.repo)?.connection))
@@ -120,15 +122,22 @@ impl ClusterState {
             C::PauseRun(pause) => ("run.pause", pause.run.to_string()),
             C::ResumeRun(resume) => ("run.resume", resume.run.to_string()),
             C::ApproveRun(approve) => ("run.approve", approve.run.to_string()),
-            C::Rerun(rerun) => ("run.rerun", rerun.of.to_string()),
-            C::RerunJobs(rerun) => ("run.rerun", rerun.of.to_string()),
-            C::RerunFresh(asked) => ("run.rerun", asked.rerun.of.to_string()),
-            C::RerunDebug(asked) => ("run.debug", asked.rerun.of.to_string()),
             C::ReleaseJob(release) => ("job.release", release.job.to_string()),
             C::EnterJob(enter) => {
                 ("job.shell", format!("{} {}", enter.attempt, enter.program.command.join(" ")))
             }
-            C::RerunFromForge(asked) => ("run.rerun", asked.rerun.of.to_string()),
+            C::StartRerun(_)
+            | C::Rerun(_)
+            | C::RerunJobs(_)
+            | C::RerunFresh(_)
+            | C::RerunDebug(_)
+            | C::RerunFromForge(_) => {
+                let rerun = command.as_rerun()?;
+                (
+                    if rerun.options.debug_seconds.is_some() { "run.debug" } else { "run.rerun" },
+                    rerun.of.to_string(),
+                )
+            }
             C::ReviewJob(review) => {
                 (if review.approve { "job.approve" } else { "job.reject" }, review.job.to_string())
             }

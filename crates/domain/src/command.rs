@@ -25,7 +25,7 @@ use crate::{
     ReportNotification, ReportPool, ReportStatus, Rerun, RerunDebug, RerunFresh, RerunFromForge, RerunJobs,
     Reseal, ResealShared, Reserve, ResumeRun, RetireMachine, ReviewJob, RevokeOwnToken, RevokeToken,
     RotateIdentityKey, RotateProvenanceKey, SealLogs, SetDrain, SetPublic, SetTime, SignIn, SinceFormat,
-    SubmitRun, SwitchEdition, Tick, Timestamp, TokenId, Unplace, UpdateLinkedRepo, UseCache,
+    StartRerun, SubmitRun, SwitchEdition, Tick, Timestamp, TokenId, Unplace, UpdateLinkedRepo, UseCache,
 };
 
 /// A Raft log entry: a command and the time it was proposed. `apply` advances the replicated time to `at`,
@@ -169,7 +169,7 @@ commands! {
             ReplaceSegments, RebuildJob, CreateWorkerToken, LinkWorker, RemoveWorker, PutPool, RemovePool, AddMachines,
             RetireMachine, ForgetMachine, ReportPool,
         }
-        FOURTH { SwitchEdition, ReportImage, RefreshImages, CreateLocalToken, ReportBackups, SetTime, }
+        FOURTH { SwitchEdition, ReportImage, RefreshImages, CreateLocalToken, ReportBackups, SetTime, StartRerun, }
     }
 }
 

@@ -24,6 +24,7 @@ mod ownership;
 mod permissions;
 mod plan;
 mod planted_bugs;
+mod purpose;
 mod query;
 mod queue;
 mod release;
@@ -61,6 +62,7 @@ pub use permissions::Permissions;
 pub use plan::{Demand, Growth, Plan, Planner, PoolDemand, Scaler, machine_name};
 #[cfg(feature = "test-faults")]
 pub use planted_bugs::{plant as plant_bugs, plant_divergence};
+pub use purpose::{RerunOptions, RunPurpose};
 pub use query::JobCounts;
 pub use queue::{
     Allowance, Amount, DEFAULT_POOL, Explanation, Expression, ExpressionError, JobCount, LimitKind, Limits,

@@ -28,7 +28,7 @@ fn successful_job_gets_one_builder_at_a_time() {
     assert_eq!(miss(&mut cluster, 1, Outcome::Failed), None);
     let builder = miss(&mut cluster, 2, Outcome::Succeeded).expect("a builder");
     assert_eq!(cluster.outcome(2), Some(Outcome::Succeeded), "the run does not wait for its builder");
-    assert_eq!(cluster.state.snapshot_origin(builder.run), Some(job(2, 0)));
+    assert_eq!(cluster.state.purpose(builder.run).snapshot_origin(), Some(job(2, 0)));
     assert_eq!(cluster.state.jobs.get(&builder).map(|job| job.priority), Some(-100));
     assert_eq!(miss(&mut cluster, 3, Outcome::Succeeded), None);
     cluster.finish(builder, Outcome::Failed);

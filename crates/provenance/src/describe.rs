@@ -17,7 +17,7 @@ pub(crate) fn predicate(state: &ClusterState, id: AttemptId) -> Option<Predicate
         state.contexts.get(&id.job).and_then(|own| serde_json::from_str(own).ok()).unwrap_or_default();
     let (repo, (git_ref, commit)) =
         (run.repo.and_then(|repo| state.repos.get(&repo)), run.event.ref_and_commit());
-    let rebuilt = state.rebuild_origins.get(&id.job.run);
+    let rebuilt = state.purpose(id.job.run).rebuild_origin();
     let first_run = rebuilt.map_or(id.job.run, |origin| origin.job.run);
     let external_parameters = ExternalParameters {
         repository: repo.map(|repo| repo.name.to_string()).unwrap_or_default(),
@@ -46,7 +46,7 @@ pub(crate) fn predicate(state: &ClusterState, id: AttemptId) -> Option<Predicate
         trial: run.event.is_trial(),
         shell_opened: state.was_any_job_entered(first_run),
         dependencies_omitted: materials.is_incomplete,
-        rebuild_of: rebuilt.map(ToString::to_string),
+        rebuild_of: rebuilt.as_ref().map(ToString::to_string),
         reproduction: None,
     };
     // The run's list also has the workflows that it calls from other repositories.

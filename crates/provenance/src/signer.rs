@@ -78,7 +78,7 @@ impl<'a> Signer<'a> {
     ) -> io::Result<Option<FileCounts>> {
         let state = self.state;
         let succeeded = state.attempts.get(&id).filter(|one| one.outcome == Some(Outcome::Succeeded));
-        let Some(&origin) = succeeded.and(state.rebuild_origins.get(&id.job.run)) else { return Ok(None) };
+        let Some(origin) = succeeded.and(state.purpose(id.job.run).rebuild_origin()) else { return Ok(None) };
         let (originals, mut counts, mut reproduced) =
             (files::artifacts_of(state, origin), FileCounts::default(), Vec::new());
         for name in files::base_names(&originals) {

@@ -116,7 +116,7 @@ const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (", env!("TROUPE_COMM
 /// Help heading for the options that every command accepts. They are listed after the command's own options.
 const GLOBAL_OPTIONS: &str = "Global options";
 
-/// Run builds on a cluster of identical nodes.
+/// Run builds on a cluster of identical peers, with optional workers.
 #[derive(Debug, Parser)]
 #[command(name = "troupe", bin_name = "troupe", version = VERSION, arg_required_else_help = true)]
 pub struct Cli {

@@ -127,7 +127,7 @@ impl Default for Cluster {
 #[serde(default, deny_unknown_fields)]
 pub struct Secrets {
     /// File with one key per line, each 32 bytes in base64 or hexadecimal (`openssl rand -base64 32`). The
-    /// first key encrypts new secrets, and all keys are used for decryption. Use the same file on all nodes.
+    /// first key encrypts new secrets, and all keys are used for decryption. Use the same file on all peers.
     /// Without this file, no repository can be registered.
     pub key_file: PathBuf,
 }

@@ -96,7 +96,7 @@ pub(crate) struct EarlierJobs<'a>(HashMap<&'a str, Vec<(JobId, &'a Job)>>);
 
 impl<'a> EarlierJobs<'a> {
     pub(crate) fn of(state: &'a ClusterState, id: RunId, run: &Run) -> Self {
-        let is_side_run = |id| state.side_run_origin(id).is_some();
+        let is_side_run = |id| state.purpose(id).is_side_run();
         let earlier = state.runs_of(run.repo, Bound::Excluded(id)).take(SEARCHED_RUNS);
         let earlier = earlier
             .filter(|(other, record)| record.path == run.path && is_side_run(*other) == is_side_run(id));

@@ -61,7 +61,7 @@ pub(crate) fn document(operations: &[&Declaration]) -> Value {
         "info": {
             "title": "Troupe",
             "version": env!("CARGO_PKG_VERSION"),
-            "summary": "A build cluster of identical nodes.",
+            "summary": "A build cluster of identical peers, with optional workers.",
             "description": DESCRIPTION,
             "license": { "name": env!("CARGO_PKG_LICENSE"), "identifier": env!("CARGO_PKG_LICENSE") },
         },

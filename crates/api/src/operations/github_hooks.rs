@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use connections::github_app::{self, RerunRequest, RerunTarget};
-use domain::{ConnectionKind, JobId, Reply, RepoId, Rerun, RerunFromForge, RerunScope, RunId};
+use domain::{ConnectionKind, JobId, Reply, RepoId, RerunOptions, RerunScope, RunId, StartRerun};
 use expansion::clock::now;
 use forge::{Forge, Webhook};
 
@@ -76,7 +76,15 @@ async fn run_again(api: &Api, repo: RepoId, request: RerunRequest, key: String) 
     let RerunRequest { target, sender } = request;
     let command = |of, key, scope| {
         let id = RunId::from_parts(now(), rand::random());
-        RerunFromForge { rerun: Rerun { id, of, sender: sender.clone(), key }, scope }
+        StartRerun {
+            id,
+            of,
+            scope,
+            options: RerunOptions::default(),
+            sender: sender.clone(),
+            is_from_forge: true,
+            key,
+        }
     };
     let commands = match target {
         RerunTarget::Check { external_id } => {
@@ -111,8 +119,8 @@ async fn run_again(api: &Api, repo: RepoId, request: RerunRequest, key: String) 
     first_problem.map_or_else(|| Ok(format!("it started the {noun} {}", started.join(", "))), Err)
 }
 
-async fn start_rerun(api: &Api, command: RerunFromForge) -> Result<RunId, Problem> {
-    match api.store.propose(command.into()).await?.reply {
+async fn start_rerun(api: &Api, command: StartRerun) -> Result<RunId, Problem> {
+    match api.store.propose(command.for_release(api.store.state().release)).await?.reply {
         Reply::Run { id, .. } => Ok(id),
         other => Err(Problem::unexpected_reply(other)),
     }

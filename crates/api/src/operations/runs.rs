@@ -3,8 +3,8 @@
 use std::convert::Infallible;
 
 use domain::{
-    Action, Command, Container, JobSpec, NewJob, NewRun, Release, Reply, RerunJobs, RerunScope, Resources,
-    RunId, SpecBytes, StepSpec, limits,
+    Action, Command, Container, JobSpec, NewJob, NewRun, Release, Reply, RerunOptions, RerunScope, Resources,
+    RunId, SpecBytes, StartRerun, StepSpec, limits,
 };
 use expansion::clock::now;
 use sha2::{Digest, Sha256};
@@ -303,17 +303,14 @@ async fn rerun_run(call: &Call<'_, RerunRun>) -> Result<CreatedRun, Problem> {
     let id = RunId::from_parts(now(), rand::random());
     let is_fresh = call.request.choice("setup", &RERUN_SETUP)?.is_some();
     let keep_seconds = call.request.param("keep_seconds")?;
-    let command = match scope {
-        _ if call.request.param("debug")?.unwrap_or(false) => {
-            let keep_seconds = keep_seconds.unwrap_or(limits::DEFAULT_KEEP_SECONDS);
-            domain::RerunDebug { rerun: domain::Rerun { id, of, sender, key }, scope, is_fresh, keep_seconds }
-                .into()
-        }
-        _ if keep_seconds.is_some() => return Err(Problem::invalid("keep_seconds", "needs debug=true")),
-        _ if is_fresh => domain::RerunFresh { rerun: domain::Rerun { id, of, sender, key }, scope }.into(),
-        None => Command::from(domain::Rerun { id, of, sender, key }),
-        Some(scope) => RerunJobs { id, of, scope, sender, key }.into(),
+    let debug_seconds = match call.request.param("debug")?.unwrap_or(false) {
+        true => keep_seconds.or(Some(limits::DEFAULT_KEEP_SECONDS)),
+        false if keep_seconds.is_some() => return Err(Problem::invalid("keep_seconds", "needs debug=true")),
+        false => None,
     };
+    let options = RerunOptions { is_fresh, debug_seconds };
+    let rerun = StartRerun { id, of, scope, options, sender, is_from_forge: false, key };
+    let command = rerun.for_release(call.api.store.state().release);
     created_run(call.propose_and_apply(command).await?)
 }
 

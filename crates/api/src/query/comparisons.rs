@@ -57,7 +57,7 @@ impl Queries {
                 && !other.event.is_trial()
                 && (&other.path, &other.event.git_ref) == (&run.path, &run.event.git_ref)
         };
-        let repeated = self.state.side_run_origin(id).map(|job| job.run).or(run.rerun_of);
+        let repeated = self.state.purpose(id).repeated_job().map(|job| job.run).or(run.rerun_of);
         repeated.or_else(|| Some(self.runs(Some(run.repo?)).find(|(_, other)| is_previous(other))?.0))
     }
 

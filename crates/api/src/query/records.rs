@@ -274,7 +274,7 @@ impl Queries {
         only: Option<RepoId>,
         end: Bound<RunId>,
     ) -> Box<dyn Iterator<Item = (RunId, Option<&Run>)> + Send + '_> {
-        let is_listed = |id| self.state.side_run_origin(id).is_none();
+        let is_listed = |id| !self.state.purpose(id).is_side_run();
         let repos = match only {
             Some(repo) => vec![repo],
             None if self.can_see(Subject::AdHocJobs) => {
@@ -303,7 +303,7 @@ impl Queries {
     }
 
     pub fn is_side_run(&self, id: RunId) -> bool {
-        self.state.side_run_origin(id).is_some()
+        self.state.purpose(id).is_side_run()
     }
 
     pub fn is_paused(&self, id: RunId) -> bool {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use containers::ContainerRole;
 use domain::{
     Action, AttemptId, BuiltinAction, ClusterState, DockerAccess, Event, JobId, JobSpec, Material,
-    MaterialKind, Repo, RepoId, Resource, Variables, VolumeScope,
+    MaterialKind, Repo, RepoId, Resource, RunPurpose, Variables, VolumeScope,
 };
 use expansion::contexts::identity_claims;
 use expansion::contexts::{self, JobFacts, environment};
@@ -101,15 +101,18 @@ impl JobInputs {
         secrets_to_mask: &mut Vec<String>,
     ) -> Result<Self, String> {
         let state = node.replica.state();
-        // An attempt that builds a snapshot sees the contexts of the job whose set-up it repeats.
-        let (own_attempt, origin) = (attempt, state.snapshot_origin(attempt.job.run));
-        let (attempt, is_builder) =
-            (AttemptId { job: origin.unwrap_or(attempt.job), ..attempt }, origin.is_some());
-        // So does a rebuild.
-        let rebuilt = state.rebuild_origins.get(&own_attempt.job.run).copied();
-        let (attempt, is_rebuild) = (rebuilt.unwrap_or(attempt), rebuilt.is_some());
-        let keep =
-            state.debug_runs.get(&own_attempt.job.run).map(|seconds| Duration::from_secs((*seconds).into()));
+        let own_attempt = attempt;
+        let purpose = state.purpose(own_attempt.job.run);
+        // A side run sees the contexts of the job that it repeats.
+        let attempt = match purpose {
+            RunPurpose::Build | RunPurpose::Trial => own_attempt,
+            RunPurpose::Snapshot(job) => AttemptId { job, ..own_attempt },
+            RunPurpose::Rebuild(original) => original,
+        };
+        let is_builder = purpose.snapshot_origin().is_some();
+        let is_rebuild = purpose.rebuild_origin().is_some();
+        let debug_seconds = state.rerun_options(own_attempt.job.run).debug_seconds;
+        let keep = debug_seconds.map(|seconds| Duration::from_secs(seconds.into()));
         let unknown = || format!("job {} is not in this node's state", attempt.job);
         let job = state.jobs.get(&attempt.job).ok_or_else(unknown)?;
         let run = state.runs.get(&attempt.job.run).ok_or_else(unknown)?;

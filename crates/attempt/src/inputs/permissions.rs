@@ -19,7 +19,7 @@ pub(crate) struct JobPermissions {
 impl JobPermissions {
     /// A job that builds a snapshot has none.
     pub(crate) fn of(state: &ClusterState, job: JobId) -> Self {
-        let run = state.runs.get(&job.run).filter(|_| state.snapshot_origin(job.run).is_none());
+        let run = state.runs.get(&job.run).filter(|_| state.purpose(job.run).may_get_credentials());
         let Some((run, repo)) = run.and_then(|run| Some((run, state.repos.get(&run.repo?)?))) else {
             return Self::default();
         };

@@ -37,7 +37,7 @@ fn open(node: &NodeServices, state: &ClusterState, job: JobId) -> JobSecrets {
 fn origin(state: &ClusterState, job: JobId) -> Option<(RepoId, &Event)> {
     let run = state.runs.get(&job.run).filter(|run| run.event.may_use(Resource::Secrets))?;
     let repo = run.repo.filter(|repo| state.repos.contains(repo))?;
-    let gets_secrets = state.snapshot_origin(job.run).is_none()
+    let gets_secrets = state.purpose(job.run).may_get_credentials()
         && !state.is_rebuild_without_secrets(job.run)
         && codec::job_spec::<JobSpec>(state, job).ok()??.expressions;
     gets_secrets.then_some((repo, &*run.event))

@@ -77,7 +77,7 @@ pub(crate) async fn revoke(node: &NodeServices, root: &Path) {
 fn token_request(node: &NodeServices, attempt: AttemptId) -> Option<(&App, String, Permissions)> {
     let (app, state) = (node.github_app.get()?, node.replica.state());
     let run =
-        state.runs.get(&attempt.job.run).filter(|_| state.snapshot_origin(attempt.job.run).is_none())?;
+        state.runs.get(&attempt.job.run).filter(|_| state.purpose(attempt.job.run).may_get_credentials())?;
     let repo = state.repos.get(&run.repo?).filter(|repo| app.serves(repo))?;
     Some((app, urls::repository_name(repo), JobPermissions::of(&state, attempt.job).granted))
 }

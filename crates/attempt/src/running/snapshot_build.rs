@@ -83,7 +83,7 @@ async fn build(running: &RunningAttempt, id: &ContainerId) -> Result<u64, String
     }
     node.spares.expect(Recipe::Snapshot {
         repo: access.repo(),
-        origin: state.snapshot_origin(job.run),
+        origin: state.purpose(job.run).snapshot_origin(),
         blob: files,
         layer_offset,
         base_image,
@@ -93,7 +93,7 @@ async fn build(running: &RunningAttempt, id: &ContainerId) -> Result<u64, String
 
 /// Returns how long the set-up took in the job that asked for the snapshot. A traced one is slower.
 fn origin_millis(state: &ClusterState, builder: RunId) -> Option<u32> {
-    let (_, attempt) = state.attempts_of(state.snapshot_origin(builder)?).last()?;
+    let (_, attempt) = state.attempts_of(state.purpose(builder).snapshot_origin()?).last()?;
     Some(attempt.details.as_ref()?.setup.as_ref()?.millis)
 }
 

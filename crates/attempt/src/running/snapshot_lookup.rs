@@ -50,7 +50,7 @@ pub(super) async fn decide(running: &mut RunningAttempt) -> Result<Option<String
     let checked = steps.clone().and_then(|steps| check_eligible(running, &state).map(|()| steps));
     let found = match checked {
         Err(why) => Err((why, None)),
-        Ok(_) if state.fresh_runs.contains(&job.run) => {
+        Ok(_) if state.rerun_options(job.run).is_fresh => {
             Err(("the rerun is fresh".to_owned(), builder_id(&state, job)))
         }
         Ok(steps) => {
@@ -241,7 +241,7 @@ impl Lookup<'_> {
         let _pinned = node.pinned_images.pin(&image);
         let (trash, earlier) = (Arc::clone(&node.trash), trees.clone());
         blocking(move || trash.discard([&earlier])).await.map_err(|error| error.to_string())?;
-        let origin = node.replica.state().snapshot_origin(builder);
+        let origin = node.replica.state().purpose(builder).snapshot_origin();
         let recipe = Recipe::Snapshot { repo, origin, blob: *blob, layer_offset: *layer_offset, base_image };
         if node.spares.take(recipe, trees.clone(), Again::Likely).await.is_none() {
             files::unpack_trees(node, *blob, trees).await?;

@@ -3,46 +3,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{ApplyCommand, ApplyContext, ApplyResult, Rerun, RerunScope, invalid, not_found, wrong_state};
-use crate::limits::MAX_KEEP_SECONDS;
+use super::{ApplyCommand, ApplyContext, ApplyResult, not_found, wrong_state};
 use crate::{
     AttemptId, Authority, Fence, JobChange, JobId, KeptAttempt, NodeId, Reply, Right, Subject, Timestamp,
 };
-
-/// Reruns a run or some of its jobs with debug logging, and keeps those that fail.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RerunDebug {
-    pub rerun: Rerun,
-    /// None runs all jobs again.
-    pub scope: Option<RerunScope>,
-    /// Whether the jobs ignore snapshots of their set-ups.
-    pub is_fresh: bool,
-    pub keep_seconds: u32,
-}
-
-impl ApplyCommand for RerunDebug {
-    const ADDS_WORK: bool = true;
-
-    fn authority(&self) -> Authority {
-        self.rerun.authority()
-    }
-
-    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
-        if !(1..=MAX_KEEP_SECONDS).contains(&self.keep_seconds) {
-            let why = format!("expected 1 to {MAX_KEEP_SECONDS} ({} hours)", MAX_KEEP_SECONDS / 3600);
-            return Err(invalid("keep_seconds", why));
-        }
-        let Rerun { id, of, sender, key } = &self.rerun;
-        let reply = context.rerun_once(*id, *of, self.scope, sender, key)?;
-        if let Reply::Run { id, duplicate: false, .. } = reply {
-            context.state.debug_runs.insert(id, self.keep_seconds);
-            if self.is_fresh {
-                context.state.fresh_runs.insert(id, ());
-            }
-        }
-        Ok(reply)
-    }
-}
 
 /// Reports that an attempt of such a run has failed, and that its node keeps it. A repeated report adds no time.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,7 +25,8 @@ impl ApplyCommand for KeepAttempt {
         let Self { attempt, fence, node } = *self;
         context.check_open(attempt, fence, node)?;
         let run = attempt.job.run;
-        let seconds = *context.state.debug_runs.get(&run).ok_or_else(|| not_found("debug run", run))?;
+        let seconds =
+            context.state.rerun_options(run).debug_seconds.ok_or_else(|| not_found("debug run", run))?;
         if !context.state.kept_attempts.contains(&attempt) {
             let until = Timestamp(context.state.now.0 + u64::from(seconds) * 1000);
             context.state.kept_attempts.insert(attempt, KeptAttempt { until, is_released: false });

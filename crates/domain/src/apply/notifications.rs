@@ -44,7 +44,7 @@ impl ApplyCommand for ReportNotification {
 impl ApplyContext<'_> {
     /// Queues a message for each rule that matches the finished run.
     pub(super) fn notify(&mut self, id: RunId, run: &Run, outcome: Outcome) {
-        let Some(repo) = run.repo.filter(|_| self.has_release_0_2() && !run.event.is_trial()) else { return };
+        let Some(repo) = run.repo.filter(|_| self.has_release_0_2()) else { return };
         let Some(name) = self.state.repos.get(&repo).map(|repo| repo.name.clone()) else { return };
         let failed = outcome.is_failure();
         // A cancelled or skipped run says nothing about the code.

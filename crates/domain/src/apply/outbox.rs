@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult, not_found};
 use crate::{
-    Authority, ClusterState, ContactKind, Effect, Fence, JobId, Outcome, PendingStatus, RefusedStatus, Reply,
-    Repo, RepoId, RunId,
+    Authority, ClusterState, ContactKind, Effect, Fence, JobId, Outcome, PendingStatus, RefusedStatus,
+    Release, Reply, Repo, RepoId, RunId,
 };
 
 /// Maximum stored length of a forge's error message.
@@ -101,17 +101,17 @@ impl ApplyCommand for JobStatusSent {
 }
 
 impl ClusterState {
-    fn repo_for_status(&self, run: RunId) -> Option<&Repo> {
-        self.repos.get(&self.runs.get(&run).filter(|run| !run.event.is_trial())?.repo?)
+    /// Returns the run's repository, if that reports statuses.
+    fn repo_with_statuses(&self, run: RunId) -> Option<&Repo> {
+        self.repos.get(&self.repo_of(run)?).filter(|repo| repo.access.status.is_some())
     }
 }
 
 impl ApplyContext<'_> {
     /// Puts the job's commit status in the outbox, if its repository reports statuses for jobs.
     pub(super) fn queue_job_status(&mut self, id: JobId) {
-        let repo = self.state.repo_for_status(id.run);
-        if repo.is_some_and(|repo| repo.checks.has_job_statuses && repo.access.status.is_some())
-            && self.state.side_run_origin(id.run).is_none()
+        if self.state.repo_with_statuses(id.run).is_some_and(|repo| repo.checks.has_job_statuses)
+            && self.state.purpose(id.run).reports_result()
         {
             self.state.job_outbox.insert(id, self.fence);
             if self.effects.last() != Some(&Effect::WakeOutbox) {
@@ -123,8 +123,13 @@ impl ApplyContext<'_> {
     /// Puts the run's commit status in the outbox, if its repository reports statuses. Replaces an older
     /// status of the run.
     pub(super) fn queue_run_status(&mut self, run: RunId, outcome: Option<Outcome>) {
-        let repo = self.state.repo_for_status(run);
-        if repo.is_some_and(|repo| repo.access.status.is_some()) {
+        let is_reported = if self.state.release >= Release::FOURTH {
+            self.state.purpose(run).reports_result()
+        } else {
+            // Nodes of release 0.3 also report a rebuild that waits for a review, and all nodes must do the same.
+            self.state.runs.get(&run).is_some_and(|run| !run.event.is_trial())
+        };
+        if is_reported && self.state.repo_with_statuses(run).is_some() {
             self.state
                 .outbox
                 .insert(run, PendingStatus { run, outcome, at: self.state.now, fence: self.fence });

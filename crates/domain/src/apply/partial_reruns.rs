@@ -3,38 +3,9 @@
 //! The new run gets its own records for the reused jobs, and shares their log and artifact blobs. Readers
 //! therefore need no special case for reruns, and retention may remove the old run.
 
-use serde::{Deserialize, Serialize};
-
+use super::ApplyContext;
 use super::rerun_plan::{RerunAction, RerunScope};
-use super::{ApplyCommand, ApplyContext, ApplyResult};
-use crate::{
-    AttemptId, Authority, ClusterState, FirstRun, Job, JobChange, JobId, Right, RunId, Subject, Table,
-};
-
-/// Runs the chosen jobs again, and all jobs that depend on them.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RerunJobs {
-    /// Id of the new run.
-    pub id: RunId,
-    /// The run to repeat. Must be finished.
-    pub of: RunId,
-    pub scope: RerunScope,
-    pub sender: String,
-    /// `Idempotency-Key`, scoped by the token's id. Empty if there is none.
-    pub key: String,
-}
-
-impl ApplyCommand for RerunJobs {
-    const ADDS_WORK: bool = true;
-
-    fn authority(&self) -> Authority {
-        Authority::Person(Right::Submit, Subject::Run(self.of))
-    }
-
-    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
-        context.rerun_once(self.id, self.of, Some(self.scope), &self.sender, &self.key)
-    }
-}
+use crate::{AttemptId, ClusterState, FirstRun, Job, JobChange, JobId, RunId, Table};
 
 impl ApplyContext<'_> {
     /// Gives a rerun the id and number that the jobs of the original run saw.

@@ -162,7 +162,7 @@ impl ApplyContext<'_> {
         self.state.paused_runs.remove(&id);
         self.state.unapproved.remove(&id);
         self.record_change(ChangeSubject::Run { run: id, repo: run.repo, how: RunChange::Finished(outcome) });
-        if self.state.side_run_origin(id).is_none() {
+        if self.state.purpose(id).reports_result() {
             self.notify(id, &run, outcome);
             self.queue_run_status(id, Some(outcome));
             self.trigger_workflow_runs(id, Some(outcome));

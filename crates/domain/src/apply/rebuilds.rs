@@ -163,7 +163,7 @@ impl ApplyContext<'_> {
     }
 
     pub(super) fn conclude_rebuild(&mut self, run: RunId, files: FileCounts) {
-        if let Some(origin) = self.state.rebuild_origins.get(&run).copied() {
+        if let Some(origin) = self.state.purpose(run).rebuild_origin() {
             self.state.rebuilds.update(&(origin, run), |rebuild| rebuild.files = Some(files));
         }
     }
@@ -177,7 +177,7 @@ impl ClusterState {
             self.runs.get(&id.run).zip(self.jobs.get(&id)).ok_or_else(|| not_found("job", id))?;
         let attempt = job.attempt_id(id);
         let why = match job.outcome() {
-            _ if self.side_run_origin(id.run).is_some() => "it only repeats another job; rebuild that one",
+            _ if self.purpose(id.run).is_side_run() => "it only repeats another job; rebuild that one",
             _ if run.repo.is_some_and(|repo| !self.repos.contains(&repo)) => "its repository was removed",
             None => "it has not finished",
             Some(outcome) if outcome != Outcome::Succeeded => "it has not succeeded",
@@ -227,7 +227,7 @@ impl ClusterState {
     /// Returns the attempt that a run rebuilds, and the record of the rebuild.
     #[must_use]
     pub fn rebuild(&self, run: RunId) -> Option<(AttemptId, Rebuild)> {
-        let origin = *self.rebuild_origins.get(&run)?;
+        let origin = self.purpose(run).rebuild_origin()?;
         Some((origin, *self.rebuilds.get(&(origin, run))?))
     }
 
@@ -240,7 +240,7 @@ impl ClusterState {
     /// Returns what a run must use, if it is a rebuild.
     #[must_use]
     pub fn pinned_materials(&self, run: RunId) -> Option<&Materials> {
-        self.materials(*self.rebuild_origins.get(&run)?)
+        self.materials(self.purpose(run).rebuild_origin()?)
     }
 
     #[must_use]
@@ -251,7 +251,7 @@ impl ClusterState {
     /// Returns the artifacts that the attempt which this run rebuilds has downloaded from other jobs of its run.
     #[must_use]
     pub fn rebuild_inputs(&self, run: RunId) -> BTreeMap<&str, (AttemptId, &ArtifactEntry)> {
-        self.rebuild_origins.get(&run).map(|origin| self.inputs_of(*origin)).unwrap_or_default()
+        self.purpose(run).rebuild_origin().map(|origin| self.inputs_of(origin)).unwrap_or_default()
     }
 
     fn inputs_of(&self, attempt: AttemptId) -> BTreeMap<&str, (AttemptId, &ArtifactEntry)> {

@@ -9,76 +9,50 @@ use super::runs::{RerunSource, RunOrigin};
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found, wrong_state};
 use crate::{
     Authority, ClusterState, Condition, Job, JobForm, JobId, KeyTarget, NewJob, NewRun, Refusal, Release,
-    Reply, Right, Run, RunId, SinceFormat, SpecBytes, Subject, limits,
+    Reply, RerunOptions, Right, Run, RunId, RunPurpose, SinceFormat, SpecBytes, Subject, limits,
 };
 
-/// Runs the same jobs again as a new run.
+/// Runs all or some jobs of a finished run again, as a new run. Propose it through [`Self::for_release`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Rerun {
+pub struct StartRerun {
     /// Id of the new run.
     pub id: RunId,
-    /// The run to repeat. Must be finished.
+    /// The run to repeat.
     pub of: RunId,
+    /// The jobs to run again, with all that depend on them. None runs all jobs again.
+    pub scope: Option<RerunScope>,
+    pub options: RerunOptions,
     pub sender: String,
+    /// Whether somebody pressed the button of a check in the forge, which shows it only to people who may push.
+    pub is_from_forge: bool,
     /// `Idempotency-Key`, scoped by the token's id. Empty if there is none.
     pub key: String,
 }
 
-impl ApplyCommand for Rerun {
+impl ApplyCommand for StartRerun {
     const ADDS_WORK: bool = true;
 
     fn authority(&self) -> Authority {
-        Authority::Person(Right::Submit, Subject::Run(self.of))
+        // The node that received the forge's webhook has verified its signature.
+        if self.is_from_forge {
+            Authority::Member
+        } else {
+            Authority::Person(Right::Submit, Subject::Run(self.of))
+        }
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
-        context.rerun_once(self.id, self.of, None, &self.sender, &self.key)
-    }
-}
-
-/// Reruns a run because somebody pressed the button of its check in the forge. The forge shows the button only
-/// to people who may push.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RerunFromForge {
-    pub rerun: Rerun,
-    /// None runs all jobs again.
-    pub scope: Option<RerunScope>,
-}
-
-impl ApplyCommand for RerunFromForge {
-    const ADDS_WORK: bool = true;
-
-    fn authority(&self) -> Authority {
-        // The node that received the webhook has verified its signature.
-        Authority::Member
-    }
-
-    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
-        let Rerun { id, of, sender, key } = &self.rerun;
-        context.rerun_once(*id, *of, self.scope, sender, key)
-    }
-}
-
-/// Reruns a run or some of its jobs, without snapshots of their set-ups.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RerunFresh {
-    pub rerun: Rerun,
-    /// None runs all jobs again.
-    pub scope: Option<RerunScope>,
-}
-
-impl ApplyCommand for RerunFresh {
-    const ADDS_WORK: bool = true;
-
-    fn authority(&self) -> Authority {
-        self.rerun.authority()
-    }
-
-    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
-        let Rerun { id, of, sender, key } = &self.rerun;
-        let reply = context.rerun_once(*id, *of, self.scope, sender, key)?;
+        if self
+            .options
+            .debug_seconds
+            .is_some_and(|seconds| !(1..=limits::MAX_KEEP_SECONDS).contains(&seconds))
+        {
+            let most = limits::MAX_KEEP_SECONDS;
+            return Err(invalid("keep_seconds", format!("expected 1 to {most} ({} hours)", most / 3600)));
+        }
+        let reply = context.rerun_once(self)?;
         if let Reply::Run { id, duplicate: false, .. } = reply {
-            context.state.fresh_runs.insert(id, ());
+            context.state.set_rerun_options(id, self.options);
         }
         Ok(reply)
     }
@@ -93,16 +67,13 @@ impl ClusterState {
             let state = if run.jobs == 0 { "without jobs (push again)" } else { "not finished" };
             return Err(wrong_state(format!("run {id}"), state, "running it again"));
         }
-        if self.snapshot_origin(id).is_some() {
-            let state = "the build of a snapshot (rerun its job with --fresh)";
+        let side_run = match self.purpose(id) {
+            RunPurpose::Snapshot(_) => Some("the build of a snapshot (rerun its job with --fresh)"),
+            RunPurpose::Rebuild(_) => Some("a rebuild (use `troupe rebuild` again)"),
+            RunPurpose::Build | RunPurpose::Trial => None,
+        };
+        if let Some(state) = side_run {
             return Err(wrong_state(format!("run {id}"), state, "running it again"));
-        }
-        if self.rebuild_origins.contains(&id) {
-            return Err(wrong_state(
-                format!("run {id}"),
-                "a rebuild (use `troupe rebuild` again)",
-                "running it again",
-            ));
         }
         if self.release >= Release::THIRD && run.repo.is_some_and(|repo| !self.repos.contains(&repo)) {
             let state = "of a repository that was removed, or replaced by another source";
@@ -113,15 +84,9 @@ impl ClusterState {
 }
 
 impl ApplyContext<'_> {
-    /// Reruns a run, at most once per idempotency key. If `scope` is None, all jobs run again.
-    pub(super) fn rerun_once(
-        &mut self,
-        id: RunId,
-        of: RunId,
-        scope: Option<RerunScope>,
-        sender: &str,
-        key: &str,
-    ) -> ApplyResult {
+    /// Reruns a run, at most once per idempotency key.
+    fn rerun_once(&mut self, request: &StartRerun) -> ApplyResult {
+        let StartRerun { id, of, scope, ref sender, ref key, .. } = *request;
         if key.is_empty() {
             return self.rerun(id, of, scope, sender);
         }

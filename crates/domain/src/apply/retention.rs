@@ -47,7 +47,7 @@ impl ApplyContext<'_> {
         for attempt in Vec::from_iter(jobs.flat_map(|job| self.state.attempts_of(job)).map(|(id, _)| *id)) {
             self.release_blobs_of(attempt);
         }
-        if let Some(origin) = self.state.rebuild_origins.get(&id).copied() {
+        if let Some(origin) = self.state.purpose(id).rebuild_origin() {
             self.state.rebuilds.remove(&(origin, id));
         }
         self.state.remove_records_of(Owner::Run(id));

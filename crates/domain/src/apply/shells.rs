@@ -8,7 +8,7 @@ use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found, wrong_s
 use crate::limits::{MAX_SHELL_COMMAND_BYTES, MAX_SHELLS};
 use crate::{
     AttemptId, Authority, ClusterState, JobChange, JobId, JobState, Refusal, Reply, RepoId, Resource, Right,
-    Run, RunId, SecretLimits, Shell, ShellId, ShellProgram, Subject,
+    Run, RunId, RunPurpose, SecretLimits, Shell, ShellId, ShellProgram, Subject,
 };
 
 const MAX_TERMINAL_KIND_BYTES: usize = 64;
@@ -123,7 +123,7 @@ impl ClusterState {
     pub fn may_install_tools(&self, attempt: AttemptId) -> bool {
         let run = attempt.job.run;
         self.runs.get(&run).is_some_and(|run| run.event.may_use(Resource::InstalledTools))
-            && !self.debug_runs.contains(&run)
+            && self.rerun_options(run).debug_seconds.is_none()
             && !self.was_entered(attempt)
     }
 
@@ -171,8 +171,12 @@ impl ClusterState {
         let job = self.jobs.get(&id).ok_or_else(|| not_found("job", id))?;
         let state = match job.state {
             JobState::Running if job.attempts != attempt.number => "in another attempt".to_owned(),
-            JobState::Running if self.snapshot_origin(id.run).is_some() => "building a snapshot".to_owned(),
-            JobState::Running if self.rebuild_origins.contains(&id.run) => "a rebuild".to_owned(),
+            JobState::Running if matches!(self.purpose(id.run), RunPurpose::Snapshot(_)) => {
+                "building a snapshot".to_owned()
+            }
+            JobState::Running if matches!(self.purpose(id.run), RunPurpose::Rebuild(_)) => {
+                "a rebuild".to_owned()
+            }
             JobState::Running if self.paused_runs.contains(&id.run) => "paused".to_owned(),
             JobState::Running if self.shells_of(attempt).count() >= MAX_SHELLS => {
                 format!("at its limit of {MAX_SHELLS} shells")

@@ -4,17 +4,7 @@
 use std::sync::Arc;
 
 use super::ApplyContext;
-use crate::{
-    ClusterState, Condition, Job, JobChange, JobDefinition, JobId, Retry, Run, RunChange, RunId, RunKind,
-};
-
-impl ClusterState {
-    /// Returns the job that a side run repeats.
-    #[must_use]
-    pub fn side_run_origin(&self, run: RunId) -> Option<JobId> {
-        self.snapshot_origin(run).or_else(|| Some(self.rebuild_origins.get(&run)?.job))
-    }
-}
+use crate::{Condition, Job, JobChange, JobDefinition, JobId, Retry, Run, RunChange, RunId, RunKind};
 
 pub(super) fn side_run(origin: &Run, title: String) -> RunKind {
     RunKind {

@@ -13,12 +13,6 @@ use crate::{
 const LOWEST_PRIORITY: i8 = -100;
 
 impl ClusterState {
-    /// Returns the job whose set-up the run repeats, if the run builds a snapshot.
-    #[must_use]
-    pub fn snapshot_origin(&self, run: RunId) -> Option<JobId> {
-        self.snapshot_builders.get(&run).copied()
-    }
-
     /// Returns the latest run that builds a snapshot for the same job of the same workflow, ref and trust level.
     /// Cost: O(builders of the last day).
     #[must_use]
@@ -50,7 +44,7 @@ impl ApplyContext<'_> {
         };
         if state.runs.contains(&id)
             || state.was_entered(attempt)
-            || state.side_run_origin(origin.run).is_some()
+            || state.purpose(origin.run).is_side_run()
             || state.latest_snapshot_builder(origin).is_some_and(|(_, run)| run.outcome.is_none())
             || !state.is_far_from_open_limits(run.repo)
         {

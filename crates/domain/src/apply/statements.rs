@@ -113,7 +113,8 @@ impl ClusterState {
 
     pub(super) fn queue_statements(&mut self, id: AttemptId) {
         if self.materials(id).is_some()
-            && (self.rebuild_origins.contains(&id.job.run) || self.has_artifacts(id) && self.can_sign())
+            && (self.purpose(id.job.run).rebuild_origin().is_some()
+                || self.has_artifacts(id) && self.can_sign())
         {
             self.unsigned.insert(id, self.now);
         }

@@ -101,7 +101,10 @@ impl ApplyContext<'_> {
     /// Creates a delivery for each workflow whose `workflow_run` trigger matches this run. `outcome` is None
     /// when the run was just created.
     pub(super) fn trigger_workflow_runs(&mut self, run_id: RunId, outcome: Option<Outcome>) {
-        let Some(run) = self.state.runs.get(&run_id).filter(|run| !run.event.is_trial()) else { return };
+        let Some(run) = self.state.runs.get(&run_id).filter(|_| self.state.purpose(run_id).reports_result())
+        else {
+            return;
+        };
         let Some((repo, triggers)) = run.repo.and_then(|id| Some((id, self.state.triggers.get(&id)?))) else {
             return;
         };

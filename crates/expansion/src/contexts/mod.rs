@@ -92,7 +92,7 @@ pub fn cache_access(state: &ClusterState, job: JobId) -> Option<CacheAccess> {
     let run = state.runs.get(&job.run)?;
     let own = state.contexts.get(&job).and_then(|own| serde_json::from_str::<Json>(own).ok());
     let stated = own.and_then(|own| CacheMode::from_name(own.get(contexts::CACHE_MODE)?.as_str()?));
-    let stated = if state.rebuild_origins.contains(&job.run) { Some(CacheMode::None) } else { stated };
+    let stated = if state.purpose(job.run).uses_caches() { stated } else { Some(CacheMode::None) };
     Some(CacheAccess::new(state, run.repo?, &run.event, stated))
 }
 

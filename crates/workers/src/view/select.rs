@@ -86,7 +86,7 @@ impl Selector<'_> {
         self.definition(id);
         self.artifacts(id.run);
         self.caches(id);
-        if let Some(origin) = state.side_run_origin(id.run) {
+        if let Some(origin) = state.purpose(id.run).repeated_job() {
             self.definition(origin);
             self.attempts(origin);
             state.rebuild(id.run).inspect(|(original, _)| copy!(self, (*original, id.run) => rebuilds));

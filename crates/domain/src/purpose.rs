@@ -1,0 +1,108 @@
+//! Why a run exists, and what follows from that. Ask here rather than reading the tables that record it.
+
+use serde::{Deserialize, Serialize};
+
+use crate::{AttemptId, ClusterState, JobId, RunId};
+
+/// A rerun has the purpose of the run that it repeats.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RunPurpose {
+    /// Builds a commit for an event or a person, or runs an ad hoc job.
+    Build,
+    /// Tries changes that were not pushed.
+    Trial,
+    /// Repeats the set-up of this job, to store a snapshot of it.
+    Snapshot(JobId),
+    /// Repeats this attempt, to check its artifacts.
+    Rebuild(AttemptId),
+}
+
+impl RunPurpose {
+    /// Returns the job of another run that a side run repeats.
+    #[must_use]
+    pub fn repeated_job(self) -> Option<JobId> {
+        match self {
+            Self::Build | Self::Trial => None,
+            Self::Snapshot(job) | Self::Rebuild(AttemptId { job, .. }) => Some(job),
+        }
+    }
+
+    /// Returns whether the run only repeats a job. Such a run takes no number, is not listed, and cannot be rerun.
+    #[must_use]
+    pub fn is_side_run(self) -> bool {
+        self.repeated_job().is_some()
+    }
+
+    /// Returns whether the run's result is that of its commit. Only such a run sends statuses and notifications, and
+    /// starts other workflows.
+    #[must_use]
+    pub fn reports_result(self) -> bool {
+        self == Self::Build
+    }
+
+    /// Returns whether the run's jobs may read caches. A rebuild must not take what it is to make from one.
+    #[must_use]
+    pub fn uses_caches(self) -> bool {
+        !matches!(self, Self::Rebuild(_))
+    }
+
+    /// Returns whether the run's jobs may get secrets and tokens at all. Other runs start from a snapshot, so it must
+    /// contain none.
+    #[must_use]
+    pub fn may_get_credentials(self) -> bool {
+        !matches!(self, Self::Snapshot(_))
+    }
+
+    #[must_use]
+    pub fn snapshot_origin(self) -> Option<JobId> {
+        if let Self::Snapshot(job) = self { Some(job) } else { None }
+    }
+
+    #[must_use]
+    pub fn rebuild_origin(self) -> Option<AttemptId> {
+        if let Self::Rebuild(attempt) = self { Some(attempt) } else { None }
+    }
+}
+
+/// How a rerun differs from the run that it repeats.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RerunOptions {
+    /// Whether the jobs ignore snapshots of their set-ups.
+    pub is_fresh: bool,
+    /// Turns on debug logging, and keeps each failed attempt for this many seconds (docs/adr/0042).
+    pub debug_seconds: Option<u32>,
+}
+
+impl ClusterState {
+    /// Returns [`RunPurpose::Build`] for a run that is not there.
+    #[must_use]
+    pub fn purpose(&self, run: RunId) -> RunPurpose {
+        if let Some(job) = self.snapshot_builders.get(&run) {
+            RunPurpose::Snapshot(*job)
+        } else if let Some(attempt) = self.rebuild_origins.get(&run) {
+            RunPurpose::Rebuild(*attempt)
+        } else if self.runs.get(&run).is_some_and(|run| run.event.is_trial()) {
+            RunPurpose::Trial
+        } else {
+            RunPurpose::Build
+        }
+    }
+
+    /// Returns the default options for a run that is no rerun.
+    #[must_use]
+    pub fn rerun_options(&self, run: RunId) -> RerunOptions {
+        RerunOptions {
+            is_fresh: self.fresh_runs.contains(&run),
+            debug_seconds: self.debug_runs.get(&run).copied(),
+        }
+    }
+
+    pub(crate) fn set_rerun_options(&mut self, run: RunId, options: RerunOptions) {
+        if options.is_fresh {
+            self.fresh_runs.insert(run, ());
+        }
+        if let Some(seconds) = options.debug_seconds {
+            self.debug_runs.insert(run, seconds);
+        }
+    }
+}
