@@ -27,7 +27,7 @@ fn command_name(command: &Command) -> &'static str {
 }
 
 /// The number of these names. A new command needs a sample below.
-const COMMANDS: usize = 134;
+const COMMANDS: usize = 135;
 
 const JOB: JobId = JobId { run: RunId(5), index: 2 };
 const ATTEMPT: AttemptId = AttemptId { job: JOB, number: 3 };

@@ -234,7 +234,7 @@ impl WarmContainers {
             }
             let quiet = stop.run_until_cancelled(activity.quiet()).await;
             let Some(template) = quiet.and_then(|()| missing()) else { continue };
-            if let Err(error) = self.start(engine, &template).await {
+            if let Err(error) = self.start(engine, &template, stop).await {
                 tracing::info!(%error, "cannot start a warm container");
                 lock(&self.wanted).retain(|one| !one.template.is_like(&template));
                 self.note_leftovers();
@@ -246,7 +246,12 @@ impl WarmContainers {
         self.has_leftovers.store(true, Ordering::Relaxed);
     }
 
-    async fn start(&self, engine: &dyn PreparingExecutor, template: &Template) -> Result<(), Error> {
+    async fn start(
+        &self,
+        engine: &dyn PreparingExecutor,
+        template: &Template,
+        stop: &CancellationToken,
+    ) -> Result<(), Error> {
         let failed = |error: std::io::Error| Error::Machine {
             action: "start a warm container",
             why: error.to_string(),
@@ -260,7 +265,8 @@ impl WarmContainers {
         if template.image_id != sidecars.image_id(image).await? {
             return Err(Error::ImageGone(image.clone()));
         }
-        directory.until_waiting().await.map_err(failed)?;
+        let Some(waited) = stop.run_until_cancelled(directory.until_waiting()).await else { return Ok(()) };
+        waited.map_err(failed)?;
         self.update(template, |wanted| wanted.waiting = Some(Waiting { id, directory }));
         Ok(())
     }
