@@ -77,6 +77,7 @@ mod tests {
         let peer = |silent| Peer {
             address: Default::default(),
             silent,
+            has_answered: true,
             behind: 0,
             caught_up_for: Duration::ZERO,
             knows_removal: false,

@@ -203,5 +203,12 @@ fn peer(id: u64, address: &NodeAddress, metrics: &RaftMetrics<TypeConfig>, known
     let silent = leader_contact.map_or(known_for, |at| openraft::Instant::elapsed(&at.into_inner()));
     let at = metrics.replication.as_ref().and_then(|at| at.get(&id).copied().flatten());
     let behind = metrics.last_log_index.unwrap_or(0).saturating_sub(at.map_or(0, |at| at.index));
-    Peer { address: address.clone(), silent, behind, caught_up_for: Duration::ZERO, knows_removal: false }
+    Peer {
+        address: address.clone(),
+        silent,
+        has_answered: leader_contact.is_some(),
+        behind,
+        caught_up_for: Duration::ZERO,
+        knows_removal: false,
+    }
 }

@@ -73,6 +73,8 @@ pub(crate) struct Peer {
     pub address: NodeAddress,
     /// The time since the leader last heard from the member. Zero for the leader itself.
     pub silent: Duration,
+    /// Whether the member has answered this leader at all. Until then, `silent` counts from the election.
+    pub has_answered: bool,
     /// How many log entries the member lags behind the leader.
     pub behind: u64,
     /// How long the member has been continuously reachable and caught up.
@@ -265,7 +267,14 @@ fn voter_change_if_safe(
     new: BTreeSet<u64>,
 ) -> Option<Change> {
     let safe = *old != new && new.contains(&observed.me);
-    (safe && has_quorum(observed, rules, old) && has_quorum(observed, rules, &new))
+    // A new leader takes its dead predecessor for reachable at first. A change that needs that voter would stop the cluster.
+    let is_undecided = |id: &u64| {
+        *id != observed.me
+            && is_reachable(observed, rules, *id)
+            && observed.peers.get(id).is_some_and(|peer| !peer.has_answered)
+    };
+    let is_known = !old.union(&new).any(is_undecided);
+    (safe && is_known && has_quorum(observed, rules, old) && has_quorum(observed, rules, &new))
         .then_some(Change::Voters(new))
 }
 

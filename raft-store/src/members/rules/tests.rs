@@ -28,7 +28,7 @@ fn peer(id: u64, is: Is) -> Peer {
     };
     let caught_up_for = if is == Is::Well { rules.settle } else { Duration::ZERO };
     let address = NodeAddress { name: format!("n{id}"), cluster_addr: format!("h{id}:1") };
-    Peer { address, silent, behind: 0, caught_up_for, knows_removal: is == Is::Well }
+    Peer { address, silent, has_answered: true, behind: 0, caught_up_for, knows_removal: is == Is::Well }
 }
 
 fn observed(voters: &[(u64, Is)], learners: &[(u64, Is)]) -> LeaderView {
@@ -84,6 +84,15 @@ fn a_learner_votes_only_when_it_was_there_and_near_for_a_while() {
         observed.peers.entry(3).and_modify(spoil);
         assert_eq!(decide(&observed, &rules), None);
     }
+}
+
+#[test]
+fn new_leader_changes_no_voters_until_it_knows_who_answers() {
+    let mut observed = observed(&well(&[1, 2, 3]), &[]);
+    observed.removed.insert(2);
+    assert_eq!(decide(&observed, &rules()), voters(&[1, 3]));
+    observed.peers.entry(3).and_modify(|peer| peer.has_answered = false);
+    assert_eq!(decide(&observed, &rules()), None);
 }
 
 #[test]
