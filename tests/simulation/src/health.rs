@@ -17,6 +17,11 @@ pub struct HealthChecker {
 }
 
 impl HealthChecker {
+    /// Call when a link comes back. A node may then hear a leader between two looks.
+    pub fn start_over(&mut self) {
+        self.cut_off_since.clear();
+    }
+
     pub fn look(
         &mut self,
         now: u64,
@@ -34,7 +39,10 @@ impl HealthChecker {
             let reached = reached_from(node, &running, network);
             let is_reached = |id| reached.iter().any(|index| nodes[*index].id == Some(id));
             let voters = store.status().voters;
-            if 2 * voters.iter().filter(|id| is_reached(**id)).count() > voters.len() {
+            let has_quorum = 2 * voters.iter().filter(|id| is_reached(**id)).count() > voters.len();
+            let leader = node.live_leader();
+            // A follower that reaches its leader learns of a lost quorum from that leader's report.
+            if has_quorum || leader.is_some_and(|id| node.id != Some(id) && is_reached(id)) {
                 continue;
             }
             let since = before.get(&process.life).copied().unwrap_or(now);
@@ -42,8 +50,6 @@ impl HealthChecker {
             if now - since == NOTICE_MILLIS {
                 counts.add("health: asked without a quorum");
             }
-            // A follower that reaches its leader learns of the lost quorum from that leader's report.
-            let leader = node.live_leader().filter(|id| node.id == Some(*id) || !is_reached(*id));
             if let Some(leader) = leader.filter(|_| now - since >= NOTICE_MILLIS) {
                 return Err(format!(
                     "n{} has reached no quorum for {} ms, but still names the leader {leader}",

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use domain::ClusterState;
+use domain::{ClusterState, Release};
 use raft_store::{Compaction, LogSizes, Store, Timings, Voting};
 use rand::rngs::SmallRng;
 use rand::{Rng, RngExt, SeedableRng};
@@ -280,7 +280,10 @@ impl World {
 
     fn act(&mut self, act: FaultAction) {
         match act {
-            FaultAction::Heal(from, to) => self.network.heal(from, to),
+            FaultAction::Heal(from, to) => {
+                self.network.heal(from, to);
+                self.health.start_over();
+            }
             FaultAction::Recover(index) => {
                 let node = &mut self.nodes[index];
                 node.rate = 1000;
@@ -322,7 +325,15 @@ impl World {
             Class::Pause if runs => self.nodes[index].paused_until = self.now + millis,
             Class::ClockJump => {
                 let index = if self.has_one_wrong_clock { 0 } else { index };
-                let range = [2.0 * HOUR, 2.0 * YEAR][(*millis as usize / 100) % 2];
+                // Before release 0.4, a majority that is a year ahead makes the clients' idempotency keys expire.
+                let survives_years = self.has_one_wrong_clock
+                    || self
+                        .nodes
+                        .iter()
+                        .filter_map(SimNode::store)
+                        .any(|store| store.state().release >= Release::FOURTH);
+                let is_far = survives_years && (millis / 100) % 2 == 1;
+                let range = 2.0 * if is_far { YEAR } else { HOUR };
                 self.nodes[index].clock.skew(((strength - 0.5) * range) as i64);
             }
             Class::ClockRate => self.nodes[index].rate = 500 + (strength * 1500.0) as u64,
@@ -360,7 +371,11 @@ impl World {
                 && node.store().is_some_and(|store| {
                     let status = store.status();
                     let all = ids.iter().all(|id| status.voters.contains(id));
-                    store.state().cluster.is_some() && !status.changing && all
+                    let is_leaving = |id| store.state().removed.contains(id);
+                    store.state().cluster.is_some()
+                        && !status.changing
+                        && all
+                        && !status.voters.iter().any(is_leaving)
                 })
         };
         self.nodes.iter().all(votes)
@@ -377,6 +392,7 @@ impl World {
     fn heal(&mut self) {
         self.trace.say(self.now, "no more faults");
         self.network.heal_all();
+        self.health.start_over();
         for node in &mut self.nodes {
             (node.rate, node.paused_until, node.down_until) = (1000, 0, 0);
             node.clock.skew(0);

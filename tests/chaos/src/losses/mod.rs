@@ -66,7 +66,8 @@ impl Losses {
             cluster: format!(", ca_key = '{}/ca/ca-key.pem'", text(dir.path())),
             // On a busy machine, too, an election must end before the leases of the survivors do.
             raft: ", heartbeat_ms = 100, election_ms = 1000".to_owned(),
-            more: "leases = { leader_ms = 11000, node_ms = 8800 }\n".to_owned(),
+            // The leader would wait for a destroyed node while its jobs suit no other.
+            more: "leases = { leader_ms = 11000, node_ms = 8800, safe_job_ms = 0 }\n".to_owned(),
             ..Plan::docker(3)
         };
         if let Some(server) = &bucket {
