@@ -64,6 +64,8 @@ impl Project {
             (config.node.slots, config.runner.executor) = (1, Executor::Docker);
             config.runner.default_image = "troupe/busybox:local".to_owned();
             config.actions.node_directory = runtimes.path().to_owned();
+            // By default, a node with less than 20 GiB free may prepare no spares, and tests would wait for them.
+            config.runner.disk_low_mib = 1;
             change(config);
         });
         let project = Self { team: team.await, _runtimes: runtimes };
