@@ -4,6 +4,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 
 use rand::rngs::SmallRng;
+use rand::seq::IndexedRandom as _;
 use rand::{RngExt, SeedableRng};
 
 use crate::counts::Counts;
@@ -156,13 +157,18 @@ impl Clients {
         if running.is_empty() {
             return;
         }
-        let node = running[self.rng.random_range(0..running.len())];
+        let any = running[self.rng.random_range(0..running.len())];
+        let Some(request) = nodes[any].store().map(|store| self.choose(now, store)) else { return };
+        // A follower does not forward such a request, and its client would only wait for the time limit.
+        let leads =
+            |index: &usize| nodes[*index].store().is_some_and(|store| store.leadership().borrow().is_me);
+        let leaders = Vec::from_iter(running.into_iter().filter(leads).filter(|_| request.needs_leader()));
+        let node = leaders.choose(&mut self.rng).copied().unwrap_or(any);
         let Some((store, life)) =
             nodes[node].store().cloned().zip(nodes[node].process.as_ref().map(|p| p.life))
         else {
             return;
         };
-        let request = self.choose(now, &store);
         let (number, called) = (self.next_number, self.records.place());
         self.next_number += 1;
         let ended = Arc::clone(&self.ended);

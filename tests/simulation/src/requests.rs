@@ -80,6 +80,12 @@ impl Request {
         }
     }
 
+    /// Returns whether only the leader accepts this request from a client.
+    #[must_use]
+    pub fn needs_leader(&self) -> bool {
+        matches!(self, Self::Place { .. } | Self::Start { .. } | Self::Finish { .. } | Self::Unplace { .. })
+    }
+
     /// Reads the requested value from a state.
     #[must_use]
     pub fn look(&self, state: &ClusterState) -> Option<Observation> {
