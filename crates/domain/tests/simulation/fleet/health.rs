@@ -6,10 +6,11 @@ use domain::{Expression, Job, JobState, Pool, WaitExplainer};
 
 use super::World;
 
-/// In seconds. Longer than any machine's time to start, plus a lease and the longest call of the provider.
+/// In seconds. Health is silent while a pool waits for its first machine, or tries again whether new machines suit a job.
+/// This is longer than any machine's time to start, plus a lease and the longest call of the provider.
 const NOTICE_TIME: u64 = 180;
 
-/// For each pool, the second since which it has had a waiting job, and none that runs.
+/// For each pool, the second since which it has had a waiting job, while none ran and health did not name it.
 pub type Stalls = BTreeMap<String, u64>;
 
 impl World {
@@ -23,14 +24,18 @@ impl World {
             if !state.jobs.iter().any(|(_, job)| job.outcome().is_none() && self.promises(pool, job)) {
                 continue;
             }
+            let is_named = state.current_failure(pool, now).is_some()
+                || WaitExplainer::new(&state, now).refused_jobs().contains_key(name);
+            if is_named {
+                self.log.note("stalled pool named");
+                continue;
+            }
             let since = before.get(name).copied().unwrap_or(self.now);
             self.stalls.insert(name.clone(), since);
-            if self.now - since >= NOTICE_TIME {
-                let is_named = state.current_failure(pool, now).is_some()
-                    || WaitExplainer::new(&state, now).refused_jobs().contains_key(name);
-                assert!(is_named, "no job has run since second {since}, and health does not name {pool:?}");
-                self.log.note("stalled pool named");
-            }
+            assert!(
+                self.now - since < NOTICE_TIME,
+                "since second {since}, no job runs and health does not name {pool:?}"
+            );
         }
     }
 
