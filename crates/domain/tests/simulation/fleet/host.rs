@@ -94,6 +94,10 @@ impl Host {
         })
     }
 
+    pub fn is_copy(&self) -> bool {
+        !self.facts.boot.has_home_of(BootId(1))
+    }
+
     /// Leaves out the jobs that are safe to run twice.
     pub fn running(&self, now: u64) -> impl Iterator<Item = JobId> {
         let runs = move |held: &Held| !held.is_safe && held.until.min(self.deadline) > now;

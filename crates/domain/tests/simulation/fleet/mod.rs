@@ -177,6 +177,11 @@ impl World {
             let node = state.find_member(name).and_then(|id| state.nodes.get(&id));
             works(name) && node.is_some_and(|node| !node.drain)
         };
+        // A copy may have outlived a machine that its provider has lost.
+        let is_at_provider = |name: &&NodeName| {
+            !self.hosts.get(name).is_some_and(Host::is_copy)
+                || self.provider.names(self.now).any(|listed| listed == *name)
+        };
         self.events.is_empty()
             && !state.needs_time(self.log.clock)
             && self.copies.is_empty()
@@ -186,7 +191,12 @@ impl World {
                 .iter()
                 .all(|(name, pool)| state.machines_of(name).count() == pool.settings.min as usize)
             && state.machines.iter().all(|(name, machine)| is_ready(name) && !state.is_starting(machine))
-            && state.machines.iter().map(|(name, _)| name).eq(self.provider.names(self.now))
+            && state
+                .machines
+                .iter()
+                .map(|(name, _)| name)
+                .filter(is_at_provider)
+                .eq(self.provider.names(self.now))
             && state.workers.iter().all(|(_, one)| one.kind == WorkerKind::Permanent || works(&one.name))
             && state.nodes.iter().all(|(_, node)| node.lost || works(&node.name))
             && self.hosts.keys().all(works)

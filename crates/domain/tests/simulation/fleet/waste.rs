@@ -69,9 +69,9 @@ fn lasting_trouble_costs_few_machines_and_ends_without_help() {
         assert!(world.log.seen.contains_key("stalled pool named"), "health was never asked");
         let bought = world.provider.bought;
         println!("seed {seed}: {bought} machines in vain for {cause:?}");
+        // The faults of provider and leader can cost a second machine in each round or probe.
         let bound = match cause {
-            Cause::Flaw(_) => MAX_MACHINES as usize + MAX_ROUNDS,
-            // The faults of provider and leader can each cost a probe.
+            Cause::Flaw(_) => MAX_MACHINES as usize + 2 * MAX_ROUNDS,
             Cause::OtherArchitecture => 2 * MAX_PROBES,
         };
         assert!((1..=bound).contains(&bought), "{bought} machines in vain for {cause:?}");
