@@ -34,7 +34,7 @@ pub enum ProviderError {
     /// `quote` is the end of the failure's message, with the join token masked.
     #[error("`{action}` failed: {quote}")]
     Failed { action: &'static str, quote: String },
-    #[error("`list` must answer with one name in each line, but has {found:?}")]
+    #[error("`list` must print one name per line, but printed {found:?}")]
     NotMachineName { found: String },
 }
 

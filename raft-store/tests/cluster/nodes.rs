@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use domain::{ClusterState, Command, NodeId, TokenId};
+use fixtures::wait::{self, Wait};
 use raft_store::clock::SystemClock;
 use raft_store::disk::LocalDisk;
 use raft_store::{Compaction, LogSizes, Options, Store, Timings, Voting, identity};
@@ -131,13 +132,11 @@ impl Nodes {
 
     /// Waits until a node sees the cluster in the wanted state.
     pub async fn sees(&self, n: usize, what: &str, wanted: impl Fn(&Store) -> bool) -> Result {
-        let look = async {
-            while !wanted(self.store(n)) {
-                tokio::time::sleep(Duration::from_millis(20)).await;
-            }
+        let look = async || {
+            wait::saw(format_args!("{:?}", self.store(n).status()));
+            wanted(self.store(n)).then_some(())
         };
-        let status = || format!("timed out waiting for: {what}; {:?}", self.store(n).status());
-        tokio::time::timeout(PATIENCE, look).await.map_err(|_| status().into())
+        Ok(Wait::new(what).try_until(look).await?)
     }
 
     pub async fn start_all(&mut self) -> Result {

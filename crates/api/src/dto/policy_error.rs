@@ -6,7 +6,7 @@ use super::names::LabelError;
 
 #[derive(Debug, thiserror::Error)]
 pub enum InvalidPolicy {
-    #[error("ad_hoc cannot have cpu_millis, memory_mib or image: each submit has its own")]
+    #[error("remove cpu_millis, memory_mib and image from ad_hoc: they are set when a job is submitted")]
     AdHocMachine,
     #[error("repos.{name:?}: {error}{}", pattern_hint(name))]
     RepoName { name: String, error: ParseIdError },

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use domain::{DeleteSecret, StoreSecret};
+use domain::{DeleteSecret, StoreSecret, ValueScope};
 use job_context::job_secrets::with_binding;
 
 use super::registration;
@@ -13,6 +13,7 @@ use crate::declaration::parameters::{Parameter, any_text};
 use crate::dto;
 use crate::dto::{MAX_SECRET_BYTES, PutSecretReply, SecretLimitsView, SecretNames, SecretRemoved};
 use crate::problem::{Code, Problem};
+use crate::query::Queries;
 use crate::request::Request;
 
 const ENVIRONMENT: Parameter = any_text(
@@ -71,8 +72,8 @@ async fn put_secret(call: &mut Call<'_, PutSecret>) -> Result<PutSecretReply, Pr
     }
     let scope = call.value_scope()?;
     let queries = call.queries();
-    let SecretNames { names, inherited, .. } = queries.secrets_view(&scope)?;
-    let existed = names.contains(&name);
+    queries.require_scope(&scope)?;
+    let existed = queries.secret_names(&scope).contains(&name);
     let warnings = queries.scope_warnings(&scope);
     let state = call.api.store.state();
     let seal = |value: String| {
@@ -81,8 +82,10 @@ async fn put_secret(call: &mut Call<'_, PutSecret>) -> Result<PutSecretReply, Pr
         })
     };
     let value = value.map(seal).transpose()?;
-    let command = StoreSecret { scope, name: name.clone(), value, limits }.for_release(state.release);
-    call.commit(command).await.map_err(|problem| explain_missing(problem, &name, Ok(inherited)))?;
+    let command =
+        StoreSecret { scope: scope.clone(), name: name.clone(), value, limits }.for_release(state.release);
+    let explain = |problem| explain_missing(problem, &queries, &scope, &name, Queries::inherited_secrets);
+    call.commit(command).await.map_err(explain)?;
     Ok(PutSecretReply { name, existed, warnings })
 }
 
@@ -101,9 +104,11 @@ operation! {
 async fn remove_secret(call: &Call<'_, RemoveSecret>) -> Result<SecretRemoved, Problem> {
     let scope = call.value_scope()?;
     let name = setting_name(call.request, "secret")?;
-    let inherited = call.queries().secrets_view(&scope).map(|known| known.inherited);
-    let command = DeleteSecret { scope, name: name.clone() }.for_release(call.api.store.state().release);
-    call.commit(command).await.map_err(|problem| explain_missing(problem, &name, inherited))?;
+    let command =
+        DeleteSecret { scope: scope.clone(), name: name.clone() }.for_release(call.api.store.state().release);
+    let explain =
+        |problem| explain_missing(problem, &call.queries(), &scope, &name, Queries::inherited_secrets);
+    call.commit(command).await.map_err(explain)?;
     Ok(SecretRemoved { removed: name })
 }
 
@@ -111,19 +116,23 @@ async fn remove_secret(call: &Call<'_, RemoveSecret>) -> Result<SecretRemoved, P
 /// may lag, so it only explains a refusal and never causes one.
 pub(super) fn explain_missing(
     problem: Problem,
+    queries: &Queries,
+    scope: &ValueScope,
     name: &str,
-    inherited: Result<BTreeMap<String, String>, Problem>,
+    inherited: fn(&Queries, &ValueScope) -> BTreeMap<String, String>,
 ) -> Problem {
     if problem.code != Code::NotFound {
         return problem;
     }
-    match inherited.map(|mut inherited| inherited.remove(name)) {
-        Ok(Some(prefix)) => Problem::new(
+    if let Err(missing_scope) = queries.require_scope(scope) {
+        return missing_scope;
+    }
+    match inherited(queries, scope).get(name) {
+        Some(pattern) => Problem::new(
             Code::NotFound,
-            format!("{name} belongs to '{prefix}'; name that in place of the repository"),
+            format!("{name} belongs to '{pattern}'; to change it, give '{pattern}' as the repository"),
         ),
-        Ok(None) => problem,
-        Err(missing_scope) => missing_scope,
+        None => problem,
     }
 }
 

@@ -10,6 +10,7 @@ use crate::declaration::parameters::{Parameter, any_text};
 use crate::dto;
 use crate::dto::{PutVariableReply, VariableList, VariableRemoved};
 use crate::problem::Problem;
+use crate::query::Queries;
 
 const ENVIRONMENT: Parameter = any_text(
     "Select the variables of this environment, which override those of the repository for its jobs. \
@@ -77,8 +78,10 @@ operation! {
 async fn remove_variable(call: &Call<'_, RemoveVariable>) -> Result<VariableRemoved, Problem> {
     let scope = call.value_scope()?;
     let name = setting_name(call.request, "variable")?;
-    let inherited = call.queries().variable_list(&scope).map(|known| known.inherited);
-    let command = DeleteVariable { scope, name: name.clone() }.for_release(call.api.store.state().release);
-    call.commit(command).await.map_err(|problem| explain_missing(problem, &name, inherited))?;
+    let command = DeleteVariable { scope: scope.clone(), name: name.clone() }
+        .for_release(call.api.store.state().release);
+    let explain =
+        |problem| explain_missing(problem, &call.queries(), &scope, &name, Queries::inherited_variable_names);
+    call.commit(command).await.map_err(explain)?;
     Ok(VariableRemoved { removed: name })
 }

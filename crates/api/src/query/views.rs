@@ -29,6 +29,15 @@ fn variable_view((name, value): (&str, &str)) -> VariableView {
     VariableView { name: name.to_owned(), value: value.to_owned() }
 }
 
+/// Returns those of a repository's values that come from prefixes, each with its pattern. Other scopes list none.
+fn inherited<T>(
+    scope: &ValueScope,
+    values_for: impl FnOnce(RepoId) -> Vec<(ValueScope, T)>,
+) -> impl Iterator<Item = (T, String)> {
+    let all = if let ValueScope::Repo(repo) = scope { values_for(*repo) } else { Vec::new() };
+    all.into_iter().filter_map(|(from, value)| Some((value, format!("{}*", from.prefix()?))))
+}
+
 impl Queries {
     pub(crate) fn cluster_view(&self, applied: u64, status: &Status, has_leader: bool) -> ClusterView {
         ClusterView::from_state(&self.state, applied, status, has_leader)
@@ -104,33 +113,33 @@ impl Queries {
         let limits = own.iter().filter_map(|secret| {
             Some((secret.name.to_owned(), SecretLimitsView::from_limits(secret.limits?)))
         });
-        let mut inherited = BTreeMap::new();
-        if let ValueScope::Repo(repo) = scope {
-            for (from, secret) in self.state.secrets_for(*repo, None) {
-                inherited.extend(from.prefix().map(|prefix| (secret.name.to_owned(), format!("{prefix}*"))));
-            }
-        }
-        Ok(SecretNames { names: self.secret_names(scope), limits: limits.collect(), inherited })
+        let names = own.iter().map(|secret| secret.name.to_owned()).collect();
+        Ok(SecretNames { names, limits: limits.collect(), inherited: self.inherited_secrets(scope) })
     }
 
-    /// Returns the variables that a repository gets from the prefixes of its name, each with its prefix and a `*`.
-    pub fn inherited_variables(&self, repo: &RepoName) -> Vec<(VariableView, String)> {
-        let all =
-            self.state.find_repo(repo).into_iter().flat_map(|(id, _)| self.state.variables_for(id, None));
-        all.filter_map(|(from, variable)| Some((variable_view(variable), format!("{}*", from.prefix()?))))
+    /// Returns the names of the secrets that a scope gets from prefixes, each with its prefix and a `*`.
+    pub(crate) fn inherited_secrets(&self, scope: &ValueScope) -> BTreeMap<String, String> {
+        let all = inherited(scope, |repo| self.state.secrets_for(repo, None));
+        all.map(|(secret, pattern)| (secret.name.to_owned(), pattern)).collect()
+    }
+
+    /// Returns the variables that a scope gets from prefixes, each with its prefix and a `*`.
+    pub fn inherited_variables(&self, scope: &ValueScope) -> Vec<(VariableView, String)> {
+        let all = inherited(scope, |repo| self.state.variables_for(repo, None));
+        all.map(|(variable, pattern)| (variable_view(variable), pattern)).collect()
+    }
+
+    pub(crate) fn inherited_variable_names(&self, scope: &ValueScope) -> BTreeMap<String, String> {
+        self.inherited_variables(scope)
+            .into_iter()
+            .map(|(variable, pattern)| (variable.name, pattern))
             .collect()
     }
 
     pub(crate) fn variable_list(&self, scope: &ValueScope) -> Result<VariableList, Problem> {
         self.require_scope(scope)?;
-        let mut inherited = BTreeMap::new();
-        if let ValueScope::Repo(repo) = scope {
-            for (from, (name, _)) in self.state.variables_for(*repo, None) {
-                inherited.extend(from.prefix().map(|prefix| (name.to_owned(), format!("{prefix}*"))));
-            }
-        }
         let items = self.state.variables_in(scope).into_iter().map(variable_view).collect();
-        Ok(VariableList { items, next: None, inherited })
+        Ok(VariableList { items, next: None, inherited: self.inherited_variable_names(scope) })
     }
 
     pub(crate) fn cache_view(&self, entry: &CacheEntry) -> CacheView {

@@ -64,8 +64,11 @@ impl ClusterState {
     pub(super) fn check_rerunnable(&self, id: RunId) -> Result<&Run, Refusal> {
         let run = self.runs.get(&id).ok_or_else(|| not_found("run", id))?;
         if run.outcome.is_none() || run.jobs == 0 {
-            let state =
-                if run.jobs == 0 { "empty (correct its workflow, and push again)" } else { "not finished" };
+            let state = if run.jobs == 0 {
+                "without jobs (correct its workflow, and push again)"
+            } else {
+                "not finished"
+            };
             return Err(wrong_state(format!("run {id}"), state, "running it again"));
         }
         let side_run = match self.purpose(id) {

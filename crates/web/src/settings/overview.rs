@@ -7,7 +7,7 @@ use api::dto::{EnvironmentView, SecretLimitsView};
 use api::query::Queries;
 use common::duration;
 use common::text::shorten;
-use domain::Right;
+use domain::{Right, ValueScope};
 use maud::{Markup, html};
 
 use super::{Dialog, Repository, Settings, notifications, repository};
@@ -62,7 +62,7 @@ fn secrets(settings: &Settings) -> Markup {
 
 fn variables(queries: &Queries, settings: &Settings, repo: Option<&Repository>) -> Markup {
     // Longer prefixes come later, and override shorter ones.
-    let inherited = repo.into_iter().flat_map(|repo| queries.inherited_variables(&repo.name));
+    let inherited = repo.into_iter().flat_map(|repo| queries.inherited_variables(&ValueScope::Repo(repo.id)));
     let inherited: BTreeMap<_, _> = inherited.map(|(one, prefix)| (one.name, (one.value, prefix))).collect();
     let rows = html! {
         @for one in &settings.variables {
@@ -87,7 +87,7 @@ fn inherited_row(name: &str, detail: &str, prefix: &str, is_overridden: bool) ->
 /// Links to the prefixes of the repository's name that the caller may manage: the shortest one, those that end with
 /// a slash, and those that have settings.
 fn prefixes(queries: &Queries, settings: &Settings, repo: &Repository) -> Markup {
-    let (name, variables) = (repo.name.as_str(), queries.inherited_variables(&repo.name));
+    let (name, variables) = (repo.name.as_str(), queries.inherited_variables(&ValueScope::Repo(repo.id)));
     let used = variables.iter().map(|(_, prefix)| prefix).chain(settings.secrets.inherited.values());
     let used: BTreeSet<_> = used.map(|prefix| prefix.trim_end_matches('*')).collect();
     let all = (0..=name.len()).filter_map(|end| name.get(..end));
