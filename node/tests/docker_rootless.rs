@@ -125,7 +125,7 @@ jobs:
       - run: touch idle; until test -s idle; do sleep 0.1; done
       - run: |
           docker build --quiet --tag app .
-          echo containers $(docker ps --all --format '{{.Command}}') end
+          echo containers $(docker ps --all --no-trunc --format '{{.Command}}') end
           echo neighbour $(docker inspect $(cat idle) 2>&1 >/dev/null | grep -c -i 'no such object')
           inside() { docker run --rm --privileged --pid host --network host --volume /:/host app sh -c "$1"; }
           echo marker $(inside 'ls /host/MARKER /proc/*/root/MARKER 2>/dev/null') end
@@ -154,8 +154,8 @@ jobs:
     std::fs::remove_file(busy).unwrap();
     let ended = project.team.ended(&runs[0]).await;
     ended.is("protected_ref", "succeeded");
-    assert_eq!(line(&ended, "containers").matches("/troupe-init").count(), 1, "only its own service");
-    assert!(!line(&ended, "containers").contains("602"));
+    assert_eq!(line(&ended, "containers").matches("sleep 60").count(), 1, "only its own service");
+    assert!(line(&ended, "containers").contains("sleep 600"));
     assert_eq!(
         ["neighbour", "marker", "processes", "permit"].map(|word| line(&ended, word)),
         ["2", "end", "0", "locked"]

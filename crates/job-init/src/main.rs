@@ -75,6 +75,9 @@ fn main() -> ExitCode {
     let what = args.next().unwrap_or_default();
     sys::raise_open_files_limit();
     sys::raise_oom_score();
+    if matches!(what.to_str(), Some("run" | "wait" | "guard")) {
+        sys::clear_ambient_capabilities();
+    }
     let mut control = || args.next().map_or_else(|| PathBuf::from("/troupe"), PathBuf::from);
     let (doing, result) = match what.to_str() {
         Some("run") => return run_job(control()),

@@ -141,6 +141,8 @@ impl Project {
     /// Stops the node, checks that it leaves no warm container, and removes the rest.
     pub async fn stop(self) {
         let filter = format!("--filter label=troupe.node={}", self.team.node.runner_id());
+        // The last run may have asked for a snapshot.
+        until("all runs end", async || self.team.node.store().state().open_jobs == 0).await;
         until("the containers of all attempts are removed", async || {
             docker(&format!("ps -a --format {{{{.Names}}}} {filter}"))
                 .iter()

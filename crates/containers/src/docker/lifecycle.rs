@@ -90,7 +90,11 @@ impl Engine {
             *image = self.images.local_name(image).await?;
         }
         self.add_selinux_labels(body.host_config.get_or_insert_default(), slot).await?;
-        if self.images.is_podman().await? { podman::adapt(body) } else { Ok(()) }
+        if !self.images.is_podman().await? {
+            return Ok(());
+        }
+        self.complete_health_check(body).await?;
+        podman::adapt(body)
     }
 
     pub(super) async fn start_created(&self, id: &ContainerId, lease: &Lease) -> Result<(), Error> {

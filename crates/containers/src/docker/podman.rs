@@ -55,6 +55,22 @@ impl super::images::Images {
 }
 
 impl Engine {
+    /// Gives a health check without a command that of the image, as Docker does. Podman refuses such a check.
+    pub(super) async fn complete_health_check(&self, body: &mut ContainerCreateBody) -> Result<(), Error> {
+        let Some(check) = body.healthcheck.take_if(|check| check.test.is_none()) else { return Ok(()) };
+        let image = self.images.inspect(body.image.as_deref().unwrap_or_default()).await?;
+        let of_image = image.config.and_then(|config| config.healthcheck).filter(|own| own.test.is_some());
+        body.healthcheck = of_image.map(|of_image| HealthConfig {
+            test: of_image.test,
+            interval: check.interval.or(of_image.interval),
+            timeout: check.timeout.or(of_image.timeout),
+            retries: check.retries.or(of_image.retries),
+            start_period: check.start_period.or(of_image.start_period),
+            start_interval: check.start_interval.or(of_image.start_interval),
+        });
+        Ok(())
+    }
+
     /// Runs a starting container's health check. Podman leaves health checks to systemd, which may be absent.
     pub(super) async fn check_health(
         &self,

@@ -141,7 +141,7 @@ pub fn assert_confined(host: &serde_json::Value, expected: &serde_json::Value) -
     }
     // Podman shows the difference to its own defaults.
     let dropped: &[&str] = match is_podman()? {
-        true => &["FSETID", "KILL", "NET_BIND_SERVICE", "SETFCAP", "SETPCAP", "SYS_CHROOT"],
+        true => &["FSETID", "NET_BIND_SERVICE", "SETFCAP", "SETPCAP", "SYS_CHROOT"],
         false => &["ALL"],
     };
     assert_eq!(host["CapDrop"], serde_json::json!(dropped));

@@ -21,6 +21,7 @@ unsafe extern "C" {
     fn clock_gettime(clock: i32, time: *mut [i64; 2]) -> i32;
     fn getrlimit(resource: i32, limits: *mut [u64; 2]) -> i32;
     fn setrlimit(resource: i32, limits: *const [u64; 2]) -> i32;
+    fn prctl(option: i32, ...) -> i32;
     fn waitid(kind: i32, id: u32, info: *mut u64, options: i32) -> i32;
 }
 
@@ -90,6 +91,15 @@ pub fn raise_open_files_limit() {
             setrlimit(NOFILE, &[OPEN_FILES_LIMIT, limits[1]]);
         }
     }
+}
+
+/// Keeps the container's capabilities from the steps of a user other than root. Podman passes them on, and Docker does
+/// not.
+pub fn clear_ambient_capabilities() {
+    const PR_CAP_AMBIENT: i32 = 47;
+    const CLEAR_ALL: u64 = 4;
+    // SAFETY: the call takes only numbers. It fails only on a kernel that has no such capabilities.
+    unsafe { prctl(PR_CAP_AMBIENT, CLEAR_ALL, 0_u64, 0_u64, 0_u64) };
 }
 
 /// Makes the kernel end this process and its children before the node when the machine runs out of memory. The
