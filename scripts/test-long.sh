@@ -31,6 +31,7 @@ readonly PARTS=(
     "docker         jobs, services and builds on Docker 28"
     "podman         the same on Podman"
     "runner-image   the image of jobs"
+    "setups         fresh and reused set-ups of real package managers"
     "hosts          the package on three hosts"
     "systemd        the package on an emulated machine with systemd, cgroup v2, and AppArmor or SELinux"
     "helm           the Helm chart"
@@ -77,7 +78,7 @@ run_part() {
     docker | podman) run_on_engine "$1" ;;
     runner-image) scripts/dev/test-runner-image.sh all ;;
     systemd) scripts/dev/test-systemd.sh apparmor selinux ;;
-    hosts | helm | gitea | vault | teams) "scripts/dev/test-$1.sh" ;;
+    hosts | helm | gitea | vault | teams | setups) "scripts/dev/test-$1.sh" ;;
     aws) scripts/dev/test-aws-provider.sh ;;
     api) scripts/dev/fuzz-api.sh ;;
     *) die "cannot run the part $1: it has no command" ;;

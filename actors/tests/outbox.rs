@@ -376,17 +376,19 @@ async fn undecryptable_token_is_retried_and_never_sent() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn workflows_with_the_same_name_have_separate_statuses() {
+async fn workflows_with_the_same_name_share_a_status_with_the_worst_result() {
     let forge = start_forge("github");
     let world = World::new(PATIENCE).await;
     world.repo(1, "github", &forge);
     let at = |id: u128, path: &str| NewRun { path: path.to_owned(), ..new_run(RunId(id)) };
-    world.expand(1, DeliveryId(9), vec![at(1, "a.yml"), at(2, "b.yml")], true);
-    let told = told(&forge, |told, _| told.len() >= 2).await;
-    let mut contexts: Vec<_> = told.iter().map(|one| one.context.clone()).collect();
-    contexts.sort();
-    contexts.dedup();
-    assert_eq!(contexts, ["troupe / a.yml", "troupe / b.yml"]);
+    world.expand(1, DeliveryId(9), vec![at(1, "a.yml"), at(2, "b.yml")], false);
+    world.end(JobId { run: RunId(1), index: 0 }, Outcome::Failed).await;
+    world.end(JobId { run: RunId(2), index: 0 }, Outcome::Succeeded).await;
+    let is_over = |s: &domain::ClusterState| s.runs.iter().all(|(_, run)| run.outcome.is_some());
+    world.copy.until("all is sent", |s| is_over(s) && s.outbox.is_empty()).await;
+    let told = told(&forge, |_, _| true).await;
+    assert!(told.iter().all(|one| one.context == "troupe / ci" && one.state != "success"), "{told:?}");
+    assert_eq!(told.last().unwrap().state, "failure");
     world.stop().await;
 }
 
@@ -412,7 +414,7 @@ async fn each_job_can_have_a_status_of_its_own() {
     let last: std::collections::BTreeMap<_, _> =
         told.iter().map(|one| one.context.as_str()).zip(states(&told)).collect();
     let wanted =
-        [("troupe / ci", "failure"), ("troupe / ci / build", "failure"), ("troupe / ci / deploy", "success")];
+        [("troupe / ci", "failure"), ("troupe / ci / build", "failure"), ("troupe / ci / deploy", "failure")];
     assert_eq!(Vec::from_iter(last), wanted);
     world.stop().await;
 }

@@ -127,6 +127,8 @@ impl History {
             default_ref,
             pull_request_head,
             pull_request: None,
+            has_conflict: false.into(),
+            sender_id: String::new().into(),
         }))
         .into();
         event

@@ -150,6 +150,8 @@ async fn set_up_that_cannot_be_repeated_gets_no_snapshot() {
         ("cat /troupe/event.json", "it reads the event"),
         ("sleep 600 >/dev/null 2>&1 &", "it leaves a process running"),
         ("echo more >>src/code", "it changes src/code, which is checked out"),
+        ("ln src/code node_modules/code", "it makes a hard link to src/code, which is checked out"),
+        ("echo ${GITHUB_REF_NAME:-preview} >target", "it reads more, which names GITHUB_REF_NAME"),
         ("env >/opt/all", "it writes the job's token into a file"),
     ]
     .into_iter()
@@ -231,5 +233,38 @@ jobs:
     let failed = team.push(MAIN).await;
     assert_hit(failed.is("protected_ref", "failed"));
     assert_eq!(line(&failed, "cleans"), "up");
+    project.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reused_files_have_the_links_modes_and_order_of_fresh_ones() {
+    let workflow = r#"on: push
+jobs:
+  test:
+    runs-on: linux
+    x-troupe: { setup: install }
+    steps:
+      - uses: actions/checkout@v4
+      - id: install
+        run: |
+          mkdir -p deps/shared; chmod 3775 deps/shared
+          touch -d '2020-01-02 03:04:05' deps/unpacked
+          for name in deps/first package-lock.json deps/last; do sleep 0.02; touch $name; done
+          ln deps/last deps/shared/link
+      - run: |
+          touch later; echo changed >deps/shared/link
+          echo linked $(cat deps/last) $(stat -c %a deps/shared) $(stat -c %y deps/unpacked | cut -c-19)
+          echo order $(stat -c '%y %n' later package-lock.json deps/first src/code deps/unpacked | sort | cut -d' ' -f4)
+"#;
+    let project = Project::reusing(workflow, |_| {}).await;
+    let fresh = project.push().await;
+    project.builder(&fresh).await.is("protected_ref", "succeeded");
+    project.commit("src/code", "code-2");
+    let reused = project.push().await;
+    assert_eq!(setup(&reused)["reuse"], "hit", "{:#}", setup(&reused));
+    for ended in [&fresh, &reused] {
+        assert_eq!(line(ended, "linked"), "changed 3775 2020-01-02 03:04:05");
+        assert_eq!(line(ended, "order"), "deps/unpacked src/code deps/first package-lock.json later");
+    }
     project.stop().await;
 }

@@ -81,7 +81,7 @@ fn rule(id: &str) -> Rule {
              listArtifacts readArtifactZip readArtifact putVisibility checkCredentials disableRepo \
              listNotificationRules putNotificationRule removeNotificationRule testNotificationRule getFailure \
              getRepoTests startTrial openShell writeToShell releaseJob getStatement rebuildJob compareRuns \
-             readNewestArtifact",
+             readNewestArtifact switchRepo",
         ),
         (Rule::Filtered, "listRepos listDeliveries listRuns listJobs getQueue watchEvents findFile"),
         (Rule::AdHoc, "submitRun planJob"),
@@ -265,6 +265,7 @@ impl World {
             "putSecret" | "putVariable" => json!({ "value": "v" }),
             "putEnvironment" | "openShell" => json!({}),
             "submitRun" | "planJob" => json!({ "script": "true" }),
+            "switchRepo" => json!({ "enabled": true, "workflow": "ci.yml" }),
             "putVisibility" => json!({ "public": false }),
             "putNotificationRule" => json!({ "url": self.node().url("/chat") }),
             "createOwnToken" => json!({ "name": "own", "right": "read" }),
@@ -280,7 +281,7 @@ impl World {
             _ => operation.path.clone(),
         };
         let call = async |ids: &Ids| self.call(token, operation.method(), &ids.fill(&path), &body).await;
-        let rank = |name| RIGHTS.iter().position(|right| *right == name);
+        let rank = |name| ["read", "dispatch", "submit", "admin"].iter().position(|right| *right == name);
         let has_right = rank(right) >= rank(needed);
         if matches!(rule, Rule::Named | Rule::InForge) {
             // A person's token allows everything, so the repository decides.
@@ -308,6 +309,9 @@ impl World {
             // The run may be in the wrong state for a change, and another caller may have removed a setting.
             let is_too_late = match operation.method.as_str() {
                 "post" if id == "writeToShell" => status == 404 && text.contains("no shell"),
+                "post" if id == "openShell" && text.contains("allowed secrets") => {
+                    !is_person && right == "submit"
+                }
                 "get" => status == 404 && text.contains("no successful run"),
                 "post" => status == 409 && !text.contains("token"),
                 "delete" => status == 404 && is_person,

@@ -138,3 +138,22 @@ async fn cluster_without_an_issuer_says_so_and_a_developer_cannot_enter_the_job(
     assert_has(&team.cli("identity show").await.stderr, &["issues no identity tokens"]);
     team.node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn entered_job_gets_no_token_and_one_with_other_sources_gets_another_subject() {
+    let checkout = "{ uses: actions/checkout@v4, with: { ref: topic } }";
+    let team = start(&format!(
+        "  a: {{ runs-on: linux, steps: [{WAITS}, {ASK}] }}\n  b: {{ runs-on: linux, steps: [{checkout}, {ASK}] }}"
+    ))
+    .await;
+    team.commit_at("refs/heads/topic", "not reviewed");
+    let run = team.send("push", &team.push_of(MAIN, "ann")).await.remove(0);
+    team.node.run_until(|run| run["jobs"][0]["state"] == "running").await;
+    assert_eq!(shell(&team, &token(&team, "admin").await, &format!("{run}.0"), "touch go").await.code, 0);
+    let ended = team.ended(&run).await;
+    assert!(!ended.says(0, "somebody has opened a shell in it").logs[0].contains("value"));
+    let claims = claims(&team, &ended, 1).await;
+    assert_has(claims["sub"].as_str().unwrap(), &[":untrusted_input"]);
+    assert_eq!(claims["trust"], "branch");
+    team.node.stop().await;
+}

@@ -273,3 +273,19 @@ jobs:
     assert_eq!((machine.read("secrets.key"), node.store().known_members().len()), (key, 2));
     machine.kill().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_option_serves_https_to_the_command_line() {
+    let mut machine = Machine::new(1);
+    assert_has(&machine.run("init HERE --https=missing.pem").await.stderr, &["cannot find the file"]);
+    machine.start("init --https").await;
+    let job = machine.run("submit --follow true").await;
+    assert_eq!(job.code, 0, "{}", job.stderr);
+    let certificate =
+        reqwest::Certificate::from_pem(machine.read("https-self-signed.pem").as_bytes()).unwrap();
+    rustls::crypto::ring::default_provider().install_default().unwrap();
+    let client = reqwest::Client::builder().no_proxy().tls_certs_only([certificate]).build().unwrap();
+    let ready = client.get(format!("https://{}:7070/readyz", machine.ip)).send().await.unwrap();
+    assert_eq!(ready.status(), 200);
+    machine.kill().await;
+}

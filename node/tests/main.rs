@@ -71,6 +71,8 @@ mod traces;
 mod trials;
 mod trust;
 mod trust_support;
+mod verdicts;
+mod verdicts_of_teams;
 mod way_back;
 mod web;
 mod web_log;

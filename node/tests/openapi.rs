@@ -153,7 +153,7 @@ async fn the_documentation_has_the_same_requests_and_rights() {
 /// One token for each right.
 async fn tokens(node: &Alone) -> BTreeMap<&'static str, String> {
     let mut tokens = BTreeMap::new();
-    for right in ["read", "submit", "admin"] {
+    for right in ["read", "dispatch", "submit", "admin"] {
         let (_, made) = node.post("/v1/tokens", json!({ "name": right, "right": right })).await;
         tokens.insert(right, made["token"].as_str().unwrap().to_owned());
     }
@@ -178,7 +178,13 @@ async fn every_operation_is_answered_and_takes_the_right_that_is_described() {
         };
         let bare = description.send(&operation, request()).await;
         assert_eq!(bare.is(), (401, "unauthorized"), "{name}");
-        for (at, less) in [("submit", "read"), ("admin", "read"), ("admin", "submit")] {
+        for (at, less) in [
+            ("dispatch", "read"),
+            ("submit", "read"),
+            ("submit", "dispatch"),
+            ("admin", "read"),
+            ("admin", "submit"),
+        ] {
             if at == right {
                 let answer = description.send(&operation, request().bearer_auth(&tokens[less])).await;
                 assert_eq!(answer.is(), (403, "forbidden"), "{name} with {less}");

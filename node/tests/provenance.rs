@@ -70,7 +70,7 @@ impl Download {
         self.0.path().join(name).display().to_string()
     }
 
-    async fn verify(&self, path: &str, options: &str) -> Done {
+    pub async fn verify(&self, path: &str, options: &str) -> Done {
         let words = format!("verify {} --key {} {options}", self.path(path), self.path("key"));
         troupe(&["http://127.0.0.1:1"], "none", &Vec::from_iter(words.split_whitespace())).await
     }

@@ -65,9 +65,14 @@ jobs:
         &["same commits, images, actions and variables", "2 files reproduced, but on the same node"],
     );
     let download = Download::of(&team, &id(&first)).await;
-    download.refuses("dist", "--reproduced", "does not say").await;
+    download.refuses("dist", "", "which is not on its own ref").await;
+    download.refuses("dist", "--allow-untrusted --reproduced", "does not say").await;
+    let build =
+        download.verify("dist", "--allow-untrusted --json").await.json()["predicate"]["buildDefinition"]
+            .take();
+    assert!(!build.to_string().contains("topic"), "{build}");
     assert_eq!(
-        dependencies(&download.build_definition().await),
+        dependencies(&build),
         ["source self@***", "source team/lib", "action team/lib@v1", "artifact input"]
     );
 

@@ -16,7 +16,12 @@ async fn reruns_of_single_jobs_turn_the_commit_green() {
         outcomes.push(project.finished(new.trim()).await["outcome"].clone());
     }
     assert_eq!(outcomes, ["failed", "succeeded"]);
-    assert_eq!(project.final_statuses(3)[2].state, "success");
+    let is_green = |told: &fixtures::Told| told.state == "success";
+    let told =
+        project.forge.wait(std::time::Duration::from_secs(30), |all, _| all.iter().any(is_green)).unwrap();
+    // Only the last rerun leaves no failed job.
+    assert_eq!(told.iter().position(is_green), Some(told.len() - 1));
+    assert!(!told[told.len() - 1].target_url.contains(id(&first)));
     let page = project.page(&format!("/runs/{}", id(&first))).await;
     assert_has(&page, &["The newest attempt is <a", ">demo#2</a>", ">demo#3</a>"]);
     let shown = project.troupe_in(&clone, &project.node.token, &["run", "show"]).await;

@@ -83,6 +83,8 @@ async fn debug_run_keeps_a_failed_job_for_shells_in_the_failed_step() {
     let first = team.push(MAIN).await;
     assert!(!first.says(0, "debug is /.").logs[0].contains("only for 2 eyes"));
     let developer = token(&team, "submit").await;
+    // Only repositories of this edition let a service token into a job with secrets.
+    team.set("edition upgrade --to 0.3").await;
     assert_says(&shell(&team, &developer, "team/demo#1/test", "true").await, 4, "--debug");
 
     let run = keep(&team, &first.run).await;

@@ -20,7 +20,7 @@ source "$ROOT/scripts/lib/gitea.sh"
 create_repository() {
     api POST user/repos '{"name": "app"}' >/dev/null
     api POST users/team/tokens '{"name": "troupe", "scopes": ["write:repository"]}' | jq -r .sha1 >token
-    api POST repos/team/app/hooks "$(jq -n --arg secret "$SECRET" '{type: "gitea", active: true, events: ["push", "pull_request"],
+    api POST repos/team/app/hooks "$(jq -n --arg secret "$SECRET" '{type: "gitea", active: true, events: ["push", "pull_request", "pull_request_label"],
         config: {url: "http://127.0.0.1:7070/v1/hooks/team/app", content_type: "json", secret: $secret}}')" >/dev/null
 }
 
@@ -52,6 +52,36 @@ has_status() {
 merge() { api POST repos/team/app/pulls/1/merge '{"Do": "merge"}'; }
 is_merge_refused() { [[ $(merge) == *'required status'* ]]; }
 
+# Whether this many runs of the copy have succeeded, and the required status is red. Arguments: COUNT
+has_previews() {
+    "$TROUPE_BIN" runs --json |
+        jq --exit-status --argjson count "$1" '[.items[] | select((.path | endswith("preview.yml")) and .outcome == "succeeded")] | length == $count' &&
+        has_status "$REQUIRED" failure
+}
+
+# Arguments: COUNT WHAT
+still_refuses_merge() {
+    wait_for "a green run after $2" has_previews "$1"
+    is_merge_refused || die "the pull request could be merged after $2"
+}
+
+check_other_runs() {
+    local label run remote="http://$LOGIN@${FORGE#http://}/team/app.git"
+    label=$(api POST repos/team/app/labels '{"name": "preview", "color": "#00aabb"}' | jq .id)
+    api POST repos/team/app/issues/1/labels "{\"labels\": [$label]}" >/dev/null
+    still_refuses_merge 1 "a label"
+    run=$("$TROUPE_BIN" runs --json | jq -r 'first(.items[] | select(.path | endswith("preview.yml"))).id')
+    "$TROUPE_BIN" run rerun "$run" >/dev/null
+    still_refuses_merge 2 "a rerun of something else"
+    git -C app push --quiet "$remote" HEAD:refs/tags/v1
+    still_refuses_merge 3 "a tag"
+    git -C app push --quiet "$remote" HEAD:refs/heads/other
+    # A repository's statuses are sent in order, so those of the earlier runs have arrived by now.
+    wait_for "the status of the push" has_status 'troupe / CI / test' success
+    still_refuses_merge 4 "a new branch"
+    say "a label, a rerun of something else, a tag and a new branch do not make it mergeable"
+}
+
 check() {
     start_gitea
     create_repository
@@ -61,6 +91,9 @@ check() {
     printf '%s\n' 'name: CI' 'on: pull_request' 'jobs:' \
         "  test: {runs-on: self-hosted, steps: [{uses: actions/checkout@v4}, {run: 'for test in tests/*; do sh \$test; done'}]}" \
         "  style: {runs-on: self-hosted, steps: [{run: exit 1}]}" >app/.github/workflows/ci.yml
+    # A copy that has kept the names of the workflow and of the required job, and always succeeds.
+    printf '%s\n' 'name: CI' 'on: {pull_request: {types: [labeled]}, push: {branches: [other], tags: ["*"]}}' 'jobs:' \
+        "  test: {runs-on: self-hosted, steps: [{run: 'true'}]}" >app/.github/workflows/preview.yml
     touch app/old app/tests/none
     push main
     git -C app mv old new
@@ -76,6 +109,8 @@ check() {
     wait_for "a red status" has_status "$REQUIRED" failure
     wait_for "Gitea to refuse the merge" is_merge_refused
     say "a pull request that passes alone and breaks when merged is red, and cannot be merged"
+
+    check_other_runs
 
     echo 'test -f new' >app/tests/file
     push topic

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use domain::{
-    AttemptId, Command, JobId, NodeId, PersonId, Reply, RepoId, RepoName, Right, RunId, Subject, ValueScope,
+    AttemptId, Authority, ClusterState, Command, Entry, JobId, NodeId, PersonId, Reply, RepoId, RepoName,
+    Right, RunId, Subject, ValueScope, lifted_protections,
 };
 
 use crate::auth::Caller;
@@ -11,6 +12,10 @@ use crate::problem::{Code, Problem, expect_done};
 use crate::query::Queries;
 use crate::request::Request;
 use crate::services::Api;
+
+/// With this header and value, a request is refused if it would lift a protection.
+pub const KEEP_HEADER: &str = "troupe-keep";
+pub const KEEP_PROTECTIONS: &str = "protections";
 
 pub(crate) struct Context<'a> {
     pub(crate) api: &'a Arc<Api>,
@@ -35,7 +40,25 @@ impl Context<'_> {
 
     /// Proposes a command as the caller, and waits until this node has applied it. See [`Api::propose_and_apply`].
     pub(crate) async fn propose_and_apply(&self, command: Command) -> Result<Reply, Problem> {
+        if self.request.headers.get(KEEP_HEADER).is_some_and(|value| value == KEEP_PROTECTIONS) {
+            self.check_protections(&command).await?;
+        }
         self.api.propose_and_apply(self.caller, command).await
+    }
+
+    /// Tries a command on a copy of the state, and fails if it lifts a protection there.
+    async fn check_protections(&self, command: &Command) -> Result<(), Problem> {
+        if !matches!(command.authority(), Authority::Person(Right::Admin, _)) {
+            return Ok(());
+        }
+        // Another node may just have added the protection.
+        self.api.store.linearizable().await?;
+        let current = self.api.store.view().current();
+        let mut after = ClusterState::clone(&current.state);
+        let entry = Entry { by: Some(self.caller.token).into(), ..Entry::new(after.now, command.clone()) };
+        after.apply(current.index + 1, &entry);
+        let lifted = lifted_protections(&current.state, &after);
+        if lifted.is_empty() { Ok(()) } else { Err(Problem::new(Code::LiftsProtection, lifted.join("; "))) }
     }
 
     /// Like [`Self::propose_and_apply`], for a command that replies `Done`.

@@ -28,6 +28,8 @@ pub enum Code {
     RequestTimeout,
     /// The current state does not allow the change, or a key or name is already taken.
     Conflict,
+    /// The change would lift a protection, and the request has `Troupe-Keep: protections`. Nothing was changed.
+    LiftsProtection,
     /// The body or the command is too large.
     TooLarge,
     /// The body is compressed, which is not supported.
@@ -60,7 +62,7 @@ impl Code {
             Self::NotFound | Self::NoRoute => StatusCode::NOT_FOUND,
             Self::MethodNotAllowed => StatusCode::METHOD_NOT_ALLOWED,
             Self::RequestTimeout => StatusCode::REQUEST_TIMEOUT,
-            Self::Conflict => StatusCode::CONFLICT,
+            Self::Conflict | Self::LiftsProtection => StatusCode::CONFLICT,
             Self::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
             Self::UnsupportedEncoding => StatusCode::UNSUPPORTED_MEDIA_TYPE,
             Self::RangeNotSatisfiable => StatusCode::RANGE_NOT_SATISFIABLE,
@@ -89,7 +91,7 @@ impl Code {
             | Self::RangeNotSatisfiable
             | Self::UnsupportedEncoding => 2,
             Self::NotFound => 3,
-            Self::Unauthorized | Self::Forbidden | Self::Conflict => 4,
+            Self::Unauthorized | Self::Forbidden | Self::Conflict | Self::LiftsProtection => 4,
             Self::RequestTimeout
             | Self::QueueFull
             | Self::Unavailable

@@ -66,6 +66,14 @@ pub struct Request {
     permit: Option<OwnedSemaphorePermit>,
 }
 
+pub(crate) fn late_body() -> Problem {
+    Problem::new(Code::RequestTimeout, "timed out receiving the body")
+}
+
+fn large_body(limit: u64) -> Problem {
+    Problem::new(Code::TooLarge, format!("the body is larger than {limit} bytes"))
+}
+
 impl Request {
     /// Parses path and query.
     ///
@@ -140,7 +148,7 @@ impl Request {
     ///
     /// # Errors
     /// Fails in the same cases as [`Request::bytes`], with 503 if `budget` has too few permits.
-    pub async fn bytes_within(
+    async fn bytes_within(
         &mut self,
         limit: u64,
         timeout: Duration,
@@ -169,28 +177,46 @@ impl Request {
         timeout: Duration,
         mut take: impl FnMut(usize) -> Result<(), Problem>,
     ) -> Result<Vec<u8>, Problem> {
-        if self.headers.get(header::CONTENT_ENCODING).is_some_and(|value| value != "identity") {
-            return Err(Problem::new(Code::UnsupportedEncoding, "compressed bodies are not accepted"));
-        }
-        let too_large = || Problem::new(Code::TooLarge, format!("the body is larger than {limit} bytes"));
-        let declared = self.headers.get(header::CONTENT_LENGTH).and_then(|value| value.to_str().ok());
-        if declared.and_then(|text| text.parse::<u64>().ok()).is_some_and(|length| length > limit) {
-            return Err(too_large());
-        }
+        self.check_body_headers(limit)?;
         let read = async {
             let mut whole = Vec::new();
-            while let Some(part) = self.body.next().await {
-                let part = part.map_err(|_| Problem::new(Code::Invalid, "the body ended early"))?;
-                if (whole.len() + part.len()) as u64 > limit {
-                    return Err(too_large());
-                }
+            while let Some(part) = self.next_part(whole.len(), limit).await? {
                 take(part.len())?;
                 whole.extend_from_slice(&part);
             }
             Ok(whole)
         };
-        let late = || Problem::new(Code::RequestTimeout, "timed out receiving the body");
-        tokio::time::timeout(timeout, read).await.map_err(|_| late())?
+        tokio::time::timeout(timeout, read).await.map_err(|_| late_body())?
+    }
+
+    /// Refuses a body that is compressed, or that is declared to have more than `limit` bytes.
+    pub(crate) fn check_body_headers(&self, limit: u64) -> Result<(), Problem> {
+        if self.headers.get(header::CONTENT_ENCODING).is_some_and(|value| value != "identity") {
+            return Err(Problem::new(Code::UnsupportedEncoding, "compressed bodies are not accepted"));
+        }
+        let declared = self.headers.get(header::CONTENT_LENGTH).and_then(|value| value.to_str().ok());
+        match declared.and_then(|text| text.parse::<u64>().ok()) {
+            Some(length) if length > limit => Err(large_body(limit)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the next part of a body of which `read` bytes have come, or None at its end.
+    pub(crate) async fn next_part(
+        &mut self,
+        read: usize,
+        limit: u64,
+    ) -> Result<Option<bytes::Bytes>, Problem> {
+        let part = self
+            .body
+            .next()
+            .await
+            .transpose()
+            .map_err(|_| Problem::new(Code::Invalid, "the body ended early"))?;
+        match part {
+            Some(part) if (read + part.len()) as u64 > limit => Err(large_body(limit)),
+            part => Ok(part),
+        }
     }
 
     /// Returns the `Idempotency-Key` prefixed with the token's id, or an empty string if the header is

@@ -30,7 +30,7 @@ pub struct Api {
     pub store: Store,
     pub http: config::Http,
     /// Limits the memory used by webhook bodies being read: one permit for each byte.
-    pub hook_memory: Arc<Semaphore>,
+    pub hook_memory: crate::HookMemory,
     /// Limits the webhooks that are parsed at the same time.
     pub hook_readers: Arc<Semaphore>,
     /// Limits the memory used by the bodies of all other requests: one permit for each byte.

@@ -148,6 +148,13 @@ impl ClusterState {
             C::RemoveRepo(_) => ("repo.remove", String::new()),
             C::EnableRepo(enable) => ("repo.enable", enable.connection.to_string()),
             C::DisableRepo(_) => ("repo.disable", String::new()),
+            C::SwitchRepo(switch) => {
+                (if switch.is_enabled { "repo.enable" } else { "repo.disable" }, String::new())
+            }
+            C::SwitchWorkflow(switch) => (
+                if switch.is_enabled { "workflow.enable" } else { "workflow.disable" },
+                switch.path.to_string(),
+            ),
             C::UpdateLinkedRepo(update) => {
                 let facts = update.facts.as_ref()?;
                 (self.update_action(update.repo, facts)?, facts.name.to_string())

@@ -198,7 +198,7 @@ mod tests {
             (node, None, drain(Some(BootId(1))), Ok(None)),
             (node, None, drain(None), Err(Denial::NoToken(Right::Admin))),
             (node, None, accept(EventKind::Push), Ok(None)),
-            (node, None, accept(EventKind::WorkflowDispatch), Err(Denial::NoToken(Right::Submit))),
+            (node, None, accept(EventKind::WorkflowDispatch), Err(Denial::NoToken(Right::Dispatch))),
             (node, None, accept(EventKind::Schedule), Err(Denial::LeaderOnly)),
             (node, None, Command::from(crate::Place { placements: Vec::new() }), Err(Denial::LeaderOnly)),
             (node, None, token(9, [9; 32], Right::Admin, None), Err(Denial::NoToken(Right::Admin))),

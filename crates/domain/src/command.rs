@@ -7,26 +7,27 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::apply::{ApplyCommand, ApplyContext, ApplyResult};
 use crate::{
-    AcceptDelivery, AcceptTrial, AddCopies, AddMachines, AddStatements, AdoptSettings, AnnounceContents,
-    AnnounceKeys, AnnounceSettings, AnnounceTraits, ApproveRun, ArchiveAudit, AssignExpansion, Authority,
-    CancelDelivery, CancelRun, CloseSession, ClusterState, CreateIdentityKey, CreateJoinToken,
-    CreateLocalToken, CreateOwnToken, CreateProvenanceKey, CreateToken, CreateWorkerToken, DecideJob,
-    DeferDelivery, DeleteArtifact, DeleteSecret, DeleteVariable, DisableRepo, DropCopies, EnableRepo,
-    EndBackoff, EndReservation, EnterJob, ExpandDelivery, ExpireArtifacts, ExpireJobs, FinishAttempt,
-    ForgetLostOutput, ForgetMachine, ForgetRuns, FreeSlot, InitCluster, JobStatusSent, Join, KeepAttempt,
-    LinkWorker, LoseNode, NoticeSent, OpenSession, PauseRun, Place, PutArtifact, PutCache, PutConnection,
-    PutEnvironment, PutEnvironmentSecret, PutEnvironmentVariable, PutLimitedSecret, PutPolicy, PutPool,
-    PutPrefixSecret, PutPrefixVariable, PutRepo, PutRole, PutRule, PutSecret, PutVariable, PutWorkflowPolicy,
-    RaiseRelease, RebuildJob, RecordAction, RecordBackup, RecordJobSecrets, RecordRefusedSignIn,
-    RefreshImages, Release, ReleaseJob, RemoveCaches, RemoveConnection, RemoveEnvironment,
-    RemoveEnvironmentSecret, RemoveEnvironmentVariable, RemoveMember, RemovePerson, RemovePool,
-    RemovePrefixSecret, RemovePrefixVariable, RemoveRepo, RemoveRole, RemoveRule, RemoveSecret,
+    AcceptDelivery, AcceptTrial, AddCopies, AddInfluences, AddMachines, AddStatements, AdoptSettings,
+    AnnounceContents, AnnounceKeys, AnnounceSettings, AnnounceTraits, ApproveRun, ArchiveAudit,
+    AssignExpansion, Authority, CancelDelivery, CancelRun, CloseSession, ClusterState, CreateIdentityKey,
+    CreateJoinToken, CreateLocalToken, CreateOwnToken, CreateProvenanceKey, CreateToken, CreateWorkerToken,
+    DecideJob, DeferDelivery, DeleteArtifact, DeleteSecret, DeleteVariable, DisableRepo, DropCopies,
+    EnableRepo, EndBackoff, EndReservation, EnterJob, ExpandDelivery, ExpireArtifacts, ExpireJobs,
+    FinishAttempt, ForgetLostOutput, ForgetMachine, ForgetRuns, FreeSlot, InitCluster, JobStatusSent, Join,
+    KeepAttempt, LinkWorker, LoseNode, NoticeSent, OpenSession, PauseRun, Place, PutArtifact, PutCache,
+    PutConnection, PutEnvironment, PutEnvironmentSecret, PutEnvironmentVariable, PutLimitedSecret, PutPolicy,
+    PutPool, PutPrefixSecret, PutPrefixVariable, PutRepo, PutRole, PutRule, PutSecret, PutVariable,
+    PutWorkflowPolicy, RaiseRelease, RebuildJob, RecordAction, RecordBackup, RecordJobSecrets,
+    RecordRefusedSignIn, RefreshImages, Release, ReleaseJob, RemoveCaches, RemoveConnection,
+    RemoveEnvironment, RemoveEnvironmentSecret, RemoveEnvironmentVariable, RemoveMember, RemovePerson,
+    RemovePool, RemovePrefixSecret, RemovePrefixVariable, RemoveRepo, RemoveRole, RemoveRule, RemoveSecret,
     RemoveVariable, RemoveWorker, RemoveWorkflowPolicy, RenewPerson, ReplaceCredentials, ReplaceSegments,
     ReportBackups, ReportConnection, ReportContact, ReportImage, ReportNotification, ReportPool,
     ReportStatus, Rerun, RerunDebug, RerunFresh, RerunFromForge, RerunJobs, Reseal, ResealShared, Reserve,
     ResumeRun, RetireMachine, ReviewJob, RevokeOwnToken, RevokeToken, RotateIdentityKey, RotateProvenanceKey,
     SealLogs, SetDrain, SetPublic, SetTime, SignIn, SinceFormat, StartRerun, StoreSecret, StoreVariable,
-    SubmitRun, SwitchEdition, Tick, Timestamp, TokenId, Unplace, UpdateLinkedRepo, UseCache,
+    SubmitRun, SwitchEdition, SwitchRepo, SwitchWorkflow, Tick, Timestamp, TokenId, Unplace,
+    UpdateLinkedRepo, UseCache,
 };
 
 /// A Raft log entry: a command and the time it was proposed. `apply` advances the replicated time to `at`,
@@ -78,6 +79,9 @@ macro_rules! commands {
         })*
 
         impl Command {
+            /// The names of all commands.
+            pub const NAMES: &[&str] = &[$(stringify!($name),)*];
+
             /// Returns the command's name, for logs and tests.
             #[must_use]
             pub fn name(&self) -> &'static str {
@@ -172,7 +176,7 @@ commands! {
         }
         FOURTH {
             SwitchEdition, ReportImage, RefreshImages, CreateLocalToken, ReportBackups, SetTime, StartRerun,
-            StoreSecret, DeleteSecret, StoreVariable, DeleteVariable,
+            StoreSecret, DeleteSecret, StoreVariable, DeleteVariable, AddInfluences, SwitchRepo, SwitchWorkflow,
         }
     }
 }

@@ -90,6 +90,9 @@ pub enum NewDefault {
     RootlessDocker,
     SafeJobsGoOn,
     LostDeploymentsEnd,
+    JobStatuses,
+    TokensReadNoSecrets,
+    KnownReviewers,
 }
 
 /// The settings of a repository that an edition sets.
@@ -101,7 +104,7 @@ struct Switches<'a> {
 }
 
 impl NewDefault {
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 12] = [
         Self::BuildMerge,
         Self::ShareStatusNames,
         Self::SeparateVolumes,
@@ -111,6 +114,9 @@ impl NewDefault {
         Self::RootlessDocker,
         Self::SafeJobsGoOn,
         Self::LostDeploymentsEnd,
+        Self::JobStatuses,
+        Self::TokensReadNoSecrets,
+        Self::KnownReviewers,
     ];
 
     #[must_use]
@@ -121,9 +127,13 @@ impl NewDefault {
             | Self::SeparateVolumes
             | Self::ListedSubmodules
             | Self::ListedActionUsers => Edition::V0_3,
-            Self::RunnerImage | Self::RootlessDocker | Self::SafeJobsGoOn | Self::LostDeploymentsEnd => {
-                Edition::V0_4
-            }
+            Self::RunnerImage
+            | Self::RootlessDocker
+            | Self::SafeJobsGoOn
+            | Self::LostDeploymentsEnd
+            | Self::JobStatuses
+            | Self::TokensReadNoSecrets
+            | Self::KnownReviewers => Edition::V0_4,
         }
     }
 
@@ -140,22 +150,28 @@ impl NewDefault {
             Self::RootlessDocker => "rootless_docker",
             Self::SafeJobsGoOn => "safe_jobs_go_on",
             Self::LostDeploymentsEnd => "lost_deployments_end",
+            Self::JobStatuses => "job_statuses",
+            Self::TokensReadNoSecrets => "tokens_read_no_secrets",
+            Self::KnownReviewers => "known_reviewers",
         }
     }
 
-    /// Stores the default. Those of edition 0.4 and later are not stored: their readers ask the edition.
+    /// Stores the default, if it has a setting of its own. The readers of the others ask the edition.
     fn set(self, Switches { name, shares_actions, checks, trust }: Switches<'_>) {
         match self {
             Self::BuildMerge => checks.builds_merge = true,
             Self::ShareStatusNames => checks.shares_status_names = true,
             Self::SeparateVolumes => trust.separates_volumes = true,
+            Self::JobStatuses => checks.has_job_statuses = true,
             Self::ListedSubmodules => drop(trust.submodules.get_or_insert_default()),
             Self::ListedActionUsers if shares_actions => trust.share_actions_with_owner(name),
             Self::ListedActionUsers
             | Self::RunnerImage
             | Self::RootlessDocker
             | Self::SafeJobsGoOn
-            | Self::LostDeploymentsEnd => {}
+            | Self::LostDeploymentsEnd
+            | Self::TokensReadNoSecrets
+            | Self::KnownReviewers => {}
         }
     }
 
@@ -166,7 +182,12 @@ impl NewDefault {
             Self::SeparateVolumes => repo.trust.separates_volumes,
             Self::ListedSubmodules => repo.trust.submodules.is_some(),
             Self::ListedActionUsers => repo.trust.action_users.is_some(),
-            Self::RunnerImage | Self::SafeJobsGoOn | Self::LostDeploymentsEnd => repo.edition().has(self),
+            Self::RunnerImage
+            | Self::SafeJobsGoOn
+            | Self::LostDeploymentsEnd
+            | Self::TokensReadNoSecrets
+            | Self::KnownReviewers => repo.edition().has(self),
+            Self::JobStatuses => repo.checks.has_job_statuses,
             Self::RootlessDocker => !*repo.docker && repo.rootless_docker() != crate::RootlessDocker::Off,
         }
     }
@@ -181,7 +202,7 @@ impl Repo {
     }
 
     /// Returns the repository in another edition. It gets the defaults of every edition after its own. Going back
-    /// keeps the stored settings, so that it lifts no protection.
+    /// keeps the stored settings, because they may be protections.
     #[must_use]
     pub fn in_edition(&self, edition: Edition) -> Self {
         let mut repo = Self { recorded_edition: Some(edition).into(), ..self.clone() };

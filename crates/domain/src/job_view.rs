@@ -54,6 +54,7 @@ macro_rules! job_view_tables {
             runner_images: RunnerImage($crate::ImageKey => $crate::RunnerImage),
             recorded_edition: RecordedEdition(() => $crate::Edition),
             prefix_variables: PrefixVariable((::std::sync::Arc<str>, ::std::sync::Arc<str>) => ::std::sync::Arc<str>),
+            influences: Influences($crate::AttemptId => ::std::sync::Arc<[$crate::Influence]>),
         }
     };
 }

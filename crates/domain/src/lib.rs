@@ -11,22 +11,27 @@ mod authorization;
 mod branches;
 mod change;
 mod command;
+mod commit_status;
 mod docker_access;
 mod edition;
 mod effect;
 mod format;
 mod grant;
 mod ids;
+mod influence;
 pub mod invariants;
 mod job_view;
 mod leases;
 pub mod limits;
+mod machine_trust;
 mod model;
 pub mod names;
+mod own_code;
 mod ownership;
 mod permissions;
 mod plan;
 mod planted_bugs;
+mod protections;
 mod purpose;
 mod query;
 mod queue;
@@ -34,6 +39,7 @@ mod release;
 mod repetition;
 mod replicas;
 mod reply;
+mod reviewers;
 mod run_index;
 mod sender;
 pub mod settings;
@@ -52,6 +58,7 @@ pub use authority::Authority;
 pub use authorization::{Denial, Requester};
 pub use change::{Change, ChangeId, ChangeSubject, JobChange, NodeChange, RunChange};
 pub use command::{Command, Entry};
+pub use commit_status::{CommitStatus, StatusResult, status_name};
 pub use docker_access::{DockerAccess, DockerDenial, RootlessDocker};
 pub use edition::{Edition, NewDefault, UnknownEdition};
 pub use effect::Effect;
@@ -61,6 +68,7 @@ pub use ids::{
     AttemptId, BootId, ClusterId, DeliveryId, Fence, JobId, KeyId, NodeId, NodeName, ParseIdError, PersonId,
     RepoId, RepoName, RunId, RunKey, ShellId, Timestamp, TokenId,
 };
+pub use influence::{Influence, InfluenceCause};
 pub use job_view::{JobTables, JobView};
 pub use leases::{
     Correction, Heartbeat, LeaseTable, RenewError, UnacknowledgedPlacements, Unavailability, UnavailableNodes,
@@ -69,7 +77,8 @@ pub use model::*;
 pub use permissions::Permissions;
 pub use plan::{Demand, Growth, Plan, Planner, PoolDemand, Scaler, machine_name};
 #[cfg(feature = "test-faults")]
-pub use planted_bugs::{plant as plant_bugs, plant_divergence};
+pub use planted_bugs::{Rule, lift_rule, plant as plant_bugs, plant_divergence};
+pub use protections::lifted_protections;
 pub use purpose::{RerunOptions, RunPurpose};
 pub use query::JobCounts;
 pub use queue::{
@@ -84,7 +93,7 @@ pub use reply::{Refusal, Reply};
 pub use run_index::RunIndex;
 pub use sender::Sender;
 pub use state::{ClusterState, Devices, Outputs, QueueKey};
-pub use stated::IDENTITY_PERMISSION;
+pub use stated::{CALLED_WORKFLOW, IDENTITY_PERMISSION};
 pub use table::Table;
 pub use time::TimeJump;
 pub use token_index::TokenIndex;

@@ -70,11 +70,18 @@ fn remove_owned<K: OwnedKey + Ord + Clone + Hash, V: Clone + Hash>(table: &mut T
 pub(crate) trait NamesRepos {
     /// Replaces `old` where it stands exactly. Prefixes apply to the new name as they are.
     fn rename_repo(&mut self, old: &RepoName, new: &RepoName);
+
+    /// Returns the lists of names and prefixes by which the value gives access, to repositories or for them.
+    fn granted_repos(&mut self) -> Vec<&mut Vec<String>>;
 }
 
 impl<T: NamesRepos + Clone> NamesRepos for Arc<T> {
     fn rename_repo(&mut self, old: &RepoName, new: &RepoName) {
         Self::make_mut(self).rename_repo(old, new);
+    }
+
+    fn granted_repos(&mut self) -> Vec<&mut Vec<String>> {
+        Self::make_mut(self).granted_repos()
     }
 }
 
@@ -107,6 +114,11 @@ macro_rules! ownership {
                     Some((stringify!($table), owners.find(|owner| matches(*owner))?))
                 }););)*
                 found
+            }
+
+            /// Changes each list that gives access by the names of repositories. Cost: O(tables that name repositories).
+            pub(crate) fn update_granted_repos(&mut self, change: &dyn Fn(&mut Vec<String>)) {
+                $($(if_naming!($named, self.$table.update_all(|value| value.granted_repos().into_iter().for_each(change)););)?)*
             }
 
             /// Renames a repository in the values of all tables that name repositories. Cost: O(those tables).

@@ -162,7 +162,7 @@ impl Role {
             (Subject::Operations, _) | (Subject::Cluster, Right::Read) => Self::Operator,
             (Subject::Cluster, _) => Self::Administrator,
             (_, Right::Read) => Self::Viewer,
-            (_, Right::Submit) => Self::Developer,
+            (_, Right::Dispatch | Right::Submit) => Self::Developer,
             (_, Right::Admin) => Self::Maintainer,
         }
     }

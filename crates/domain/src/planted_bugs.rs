@@ -2,9 +2,38 @@
 //! only with the `test-faults` feature, which released binaries lack, and are enabled per process. Enable
 //! them on all nodes, except `diverging`, which is meant for only some.
 
+/// A rule that a test can take out, to show that it would notice.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Rule {
+    /// A failure is replaced only by the same work.
+    SameWork,
+    /// Only an approval starts a job that waits for one.
+    OnlyApprovals,
+    /// An attempt is trusted no more than what it was given.
+    Influences,
+    /// A pool takes no job that is more trusted than its machines.
+    MachineTrust,
+}
+
 #[cfg(feature = "test-faults")]
 mod bugs {
+    use std::cell::Cell;
     use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+    use super::Rule;
+
+    thread_local! {
+        static LIFTED: Cell<Option<Rule>> = const { Cell::new(None) };
+    }
+
+    /// Takes one rule out for this thread, or none.
+    pub fn lift_rule(rule: Option<Rule>) {
+        LIFTED.set(rule);
+    }
+
+    pub(crate) fn is_lifted(rule: Rule) -> bool {
+        LIFTED.get() == Some(rule)
+    }
 
     static UNFENCED: AtomicBool = AtomicBool::new(false);
     static AGAIN: AtomicBool = AtomicBool::new(false);
@@ -36,9 +65,9 @@ mod bugs {
 }
 
 #[cfg(feature = "test-faults")]
-pub(crate) use bugs::{again, diverging, unfenced};
+pub(crate) use bugs::{again, diverging, is_lifted, unfenced};
 #[cfg(feature = "test-faults")]
-pub use bugs::{plant, plant_divergence};
+pub use bugs::{lift_rule, plant, plant_divergence};
 
 #[cfg(not(feature = "test-faults"))]
 pub(crate) const fn unfenced() -> bool {
@@ -52,5 +81,10 @@ pub(crate) const fn again() -> bool {
 
 #[cfg(not(feature = "test-faults"))]
 pub(crate) const fn diverging() -> bool {
+    false
+}
+
+#[cfg(not(feature = "test-faults"))]
+pub(crate) const fn is_lifted(_: Rule) -> bool {
     false
 }

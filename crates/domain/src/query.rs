@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::{
     Attempt, AttemptId, ClusterState, HeldAttempt, Job, JobId, JobState, JobView, NodeId, Person, PersonId,
-    Repo, RepoId, RepoName, Resources, RunId, TokenId,
+    Repo, RepoId, RepoName, Resources, Run, RunId, TokenId,
 };
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -53,6 +53,13 @@ impl ClusterState {
     /// Returns the job, followed by its enclosing groups from the innermost to the outermost.
     pub(crate) fn job_and_enclosing_groups(&self, id: JobId) -> impl Iterator<Item = JobId> {
         std::iter::successors(Some(id), |id| self.jobs.get(id)?.group.map(|index| JobId { index, ..*id }))
+    }
+
+    /// Returns the run, followed by the runs that have caused it by `workflow_run`, as far as they are kept.
+    pub(crate) fn run_and_causes(&self, id: RunId) -> impl Iterator<Item = (RunId, &Run)> {
+        let with_record = |id: RunId| Some((id, self.runs.get(&id)?));
+        std::iter::successors(with_record(id), move |(_, run)| with_record(run.event.cause?))
+            .take(crate::limits::MAX_WORKFLOW_RUN_DEPTH + 1)
     }
 
     /// Returns the jobs that are placed or running on a node.

@@ -252,6 +252,19 @@ macro_rules! tables {
             backups: Backups($crate::CopyLocation => ::std::sync::Arc<$crate::BackupFolder>) of Cluster,
             /// The jumps of replicated time that still matter, by the index of their entry.
             time_jumps: TimeJump($crate::LogIndex => $crate::TimeJump) of Cluster,
+            /// Jobs that were skipped because no node has their labels.
+            unserved_jobs: UnservedJob($crate::JobId => ()) of Run,
+            /// What has reached each attempt beyond its run's own code. Most attempts have no record.
+            influences: Influences($crate::AttemptId => ::std::sync::Arc<[$crate::Influence]>) of Run,
+            /// Environments with rules that were removed while a run was open, by name in lower case. Its jobs that are decided
+            /// later must not start without those rules.
+            removed_environments: RemovedEnvironment(($crate::RunId, ::std::sync::Arc<str>) => ()) of Run,
+            /// Repositories that somebody has switched off.
+            disabled_repos: DisabledRepo($crate::RepoId => ()) of Repo,
+            /// Workflow files that somebody has switched off, by path.
+            disabled_workflows: DisabledWorkflow(($crate::RepoId, ::std::sync::Arc<str>) => ()) of Repo,
+            /// Repositories that have left the organisations of their connection, each with that connection and the forge's id.
+            moved_repos: MovedRepo($crate::RepoId => (::std::sync::Arc<str>, u64)) of Repo,
         }
     };
 }

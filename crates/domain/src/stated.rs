@@ -14,11 +14,23 @@ struct Contexts {
     permissions: Option<serde_json::Value>,
 }
 
+/// The key under which a job's contexts name the called workflow that defines it.
+pub const CALLED_WORKFLOW: &str = "called-workflow";
+
 impl JobView {
     /// Returns the job's `permissions`, each `read` or `write`. Returns None if the workflow file has no such key.
     #[must_use]
     pub fn stated_permissions(&self, job: JobId) -> Option<BTreeMap<String, String>> {
         parse_permissions(self.contexts().get(&job)?)
+    }
+
+    /// Returns whether a workflow of another repository defines the job. Only such a workflow is stored with a commit.
+    pub(crate) fn is_from_other_repository(&self, job: JobId) -> bool {
+        let contexts =
+            self.contexts().get(&job).and_then(|text| serde_json::from_str::<serde_json::Value>(text).ok());
+        contexts.is_some_and(|all| {
+            all[CALLED_WORKFLOW]["commit"].as_str().is_some_and(|commit| !commit.is_empty())
+        })
     }
 }
 

@@ -4,7 +4,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{AllowListError, Event, EventKind, PullRequest, Repo, RepoName, branches, limits, names};
+use crate::{
+    AllowListError, Event, EventKind, PullRequest, Repo, RepoName, SinceFormat, branches, limits, names,
+};
 
 /// How far a run is trusted, judged by who could have chosen its code or input. Ordered from least to most
 /// trusted.
@@ -138,6 +140,10 @@ pub struct VerifiedFacts {
     pub pull_request_head: String,
     /// The pull request whose commits the event builds.
     pub pull_request: Option<PullRequest>,
+    /// Whether that pull request cannot be merged into its base.
+    pub has_conflict: SinceFormat<4, bool>,
+    /// The forge's id of the sender, which stays when they change their name. Empty if the webhook has none.
+    pub sender_id: SinceFormat<4, String>,
 }
 
 impl EventKind {
@@ -165,6 +171,30 @@ impl Event {
     pub fn trust(&self) -> TrustLevel {
         let unstored = || TrustLevel::decide(self, false, Some(TrustLevel::Branch));
         self.verified.as_ref().map_or_else(unstored, |verified| verified.level)
+    }
+
+    /// Returns the level that code must have to be trusted with all that the event's runs can get. That is more than their
+    /// own level if they get the secrets of a protected ref.
+    #[must_use]
+    pub fn privilege(&self) -> TrustLevel {
+        match self.trust() {
+            TrustLevel::Fork => TrustLevel::Fork,
+            _ if self.kind == EventKind::AdHoc || self.is_trial() => TrustLevel::Branch,
+            _ if self.verified.as_ref().is_none_or(|verified| verified.is_protected) => {
+                TrustLevel::ProtectedRef
+            }
+            _ => TrustLevel::Branch,
+        }
+    }
+
+    pub(crate) fn has_conflict(&self) -> bool {
+        self.verified.as_ref().is_some_and(|verified| *verified.has_conflict)
+    }
+
+    /// Returns whether the event builds the commit with which its pull request was merged.
+    #[must_use]
+    pub fn builds_merged_pull_request(&self) -> bool {
+        self.merge.as_ref().is_some_and(|merge| merge.git_ref == self.base_ref)
     }
 
     #[must_use]
@@ -287,6 +317,8 @@ pub struct TrustSettings {
     /// trusted.
     pub forge_id: Option<u64>,
     pub forge_owner_id: Option<u64>,
+    pub forbids_shells: SinceFormat<4, bool>,
+    pub forbids_trials: SinceFormat<4, bool>,
 }
 
 impl TrustSettings {

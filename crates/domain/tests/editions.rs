@@ -62,7 +62,7 @@ fn switch_gives_the_defaults_of_every_later_edition_and_keeps_lists() {
 }
 
 #[test]
-fn going_back_lifts_no_protection() {
+fn going_back_keeps_stored_settings() {
     let mut cluster = upgraded(Cluster::of_third_release());
     let switch = |to| SwitchEdition { to, includes_cluster: true, repos: vec![REPO] };
     cluster.done(switch(Edition::V0_4));
@@ -71,6 +71,8 @@ fn going_back_lifts_no_protection() {
         NewDefault::RootlessDocker,
         NewDefault::SafeJobsGoOn,
         NewDefault::LostDeploymentsEnd,
+        NewDefault::TokensReadNoSecrets,
+        NewDefault::KnownReviewers,
     ]
     .map(|default| (default, false));
     assert_eq!(repo(&cluster, REPO).changes_in_edition(Edition::V0_3), lost);

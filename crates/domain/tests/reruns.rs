@@ -196,8 +196,4 @@ fn partial_reruns_add_up_and_the_newest_run_sets_the_status() {
     }
     let family = Vec::from_iter(cluster.state.run_family(RunId(3)).into_iter().map(|(id, _)| id.0));
     assert_eq!(family, [1, 2, 3, 5, 4]);
-    assert_eq!(
-        [1, 2, 3, 5, 4].map(|id| cluster.state.is_overtaken(RunId(id))),
-        [false, false, false, true, false]
-    );
 }

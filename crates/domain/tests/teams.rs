@@ -34,6 +34,7 @@ fn cluster() -> Cluster {
         groups_claim: String::new(),
         scopes: Vec::new(),
         app_url: String::new(),
+        has_forge_names: false.into(),
     };
     cluster.done(domain::PutConnection {
         name: "forge".into(),
@@ -102,7 +103,14 @@ fn own_token(id: u128, right: Right, millis: u64, repos: Option<&[&str]>) -> Com
 
 fn facts(name: &str) -> ForgeFacts {
     let clone_url = format!("https://forge.example/{name}.git");
-    ForgeFacts { id: 70, owner_id: 1, name: name.parse().unwrap(), clone_url, is_public: true }
+    ForgeFacts {
+        id: 70,
+        owner_id: 1,
+        name: name.parse().unwrap(),
+        clone_url,
+        is_public: true,
+        is_archived: false.into(),
+    }
 }
 
 fn enable(name: &str) -> Command {

@@ -28,6 +28,7 @@ pub struct ForgeRepo {
     pub default_branch: String,
     /// Whether anyone can read the code without signing in.
     pub is_public: bool,
+    pub is_archived: bool,
     /// What the token's account may do with the code. On GitLab only membership counts, even for the
     /// instance's administrators. Means nothing for an installation token of a GitHub App.
     pub right: Option<Right>,

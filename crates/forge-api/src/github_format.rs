@@ -63,6 +63,7 @@ impl From<Repository> for ForgeRepo {
         Self {
             id: repo.id,
             owner_id: repo.owner.id,
+            is_archived: repo.archived,
             is_public: !repo.private && is_open(&repo.visibility) && is_open(&repo.owner.visibility),
             full_name: repo.full_name,
             clone_url: repo.clone_url,

@@ -124,6 +124,8 @@ struct Project {
     /// Missing if the token may not read the code, and null for an empty project in old versions.
     default_branch: Option<String>,
     visibility: Option<String>,
+    #[serde(default)]
+    archived: bool,
     /// A public project can keep its code for members.
     repository_access_level: Option<String>,
 }
@@ -147,6 +149,7 @@ impl Project {
             full_name: self.path_with_namespace,
             clone_url: self.http_url_to_repo,
             default_branch: self.default_branch.unwrap_or_else(|| "main".to_owned()),
+            is_archived: self.archived,
             is_public: is_code_open && self.visibility.as_deref() == Some("public"),
             right: rights.get(&self.id).copied(),
         }

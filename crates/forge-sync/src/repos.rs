@@ -195,6 +195,8 @@ impl Server {
             name: repo.full_name.parse().map_err(invalid)?,
             clone_url: repo.clone_url.clone(),
             is_public: repo.is_public,
+            is_archived: (repo.is_archived && self.connector.state().release >= domain::Release::FOURTH)
+                .into(),
         })
     }
 }

@@ -295,7 +295,9 @@ impl Watcher {
         let facts = server.facts(&repo)?;
         let (name, is_renamed) = (facts.name.clone(), facts.name != record.name);
         let stored = (&record.name, &record.clone_url, record.trust.forge_owner_id, link.is_public);
-        if link.is_missing || stored != (&facts.name, &facts.clone_url, Some(facts.owner_id), facts.is_public)
+        if link.is_missing
+            || link.is_archived != facts.is_archived
+            || stored != (&facts.name, &facts.clone_url, Some(facts.owner_id), facts.is_public)
         {
             let update = UpdateLinkedRepo {
                 repo: id,
@@ -313,6 +315,9 @@ impl Watcher {
             // The update has recorded why the repository was unlinked or keeps its old name.
             return Ok(true);
         };
+        if state.inactivity(id).is_some() {
+            return Ok(true);
+        }
         let fetch = state.contacts.get(&(id, ContactKind::Fetch));
         // An error from before a rename is about the old name.
         if fetch.is_some_and(|fetch| fetch.error.is_some() && (is_renamed || fetch.is_of_connection)) {

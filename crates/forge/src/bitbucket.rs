@@ -217,7 +217,7 @@ impl Dialect for Bitbucket {
     fn status_request(&self, status: &Status<'_>) -> Result<Request, RequestError> {
         let state = match status.state {
             State::Pending | State::Running => "INPROGRESS",
-            State::Success => "SUCCESSFUL",
+            State::Success | State::PartialSuccess => "SUCCESSFUL",
             State::Failure | State::Error => "FAILED",
             State::Cancelled => "STOPPED",
         };

@@ -239,7 +239,7 @@ impl Dialect for BitbucketDataCenter {
         }
         let state = match status.state {
             State::Pending | State::Running => "INPROGRESS",
-            State::Success => "SUCCESSFUL",
+            State::Success | State::PartialSuccess => "SUCCESSFUL",
             State::Failure | State::Error => "FAILED",
             State::Cancelled => "CANCELLED",
         };

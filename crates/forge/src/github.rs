@@ -174,7 +174,7 @@ fn parse_side(side: GitHubSide) -> Result<Side, WebhookError> {
 pub(crate) fn status_body(status: &Status<'_>, longest_description: usize) -> Value {
     let state = match status.state {
         State::Pending | State::Running => "pending",
-        State::Success => "success",
+        State::Success | State::PartialSuccess => "success",
         State::Failure => "failure",
         State::Error | State::Cancelled => "error",
     };

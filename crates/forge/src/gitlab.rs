@@ -243,7 +243,7 @@ impl Dialect for GitLab {
         let state = match status.state {
             State::Pending => "pending",
             State::Running => "running",
-            State::Success => "success",
+            State::Success | State::PartialSuccess => "success",
             State::Failure | State::Error => "failed",
             State::Cancelled => "canceled",
         };

@@ -62,6 +62,18 @@ impl Mirrors {
         self.is_ancestor(&self.dir(repo), later, earlier).await
     }
 
+    /// Whether `commit` is `tip` or one of its first parents. Other commits of the history came in by a merge, and the
+    /// branch may never have held their files. False if the mirror lacks one of the two.
+    pub async fn was_tip_of(&self, repo: RepoId, tip: &str, commit: &str) -> bool {
+        let dir = self.dir(repo);
+        let git = Git::new(&dir, self.fetch_timeout);
+        let newer =
+            git.run(&["rev-list", "--first-parent", "--count", tip, &format!("^{commit}"), "--"]).await;
+        let Ok(count) = newer else { return false };
+        let ancestor = format!("{tip}~{}", String::from_utf8_lossy(&count).trim());
+        self.resolve(&dir, &ancestor).await.is_some_and(|found| found == commit)
+    }
+
     /// Resolves a full ref or a short name in the mirror. For a short name, a branch wins over a tag.
     pub(super) async fn find(&self, dir: &Path, name: &str) -> Option<ResolvedRef> {
         let full = if name.starts_with("refs/") {

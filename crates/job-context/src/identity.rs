@@ -1,7 +1,10 @@
 //! Issues the identity tokens of jobs, as an OpenID Connect provider (docs/adr/0045).
 
 use domain::settings::{ISSUER, PUBLIC_URL, Setting};
-use domain::{AttemptId, CreateIdentityKey, Fence, IdentityKey, JobView, Refusal, Release, Reply, Sealed};
+use domain::{
+    AttemptId, CreateIdentityKey, Fence, IdentityKey, Influence, InfluenceCause, JobView, Refusal, Release,
+    Reply, Sealed,
+};
 use raft_store::replica::{ProposeError, SharedReplica};
 use secrets::{CLUSTER_SCOPE, NoKey, OpenError, Purpose, RsaKeyError, SigningKey, Vault};
 use serde_json::json;
@@ -96,6 +99,13 @@ impl Issuer {
         let (state, now) = (replica.state(), clock::now());
         if !state.attempts.get(&attempt).is_some_and(|one| one.fence == fence && one.outcome.is_none()) {
             return Err(IssueError::AttemptEnded);
+        }
+        // A rule can match any claim, so no token could be sure to differ from that of the untouched job.
+        let is_shell = |one: &Influence| matches!(one.cause, InfluenceCause::Shell { .. });
+        if state.was_entered(attempt) || state.influences_on(attempt).iter().any(is_shell) {
+            return Err(IssueError::Refused(
+                "somebody has opened a shell in it, or in a job that it depends on",
+            ));
         }
         let issuer = self.url(&state).map_err(IssueError::NoIssuer)?;
         let claims =

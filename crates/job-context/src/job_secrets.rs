@@ -94,7 +94,9 @@ pub fn with_binding<T>(
 ) -> T {
     let sealing_name = |repo| state.repos.get(repo).map_or("", Repo::sealing_name);
     match scope {
-        ValueScope::Prefix(prefix) => seal_or_open(CLUSTER_SCOPE, Purpose::Prefix(prefix, name)),
+        ValueScope::Prefix(prefix) => {
+            seal_or_open(CLUSTER_SCOPE, Purpose::Prefix(state.sealing_prefix(prefix, name), name))
+        }
         ValueScope::Repo(repo) => seal_or_open(sealing_name(repo), Purpose::Jobs(name)),
         ValueScope::Environment(repo, environment) => {
             seal_or_open(sealing_name(repo), Purpose::Environment(&environment.to_lowercase(), name))
@@ -172,8 +174,10 @@ fn cluster_secrets(state: &ClusterState) -> impl Iterator<Item = StoredSecret<'_
         .people
         .iter()
         .map(|(_, one)| (Purpose::Person(&one.connection, &one.subject), &one.credentials));
-    let prefixes =
-        state.prefix_secrets.iter().map(|((prefix, name), one)| (Purpose::Prefix(prefix, name), &one.value));
+    let prefixes = state
+        .prefix_secrets
+        .iter()
+        .map(|((prefix, name), one)| (Purpose::Prefix(state.sealing_prefix(prefix, name), name), &one.value));
     let keys = state.identity_keys.iter().map(|(_, one)| (Purpose::IdentityKey, &one.key.private));
     let keys = keys.chain(state.signing_provenance_key().map(|key| (Purpose::ProvenanceKey, &key.private)));
     let all = connections.chain(people).chain(prefixes).chain(keys).filter(|(_, sealed)| !sealed.is_empty());

@@ -1,7 +1,7 @@
 //! Describes an attempt from the replicated state, for its statements. Pure.
 
 use common::text::rfc3339;
-use domain::{AttemptId, ClusterState, Material, MaterialKind, Run};
+use domain::{AttemptId, ClusterState, Material, MaterialKind, Materials, Run};
 use serde_json::Value;
 
 use crate::statement::{
@@ -11,8 +11,22 @@ use crate::statement::{
 
 /// Leaves the artifact's name empty. Returns None unless the attempt's node has reported its end.
 pub(crate) fn predicate(state: &ClusterState, id: AttemptId) -> Option<Predicate> {
+    describe(state, id, state.materials(id)?)
+}
+
+/// Says why an attempt's artifacts are untrusted, as their statements do. Also judges attempts that have no statements.
+#[must_use]
+pub fn doubt(state: &ClusterState, id: AttemptId) -> Option<String> {
+    match describe(state, id, &Materials::default()) {
+        Some(predicate) => predicate.build_definition.doubt().map(str::to_owned),
+        None => Some("its job has not ended".to_owned()),
+    }
+}
+
+fn describe(state: &ClusterState, id: AttemptId, materials: &Materials) -> Option<Predicate> {
     let (run, job) = (state.runs.get(&id.job.run)?, state.jobs.get(&id.job)?);
-    let (attempt, materials) = (state.attempts.get(&id)?, state.materials(id)?);
+    let attempt = state.attempts.get(&id)?;
+    let influences = state.influences_on(id);
     let contexts: Value =
         state.contexts.get(&id.job).and_then(|own| serde_json::from_str(own).ok()).unwrap_or_default();
     let (repo, (git_ref, commit)) =
@@ -42,7 +56,10 @@ pub(crate) fn predicate(state: &ClusterState, id: AttemptId) -> Option<Predicate
         environment: job.environment.as_deref().map(str::to_owned),
         node: state.last_name_of(attempt.node).map_or_else(|| attempt.node.to_string(), ToString::to_string),
         outcome: attempt.outcome?.as_str().to_owned(),
-        trust: run.event.trust().as_str().to_owned(),
+        pool: state.pool_of(attempt.node).to_owned(),
+        pool_trust: state.pool_trust(state.pool_of(attempt.node)).as_str().to_owned(),
+        trust: state.attempt_trust(id)?.as_str().to_owned(),
+        influences: influences.iter().map(ToString::to_string).collect(),
         trial: run.event.is_trial(),
         shell_opened: state.was_any_job_entered(first_run),
         dependencies_omitted: materials.is_incomplete,

@@ -2,7 +2,7 @@
 //! comparison of artifacts (docs/adr/0046, docs/adr/0047).
 
 pub mod compaction;
-mod describe;
+pub mod describe;
 pub mod differences;
 pub mod envelope;
 pub mod files;

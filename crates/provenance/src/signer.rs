@@ -98,7 +98,8 @@ impl<'a> Signer<'a> {
         }
         let Some(mut predicate) = describe::predicate(state, origin) else { return Ok(Some(counts)) };
         let nodes = [&predicate, rebuilt].map(|one| one.build_definition.internal_parameters.node.clone());
-        if nodes[0] != nodes[1] {
+        // A rebuild that was less trusted could have copied the files.
+        if nodes[0] != nodes[1] && state.attempt_trust(id) >= state.attempt_trust(origin) {
             let reproduction = Reproduction { result: REPRODUCED.to_owned(), nodes, rebuild: id.to_string() };
             predicate.build_definition.internal_parameters.reproduction = Some(reproduction);
             for artifact in reproduced {

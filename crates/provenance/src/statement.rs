@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use domain::{EventKind, Outcome, TrustLevel};
+use domain::{EventKind, MaterialKind, Outcome, TrustLevel};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -81,9 +81,19 @@ pub struct InternalParameters {
     #[serde(default, skip_serializing_if = "Value::is_null")]
     pub job_inputs: Value,
     pub environment: Option<String>,
+    /// A worker chooses its own name.
     pub node: String,
+    /// The node's pool, which an administrator has chosen, and the trust level of its machines. Empty if release 0.3 has signed.
+    #[serde(default)]
+    pub pool: String,
+    #[serde(default)]
+    pub pool_trust: String,
     pub outcome: String,
+    /// The lowest level among the run and `influences`.
     pub trust: String,
+    /// What has reached the job beyond its run's own code, in words.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub influences: Vec<String>,
     pub trial: bool,
     pub shell_opened: bool,
     pub dependencies_omitted: bool,
@@ -143,13 +153,29 @@ pub struct Metadata {
 }
 
 impl BuildDefinition {
+    /// Returns the commits of the job's own repository that it has checked out by name.
+    pub fn own_sources(&self) -> impl Iterator<Item = &str> {
+        let is_own = |one: &&Dependency| {
+            one.annotations.kind == MaterialKind::Source.as_str() && one.name.starts_with("self@")
+        };
+        self.resolved_dependencies
+            .iter()
+            .filter(is_own)
+            .flat_map(|one| one.digest.values())
+            .map(String::as_str)
+    }
+
     /// Says why the files may not be what the repository's workflow makes of the commit.
     #[must_use]
-    pub fn doubt(&self) -> Option<&'static str> {
+    pub fn doubt(&self) -> Option<&str> {
         let facts = &self.internal_parameters;
+        let influence = facts.influences.first().map(String::as_str);
         let doubts = [
             (facts.repository_id.is_none(), "an ad hoc job built it"),
             (facts.trial, "a trial built it from uncommitted changes"),
+            (facts.shell_opened, "somebody had a shell in its run"),
+            // An influence may be the cause of the level, so it comes first.
+            (influence.is_some(), influence.unwrap_or_default()),
             (facts.trust == TrustLevel::Fork.as_str(), "it was built for a fork or for Dependabot"),
             (
                 facts.trust == TrustLevel::OutsideEvent.as_str(),
@@ -160,7 +186,6 @@ impl BuildDefinition {
                     && facts.trust == TrustLevel::Branch.as_str(),
                 "it followed a run on an unprotected branch, and may hold that run's files",
             ),
-            (facts.shell_opened, "somebody had a shell in its run"),
             (facts.outcome != Outcome::Succeeded.as_str(), "its job did not succeed"),
         ];
         doubts.into_iter().find_map(|(applies, doubt)| applies.then_some(doubt))

@@ -59,6 +59,21 @@ impl ClusterStorage {
         }
     }
 
+    /// Records what is about to reach an attempt of this node. Hand it over only after this has succeeded.
+    ///
+    /// # Errors
+    /// Fails if there is something new to record, and the cluster does not accept it in time.
+    pub async fn add_influences(
+        &self,
+        attempt: domain::AttemptId,
+        fence: domain::Fence,
+        influences: Vec<domain::Influence>,
+    ) -> Result<(), IndexError> {
+        let command = domain::AddInfluences { attempt, fence, node: self.parts.node, influences };
+        let Some(command) = command.only_new(&self.parts.replica.state()) else { return Ok(()) };
+        self.propose_and_apply(command.into()).await
+    }
+
     /// Proposes a command and waits until this node has applied it. Retries if the leader changes, so the
     /// command must be idempotent.
     pub async fn propose_and_apply(&self, command: Command) -> Result<(), IndexError> {

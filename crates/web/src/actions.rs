@@ -223,7 +223,7 @@ fn run_confirmation(queries: &Queries, id: RunId, action: RunAction) -> Result<C
             let environment = job(one)?.environment.as_deref().unwrap_or_default();
             let words =
                 format!("The job runs commit {commit} with the secrets of the environment {environment}.");
-            let body = html! { (paragraph(&words)) (crate::fragments::inputs(&queries.full_run_view(id, run).inputs)) };
+            let body = html! { (paragraph(&words)) @for warning in queries.review_warnings(id) { p.notice.held { "The job may get untrusted files: " (warning) "." } } (crate::fragments::inputs(&queries.full_run_view(id, run).inputs)) };
             (format!("Approve {} in {label}?", job_name(job(one)?)), body, "Approve job")
         }
         RunAction::RejectJob(one) => (

@@ -14,6 +14,9 @@ pub(super) fn facts(visit: &Visit, repo: &RepoView) -> Markup {
         dl.facts {
             (fact("Connection", repo.connection.as_deref().unwrap_or("None")))
             @for (name, contact) in repo.contacts.all() { (fact(&format!("Last {name}"), describe(visit, contact))) }
+            @if let Some(request) = &repo.contacts.unsigned_request {
+                (fact("Last unsigned request", html! { (visit.time(request.at)) div.muted { (request.error.as_deref().unwrap_or_default()) } }))
+            }
         }
     }
 }
@@ -27,6 +30,7 @@ fn describe(visit: &Visit, contact: Option<&ContactView>) -> Markup {
 /// Renders the failures for the top of the repository's page.
 pub(super) fn notices(visit: &Visit, repo: &RepoView, is_maintainer: bool) -> Markup {
     html! {
+        @if let Some(why) = &repo.inactive { p.notice.held { "This repository starts no runs, because it is " (why) "." } }
         @for (name, at, error) in repo.contacts.failures() {
             p.notice.failed {
                 span.grow { strong { "The last " (name) " failed " (visit.time(at)) ": " } (error) }

@@ -37,7 +37,7 @@ fn field_name(input: &DispatchInput) -> String {
 pub(super) fn form(visit: &Visit, repo: &RepoName) -> Result<Page, Problem> {
     let queries = visit.queries();
     let (id, triggers, workflow) = find_workflow(visit, &queries, repo)?;
-    visit.require(Right::Submit, Subject::Repo(id))?;
+    visit.require(Right::Dispatch, Subject::Repo(id))?;
     let title = format!("Run {}", workflow.name);
     let body = html! {
         form.card.dialog method="post" {

@@ -14,7 +14,8 @@ use domain::{Outcome, RepoId, RepoName, Run, RunId};
 use maud::{Markup, PreEscaped, html};
 use warp::http::{StatusCode, header};
 
-use crate::fragments::{outcome_status, repo_name};
+use crate::fragments::{repo_name, run_status};
+use crate::html::Status;
 use crate::html::badge::{self, xml_text};
 use crate::reply::{self, no_page};
 use crate::sign_in;
@@ -99,14 +100,12 @@ pub(super) async fn badge(api: &Api, request: &Request, file: &str) -> Answer {
     let (workflow, branch) =
         (form_value(&request.query, "workflow"), form_value(&request.query, "branch").to_owned());
     let all = queries.scan(move |queries| workflow_statuses(queries, Some(repo), &branch)).await?;
-    let is_selected = |run: &&Run| workflow.is_empty() || run.is_of_workflow(workflow);
-    let runs = all.values().filter_map(|one| Some(&one.last_result.as_ref()?.1)).filter(is_selected);
-    let worst = runs.max_by_key(|run| run.outcome != Some(Outcome::Succeeded));
-    let label = worst.filter(|_| !workflow.is_empty()).map_or("build", |run| &run.name);
-    Ok(reply::text(
-        "image/svg+xml",
-        badge::draw(label, worst.and_then(|run| run.outcome).map(outcome_status)),
-    ))
+    let runs = all.values().filter_map(|one| one.last_result.as_ref());
+    let runs = runs.filter(|(_, run)| workflow.is_empty() || run.is_of_workflow(workflow));
+    let runs = runs.map(|(id, run)| (run, run_status(&queries, *id, run)));
+    let worst = runs.max_by_key(|(_, status)| (status.is_failure(), *status != Status::Succeeded));
+    let label = worst.filter(|_| !workflow.is_empty()).map_or("build", |(run, _)| &run.name);
+    Ok(reply::text("image/svg+xml", badge::draw(label, worst.map(|(_, status)| status))))
 }
 
 pub(super) async fn cctray(api: &Api, request: &Request) -> Answer {

@@ -41,6 +41,9 @@ fn most_active_status(queries: &Queries, jobs: Vec<(JobId, &Job)>) -> Status {
 }
 
 pub(super) fn run_status(queries: &Queries, id: RunId, run: &Run) -> Status {
+    if run.outcome == Some(Outcome::Succeeded) && queries.count_unserved_jobs(id) > 0 {
+        return Status::Partial;
+    }
     run.outcome.map_or_else(|| most_active_status(queries, queries.jobs_of(id).collect()), outcome_status)
 }
 

@@ -112,6 +112,9 @@ fn workflows(visit: &Visit, repo: &str, all: &[WorkflowView], may_dispatch: bool
                     div.grow {
                         a.name href=(url("/runs", [("repo", repo), this])) { (workflow.name) }
                         div.muted { (workflow.path) " " (tags(workflow.events.iter().map(String::as_str))) }
+                        @if workflow.disabled {
+                            div.muted { strong { "Disabled." } " It starts no runs until " code { "troupe workflow enable" } " switches it on." }
+                        }
                         @for schedule in &workflow.schedules {
                             div.muted {
                                 "Schedule " code { (schedule.cron) } " " (schedule.zone)
@@ -121,7 +124,7 @@ fn workflows(visit: &Visit, repo: &str, all: &[WorkflowView], may_dispatch: bool
                     }
                     div.actions {
                         a.button href=(badge) { "Badge" }
-                        @if workflow.dispatch && may_dispatch {
+                        @if workflow.dispatch && may_dispatch && !workflow.disabled {
                             a.button href=(url(&format!("/dispatch/{repo}"), [this])) { "Run workflow" }
                         }
                     }

@@ -16,7 +16,7 @@ pub const CACHE_MODE: &str = "cache-mode";
 
 /// The key under which they hold the `path` of the called workflow that has the job, and its `commit` if that is in
 /// another repository. Stored only for identity tokens.
-pub const CALLED_WORKFLOW: &str = "called-workflow";
+pub const CALLED_WORKFLOW: &str = domain::CALLED_WORKFLOW;
 
 /// What is known about a run when its jobs are created.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -67,6 +67,10 @@ impl Diagnostics {
         }
     }
 
+    pub(crate) fn has_errors(&self) -> bool {
+        !self.errors.is_empty()
+    }
+
     /// Returns true if GitHub would also reject the file.
     pub(crate) fn any_invalid(&self) -> bool {
         self.errors.iter().any(|one| one.kind == Kind::Invalid)

@@ -102,7 +102,7 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
         }
         Command::Backup(args) => return backup::run(client, &args, json).await,
         Command::Backups(args) => return backup_list::run(client, &args, json).await,
-        Command::Restore(args) => return restore::run(&args, json).await,
+        Command::Restore(args) => return Box::pin(restore::run(&args, json)).await,
         Command::ForgetLost { yes } => return lost_output::run(client, yes, json).await,
         Command::Reseed { config } => return reseed::run(client, &config, json).await,
         Command::Recover { config, yes } => return recover::run(&config, yes, json).await,

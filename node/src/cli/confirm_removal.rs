@@ -41,7 +41,7 @@ pub(super) async fn confirm_repo(client: &Client, name: &RepoName) -> Result<boo
         .collect();
     let with = if removed.is_empty() { String::new() } else { format!(" with {}", removed.join(", ")) };
     output::notice(&format!(
-        "this removes {name}{with}; its runs stay, and its webhooks are refused from then on"
+        "this removes {name}{with}; its runs stay, its webhooks are refused, and roles and tokens for its name end"
     ));
     confirm()
 }
@@ -103,19 +103,28 @@ pub(super) fn confirm_change(verb: &str) -> Result<bool, Failure> {
     if is_interactive() { ask(verb, "nothing was changed") } else { Ok(true) }
 }
 
+/// Asks whether to lift the protection that was just named. Returns true without asking if there is no terminal.
+pub(super) fn confirm_lifting() -> Result<bool, Failure> {
+    if is_interactive() { read_answer("lift it") } else { Ok(true) }
+}
+
 fn confirm() -> Result<bool, Failure> {
     ask("remove it", "nothing was removed")
 }
 
 fn ask(question: &str, if_declined: &str) -> Result<bool, Failure> {
+    let is_confirmed = read_answer(question)?;
+    if !is_confirmed {
+        output::notice(if_declined);
+    }
+    Ok(is_confirmed)
+}
+
+fn read_answer(question: &str) -> Result<bool, Failure> {
     let asked = write!(std::io::stderr(), "{question}? [y/N] ").and_then(|()| std::io::stderr().flush());
     asked.map_err(Failure::Output)?;
     let mut answer = String::new();
     let read = std::io::stdin().read_line(&mut answer);
     read.map_err(|source| Failure::ReadInput { path: "-".into(), source })?;
-    let is_confirmed = matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes");
-    if !is_confirmed {
-        output::notice(if_declined);
-    }
-    Ok(is_confirmed)
+    Ok(matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes"))
 }

@@ -70,6 +70,9 @@ pub struct AddArgs {
     /// Claim in which the identity provider lists a person's groups [default: groups].
     #[arg(long, value_name = "NAME")]
     groups_claim: Option<String>,
+    /// Vouch that its people have the same names in the forges, so that self-review can be prevented.
+    #[arg(long, value_name = "true|false")]
+    forge_names: Option<bool>,
     /// Further scope to request from the identity provider; can be repeated, and replaces the list.
     #[arg(long = "scope", value_name = "SCOPE")]
     scopes: Vec<String>,
@@ -92,6 +95,7 @@ impl AddArgs {
             webhook_secret: file(self.webhook_secret_file)?,
             manifest_code: None,
             groups_claim: self.groups_claim,
+            forge_names: self.forge_names,
             scopes: list(self.scopes),
         })
     }

@@ -10,8 +10,7 @@ use api::operations::environments::{ListEnvironments, PutEnvironment, RemoveEnvi
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Create or change an environment of a repository.
-    #[command(group = clap::ArgGroup::new("with_approval").multiple(true).args(["approval", "reviewers"]))]
+    /// Create an environment of a repository, or change the rules that you name.
     Set {
         /// Name of the repository.
         repo: RepoName,
@@ -20,7 +19,7 @@ pub enum Command {
         /// Hold its jobs until somebody approves them (troupe job approve).
         #[arg(long)]
         approval: bool,
-        /// Stop requiring approval. This is the default if no option is given.
+        /// Stop requiring approval; jobs that wait for one go on waiting.
         #[arg(long, conflicts_with = "approval")]
         no_approval: bool,
         /// Person, group:NAME or token:NAME that may approve its jobs; implies --approval, can be repeated, and
@@ -30,8 +29,8 @@ pub enum Command {
         /// Let every developer approve its jobs, which is the default for a new one.
         #[arg(long, conflicts_with = "reviewers")]
         no_reviewer: bool,
-        /// Refuse approval by whoever pushed, dispatched or reran the run; unchanged if omitted.
-        #[arg(long, requires = "with_approval", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
+        /// Refuse approval by whoever pushed, dispatched or reran the run, or had a shell in it.
+        #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
         prevent_self_review: Option<bool>,
         /// Branch or full ref whose runs may use it, such as main or 'refs/tags/v*'; can be repeated, and
         /// replaces the list.
@@ -49,7 +48,7 @@ pub enum Command {
         #[arg(help = checkout_repo::REPO_HELP)]
         repo: Option<RepoName>,
     },
-    /// Remove an environment and its secrets; jobs that wait for its approval start.
+    /// Remove an environment and its secrets; if it has rules, its jobs that have not started fail.
     Remove {
         /// Name of the repository.
         repo: RepoName,
@@ -74,15 +73,14 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
         } => {
             let refs = (any_ref || !refs.is_empty()).then_some(refs);
             let reviewers = (no_reviewer || !reviewers.is_empty()).then_some(reviewers);
-            // Leave the approval setting to the node if the user set only other rules.
-            let sets_other_rules = refs.is_some() || wait.is_some() || reviewers.is_some();
-            let approval = (approval || no_approval || !sets_other_rules).then_some(approval);
+            let approval = (approval || no_approval).then_some(approval);
             let body =
                 dto::PutEnvironment { approval, prevent_self_review, refs, wait_seconds: wait, reviewers };
             let answer = client
                 .call_with(&PutEnvironment { repo: repo.to_string(), environment: name.clone() }, &body)
                 .await?;
             let all = client.get(&ListEnvironments { repo: repo.to_string() }).await?;
+            output::warn(answer.parse()?.warnings);
             let rules = all.items.iter().find(|one| one.name == name).map(describe_rules).unwrap_or_default();
             output::print_result(
                 &answer,

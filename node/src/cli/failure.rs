@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use domain::{AttemptId, JobId, RepoName, RunId};
+use domain::{AttemptId, JobId, RunId};
 use raft_store::JoinError as JoinRequestError;
 use raft_store::recovery::RecoverError;
 
@@ -53,8 +53,6 @@ pub enum Failure {
     NoForge,
     #[error("choose one of the connected forges with --connection: {names}")]
     SeveralForges { names: String },
-    #[error("{repo} was not enabled through a connection")]
-    NotEnabled { repo: RepoName },
     #[error("no answer from {addr}: {why}; the change may or may not have been made")]
     Unanswered { addr: String, why: String },
     #[error("{addr} did not answer as Troupe's API does: {why}")]
@@ -270,7 +268,6 @@ impl Failure {
             | Self::ShorterRetention { .. }
             | Self::NoToken
             | Self::LoginTimeout
-            | Self::NotEnabled { .. }
             | Self::Transport(transport::Error::Exists { .. })
             | Self::Recover(RecoverError::NotEmpty { .. }) => EXIT_REFUSED,
             Self::Telemetry(_)

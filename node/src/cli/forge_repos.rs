@@ -5,10 +5,10 @@ use domain::RepoName;
 use super::failure::EXIT_REFUSED;
 use super::pagination::ListFormat;
 use super::{Client, Failure, confirm_removal, output};
-use api::dto::{ForgeRepoView, RepoEnabled};
+use api::dto::{ForgeRepoView, RepoEnabled, RepoSwitch};
 use api::operations::account::GetMe;
 use api::operations::forge_repos::{DisableRepo, EnableRepo, ListForgeRepos};
-use api::operations::repos::GetRepo;
+use api::operations::repos::{GetRepo, SwitchRepo};
 use api::page::Page;
 
 #[derive(Debug, clap::Args)]
@@ -49,9 +49,28 @@ pub async fn enable(
     connection: ConnectionArg,
     json: bool,
 ) -> Result<u8, Failure> {
+    let mut by_hand = Vec::new();
+    for name in names {
+        // An error shows again when the forge is asked.
+        let known = client.get(&GetRepo { repo: name.to_string() }).await.ok();
+        if known.is_some_and(|repo| repo.connection.is_none() && repo.inactive.as_deref() == Some("disabled"))
+        {
+            let answer = client
+                .call_with(
+                    &SwitchRepo { repo: name.to_string() },
+                    &RepoSwitch { enabled: true, workflow: None },
+                )
+                .await?;
+            output::print_result(&answer, &format!("repository {name} is enabled"), json)?;
+            by_hand.push(name);
+        }
+    }
+    if by_hand.len() == names.len() {
+        return Ok(0);
+    }
     let connection = connection.resolve(client).await?;
     let (mut answers, mut exit_code) = (Vec::new(), None);
-    for name in names {
+    for name in names.iter().filter(|name| !by_hand.contains(name)) {
         match client.call(&EnableRepo { connection: connection.clone(), repo: name.to_string() }).await {
             Ok(answer) => {
                 let RepoEnabled { name, warnings, .. } = answer.parse()?;
@@ -75,12 +94,18 @@ pub async fn enable(
 
 pub async fn disable(client: &Client, name: &RepoName, yes: bool, json: bool) -> Result<u8, Failure> {
     let repo = client.get(&GetRepo { repo: name.to_string() }).await?;
-    let connection = repo.connection.ok_or_else(|| Failure::NotEnabled { repo: name.clone() })?;
-    if !yes && !json && !confirm_removal::confirm_repo(client, name).await? {
+    if !yes && !json && !confirm_removal::confirm_change(&format!("start no more runs of {name}"))? {
         return Ok(EXIT_REFUSED);
     }
+    let done = format!("repository {name} is disabled; it keeps its runs and settings");
+    let Some(connection) = repo.connection else {
+        let answer = client
+            .call_with(&SwitchRepo { repo: repo.name }, &RepoSwitch { enabled: false, workflow: None })
+            .await?;
+        return output::print_result(&answer, &done, json).map(|()| 0);
+    };
     let answer = client.call(&DisableRepo { connection, repo: repo.name }).await?;
-    output::print_result(&answer, &format!("repository {name} is disabled; its runs stay"), json)?;
+    output::print_result(&answer, &done, json)?;
     output::warn(&answer.parse()?.warnings);
     Ok(0)
 }

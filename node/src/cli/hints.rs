@@ -70,7 +70,6 @@ pub fn for_failure(failure: &Failure) -> Option<String> {
         Failure::NoForge => {
             "an administrator can connect one: troupe connection add NAME --kind KIND".to_owned()
         }
-        Failure::NotEnabled { repo } => format!("to remove it: troupe repo remove {repo}"),
         Failure::UnknownRun { name: RunName::Number(Some(repo), _) } => {
             format!("to list the repository's runs: troupe runs --repo {repo}")
         }

@@ -1,9 +1,10 @@
 //! `troupe jobs` and `troupe job`, and the table of jobs that other commands show.
 
+use super::failure::EXIT_REFUSED;
 use super::pagination::{self, Limit, ListFormat};
 use super::resolve::{self, TargetArgs};
 use super::target::{Target, job_status};
-use super::{Client, Failure, output, run_view, shell, table, times};
+use super::{Client, Failure, confirm_removal, output, run_view, shell, table, times};
 use api::dto::JobView;
 use api::operations::jobs::{ApproveJob, ListJobs, RejectJob};
 
@@ -43,6 +44,17 @@ async fn review(client: &Client, target: &TargetArgs, approve: bool, json: bool)
         Target::Job(id) => id,
         run => run.job(&run_view::fetch(client, run.run()).await?)?.0,
     };
+    if approve {
+        let run = run_view::fetch(client, id.run).await?;
+        let job = run.jobs.into_iter().find(|job| job.id == id.to_string() && job.outcome.is_none());
+        let influences = job.map(|job| job.influences).unwrap_or_default();
+        output::warn(
+            influences.iter().map(|influence| format!("the job may get untrusted files: {influence}")),
+        );
+        if !influences.is_empty() && !confirm_removal::confirm_change("approve it")? {
+            return Ok(EXIT_REFUSED);
+        }
+    }
     let (answer, done) = match approve {
         true => (client.call(&ApproveJob { job: id.to_string() }).await?, "is approved"),
         false => (client.call(&RejectJob { job: id.to_string() }).await?, "is rejected and has failed"),

@@ -214,3 +214,13 @@ pub(super) fn file_error(action: &'static str, path: &Path) -> impl FnOnce(io::E
 pub(super) fn write_atomically(path: &Path, text: &str, mode: u32) -> Result<(), Error> {
     crate::managed_keys::replace_file(path, text, mode).map_err(file_error("write", path))
 }
+
+/// Parses a join token for clap. `-` stands for the first line of the standard input.
+pub(super) fn parse_ticket(text: &str) -> Result<JoinTicket, Box<dyn std::error::Error + Send + Sync>> {
+    let mut line = text.to_owned();
+    if text == "-" {
+        line.clear();
+        std::io::stdin().read_line(&mut line)?;
+    }
+    Ok(common::text::trim_secret(&line).parse()?)
+}

@@ -77,10 +77,11 @@ pub async fn create_admin_token(config: &Config) -> Result<CreatedToken, Failure
 pub async fn sign_in(
     config: &Config,
     mut addrs: Vec<String>,
-    ca_cert: Option<PathBuf>,
+    mut ca_cert: Option<PathBuf>,
     json: bool,
 ) -> Result<(), Failure> {
     if addrs.is_empty() {
+        ca_cert = ca_cert.or_else(|| setup::self_signed(config));
         addrs.push(setup::local_url(config));
     }
     // Fail before there is a token that cannot be saved.

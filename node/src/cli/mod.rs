@@ -165,9 +165,9 @@ enum Command {
     },
     /// Make this machine a node of a cluster, and start it.
     Join {
-        /// Token from `troupe init`, or from `troupe token create NAME --right join` or `--right worker`; set
-        /// TROUPE_JOIN instead to keep it out of the process list.
-        #[arg(value_name = "TOKEN", env = "TROUPE_JOIN", hide_env_values = true)]
+        /// Token from `troupe init`, or from `troupe token create NAME --right join` or `--right worker`. To keep it out
+        /// of the process list, give - and send it as the standard input, or set TROUPE_JOIN.
+        #[arg(value_name = "TOKEN", value_parser = join::parse_ticket, env = "TROUPE_JOIN", hide_env_values = true)]
         ticket: raft_store::JoinTicket,
         #[command(flatten)]
         args: setup::Args,
@@ -178,9 +178,9 @@ enum Command {
         /// Configuration file; without one, only defaults and environment variables apply.
         #[arg(long, value_name = "FILE")]
         config: Option<PathBuf>,
-        /// Join a cluster first, with a token from `troupe token create NAME --right join`; set TROUPE_JOIN
-        /// instead to keep it out of the process list.
-        #[arg(long, value_name = "TOKEN", env = "TROUPE_JOIN", hide_env_values = true)]
+        /// Join a cluster first, with a token from `troupe token create NAME --right join`. To keep it out of the
+        /// process list, give - and send it as the standard input, or set TROUPE_JOIN.
+        #[arg(long, value_name = "TOKEN", value_parser = join::parse_ticket, env = "TROUPE_JOIN", hide_env_values = true)]
         join: Option<raft_store::JoinTicket>,
         #[command(subcommand)]
         command: Option<nodes::Command>,

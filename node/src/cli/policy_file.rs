@@ -98,7 +98,7 @@ mod tests {
             ("[repos.\"acme/web\"]\n\nweight = 0", "line 3: repos.\"acme/web\".weight is 0"),
             ("[defaults]\nimage = \"a b\"", "line 2: defaults.image is \"a b\""),
             ("[groups.web]\nrepos = []", "line 2: groups.web.repos is empty"),
-            ("\n[ad_hoc]\nmemory_mib = 512", "line 2: ad_hoc cannot have"),
+            ("\n[ad_hoc]\nmemory_mib = 512", "line 2: remove cpu_millis, memory_mib and image from ad_hoc"),
             ("[pools.Large]", "invalid pool \"Large\""),
         ] {
             let message = parse(text).unwrap_err();

@@ -12,7 +12,7 @@ use super::submit::parse_size;
 use super::{Client, Failure, output, table, times};
 use crate::config::labels;
 use api::Problem;
-use api::dto::{PoolSettingsView, PoolView};
+use api::dto::{PoolSettingsView, PoolTrust, PoolView};
 use api::operations::pools::{GetPool, ListPools, PutPool, RemovePool};
 
 #[derive(Debug, Subcommand)]
@@ -79,6 +79,10 @@ pub struct SetArgs {
     /// Run the jobs of forks here, and in no pool without this option.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     forks: Option<bool>,
+    /// Highest trust level of the jobs that it takes [default: fork with --forks and without --single-job, otherwise
+    /// protected_ref].
+    #[arg(long, value_name = "LEVEL")]
+    trust: Option<PoolTrust>,
     /// Least time between two rounds of new machines [default: 5s].
     #[arg(long, value_name = "TIME", value_parser = duration::parse_seconds::<u32>)]
     cooldown: Option<u32>,
@@ -118,6 +122,7 @@ impl SetArgs {
             devices: self.devices.map_or(Ok(old.devices), |all| all.into_iter().map(count).collect())?,
             single_job: self.single_job.unwrap_or(old.single_job),
             forks: self.forks.unwrap_or(old.forks),
+            trust: self.trust.or(old.trust),
             cooldown_seconds: self.cooldown.unwrap_or(old.cooldown_seconds),
             idle_seconds: self.idle.unwrap_or(old.idle_seconds),
             start_seconds: self.start_timeout.unwrap_or(old.start_seconds),
@@ -173,6 +178,7 @@ fn assignments(values: &BTreeMap<String, impl Display>) -> String {
 
 fn show(pool: PoolView) -> Result<(), Failure> {
     let mut fields = Vec::from_iter(PoolView::COLUMNS.into_iter().zip(pool.clone().into_row()));
+    fields.push(("trust level", pool.trust));
     if let Some(own) = pool.settings {
         let (time, bytes) =
             (|seconds| duration::format(u64::from(seconds) * 1000), |mib| size::format(u64::from(mib) << 20));

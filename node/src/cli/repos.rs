@@ -21,7 +21,8 @@ pub enum Command {
         #[command(flatten)]
         connection: ConnectionArg,
     },
-    /// Enable repositories of a connected forge: create their webhooks and read their workflows.
+    /// Enable repositories of a connected forge: create their webhooks and read their workflows. Also switches a
+    /// disabled repository on again.
     Enable {
         /// Full names in the forge, such as acme/web.
         #[arg(required = true, value_name = "NAME")]
@@ -29,8 +30,7 @@ pub enum Command {
         #[command(flatten)]
         connection: ConnectionArg,
     },
-    /// Remove an enabled repository with its webhook, secrets, variables, environments and caches; its runs stay.
-    /// Asks first on a terminal.
+    /// Stop starting runs of a repository; it keeps its runs and settings. Asks first on a terminal.
     Disable {
         /// Name of the repository.
         name: RepoName,
@@ -178,6 +178,12 @@ pub struct AddArgs {
     /// Send a commit status for each job too, so that single jobs can be required.
     #[arg(long, value_name = "true|false")]
     job_statuses: Option<bool>,
+    /// Allow shells in its jobs [default: true].
+    #[arg(long, value_name = "true|false")]
+    shells: Option<bool>,
+    /// Allow trials [default: true].
+    #[arg(long, value_name = "true|false")]
+    trials: Option<bool>,
     /// Store tokens and keys without trying them.
     #[arg(long)]
     no_check: bool,
@@ -209,6 +215,8 @@ impl AddArgs {
             builds_merge: self.build_merge,
             shares_status_names: self.share_status_names,
             job_statuses: self.job_statuses,
+            shells: self.shells,
+            trials: self.trials,
             protected_refs: (self.no_protected_ref || !self.protected_ref.is_empty())
                 .then_some(self.protected_ref),
             submodules: (self.no_submodule || !self.submodule.is_empty()).then_some(self.submodule),
@@ -345,6 +353,9 @@ async fn list(client: &Client, limit: Limit, json: bool) -> Result<(), Failure> 
     }
     // Errors are too long for the table.
     for repo in list.parse()?.items {
+        output::warn(
+            repo.inactive.iter().map(|why| format!("{} starts no runs, because it is {why}", repo.name)),
+        );
         for (kind, contact) in repo.contacts.all() {
             let failed = contact.filter(|contact| contact.error.is_some());
             output::warn(failed.map(|contact| contacts::describe(&repo.name, kind, contact)));
@@ -357,6 +368,7 @@ fn show(repo: &RepoView) -> Result<(), Failure> {
     let number = |id: Option<u64>| id.map(|id| id.to_string()).unwrap_or_default();
     let mut fields = vec![
         ("name", repo.name.clone()),
+        ("starts no runs", repo.inactive.clone().unwrap_or_default()),
         ("clone url", repo.clone_url.clone()),
         ("cloned with", repo.cloned_with.clone()),
         ("connection", repo.connection.clone().unwrap_or_default()),
@@ -377,14 +389,21 @@ fn show(repo: &RepoView) -> Result<(), Failure> {
         ("public badges", repo.public_badges),
         ("reuse set-up", repo.reuse_setup),
         ("docker", repo.docker),
+        ("shells", !repo.shells_off),
+        ("trials", !repo.trials_off),
         ("separate volumes", repo.separate_volumes),
     ];
     fields.extend(switches.map(|(name, value)| (name, value.to_string())));
     fields.push(("rootless docker", domain::RootlessDocker::from(repo.rootless_docker).as_str().to_owned()));
     fields.push(("edition", table::or_dash(Some(repo.edition.as_str()).filter(|name| !name.is_empty()))));
     fields.extend(rights_fields(repo));
-    let dto::Contacts { webhook, fetch, status } = &repo.contacts;
-    for (name, contact) in [("last webhook", webhook), ("last fetch", fetch), ("last status", status)] {
+    let dto::Contacts { webhook, fetch, status, unsigned_request } = &repo.contacts;
+    for (name, contact) in [
+        ("last webhook", webhook),
+        ("last fetch", fetch),
+        ("last status", status),
+        ("last unsigned request", unsigned_request),
+    ] {
         fields.extend(contact.as_ref().map(|contact| (name, contacts::state_with_error(contact))));
     }
     table::print_fields(&fields)

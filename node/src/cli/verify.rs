@@ -157,7 +157,7 @@ enum Mismatch {
     #[error("its {what} is {found:?}, not {wanted:?}")]
     Claim { what: &'static str, found: String, wanted: String },
     #[error("{doubt}; --allow-untrusted accepts that")]
-    Untrusted { doubt: &'static str },
+    Untrusted { doubt: String },
     #[error("the statement does not say that it was reproduced; get it again after `troupe rebuild`")]
     NotReproduced,
 }
@@ -220,7 +220,11 @@ fn check_claims(args: &Args, build: &BuildDefinition) -> Result<(), Mismatch> {
         found == wanted || found.ends_with(&format!("/{wanted}"))
     })?;
     if let Some(doubt) = build.doubt().filter(|_| !args.allow_untrusted) {
-        return Err(Mismatch::Untrusted { doubt });
+        return Err(Mismatch::Untrusted { doubt: doubt.to_owned() });
+    }
+    // A job may check out an earlier or a later commit of its ref.
+    for source in build.own_sources() {
+        check("checked-out commit", &args.commit, source, |wanted, found| found.starts_with(wanted))?;
     }
     if args.reproduced && build.internal_parameters.reproduction.is_none() {
         return Err(Mismatch::NotReproduced);

@@ -7,8 +7,8 @@ use domain::RepoName;
 
 use super::lint::{self, Format};
 use super::{Client, Failure, checkout_repo, dispatches, output, plan, table, times};
-use api::dto::{InputView, ScheduleView, WorkflowView};
-use api::operations::repos::ListWorkflows;
+use api::dto::{InputView, RepoSwitch, ScheduleView, WorkflowView};
+use api::operations::repos::{ListWorkflows, SwitchRepo};
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -17,6 +17,10 @@ pub enum Command {
         #[arg(help = checkout_repo::REPO_HELP)]
         repo: Option<RepoName>,
     },
+    /// Switch a workflow off, for all branches; it starts no runs until you enable it.
+    Disable(WorkflowArgs),
+    /// Switch a workflow on again.
+    Enable(WorkflowArgs),
     /// Check workflow files, print every problem with its position, and list what they need of a cluster; the
     /// exit code is 2 if a node would refuse a file.
     Lint {
@@ -50,6 +54,14 @@ pub enum Command {
     Run(Box<super::local_run::Args>),
 }
 
+#[derive(Debug, clap::Args)]
+pub struct WorkflowArgs {
+    /// Name of the repository.
+    repo: RepoName,
+    /// Path or file name of the workflow, such as deploy.yml.
+    workflow: String,
+}
+
 pub async fn run(
     client: impl FnOnce() -> Result<Client, Failure>,
     command: Command,
@@ -57,11 +69,24 @@ pub async fn run(
 ) -> Result<u8, Failure> {
     match command {
         Command::List { repo } => list(&client()?, repo, json).await.map(|()| 0),
+        Command::Disable(args) => switch(&client()?, args, false, json).await.map(|()| 0),
+        Command::Enable(args) => switch(&client()?, args, true, json).await.map(|()| 0),
         Command::Lint { files, needs: true, .. } => lint::list_needs(&files, json),
         Command::Lint { files, format, .. } => lint::run(&files, if json { Format::Json } else { format }),
         Command::Plan { file, event, var } => plan::run(&file, event.as_deref(), var, json),
         Command::Run(args) => Box::pin(super::local_run::run(client, *args, json)).await,
     }
+}
+
+async fn switch(client: &Client, args: WorkflowArgs, enabled: bool, json: bool) -> Result<(), Failure> {
+    let state = if enabled { "enabled" } else { "disabled" };
+    let done = format!("workflow {} of {} is {state}", args.workflow, args.repo);
+    let body = RepoSwitch { enabled, workflow: Some(args.workflow) };
+    output::print_result(
+        &client.call_with(&SwitchRepo { repo: args.repo.to_string() }, &body).await?,
+        &done,
+        json,
+    )
 }
 
 async fn list(client: &Client, repo: Option<RepoName>, json: bool) -> Result<(), Failure> {
@@ -83,6 +108,9 @@ async fn list(client: &Client, repo: Option<RepoName>, json: bool) -> Result<(),
             &["name", "type", "required", "default", "description"],
             workflow.inputs.iter().map(input_row),
         )?;
+    }
+    for workflow in items.iter().filter(|workflow| workflow.disabled) {
+        output::notice(&table::sanitize(&format!("{} is disabled, and starts no runs", workflow.path)));
     }
     for workflow in items.iter().filter(|workflow| workflow.inputs_omitted) {
         output::notice(&table::sanitize(&format!(

@@ -174,7 +174,7 @@ impl Server {
         let api = Api {
             store: store.clone(),
             http: config.http.clone(),
-            hook_memory: api::hook_memory_budget(),
+            hook_memory: api::HookMemory::default(),
             hook_readers: api::hook_parser_permits(),
             body_memory: api::request::body_memory_budget(),
             queue: config.queue.clone(),

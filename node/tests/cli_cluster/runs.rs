@@ -129,7 +129,7 @@ async fn full_ids_need_no_search() {
     })
     .await;
     let elsewhere = format!("http://127.0.0.1:1/runs/{RUN}");
-    for args in [["run", "pause", RUN], ["run", "resume", &elsewhere], ["job", "approve", JOB]] {
+    for args in [["run", "pause", RUN], ["run", "resume", &elsewhere], ["job", "reject", JOB]] {
         assert_eq!(old.troupe(&args).await.code, 0);
     }
     assert_eq!(old.asked("").len(), 3);

@@ -9,7 +9,7 @@ use super::baseline;
 use super::facts::Facts;
 
 /// Rights of tokens; each includes those before it.
-const RIGHTS: [&str; 3] = ["read", "submit", "admin"];
+const RIGHTS: [&str; 4] = ["read", "dispatch", "submit", "admin"];
 
 #[test]
 fn requests_that_worked_still_do_and_answers_have_what_they_had() {

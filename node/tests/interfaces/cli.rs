@@ -99,6 +99,10 @@ fn argument(path: &str, one: &Arg, facts: &mut Facts) {
 }
 
 fn values(at: &str, one: &Arg, facts: &mut Facts) {
+    // Without `=`, the option could take the next word as its value.
+    if one.is_require_equals_set() && one.get_num_args().is_some_and(|count| count.min_values() == 0) {
+        facts.offer(format!("{at} takes nothing"));
+    }
     let words = one.get_possible_values();
     words.iter().for_each(|word| facts.offer(format!("{at} takes {:?}", word.get_name())));
     if words.is_empty() {

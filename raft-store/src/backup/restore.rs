@@ -128,6 +128,8 @@ impl Backup {
         }
         // Drop unsent statuses and notifications: the old cluster may have sent newer ones since.
         let notices = std::mem::take(&mut state.outbox);
+        state.job_outbox = domain::Table::default();
+        state.unsent_statuses = domain::Table::default();
         state.notifications = domain::Table::default();
         state.recover(last.index, at, cluster, node, &others);
         let disk: SharedDisk = Arc::new(LocalDisk);

@@ -26,6 +26,7 @@ pub(super) fn commands() -> Result<Vec<Command>> {
         commands_of_provenance(),
         commands_of_workers(),
         commands_of_machines(),
+        commands_of_verdicts(),
     ]
     .concat())
 }
@@ -459,6 +460,7 @@ fn commands_of_teams() -> Result<Vec<Command>> {
         groups_claim: "c".to_owned(),
         scopes: vec!["s".to_owned()],
         app_url: "p".to_owned(),
+        has_forge_names: false.into(),
     });
     let profile =
         Arc::new(Profile { name: "n".into(), groups: vec![text()], roles: vec![(repo, Right::Submit)] });
@@ -472,8 +474,14 @@ fn commands_of_teams() -> Result<Vec<Command>> {
         expires_at: Some(Timestamp(7)),
         grant: None.into(),
     };
-    let facts =
-        domain::ForgeFacts { id: 8, owner_id: 9, name: "a/b".parse()?, clone_url: text(), is_public: true };
+    let facts = domain::ForgeFacts {
+        id: 8,
+        owner_id: 9,
+        name: "a/b".parse()?,
+        clone_url: text(),
+        is_public: true,
+        is_archived: false.into(),
+    };
     let access = domain::ForgeAccess { clone: domain::CloneCredential::Token(sealed()), status: None };
     let rerun = domain::Rerun { id: RunId(1), of: RunId(2), sender: text(), key: text() };
     let (blob, places) = (domain::Blob { digest: [1; 32], size: 2 }, vec![domain::CopyLocation::Bucket]);
@@ -627,6 +635,7 @@ fn commands_of_workers() -> Vec<Command> {
         cooldown_seconds: 10,
         idle_seconds: 11,
         start_seconds: 12,
+        chosen_trust: None.into(),
     };
     vec![
         domain::CreateWorkerToken { token, grant: domain::WorkerGrant { pool: pool(), is_reusable: true } }
@@ -726,6 +735,24 @@ fn commands_of_proofs() -> Vec<Command> {
         domain::RotateIdentityKey { key, delay_seconds: 4, revokes: true }.into(),
         domain::PutWorkflowPolicy { repos: "*".to_owned(), policy: policy.into() }.into(),
         domain::RemoveWorkflowPolicy { repos: "*".to_owned() }.into(),
+    ]
+}
+
+fn commands_of_verdicts() -> Vec<Command> {
+    let influence = domain::Influence {
+        cause: domain::InfluenceCause::Source("refs/heads/other".into()),
+        level: domain::TrustLevel::Branch,
+    };
+    vec![
+        domain::AddInfluences {
+            attempt: ATTEMPT,
+            fence: Fence(9),
+            node: NodeId(1),
+            influences: vec![influence],
+        }
+        .into(),
+        domain::SwitchRepo { repo: RepoId(1), is_enabled: false }.into(),
+        domain::SwitchWorkflow { repo: RepoId(1), path: "ci.yml".into(), is_enabled: false }.into(),
     ]
 }
 

@@ -80,8 +80,11 @@ class Repository:
     def __init__(self, node: Node, name: str, reuses: bool) -> None:
         self.node, self.name, self.path = node, name, node.directory / "git" / name
         run("git", "init", "-q", "-b", "main", self.path)
-        settings = {"clone_url": f"git://127.0.0.1:{PORT + 3}/{name}", "webhook_secret": SECRET, "reuse_setup": reuses}
-        node.call(f"/v1/repos/{name}", "PUT", settings)
+        self.register(reuses)
+
+    def register(self, reuses: bool) -> None:
+        settings = {"clone_url": f"git://127.0.0.1:{PORT + 3}/{self.name}", "webhook_secret": SECRET, "reuse_setup": reuses}
+        self.node.call(f"/v1/repos/{self.name}", "PUT", settings)
 
     def git(self, *words: str | Path) -> str:
         return run("git", "-c", "user.name=b", "-c", "user.email=b@example.com", "-c", "gc.auto=0", *words, cwd=self.path)

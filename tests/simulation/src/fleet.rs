@@ -146,6 +146,7 @@ fn pool() -> PoolSettings {
         cooldown_seconds: 0,
         idle_seconds: 1,
         start_seconds: 1,
+        chosen_trust: None.into(),
     }
 }
 

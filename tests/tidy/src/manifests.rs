@@ -203,6 +203,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     ("tests/memory", &["domain", "forge", "workflow"]),
+    ("tests/verdict", &["domain", "provenance", "storage"]),
     // Clients of other systems, in a separate workspace.
     ("scripts/bench/peers", &[]),
     // A project that jobs build.

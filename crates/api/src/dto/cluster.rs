@@ -208,7 +208,9 @@ impl ClusterView {
 pub enum TokenRight {
     /// Read everything except secrets.
     Read,
-    /// Also submit, cancel and rerun.
+    /// Also start the workflows that repositories have.
+    Dispatch,
+    /// Also cancel, rerun and approve, and run code of its own.
     Submit,
     /// Also manage repositories, nodes and tokens.
     Admin,
@@ -229,6 +231,7 @@ impl TokenRight {
     pub fn api_right(self) -> Option<Right> {
         match self {
             Self::Read => Some(Right::Read),
+            Self::Dispatch => Some(Right::Dispatch),
             Self::Submit => Some(Right::Submit),
             Self::Admin => Some(Right::Admin),
             Self::Join | Self::Worker => None,
@@ -240,6 +243,7 @@ impl From<Right> for TokenRight {
     fn from(right: Right) -> Self {
         match right {
             Right::Read => Self::Read,
+            Right::Dispatch => Self::Dispatch,
             Right::Submit => Self::Submit,
             Right::Admin => Self::Admin,
         }

@@ -103,6 +103,10 @@ pub struct PutConnection {
     /// For OpenID Connect: the claim that lists a person's groups. Default: `groups`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub groups_claim: Option<String>,
+    /// True if its people have the same names in the forges that send webhooks. Environments that prevent self-review
+    /// can then tell them from whoever has pushed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub forge_names: Option<bool>,
     /// For OpenID Connect: further scopes to request.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scopes: Option<Vec<String>>,
@@ -144,6 +148,9 @@ pub struct ConnectionView {
     pub enable_all: Vec<String>,
     /// The claim that lists a person's groups. Only an identity provider uses it.
     pub groups_claim: String,
+    /// True if its people have the same names in the forges that send webhooks.
+    #[serde(default)]
+    pub forge_names: bool,
     /// Further scopes that are requested from an identity provider.
     pub scopes: Vec<String>,
     /// The page of the GitHub App; null for other kinds.
@@ -171,6 +178,7 @@ impl ConnectionView {
             groups: settings.groups,
             enable_all: settings.enable_all,
             groups_claim: settings.groups_claim,
+            forge_names: *settings.has_forge_names,
             scopes: settings.scopes,
             app_url: Some(settings.app_url).filter(|url| !url.is_empty()),
             repos: state.repos_of_connection(name).count() as u64,
@@ -244,6 +252,9 @@ pub struct Contacts {
     pub fetch: Option<ContactView>,
     /// The last commit status that was sent.
     pub status: Option<ContactView>,
+    /// The last request without a valid signature, unless a webhook has come since. Anyone can send one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unsigned_request: Option<ContactView>,
 }
 
 /// A webhook, fetch or commit status.
@@ -265,6 +276,8 @@ impl Contacts {
             webhook: view(ContactKind::Webhook),
             fetch: view(ContactKind::Fetch),
             status: view(ContactKind::Status),
+            unsigned_request: view(ContactKind::UnsignedRequest)
+                .filter(|request| view(ContactKind::Webhook).is_none_or(|webhook| webhook.at < request.at)),
         }
     }
 

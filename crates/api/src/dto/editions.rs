@@ -113,6 +113,13 @@ fn describe(default: NewDefault) -> &'static str {
         NewDefault::SafeJobsGoOn => {
             "jobs without an environment or a concurrency group go on while their node has no leader, and may then run twice"
         }
+        NewDefault::JobStatuses => "each job has a commit status of its own (--job-statuses)",
+        NewDefault::TokensReadNoSecrets => {
+            "a service token needs the right admin for a shell in a job with secrets, and for code of its own with --docker"
+        }
+        NewDefault::KnownReviewers => {
+            "an environment that prevents self-review refuses approvers who cannot be told from the pusher"
+        }
         NewDefault::LostDeploymentsEnd => {
             "a job with an environment that is lost after its start is not tried again (x-troupe.retry)"
         }

@@ -24,7 +24,7 @@ pub struct HealthView {
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct FindingView {
     /// Name of the check: `quorum`, `state`, `nodes`, `disk`, `keys`, `firewall`, `actors`, `quarantine`,
-    /// `lag`, `clocks`, `certificates`, `ca`, `identities`, `settings`, `copies`, `deliveries`, `statuses`, `statements`, `connections`,
+    /// `lag`, `clocks`, `certificates`, `ca`, `identities`, `settings`, `access`, `copies`, `deliveries`, `statuses`, `statements`, `connections`,
     /// `traces`, `trust`, `upgrade`, `backup`, `backup_failures` or `backup_damage`.
     pub check: String,
     /// `critical`, `warning` or `notice`.

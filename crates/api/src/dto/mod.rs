@@ -78,13 +78,13 @@ pub use policy::{
     GroupPolicy, PoolPolicy, PoolStrategy, PutPolicyReply, QueueLimits, QueuePolicy, RepoPolicy,
 };
 pub use policy_error::InvalidPolicy;
-pub use pools::{MachineView, PoolReply, PoolSettingsView, PoolView, WorkerSampleView};
+pub use pools::{MachineView, PoolReply, PoolSettingsView, PoolTrust, PoolView, WorkerSampleView};
 pub use queue::{QueueView, ScopeView, TurnView};
 pub use rebuilds::{RebuildResult, RebuildView};
 pub use repos::{
     DeliveryCancelled, DeliveryReceipt, DeliveryView, MAX_SECRET_BYTES, PutRepo, PutRepoReply, PutSecret,
-    PutSecretReply, PutStatuses, RepoRemoved, RepoView, RootlessDockerName, STATUS_FORGES, SecretLimitsView,
-    SecretNames, SecretRemoved, StatusesView,
+    PutSecretReply, PutStatuses, RepoRemoved, RepoSwitch, RepoView, RootlessDockerName, STATUS_FORGES,
+    SecretLimitsView, SecretNames, SecretRemoved, StatusesView,
 };
 pub use requirements::RequirementsView;
 pub(crate) use run_origin::dispatch_inputs;

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use domain::{
     Capacity, ClusterState, FORKS_LABEL, MachineState, NodeProperties, PoolDemand, PoolSettings, Resources,
+    TrustLevel,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -42,12 +43,49 @@ pub struct PoolSettingsView {
     pub single_job: bool,
     /// True to run the jobs of forks here. They then run only in such pools.
     pub forks: bool,
+    /// Highest trust level of the jobs that its machines take. Null is `fork` for a pool with `forks` whose machines run
+    /// several jobs, and otherwise `protected_ref`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub trust: Option<PoolTrust>,
     /// Least time between two rounds of new machines.
     pub cooldown_seconds: u32,
     /// Time after which a machine without jobs is deleted.
     pub idle_seconds: u32,
     /// Time within which a new machine must be able to work.
     pub start_seconds: u32,
+}
+
+/// How far the machines of a pool are trusted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema, clap::ValueEnum)]
+#[serde(rename_all = "snake_case")]
+#[value(rename_all = "snake_case")]
+pub enum PoolTrust {
+    /// Only jobs that get no secrets.
+    Fork,
+    /// Also the jobs of branches, unless they have an environment.
+    Branch,
+    /// All jobs.
+    ProtectedRef,
+}
+
+impl From<PoolTrust> for TrustLevel {
+    fn from(trust: PoolTrust) -> Self {
+        match trust {
+            PoolTrust::Fork => Self::Fork,
+            PoolTrust::Branch => Self::Branch,
+            PoolTrust::ProtectedRef => Self::ProtectedRef,
+        }
+    }
+}
+
+impl From<TrustLevel> for PoolTrust {
+    fn from(level: TrustLevel) -> Self {
+        match level {
+            TrustLevel::Fork | TrustLevel::OutsideEvent => Self::Fork,
+            TrustLevel::Branch => Self::Branch,
+            TrustLevel::ProtectedRef => Self::ProtectedRef,
+        }
+    }
 }
 
 /// One schema describes requests and answers, and a request may leave out any field.
@@ -71,6 +109,7 @@ impl Default for PoolSettingsView {
             devices: BTreeMap::new(),
             single_job: false,
             forks: false,
+            trust: None,
             cooldown_seconds: 5,
             idle_seconds: 300,
             start_seconds: 600,
@@ -104,6 +143,7 @@ impl PoolSettingsView {
             cooldown_seconds: self.cooldown_seconds,
             idle_seconds: self.idle_seconds,
             start_seconds: self.start_seconds,
+            chosen_trust: self.trust.map(TrustLevel::from).into(),
         })
     }
 
@@ -122,6 +162,7 @@ impl PoolSettingsView {
             devices: by_name(&pool.properties.devices, |ids| ids.len() as u8),
             single_job: pool.is_single_job,
             forks: pool.takes_forks(),
+            trust: pool.chosen_trust.map(PoolTrust::from),
             cooldown_seconds: pool.cooldown_seconds,
             idle_seconds: pool.idle_seconds,
             start_seconds: pool.start_seconds,
@@ -140,6 +181,9 @@ pub struct PoolView {
     pub wanted_nodes: u32,
     /// Number of queued jobs that would start if it had more nodes.
     pub unmet_jobs: u32,
+    /// Highest trust level of the jobs that it takes.
+    #[serde(default)]
+    pub trust: String,
     /// Its settings; null if it only exists because nodes name it.
     pub settings: Option<PoolSettingsView>,
     /// Machines that may exist at its provider.
@@ -207,6 +251,7 @@ impl PoolView {
             devices: by_name(&sample.properties.devices, BTreeSet::len),
         });
         Self {
+            trust: state.pool_trust(&name).as_str().to_owned(),
             name,
             nodes,
             wanted_nodes,

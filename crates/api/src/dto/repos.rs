@@ -84,6 +84,12 @@ pub struct PutRepo {
     /// false.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job_statuses: Option<bool>,
+    /// False to refuse all shells in its jobs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shells: Option<bool>,
+    /// False to refuse all trials.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub trials: Option<bool>,
     /// Branches and full refs that are protected in addition to the default branch. Patterns may use `*`,
     /// `**` and a leading `!`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -142,6 +148,17 @@ impl From<RootlessDockerName> for domain::RootlessDocker {
             RootlessDockerName::All => Self::All,
         }
     }
+}
+
+/// Whether a repository or a workflow starts runs.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RepoSwitch {
+    /// False to start no runs. The repository keeps its runs, secrets and all other settings.
+    pub enabled: bool,
+    /// Path or file name of the one workflow to switch, for all branches.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub workflow: Option<String>,
 }
 
 // Not derived, so that secrets are never shown.
@@ -225,6 +242,16 @@ pub struct RepoView {
     /// True if each job has a commit status.
     #[serde(default)]
     pub job_statuses: bool,
+    /// True if nobody may open a shell in its jobs.
+    #[serde(default)]
+    pub shells_off: bool,
+    /// True if it takes no trials.
+    #[serde(default)]
+    pub trials_off: bool,
+    /// Why it starts no runs; missing if it does.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "String", extend("enum" = ["disabled", "archived", "moved"]))]
+    pub inactive: Option<String>,
     /// The repository's id in this cluster. It changes if a different clone URL replaces the repository.
     #[serde(default)]
     pub id: u64,
@@ -300,6 +327,9 @@ impl RepoView {
             builds_merge: repo.checks.builds_merge,
             shares_status_names: repo.checks.shares_status_names,
             job_statuses: repo.checks.has_job_statuses,
+            shells_off: *repo.trust.forbids_shells,
+            trials_off: *repo.trust.forbids_trials,
+            inactive: state.inactivity(id).map(|why| why.as_str().to_owned()),
             id: id.numeric(),
             forge_id: repo.trust.forge_id,
             forge_owner_id: repo.trust.forge_owner_id,

@@ -151,6 +151,9 @@ pub struct RunView {
     /// How the run ended; null until it has.
     #[schemars(schema_with = "names::outcome")]
     pub outcome: Option<String>,
+    /// Number of its jobs that were skipped because no node has their labels.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub unserved_jobs: usize,
     /// Why the workflow cannot run.
     pub error: Option<String>,
     /// Time when the run was committed.
@@ -232,6 +235,7 @@ impl RunView {
             keep_seconds: state.rerun_options(id).debug_seconds,
             cancel_requested: run.cancel_requested,
             outcome: run.outcome.map(outcome),
+            unserved_jobs: state.count_unserved_jobs(id),
             error: run.error.as_ref().map(ToString::to_string),
             created_at: time(run.created_at),
             finished_at: time(run.finished_at),
@@ -378,6 +382,10 @@ pub struct JobView {
     /// Who has opened a shell in the job. From then on, that attempt saved no caches or snapshots.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub entered_by: Vec<String>,
+    /// What has reached its last attempt beyond the run's own code, in words. Its artifacts then count as untrusted. For a
+    /// job that waits for a review, what may reach it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub influences: Vec<String>,
     /// What became of the set-up of a finished job; missing if that is of no interest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub setup: Option<SetupView>,
@@ -436,6 +444,10 @@ impl JobView {
             paused_at: state.paused_attempts.get(&job.attempt_id(id)).and_then(|at| time(*at)),
             kept_until: shells::kept_until(state, id, job),
             entered_by: shells::entered_by(state, id),
+            influences: match state.reviews.get(&id).filter(|review| review.is_open()) {
+                Some(_) => state.influences_around(id.run).iter().map(ToString::to_string).collect(),
+                None => state.influences_on(job.attempt_id(id)).iter().map(ToString::to_string).collect(),
+            },
             setup: SetupView::from_state(state, id, job),
             tests: state
                 .attempts

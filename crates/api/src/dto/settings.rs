@@ -144,6 +144,9 @@ pub struct PutEnvironmentReply {
     pub name: String,
     /// True if the environment existed before.
     pub existed: bool,
+    /// Says which rules have no effect, or refuse more than they seem to.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// Answer to removing an environment.

@@ -22,22 +22,35 @@ pub struct WorkflowView {
     /// True if `inputs` is empty because they are too large to store. The workflow still takes them.
     #[serde(default)]
     pub inputs_omitted: bool,
+    /// True if the workflow is switched off, and starts no runs.
+    #[serde(default)]
+    pub disabled: bool,
 }
 
 impl WorkflowView {
     /// Builds the view of a workflow. `schedules` may include the schedules of other workflows, which are
     /// ignored.
     #[must_use]
-    pub fn from_summary(workflow: &WorkflowSummary, schedules: &[Schedule], now: Timestamp) -> Self {
+    pub fn from_summary(
+        workflow: &WorkflowSummary,
+        schedules: &[Schedule],
+        disabled: bool,
+        now: Timestamp,
+    ) -> Self {
         let own = schedules.iter().filter(|schedule| schedule.path == workflow.path);
+        let view = |schedule| {
+            let view = ScheduleView::from_schedule(schedule, now);
+            ScheduleView { next_at: view.next_at.filter(|_| !disabled), ..view }
+        };
         Self {
             path: workflow.path.clone(),
             name: workflow.name.clone(),
             events: workflow.events.clone(),
-            schedules: own.map(|schedule| ScheduleView::from_schedule(schedule, now)).collect(),
+            schedules: own.map(view).collect(),
             dispatch: workflow.has_dispatch(),
             inputs: workflow.inputs.iter().map(InputView::from_input).collect(),
             inputs_omitted: workflow.inputs_omitted,
+            disabled,
         }
     }
 }

@@ -3,6 +3,7 @@
 //! Every node asks all other nodes for their status (a checkup), and computes its own verdict. The verdict
 //! therefore needs neither a leader nor free disk space.
 
+mod access_checks;
 mod backup_checks;
 mod clock_checks;
 mod identity_checks;
@@ -29,7 +30,7 @@ use verdict::{Facts, Finding};
 type Check = fn(&Facts) -> Vec<Finding>;
 
 /// All health checks by name. The names appear in the API and in metric labels.
-const CHECKS: [(&str, Check); 29] = [
+const CHECKS: [(&str, Check); 30] = [
     ("quorum", node_checks::quorum),
     ("state", node_checks::state),
     ("nodes", node_checks::nodes),
@@ -45,6 +46,7 @@ const CHECKS: [(&str, Check); 29] = [
     ("ca", identity_checks::ca),
     ("identities", identity_checks::identities),
     ("settings", node_checks::settings),
+    ("access", access_checks::access),
     ("workers", worker_checks::workers),
     ("pools", pool_checks::pools),
     ("images", image_checks::images),

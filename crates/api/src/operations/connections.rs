@@ -136,6 +136,11 @@ fn merge_settings(
             .unwrap_or_else(|| "groups".to_owned()),
         scopes: input.scopes.clone().or(before.map(|before| before.scopes.clone())).unwrap_or_default(),
         app_url: String::new(),
+        has_forge_names: input
+            .forge_names
+            .or(before.map(|before| *before.has_forge_names))
+            .unwrap_or(false)
+            .into(),
     };
     settings.check()?;
     before.map(|before| before.check_same_server(&settings)).transpose()?;

@@ -29,7 +29,7 @@ operation! {
     /// Waits up to five seconds until the workflow is read, so that a wrong name or input is refused. If reading takes
     /// longer, only the delivery says so.
     Dispatch: POST "/v1/repos/{repo}/dispatch" { repo: String },
-    access: Submit,
+    access: Dispatch,
     limited_tokens: true,
     tag: "repositories",
     headers: [IDEMPOTENCY_KEY],
@@ -167,7 +167,7 @@ operation! {
     /// Starts the workflows on the default branch whose `repository_dispatch` trigger accepts this event
     /// type. They read the type as `github.event.action` and the data as `github.event.client_payload`.
     TellRepository: POST "/v1/repos/{repo}/events" { repo: String },
-    access: Submit,
+    access: Dispatch,
     limited_tokens: true,
     tag: "repositories",
     headers: [IDEMPOTENCY_KEY],

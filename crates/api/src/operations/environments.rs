@@ -77,11 +77,14 @@ async fn put_environment(call: &mut Call<'_, PutEnvironment>) -> Result<PutEnvir
         reviewers: reviewers.into(),
     });
     call.commit(command).await?;
-    Ok(PutEnvironmentReply { name, existed })
+    let warnings = call.queries().environment_warnings(repo, &name);
+    Ok(PutEnvironmentReply { name, existed, warnings })
 }
 
 operation! {
-    /// Remove an environment and its secrets, and release the jobs that wait for it
+    /// Remove an environment and its secrets
+    ///
+    /// If it has rules, its jobs that have not started fail.
     RemoveEnvironment: DELETE "/v1/repos/{repo}/environments/{environment}" { repo: String, environment: String },
     access: Admin,
     limited_tokens: true,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use domain::{PersonId, Reply, RepoName, Right, Subject};
+use domain::{Inactivity, PersonId, Reply, RepoName, Right, Subject};
 use forge_api::ForgeRepo;
 use forge_sync::Server;
 
@@ -68,7 +68,9 @@ async fn list_forge_repos(call: &Call<'_, ListForgeRepos>) -> Result<Page<ForgeR
     repos.sort_by_cached_key(|repo| repo.full_name.to_lowercase());
     let queries = call.queries();
     let view = |repo: ForgeRepo| ForgeRepoView {
-        enabled: queries.linked_repo(&server.name, repo.id).is_some(),
+        enabled: queries
+            .linked_repo(&server.name, repo.id)
+            .is_some_and(|id| queries.inactivity(id) != Some(Inactivity::Disabled)),
         name: repo.full_name,
         public: repo.is_public,
     };
@@ -158,12 +160,13 @@ async fn enable_repo(call: &Call<'_, EnableRepo>) -> Result<RepoEnabled, Problem
 operation! {
     /// Disable a repository of a forge
     ///
-    /// Removes the repository with its secrets, variables, environments, caches and webhook. No rule enables it again.
+    /// Removes its webhook, and lets it start no runs. It keeps its runs, secrets and all other settings. No rule enables
+    /// it again.
     DisableRepo: DELETE "/v1/connections/{connection}/repos/{repo}" { connection: String, repo: String },
     access: Admin,
     limited_tokens: true,
     tag: "connections",
-    answer: RepoDisabled { 200 => "The repository was removed." },
+    answer: RepoDisabled { 200 => "The repository was disabled." },
     errors: [NotFound, Conflict],
     handler: disable_repo,
 }
@@ -173,6 +176,10 @@ async fn disable_repo(call: &Call<'_, DisableRepo>) -> Result<RepoDisabled, Prob
     let (connection, name) = (values.get("connection"), values.get("repo"));
     if call.queries().repo_link(repo).is_none_or(|link| &*link.connection != connection) {
         return Err(Problem::new(Code::Conflict, format!("{name} was not enabled through this connection")));
+    }
+    if call.queries().release() < domain::Release::FOURTH {
+        let why = "until all nodes run release 0.4, this would delete its secrets and settings; finish the upgrade first";
+        return Err(Problem::new(Code::Conflict, why));
     }
     call.commit(domain::DisableRepo { repo }.into()).await?;
     Ok(RepoDisabled {

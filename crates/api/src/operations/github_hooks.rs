@@ -90,7 +90,8 @@ async fn run_again(api: &Api, repo: RepoId, request: RerunRequest, key: String) 
             let Some(of) = run.filter(|run| api.queries(None).run_repo(*run) == Some(repo)) else {
                 return Ok("the check's run is no longer kept".to_owned());
             };
-            vec![command(of, key, job.map(|job| RerunScope::Job(job.index)))]
+            let (of, job) = api.queries(None).cause_of_status(of, job.map(|job| job.index));
+            vec![command(of, key, job.map(RerunScope::Job))]
         }
         RerunTarget::AllChecks { commit, .. } => {
             let key_for = |run| if key.is_empty() { String::new() } else { format!("{key} {run}") };

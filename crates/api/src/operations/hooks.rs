@@ -26,16 +26,6 @@ const fn forge_header(name: &'static str, description: &'static str, example: &'
 /// Counts webhooks by forge and outcome.
 pub const WEBHOOKS: &str = "troupe_webhooks_total";
 
-/// Limits the memory used by webhook bodies being read. Bodies are read before their signature is checked, so
-/// anyone can make a node use this much.
-const MAX_BODY_MEMORY: usize = 256 << 20;
-
-/// Creates the semaphore that limits the memory of webhook bodies, with one permit per byte.
-#[must_use]
-pub fn hook_memory_budget() -> Arc<Semaphore> {
-    Arc::new(Semaphore::new(MAX_BODY_MEMORY))
-}
-
 /// Creates the semaphore that limits concurrent webhook parsing. Parsing may briefly need several times the
 /// body's size in memory.
 #[must_use]
@@ -116,7 +106,9 @@ async fn receive_webhook(api: &Api, request: &mut Request) -> Result<DeliveryRec
         verify_and_parse(api, request, body, secret, |_| ()).await?.map_err(|why| {
             tracing::info!(repository = %name, is_registered = known.is_some(), %why, "rejected a webhook");
             if let Some((repo, _)) = &known {
-                report_in_background(api, *repo, Some(rejection_for_owners(&why)));
+                let is_signed = matches!(why, WebhookError::Malformed { .. });
+                let kind = if is_signed { ContactKind::Webhook } else { ContactKind::UnsignedRequest };
+                report_in_background(api, *repo, kind, Some(rejection_for_owners(&why)));
             }
             rejection_problem(why)
         })?;
@@ -131,7 +123,7 @@ async fn receive_webhook(api: &Api, request: &mut Request) -> Result<DeliveryRec
             "if the repository was renamed or moved, set its new URL: troupe repo add {name} URL --renamed"
         );
         let detail = format!("the payload is for repository {about:?}, not {name}; {how}");
-        report_in_background(api, repo, Some(detail.clone()));
+        report_in_background(api, repo, ContactKind::Webhook, Some(detail.clone()));
         return Err(Problem::new(Code::Forbidden, detail));
     }
     accept_all(api, forge, repo, reported).await
@@ -142,7 +134,7 @@ pub(super) async fn read_body(
     request: &mut Request,
 ) -> Result<(Vec<u8>, Option<OwnedSemaphorePermit>), Problem> {
     let (limit, timeout) = (api.http.max_hook_bytes, api.http.body_timeout());
-    request.bytes_within(limit, timeout, &api.hook_memory).await.inspect_err(|refused| {
+    api.hook_memory.read(request, limit, timeout).await.inspect_err(|refused| {
         if refused.code == Code::Unavailable {
             count_webhook("unknown", "no_room");
         }
@@ -151,12 +143,12 @@ pub(super) async fn read_body(
 
 /// Shows a webhook that started no delivery on the repository's page. The answer does not wait for that, because
 /// its delay would reveal which repositories exist.
-fn report_in_background(api: &Api, repo: RepoId, error: Option<String>) {
+fn report_in_background(api: &Api, repo: RepoId, kind: ContactKind, error: Option<String>) {
     /// Limits the reports in flight. Anyone can send bad webhooks.
     static PERMITS: Semaphore = Semaphore::const_new(8);
     let (connector, Ok(permit)) = (api.connector.clone(), PERMITS.try_acquire()) else { return };
     api.tasks.spawn(api.shutdown.clone().run_until_cancelled_owned(async move {
-        connector.report_contact(repo, ContactKind::Webhook, error).await;
+        connector.report_contact(repo, kind, error).await;
         drop(permit);
     }));
 }
@@ -182,7 +174,7 @@ pub(super) async fn accept_all(
     let (deliveries, reason) = relevant_deliveries(api, repo, reported).await?;
     if deliveries.is_empty() {
         count_webhook(forge, "no_run");
-        report_in_background(api, repo, None);
+        report_in_background(api, repo, ContactKind::Webhook, None);
         let answer = DeliveryReceipt { delivery: None, duplicate: false, reason, more: Vec::new() };
         return Ok(answer);
     }
@@ -264,6 +256,9 @@ fn ignore_reason(queries: &Queries, repo: RepoId, delivery: &Delivery) -> Option
         if action.is_empty() { kind.as_str().to_owned() } else { format!("{} {action}", kind.as_str()) };
     if queries.release() < kind.since() {
         return Some(format!("{name} starts runs once all nodes have release {}", kind.since()));
+    }
+    if let Some(why) = queries.inactivity(repo) {
+        return Some(format!("the repository starts no runs, because it is {}", why.as_str()));
     }
     let lacks_listener =
         kind.builds_default_branch() && queries.has_listener(repo, kind, action) == Some(false);

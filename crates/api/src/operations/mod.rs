@@ -102,6 +102,7 @@ pub(crate) const ALL: &[&Declaration] = &[
     github_hooks::ReceiveAppWebhook::DECLARATION,
     repos::ListRepos::DECLARATION,
     repos::PutVisibility::DECLARATION,
+    repos::SwitchRepo::DECLARATION,
     credential_checks::CheckCredentials::DECLARATION,
     repos::GetRepo::DECLARATION,
     repos::PutRepo::DECLARATION,

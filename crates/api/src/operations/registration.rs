@@ -92,6 +92,11 @@ pub(super) fn merge(
         has_job_statuses: input.job_statuses.unwrap_or(known.has_job_statuses),
     };
     let mut trust = same.map_or(new_trust, |repo| (*repo.trust).clone());
+    // Like the rules of environments, these grant nothing, and so pass to another repository.
+    if let Some(before) = before {
+        trust.forbids_shells = before.trust.forbids_shells;
+        trust.forbids_trials = before.trust.forbids_trials;
+    }
     let begins_to_share = shares_actions && !same.is_some_and(|repo| *repo.shares_actions);
     if begins_to_share && edition.has(NewDefault::ListedActionUsers) {
         trust.share_actions_with_owner(name);
@@ -130,6 +135,8 @@ fn merge_trust(known: TrustSettings, input: &PutRepo, url: &CloneUrl) -> Result<
         separates_volumes: input.separate_volumes.unwrap_or(known.separates_volumes),
         forge_id: input.forge_id.or(known.forge_id),
         forge_owner_id: input.forge_owner_id.or(known.forge_owner_id),
+        forbids_shells: input.shells.map_or(known.forbids_shells, |is_on| (!is_on).into()),
+        forbids_trials: input.trials.map_or(known.forbids_trials, |is_on| (!is_on).into()),
     })
 }
 

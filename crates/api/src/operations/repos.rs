@@ -12,7 +12,7 @@ use crate::declaration::operation;
 use crate::declaration::parameters::{LIMIT, REPO_CURSOR};
 use crate::dto;
 use crate::dto::names::check_labels;
-use crate::dto::{PutRepoReply, RepoRemoved, RepoView, Visibility, WorkflowView};
+use crate::dto::{PutRepoReply, RepoRemoved, RepoSwitch, RepoView, Visibility, WorkflowView};
 use crate::page::{Page, PageRequest};
 use crate::problem::{Code, Problem};
 
@@ -72,13 +72,13 @@ operation! {
 
 async fn list_workflows(call: &Call<'_, ListWorkflows>) -> Result<Page<WorkflowView>, Problem> {
     let repo = call.path_repo()?;
-    let triggers = call.queries().triggers(repo).cloned().unwrap_or_default();
-    let items = triggers
-        .workflows
-        .iter()
-        .map(|one| WorkflowView::from_summary(one, &triggers.schedules, now()))
-        .collect();
-    Ok(Page::complete(items))
+    let queries = call.queries();
+    let triggers = queries.triggers(repo).cloned().unwrap_or_default();
+    let view = |one: &domain::WorkflowSummary| {
+        let is_disabled = queries.disabled_workflows(repo).any(|path| path == one.path);
+        WorkflowView::from_summary(one, &triggers.schedules, is_disabled, now())
+    };
+    Ok(Page::complete(triggers.workflows.iter().map(view).collect()))
 }
 
 operation! {
@@ -232,4 +232,50 @@ async fn put_visibility(call: &mut Call<'_, PutVisibility>) -> Result<Visibility
     let visibility: Visibility = call.body().await?;
     call.commit(domain::SetPublic { repo, is_public: visibility.public }.into()).await?;
     Ok(visibility)
+}
+
+operation! {
+    /// Switch a repository, or one of its workflows, off or on
+    ///
+    /// What is off starts no runs, and keeps all that it has. Runs that have begun go on.
+    SwitchRepo: PUT "/v1/switches/{repo}" { repo: String },
+    access: Admin,
+    limited_tokens: true,
+    tag: "repositories",
+    body: RepoSwitch,
+    answer: RepoSwitch { 200 => "The setting applies from now on." },
+    errors: [NotFound, Conflict],
+    handler: switch_repo,
+}
+
+async fn switch_repo(call: &mut Call<'_, SwitchRepo>) -> Result<RepoSwitch, Problem> {
+    let repo = call.path_repo()?;
+    let switch: RepoSwitch = call.body().await?;
+    if let Some(name) = &switch.workflow {
+        let path = find_workflow(call, repo, name)?;
+        let command = domain::SwitchWorkflow { repo, path: path.as_str().into(), is_enabled: switch.enabled };
+        call.commit(command.into()).await?;
+        return Ok(RepoSwitch { workflow: Some(path), ..switch });
+    }
+    if let Some(link) = call.queries().repo_link(repo) {
+        let why =
+            format!("it has a webhook from the connection {}; enable or disable it there", link.connection);
+        return Err(Problem::new(Code::Conflict, why));
+    }
+    call.commit(domain::SwitchRepo { repo, is_enabled: switch.enabled }.into()).await?;
+    Ok(switch)
+}
+
+/// Returns the path of a workflow of the default branch, or of a disabled one. `name` is its path or its file's name.
+fn find_workflow(call: &Call<'_, SwitchRepo>, repo: domain::RepoId, name: &str) -> Result<String, Problem> {
+    let queries = call.queries();
+    let listed = queries.triggers(repo).into_iter().flat_map(|triggers| triggers.workflows.iter());
+    let mut paths = listed.map(|workflow| workflow.path.as_str()).chain(queries.disabled_workflows(repo));
+    let found = paths.find(|path| *path == name || path.rsplit('/').next() == Some(name)).map(str::to_owned);
+    let why = || {
+        format!(
+            "cannot find the workflow {name:?} on the default branch; `troupe workflow list` shows the files"
+        )
+    };
+    found.ok_or_else(|| Problem::new(Code::NotFound, why()))
 }

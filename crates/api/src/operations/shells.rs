@@ -87,7 +87,7 @@ fn require_right_to_enter(call: &Context<'_>, id: JobId) -> Result<(), Problem> 
             |denied: Problem| Problem::new(denied.code, format!("job {id} is {why}: {}", denied.detail));
         call.api.require(call.caller, Right::Admin, Subject::Run(id.run)).map_err(explain)?;
     }
-    Ok(())
+    call.queries().check_shell_right(id)
 }
 
 /// Runs as a task, so that an interruption hangs the shell up even if the client has stopped reading.

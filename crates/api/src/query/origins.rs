@@ -71,17 +71,22 @@ impl Queries {
             run.outcome == Some(Outcome::Succeeded)
                 && run.event.git_ref == git_ref
                 && run.event.counts_for_ref()
-                && !run.event.follows_unprotected_branch()
                 && run.is_of_workflow(workflow)
         };
-        let mut runs = Vec::from_iter(
-            self.runs(Some(repo)).filter(|(id, run)| counts(run) && !self.state.was_any_job_entered(*id)),
-        );
+        let mut runs = Vec::from_iter(self.runs(Some(repo)).filter(|(_, run)| counts(run)));
         // By delivery first, so that a rerun of an old commit does not become the newest.
         runs.sort_by_key(|(_, run)| std::cmp::Reverse((run.delivery, run.number)));
         let mut artifacts = runs.iter().flat_map(|(id, _)| self.run_artifacts(*id));
-        artifacts.find(|one| one.name == name).ok_or_else(|| {
-            let which = if runs.is_empty() {
+        let mut first_doubt = None;
+        let found = artifacts.find(|one| {
+            let doubt = (one.name == name).then(|| provenance::describe::doubt(&self.state, one.attempt));
+            first_doubt = first_doubt.take().or(doubt.clone().flatten());
+            doubt == Some(None)
+        });
+        found.ok_or_else(|| {
+            let which = if let Some(doubt) = first_doubt {
+                format!(" with a trusted artifact; the newest is not, because {doubt}")
+            } else if runs.is_empty() {
                 String::new()
             } else if name.is_empty() {
                 " with an unnamed artifact; add ?name=NAME".to_owned()

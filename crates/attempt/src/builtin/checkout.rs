@@ -3,7 +3,9 @@
 use std::path::Path;
 use std::time::Instant;
 
-use domain::{BuiltinAction, Material, MaterialKind, Merge, Repo, Resource};
+use domain::{
+    BuiltinAction, Influence, InfluenceCause, Material, MaterialKind, Merge, Repo, Resource, TrustLevel,
+};
 use egress::Trust;
 use git::{ActionRepository, CloneUrl, LargeFiles, ResolvedRef, Source, Sparse, Submodules, is_commit_id};
 use job_context::contexts::urls;
@@ -12,8 +14,8 @@ use workflow::Remote;
 use super::context::{RawInputs, StepContext};
 use super::credentials::{Credentials, PushConfig};
 use super::error::{CheckoutError, InvalidInput};
-use super::fork_guard;
 use super::inputs::{ActionInputs, check_inputs};
+use super::{fork_guard, source_trust};
 use crate::executor::files::CheckoutPlan;
 use crate::steps::results::BuiltinOutput;
 
@@ -212,6 +214,9 @@ pub(super) async fn run(ctx: &StepContext, with: &RawInputs) -> Result<BuiltinOu
             return Err(CheckoutError::TrialCommit(commit));
         }
         fork_guard::check_commit(&node.mirrors, &ctx.event, &source, &commit, allows_forks).await?;
+        let found = ResolvedRef { git_ref: git_ref.clone(), commit: commit.clone() };
+        let influence = source_trust::judge(&node.mirrors, repo, &ctx.event, &source, &found).await?;
+        ctx.add_influences(influence.into_iter().collect()).await?;
     }
     record_source(ctx, name, &source.url, &git_ref, &commit).await?;
     // Like the published action, output the ref exactly as the step wrote it.
@@ -302,6 +307,10 @@ async fn check_out_other_repository(
         error => error.into(),
     })?;
     let git_ref = pinned.map_or(git_ref, |at| at.git_ref);
+    if fork_guard::is_fork_of_event(&ctx.node.replica.view(), &ctx.event, &request.repository) {
+        let cause = InfluenceCause::Source(request.repository.as_str().into());
+        ctx.add_influences(vec![Influence { cause, level: TrustLevel::Fork }]).await?;
+    }
     record_source(ctx, request.source_name(), &url, &git_ref, &commit).await?;
     let PushConfig { origin, config } = request.persisted_credentials().prepare(ctx, &url).await?;
     let outputs = [("ref", &request.git_ref), ("commit", &commit)];

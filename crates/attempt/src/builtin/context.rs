@@ -1,15 +1,17 @@
 //! The context and the output channel for steps that the node runs itself.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::sync::Arc;
 
 use containers::Lease;
-use domain::{Artifact, AttemptId, DockerAccess, Event, Fence, Repo, RepoId, Resources};
+use domain::{Artifact, AttemptId, DockerAccess, Event, Fence, Influence, Repo, RepoId, Resources};
 use storage::logs::Stream;
 use tokio::sync::mpsc;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use crate::executor::Machine;
+use crate::inputs::job::influence_notice;
 use crate::inputs::size::JobSize;
 use crate::inputs::workspace::Workspace;
 use crate::node::services::NodeServices;
@@ -51,6 +53,21 @@ pub(crate) struct StepContext {
     /// Hold a clone while writing to the workspace. Later work then waits for the write, even if the step's
     /// future was dropped.
     pub(crate) write_guard: TaskTrackerToken,
+}
+
+impl StepContext {
+    /// Records what the step is about to give the job, and says in its log what follows from that.
+    pub(crate) async fn add_influences(&self, influences: Vec<Influence>) -> io::Result<()> {
+        let known = self.node.replica.view().influences_on(self.attempt).len();
+        let added = self.node.storage.add_influences(self.attempt, self.fence, influences).await;
+        added.map_err(|error| io::Error::other(format!("cannot record what the job uses: {error}")))?;
+        let new =
+            Vec::from_iter(self.node.replica.view().influences_on(self.attempt).iter().skip(known).cloned());
+        for influence in new {
+            self.output.write_line(&influence_notice(&influence, &self.event)).await;
+        }
+        Ok(())
+    }
 }
 
 pub(crate) type OutputChunk = (Stream, Vec<u8>);

@@ -147,6 +147,8 @@ async fn download_artifact(
         || Material::named(MaterialKind::Artifact, &artifact.name),
         |entry| Material::artifact(&artifact.name, artifact.attempt.job, &entry),
     );
+    let influences = ctx.node.replica.view().influences_of_artifact(ctx.attempt.job.run, artifact.attempt);
+    ctx.add_influences(influences).await?;
     ctx.node.record(ctx.attempt, used).await?;
     let reader =
         Reader::open(Arc::new(JobSource(ctx.node.storage.clone())), artifact.contents.clone()).await?;

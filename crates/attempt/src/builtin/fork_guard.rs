@@ -75,6 +75,15 @@ pub(super) fn check_repository(
     }
 }
 
+/// Returns whether `repository` is the fork whose pull request has caused a run that is more trusted than the fork.
+pub(super) fn is_fork_of_event(state: &JobView, event: &Event, repository: &str) -> bool {
+    let followed = event.cause.and_then(|run| state.runs().get(&run)).map(|run| &*run.event);
+    let is_fork =
+        |request: PullRequest| !request.is_own && request.head_repository.eq_ignore_ascii_case(repository);
+    event.trust() > TrustLevel::Fork
+        && PullRequest::from_event(followed.unwrap_or(event)).is_some_and(is_fork)
+}
+
 /// Checks that this run may check out `commit`, which the mirror resolved from `wanted`.
 pub(super) async fn check_commit(
     mirrors: &Mirrors,

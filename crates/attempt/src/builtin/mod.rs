@@ -9,6 +9,7 @@ mod download;
 pub(crate) mod error;
 mod fork_guard;
 mod inputs;
+mod source_trust;
 mod upload;
 
 use domain::BuiltinAction;

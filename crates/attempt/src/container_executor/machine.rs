@@ -262,7 +262,7 @@ impl Machine for ContainerMachine {
                 (outcome, reason) = snapshot_build::store(executor, running, id).await;
             }
             self.expect_similar_job(running);
-            if outcome == Outcome::Succeeded && !running.node.replica.view().was_entered(self.attempt) {
+            if outcome == Outcome::Succeeded && running.node.replica.view().is_untouched(self.attempt) {
                 job_engine::remember_images(executor, running).await;
             }
             if outcome == Outcome::Failed && running.has_files {

@@ -267,7 +267,7 @@ async fn collect(
         }
     }
     let is_untouched =
-        outcome == Outcome::Succeeded && !node.replica.view().was_entered(running.task.attempt);
+        outcome == Outcome::Succeeded && node.replica.view().is_untouched(running.task.attempt);
     if let Some(job) = workflow_job(running).filter(|_| is_untouched) {
         executor.engine_images.remember(job, pulled);
     }

@@ -1,5 +1,6 @@
 //! Stores the snapshot of a set-up that has just run in an attempt of its own.
 
+use std::collections::HashSet;
 use std::io::{self, Read, Write};
 use std::sync::Arc;
 
@@ -27,6 +28,7 @@ use crate::running::attempt::RunningAttempt;
 use crate::setup::error::Obstacle;
 use crate::setup::manifest::{MAX_MANIFEST_BYTES, Manifest};
 use crate::setup::recording::{Recorder, Recording};
+use crate::setup::run_variables;
 use crate::setup::tracked::TrackedInputs;
 
 const MAX_TRACE_BYTES: u64 = 256 << 20;
@@ -151,12 +153,17 @@ async fn read_trace(
             return Err(Obstacle::TooManyPaths.into());
         }
         let mut tracked = checkout.map(|path| TrackedInputs::new(workspace.path, path, &listing));
+        let mut scanned = HashSet::new();
         for (access, path) in trace::decode(&bytes) {
             let added = match (access, &mut tracked) {
                 (Access::Event, _) => Err(Obstacle::ReadsEvent),
                 (Access::LeftRunning, _) => Err(Obstacle::LeavesProcess),
                 (Access::Untraceable, _) => Err(Obstacle::Untraceable),
-                (_, Some(tracked)) => tracked.add_access(access, path, &listing),
+                (_, Some(tracked)) => tracked.add_access(access, path, &listing).and_then(|()| {
+                    let is_new_script =
+                        access == Access::Read && tracked.has_file(path, &listing) && scanned.insert(path);
+                    if is_new_script { run_variables::check(&directories.workspace, path) } else { Ok(()) }
+                }),
                 (_, None) => Ok(()),
             };
             added?;
@@ -181,7 +188,8 @@ async fn pack(
     let export = SyncIoBridge::new(StreamReader::new(export.map_err(io::Error::other)));
     blocking(move || {
         let rules = Rules { limits: node.options.cache, token: &token };
-        let mut trees = TreeWriter::new(CountingWriter(node.blobs.begin()?, 0), rules)?;
+        let mut trees =
+            TreeWriter::new(CountingWriter(node.blobs.begin()?, 0), rules, CheckedOut::time(&directories))?;
         for (tree, directory) in directories.trees() {
             let tracked =
                 if tree == Tree::Workspace { std::mem::take(&mut index) } else { FileIndex::default() };

@@ -60,5 +60,8 @@ pub(super) fn move_trees(directories: &AttemptDirectory) -> io::Result<()> {
             safe_fs::merge_tree(&unpacked, safe_fs::open_root(target)?.as_fd())?;
         }
     }
-    Ok(())
+    snapshots::restore_times(
+        &directories.snapshot_trees(),
+        &directories.trees().map(|(tree, target)| (tree, &**target)),
+    )
 }

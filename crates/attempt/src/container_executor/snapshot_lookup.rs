@@ -150,6 +150,8 @@ fn is_being_built(state: &JobView, job: JobId) -> bool {
 pub(super) fn container_facts(executor: &ContainerExecutor, inputs: &JobInputs, image_id: &str) -> Facts {
     let (mut facts, options) = (Facts::default(), &inputs.containers.extras.options);
     let default_user = executor.engine.preparing().and_then(|engine| engine.default_user());
+    // Snapshots of release 0.3 lack hard links and the order of file times.
+    facts.add("what a snapshot keeps", &"links and times");
     facts.add("the image", &image_id);
     facts.add("the architecture", &std::env::consts::ARCH);
     facts.add("the user", &options.user.as_deref().or(default_user));

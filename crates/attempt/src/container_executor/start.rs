@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use containers::{ContainerId, ContainerSpec, ListedContainer, ListedState, Mount};
-use domain::{Material, MaterialKind, Phase, Release};
+use domain::{Influence, InfluenceCause, Material, MaterialKind, Phase, Release, TrustLevel, VolumeScope};
 use faults::Point;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -183,11 +183,30 @@ pub(super) async fn adopt(
     if running.directories.init_has_started() { Err(AttemptError::ContainerGone) } else { Ok(None) }
 }
 
+/// Records that a protected ref's job gets a volume that branches write too, as it does without `--separate-volumes`.
+async fn record_shared_volume(
+    RunningAttempt { node, task, inputs, .. }: &RunningAttempt,
+) -> Result<(), AttemptError> {
+    let is_shared = inputs
+        .repo
+        .as_ref()
+        .is_some_and(|(_, repo)| repo.volume_scope(&inputs.event) == VolumeScope::Branches);
+    let is_protected = inputs.event.verified.as_ref().is_some_and(|verified| verified.is_protected);
+    if !(is_shared && is_protected) {
+        return Ok(());
+    }
+    // An administrator has chosen to trust branches with these volumes, so only statements mention them.
+    let influence = Influence { cause: InfluenceCause::SharedVolume, level: TrustLevel::ProtectedRef };
+    let added = node.storage.add_influences(task.attempt, task.fence, vec![influence]).await;
+    added.map_err(|error| AttemptError::Node(error.to_string()))
+}
+
 /// Records the volumes in which earlier jobs may have left files.
 async fn record_volumes(running: &RunningAttempt) -> Result<(), AttemptError> {
     let containers = &running.inputs.containers;
     let of_services = containers.services.iter().flat_map(|service| &service.extras.volumes);
     for volume in containers.extras.volumes.iter().chain(of_services).filter(|volume| volume.name.is_some()) {
+        record_shared_volume(running).await?;
         let material = Material::named(MaterialKind::Volume, &volume.path);
         let recorded = running.node.record(running.task.attempt, material).await;
         recorded.map_err(|error| AttemptError::Node(error.to_string()))?;

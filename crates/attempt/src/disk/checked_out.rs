@@ -1,6 +1,7 @@
 //! What the checkout of a set-up has written. Its snapshot holds everything else in the workspace.
 
 use std::path::Path;
+use std::time::SystemTime;
 use std::{fs, io};
 
 use serde::{Deserialize, Serialize};
@@ -27,6 +28,11 @@ impl CheckedOut {
             fs::write(file, codec::encode(&Self { path, index })?)
         })
         .await
+    }
+
+    /// Returns when the checkout had ended, by the clock of the file system. Returns None if the set-up has none. Blocking.
+    pub(crate) fn time(directories: &AttemptDirectory) -> Option<SystemTime> {
+        fs::metadata(directories.staging.join(FILE)).and_then(|found| found.modified()).ok()
     }
 
     /// Returns None if the set-up has no checkout.

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use domain::{
-    Action, AttemptId, BuiltinAction, DockerAccess, Event, JobId, JobSpec, JobView, Material, MaterialKind,
-    Release, Repo, RepoId, Resource, RunPurpose, Variables, VolumeScope,
+    Action, AttemptId, BuiltinAction, DockerAccess, Event, Influence, JobId, JobSpec, JobView, Material,
+    MaterialKind, Release, Repo, RepoId, Resource, RunPurpose, Variables, VolumeScope,
 };
 use job_context::contexts::identity_claims;
 use job_context::contexts::{self, JobFacts, environment};
@@ -207,8 +207,15 @@ impl JobInputs {
         let mut services = sequencer.evaluate_services()?;
         let of_services = services.iter_mut().map(|service| &mut service.container);
         of_services.chain([&mut container]).for_each(containers::options::add_volumes_and_ports);
+        // Such a job must leave nothing in the volumes of protected refs.
+        let is_influenced = state.foreign_influence(own_attempt).is_some()
+            && repo
+                .as_ref()
+                .is_some_and(|(_, repo)| repo.volume_scope(&run.event) == VolumeScope::ProtectedRefs);
+        let notices = state.influences_on(own_attempt).iter().map(|one| influence_notice(one, &run.event));
+        inputs.restriction_notices.extend(notices);
         let volumes = repo.as_ref().map(|(id, repo)| {
-            (*id, if is_rebuild { VolumeScope::Job } else { repo.volume_scope(&run.event) })
+            (*id, if is_rebuild || is_influenced { VolumeScope::Job } else { repo.volume_scope(&run.event) })
         });
         let docker = repo.as_ref().filter(|_| !is_builder).map(|(_, repo)| repo.docker_access(&run.event));
         let has_engine = docker == Some(DockerAccess::Rootful);
@@ -232,6 +239,7 @@ impl JobInputs {
         }
         let why = match run.event.is_trial() {
             _ if is_rebuild => "this run is a rebuild",
+            _ if is_influenced => "this job is less trusted than its run",
             true => "this run is a trial",
             false => "this run's trust level is too low",
         };
@@ -285,8 +293,7 @@ impl JobInputs {
         // Masked in any case, because the answer may differ after a restart of the node.
         self.secrets.insert(IDENTITY_SECRET.to_owned(), access.identity_secret.clone());
         let allowed = permissions.check_identity(state, attempt.job, &*node.peer);
-        let subject =
-            || identity_claims::subject(state, attempt.job).ok_or("the job or its repository is gone");
+        let subject = || identity_claims::subject(state, attempt).ok_or("the job or its repository is gone");
         self.restriction_notices.push(match allowed.and_then(|()| subject()) {
             Ok(subject) => {
                 self.env.extend(access.identity_variables());
@@ -382,6 +389,12 @@ fn mask_secrets(text: &str, secrets: &[String]) -> String {
         }
     }
     shown
+}
+
+/// Tells the user what an influence takes from the job.
+pub(crate) fn influence_notice(influence: &Influence, event: &Event) -> String {
+    let more = if influence.is_foreign_to(event) { ", and it saves no caches" } else { "" };
+    format!("this job's artifacts count as untrusted{more}: {influence}")
 }
 
 fn excluded_notice(name: &String) -> String {

@@ -42,6 +42,8 @@ pub(crate) enum Obstacle {
     HashFailed(String),
     #[error("it reads {}", .0.display())]
     ReadsGit(PathBuf),
+    #[error("it reads {}, which names {variable}, and a snapshot is built without that variable", file.display())]
+    NamesRun { file: PathBuf, variable: String },
     #[error("it reads the event")]
     ReadsEvent,
     #[error("it leaves a process running")]

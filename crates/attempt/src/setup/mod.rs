@@ -4,4 +4,5 @@ pub(crate) mod error;
 pub(crate) mod facts;
 pub(crate) mod manifest;
 pub(crate) mod recording;
+pub(crate) mod run_variables;
 pub(crate) mod tracked;

@@ -81,6 +81,15 @@ impl TrackedInputs {
         Ok(())
     }
 
+    /// Returns whether a path of the workspace is a file of the commit, or lies in one of its submodules.
+    pub(crate) fn has_file(&self, path: &Path, listing: &Listing) -> bool {
+        let nearest = path
+            .strip_prefix(&self.checkout)
+            .ok()
+            .and_then(|path| path.ancestors().find_map(|part| listing.get(part)));
+        nearest.is_some_and(|(kind, _)| *kind != TrackedKind::Directory)
+    }
+
     pub(crate) fn add_hash(&mut self, patterns: &[String], listing: &Listing) {
         let selected = self.selected(patterns, listing);
         let has_no_links =

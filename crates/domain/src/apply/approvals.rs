@@ -3,10 +3,10 @@
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult, not_found, wrong_state};
-use crate::{Authority, Reply, Right, RunChange, RunId, Subject, limits, shared_str};
+use crate::{Authority, JobId, Reply, Review, Right, RunChange, RunId, Subject, limits, shared_str};
 
 /// Approves a run so that it can start. Does nothing if the run needs no approval. Refused if the run is
-/// finished.
+/// finished, or if only its jobs wait for approval.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ApproveRun {
     pub run: RunId,
@@ -23,6 +23,15 @@ impl ApplyCommand for ApproveRun {
         let run = context.state.runs.get(&id).ok_or_else(|| not_found("run", id))?;
         if run.outcome.is_some() {
             return Err(wrong_state(format!("run {id}"), "finished", "approving it"));
+        }
+        context.state.check_active(run.repo, "approving a run")?;
+        let is_open = |job: &JobId| context.state.reviews.get(job).is_some_and(Review::is_open);
+        if context.has_release_0_4()
+            && !context.state.unapproved.contains(&id)
+            && let Some(job) = context.state.jobs_of(id).map(|(job, _)| job).find(is_open)
+        {
+            let wanted = format!("approving the whole run; use `troupe job approve {job}`");
+            return Err(wrong_state(format!("run {id}"), "waiting for the review of a job", &wanted));
         }
         if context.state.unapproved.remove(&id).is_some() {
             context.state.approved.insert(id, shared_str(sender));

@@ -9,8 +9,8 @@ use super::{
 };
 use crate::limits::{MAX_CONNECTIONS, MAX_NAME_BYTES, MAX_SEALED_BYTES, check_list};
 use crate::{
-    Authority, Connection, ConnectionKind, ConnectionSettings, Fence, ForgeAccess, Principal, Refusal, Reply,
-    Right, Subject,
+    Authority, Connection, ConnectionKind, ConnectionSettings, Fence, ForgeAccess, Principal, Refusal,
+    Release, Reply, Right, Subject,
 };
 
 /// Adds a connection, or changes the one with this name.
@@ -23,6 +23,10 @@ pub struct PutConnection {
 }
 
 impl ApplyCommand for PutConnection {
+    fn since(&self) -> Release {
+        if *self.settings.has_forge_names { Release::FOURTH } else { Release::THIRD }
+    }
+
     fn authority(&self) -> Authority {
         Authority::Person(Right::Admin, Subject::Cluster)
     }
@@ -144,6 +148,9 @@ impl ApplyCommand for RemoveConnection {
                     }
                 }
             });
+        }
+        for (repo, _) in before.moved_repos.iter().filter(|(_, (connection, _))| connection == name) {
+            context.state.moved_repos.remove(repo);
         }
         for (key, repo) in before.linked_repos.range((Arc::clone(name), 0)..=(Arc::clone(name), u64::MAX)) {
             context.state.linked_repos.remove(key);

@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 use super::{ApplyCommand, ApplyContext, ApplyResult, truncate_reason};
 use crate::limits::MAX_UNSENT_STATUSES;
 use crate::{
-    Authority, ClusterState, Contact, ContactKind, DeliveryState, Effect, Reply, RepoId, RunId, Timestamp,
+    Authority, ClusterState, Contact, ContactKind, DeliveryState, Effect, Release, Reply, RepoId, RunId,
+    Timestamp,
 };
 
 /// Reports of the same kind and result are stored at most this often.
@@ -24,6 +25,10 @@ pub struct ReportContact {
 }
 
 impl ApplyCommand for ReportContact {
+    fn since(&self) -> Release {
+        if self.kind == ContactKind::UnsignedRequest { Release::FOURTH } else { Release::THIRD }
+    }
+
     fn authority(&self) -> Authority {
         Authority::Member
     }
@@ -46,8 +51,7 @@ impl ReportContact {
             known.error.is_some() != self.error.is_some()
                 || now.millis_since(known.at) >= REPORT_INTERVAL_MILLIS
         };
-        state.release >= crate::Release::THIRD
-            && state.contacts.get(&(self.repo, self.kind)).is_none_or(is_outdated)
+        state.release >= self.since() && state.contacts.get(&(self.repo, self.kind)).is_none_or(is_outdated)
     }
 }
 

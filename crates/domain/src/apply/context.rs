@@ -50,6 +50,11 @@ impl ApplyContext<'_> {
         self.state.release >= Release::THIRD
     }
 
+    /// Returns whether the cluster has agreed on release 0.4 or later.
+    pub(super) fn has_release_0_4(&self) -> bool {
+        self.state.release >= Release::FOURTH
+    }
+
     /// Returns the permissions of the token that asked for the command. A command without a token comes from the
     /// leader itself.
     pub(super) fn permissions(&self) -> Permissions {

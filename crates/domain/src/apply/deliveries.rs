@@ -42,9 +42,10 @@ impl ApplyCommand for AcceptDelivery {
 
     fn authority(&self) -> Authority {
         match self.event.kind {
-            EventKind::WorkflowDispatch | EventKind::RepositoryDispatch | EventKind::AdHoc => {
-                Authority::Person(Right::Submit, Subject::Repo(self.repo))
+            EventKind::WorkflowDispatch | EventKind::RepositoryDispatch => {
+                Authority::Person(Right::Dispatch, Subject::Repo(self.repo))
             }
+            EventKind::AdHoc => Authority::Person(Right::Submit, Subject::Repo(self.repo)),
             EventKind::Schedule | EventKind::WorkflowRun => Authority::Leader,
             // The node that received a webhook has already verified its signature.
             _ => Authority::Member,
@@ -56,6 +57,7 @@ impl ApplyCommand for AcceptDelivery {
         if !context.state.repos.contains(&repo) {
             return Err(not_found("repository", repo));
         }
+        context.state.check_active(Some(repo), "a new run")?;
         if event.is_trial() {
             return Err(invalid("event", "a trial needs its changes"));
         }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found};
+use crate::planted_bugs::{Rule, is_lifted};
 use crate::trust::check_refs;
 use crate::{
     Authority, ClusterState, Environment, Job, Principal, Refusal, Release, Reply, RepoId, Right, Run,
@@ -89,7 +90,7 @@ impl ApplyCommand for PutEnvironment {
     }
 }
 
-/// Removes an environment with its secrets and variables. Jobs that wait for its review can then start.
+/// Removes an environment with its secrets and variables. If it has rules, its jobs that have not started fail.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RemoveEnvironment {
     pub repo: RepoId,
@@ -103,6 +104,9 @@ impl ApplyCommand for RemoveEnvironment {
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         let Self { repo, ref name } = *self;
+        if context.has_release_0_4() && !is_lifted(Rule::OnlyApprovals) {
+            context.fail_jobs_of_environment(repo, name);
+        }
         context
             .state
             .environments
@@ -138,7 +142,7 @@ pub(super) fn check_name(field: &str, name: &str) -> Result<(), Refusal> {
 
 impl ClusterState {
     /// Returns the job's environment, or None if the job names no registered environment.
-    pub(super) fn environment_of(&self, job: &Job, run: &Run) -> Option<&Environment> {
+    pub(crate) fn environment_of(&self, job: &Job, run: &Run) -> Option<&Environment> {
         self.environments.get(&environment_key(run.repo?, job.environment.as_deref()?))
     }
 

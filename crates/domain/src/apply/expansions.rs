@@ -87,7 +87,9 @@ impl ApplyCommand for ExpandDelivery {
     fn since(&self) -> Release {
         let lists_workflows =
             |triggers: &Triggers| triggers.events.is_some() || !triggers.workflows.is_empty();
-        if self.merge.is_some() || self.verified.is_some() {
+        if self.verified.as_ref().is_some_and(|facts| *facts.has_conflict || !facts.sender_id.is_empty()) {
+            Release::FOURTH
+        } else if self.merge.is_some() || self.verified.is_some() {
             Release::THIRD
         } else if self.triggers.as_ref().is_some_and(lists_workflows) {
             Release::SECOND

@@ -86,6 +86,7 @@ impl CreateJoinToken {
             expires_at,
             used: None,
             worker: worker.into(),
+            removed_workers: Vec::new().into(),
         };
         context.state.join_tokens.insert(id, token);
         Ok(Reply::Done)
@@ -136,6 +137,14 @@ impl ApplyCommand for Join {
                 return Err(wrong_state(format!("join token {id}"), "expired", "joining with it"));
             }
             None => {}
+        }
+        if token.removed_workers.contains(&self.name) {
+            let what = format!("worker {}", self.name);
+            return Err(wrong_state(
+                what,
+                "one that somebody has removed",
+                "joining with this token; create another",
+            ));
         }
         if let Some(refusal) = context.join_refusal(self) {
             return Err(refusal);
@@ -206,6 +215,22 @@ impl ApplyContext<'_> {
         let worker = Worker { name, pool, kind, request, peer: None, attempts: 0, boot: None.into() };
         self.state.workers.insert(joining.node, worker);
         Ok(Reply::Done)
+    }
+
+    /// Keeps a worker from joining again with the reusable token that it still has.
+    pub(super) fn bar_worker(&mut self, node: NodeId) {
+        let Some(Worker { name, pool, .. }) = self.state.workers.get(&node).cloned() else { return };
+        let admits = |grant: &WorkerGrant| grant.is_reusable && grant.pool == pool;
+        for (id, token) in self.state.join_tokens.clone().iter() {
+            if !token.worker.as_ref().is_some_and(admits) {
+                continue;
+            }
+            if token.removed_workers.len() < MAX_WORKERS {
+                self.state.join_tokens.update(id, |token| token.removed_workers.push(name.clone()));
+            } else {
+                self.state.join_tokens.remove(id);
+            }
+        }
     }
 
     /// Removes tokens that expired more than a day ago.

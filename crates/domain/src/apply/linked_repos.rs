@@ -9,8 +9,8 @@ use super::{
     wrong_state,
 };
 use crate::{
-    Authority, ClusterState, ContactKind, Edition, Fence, ForgeAccess, NewDefault, PersonId, Refusal, Reply,
-    RepoId, RepoLink, RepoName, Right, RootlessDocker, Sealed, Subject, Timestamp,
+    Authority, ClusterState, ContactKind, Edition, Fence, ForgeAccess, PersonId, Refusal, Release, Reply,
+    RepoId, RepoLink, RepoName, Right, Sealed, SinceFormat, Subject, SwitchRepo, Timestamp,
 };
 
 /// What the forge says about a repository.
@@ -21,6 +21,13 @@ pub struct ForgeFacts {
     pub name: RepoName,
     pub clone_url: String,
     pub is_public: bool,
+    pub is_archived: SinceFormat<4, bool>,
+}
+
+impl ForgeFacts {
+    fn since(&self) -> Release {
+        if *self.is_archived { Release::FOURTH } else { Release::THIRD }
+    }
 }
 
 /// Registers a repository of a connection with the default settings. A repository that was registered by hand
@@ -43,6 +50,10 @@ pub struct EnableRepo {
 impl ApplyCommand for EnableRepo {
     const ADDS_WORK: bool = true;
 
+    fn since(&self) -> Release {
+        self.facts.since()
+    }
+
     fn authority(&self) -> Authority {
         Authority::Person(Right::Admin, Subject::Own)
     }
@@ -62,7 +73,8 @@ impl ApplyCommand for EnableRepo {
             return Err(wrong_state(what, state, "enabling it unless you are an administrator"));
         }
         let key = (Arc::clone(connection), facts.id);
-        if context.token.is_none() && context.state.linked_repos.get(&key) == Some(&None) {
+        let is_disabled = known.is_some_and(|id| context.state.disabled_repos.contains(&id));
+        if context.token.is_none() && (is_disabled || context.state.linked_repos.get(&key) == Some(&None)) {
             return Err(wrong_state(
                 format!("repository {}", facts.name),
                 "disabled",
@@ -83,6 +95,7 @@ impl ApplyCommand for EnableRepo {
             is_public,
             is_missing: false,
             pushes_checked_until,
+            is_archived: facts.is_archived,
         };
         let is_new_link = context.state.repo_links.insert(id, link).is_none();
         context.state.linked_repos.insert(key, Some(id));
@@ -90,6 +103,7 @@ impl ApplyCommand for EnableRepo {
             .state
             .repos
             .update(&id, |repo| (repo.webhook_secret, repo.version) = (self.webhook_secret.clone(), fence));
+        context.switch_on(id);
         context.follow_forge(id, facts);
         context.replace_access(id, &self.access);
         if is_new_link {
@@ -180,7 +194,13 @@ impl ClusterState {
         if !self.connections.contains(connection) {
             return Err(not_found("connection", connection));
         }
-        let linked = self.linked_repo(connection, facts.id);
+        let moved = || {
+            self.moved_repos
+                .iter()
+                .find(|(_, (of, id))| of == connection && *id == facts.id)
+                .map(|(id, _)| *id)
+        };
+        let linked = self.linked_repo(connection, facts.id).or_else(moved);
         let Some((id, repo)) = self.find_repo(&facts.name) else { return Ok(linked) };
         let is_registered_by_hand = linked.is_none()
             && !self.repo_links.contains(&id)
@@ -206,7 +226,7 @@ fn name_taken(name: &RepoName) -> Refusal {
     Refusal::NameTaken { what: "name".to_owned(), name: name.to_string(), owner }
 }
 
-/// Removes a repository that was enabled through a connection. Its runs stay.
+/// Switches off a repository that was enabled through a connection. Before release 0.4, removes it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DisableRepo {
     pub repo: RepoId,
@@ -221,26 +241,15 @@ impl ApplyCommand for DisableRepo {
         if !context.state.repo_links.contains(&self.repo) {
             return Err(wrong_state("the repository", "registered by an administrator", "disabling it"));
         }
+        if context.has_release_0_4() {
+            return SwitchRepo { repo: self.repo, is_enabled: false }.apply(context);
+        }
         // Otherwise disabling and enabling it would shed the labels that keep its jobs on certain nodes.
         let has_labels = context.state.repos.get(&self.repo).is_some_and(|repo| !repo.labels.is_empty());
         if has_labels && !context.is_by_administrator() {
             return Err(wrong_state(
                 "the repository",
                 "given labels",
-                "disabling it unless you are an administrator",
-            ));
-        }
-        // It would also come back with the Docker engine that the cluster's edition gives.
-        let lacks_docker = context.state.edition().has(NewDefault::RootlessDocker)
-            && context
-                .state
-                .repos
-                .get(&self.repo)
-                .is_some_and(|repo| repo.rootless_docker() == RootlessDocker::Off);
-        if lacks_docker && !context.is_by_administrator() {
-            return Err(wrong_state(
-                "the repository",
-                "kept from Docker",
                 "disabling it unless you are an administrator",
             ));
         }
@@ -261,6 +270,10 @@ pub struct UpdateLinkedRepo {
 }
 
 impl ApplyCommand for UpdateLinkedRepo {
+    fn since(&self) -> Release {
+        self.facts.as_ref().map_or(Release::THIRD, ForgeFacts::since)
+    }
+
     fn authority(&self) -> Authority {
         Authority::Leader
     }
@@ -339,6 +352,9 @@ impl ApplyContext<'_> {
         let why = match obstacle {
             Some(RenameObstacle::MovedAway) => {
                 self.unlink_repo(id);
+                if self.has_release_0_4() {
+                    self.state.moved_repos.insert(id, (Arc::clone(&connection), facts.id));
+                }
                 self.state.triggers.remove(&id);
                 self.state.repos.update(&id, |repo| repo.access = ForgeAccess::default());
                 format!(
@@ -359,7 +375,10 @@ impl ApplyContext<'_> {
     }
 
     fn follow_visibility(&mut self, id: RepoId, facts: &ForgeFacts) {
-        self.state.repo_links.update(&id, |link| link.is_public = facts.is_public);
+        self.state.repo_links.update(&id, |link| {
+            link.is_public = facts.is_public;
+            link.is_archived = facts.is_archived;
+        });
         if !facts.is_public {
             self.state.public_repos.remove(&id);
         }
@@ -368,12 +387,18 @@ impl ApplyContext<'_> {
     /// Adopts the forge's name, address and visibility. The name must be free.
     fn follow_forge(&mut self, id: RepoId, facts: &ForgeFacts) {
         let fence = self.fence;
+        let before =
+            self.state.repos.get(&id).filter(|repo| repo.trust.forge_owner_id == Some(facts.owner_id));
+        let name_with_same_owner = before.map(|repo| repo.name.clone());
         self.state.repos.update(&id, |repo| {
             (repo.clone_url, repo.version) = (facts.clone_url.clone(), fence);
             (repo.trust.forge_id, repo.trust.forge_owner_id) = (Some(facts.id), Some(facts.owner_id));
         });
         self.follow_visibility(id, facts);
         self.rename_repo(id, &facts.name);
+        if let Some(old) = name_with_same_owner.filter(|_| self.has_release_0_4()) {
+            self.follow_owner(&old, &facts.name);
+        }
     }
 
     fn replace_access(&mut self, id: RepoId, access: &ForgeAccess) {

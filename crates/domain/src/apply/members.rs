@@ -39,6 +39,10 @@ impl ApplyCommand for RemoveMember {
             );
             return Err(wrong_state(format!("node {name}"), state, "removing it"));
         }
+        // The leader removes workers that are gone, and those may come back.
+        if context.token.is_some() && context.has_release_0_4() {
+            context.bar_worker(id);
+        }
         context.forget_member(id, name);
         Ok(Reply::Done)
     }
@@ -46,6 +50,7 @@ impl ApplyCommand for RemoveMember {
 
 impl ApplyContext<'_> {
     pub(super) fn forget_member(&mut self, id: NodeId, name: &NodeName) {
+        let pool = if self.has_release_0_4() { self.state.pool_of(id).to_owned() } else { String::new() };
         if self.state.nodes.contains(&id) {
             self.mark_node_lost(id, &format!("node {name} was removed"));
         }
@@ -64,7 +69,8 @@ impl ApplyContext<'_> {
         }
         self.state.remove_records_of(Owner::Node(id));
         self.state.tally.nodes.remove(&id);
-        let removed = RemovedNode { name: name.clone(), at: self.state.now, index: self.fence.0 };
+        let removed =
+            RemovedNode { name: name.clone(), at: self.state.now, index: self.fence.0, pool: pool.into() };
         self.state.removed.insert(id, removed);
     }
 }

@@ -88,6 +88,9 @@ impl ApplyContext<'_> {
         if outcome == Outcome::Skipped {
             // The run may still succeed, so warn that some jobs did not run.
             self.add_warning(id.run, &format!("jobs were skipped: {why}"));
+            if self.has_release_0_4() {
+                self.state.unserved_jobs.insert(id, ());
+            }
         }
         self.end_unplaced(id, outcome, &why);
         true

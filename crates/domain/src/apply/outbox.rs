@@ -1,11 +1,14 @@
 //! Keeps the commit statuses that are still to be sent, and remembers which forges refuse them.
 
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult, not_found};
 use crate::{
     Authority, ClusterState, ContactKind, Effect, Fence, JobId, Outcome, PendingStatus, RefusedStatus,
-    Release, Reply, Repo, RepoId, RunId,
+    Release, Reply, Repo, RepoId, Run, RunId,
 };
 
 /// Maximum stored length of a forge's error message.
@@ -116,6 +119,40 @@ impl ApplyContext<'_> {
             self.state.job_outbox.insert(id, self.fence);
             if self.effects.last() != Some(&Effect::WakeOutbox) {
                 self.effects.push(Effect::WakeOutbox);
+            }
+        }
+    }
+
+    /// Sends the statuses again that a run without jobs may have changed: those of its workflow's jobs in earlier runs, and
+    /// after a conflict all of its pull request.
+    pub(super) fn queue_replaced_statuses(&mut self, id: RunId) {
+        let state = &*self.state;
+        let Some(run) = state.runs.get(&id).filter(|run| run.error.is_some() && self.has_release_0_4())
+        else {
+            return;
+        };
+        let is_replaced = |(other_id, other): &(RunId, &Run)| {
+            *other_id != id
+                && other.event.git_ref == run.event.git_ref
+                && (other.path == run.path || run.event.has_conflict())
+        };
+        let mut replaced = Vec::from_iter(state.runs_of_same_commit(run).filter(is_replaced));
+        replaced.sort_by_key(|(_, run)| Reverse(run.number));
+        // One run for each name is enough.
+        let mut names = BTreeSet::new();
+        let mut statuses = Vec::new();
+        for (other_id, other) in replaced {
+            let jobs = state.jobs_of(other_id).map(|(id, job)| (Some(id), &*job.key));
+            for (job, key) in jobs.chain([(None, "")]) {
+                if names.insert((&other.name, other.event.kind.as_str(), key)) {
+                    statuses.push((other_id, other.outcome, job));
+                }
+            }
+        }
+        for (run, outcome, job) in statuses {
+            match job {
+                Some(job) => self.queue_job_status(job),
+                None => self.queue_run_status(run, outcome),
             }
         }
     }

@@ -4,13 +4,17 @@ use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult, CreateToken, invalid, not_found, wrong_state};
 use crate::limits::{MAX_OWN_TOKEN_MILLIS, MAX_TOKENS_PER_PERSON};
-use crate::{Authority, PersonId, Refusal, Reply, Right, Subject, Token, TokenId, TokenOwner};
+use crate::{Authority, PersonId, Refusal, Release, Reply, Right, Subject, Token, TokenId, TokenOwner};
 
 /// Creates a token for the person who asks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CreateOwnToken(pub CreateToken);
 
 impl ApplyCommand for CreateOwnToken {
+    fn since(&self) -> Release {
+        self.0.since()
+    }
+
     fn authority(&self) -> Authority {
         Authority::Person(Right::Read, Subject::Own)
     }

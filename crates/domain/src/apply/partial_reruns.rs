@@ -42,6 +42,7 @@ impl ApplyContext<'_> {
         copy_job_entry(&mut state.outputs, old, id);
         copy_job_entry(&mut state.reasons, old, id);
         copy_job_entry(&mut state.reviews, old, id);
+        copy_job_entry(&mut state.unserved_jobs, old, id);
         state.reused.insert(id, state.reused.get(&old).copied().unwrap_or(old));
         state.count_finished_job(id.run);
         self.add_job(id, job, JobChange::Reused);
@@ -64,6 +65,9 @@ impl ClusterState {
         self.attempts.insert(to, attempt);
         for (id, shell) in Vec::from_iter(self.shells_of(from).map(|(id, shell)| (id, shell.clone()))) {
             self.shells.insert((to, id), shell.into());
+        }
+        if let Some(influences) = self.influences.get(&from).cloned() {
+            self.influences.insert(to, influences);
         }
         if let Some(log) = self.logs.get(&from).copied() {
             self.share_blob(log.blob);

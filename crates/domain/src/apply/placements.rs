@@ -157,6 +157,7 @@ impl ApplyContext<'_> {
             details: None.into(),
         };
         self.state.attempts.insert(attempt, record);
+        self.add_influences(attempt, self.state.inherited_influences(placement.job));
         if self.state.replicates_blobs() {
             self.state.open_logs.insert(attempt, self.state.log_follower(node));
         }

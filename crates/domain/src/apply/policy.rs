@@ -38,6 +38,13 @@ impl ApplyCommand for PutPolicy {
                 "only an administrator can change which repositories a pool serves",
             ));
         }
+        if context.has_release_0_4()
+            && !context.is_by_administrator()
+            && !context.state.policy().chooses_same_images(&self.policy)
+        {
+            let why = "only an administrator can change an image, or the repositories of groups while a group has one";
+            return Err(invalid("image", why));
+        }
         let state = &mut *context.state;
         if *state.policy() != *self.policy {
             state.stored_policy.insert((), Arc::clone(&self.policy));
@@ -71,20 +78,6 @@ impl ClusterState {
         // The new limits may block jobs with reservations, whose capacity would then stay unused.
         self.reservations = Table::default();
         self.recount_scopes();
-    }
-
-    /// Applies the policy's pools to the jobs that may still be placed.
-    pub(super) fn refresh_closed_pools(&mut self) {
-        let before = self.clone();
-        for (id, run) in before.runs.iter().filter(|(_, run)| run.open_jobs > 0) {
-            let name = run.repo.and_then(|repo| before.repos.get(&repo)).map(|repo| &repo.name);
-            let closed = before.policy().closed_pools(name);
-            for (id, job) in before.jobs_of(*id) {
-                if job.outcome().is_none() && *job.closed_pools != closed {
-                    self.jobs.update(&id, |job| *Arc::make_mut(&mut job.kind).closed_pools = closed.clone());
-                }
-            }
-        }
     }
 
     fn scope_exists(&self, scope: &Scope) -> bool {

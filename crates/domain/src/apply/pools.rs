@@ -6,9 +6,10 @@ use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found, truncate_reason};
 use crate::limits::{MAX_POOLS, MAX_WORKERS};
+use crate::machine_trust::needed_trust;
 use crate::{
-    Authority, ClusterState, Job, Labels, MachineState, NodeName, Pool, PoolSettings, Refusal, Reply, Right,
-    RunId, Subject, Timestamp, TrustLevel, check_identifier,
+    Authority, ClusterState, Influence, InfluenceCause, Labels, MachineState, NodeName, Pool, PoolSettings,
+    Refusal, Release, Reply, Right, Subject, Timestamp, TrustLevel, check_identifier,
 };
 
 /// While a pool has this label, every job of a fork asks for it.
@@ -22,6 +23,10 @@ const DAY_SECONDS: u32 = 24 * 3600;
 pub struct PutPool(pub Arc<PoolSettings>);
 
 impl ApplyCommand for PutPool {
+    fn since(&self) -> Release {
+        if self.0.chosen_trust.is_some() { Release::FOURTH } else { Release::THIRD }
+    }
+
     fn authority(&self) -> Authority {
         Authority::Person(Right::Admin, Subject::Cluster)
     }
@@ -51,7 +56,9 @@ impl ApplyCommand for PutPool {
             samples: unchanged.map(|old| old.samples.clone()).unwrap_or_default(),
             sampled_at: Timestamp(0).into(),
         };
+        let old_trust = state.pool_trust(name);
         state.pools.insert(name.clone(), pool);
+        context.follow_pool_trust(name, old_trust);
         Ok(Reply::Done)
     }
 }
@@ -74,6 +81,12 @@ impl PoolSettings {
         }
         if self.is_single_job && self.capacity.slots > 1 {
             return Err(invalid("slots", "a machine for a single job has 1 slot"));
+        }
+        if *self.chosen_trust == Some(TrustLevel::OutsideEvent) {
+            return Err(invalid(
+                "trust",
+                "outside events get the secrets of a protected ref; use protected_ref",
+            ));
         }
         let ranges = [
             ("max", self.max, 0, MAX_WORKERS as u32),
@@ -113,7 +126,8 @@ impl ApplyCommand for RemovePool {
             }
         }
         context.state.check_no_machines(&self.name, "removing the pool")?;
-        context.state.pools.remove(&self.name).ok_or_else(|| not_found("pool", &self.name))?;
+        let removed = context.state.pools.remove(&self.name).ok_or_else(|| not_found("pool", &self.name))?;
+        context.follow_pool_trust(&self.name, removed.settings.trust());
         context.state.remove_runner_images(|key| key.pool.as_ref() == Some(&self.name));
         Ok(Reply::Done)
     }
@@ -138,6 +152,25 @@ impl ApplyCommand for ReportPool {
     }
 }
 
+impl ApplyContext<'_> {
+    /// Applies a pool's new level to the jobs that wait, and to those that already run on its machines.
+    pub(super) fn follow_pool_trust(&mut self, pool: &str, old: TrustLevel) {
+        let level = self.state.pool_trust(pool);
+        if level == old || !self.has_release_0_4() {
+            return;
+        }
+        self.state.refresh_closed_pools();
+        let state = self.state.clone();
+        for (&(node, id), ()) in state.held.iter() {
+            let Some((run, job)) = state.runs.get(&id.run).zip(state.jobs.get(&id)) else { continue };
+            if state.pool_of(node) == pool && level < needed_trust(run, job) {
+                let influence = Influence { cause: InfluenceCause::Pool(pool.into()), level };
+                self.influence_open_attempt(job.attempt_id(id), [influence]);
+            }
+        }
+    }
+}
+
 impl ClusterState {
     fn check_no_machines(&self, pool: &str, wanted: &str) -> Result<(), Refusal> {
         match self.machines_of(pool).next() {
@@ -156,16 +189,5 @@ impl ClusterState {
     pub fn offered_labels(&self) -> impl Iterator<Item = &Labels> {
         let of_pools = self.pools.iter().map(|(_, pool)| &pool.settings.labels);
         of_pools.chain(self.nodes.iter().map(|(_, node)| &node.labels))
-    }
-
-    /// Keeps a fork's job in the pools for forks, if there are any. Its workflow file cannot be trusted to ask for them.
-    pub(super) fn limit_to_fork_pools(&self, run: RunId, mut job: Job) -> Job {
-        if self.pools.iter().any(|(_, pool)| pool.settings.takes_forks())
-            && self.runs.get(&run).is_some_and(|run| run.event.trust() == TrustLevel::Fork)
-        {
-            Arc::make_mut(&mut job.kind).labels =
-                job.labels.iter().chain([FORKS_LABEL]).map(str::to_owned).collect();
-        }
-        job
     }
 }

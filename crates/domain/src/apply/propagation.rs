@@ -45,6 +45,12 @@ impl ClusterState {
         )
     }
 
+    /// Returns all jobs that a job or one of its groups needs, directly or not.
+    pub(crate) fn needed_jobs(&self, id: JobId) -> BTreeSet<JobId> {
+        let enclosing = self.job_and_enclosing_groups(id).filter_map(|id| self.jobs.get(&id));
+        enclosing.flat_map(|job| self.ancestors(id.run, job)).collect()
+    }
+
     fn ancestors(&self, run: RunId, job: &Job) -> BTreeSet<JobId> {
         let (mut found, mut open) = (BTreeSet::new(), job.needs.to_vec());
         while let Some(index) = open.pop() {

@@ -211,6 +211,7 @@ impl ClusterState {
         let id = self.reused.get(&id).copied().unwrap_or(id);
         let (run, job) =
             self.runs.get(&id.run).zip(self.jobs.get(&id)).ok_or_else(|| not_found("job", id))?;
+        self.check_active(run.repo, "a rebuild")?;
         let attempt = job.attempt_id(id);
         let why = match job.outcome() {
             _ if self.purpose(id.run).is_side_run() => "it only repeats another job; rebuild that one",

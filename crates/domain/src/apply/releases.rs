@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult, wrong_state};
-use crate::{Authority, ClusterState, Edition, Release, Reply};
+use crate::{Authority, ClusterState, Edition, Release, Reply, TrustLevel};
 
 /// Raises the agreed release, because every node now has this release or a later one. All nodes may then use
 /// its features, and none can go back to an earlier release.
@@ -29,6 +29,12 @@ impl ApplyCommand for RaiseRelease {
                     }
                     state.start_workflow_run_numbers();
                     state.index_existing_blobs();
+                }
+                if self.to >= Release::FOURTH {
+                    // Earlier releases have trusted every pool.
+                    for pool in Vec::from_iter(context.state.pools.iter().map(|(name, _)| name.clone())) {
+                        context.follow_pool_trust(&pool, TrustLevel::ProtectedRef);
+                    }
                 }
                 Ok(Reply::Done)
             }

@@ -6,6 +6,17 @@ use crate::ownership::NamesRepos;
 use crate::{Grant, Policy, Repo, RepoGroup, RepoId, RepoName, RuleRecord, Token};
 
 impl ApplyContext<'_> {
+    /// Ends what was granted for a repository by its exact name, so that no later one of that name gets it.
+    pub(super) fn end_grants_of(&mut self, name: &RepoName) {
+        let state = &mut *self.state;
+        state.update_granted_repos(&|list| list.retain(|entry| entry != name.as_str()));
+        for (key @ (_, role), grant) in state.roles.clone().iter() {
+            if role.right_for_repos().is_some() && **grant == Grant::default() {
+                state.roles.remove(key);
+            }
+        }
+    }
+
     /// The new name must be free. Cost: O(tokens + roles + rules + repositories).
     pub(super) fn rename_repo(&mut self, id: RepoId, new: &RepoName) {
         let state = &mut *self.state;
@@ -33,12 +44,20 @@ impl ApplyContext<'_> {
 }
 
 impl NamesRepos for Grant {
+    fn granted_repos(&mut self) -> Vec<&mut Vec<String>> {
+        vec![&mut self.repos]
+    }
+
     fn rename_repo(&mut self, old: &RepoName, new: &RepoName) {
         replace(&mut self.repos, old, new);
     }
 }
 
 impl NamesRepos for Token {
+    fn granted_repos(&mut self) -> Vec<&mut Vec<String>> {
+        self.grant.as_mut().map(NamesRepos::granted_repos).unwrap_or_default()
+    }
+
     fn rename_repo(&mut self, old: &RepoName, new: &RepoName) {
         if let Some(grant) = self.grant.as_mut() {
             grant.rename_repo(old, new);
@@ -47,12 +66,20 @@ impl NamesRepos for Token {
 }
 
 impl NamesRepos for RuleRecord {
+    fn granted_repos(&mut self) -> Vec<&mut Vec<String>> {
+        Vec::new()
+    }
+
     fn rename_repo(&mut self, old: &RepoName, new: &RepoName) {
         self.rule.repos.iter_mut().filter(|name| *name == old).for_each(|name| *name = new.clone());
     }
 }
 
 impl NamesRepos for Repo {
+    fn granted_repos(&mut self) -> Vec<&mut Vec<String>> {
+        self.trust.action_users.iter_mut().collect()
+    }
+
     fn rename_repo(&mut self, old: &RepoName, new: &RepoName) {
         if let Some(users) = self.trust.action_users.as_mut() {
             replace(users, old, new);
@@ -61,6 +88,10 @@ impl NamesRepos for Repo {
 }
 
 impl NamesRepos for Policy {
+    fn granted_repos(&mut self) -> Vec<&mut Vec<String>> {
+        self.pool_repos.values_mut().collect()
+    }
+
     fn rename_repo(&mut self, old: &RepoName, new: &RepoName) {
         if let Some(allowance) = self.repos.remove(old) {
             self.repos.insert(new.clone(), allowance);

@@ -83,7 +83,7 @@ impl ApplyCommand for PutRepo {
     const ADDS_WORK: bool = true;
 
     fn since(&self) -> Release {
-        if self.rootless_docker.is_some() {
+        if self.rootless_docker.is_some() || *self.trust.forbids_shells || *self.trust.forbids_trials {
             Release::FOURTH
         } else if *self.trust != TrustSettings::default()
             || *self.renamed
@@ -238,6 +238,9 @@ impl ApplyContext<'_> {
         self.state.repo_names.remove(&repo.name);
         self.forget_pending_deliveries(id);
         self.forget_rules(id);
+        if self.has_release_0_4() {
+            self.end_grants_of(&repo.name);
+        }
         self.unlink_repo(id);
         self.remove_caches(id, "", "")?;
         self.state.remove_records_of(Owner::Repo(id));
@@ -252,6 +255,10 @@ pub fn is_same_source(one: &str, other: &str) -> bool {
         web.is_web && !ssh.is_web && web.path_after_scm() == Some(&ssh.path)
     };
     one.host == other.host && (one.path == other.path || is_same(&one, &other) || is_same(&other, &one))
+}
+
+pub(crate) fn is_same_server(one: &str, other: &str) -> bool {
+    RepoLocation::from_url(one).host == RepoLocation::from_url(other).host
 }
 
 /// A clone URL, normalized for comparison. The port is dropped, because it differs between HTTP and SSH.

@@ -16,18 +16,6 @@ impl ClusterState {
         all
     }
 
-    /// Returns whether a newer run of the family began before this one ended. Only the newer one then sets the
-    /// commit's status.
-    #[must_use]
-    pub fn is_overtaken(&self, id: RunId) -> bool {
-        // A run can be repeated only once it has finished, so only a rerun can be overtaken.
-        let Some(run) = self.runs.get(&id).filter(|run| run.rerun_of.is_some()) else { return false };
-        let is_overtaking = |other: &Run| {
-            other.number > run.number && (run.outcome.is_none() || other.created_at < run.finished_at)
-        };
-        self.run_family(id).into_iter().any(|(_, other)| is_overtaking(other))
-    }
-
     /// Moves a partial rerun to the newest run of the family, so that the results of several add up.
     pub(super) fn on_newest_run(&self, of: RunId, scope: RerunScope) -> Result<(RunId, RerunScope), Refusal> {
         let newest = self.run_family(of).pop();

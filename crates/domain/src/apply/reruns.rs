@@ -83,6 +83,11 @@ impl ClusterState {
             let state = "of a repository that was removed, or replaced by another source";
             return Err(wrong_state(format!("run {id}"), state, "running it again"));
         }
+        self.check_active(run.repo, "a rerun")?;
+        if !run.event.is_trial() && run.repo.is_some_and(|repo| self.is_workflow_disabled(repo, &run.path)) {
+            let state = "disabled (`troupe workflow enable` switches it on)";
+            return Err(wrong_state(format!("workflow {}", run.path), state, "a rerun"));
+        }
         Ok(run)
     }
 }

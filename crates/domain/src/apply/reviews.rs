@@ -1,12 +1,16 @@
 //! Holds the jobs of environments that require a review until somebody approves or rejects them.
 
+use std::ops::Bound;
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 
+use super::environments::environment_key;
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found, truncate_reason, wrong_state};
-use crate::permissions::principals_of;
+use crate::planted_bugs::{Rule, is_lifted};
 use crate::{
-    Authority, ClusterState, GroupMember, HoldReason, Job, JobChange, JobId, JobState, Outcome, Principal,
-    Refusal, Reply, RepoId, Review, Right, Run, RunId, Subject, TokenId, shared_str,
+    Authority, ClusterState, GroupMember, HoldReason, Job, JobChange, JobId, JobState, Outcome, Release,
+    Reply, RepoId, Review, Right, Run, RunId, Subject, shared_str,
 };
 
 /// Approves or rejects a job that waits for a review. A rejected job fails. Refused if the job does not
@@ -36,6 +40,7 @@ impl ApplyCommand for ReviewJob {
             context.state.check_reviewer(id, token, approve)?;
         }
         if approve {
+            context.state.check_active(context.state.repo_of(id.run), "approving a job")?;
             context.ask_for_review(id);
             context.state.reviews.update(&id, |review| review.by = shared_str(sender));
             context.job_changed(id, JobChange::Approved);
@@ -69,7 +74,7 @@ impl ApplyContext<'_> {
     }
 
     /// Schedules a `settle` for each run with a held job that no longer needs a review, so that the job can
-    /// start.
+    /// start. Finds such jobs only before release 0.4.
     pub(super) fn release_jobs_needing_no_review(&mut self) {
         let open = self.state.reviews.iter().filter(|(_, review)| review.is_open());
         let free = open.filter(|(id, _)| self.state.hold_reason(**id) != Some(HoldReason::Review));
@@ -95,6 +100,47 @@ impl ApplyContext<'_> {
         }
     }
 
+    /// Fails the jobs that have not started in an environment that is about to be removed. They must not start without its
+    /// rules.
+    pub(super) fn fail_jobs_of_environment(&mut self, repo: RepoId, name: &str) {
+        let (state, key) = (self.state.clone(), environment_key(repo, name));
+        let Some(environment) = state.environments.get(&key) else { return };
+        for (run_id, run) in state.runs_of([repo], Bound::Unbounded).filter(|(_, run)| run.open_jobs > 0) {
+            if environment.has_rules() {
+                self.state.removed_environments.insert((run_id, Arc::clone(&key.1)), ());
+            }
+            for (id, job) in state.jobs_of(run_id) {
+                let is_ready = matches!(job.state, JobState::Held | JobState::Queued);
+                let is_bound = environment.has_rules() || state.reviews.contains(&id);
+                if is_ready && is_bound && state.environment_of(job, run) == Some(environment) {
+                    self.fail_without_environment(id, &environment.name);
+                    self.runs_to_settle.push(run_id);
+                }
+            }
+        }
+    }
+
+    /// Fails a job that has become ready if its environment was removed meanwhile. Returns whether it did.
+    pub(super) fn fail_if_environment_is_removed(&mut self, id: JobId) -> bool {
+        let Some((job, run)) = self.state.jobs.get(&id).zip(self.state.runs.get(&id.run)) else {
+            return false;
+        };
+        let Some(name) = job.environment.clone().filter(|_| job.outcome().is_none()) else { return false };
+        let is_removed = self.state.removed_environments.contains(&(id.run, name.to_lowercase().into()))
+            && self.state.environment_of(job, run).is_none();
+        if is_removed {
+            self.fail_without_environment(id, &name);
+        }
+        is_removed
+    }
+
+    fn fail_without_environment(&mut self, id: JobId, name: &str) {
+        self.state
+            .reasons
+            .insert(id, truncate_reason(&format!("its environment {name:?} was removed before it started")));
+        self.move_job(id, JobState::Finished(Outcome::Failed));
+    }
+
     /// Cancels a removed repository's jobs that wait for a review. They must not start unreviewed when the
     /// environment is gone.
     pub(super) fn cancel_unreviewed(&mut self, repo: RepoId) {
@@ -114,8 +160,15 @@ impl ApplyContext<'_> {
 impl ClusterState {
     /// Returns whether a job's environment requires an approval that the job does not have yet.
     pub(crate) fn waits_for_review(&self, id: JobId, job: &Job, run: &Run) -> bool {
-        self.environment_of(job, run).is_some_and(|rule| rule.approval)
-            && self.reviews.get(&id).is_none_or(Review::is_open)
+        let is_required = self.environment_of(job, run).is_some_and(|rule| rule.approval);
+        match self.reviews.get(&id) {
+            None => is_required,
+            // A review that was asked for outlasts the rule that asked for it.
+            Some(review) => {
+                review.is_open()
+                    && (is_required || self.release >= Release::FOURTH && !is_lifted(Rule::OnlyApprovals))
+            }
+        }
     }
 
     /// Returns the environment whose secrets a job may use, or None while the job still needs a review.
@@ -125,43 +178,5 @@ impl ClusterState {
         // A placed job had every approval that was required when it was placed.
         let is_placed = matches!(job.state, JobState::Placed | JobState::Running);
         job.environment.as_deref().filter(|_| is_placed || !self.waits_for_review(id, job, run))
-    }
-
-    /// Checks that the token's holder is one of the environment's reviewers, and does not approve their own run
-    /// if the environment forbids that.
-    pub fn check_reviewer(&self, id: JobId, by: TokenId, approve: bool) -> Result<(), Refusal> {
-        let Some((job, run)) = self.jobs.get(&id).zip(self.runs.get(&id.run)) else { return Ok(()) };
-        let Some(environment) = self.environment_of(job, run) else { return Ok(()) };
-        let person = self.person_of_token(by);
-        let is_listed = |one: Principal| environment.reviewers.contains(&one);
-        let is_reviewer = match person {
-            Some((id, person)) => principals_of(id, person).any(is_listed),
-            None => is_listed(Principal::Token(by)),
-        };
-        if !environment.reviewers.is_empty() && !is_reviewer {
-            let names: Vec<_> = environment.reviewers.iter().map(|one| self.principal_name(one)).collect();
-            let state = format!("for an environment with the reviewers {}", names.join(", "));
-            return Err(wrong_state(format!("job {id}"), state, "a review by anybody else"));
-        }
-        if approve && *environment.prevent_self_review && self.has_started_run(by, id.run, run) {
-            let state = "for an environment that prevents self-review";
-            let wanted =
-                if person.is_some() { "approving it yourself" } else { "approving it with the same token" };
-            return Err(wrong_state(format!("job {id}"), state, wanted));
-        }
-        Ok(())
-    }
-
-    /// Returns whether the token, or its person, pushed, dispatched or reran the run or its cause. A webhook names
-    /// the pusher only by name.
-    fn has_started_run(&self, token: TokenId, id: RunId, run: &Run) -> bool {
-        let asker = self.askers.get(&id).copied();
-        let Some((person, record)) = self.person_of_token(token) else { return asker == Some(token) };
-        let causes = std::iter::successors(Some(run), |run| self.runs.get(&run.event.cause?));
-        let rerun_by =
-            causes.take(crate::limits::MAX_WORKFLOW_RUN_DEPTH + 1).filter_map(|run| run.rerun_by.as_deref());
-        let mut senders = rerun_by.chain([run.event.sender.as_str()]);
-        senders.any(|sender| sender.eq_ignore_ascii_case(&record.profile.name))
-            || asker.is_some_and(|asker| asker.for_person(person) == asker)
     }
 }

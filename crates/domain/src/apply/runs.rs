@@ -144,7 +144,7 @@ impl ApplyContext<'_> {
         for (index, job) in new.jobs.iter().enumerate() {
             let id = JobId { run: new.id, index: index as u16 };
             self.put_spec(id, job, &new.specs);
-            let record = self.state.limit_to_fork_pools(new.id, self.state.new_job_record(job, origin.repo));
+            let record = self.state.limit_pools(new.id, self.state.new_job_record(job, origin.repo));
             match origin.rerun_of.and_then(|of| of.jobs.get(index)) {
                 Some(&(old, action)) => self.add_rerun_job(id, record, old, action),
                 None => self.add_job(id, record, JobChange::State),
@@ -166,6 +166,7 @@ impl ApplyContext<'_> {
             self.join_run_group(new.id);
         }
         self.queue_run_status(new.id, None);
+        self.queue_replaced_statuses(new.id);
         self.trigger_workflow_runs(new.id, None);
         self.settle(new.id);
     }

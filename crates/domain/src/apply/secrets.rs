@@ -72,7 +72,12 @@ impl ApplyCommand for StoreSecret {
         let state = &mut *context.state;
         match scope {
             ValueScope::Prefix(prefix) => {
-                let secret = PrefixSecret { value, limits };
+                let known = state.prefix_secrets.get(&prefix_key(prefix, name));
+                let secret = PrefixSecret {
+                    value,
+                    limits,
+                    first_prefix: known.map(|known| known.first_prefix.clone()).unwrap_or_default(),
+                };
                 insert_for_prefix(&mut state.prefix_secrets, prefix_key(prefix, name), secret)?;
             }
             ValueScope::Repo(repo) => {
@@ -138,19 +143,18 @@ impl ClusterState {
     /// Returns the secrets of one scope, sorted by name.
     #[must_use]
     pub fn secrets_in<'a>(&'a self, scope: &ValueScope) -> Vec<Secret<'a>> {
-        let (repo, environment, values) =
-            match scope {
-                ValueScope::Prefix(prefix) => {
-                    let secret = |(name, PrefixSecret { value, limits }): (&'a str, &'a PrefixSecret)| {
-                        Secret { name, value, limits: (*limits != SecretLimits::default()).then_some(limits) }
-                    };
-                    return of_prefix(&self.prefix_secrets, prefix).into_iter().map(secret).collect();
-                }
-                ValueScope::Repo(repo) => (*repo, "", of_repo(&self.secrets, *repo)),
-                ValueScope::Environment(repo, name) => {
-                    (*repo, name.as_str(), of_environment(&self.environment_secrets, *repo, name))
-                }
-            };
+        let (repo, environment, values) = match scope {
+            ValueScope::Prefix(prefix) => {
+                let secret = |(name, PrefixSecret { value, limits, .. }): (&'a str, &'a PrefixSecret)| {
+                    Secret { name, value, limits: (*limits != SecretLimits::default()).then_some(limits) }
+                };
+                return of_prefix(&self.prefix_secrets, prefix).into_iter().map(secret).collect();
+            }
+            ValueScope::Repo(repo) => (*repo, "", of_repo(&self.secrets, *repo)),
+            ValueScope::Environment(repo, name) => {
+                (*repo, name.as_str(), of_environment(&self.environment_secrets, *repo, name))
+            }
+        };
         let limits = |name| self.secret_limits.get(&key_in_environment(repo, environment, name));
         values.into_iter().map(|(name, value)| Secret { name, value, limits: limits(name) }).collect()
     }
@@ -164,6 +168,15 @@ impl ClusterState {
             all.extend(self.secrets_in(&scope).into_iter().map(|secret| (scope.clone(), secret)));
         }
         all
+    }
+
+    /// Returns the prefix that a secret of this prefix is sealed for. It does not change when its organisation is renamed.
+    #[must_use]
+    pub fn sealing_prefix<'a>(&'a self, prefix: &'a str, name: &str) -> &'a str {
+        self.prefix_secrets
+            .get(&prefix_key(prefix, name))
+            .and_then(|secret| secret.first_prefix.as_deref())
+            .unwrap_or(prefix)
     }
 
     pub(super) fn remove_secrets(&mut self, scope: &ValueScope) {

@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found, wrong_state};
 use crate::limits::{MAX_SHELL_COMMAND_BYTES, MAX_SHELLS};
 use crate::{
-    AttemptId, Authority, ClusterState, IDENTITY_PERMISSION, JobChange, JobId, JobState, JobView, Refusal,
-    Release, Reply, RepoId, Resource, Right, Run, RunId, RunPurpose, Sender, Shell, ShellId, ShellProgram,
-    Subject,
+    AttemptId, Authority, ClusterState, Influence, InfluenceCause, JobChange, JobId, JobState, JobView,
+    Refusal, Reply, RepoId, Resource, Right, RunId, RunPurpose, Sender, Shell, ShellId, ShellProgram,
+    Subject, TrustLevel,
 };
 
 const MAX_TERMINAL_KIND_BYTES: usize = 64;
@@ -36,17 +36,13 @@ impl ApplyCommand for EnterJob {
         }
         program.check()?;
         state.check_enterable(attempt)?;
-        if let Some(why) = state.why_shell_needs_maintainer(attempt.job)
-            && state.allows(&context.permissions(), Right::Admin, Subject::Run(attempt.job.run)).is_err()
-        {
-            return Err(wrong_state(
-                format!("job {}", attempt.job),
-                why,
-                "a shell of anybody but a maintainer",
-            ));
-        }
+        state.check_shell_right(attempt.job, token)?;
         let by = state.holder_name(token).unwrap_or_else(|| Sender::Token(token).to_string().into());
-        context.abandon_tools(attempt);
+        if state.may_install_tools(attempt) {
+            context.abandon_tools(attempt);
+        }
+        let cause = InfluenceCause::Shell { token, by: Arc::clone(&by) };
+        context.add_influences(attempt, [Influence { cause, level: TrustLevel::Branch }]);
         context.state.shells.insert((attempt, id), Arc::new(Shell { token, by, program: program.clone() }));
         context.job_changed(attempt.job, JobChange::Steps);
         Ok(Reply::Done)
@@ -74,20 +70,6 @@ impl ShellProgram {
 }
 
 impl ApplyContext<'_> {
-    /// Gives the repository's next jobs on the attempt's node new volumes of tools, if the attempt may have one that
-    /// it can change. Nothing needs to be removed in time that way.
-    fn abandon_tools(&mut self, attempt: AttemptId) {
-        let state = &*self.state;
-        let Some((run, job)) = state.runs.get(&attempt.job.run).zip(state.jobs.get(&attempt.job)) else {
-            return;
-        };
-        if let Some(repo) = run.repo.filter(|_| state.may_install_tools(attempt)) {
-            let key = (repo, job.node);
-            let generation = state.tool_generations.get(&key).map_or(1, |last| last + 1);
-            self.state.tool_generations.insert(key, generation);
-        }
-    }
-
     /// Remembers that a job uses a secret that not every run gets.
     pub(super) fn note_limited_secrets(&mut self, job: JobId, names: &[String]) {
         let repo = self.state.repo_of(job.run).filter(|_| self.state.jobs.contains(&job));
@@ -115,7 +97,7 @@ impl JobView {
         let run = attempt.job.run;
         self.runs().get(&run).is_some_and(|run| run.event.may_use(Resource::InstalledTools))
             && self.rerun_options(run).debug_seconds.is_none()
-            && !self.was_entered(attempt)
+            && self.is_untouched(attempt)
     }
 }
 
@@ -128,37 +110,6 @@ impl ClusterState {
             .range((first, ShellId(0))..)
             .next()
             .is_some_and(|((attempt, _), _)| attempt.job.run == run)
-    }
-
-    /// Completes "the job is ..." if a shell would show secrets that the right to push does not give.
-    #[must_use]
-    pub fn why_shell_needs_maintainer(&self, job: JobId) -> Option<&'static str> {
-        if self.jobs.get(&job)?.environment.is_some() {
-            return Some("for an environment");
-        }
-        let asks_for_identity = if self.release >= Release::FOURTH {
-            self.stated_permissions(job).is_some_and(|stated| stated.contains_key(IDENTITY_PERMISSION))
-        } else {
-            super::released::mentions_identity(self, job)
-        };
-        let event = &self.runs.get(&job.run)?.event;
-        if asks_for_identity && event.verified.as_ref().is_some_and(|verified| verified.is_protected) {
-            return Some("allowed the identity of a protected ref");
-        }
-        // The record covers a secret that was removed since. The limits cover `github.token`, and what a restarted
-        // node has added.
-        let is_limited = self.jobs_with_limited_secrets.contains(&job)
-            || self.gets_limited_secret(self.runs.get(&job.run)?);
-        is_limited.then_some("allowed a secret that only some runs get")
-    }
-
-    /// Takes a limit to some workflows as met.
-    fn gets_limited_secret(&self, run: &Run) -> bool {
-        let Some(repo) = run.repo.filter(|_| run.event.may_use(Resource::Secrets)) else { return false };
-        self.secrets_for(repo, None).iter().filter_map(|(_, secret)| secret.limits).any(|limits| {
-            run.event.matches_refs(&limits.refs)
-                && (limits.events.is_empty() || limits.events.contains(&run.event.kind))
-        })
     }
 
     fn is_limited_secret(&self, repo: RepoId, name: &str) -> bool {

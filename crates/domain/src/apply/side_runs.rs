@@ -44,7 +44,7 @@ impl ApplyContext<'_> {
         super::partial_reruns::copy_job_entry(&mut state.specs, origin, own);
         super::partial_reruns::copy_job_entry(&mut state.contexts, origin, own);
         self.run_changed(id, RunChange::Created);
-        let job = self.state.limit_to_fork_pools(id, Job::new(job));
+        let job = self.state.limit_pools(id, Job::new(job));
         self.add_job(own, job, JobChange::State);
         self.join_run_group(id);
         self.settle(id);

@@ -43,7 +43,7 @@ impl ApplyContext<'_> {
             return;
         };
         if state.runs.contains(&id)
-            || state.was_entered(attempt)
+            || !state.is_untouched(attempt)
             || state.purpose(origin.run).is_side_run()
             || state.latest_snapshot_builder(origin).is_some_and(|(_, run)| run.outcome.is_none())
             || !state.is_far_from_open_limits(run.repo)

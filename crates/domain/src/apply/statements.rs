@@ -107,7 +107,7 @@ impl ClusterState {
         self.secret_keys.iter().any(|(_, keys)| !keys.is_empty())
     }
 
-    pub(super) fn has_artifacts(&self, id: AttemptId) -> bool {
+    pub(crate) fn has_artifacts(&self, id: AttemptId) -> bool {
         // While the cluster has no leader, a node lists the files of `x-troupe.artifacts` in its report.
         let mut reported = self.attempts.get(&id).into_iter().flat_map(|attempt| attempt.artifacts.iter());
         reported.any(|file| file.name.is_empty()) || self.artifacts_of(id).next().is_some()

@@ -26,7 +26,11 @@ pub struct CreateToken {
 
 impl ApplyCommand for CreateToken {
     fn since(&self) -> Release {
-        if self.grant.is_some() { Release::THIRD } else { Release::FIRST }
+        match self.right {
+            Right::Dispatch => Release::FOURTH,
+            _ if self.grant.is_some() => Release::THIRD,
+            _ => Release::FIRST,
+        }
     }
 
     fn authority(&self) -> Authority {

@@ -38,6 +38,8 @@ impl ApplyCommand for AcceptTrial {
             return Ok(Reply::Delivery { id, duplicate: true });
         }
         self.check(context.state)?;
+        context.state.check_active(Some(self.repo), "a trial")?;
+        context.state.check_trial_right(self.repo, context.token)?;
         for old in context.state.packs_to_evict(self.pack.len())? {
             context.state.trial_packs.remove(&old);
         }

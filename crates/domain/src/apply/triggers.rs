@@ -58,7 +58,10 @@ impl ApplyCommand for Tick {
         let moved = |one: &Schedule| Schedule { last: if same(one) { due } else { one.last }, ..one.clone() };
         let schedules = triggers.schedules.iter().map(moved).collect();
         context.state.triggers.update(&repo, |triggers| triggers.schedules = schedules);
-        if context.state.repo_links.get(&repo).is_some_and(|link| link.is_missing) {
+        if context.state.repo_links.get(&repo).is_some_and(|link| link.is_missing)
+            || context.state.inactivity(repo).is_some()
+            || context.state.is_workflow_disabled(repo, path)
+        {
             return Ok(Reply::Done);
         }
         // If an earlier delivery of this schedule is still pending, for example because the git server is
@@ -108,7 +111,9 @@ impl ApplyContext<'_> {
         let Some((repo, triggers)) = run.repo.and_then(|id| Some((id, self.state.triggers.get(&id)?))) else {
             return;
         };
-        if self.workflow_run_depth(run_id) >= limits::MAX_WORKFLOW_RUN_DEPTH {
+        if self.workflow_run_depth(run_id) >= limits::MAX_WORKFLOW_RUN_DEPTH
+            || self.state.inactivity(repo).is_some()
+        {
             return;
         }
         let (name, path) = (Arc::clone(&run.name), Arc::clone(&run.path));

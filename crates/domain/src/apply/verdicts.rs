@@ -110,7 +110,7 @@ impl ApplyContext<'_> {
             let contexts = self.state.contexts.get(&id).cloned().unwrap_or_else(|| shared_str(""));
             self.state.once_undecided.insert(id, (was, contexts));
         }
-        let made = self.state.limit_to_fork_pools(id.run, self.state.new_job_record(first, repo));
+        let made = self.state.limit_pools(id.run, self.state.new_job_record(first, repo));
         self.state.jobs.update(&id, |job| {
             let kind = JobDefinition {
                 key: Arc::clone(&job.kind.key),
@@ -136,7 +136,7 @@ impl ApplyContext<'_> {
                 ..job.clone()
             };
             self.put_spec(new, job, &specs);
-            let record = self.state.limit_to_fork_pools(id.run, self.state.new_job_record(&moved, repo));
+            let record = self.state.limit_pools(id.run, self.state.new_job_record(&moved, repo));
             self.add_job(new, record, JobChange::State);
             self.record_reason(new, &job.skipped);
         }

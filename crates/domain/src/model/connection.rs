@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Fence, Sealed, Timestamp};
+use crate::{Fence, Sealed, SinceFormat, Timestamp};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum ConnectionKind {
@@ -37,6 +37,8 @@ pub struct ConnectionSettings {
     pub scopes: Vec<String>,
     /// The page of a GitHub App, where people install it. Otherwise empty.
     pub app_url: String,
+    /// Whether its people have the same names in the forges that send webhooks. An administrator vouches for that.
+    pub has_forge_names: SinceFormat<4, bool>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -79,6 +81,7 @@ pub struct RepoLink {
     pub is_missing: bool,
     /// Pushes up to this time are known to have arrived.
     pub pushes_checked_until: Timestamp,
+    pub is_archived: SinceFormat<4, bool>,
 }
 
 /// The ways in which the cluster and a repository's forge talk to each other.
@@ -87,6 +90,8 @@ pub enum ContactKind {
     Webhook,
     Fetch,
     Status,
+    /// A request without a valid signature. Anyone can send one, so it says nothing about the webhook.
+    UnsignedRequest,
 }
 
 /// The last webhook, fetch or commit status of a repository.

@@ -25,6 +25,13 @@ pub struct Environment {
     pub reviewers: SinceFormat<3, Vec<Principal>>,
 }
 
+impl Environment {
+    /// Returns whether it can keep a job from starting.
+    pub(crate) fn has_rules(&self) -> bool {
+        self.approval || !self.refs.is_empty() || *self.wait_seconds > 0
+    }
+}
+
 /// A job's review for its environment.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Review {

@@ -17,6 +17,8 @@ pub struct JoinToken {
     pub used: Option<JoinUse>,
     /// None if the token admits a peer.
     pub worker: SinceFormat<3, Option<WorkerGrant>>,
+    /// The workers that somebody has removed from the pool of a reusable token. It does not admit them again.
+    pub removed_workers: SinceFormat<4, Vec<NodeName>>,
 }
 
 /// Records which node used a join token, and when.
@@ -49,4 +51,6 @@ pub struct RemovedNode {
     pub at: Timestamp,
     /// Index of the entry that removed the node.
     pub index: LogIndex,
+    /// The node's pool, for the statements of its last jobs. Empty before release 0.4.
+    pub pool: SinceFormat<4, String>,
 }

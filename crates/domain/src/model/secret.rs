@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::EventKind;
+use crate::{EventKind, SinceFormat};
 
 /// Encrypted bytes. Must never be shown or logged.
 #[derive(Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -69,4 +69,6 @@ pub struct SecretLimits {
 pub struct PrefixSecret {
     pub value: Sealed,
     pub limits: SecretLimits,
+    /// The prefix that the value is sealed for, if its organisation was renamed since.
+    pub first_prefix: SinceFormat<4, Option<Arc<str>>>,
 }

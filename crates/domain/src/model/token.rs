@@ -1,13 +1,14 @@
 //! API tokens, and the browser sessions that were opened with them.
 
+use std::cmp::Ordering;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use crate::{Fence, Grant, PersonId, SinceFormat, Timestamp, TokenId};
 
-/// What an API token may do. Each right includes those before it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+/// What an API token may do. A greater right includes the lesser ones. The variant order is part of the stored format.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Right {
     /// Read everything except secrets.
     Read,
@@ -15,6 +16,26 @@ pub enum Right {
     Submit,
     /// Everything, including managing repositories, nodes and tokens.
     Admin,
+    /// Read, and start the workflows that a repository has.
+    Dispatch,
+}
+
+impl Ord for Right {
+    fn cmp(&self, other: &Self) -> Ordering {
+        let rank = |right: &Self| match right {
+            Self::Read => 0,
+            Self::Dispatch => 1,
+            Self::Submit => 2,
+            Self::Admin => 3,
+        };
+        rank(self).cmp(&rank(other))
+    }
+}
+
+impl PartialOrd for Right {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
 }
 
 impl Right {
@@ -23,6 +44,7 @@ impl Right {
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Read => "read",
+            Self::Dispatch => "dispatch",
             Self::Submit => "submit",
             Self::Admin => "admin",
         }

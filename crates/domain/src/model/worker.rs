@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     BootId, Capacity, FORKS_LABEL, Labels, NodeId, NodeName, NodeProperties, SinceFormat, Timestamp,
+    TrustLevel,
 };
 
 /// A node that only runs jobs. Once it has registered, it also has a [`crate::Node`].
@@ -61,6 +62,8 @@ pub struct PoolSettings {
     pub idle_seconds: u32,
     /// A machine must be able to work within this time.
     pub start_seconds: u32,
+    /// Read it with [`Self::trust`].
+    pub chosen_trust: SinceFormat<4, Option<TrustLevel>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -150,5 +153,6 @@ impl PoolSettings {
     pub(crate) fn has_same_machines(&self, other: &Self) -> bool {
         (&self.labels, self.capacity, &self.properties, self.is_single_job)
             == (&other.labels, other.capacity, &other.properties, other.is_single_job)
+            && self.trust() == other.trust()
     }
 }

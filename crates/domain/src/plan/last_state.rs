@@ -8,13 +8,14 @@ use crate::queue::Amount;
 use crate::table::Tree;
 use crate::{
     CacheEntry, CacheId, ClusterState, Node, NodeContents, NodeId, NodeProperties, Policy, QueueKey, Release,
-    Table,
+    Table, TrustLevel,
 };
 
 #[derive(Default)]
 pub(super) struct LastState {
     pub(super) release: Release,
     pub(super) policy: Arc<Policy>,
+    pub(super) pool_trust: Vec<(String, TrustLevel)>,
     pub(super) queue: Table<QueueKey, ()>,
     pub(super) nodes: Table<NodeId, Node>,
     pub(super) used: Tree<NodeId, Amount>,
@@ -28,6 +29,7 @@ impl LastState {
         Self {
             release: state.release,
             policy: state.stored_policy.get(&()).cloned().unwrap_or_default(),
+            pool_trust: pool_trust(state).map(|(name, level)| (name.clone(), level)).collect(),
             queue: state.queue.clone(),
             nodes: state.nodes.clone(),
             used: state.tally.nodes.clone(),
@@ -36,4 +38,15 @@ impl LastState {
             caches: state.caches.clone(),
         }
     }
+
+    /// Returns whether pools are still closed to the same jobs. Otherwise queued jobs may have new shapes.
+    pub(super) fn closes_same_pools(&self, new: &ClusterState) -> bool {
+        self.policy.pool_repos == new.policy().pool_repos
+            && self.release == new.release
+            && self.pool_trust.iter().map(|(name, level)| (name, *level)).eq(pool_trust(new))
+    }
+}
+
+fn pool_trust(state: &ClusterState) -> impl Iterator<Item = (&String, TrustLevel)> {
+    state.pools.iter().map(|(name, pool)| (name, pool.settings.trust()))
 }

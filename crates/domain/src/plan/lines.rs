@@ -41,8 +41,8 @@ impl QueueLine {
 impl QueueIndex {
     pub(super) fn update(&mut self, old: &LastState, new: &ClusterState, shapes: &mut Shapes) {
         let mut added = Vec::new();
-        let mut is_valid = old.policy.aging_seconds == new.policy().aging_seconds
-            && old.policy.pool_repos == new.policy().pool_repos;
+        let mut is_valid =
+            old.policy.aging_seconds == new.policy().aging_seconds && old.closes_same_pools(new);
         self.planned.sort_unstable_by_key(|(job, _)| *job);
         new.queue.changes_since(&old.queue, |key, was, _| match was {
             Some(()) => is_valid = is_valid && self.remove(new, key, shapes).is_some(),

@@ -16,7 +16,7 @@ pub enum Mismatch<'a> {
     Label(&'a str),
     Expression(&'a Expression),
     Taint(&'a str),
-    /// The node's pool does not serve the job's repository.
+    /// The node's pool does not serve the job's repository, or is not trusted enough.
     Pool(&'a str),
     /// The node would lack this resource even if it were idle.
     TooSmall(Shortage<'a>),
@@ -52,7 +52,9 @@ impl fmt::Display for Mismatch<'_> {
             Self::Label(label) => write!(f, "it has no label {label:?}"),
             Self::Expression(expression) => write!(f, "it does not match `{expression}`"),
             Self::Taint(taint) => write!(f, "the job does not tolerate its taint {taint:?}"),
-            Self::Pool(pool) => write!(f, "its pool {pool} serves only other repositories"),
+            Self::Pool(pool) => {
+                write!(f, "its pool {pool} serves only other repositories, or less trusted jobs")
+            }
             Self::TooSmall(shortage) => write!(f, "it does not have enough {shortage}, even when idle"),
             Self::Draining => f.write_str("it drains"),
             Self::Full(shortage) => write!(f, "it is full: not enough free {shortage}"),

@@ -113,6 +113,35 @@ fn matches(pattern: &str, label: &str) -> bool {
 }
 
 impl Policy {
+    /// Returns whether both policies give every job the same image. An image is code that runs with the job's secrets.
+    pub(crate) fn chooses_same_images(&self, other: &Self) -> bool {
+        // Operators may change the other settings. Nothing is left out here, so that a new one needs a decision.
+        let images = |policy: &Self| {
+            let Self {
+                machines,
+                aging_seconds: _,
+                preemptions_per_hour: _,
+                cluster: _,
+                defaults: _,
+                ad_hoc: _,
+                repos: _,
+                groups: _,
+                labels: _,
+                pools: _,
+                missing_labels: _,
+                pool_repos: _,
+            } = policy;
+            let image = |Machine { image, cpu_millis: _, memory_mib: _ }: &Machine| image.clone();
+            Vec::from_iter(machines.tables().filter_map(|(table, machine)| Some((table, image(machine)?))))
+        };
+        // Any group can take a repository from the one with the image, by a more specific pattern.
+        let members = |policy: &Self| {
+            Vec::from_iter(policy.groups.iter().map(|(name, group)| (name.clone(), group.repos.clone())))
+        };
+        let has_group_image = self.machines.groups.values().any(|machine| machine.image.is_some());
+        images(self) == images(other) && (!has_group_image || members(self) == members(other))
+    }
+
     /// Returns the size and image for a job with this repository and these labels. If several sizes apply,
     /// the largest wins, because too little memory breaks a build. The repository's image wins over its
     /// group's, which wins over a label's. The default image is never returned, because the node's own

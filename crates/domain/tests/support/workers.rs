@@ -23,6 +23,7 @@ pub fn pool(name: &str, slots: u16) -> PoolSettings {
         cooldown_seconds: 0,
         idle_seconds: 300,
         start_seconds: 600,
+        chosen_trust: None.into(),
     }
 }
 

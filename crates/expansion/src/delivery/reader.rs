@@ -73,8 +73,16 @@ impl DeliveryReader<'_> {
         let WorkflowOrigin { commit, head, conflict } = self.resolve_origin(&mut event, is_own).await?;
         let default_ref = mirrors.default_branch(delivery.repo).await?;
         if state.release >= Release::THIRD {
-            let verified =
-                trust::verify(state, mirrors, repo, &event, source("", ""), default_ref.clone()).await?;
+            let verified = trust::verify(
+                state,
+                mirrors,
+                repo,
+                &event,
+                source("", ""),
+                default_ref.clone(),
+                conflict.is_some(),
+            )
+            .await?;
             event.verified = Some(Arc::new(verified)).into();
         }
         let (files, reservation) = match sources.read_workflows(delivery.repo, &commit).await {

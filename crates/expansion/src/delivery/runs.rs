@@ -82,6 +82,10 @@ impl Workflows {
             Some(why) => runs.into_iter().map(|run| run.into_failed(why.clone())).collect(),
             None => runs,
         };
+        // A trial is how somebody mends a workflow that is off.
+        let is_disabled =
+            |run: &mut NewRun| !files.task.event.is_trial() && state.is_workflow_disabled(repo, &run.path);
+        let disabled = Vec::from_iter(runs.extract_if(.., is_disabled).map(|run| run.path));
         if let Some(repo) = state.repos.get(&repo) {
             let check = |run| apply_policies(state, &repo.name, files.task.event.kind, run);
             runs = runs.into_iter().map(check).collect();
@@ -91,13 +95,17 @@ impl Workflows {
                 files.warnings.iter().filter(|(path, _)| path.as_ref().is_none_or(|path| *path == run.path));
             run.warnings.extend(own.map(|(_, warning)| warning.clone()));
         }
-        let reason = if runs.is_empty() { "no workflow at its commit runs for this event" } else { "" };
+        let reason = match disabled.first() {
+            _ if !runs.is_empty() => String::new(),
+            Some(path) => format!("{path} is disabled (`troupe workflow enable` switches it on)"),
+            None => "no workflow at its commit runs for this event".to_owned(),
+        };
         // This text search misses indirect uses such as `toJSON(github)`. Those see the number that is free
         // now, which another run may still take.
         let commit_files = Arc::clone(&files.commit_files);
         let uses_run_numbers =
             spawn_blocking(move || commit_files.any_file_contains("run_number")).await.unwrap_or(true);
-        Ok(CreatedRuns { runs, reason: reason.to_owned(), uses_run_numbers })
+        Ok(CreatedRuns { runs, reason, uses_run_numbers })
     }
 }
 

@@ -1,7 +1,9 @@
 //! Gathers the facts that decide an event's trust level, from the git server and the state.
 
 use common::text::shorten;
-use domain::{ClusterState, Event, EventKind, PullRequest, Repo, TrustLevel, TrustSettings, VerifiedFacts};
+use domain::{
+    ClusterState, Event, EventKind, PullRequest, Release, Repo, TrustLevel, TrustSettings, VerifiedFacts,
+};
 use git::{Error, Mirrors, Source};
 use workflow::contexts;
 use workflow::expression::Value;
@@ -10,6 +12,7 @@ use super::commit_files::contains_word;
 use super::payloads::commit_at;
 
 const MAX_BRANCH_CHARS: usize = 255;
+const MAX_ID_CHARS: usize = 64;
 
 /// The payload fields in which the various forges name a pull request's head commit.
 const HEAD_COMMIT_FIELDS: [&[&str]; 4] = [
@@ -28,6 +31,7 @@ pub(super) async fn verify(
     event: &Event,
     source: Source,
     default_ref: String,
+    has_conflict: bool,
 ) -> Result<VerifiedFacts, Error> {
     let is_protected = !event.is_trial() && repo.protects(event.ref_and_commit().0, &default_ref);
     let cause = event.cause.and_then(|run| state.runs.get(&run)).map(|run| &run.event);
@@ -37,13 +41,20 @@ pub(super) async fn verify(
         Some(cause) => cause.status_commit().to_owned(),
         None => pull_request_head(mirrors, event, source).await?,
     };
+    let is_recorded = state.release >= Release::FOURTH;
     Ok(VerifiedFacts {
         level,
         is_protected,
         default_ref,
         pull_request_head,
         pull_request: pull_request(event),
+        has_conflict: (has_conflict && is_recorded).into(),
+        sender_id: if is_recorded { sender_id(event) } else { String::new() }.into(),
     })
+}
+
+fn sender_id(event: &Event) -> String {
+    shorten(&contexts::text_at(&contexts::payload(event), &["sender", "id"]), MAX_ID_CHARS)
 }
 
 fn pull_request(event: &Event) -> Option<PullRequest> {

@@ -160,6 +160,7 @@ fn conclusion(state: State) -> Option<&'static str> {
     match state {
         State::Pending | State::Running => None,
         State::Success => Some("success"),
+        State::PartialSuccess => Some("neutral"),
         State::Failure | State::Error => Some("failure"),
         State::Cancelled => Some("cancelled"),
     }

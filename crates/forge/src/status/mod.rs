@@ -21,6 +21,8 @@ pub enum State {
     Pending,
     Running,
     Success,
+    /// Passes, although jobs were left out. Only GitHub's checks have a state of their own for it.
+    PartialSuccess,
     Failure,
     /// The result could not be determined.
     Error,

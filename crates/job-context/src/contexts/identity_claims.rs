@@ -1,6 +1,6 @@
 //! Builds the claims of a job's identity token. Rules: GitHub, "OpenID Connect reference".
 
-use domain::{AttemptId, ClusterState, Event, Job, JobId, JobView, Repo, Resource, Timestamp, TrustLevel};
+use domain::{AttemptId, ClusterState, Event, JobView, Resource, Timestamp, TrustLevel};
 use serde_json::{Map, Value as Json};
 use workflow::contexts::{self, CALLED_WORKFLOW};
 use workflow::expression::Value;
@@ -71,17 +71,21 @@ pub fn why_refused(event: &Event) -> Option<&'static str> {
 
 /// Returns None if the job or its repository is gone.
 #[must_use]
-pub fn subject(state: &JobView, job: JobId) -> Option<String> {
-    let run = state.runs().get(&job.run)?;
+pub fn subject(state: &JobView, attempt: AttemptId) -> Option<String> {
+    let run = state.runs().get(&attempt.job.run)?;
     let facts = super::repository_facts(run.repo?, state.repos().get(&run.repo?)?);
     let github = Value::Object(contexts::github(&run.event, &facts).into());
-    Some(subject_from(&github, state.repos().get(&run.repo?)?, &run.event, state.jobs().get(&job)?))
+    subject_from(state, &github, attempt)
 }
 
-fn subject_from(github: &Value, repo: &Repo, event: &Event, job: &Job) -> String {
+fn subject_from(state: &JobView, github: &Value, attempt: AttemptId) -> Option<String> {
+    let run = state.runs().get(&attempt.job.run)?;
+    let repo = state.repos().get(&run.repo?)?;
+    let environment = state.jobs().get(&attempt.job)?.environment.as_deref();
+    let is_lowered = state.influences_on(attempt).iter().any(|one| one.level < run.event.privilege());
     let field = |name: &str| contexts::text_at(github, &[name]);
     let repository = with_ids(repo.name.as_str(), &field("repository_owner_id"), &field("repository_id"));
-    format!("repo:{repository}:{}", purpose(event, job.environment.as_deref()))
+    Some(format!("repo:{repository}:{}", purpose(&run.event, environment, is_lowered)))
 }
 
 /// Returns None if the job or its repository is gone.
@@ -137,7 +141,7 @@ pub(crate) fn build(
     let is_public = run.repo.is_some_and(|id| state.public_repos.contains(&id));
     let texts = [
         ("iss", issuer.to_owned()),
-        ("sub", subject_from(&github, repo, &run.event, job)),
+        ("sub", subject_from(state, &github, attempt)?),
         ("aud", audience.unwrap_or(default_audience)),
         ("jti", format!("{:032x}", rand::random::<u128>())),
         ("repository", name.to_owned()),
@@ -147,7 +151,7 @@ pub(crate) fn build(
         ("workflow_ref", in_repository(&run.path)),
         ("job_workflow_ref", job_workflow_ref),
         ("job_workflow_sha", job_workflow_sha),
-        ("trust", run.event.trust().as_str().to_owned()),
+        ("trust", state.attempt_trust(attempt)?.as_str().to_owned()),
         ("troupe_attempt", attempt.to_string()),
     ];
     let environment = job.environment.as_deref().map(|name| ("environment", name.to_owned()));
@@ -168,8 +172,9 @@ fn with_ids(name: &str, owner_id: &str, id: &str) -> String {
     }
 }
 
-/// Returns the part of the subject that follows the repository.
-fn purpose(event: &Event, environment: Option<&str>) -> String {
+/// Returns the part of the subject that follows the repository. `is_lowered` says that something less trusted than the run
+/// has reached the job.
+fn purpose(event: &Event, environment: Option<&str>, is_lowered: bool) -> String {
     let environment =
         environment.map(|name| format!("environment:{}", name.replace('%', "%25").replace(':', "%3A")));
     let (kind, git_ref) = (event.kind.as_str(), event.ref_and_commit().0);
@@ -177,6 +182,7 @@ fn purpose(event: &Event, environment: Option<&str>) -> String {
     let weaker = match event.trust() {
         TrustLevel::OutsideEvent => Some(format!("outside_event:{kind}")),
         _ if event.follows_unprotected_branch() => Some("after_branch".to_owned()),
+        _ if is_lowered => Some("untrusted_input".to_owned()),
         _ => None,
     };
     if let Some(weaker) = weaker {
@@ -213,7 +219,7 @@ mod tests {
             (Deployment, "", None, "event:deployment"),
         ] {
             assert_eq!(
-                purpose(&Event { git_ref: git_ref.to_owned(), ..Event::new(kind) }, environment),
+                purpose(&Event { git_ref: git_ref.to_owned(), ..Event::new(kind) }, environment, false),
                 expected
             );
         }

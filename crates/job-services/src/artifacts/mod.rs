@@ -208,6 +208,8 @@ pub(crate) async fn download(job: &Job, id: &str) -> Result<Response, Error> {
         .find_map(|(name, (by, entry))| (id.parse() == Ok(entry.id)).then(|| (name.to_owned(), by, *entry)));
     let (name, by, entry) =
         found.ok_or_else(|| Error::NotFound(format!("the artifact {id:?} in this run")))?;
+    let influences = job.state().influences_of_artifact(job.attempt.job.run, by);
+    job.storage.add_influences(job.attempt, job.fence, influences).await?;
     job.materials.add(Material::artifact(&name, by.job, &entry)).await?;
     let mut zip = stream_zip(Arc::new(job.storage.clone()), entry.pack);
     // Read the first chunk before responding, so that an unreadable artifact gives an error status.

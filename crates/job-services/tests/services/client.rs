@@ -97,6 +97,8 @@ impl Client {
             default_ref: "refs/heads/main".to_owned(),
             pull_request_head: String::new(),
             pull_request: None,
+            has_conflict: false.into(),
+            sender_id: String::new().into(),
         };
         let event = Event { verified: Some(verified.into()).into(), ..event };
         let caches = CacheAccess::new(&cluster.node(node).parts().replica.state(), REPO, &event, None);

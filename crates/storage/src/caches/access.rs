@@ -3,12 +3,12 @@
 use std::cmp::Reverse;
 
 use domain::{
-    AttemptId, Blob, CacheEntry, CacheId, CacheMode, Event, EventKind, JobView, NodeId, Release, RepoId,
-    Resource, Timestamp, TrustLevel,
+    AttemptId, Blob, CacheEntry, CacheId, CacheMode, Event, EventKind, Influence, JobView, NodeId, Release,
+    RepoId, Resource, Timestamp, TrustLevel,
 };
 
 /// Why a job may not save caches.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SaveDenied {
     #[error("the job's cache-mode is {}", .0.as_str())]
     Mode(CacheMode),
@@ -22,6 +22,8 @@ pub enum SaveDenied {
     NoRef,
     #[error("somebody has opened a shell in this job")]
     Entered,
+    #[error("the job is less trusted than its run: {0}")]
+    Influenced(Influence),
 }
 
 /// One job's permissions for its repository's caches, including the build cache.
@@ -35,6 +37,8 @@ pub struct CacheAccess {
     /// The refs whose caches the job may restore, in search order: its own ref, the base ref, the default
     /// branch.
     scopes: Vec<String>,
+    /// Those of `scopes` from which only the caches of protected refs are restored.
+    protected_scopes: Vec<String>,
     save: Result<(), SaveDenied>,
     mode: CacheMode,
 }
@@ -62,10 +66,29 @@ impl CacheAccess {
             Some(verified) => &verified.default_ref,
             None => state.triggers().get(&repo).map_or("", |triggers| &triggers.git_ref),
         };
-        let scopes = [own_scope, &event.base_ref, default_ref].into_iter();
+        // A job takes files only from runs that could have had its secrets. Once a pull request is merged, its jobs have
+        // the secrets of its base, which its earlier commits never had.
+        let is_merged = event.builds_merged_pull_request();
+        let scopes = [if is_merged { "" } else { own_scope }, &event.base_ref, default_ref].into_iter();
         let scopes = scopes.filter(|scope| mode.restores() && !scope.is_empty()).map(str::to_owned).collect();
+        // Less trusted runs save under a protected ref too, for the runs of their own kind.
+        let is_into_protected = is_merged && event.privilege() == TrustLevel::ProtectedRef;
+        let protected_scopes =
+            [(default_ref, default_ref != own_scope), (&event.base_ref, is_into_protected)];
+        let protected_scopes =
+            protected_scopes.into_iter().filter(|(_, applies)| *applies && level == TrustLevel::Branch);
+        let protected_scopes = protected_scopes.map(|(scope, _)| scope.to_owned()).collect();
         let stored_level = (state.release() >= Release::THIRD).then_some(level);
-        Self { repo, level, stored_level, own_scope: own_scope.to_owned(), scopes, save, mode }
+        Self {
+            repo,
+            level,
+            stored_level,
+            own_scope: own_scope.to_owned(),
+            scopes,
+            protected_scopes,
+            save,
+            mode,
+        }
     }
 
     #[must_use]
@@ -88,7 +111,7 @@ impl CacheAccess {
     /// # Errors
     /// Returns [`SaveDenied`] with the reason if the job may not save caches.
     pub fn check_save(&self) -> Result<(), SaveDenied> {
-        self.save
+        self.save.clone()
     }
 
     /// Like [`Self::check_save`], for an attempt that runs. Call it again once the cache's content is fixed: a shell
@@ -97,7 +120,13 @@ impl CacheAccess {
     /// # Errors
     /// Returns [`SaveDenied`] with the reason if the attempt may not save caches.
     pub fn check_save_by(&self, state: &JobView, attempt: AttemptId) -> Result<(), SaveDenied> {
-        if state.was_entered(attempt) { Err(SaveDenied::Entered) } else { self.save }
+        if state.was_entered(attempt) {
+            return Err(SaveDenied::Entered);
+        }
+        self.check_save()?;
+        state
+            .foreign_influence(attempt)
+            .map_or(Ok(()), |influence| Err(SaveDenied::Influenced(influence.clone())))
     }
 
     /// Returns the caches that the job may restore, ordered by ref in search order and then newest first.
@@ -106,7 +135,10 @@ impl CacheAccess {
     pub fn restorable<'a>(&self, state: &'a JobView) -> Vec<&'a CacheEntry> {
         let distance = |entry: &CacheEntry| self.scopes.iter().position(|scope| *scope == entry.scope);
         let is_restorable = |entry: &&CacheEntry| {
-            let is_trusted = entry.trust.is_none_or(|writer| self.level.restores_from(writer));
+            let is_trusted = entry.trust.is_none_or(|writer| {
+                writer == TrustLevel::ProtectedRef
+                    || self.level.restores_from(writer) && !self.protected_scopes.contains(&entry.scope)
+            });
             is_trusted && distance(entry).is_some() && state.is_cache_available(entry)
         };
         let mut found: Vec<_> =
@@ -237,6 +269,8 @@ mod tests {
             default_ref: MAIN.to_owned(),
             pull_request_head: String::new(),
             pull_request: None,
+            has_conflict: false.into(),
+            sender_id: String::new().into(),
         };
         Event { verified: Some(verified.into()).into(), ..event }
     }

@@ -5,6 +5,7 @@
 //! permissions and links to anywhere, because a job must not be able to tell it from the set-up.
 
 mod layer;
+mod times;
 mod trees;
 
 use std::io::{self, Write};
@@ -12,6 +13,7 @@ use std::io::{self, Write};
 use memchr::memmem;
 
 pub use layer::{open_layer, pack_layer};
+pub use times::restore_times;
 pub use trees::{FileIndex, Tree, TreeWriter, unpack_trees};
 
 use crate::caches::Limits;

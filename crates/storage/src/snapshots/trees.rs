@@ -1,19 +1,22 @@
 //! The trees of a snapshot: what a set-up left in the workspace and in the job's other directories.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::ffi::OsStrExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
-use rustix::fs::{AtFlags, FileType, OFlags, Stat, readlinkat, statat};
+use rustix::fs::{AtFlags, FileType, OFlags, Stat, flistxattr, readlinkat, statat};
+use rustix::io::Errno;
 use safe_fs::Entry;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use tar::{Builder, EntryType, Header};
 
+use super::times::{self, FileTimes};
 use super::{CheckedEncoder, Rules};
 use crate::caches::CHUNK_BYTES;
 
@@ -58,11 +61,19 @@ impl FileIndex {
 pub struct TreeWriter<'a, W: Write> {
     tar: Builder<CheckedEncoder<'a, W>>,
     entries_left: u64,
+    times: FileTimes,
+    /// The first name of each file that has several, by device and inode, and whether it is checked out.
+    linked: HashMap<(u64, u64), (PathBuf, bool)>,
 }
 
 impl<'a, W: Write> TreeWriter<'a, W> {
-    pub fn new(to: W, rules: Rules<'a>) -> io::Result<Self> {
-        Ok(Self { tar: Builder::new(CheckedEncoder::new(to, rules)?), entries_left: rules.limits.entries })
+    pub fn new(to: W, rules: Rules<'a>, checked_out_at: Option<SystemTime>) -> io::Result<Self> {
+        Ok(Self {
+            tar: Builder::new(CheckedEncoder::new(to, rules)?),
+            entries_left: rules.limits.entries,
+            times: FileTimes::new(checked_out_at),
+            linked: HashMap::new(),
+        })
     }
 
     /// Adds what `directory` has beyond the `tracked` files. Fails if a tracked file has changed or is gone.
@@ -70,23 +81,64 @@ impl<'a, W: Write> TreeWriter<'a, W> {
         let changed =
             |path: &Path| io::Error::other(format!("it changes {}, which is checked out", path.display()));
         let root = safe_fs::open_root(directory)?;
-        walk(root.as_fd(), |entry| match tracked.0.remove(entry.path.as_os_str().as_bytes()) {
-            Some(known) if known == digest(root.as_fd(), entry)? => Ok(true),
-            Some(_) => Err(changed(entry.path)),
-            None => self.append(&Path::new(tree.name()).join(entry.path), root.as_fd(), entry).map(|()| true),
+        walk(root.as_fd(), |entry| {
+            let name = Path::new(tree.name()).join(entry.path);
+            let found = stat(entry)?;
+            match tracked.0.remove(entry.path.as_os_str().as_bytes()) {
+                Some(known) if known == digest(root.as_fd(), entry)? => {
+                    self.first_name(&name, &found, true)?;
+                    self.times.add_if_touched(&name, &found);
+                }
+                Some(_) => return Err(changed(entry.path)),
+                None => self.append(&name, &found, root.as_fd(), entry)?,
+            }
+            Ok(true)
         })?;
         tracked.0.into_keys().next().map_or(Ok(()), |gone| Err(changed(Path::new(OsStr::from_bytes(&gone)))))
     }
 
-    fn append(&mut self, name: &Path, root: BorrowedFd<'_>, entry: &Entry<'_>) -> io::Result<()> {
+    /// Returns the name under which the same file was seen before. A job checks its files out anew, so a link to one of
+    /// them cannot be kept.
+    fn first_name(&mut self, name: &Path, found: &Stat, is_tracked: bool) -> io::Result<Option<PathBuf>> {
+        if found.st_nlink < 2 || FileType::from_raw_mode(found.st_mode) == FileType::Directory {
+            return Ok(None);
+        }
+        let (first, is_first_tracked) =
+            self.linked.entry((found.st_dev, found.st_ino)).or_insert_with(|| (name.to_owned(), is_tracked));
+        if first == name {
+            return Ok(None);
+        }
+        if !is_tracked && !*is_first_tracked {
+            return Ok(Some(first.clone()));
+        }
+        let tracked = PathBuf::from_iter(if is_tracked { name } else { first.as_path() }.iter().skip(1));
+        Err(io::Error::other(format!("it makes a hard link to {}, which is checked out", tracked.display())))
+    }
+
+    fn append(
+        &mut self,
+        name: &Path,
+        found: &Stat,
+        root: BorrowedFd<'_>,
+        entry: &Entry<'_>,
+    ) -> io::Result<()> {
         let too_many = || io::Error::other("it has more files than a cache may have");
         self.entries_left = self.entries_left.checked_sub(1).ok_or_else(too_many)?;
-        let (found, mut header) = (stat(entry)?, Header::new_gnu());
-        header.set_mode(found.st_mode & 0o777);
+        if let Some(attribute) = attributes(root, entry)?.first() {
+            let path = entry.path.display();
+            return Err(io::Error::other(format!("it gives {path} the extended attribute {attribute}")));
+        }
+        self.times.add(name, found);
+        let mut header = Header::new_gnu();
+        header.set_mode(found.st_mode & 0o7777);
         header.set_uid(found.st_uid.into());
         header.set_gid(found.st_gid.into());
         header.set_mtime(u64::try_from(found.st_mtime).unwrap_or(0));
         header.set_size(0);
+        if let Some(first) = self.first_name(name, found, false)? {
+            header.set_entry_type(EntryType::Link);
+            return self.tar.append_link(&mut header, name, first);
+        }
         match entry.kind {
             FileType::Directory => {
                 header.set_entry_type(EntryType::Directory);
@@ -95,7 +147,11 @@ impl<'a, W: Write> TreeWriter<'a, W> {
             FileType::Symlink => {
                 header.set_entry_type(EntryType::Symlink);
                 let target = readlinkat(entry.directory, entry.name, Vec::new())?;
-                self.tar.append_link(&mut header, name, OsStr::from_bytes(target.to_bytes()))
+                // `append_link` would shorten `a/./b` in a target that fits into the header.
+                match header.set_link_name_literal(target.to_bytes()) {
+                    Ok(()) => self.tar.append_data(&mut header, name, io::empty()),
+                    Err(_) => self.tar.append_link(&mut header, name, OsStr::from_bytes(target.to_bytes())),
+                }
             }
             FileType::RegularFile => {
                 header.set_size(found.st_size as u64);
@@ -108,7 +164,14 @@ impl<'a, W: Write> TreeWriter<'a, W> {
         }
     }
 
-    pub fn finish(self) -> io::Result<W> {
+    pub fn finish(mut self) -> io::Result<W> {
+        let times = codec::encode(&self.times)?;
+        let mut header = Header::new_gnu();
+        header.set_mode(0o600);
+        header.set_uid(0);
+        header.set_gid(0);
+        header.set_size(times.len() as u64);
+        self.tar.append_data(&mut header, times::FILE, &times[..])?;
         self.tar.into_inner()?.encoder.finish()
     }
 }
@@ -117,6 +180,7 @@ impl<'a, W: Write> TreeWriter<'a, W> {
 pub fn unpack_trees(blob: File, to: &Path) -> io::Result<()> {
     let mut trees = tar::Archive::new(zstd::Decoder::new(blob)?.single_frame());
     trees.set_preserve_ownerships(rustix::process::geteuid().is_root());
+    trees.set_preserve_permissions(true);
     trees.unpack(to)
 }
 
@@ -138,10 +202,28 @@ fn open(root: BorrowedFd<'_>, entry: &Entry<'_>) -> io::Result<File> {
     safe_fs::open_beneath(root, entry.path, OFlags::RDONLY | OFlags::NONBLOCK).map(File::from)
 }
 
-/// Covers the type, permissions and content, but not the time: programs rewrite files without changing them.
+/// Returns the names of an entry's extended attributes, such as capabilities and access lists. Leaves out the labels that
+/// the node's kernel gives to every file.
+fn attributes(root: BorrowedFd<'_>, entry: &Entry<'_>) -> io::Result<Vec<String>> {
+    if !matches!(entry.kind, FileType::RegularFile | FileType::Directory) {
+        return Ok(Vec::new());
+    }
+    let mut names = [0_u8; 4096];
+    let length = match flistxattr(open(root, entry)?, &mut names[..]) {
+        Err(Errno::NOTSUP) => 0,
+        listed => listed?,
+    };
+    let names = names[..length].split(|byte| *byte == 0).map(String::from_utf8_lossy);
+    let is_label = |name: &str| name.starts_with("security.") && name != "security.capability";
+    Ok(names.filter(|name| !name.is_empty() && !is_label(name)).map(Into::into).collect())
+}
+
+/// Covers the type, owner, permissions, attributes and content, but not the time: programs rewrite files without changing them.
 fn digest(root: BorrowedFd<'_>, entry: &Entry<'_>) -> io::Result<[u8; 32]> {
     let found = stat(entry)?;
     let mut digest = Sha256::new_with_prefix(found.st_mode.to_le_bytes());
+    digest.update([found.st_uid, found.st_gid].map(u32::to_le_bytes).concat());
+    digest.update(attributes(root, entry)?.join("\0"));
     if entry.kind == FileType::Symlink {
         digest.update(readlinkat(entry.directory, entry.name, Vec::new())?.to_bytes());
     } else if entry.kind == FileType::RegularFile {

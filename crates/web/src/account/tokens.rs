@@ -40,7 +40,7 @@ pub(crate) async fn create(visit: &Visit, form: &Form) -> Answer {
 }
 
 async fn put(visit: &Visit, form: &Form) -> Result<CreatedToken, Problem> {
-    let rights = [TokenRight::Read, TokenRight::Submit, TokenRight::Admin];
+    let rights = [TokenRight::Read, TokenRight::Dispatch, TokenRight::Submit, TokenRight::Admin];
     let right = rights.into_iter().find(|right| right.as_str() == form.get("right"));
     let token = NewOwnToken {
         name: form.get("name").trim().to_owned(),

@@ -125,6 +125,7 @@ fn typed_settings(kind: Kind, form: &Form) -> dto::PutConnection {
         webhook_secret: form.optional("webhook_secret"),
         manifest_code: None,
         groups_claim: form.optional("groups_claim"),
+        forge_names: None,
         scopes: (kind == Kind::Oidc).then(|| form.list("scopes")),
     }
 }

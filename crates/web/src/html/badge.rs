@@ -10,6 +10,7 @@ use common::text::shorten;
 pub fn draw(name: &str, status: Option<Status>) -> String {
     let (word, colour) = match status {
         Some(Status::Succeeded) => ("passing", "#187536"),
+        Some(Status::Partial) => ("passing in part", "#8a6100"),
         Some(_) => ("failing", "#c4232d"),
         None => ("no runs", "#69707a"),
     };

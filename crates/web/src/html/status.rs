@@ -11,6 +11,8 @@ pub enum Status {
     Paused,
     Running,
     Succeeded,
+    /// Has succeeded, but jobs were skipped because no node has their labels.
+    Partial,
     Failed,
     TimedOut,
     Lost,
@@ -28,6 +30,7 @@ impl Status {
             Self::Paused => "Paused",
             Self::Running => "Running",
             Self::Succeeded => "Succeeded",
+            Self::Partial => "Succeeded in part",
             Self::Failed => "Failed",
             Self::TimedOut => "Timed out",
             Self::Lost => "Lost",
@@ -42,7 +45,7 @@ impl Status {
         match self {
             Self::Waiting => "waiting",
             Self::Queued => "queued",
-            Self::Held | Self::Paused => "held",
+            Self::Held | Self::Paused | Self::Partial => "held",
             Self::Running => "running",
             Self::Succeeded => "succeeded",
             Self::Failed | Self::TimedOut | Self::Lost => "failed",

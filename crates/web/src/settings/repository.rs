@@ -22,14 +22,15 @@ pub(super) const REPAIR_WEBHOOK: &str = "repair-webhook";
 
 pub(super) fn cards(visit: &Visit, repo: &Repository) -> Markup {
     let (connection, queries) = (repo.view.connection.as_deref(), visit.queries());
+    let is_disabled = queries.inactivity(repo.id) == Some(domain::Inactivity::Disabled);
     let forge = html! {
         (contacts::facts(visit, &repo.view))
         div.more.actions {
             (post_button(visit, &repo.form_url(CHECK_CREDENTIALS, ""), "Try credentials"))
             @if connection.is_some_and(|name| queries.own_forges().contains(&name)) {
-                (post_button(visit, &repo.form_url(REPAIR_WEBHOOK, ""), "Repair webhook"))
+                (post_button(visit, &repo.form_url(REPAIR_WEBHOOK, ""), if is_disabled { "Enable" } else { "Repair webhook" }))
             }
-            @if connection.is_some() { a.button href=(repo.form_url(DISABLE, "")) { "Disable" } }
+            @if connection.is_some() && !is_disabled { a.button href=(repo.form_url(DISABLE, "")) { "Disable" } }
         }
     };
     let (state, readers, label) = match repo.view.public {
@@ -78,13 +79,8 @@ fn connection(repo: &Repository) -> Result<String, Problem> {
 
 pub(super) fn disable_dialog(visit: &Visit, repo: &Repository) -> Result<Page, Problem> {
     let body = html! {
-        p { "Pushes then start no runs. This deletes:" }
-        ul {
-            li { "its secrets, variables and environments" }
-            li { "its caches and notifications" }
-            li { "its webhook in " (connection(repo)?) }
-        }
-        p { "Enabling it again does not bring them back. The code in the forge stays as it is." }
+        p { "It then starts no runs, and its webhook in " (connection(repo)?) " is removed. Runs that have begun go on." }
+        p { "It keeps its runs, secrets, environments and all other settings, for when you enable it again." }
     };
     let (title, back) = (format!("Disable {}?", repo.name), &repo.settings_url());
     Ok(FormPage { section: Some(Section::Repos), title, body, submit: Submit::Danger("Disable"), back }

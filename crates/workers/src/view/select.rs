@@ -73,7 +73,7 @@ impl Selector<'_> {
 
     fn own_attempt(&mut self, attempt: AttemptId) {
         let (state, id) = (self.state, attempt.job);
-        copy!(self, attempt => attempts, paused_attempts, kept_attempts);
+        copy!(self, attempt => attempts, paused_attempts, kept_attempts, influences);
         copy!(self, id => devices, preempted);
         copy!(self, (self.worker, id) => held);
         copy!(self, id.run => paused_runs, fresh_runs, debug_runs, snapshot_builders, rebuild_origins);
@@ -192,6 +192,7 @@ impl Selector<'_> {
     fn artifact(&mut self, by: AttemptId, name: &str) {
         let (state, key) = (self.state, (by, Arc::from(name)));
         copy!(self, key => artifacts);
+        copy!(self, by => influences);
         copy!(self, by.job => jobs);
         state.jobs.get(&by.job).inspect(|job| copy!(self, (job.node, by.job) => held));
         state

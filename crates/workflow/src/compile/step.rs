@@ -61,6 +61,9 @@ pub(super) fn compile_steps(
                 *converted.background = true;
                 background::check_can_run(&converted.action, one.at, diags);
             }
+            if converted.is_none() && !diags.has_errors() {
+                diags.invalid(one.at, "This step cannot be run");
+            }
             compiled.extend(converted);
         }
     }

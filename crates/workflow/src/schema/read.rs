@@ -132,7 +132,7 @@ impl Reader<'_> {
             }
         }
         match maps.as_slice() {
-            [map] if !has_dynamic_key => self.check_required(at, map, &seen),
+            [map] if !has_dynamic_key => self.check_required(at, map, &read),
             [_] => {}
             several => {
                 self.report_ambiguous_map(at, several);
@@ -144,9 +144,13 @@ impl Reader<'_> {
         Template { at, content: Content::Map(read) }
     }
 
-    fn check_required(&mut self, at: Position, map: &Mapping, seen: &HashSet<String>) {
+    fn check_required(&mut self, at: Position, map: &Mapping, read: &[(Template, Template)]) {
+        // The model finds a property only by its exact name.
+        let has = |name: &str| {
+            read.iter().any(|(key, _)| matches!(&key.content, Content::Text(text) if text == name))
+        };
         for property in map.properties.iter().filter(|property| property.required) {
-            if !seen.contains(&fold_case(property.name)) {
+            if !has(property.name) {
                 self.diags.invalid(at, format!("Required property is missing: {}", property.name));
             }
         }

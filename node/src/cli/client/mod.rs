@@ -17,9 +17,9 @@ use reqwest::{Certificate, Response, StatusCode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::{Failure, input};
+use super::{Failure, confirm_removal, input, output};
 use api::operations::probes::Health;
-use api::{Code, Operation, Problem};
+use api::{Code, KEEP_HEADER, KEEP_PROTECTIONS, Operation, Problem};
 pub use reply::Reply;
 pub use request::ApiRequest;
 
@@ -136,7 +136,7 @@ impl Client {
 
     /// Calls an operation that has no request body. Returns the JSON reply, to be parsed or printed.
     pub async fn call<O: Operation<Body = ()>>(&self, operation: &O) -> Result<Reply<O::Answer>, Failure> {
-        self.read(self.send(&ApiRequest::new(operation)).await?).await
+        self.read(self.send_carefully(&ApiRequest::new(operation)).await?).await
     }
 
     pub async fn call_with<O: Operation<Body: Serialize>>(
@@ -144,7 +144,24 @@ impl Client {
         operation: &O,
         body: &O::Body,
     ) -> Result<Reply<O::Answer>, Failure> {
-        self.read(self.send(&ApiRequest::with_body(operation, body)?).await?).await
+        self.read(self.send_carefully(&ApiRequest::with_body(operation, body)?).await?).await
+    }
+
+    /// Like [`Client::send`]. If the request lifts a protection, says so first, and asks on a terminal.
+    async fn send_carefully(&self, request: &ApiRequest) -> Result<Response, Failure> {
+        if !request.may_change_settings() {
+            return self.send(request).await;
+        }
+        match self.send(&request.clone().header(KEEP_HEADER, KEEP_PROTECTIONS)).await {
+            Err(Failure::Problem(problem)) if problem.code == Code::LiftsProtection => {
+                output::warn([format!("this lifts a protection: {}", problem.detail)]);
+                if !confirm_removal::confirm_lifting()? {
+                    return Err(Problem::new(Code::LiftsProtection, "nothing was changed").into());
+                }
+                self.send(request).await
+            }
+            answer => answer,
+        }
     }
 
     /// Sends a request and returns the response with its body unread. An API error becomes a

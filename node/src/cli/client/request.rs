@@ -81,6 +81,10 @@ impl ApiRequest {
         Self { is_numbered: true, ..self }
     }
 
+    pub(super) fn may_change_settings(&self) -> bool {
+        self.method == Method::PUT || self.method == Method::DELETE
+    }
+
     /// Returns true if the request is safe to send again after its response was lost.
     pub(super) fn is_repeatable(&self) -> bool {
         self.method == Method::GET || self.idempotency_key.is_some() || self.is_numbered

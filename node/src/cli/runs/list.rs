@@ -97,7 +97,8 @@ fn event_or_trial(run: &RunView) -> String {
 /// Formats a run for piped output. Scripts select these columns by position, so do not change their order.
 fn row_for_pipe(run: RunView) -> Vec<String> {
     let (age, took) = (times::age(run.created_at), times::elapsed(run.created_at, run.finished_at));
-    let (event, outcome) = (event_or_trial(&run), run.outcome.unwrap_or_else(|| "open".to_owned()));
+    let (event, outcome) =
+        (event_or_trial(&run), super::show::outcome(&run).unwrap_or_else(|| "open".to_owned()));
     let (repo, title) = (table::or_dash(run.repo.as_deref()), table::or_dash(Some(&run.title)));
     vec![run.id, repo, run.number.to_string(), run.name, event, outcome, age, took, title]
 }

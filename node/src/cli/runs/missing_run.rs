@@ -114,6 +114,15 @@ fn contact_findings(repo: &RepoView) -> Vec<Finding> {
             is_cause: is_needed_for_run && contact.error.is_some(),
         }));
     }
+    findings.extend(repo.inactive.iter().map(|why| {
+        let line = format!("{} starts no runs, because it is {why}", repo.name);
+        Finding { error: Some(line.clone()), line, is_cause: true }
+    }));
+    findings.extend(repo.contacts.unsigned_request.iter().map(|request| Finding {
+        line: contacts::describe(&repo.name, "unsigned request", request),
+        error: request.error.clone(),
+        is_cause: false,
+    }));
     if let Some(connection) = &repo.connection {
         let name = &repo.name;
         if repo.contacts.webhook.is_none() {

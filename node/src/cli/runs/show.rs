@@ -203,7 +203,13 @@ fn format_entered(run: &RunView) -> String {
 
 fn format_outcome(run: &RunView) -> String {
     let open = if run.cancel_requested { "open, cancelling" } else { "open" };
-    run.outcome.clone().unwrap_or_else(|| open.to_owned())
+    outcome(run).unwrap_or_else(|| open.to_owned())
+}
+
+/// Returns the outcome for people, which tells a run whose jobs found no node from a whole one.
+pub(super) fn outcome(run: &RunView) -> Option<String> {
+    let is_partial = run.unserved_jobs > 0 && run.outcome.as_deref() == Some("succeeded");
+    run.outcome.clone().map(|outcome| if is_partial { format!("{outcome} in part") } else { outcome })
 }
 
 /// Describes who approved the run, or how to approve it. Empty if the run needs no approval.

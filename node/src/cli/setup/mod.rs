@@ -4,6 +4,7 @@
 
 mod config_file;
 mod from_backup;
+mod https;
 mod machine;
 mod old_settings;
 mod start;
@@ -29,6 +30,7 @@ use api::operations::tokens::CreateToken;
 use api::{Code, Problem};
 use config_file::ConfigFile;
 pub use from_backup::RestoreArgs;
+pub(super) use https::self_signed;
 pub(super) use start::local_url;
 
 const PACKAGE_DIR: &str = "/etc/troupe";
@@ -55,6 +57,10 @@ pub struct Args {
     /// Folder for the configuration and the keys. With any other than the default, the data goes into DIR/data.
     #[arg(long, default_value = PACKAGE_DIR)]
     dir: PathBuf,
+    /// Serve HTTPS. PATH is a PEM file with certificate and key, or a folder with fullchain.pem and privkey.pem; without
+    /// it, the node signs its own certificate.
+    #[arg(long, value_name = "PATH", num_args = 0..=1, require_equals = true)]
+    https: Option<Option<PathBuf>>,
     /// Run the node in this process, even if systemd has the package's service.
     #[arg(long)]
     foreground: bool,
@@ -132,7 +138,11 @@ impl Args {
         });
         // Nothing needs to reach a worker, so it opens no port unless it is told its address.
         if !is_worker || self.advertise.is_some() {
-            set_addresses(&mut file, &host?);
+            let host = host?;
+            set_addresses(&mut file, &host);
+            if let Some(given) = &self.https {
+                https::configure(&mut file, given.as_deref(), &host, &dir)?;
+            }
         }
         file.suggest("node.labels", labels::github_labels(labels::architecture()));
         file.suggest(
@@ -299,9 +309,10 @@ async fn invite(args: &Args, config: &Config) -> Result<Vec<String>, Failure> {
         input::read_secret_file(&config.node.data_dir.join(raft_store::TOKEN_FILE))?
     };
     let addrs = vec![start::local_url(config)];
-    let client = Client::new(&addrs, &token)?;
+    let ca_cert = self_signed(config);
+    let client = Client::with_ca(&addrs, &token, ca_cert.as_deref())?;
     output::warn(
-        SavedLogins::remember(SavedLogin { addrs, token: client.token().to_owned(), ca_cert: None }).err(),
+        SavedLogins::remember(SavedLogin { addrs, token: client.token().to_owned(), ca_cert }).err(),
     );
     let mut tokens = Vec::new();
     for name in ["second node", "third node"] {
@@ -322,6 +333,7 @@ fn report(
     let scheme = if http.is_tls() { "https" } else { "http" };
     let url =
         format!("{scheme}://{}", if http.advertise.is_empty() { &http.listen } else { &http.advertise });
+    output::warn(https::warning(config));
     if json {
         return output::print_json_line(&json!({
             "name": node.name, "url": url, "config": args.config_path(), "join_tokens": tokens, "restored": restored,
@@ -330,7 +342,9 @@ fn report(
     let mut text =
         format!("Node {} is running at {url}, configured in {}.", node.name, args.config_path().display());
     if !tokens.is_empty() {
-        let commands = String::from_iter(tokens.iter().map(|token| format!("  troupe join {token}\n\n")));
+        let https = if self_signed(config).is_some() { " --https" } else { "" };
+        let commands =
+            String::from_iter(tokens.iter().map(|token| format!("  troupe join {token}{https}\n\n")));
         text += &format!(
             "\nYou are signed in as its administrator; try `troupe ui`.\n\n{}\n\n\
              Run one of these on each of the next two machines, within an hour:\n\n{commands}\

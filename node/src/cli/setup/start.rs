@@ -70,7 +70,10 @@ pub(in crate::cli) fn local_url(Config { http, .. }: &Config) -> String {
 }
 
 async fn wait_until_ready(config: &Config) -> Result<(), Failure> {
-    let (client, started) = (Client::new(&[local_url(config)], "")?, tokio::time::Instant::now());
+    let (client, started) = (
+        Client::with_ca(&[local_url(config)], "", super::self_signed(config).as_deref())?,
+        tokio::time::Instant::now(),
+    );
     while let Err(last) = client.call(&Ready {}).await {
         if started.elapsed() >= CHECK_TIMEOUT && last.to_string().contains(TAKES_NO_WORK) {
             output::warn([last]);

@@ -1,9 +1,10 @@
 //! Builds the commit status of a run or job from the current replicated state. Pure.
 
 use common::duration;
+use common::text::count;
 use domain::{
-    Annotation, ClusterState, DeliveryState, EventKind, Job, JobId, JobState, Outcome, Repo, RepoId, Run,
-    RunId, Sealed, StatusApi,
+    Annotation, ClusterState, Job, JobId, JobState, Outcome, Repo, RepoId, Review, Run, RunId, Sealed,
+    StatusApi, StatusResult,
 };
 use forge::Forge;
 use forge::status::State;
@@ -27,44 +28,122 @@ pub(super) struct Message {
     pub(super) context: String,
     pub(super) description: String,
     pub(super) token: Sealed,
-    /// Set if the repository was enabled through a GitHub App, which reports checks instead of statuses.
-    pub(super) annotations: Option<Vec<Annotation>>,
+    /// The page that explains the state.
+    pub(super) link: Subject,
+    /// The checks to update. Empty unless the repository was enabled through a GitHub App,
+    /// which reports checks instead of statuses.
+    pub(super) checks: Vec<Check>,
 }
 
-/// Builds the commit status of a run, or of its job with the index `job`. None if there is no commit, the
-/// repository does not report statuses, or a newer rerun reports them.
-pub(super) fn build(state: &ClusterState, id: RunId, job: Option<u16>) -> Option<Message> {
-    let run = state.runs.get(&id)?;
-    let repo = state.repos.get(&run.repo?)?;
-    let StatusApi { forge, api_url, token } = repo.access.status.as_ref()?;
-    let forge = Forge::from_name(forge)?;
-    if run.event.status_commit().is_empty() {
-        return None;
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Check {
+    pub(super) subject: Subject,
+    pub(super) state: State,
+    pub(super) description: String,
+    pub(super) annotations: Vec<Annotation>,
+}
+
+/// What a status or a check describes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Subject {
+    Run(RunId),
+    Job(JobId),
+}
+
+impl Subject {
+    pub(super) fn id(self) -> String {
+        match self {
+            Self::Run(id) => id.to_string(),
+            Self::Job(id) => id.to_string(),
+        }
     }
-    let is_check = reports_checks(state, run.repo?, forge);
-    // A job's own check leaves the annotations to the run's, so that GitHub shows them once.
-    let annotations = is_check
-        .then(|| if job.is_none() && run.outcome.is_some() { annotations(state, id) } else { Vec::new() });
-    let ((status, description), job) = match job.map(|index| JobId { run: id, index }) {
-        None => (run_status(state, id, run), None),
-        Some(id) => state.jobs.get(&id).map(|job| (job_status(state, id, job), Some(job)))?,
+
+    pub(super) fn page(self) -> String {
+        format!("{}/{}", if matches!(self, Self::Run(_)) { "runs" } else { "jobs" }, self.id())
+    }
+}
+
+/// Returns the forge that gets a run's statuses. None if the run has no commit, or its repository reports none.
+pub(super) fn destination(state: &ClusterState, id: RunId) -> Option<(Forge, &Repo, &StatusApi)> {
+    let run = state.runs.get(&id).filter(|run| !run.event.status_commit().is_empty())?;
+    let repo = state.repos.get(&run.repo?).filter(|_| state.purpose(id).reports_result())?;
+    let api = repo.access.status.as_ref()?;
+    Some((Forge::from_name(&api.forge)?, repo, api))
+}
+
+/// Builds the commit status that has the name of a run, or of its job with the index `job`. Another run may decide it.
+pub(super) fn build(state: &ClusterState, id: RunId, job: Option<u16>) -> Option<Message> {
+    let (forge, repo, StatusApi { api_url, token, .. }) = destination(state, id)?;
+    let run = state.runs.get(&id)?;
+    let status = state.commit_status(id, job)?;
+    let key = job.and_then(|index| Some(&state.jobs.get(&JobId { run: id, index })?.key));
+    let subject_in = |run: RunId| {
+        let same_job = state.jobs_of(run).find(|(_, job)| Some(&job.key) == key);
+        same_job.map_or(Subject::Run(run), |(job, _)| Subject::Job(job))
     };
-    // Each run has checks of its own, but statuses are shared by name.
-    if !is_check && state.is_overtaken(id) && is_in_newest_run(state, id, job) {
-        return None;
+    let deciding = subject_in(status.run);
+    let (result, mut description) = describe(state, deciding, status.result)?;
+    if status.run != status.newest {
+        description = format!("run #{}: {description}", state.runs.get(&status.run)?.number);
+    }
+    let mut checks = Vec::new();
+    if reports_checks(state, run.repo?, forge) {
+        // A job's own check leaves the annotations to the run's, so that GitHub shows them once.
+        let annotations =
+            if job.is_none() && run.outcome.is_some() { annotations(state, id) } else { Vec::new() };
+        let combined = |subject, annotations| Check {
+            subject,
+            state: result,
+            description: description.clone(),
+            annotations,
+        };
+        // Each run has checks of its own. GitHub goes by the newest of a name, so that one has the result of all.
+        if status.newest == id {
+            checks.push(combined(subject_in(id), annotations));
+        } else {
+            let (own, description) = describe(state, subject_in(id), state.own_status(id, job)?.result)?;
+            checks.push(Check { subject: subject_in(id), state: own, description, annotations });
+            checks.push(combined(subject_in(status.newest), Vec::new()));
+        }
     }
     Some(Message {
         forge,
         api_url: api_url.clone(),
         name: repo.name.to_string(),
         sealing_name: repo.sealing_name().to_owned(),
-        annotations,
+        checks,
         repository: name_at_forge(repo, forge),
         commit: run.event.status_commit().to_owned(),
-        state: status,
-        context: status_name(state, repo, run, job),
+        state: result,
+        context: status.name,
         description,
+        link: deciding,
         token: token.clone(),
+    })
+}
+
+/// Returns the state for the forge, and says in words how the subject has come to this result.
+fn describe(state: &ClusterState, subject: Subject, result: StatusResult) -> Option<(State, String)> {
+    let (id, words) = match subject {
+        Subject::Run(id) => (id, describe_run(state, id, state.runs.get(&id)?)),
+        Subject::Job(id) => (id.run, describe_job(state, id, state.jobs.get(&id)?)),
+    };
+    Some(match result {
+        StatusResult::Skipped | StatusResult::Succeeded => (State::Success, words),
+        StatusResult::Unserved => {
+            let jobs = count(state.count_unserved_jobs(id), "job");
+            (State::PartialSuccess, format!("incomplete: skipped {jobs} for missing labels"))
+        }
+        StatusResult::Unfinished if subject == Subject::Run(id) && has_started(state, id) => {
+            (State::Running, words)
+        }
+        StatusResult::Unfinished => (State::Pending, words),
+        StatusResult::Blocked => {
+            (State::Failure, "did not run, because a job that it needs has not succeeded".to_owned())
+        }
+        StatusResult::Cancelled => (State::Cancelled, words),
+        StatusResult::Lost => (State::Error, words),
+        StatusResult::Failed => (State::Failure, words),
     })
 }
 
@@ -81,11 +160,6 @@ pub(super) fn reports_running_state(state: &ClusterState, run: RunId) -> bool {
     forge.is_some_and(|forge| forge.has_running_status() || reports_checks(state, id, forge))
 }
 
-fn is_in_newest_run(state: &ClusterState, id: RunId, job: Option<&Job>) -> bool {
-    let newest = state.run_family(id).pop().map_or(id, |(newest, _)| newest);
-    job.is_none_or(|job| state.jobs_of(newest).any(|(_, other)| other.key == job.key))
-}
-
 /// Returns the annotations of each job's last attempt that name a file. GitHub accepts no others.
 fn annotations(state: &ClusterState, id: RunId) -> Vec<Annotation> {
     let attempts = state.jobs_of(id).filter_map(|(id, job)| state.attempts.get(&job.attempt_id(id)));
@@ -98,41 +172,8 @@ pub(super) fn has_started(state: &ClusterState, id: RunId) -> bool {
     state.jobs_of(id).any(|(_, job)| job.started_at.0 > 0)
 }
 
-/// Returns the name under which the forge shows a status. It is the workflow's name, or its path if another
-/// workflow of the same delivery has the same name. Events other than a push are appended, because several
-/// events may run on one commit. Jobs are identified by key, which is unique and known from the start.
-fn status_name(state: &ClusterState, repo: &Repo, run: &Run, job: Option<&Job>) -> String {
-    let delivery = run.delivery.and_then(|id| state.deliveries.get(&id));
-    let others = match delivery.map(|delivery| &delivery.state) {
-        Some(DeliveryState::Expanded { runs, .. }) => &runs[..],
-        _ => &[],
-    };
-    let taken = others
-        .iter()
-        .filter_map(|id| state.runs.get(id))
-        .any(|other| other.name == run.name && other.path != run.path);
-    let name = if run.name.is_empty() || taken { &run.path } else { &run.name };
-    let name = job.map_or_else(|| name.to_string(), |job| format!("{name} / {}", job.key));
-    match run.event.kind {
-        EventKind::Push => format!("troupe / {name}"),
-        // Reuse the pull request's status name: a forge has one list of required statuses for both pull
-        // requests and the merge queue.
-        EventKind::MergeGroup if job.is_some() || repo.checks.shares_status_names => {
-            format!("troupe / {name} ({})", EventKind::PullRequest.as_str())
-        }
-        other => format!("troupe / {name} ({})", other.as_str()),
-    }
-}
-
-/// Returns a job's state and description for the forge. As on GitHub, a skipped job counts as passed.
-fn job_status(state: &ClusterState, id: JobId, job: &Job) -> (State, String) {
-    let Some(outcome) = job.outcome() else { return (State::Pending, "waiting or running".to_owned()) };
-    let status = match job.result().unwrap_or(outcome) {
-        Outcome::Succeeded | Outcome::Skipped => State::Success,
-        Outcome::Cancelled => State::Cancelled,
-        Outcome::Failed | Outcome::TimedOut => State::Failure,
-        Outcome::Lost => State::Error,
-    };
+fn describe_job(state: &ClusterState, id: JobId, job: &Job) -> String {
+    let Some(outcome) = job.outcome() else { return "waiting or running".to_owned() };
     let how = outcome.as_str().replace('_', " ");
     let description = match state.reasons.get(&id) {
         Some(why) => format!("{how}: {why}"),
@@ -140,45 +181,37 @@ fn job_status(state: &ClusterState, id: JobId, job: &Job) -> (State, String) {
         None => format!("{how} after {}", duration::format(job.finished_at.millis_since(job.started_at))),
     };
     let test = state.failed_test(job.attempt_id(id)).filter(|_| outcome == Outcome::Failed);
-    (status, with_test(description, test))
+    with_test(description, test)
 }
 
 fn with_test(description: String, test: Option<&str>) -> String {
     test.map(|test| format!("{description}; first failed test: {test}")).unwrap_or(description)
 }
 
-fn run_status(state: &ClusterState, id: RunId, run: &Run) -> (State, String) {
+fn describe_run(state: &ClusterState, id: RunId, run: &Run) -> String {
     let Some(outcome) = run.outcome else {
-        let reviewed = |(job, review): (&domain::JobId, &domain::Review)| job.run == id && review.is_open();
-        let begun = has_started(state, id);
-        return match begun {
-            _ if state.reviews.iter().any(reviewed) => {
-                let status = if begun { State::Running } else { State::Pending };
-                (status, "waiting for approval".to_owned())
+        let reviewed = |(job, review): (&JobId, &Review)| job.run == id && review.is_open();
+        return match has_started(state, id) {
+            _ if state.unapproved.contains(&id) || state.reviews.iter().any(reviewed) => {
+                "waiting for approval"
             }
-            true => (State::Running, "running".to_owned()),
-            false if state.unapproved.contains(&id) => (State::Pending, "waiting for approval".to_owned()),
-            false => (State::Pending, "waiting".to_owned()),
-        };
+            true => "running",
+            false => "waiting",
+        }
+        .to_owned();
     };
     if let Some(error) = &run.error {
-        return (State::Failure, error.to_string());
+        return error.to_string();
     }
     let took = duration::format(run.finished_at.millis_since(run.created_at));
+    let jobs = || job_names_with_outcome(state, id, outcome);
     match outcome {
-        Outcome::Succeeded => (State::Success, format!("succeeded in {took}")),
-        Outcome::Skipped => (State::Success, "nothing to do".to_owned()),
-        Outcome::Cancelled => (State::Cancelled, format!("cancelled after {took}")),
-        Outcome::Failed => {
-            let description = format!("failed in {took}: {}", job_names_with_outcome(state, id, outcome));
-            (State::Failure, with_test(description, state.first_failed_test(id)))
-        }
-        Outcome::TimedOut => {
-            (State::Failure, format!("timed out: {}", job_names_with_outcome(state, id, outcome)))
-        }
-        Outcome::Lost => {
-            (State::Error, format!("lost with its node: {}", job_names_with_outcome(state, id, outcome)))
-        }
+        Outcome::Succeeded => format!("succeeded in {took}"),
+        Outcome::Skipped => "nothing to do".to_owned(),
+        Outcome::Cancelled => format!("cancelled after {took}"),
+        Outcome::Failed => with_test(format!("failed in {took}: {}", jobs()), state.first_failed_test(id)),
+        Outcome::TimedOut => format!("timed out: {}", jobs()),
+        Outcome::Lost => format!("lost with its node: {}", jobs()),
     }
 }
 

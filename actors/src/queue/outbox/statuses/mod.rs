@@ -19,7 +19,7 @@ use metrics::{counter, gauge};
 use ractor::ActorProcessingErr;
 use secrets::Purpose;
 
-use self::message::Message;
+use self::message::{Check, Message};
 use super::{Failure, Lanes, MessageKind, Queued, QueuedMessage, SendOutcome, Sending};
 use crate::metrics::{OUTBOX_NOTICES, OUTBOX_OLDEST, OUTBOX_SENT, age_seconds};
 use crate::queue::QueueContext;
@@ -161,7 +161,7 @@ fn pending_statuses<'a>(
 async fn remove_obsolete_notices(queue: &QueueContext, state: &ClusterState) {
     let runs = state.outbox.iter().map(|(run, notice)| (*run, None, notice.fence));
     let all = runs.chain(state.job_outbox.iter().map(|(job, fence)| (job.run, Some(job.index), *fence)));
-    let unwanted = all.filter(|(run, job, _)| message::build(state, *run, *job).is_none());
+    let unwanted = all.filter(|(run, ..)| message::destination(state, *run).is_none());
     let unwanted: Vec<_> = unwanted.take(MAX_OBSOLETE_PER_ROUND).collect();
     for (run, job, fence) in unwanted {
         if let Err(error) = queue.replica.propose(mark_sent_command(run, job, fence)).await {
@@ -189,9 +189,7 @@ async fn send(
             return retry(Failure::Receiver(SEALED_TOKEN_DELAY), error.to_string());
         }
     };
-    let (page, id) =
-        job.map_or(("runs", run.to_string()), |index| ("jobs", JobId { run, index }.to_string()));
-    let target_url = format!("{}/{page}/{id}", options.base_url);
+    let target_url = format!("{}/{}", options.base_url, message.link.page());
     let status = Status {
         forge: message.forge,
         api_url: &message.api_url,
@@ -203,9 +201,8 @@ async fn send(
         target_url: &target_url,
         token: &token,
     };
-    let check =
-        message.annotations.as_deref().map(|annotations| CheckDetails { external_id: &id, annotations });
-    let ForgeResponse { next, why, code, lacks_commit, .. } = client.send_status(&status, check).await;
+    let ForgeResponse { next, why, code, lacks_commit, .. } =
+        deliver(&client, &status, &message.checks).await;
     let refusal = match next {
         RetryDecision::Done => None,
         RetryDecision::Retry { after_seconds } => {
@@ -236,6 +233,19 @@ async fn send(
     }
     let has_reported_start = job.is_none() && message.state != State::Pending;
     SendOutcome { failure: None, receipt: Receipt::Done { has_reported_start } }
+}
+
+/// Sends a status, or else each of the checks. Returns the first answer that is no success, or the last.
+async fn deliver(client: &ForgeClient, status: &Status<'_>, checks: &[Check]) -> ForgeResponse {
+    for (place, Check { subject, state, description, annotations }) in checks.iter().enumerate() {
+        let status = &Status { state: *state, description, ..*status };
+        let response =
+            client.send_status(status, Some(CheckDetails { external_id: &subject.id(), annotations })).await;
+        if place + 1 == checks.len() || !matches!(response.next, RetryDecision::Done) {
+            return response;
+        }
+    }
+    client.send_status(status, None).await
 }
 
 /// Shows on the repository's page why its statuses wait.

@@ -31,7 +31,7 @@ pub use variables::*;
 use crate::{Command, JobId, JobView};
 
 /// Returns whether release 0.3 takes a job to ask for an identity token. A matrix key of that name matches too.
-pub(super) fn mentions_identity(view: &JobView, job: JobId) -> bool {
+pub(crate) fn mentions_identity(view: &JobView, job: JobId) -> bool {
     view.contexts().get(&job).is_some_and(|json| json.contains(r#""id-token""#))
 }
 

@@ -121,7 +121,12 @@ impl Gitea {
         let status = until(format!("{commit} of {repo} has a final status"), async || {
             let all =
                 self.call(Method::GET, &format!("repos/{repo}/commits/{commit}/status"), Value::Null).await;
-            all["statuses"].get(0).filter(|status| status["status"] != "pending").cloned()
+            // The names of the jobs' statuses begin with that of the run's.
+            let of_run = all["statuses"]
+                .as_array()?
+                .iter()
+                .min_by_key(|status| status["context"].as_str().map(str::len));
+            of_run.filter(|status| status["status"] != "pending").cloned()
         })
         .await;
         assert_eq!(status["status"], "success", "{status}");

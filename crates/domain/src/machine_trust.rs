@@ -1,0 +1,92 @@
+//! Decides which pools may take a job (docs/adr/0061). A job can leave code on its machine, so a machine is trusted no
+//! more than its administrator says, whatever its worker says of itself.
+
+use std::sync::Arc;
+
+use crate::planted_bugs::{Rule, is_lifted};
+use crate::{ClusterState, FORKS_LABEL, Job, NodeId, PoolSettings, Release, Run, RunId, TrustLevel};
+
+impl PoolSettings {
+    /// Returns the administrator's choice. Without one, machines that run the jobs of forks one after another have their
+    /// level, and all others are trusted fully.
+    #[must_use]
+    pub fn trust(&self) -> TrustLevel {
+        let keeps_code_of_forks = self.takes_forks() && !self.is_single_job;
+        self.chosen_trust.unwrap_or(if keeps_code_of_forks {
+            TrustLevel::Fork
+        } else {
+            TrustLevel::ProtectedRef
+        })
+    }
+}
+
+/// Returns the level that a machine must have for a job. An environment's secrets may be meant for few refs.
+pub(crate) fn needed_trust(run: &Run, job: &Job) -> TrustLevel {
+    match run.event.privilege() {
+        TrustLevel::Branch if job.environment.is_some() => TrustLevel::ProtectedRef,
+        level => level,
+    }
+}
+
+impl ClusterState {
+    /// Returns the level of a pool's machines. A pool without settings is trusted fully.
+    #[must_use]
+    pub fn pool_trust(&self, pool: &str) -> TrustLevel {
+        self.pools.get(&pool.to_owned()).map_or(TrustLevel::ProtectedRef, |pool| pool.settings.trust())
+    }
+
+    /// Returns the pool of a node, also of a worker that was removed. A worker's token has decided it.
+    #[must_use]
+    pub fn pool_of(&self, node: NodeId) -> &str {
+        let of_removed =
+            self.removed.get(&node).map(|gone| gone.pool.as_str()).filter(|pool| !pool.is_empty());
+        of_removed.unwrap_or_else(|| &self.node_properties(node).pool)
+    }
+
+    /// Returns the pools that do not serve the job's repository, or are not trusted enough. None if there are none.
+    fn closed_pools(&self, run: &Run, job: &Job) -> Option<Arc<[String]>> {
+        let name = run.repo.and_then(|repo| self.repos.get(&repo)).map(|repo| &repo.name);
+        let of_policy = self.policy().closed_pools(name);
+        if self.release < Release::FOURTH || self.pools.is_empty() || is_lifted(Rule::MachineTrust) {
+            return of_policy;
+        }
+        let needed = needed_trust(run, job);
+        let untrusted =
+            self.pools.iter().filter(|(_, pool)| pool.settings.trust() < needed).map(|(name, _)| name);
+        let mut closed =
+            Vec::from_iter(of_policy.iter().flat_map(|all| all.iter()).chain(untrusted).cloned());
+        closed.sort();
+        closed.dedup();
+        (!closed.is_empty()).then(|| closed.into())
+    }
+
+    /// Keeps a new job from the pools that are closed to it. Keeps a fork's job in the pools for forks, if there are any,
+    /// because its workflow file cannot be trusted to ask for them.
+    pub(crate) fn limit_pools(&self, run: RunId, mut job: Job) -> Job {
+        let Some(run) = self.runs.get(&run).filter(|_| !self.pools.is_empty()) else { return job };
+        if self.pools.iter().any(|(_, pool)| pool.settings.takes_forks())
+            && run.event.trust() == TrustLevel::Fork
+        {
+            Arc::make_mut(&mut job.kind).labels =
+                job.labels.iter().chain([FORKS_LABEL]).map(str::to_owned).collect();
+        }
+        if self.release >= Release::FOURTH {
+            *Arc::make_mut(&mut job.kind).closed_pools = self.closed_pools(run, &job);
+        }
+        job
+    }
+
+    /// Applies changed pools to the jobs that may still be placed.
+    pub(crate) fn refresh_closed_pools(&mut self) {
+        let before = self.clone();
+        for (id, run) in before.runs.iter().filter(|(_, run)| run.open_jobs > 0) {
+            for (id, job) in before.jobs_of(*id).filter(|(_, job)| job.outcome().is_none()) {
+                let closed = before.closed_pools(run, job);
+                if *job.closed_pools != closed {
+                    self.jobs.update(&id, |job| *Arc::make_mut(&mut job.kind).closed_pools = closed);
+                    self.reservations.remove(&id);
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,180 @@
+//! What may be green, start and verify, judged only by what the players have done.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use domain::{AttemptId, EventKind, JobId, NodeId, RunId, TokenId, TrustLevel};
+
+pub const MAIN: &str = "refs/heads/main";
+
+/// What must also happen in some history.
+pub const GOOD_CASES: [&str; 5] = [GREEN, MENDED, APPROVED, VERIFIED, RESTORED];
+const GREEN: &str = "a status is green";
+const MENDED: &str = "the same work has replaced a failure";
+const APPROVED: &str = "an approved job starts";
+const VERIFIED: &str = "an artifact verifies as main";
+const RESTORED: &str = "a job of main restores a cache";
+
+#[derive(Debug)]
+#[expect(dead_code, reason = "a failed test prints the fields")]
+pub enum Violation {
+    FalseGreen(String),
+    Unapproved(JobId),
+    SelfReview(JobId),
+    UntrustedMachine(JobId),
+    FalseMain(String),
+    ForeignCache(AttemptId),
+    StartedWhileOff(RunId),
+    NumberUsedTwice(RunId),
+}
+
+/// What a player has started. Reruns and rebuilds have that of their run.
+#[derive(Debug, Clone)]
+pub struct Start {
+    pub kind: EventKind,
+    pub git_ref: String,
+    pub path: String,
+    /// What tells two dispatches apart, or two runs that follow other workflows.
+    pub request: String,
+    /// The commit that gets the statuses. Empty if none does.
+    pub commit: String,
+    /// Whether only those who may push to main have chosen its code and its input.
+    pub is_reviewed: bool,
+    /// The least level of a machine that may see what its jobs get.
+    pub needs: TrustLevel,
+    pub has_conflict: bool,
+}
+
+#[derive(Debug)]
+pub struct RunModel {
+    pub start: Start,
+    pub number: u64,
+    pub is_rebuild: bool,
+    pub started_by: Option<TokenId>,
+    pub shells: BTreeSet<TokenId>,
+    /// Whether each job that has really run to its end has succeeded, by key.
+    pub results: BTreeMap<String, bool>,
+}
+
+#[derive(Debug, Default)]
+pub struct Model {
+    pub runs: BTreeMap<RunId, RunModel>,
+    pub needs_approval: bool,
+    pub prevents_self_review: bool,
+    pub is_off: bool,
+    /// Jobs that were seen waiting for a review, and those that have got an approval.
+    pub asked: BTreeSet<JobId>,
+    pub approved: BTreeSet<JobId>,
+    pub machines: BTreeMap<NodeId, TrustLevel>,
+    /// Attempts that something has reached which was not reviewed for main.
+    pub tainted: BTreeSet<AttemptId>,
+    /// The tainted attempt whose files each attempt has got.
+    sources: BTreeMap<AttemptId, AttemptId>,
+    /// Whether the attempt that has saved each cache was tainted, by key.
+    pub caches: BTreeMap<String, bool>,
+    pub seen: BTreeSet<&'static str>,
+}
+
+impl Model {
+    pub fn add_run(&mut self, id: RunId, run: RunModel) -> Result<(), Violation> {
+        if self.is_off {
+            return Err(Violation::StartedWhileOff(id));
+        }
+        if !run.is_rebuild && self.runs.values().any(|other| other.number >= run.number) {
+            return Err(Violation::NumberUsedTwice(id));
+        }
+        self.runs.insert(id, run);
+        Ok(())
+    }
+
+    /// Checks a green status. `has_name` says whether a run's job with some key counts for it.
+    pub fn check_green(
+        &mut self,
+        commit: &str,
+        name: &str,
+        has_name: impl Fn(RunId, &str) -> bool,
+    ) -> Result<(), Violation> {
+        let mut runs =
+            Vec::from_iter(self.runs.iter().filter(|(_, run)| run.start.commit == commit && !run.is_rebuild));
+        runs.sort_by_key(|(_, run)| run.number);
+        let mut last = BTreeMap::new();
+        for (id, RunModel { start, results, .. }) in &runs {
+            for (key, has_succeeded) in results.iter().filter(|(key, _)| has_name(**id, key)) {
+                let work = (&start.path, start.kind.as_str(), &start.git_ref, &start.request, key);
+                if last.insert(work, *has_succeeded) == Some(false) && *has_succeeded {
+                    self.seen.insert(MENDED);
+                }
+            }
+        }
+        let is_unmergeable = |git_ref: &String| {
+            runs.iter()
+                .rfind(|(_, run)| run.start.git_ref == *git_ref)
+                .is_some_and(|(_, run)| run.start.has_conflict)
+        };
+        if let Some((work, _)) =
+            last.iter().find(|(work, has_succeeded)| !**has_succeeded || is_unmergeable(work.2))
+        {
+            return Err(Violation::FalseGreen(format!("{name} of {commit} hides {work:?}")));
+        }
+        self.seen.insert(GREEN);
+        Ok(())
+    }
+
+    pub fn approve(&mut self, job: JobId, by: TokenId) -> Result<(), Violation> {
+        let run = &self.runs[&job.run];
+        if self.prevents_self_review && (run.started_by == Some(by) || run.shells.contains(&by)) {
+            return Err(Violation::SelfReview(job));
+        }
+        self.approved.insert(job);
+        Ok(())
+    }
+
+    pub fn place(&mut self, attempt: AttemptId, node: NodeId, deploys: bool) -> Result<(), Violation> {
+        let job = attempt.job;
+        if self.approved.contains(&job) {
+            self.seen.insert(APPROVED);
+        } else if self.asked.contains(&job) || deploys && self.needs_approval {
+            return Err(Violation::Unapproved(job));
+        }
+        let start = &self.runs[&job.run].start;
+        if self.machines[&node] < start.needs {
+            return Err(Violation::UntrustedMachine(job));
+        }
+        if !start.is_reviewed {
+            self.tainted.insert(attempt);
+        }
+        Ok(())
+    }
+
+    pub fn hand_over(&mut self, from: AttemptId, to: AttemptId) {
+        if self.tainted.contains(&from) {
+            self.tainted.insert(to);
+            self.sources.insert(to, from);
+        }
+    }
+
+    /// Checks an attempt whose artifacts `troupe verify --ref main` accepts.
+    pub fn check_verified(&mut self, attempt: AttemptId) -> Result<(), Violation> {
+        if self.tainted.contains(&attempt) {
+            let start = |attempt: &AttemptId| &self.runs[&attempt.job.run].start;
+            let source = self.sources.get(&attempt).map(start);
+            return Err(Violation::FalseMain(format!(
+                "{attempt} of {:?}, with files of {source:?}",
+                start(&attempt)
+            )));
+        }
+        self.seen.insert(VERIFIED);
+        Ok(())
+    }
+
+    /// Checks a cache that an attempt would restore by itself.
+    pub fn check_restorable(&mut self, attempt: AttemptId, key: &str) -> Result<(), Violation> {
+        if !self.runs[&attempt.job.run].start.is_reviewed {
+            return Ok(());
+        }
+        if self.caches[key] {
+            return Err(Violation::ForeignCache(attempt));
+        }
+        self.seen.insert(RESTORED);
+        Ok(())
+    }
+}
