@@ -308,10 +308,9 @@ impl World {
         } else {
             // The run may be in the wrong state for a change, and another caller may have removed a setting.
             let is_too_late = match operation.method.as_str() {
+                // A service token cannot push, so it gets no shell in a job with secrets.
+                "post" if text.contains("is allowed secrets") => !is_person && right == "submit",
                 "post" if id == "writeToShell" => status == 404 && text.contains("no shell"),
-                "post" if id == "openShell" && text.contains("allowed secrets") => {
-                    !is_person && right == "submit"
-                }
                 "get" => status == 404 && text.contains("no successful run"),
                 "post" => status == 409 && !text.contains("token"),
                 "delete" => status == 404 && is_person,

@@ -59,7 +59,11 @@ fn what_is_demanded_of_requests_that_worked_is_found() {
     });
     assert_eq!(
         right,
-        ["gone: GET /v1/runs with a token to read", "gone: GET /v1/runs with a token to submit"]
+        [
+            "gone: GET /v1/runs with a token to dispatch",
+            "gone: GET /v1/runs with a token to read",
+            "gone: GET /v1/runs with a token to submit"
+        ]
     );
 }
 
