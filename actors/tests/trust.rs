@@ -167,6 +167,7 @@ impl History {
         }
         let name = self.pick(&["data", "protected-data", "troupe.protected-data", "troupe.tools-0-i"]);
         let scope = self.state.repos.get(&self.repo).unwrap().volume_scope(event);
+        let scope = domain::VolumeSet { scope, generation: 0 };
         let named =
             Volume::parse(&format!("{name}:/x"), Some(self.repo)).ok().map(|volume| volume.scoped_to(scope));
         let tools =

@@ -248,8 +248,8 @@ async fn connections_over_the_limit_per_address_are_closed_until_others_end() {
         config.http.header_timeout_ms = 60_000;
     })
     .await;
-    let first = node.connect().await;
-    let second = node.connect().await;
+    let first = held(&node).await;
+    let second = held(&node).await;
     // This one is not closed by a timeout, but because the first two use up the limit.
     let refused = node.raw("").await;
     assert_eq!(refused, "");
@@ -263,12 +263,35 @@ async fn connections_over_the_limit_per_address_are_closed_until_others_end() {
     node.stop().await;
 }
 
-/// A connection that the server has accepted and keeps open. A connection that was just closed may still be
+#[tokio::test(flavor = "multi_thread")]
+async fn slow_senders_make_room_for_others() {
+    let node = Alone::with(|config| {
+        config.http.max_connections = 3;
+        config.http.header_timeout_ms = 60_000;
+        config.http.body_timeout_ms = 600_000;
+    })
+    .await;
+    node.add_repo("demo").await;
+    let mut slow = Vec::new();
+    for begin in ["GET /hea", "POST /v1/hooks/demo HTTP/1.1\r\nHost: x\r\nContent-Length: 9\r\n\r\n{", ""] {
+        let mut stream = node.connect().await;
+        drop(stream.write_all(begin.as_bytes()).await);
+        slow.push(stream);
+    }
+    let ask = "GET /healthz HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n";
+    while !node.raw(ask).await.starts_with("HTTP/1.1 200") {}
+    assert!(slow[0].read_u8().await.is_err());
+    node.stop().await;
+}
+
+/// A connection on which the server keeps answering. A connection that was just closed may still be
 /// counted, so that new ones are refused for a moment.
 async fn held(node: &Alone) -> TcpStream {
+    let request =
+        format!("GET /v1/events HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer {}\r\n\r\n", node.token);
     loop {
         let mut stream = node.connect().await;
-        let asked = stream.write_all(b"GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n").await;
+        let asked = stream.write_all(request.as_bytes()).await;
         if asked.is_ok() && stream.read_u8().await.is_ok() {
             return stream;
         }

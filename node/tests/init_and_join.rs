@@ -278,6 +278,11 @@ jobs:
 async fn one_option_serves_https_to_the_command_line() {
     let mut machine = Machine::new(1);
     assert_has(&machine.run("init HERE --https=missing.pem").await.stderr, &["cannot find the file"]);
+    let (certificate, key) = transport::ca::self_signed("other.example").unwrap();
+    let other = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&other, certificate + &key).unwrap();
+    let refused = machine.run(&format!("init HERE --https={}", other.path().display())).await;
+    assert_has(&refused.stderr, &["has no certificate for"]);
     machine.start("init --https").await;
     let job = machine.run("submit --follow true").await;
     assert_eq!(job.code, 0, "{}", job.stderr);

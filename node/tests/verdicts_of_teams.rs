@@ -100,7 +100,25 @@ async fn repository_keeps_all_when_it_is_archived_or_changes_its_owner() {
     until_inactive("works/app", json!("moved")).await;
     look_at_forge(&world, &["works", "other"]).await;
     assert_eq!(node.put("/v1/connections/forge/repos/other/app", Value::Null).await.0, 200);
+    assert_eq!(node.get("/v1/policies").await.1["items"][0]["repos"], "other/app");
     assert_eq!(dispatch("other/app").await.0, 202);
     node.run_until(|run| run["number"] == 2 && run["jobs"][0]["state"] == "held").await;
+    world.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn group_that_takes_the_name_of_a_listed_one_lets_nobody_in() {
+    let world = Connected::to_gitlab(&["labs", "works"], 240).await;
+    world.member("ann", "labs", Role::Write).await;
+    world.forge.rename_organization("labs", "former");
+    world.forge.add_user("eve");
+    world.forge.set_member("labs", "eve", Some(Role::Admin));
+    world.forge.sign_in_as("eve");
+    let refusal = Browser::with_connection(&world.node, "forge").await.err().unwrap();
+    assert_has(&refusal, &["labs is not the group that had this name"]);
+
+    look_at_forge(&world, &["works"]).await;
+    look_at_forge(&world, &["works", "labs"]).await;
+    assert!(Browser::with_connection(&world.node, "forge").await.is_ok());
     world.node.stop().await;
 }

@@ -103,7 +103,15 @@ async fn environment_has_its_own_rules_and_secrets() {
     );
     assert!(browser.page(&own).await.contains("Approval by somebody else"));
     assert!(browser.page(&format!("{own}&form=environment")).await.contains("value=\"3630s\""));
-    browser.submit(&format!("{own}&form=environment"), "refs=main&wait=3630s").await;
+    let (change, typed) = (format!("{own}&form=environment"), "refs=main&wait=3630s");
+    let warned = browser.post(&change, &format!("{}&{typed}", browser.fields(&change).await)).await;
+    let warned = warned.text().await.unwrap();
+    assert!(
+        warned.contains("needs no approval for later jobs") && !warned.contains(api::KEEP_HEADER),
+        "{warned}"
+    );
+    let confirmed = browser.fields(&change).await.replace(api::KEEP_PROTECTIONS, "");
+    assert_eq!(browser.post(&change, &format!("{confirmed}&{typed}")).await.status(), 303);
     let environment = &stored(&node, "environments").await["items"][0];
     assert_eq!((&environment["approval"], &environment["wait_seconds"]), (&json!(false), &json!(3630)));
     assert_eq!(environment["refs"].as_array().unwrap().len(), 1);

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 use bytes::Bytes;
-use domain::{AttemptId, Fence, RepoId, Resources, VolumeScope};
+use domain::{AttemptId, Fence, RepoId, Resources, VolumeScope, VolumeSet};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use job_init::docker_wire::Service;
@@ -101,16 +101,22 @@ impl Volume {
         Self { name: Some((repo, name)), path: path.to_owned(), read_only: false }
     }
 
-    /// Renames the volume for `scope`: anonymous for a job, unchanged for branches, prefixed for protected refs.
+    /// Renames the volume for `set`: anonymous for a job, unchanged for the first generation of branches, otherwise
+    /// prefixed.
     #[must_use]
-    pub fn scoped_to(self, scope: VolumeScope) -> Self {
-        let name = self.name.and_then(|(repo, name)| match scope {
-            VolumeScope::Job => None,
+    pub fn scoped_to(self, set: VolumeSet) -> Self {
+        let prefix = match (set.scope, set.generation) {
+            (VolumeScope::Job, _) => None,
             // Branches get the plain names, because before release 0.3 every branch could write to those
             // volumes.
-            VolumeScope::Branches => Some((repo, name)),
-            VolumeScope::ProtectedRefs => Some((repo, format!("{RESERVED_VOLUME_PREFIX}protected-{name}"))),
-        });
+            (VolumeScope::Branches, 0) => Some(String::new()),
+            (VolumeScope::Branches, number) => Some(format!("{RESERVED_VOLUME_PREFIX}branches.{number}-")),
+            (VolumeScope::ProtectedRefs, 0) => Some(format!("{RESERVED_VOLUME_PREFIX}protected-")),
+            (VolumeScope::ProtectedRefs, number) => {
+                Some(format!("{RESERVED_VOLUME_PREFIX}protected.{number}-"))
+            }
+        };
+        let name = self.name.zip(prefix).map(|((repo, name), prefix)| (repo, prefix + &name));
         Self { name, ..self }
     }
 

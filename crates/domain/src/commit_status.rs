@@ -141,17 +141,21 @@ impl ClusterState {
 
     fn work_of<'a>(&self, run: &'a Run, job: Option<&'a str>) -> Work<'a> {
         let event = &*run.event;
-        let field = |name: &str| {
-            serde_json::from_str::<serde_json::Value>(&event.payload).unwrap_or_default()[name].to_string()
+        let field = |path: &str| {
+            let payload = serde_json::from_str::<serde_json::Value>(&event.payload).unwrap_or_default();
+            payload.pointer(path).map(ToString::to_string).unwrap_or_default()
         };
         let request = match event.kind {
-            EventKind::WorkflowDispatch => field("inputs"),
-            EventKind::RepositoryDispatch => field("action"),
-            EventKind::Schedule => field("schedule"),
-            // The title is the name of the workflow that the run follows.
+            EventKind::WorkflowDispatch => field("/inputs"),
+            EventKind::RepositoryDispatch => field("/action"),
+            EventKind::Schedule => field("/schedule"),
+            EventKind::Deployment | EventKind::DeploymentStatus => field("/deployment/environment"),
+            // The title is the name of the workflow that the run follows. Once that run is forgotten, its ref is unknown.
             EventKind::WorkflowRun => {
-                let cause = event.cause.and_then(|cause| self.runs.get(&cause));
-                format!("{} {}", event.title, cause.map_or("", |cause| &cause.event.git_ref))
+                let cause = event
+                    .cause
+                    .map(|id| self.runs.get(&id).map_or(id.to_string(), |run| run.event.git_ref.clone()));
+                format!("{} {}", event.title, cause.unwrap_or_default())
             }
             _ => String::new(),
         };
@@ -330,6 +334,13 @@ impl ClusterState {
     /// Returns the job's key, and then those of its groups.
     fn enclosing_keys(&self, id: JobId) -> impl Iterator<Item = &str> {
         self.job_and_enclosing_groups(id).filter_map(|id| Some(&*self.jobs.get(&id)?.key))
+    }
+
+    /// Returns the job of another run that has the same key, and so the same status.
+    #[must_use]
+    pub fn same_job_in(&self, run: RunId, job: JobId) -> Option<JobId> {
+        let key = &self.jobs.get(&job)?.key;
+        self.jobs_of(run).find(|(_, other)| other.key == *key).map(|(id, _)| id)
     }
 
     /// Counts the jobs of a run that were skipped because no node has their labels.

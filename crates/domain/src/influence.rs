@@ -22,7 +22,8 @@ pub struct Influence {
 pub enum InfluenceCause {
     /// `by` is as in [`crate::Shell`].
     Shell { token: TokenId, by: Arc<str> },
-    /// A checkout of the run's repository that is not on the run's ref. Holds the commit.
+    /// A checkout of the run's repository that is not on the run's ref. Holds the commit, or the name of the
+    /// fork that it comes from.
     Source(Arc<str>),
     /// An artifact of a run that built other code, or was less trusted. Holds that run's ref.
     OtherRun(Arc<str>),

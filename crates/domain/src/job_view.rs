@@ -55,6 +55,7 @@ macro_rules! job_view_tables {
             recorded_edition: RecordedEdition(() => $crate::Edition),
             prefix_variables: PrefixVariable((::std::sync::Arc<str>, ::std::sync::Arc<str>) => ::std::sync::Arc<str>),
             influences: Influences($crate::AttemptId => ::std::sync::Arc<[$crate::Influence]>),
+            volume_generations: VolumeGeneration(($crate::RepoId, $crate::NodeId, $crate::VolumeScope) => u32),
         }
     };
 }

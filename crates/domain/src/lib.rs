@@ -97,7 +97,7 @@ pub use stated::{CALLED_WORKFLOW, IDENTITY_PERMISSION};
 pub use table::Table;
 pub use time::TimeJump;
 pub use token_index::TokenIndex;
-pub use trust::{Resource, TrustLevel, TrustSettings, VerifiedFacts, VolumeScope, full_refs};
+pub use trust::{Resource, TrustLevel, TrustSettings, VerifiedFacts, full_refs};
 
 /// The log index at which a command is applied.
 pub type LogIndex = u64;

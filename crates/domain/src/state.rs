@@ -265,6 +265,12 @@ macro_rules! tables {
             disabled_workflows: DisabledWorkflow(($crate::RepoId, ::std::sync::Arc<str>) => ()) of Repo,
             /// Repositories that have left the organisations of their connection, each with that connection and the forge's id.
             moved_repos: MovedRepo($crate::RepoId => (::std::sync::Arc<str>, u64)) of Repo,
+            /// The named volumes of each attempt that shares some with other jobs.
+            mounted_volumes: MountedVolumes($crate::AttemptId => ::std::sync::Arc<$crate::MountedVolumes>) of Run,
+            /// How often a repository's named volumes on a node were abandoned, because a less trusted job could change them.
+            volume_generations: VolumeGeneration(($crate::RepoId, $crate::NodeId, $crate::VolumeScope) => u32) of Repo,
+            /// The forge's id behind each group that lets people sign in or has a role, by connection and name.
+            group_ids: ForgeGroup((::std::sync::Arc<str>, ::std::string::String) => u64) of Cluster,
         }
     };
 }

@@ -2,6 +2,7 @@
 //!
 //! No other module may base a decision on `Event::from_fork`.
 
+use crate::VolumeScope;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -340,15 +341,6 @@ impl TrustSettings {
         names(&self.submodules).map_err(|why| ("submodules", why))?;
         names(&self.action_users).map_err(|why| ("shares_actions_with", why))
     }
-}
-
-/// Which of a repository's named volumes a job gets.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum VolumeScope {
-    /// The volumes start empty and are removed when the job ends.
-    Job,
-    Branches,
-    ProtectedRefs,
 }
 
 impl Repo {

@@ -374,3 +374,15 @@ fn requirements_wait_for_the_second_release() {
     assert!(run(1, vec![needy]).for_release(Release::FIRST).error.unwrap().contains("release 0.2"));
     assert_eq!(run(1, vec![hinted]).for_release(Release::FIRST), run(1, vec![plain(0, 1)]));
 }
+
+#[test]
+fn entry_for_an_exact_name_ends_with_its_repository() {
+    let mut cluster = crate::support::Cluster::of_fourth_release();
+    let mut policy = domain::Policy::default();
+    policy
+        .repos
+        .insert("o/r".parse().expect("a name"), domain::Allowance { weight: Some(9), ..Default::default() });
+    cluster.done(domain::PutPolicy { policy: policy.into() });
+    cluster.done(domain::RemoveRepo { id: crate::support::REPO });
+    assert_eq!(*cluster.state.policy(), domain::Policy::default());
+}

@@ -220,3 +220,16 @@ fn reruns_and_rebuilds_of_an_older_fork_are_confined() {
         assert_confined(&mut cluster, &[job(2, 0)]);
     }
 }
+
+#[test]
+fn worker_that_somebody_has_removed_cannot_join_again_with_its_token() {
+    let mut cluster = Cluster::of_fourth_release();
+    cluster.done(crate::support::create_token(1, "admin"));
+    cluster.done(worker_token(9, "own", true));
+    cluster.done(join(2, 9));
+    let remove = domain::RemoveMember { node: NodeId(2), name: name(2) };
+    assert_eq!(cluster.apply_by(1, remove.into()), domain::Reply::Done);
+    assert_refused(&mut cluster, Join { name: name(2), ..join(3, 9) }, "somebody has removed");
+    cluster.done(worker_token(10, "own", true));
+    cluster.done(Join { name: name(2), ..join(3, 10) });
+}

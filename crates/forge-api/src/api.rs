@@ -1,5 +1,7 @@
 //! A forge's API with one token: its account, and the repositories that it sees.
 
+use std::collections::BTreeMap;
+
 use domain::Right;
 use forge::{Delivery, Forge};
 use serde::Deserialize;
@@ -68,14 +70,11 @@ impl ForgeApi<'_> {
         Ok(Account { id: user.id.to_string(), name })
     }
 
-    /// Returns the account's organizations, and its teams as `organization/team`, sorted and in lower case.
-    /// On GitLab these are the full paths of its groups. A GitHub App sees only where it is installed.
-    pub async fn organizations(&self) -> Result<Vec<String>, Error> {
-        let names = self.platform()?.organizations(self).await?;
-        let mut names: Vec<String> = names.iter().map(|name| name.to_ascii_lowercase()).collect();
-        names.sort();
-        names.dedup();
-        Ok(names)
+    /// Returns the account's organizations, and its teams as `organization/team`, in lower case. Each has the id of the
+    /// organization. On GitLab these are the full paths and ids of its groups. A GitHub App sees only where it is installed.
+    pub async fn organizations(&self) -> Result<BTreeMap<String, u64>, Error> {
+        let all = self.platform()?.organizations(self).await?;
+        Ok(all.into_iter().map(|(name, id)| (name.to_ascii_lowercase(), id)).collect())
     }
 
     /// Returns the repositories where the account has a role that lets it read the code. On GitHub, the token

@@ -93,7 +93,7 @@ impl Platform for GitLab {
         Some(hook)
     }
 
-    fn organizations<'a>(&self, api: &'a ForgeApi<'a>) -> ApiFuture<'a, Vec<String>> {
+    fn organizations<'a>(&self, api: &'a ForgeApi<'a>) -> ApiFuture<'a, Vec<(String, u64)>> {
         Box::pin(groups(api))
     }
 
@@ -137,6 +137,7 @@ struct Id {
 
 #[derive(Deserialize)]
 struct Group {
+    id: u64,
     full_path: String,
 }
 
@@ -156,11 +157,11 @@ impl Project {
     }
 }
 
-async fn groups(api: &ForgeApi<'_>) -> Result<Vec<String>, Error> {
+async fn groups(api: &ForgeApi<'_>) -> Result<Vec<(String, u64)>, Error> {
     // Without a level, an administrator would get all groups, and others the parents of their own.
     let path = format!("/groups?min_access_level={GUEST}&{ORDER}");
     let groups: Vec<Group> = api.pages("list the account's groups", &path).all().await?;
-    Ok(groups.into_iter().map(|group| group.full_path).collect())
+    Ok(groups.into_iter().map(|group| (group.full_path, group.id)).collect())
 }
 
 async fn own_projects(api: &ForgeApi<'_>, purpose: &str) -> Result<Vec<ForgeRepo>, Error> {

@@ -47,7 +47,7 @@ pub(crate) trait Platform: Sync {
     /// Returns the body that creates a repository's webhook. None if an App's webhook serves all repositories.
     fn new_webhook(&self, url: &str, secret: &str) -> Option<Value>;
 
-    fn organizations<'a>(&self, api: &'a ForgeApi<'a>) -> ApiFuture<'a, Vec<String>>;
+    fn organizations<'a>(&self, api: &'a ForgeApi<'a>) -> ApiFuture<'a, Vec<(String, u64)>>;
 
     fn own_repos<'a>(&self, api: &'a ForgeApi<'a>, purpose: &'a str) -> ApiFuture<'a, Vec<ForgeRepo>>;
 

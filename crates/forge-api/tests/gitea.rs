@@ -45,10 +45,15 @@ async fn list_without_links_is_read_up_to_its_count() -> Result {
     let api = ForgeApi { client: &client, forge: Forge::Forgejo, api_url: &server.url(), token: "t" };
     for (page, name) in [(1, "Acme"), (2, "b")] {
         let request = format!("GET /user/orgs?limit=100&page={page}");
-        server.set(&request, 200, &[("x-total-count", "2")], &json!([{ "name": name }]));
+        server.set(&request, 200, &[("x-total-count", "2")], &json!([{ "id": page, "name": name }]));
     }
-    server.set("GET /user/teams", 200, &[], &json!([{ "name": "Devs", "organization": { "name": "Acme" } }]));
-    assert_eq!(api.organizations().await?, ["acme", "acme/devs", "b"]);
+    server.set(
+        "GET /user/teams",
+        200,
+        &[],
+        &json!([{ "name": "Devs", "organization": { "id": 1, "name": "Acme" } }]),
+    );
+    assert_eq!(Vec::from_iter(api.organizations().await?.into_keys()), ["acme", "acme/devs", "b"]);
     Ok(())
 }
 

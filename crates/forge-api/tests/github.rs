@@ -33,7 +33,7 @@ async fn user_has_roles_and_teams_where_the_app_is_installed() -> Result {
     let token = mock.read_only_token("ann");
     let api = ForgeApi { client: &client, forge: Forge::GitHub, api_url: &mock.api_url(), token: &token };
 
-    assert_eq!(api.organizations().await?, ["acme", "acme/devs"]);
+    assert_eq!(Vec::from_iter(api.organizations().await?.into_keys()), ["acme", "acme/devs"]);
     let repos = api.own_repos().await?;
     let expected =
         [("Acme/app", Some(Right::Submit)), ("Acme/lib", Some(Right::Read)), ("ann/own", Some(Right::Admin))];

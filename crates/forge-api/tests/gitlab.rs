@@ -24,7 +24,7 @@ async fn roles_are_inherited_and_guests_get_none() -> Result {
 
     let account = api.account().await?;
     assert_eq!((account.id, account.name), (id.to_string(), "ann".to_owned()));
-    assert_eq!(api.organizations().await?, ["acme", "acme/web", "acme/web/deep"]);
+    assert_eq!(Vec::from_iter(api.organizations().await?.into_keys()), ["acme", "acme/web", "acme/web/deep"]);
     let own =
         [(names[1], Some(Right::Submit)), (names[2], Some(Right::Admin)), (names[3], Some(Right::Read))];
     assert_eq!(rights(&api.own_repos().await?), own);

@@ -8,7 +8,8 @@ use std::time::Duration;
 use clock::now;
 use domain::limits::MAX_GROUPS;
 use domain::{
-    Digest, Fence, Person, PersonId, Profile, RenewPerson, ReplaceCredentials, Sealed, SignIn, TokenId,
+    BindGroups, Digest, Fence, Person, PersonId, Profile, Refusal, RenewPerson, ReplaceCredentials, Sealed,
+    SignIn, TokenId,
 };
 use forge_api::Error::{Rejected, Unavailable};
 use forge_api::ForgeRepo;
@@ -66,7 +67,15 @@ impl Server {
     ) -> Result<SignIn, Error> {
         let (identity, credentials) = self.provider().finish(challenge, query).await?;
         let subject: Arc<str> = identity.subject.as_str().into();
+        let taken = self.taken_group_names(&identity);
         let (profile, repos_version) = self.read_profile(identity, &credentials).await?;
+        if let Some(name) = taken.first().filter(|_| !self.settings.admits(&profile.groups)) {
+            let why = format!(
+                "{name} is not the group that had this name when it was added; if it is meant, an administrator must \
+                 remove it from the connection and its roles, and add it again"
+            );
+            return Err(Refusal::Invalid { field: "sign-in".to_owned(), why }.into());
+        }
         let person = person_id(&self.name, &self.settings.url, &subject);
         Ok(SignIn {
             person,
@@ -104,12 +113,26 @@ impl Server {
         self.connector.open_json(Purpose::Person(&self.name, &person.subject), &person.credentials)
     }
 
+    /// Returns those of a person's groups that have only taken the name of one that the cluster knows.
+    fn taken_group_names(&self, identity: &Identity) -> Vec<String> {
+        let state = self.connector.state();
+        let taken =
+            identity.group_ids.iter().filter(|(name, id)| state.is_other_group(&self.name, name, **id));
+        taken.map(|(name, _)| name.clone()).collect()
+    }
+
     async fn read_profile(
         &self,
         identity: Identity,
         credentials: &Credentials,
     ) -> Result<(Profile, Fence), Error> {
         let mut groups: Vec<_> = identity.groups.iter().map(|group| group.to_lowercase()).collect();
+        let bind = BindGroups { connection: Arc::clone(&self.name), ids: identity.group_ids.clone() };
+        if let Some(bind) = bind.only_new(&self.connector.state()) {
+            self.connector.commit(bind).await?;
+        }
+        let taken = self.taken_group_names(&identity);
+        groups.retain(|group| !taken.contains(group));
         // Listed groups come first, so that they are kept if there are too many.
         groups.sort_by_cached_key(|group| (!self.settings.groups.contains(group), group.clone()));
         groups.dedup();

@@ -98,8 +98,11 @@ impl<'a> Signer<'a> {
         }
         let Some(mut predicate) = describe::predicate(state, origin) else { return Ok(Some(counts)) };
         let nodes = [&predicate, rebuilt].map(|one| one.build_definition.internal_parameters.node.clone());
+        // A worker chooses its name, and gets a new id when it joins again.
+        let [own_node, other_node] = [id, origin].map(|id| state.attempts.get(&id).map(|one| one.node));
+        let is_other_node = nodes[0] != nodes[1] && own_node != other_node;
         // A rebuild that was less trusted could have copied the files.
-        if nodes[0] != nodes[1] && state.attempt_trust(id) >= state.attempt_trust(origin) {
+        if is_other_node && state.attempt_trust(id) >= state.attempt_trust(origin) {
             let reproduction = Reproduction { result: REPRODUCED.to_owned(), nodes, rebuild: id.to_string() };
             predicate.build_definition.internal_parameters.reproduction = Some(reproduction);
             for artifact in reproduced {

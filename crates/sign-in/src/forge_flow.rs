@@ -55,7 +55,8 @@ impl<'a> ForgeFlow<'a> {
         let api = ForgeApi { client, forge: self.forge, api_url, token: access_token };
         let account = api.account().await?;
         let name = clean_name(&account.name).unwrap_or_else(|| account.id.clone());
-        Ok(Identity { subject: account.id, name, groups: api.organizations().await? })
+        let group_ids = api.organizations().await?;
+        Ok(Identity { subject: account.id, name, groups: group_ids.keys().cloned().collect(), group_ids })
     }
 
     fn token_endpoint(&self) -> TokenEndpoint<'_> {

@@ -14,6 +14,8 @@ mod id_token;
 mod oidc_flow;
 mod token_endpoint;
 
+use std::collections::BTreeMap;
+
 use forge::Forge;
 use forge_api::{Error, ForgeClient};
 
@@ -52,6 +54,8 @@ pub struct Identity {
     /// For display only: at some providers people choose it freely, and two may have the same.
     pub name: String,
     pub groups: Vec<String>,
+    /// A forge's id for each of the groups. An identity provider names none.
+    pub group_ids: BTreeMap<String, u64>,
 }
 
 enum Flow<'a> {

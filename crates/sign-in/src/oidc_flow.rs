@@ -93,7 +93,10 @@ impl OidcFlow<'_> {
             groups: is_only_in_token.then(|| groups.clone()),
             received_at_seconds: now_seconds(),
         };
-        Ok((Identity { subject, name, groups }, Credentials { id_token: Some(summary), ..credentials }))
+        Ok((
+            Identity { subject, name, groups, group_ids: Default::default() },
+            Credentials { id_token: Some(summary), ..credentials },
+        ))
     }
 
     pub(crate) async fn refresh(
@@ -151,7 +154,7 @@ impl OidcFlow<'_> {
             _ => return Ok(None),
         };
         let name = userinfo.and_then(|userinfo| userinfo.username()).unwrap_or_else(|| last.name.clone());
-        Ok(Some(Identity { subject: subject.to_owned(), name, groups }))
+        Ok(Some(Identity { subject: subject.to_owned(), name, groups, group_ids: Default::default() }))
     }
 
     /// Returns None if the provider has no such endpoint.

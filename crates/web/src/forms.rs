@@ -1,6 +1,6 @@
 //! The parts of forms: fields, dialogs, the pages that show their results, and the filters of lists.
 
-use api::Problem;
+use api::{Code, Problem};
 use maud::{Markup, html};
 use warp::reply::Response;
 
@@ -25,6 +25,12 @@ impl<'a> Fields<'a> {
 
     pub(super) fn is_refused(self) -> bool {
         self.0.is_some()
+    }
+
+    /// Makes the API refuse the form once if it lifts a protection. The form is then shown again, and says which.
+    pub(super) fn keep_protections(self) -> Markup {
+        let has_warned = self.0.is_some_and(|(_, problem)| problem.code == Code::LiftsProtection);
+        html! { @if !has_warned { input type="hidden" name=(api::KEEP_HEADER) value=(api::KEEP_PROTECTIONS); } }
     }
 
     pub(super) fn value(self, name: &str, stored: &'a str) -> &'a str {
@@ -96,7 +102,13 @@ impl FormPage<'_> {
         let body = html! {
             form.card.dialog method="post" {
                 h1 { (self.title) }
-                @if let Some((_, problem)) = fields.0 { p.notice.failed role="alert" { (problem.detail) } }
+                @if let Some((_, problem)) = fields.0 {
+                    @if problem.code == Code::LiftsProtection {
+                        p.notice.held role="alert" { "This lifts a protection: " (problem.detail) ". Save again to confirm." }
+                    } @else {
+                        p.notice.failed role="alert" { (problem.detail) }
+                    }
+                }
                 (self.body) (visit.hidden_fields())
                 div.actions {
                     @match self.submit {

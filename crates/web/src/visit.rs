@@ -237,6 +237,9 @@ impl Visit {
         if !form.get("key").is_empty() {
             headers.insert("idempotency-key", parse("key", form.get("key"))?);
         }
+        if form.get(api::KEEP_HEADER) == api::KEEP_PROTECTIONS {
+            headers.insert(api::KEEP_HEADER, HeaderValue::from_static(api::KEEP_PROTECTIONS));
+        }
         let (method, target) = (O::DECLARATION.method.clone(), operation.path_and_query());
         let body = serde_json::to_vec(body).map_err(Problem::internal)?;
         parse_answer(self.call(method, &target, headers, body.into()).await?).await

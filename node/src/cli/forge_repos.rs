@@ -1,5 +1,6 @@
 //! `troupe repo available`, `enable` and `disable`: manage the repositories of a connected forge.
 
+use super::client::Reply;
 use domain::RepoName;
 
 use super::failure::EXIT_REFUSED;
@@ -53,25 +54,29 @@ pub async fn enable(
     for name in names {
         // An error shows again when the forge is asked.
         let known = client.get(&GetRepo { repo: name.to_string() }).await.ok();
-        if known.is_some_and(|repo| repo.connection.is_none() && repo.inactive.as_deref() == Some("disabled"))
-        {
-            let answer = client
-                .call_with(
-                    &SwitchRepo { repo: name.to_string() },
-                    &RepoSwitch { enabled: true, workflow: None },
-                )
-                .await?;
-            output::print_result(&answer, &format!("repository {name} is enabled"), json)?;
-            by_hand.push(name);
-        }
+        by_hand.push(
+            known.is_some_and(|repo| {
+                repo.connection.is_none() && repo.inactive.as_deref() == Some("disabled")
+            }),
+        );
     }
-    if by_hand.len() == names.len() {
-        return Ok(0);
-    }
-    let connection = connection.resolve(client).await?;
+    let connection = if by_hand.contains(&false) { connection.resolve(client).await? } else { String::new() };
     let (mut answers, mut exit_code) = (Vec::new(), None);
-    for name in names.iter().filter(|name| !by_hand.contains(name)) {
-        match client.call(&EnableRepo { connection: connection.clone(), repo: name.to_string() }).await {
+    for (name, is_by_hand) in names.iter().zip(by_hand) {
+        let repo = name.to_string();
+        let enabled = if is_by_hand {
+            let switched =
+                client.call_with(&SwitchRepo { repo }, &RepoSwitch { enabled: true, workflow: None }).await;
+            switched.map(|_| {
+                Reply::new(
+                    serde_json::json!({ "name": name, "existed": true, "warnings": [] }),
+                    client.addr(),
+                )
+            })
+        } else {
+            client.call(&EnableRepo { connection: connection.clone(), repo }).await
+        };
+        match enabled {
             Ok(answer) => {
                 let RepoEnabled { name, warnings, .. } = answer.parse()?;
                 if !json {

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt;
 use futures::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
@@ -34,7 +35,10 @@ pub fn serve_links(
         (Arc::new(ConnectionCounts::new(limits)), Duration::from_millis(limits.header_timeout_ms));
     Box::new(move |Link { stream, remote, .. }| match open.try_reserve(remote.ip()) {
         Some(slot) => {
-            Box::pin(protocols::serve(stream, remote, slot, routes.clone(), timeout, shutdown.child_token()))
+            let evicted = slot.client.evicted.clone();
+            let served =
+                protocols::serve(stream, remote, slot, routes.clone(), timeout, shutdown.child_token());
+            Box::pin(evicted.run_until_cancelled_owned(served).map(drop))
         }
         None => Box::pin(async { metrics::counter!(crate::telemetry::HTTP_REFUSED).increment(1) }),
     })
@@ -60,6 +64,7 @@ pub async fn serve(
         match accepted {
             Ok((stream, remote)) => match open.try_reserve(remote.ip()) {
                 Some(slot) => {
+                    let evicted = slot.client.evicted.clone();
                     let connection = Connection {
                         remote,
                         timeout,
@@ -68,7 +73,9 @@ pub async fn serve(
                         shutdown: shutdown.child_token(),
                         slot,
                     };
-                    tasks.spawn(connection.run(stream, certificate.clone()));
+                    tasks.spawn(
+                        evicted.run_until_cancelled_owned(connection.run(stream, certificate.clone())),
+                    );
                 }
                 None => {
                     metrics::counter!(crate::telemetry::HTTP_REFUSED).increment(1);
@@ -118,6 +125,8 @@ impl Connection {
                 protocols::serve(stream, self.remote, self.slot, routes, self.timeout, self.shutdown).await
             }
             Destination::Peer(forwarder) => {
+                // Only the peer sees the requests, and can tell a slow client from a long answer.
+                let _answering = self.slot.client.begin_answer();
                 if let Some(Err(error)) =
                     self.shutdown.run_until_cancelled(Box::pin(forwarder.serve(stream, self.timeout))).await
                 {

@@ -2,7 +2,7 @@
 
 use std::io;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 
 use bytes::Buf;
@@ -13,11 +13,33 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::activity::OpenRequest;
+use super::slots::{Answering, Client};
 
 /// The largest body that any configuration accepts.
 const MAX_DISCARDED_BYTES: usize = 64 << 20;
 
+/// One request with its answer. From the moment that the request has arrived whole, its connection is not slow.
+pub(super) struct Exchange {
+    client: Arc<Client>,
+    answering: OnceLock<Answering>,
+}
+
+impl Exchange {
+    pub(super) fn begin(client: &Arc<Client>, body: &Incoming) -> Arc<Self> {
+        let exchange = Self { client: Arc::clone(client), answering: OnceLock::new() };
+        if body.is_end_stream() {
+            exchange.complete_request();
+        }
+        Arc::new(exchange)
+    }
+
+    fn complete_request(&self) {
+        self.answering.get_or_init(|| self.client.begin_answer());
+    }
+}
+
 pub(super) struct RequestBody {
+    exchange: Arc<Exchange>,
     /// None only during `drop`.
     body: Option<Incoming>,
     /// Only for HTTP/2.
@@ -31,13 +53,13 @@ pub(super) struct UnreadBody {
 }
 
 impl RequestBody {
-    pub(super) fn http1(body: Incoming) -> Self {
-        Self { body: Some(body), unread: None }
+    pub(super) fn http1(body: Incoming, exchange: Arc<Exchange>) -> Self {
+        Self { exchange, body: Some(body), unread: None }
     }
 
-    pub(super) fn http2(body: Incoming, deadline: Instant) -> (Self, UnreadBody) {
+    pub(super) fn http2(body: Incoming, exchange: Arc<Exchange>, deadline: Instant) -> (Self, UnreadBody) {
         let (sender, receiver) = oneshot::channel();
-        (Self { body: Some(body), unread: Some(sender) }, UnreadBody { body: receiver, deadline })
+        (Self { exchange, body: Some(body), unread: Some(sender) }, UnreadBody { body: receiver, deadline })
     }
 }
 
@@ -83,6 +105,10 @@ impl Body for RequestBody {
         Poll::Ready(match ready!(Pin::new(&mut *body).poll_frame(context)) {
             // hyper reports a reset without an error code as the end, so half a body would pass for a whole one.
             None if is_http2 && !body.is_end_stream() => Some(Err(io::ErrorKind::UnexpectedEof.into())),
+            None => {
+                self.exchange.complete_request();
+                None
+            }
             frame => frame.map(|frame| frame.map_err(io::Error::other)),
         })
     }
@@ -90,8 +116,15 @@ impl Body for RequestBody {
 
 /// Keeps its request open until the last byte is sent.
 pub(super) struct ResponseBody<B> {
-    pub(super) body: B,
-    pub(super) request: Option<Arc<OpenRequest>>,
+    body: B,
+    request: Option<Arc<OpenRequest>>,
+    exchange: Arc<Exchange>,
+}
+
+impl<B> ResponseBody<B> {
+    pub(super) fn new(body: B, request: Option<Arc<OpenRequest>>, exchange: Arc<Exchange>) -> Self {
+        Self { body, request, exchange }
+    }
 }
 
 impl<B: Body<Data = Bytes> + Unpin> Body for ResponseBody<B> {
@@ -103,7 +136,13 @@ impl<B: Body<Data = Bytes> + Unpin> Body for ResponseBody<B> {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Chunk>, B::Error>>> {
         let frame = Pin::new(&mut self.body).poll_frame(context);
-        frame.map_ok(|frame| frame.map_data(|bytes| Chunk { bytes, _request: self.request.clone() }))
+        frame.map_ok(|frame| {
+            frame.map_data(|bytes| Chunk {
+                bytes,
+                _request: self.request.clone(),
+                _exchange: Arc::clone(&self.exchange),
+            })
+        })
     }
 
     fn is_end_stream(&self) -> bool {
@@ -119,6 +158,7 @@ impl<B: Body<Data = Bytes> + Unpin> Body for ResponseBody<B> {
 pub(super) struct Chunk {
     bytes: Bytes,
     _request: Option<Arc<OpenRequest>>,
+    _exchange: Arc<Exchange>,
 }
 
 impl Buf for Chunk {

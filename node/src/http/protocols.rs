@@ -22,7 +22,7 @@ use warp::reply::Response;
 
 use super::Routes;
 use super::activity::Activity;
-use super::bodies::{RequestBody, ResponseBody};
+use super::bodies::{Exchange, RequestBody, ResponseBody};
 use super::slots::ConnectionSlot;
 
 /// Limits the headers of a request, and what is buffered of its response.
@@ -44,6 +44,7 @@ pub(super) async fn serve(
     timeout: Duration,
     shutdown: CancellationToken,
 ) {
+    let client = Arc::clone(&slot.client);
     let (activity, handlers) = (Arc::new(Activity::new(slot)), Handlers::default());
     let mut builder = auto::Builder::new(handlers.clone());
     builder.http1().timer(TokioTimer::new()).header_read_timeout(timeout).max_buf_size(BUFFER_BYTES);
@@ -57,19 +58,23 @@ pub(super) async fn serve(
         .max_send_buf_size(BUFFER_BYTES);
     let (service, requests) = (routes.service(remote), activity.clone());
     let service = hyper::service::service_fn(move |mut request: Request<Incoming>| {
+        let exchange = Exchange::begin(&client, request.body());
         if request.version() != Version::HTTP_2 {
             // From here on, hyper's timeout for headers applies.
             requests.disable_idle_timeout();
-            let response = service.clone().call(request.map(RequestBody::http1));
+            let response =
+                service.clone().call(request.map(|body| RequestBody::http1(body, Arc::clone(&exchange))));
             return Either::Left(
-                response
-                    .map_ok(|response: Response| response.map(|body| ResponseBody { body, request: None })),
+                response.map_ok(|response: Response| {
+                    response.map(|body| ResponseBody::new(body, None, exchange))
+                }),
             );
         }
         set_host(&mut request);
         let (is_head, open) = (request.method() == Method::HEAD, requests.try_open_request().map(Arc::new));
         let (head, body) = request.into_parts();
-        let (body, unread) = RequestBody::http2(body, Instant::now() + routes.api.http.body_timeout());
+        let (body, unread) =
+            RequestBody::http2(body, Arc::clone(&exchange), Instant::now() + routes.api.http.body_timeout());
         let response = match open {
             Some(_) => service.clone().call(Request::from_parts(head, body)).boxed(),
             None => std::future::ready(Ok(routes.refuse_over_limit(&head.headers))).boxed(),
@@ -78,7 +83,7 @@ pub(super) async fn serve(
             let response: Response = response.await?;
             unread.discard().await;
             let response = if is_head { without_body(response) } else { response };
-            Ok::<_, Infallible>(response.map(|body| ResponseBody { body, request: open }))
+            Ok::<_, Infallible>(response.map(|body| ResponseBody::new(body, open, exchange)))
         })
     });
     let mut connection = Box::pin(builder.serve_connection(TokioIo::new(stream), service).into_owned());

@@ -751,6 +751,17 @@ fn commands_of_verdicts() -> Vec<Command> {
             influences: vec![influence],
         }
         .into(),
+        domain::MountVolumes {
+            attempt: ATTEMPT,
+            fence: Fence(9),
+            node: NodeId(1),
+            volumes: Arc::new(domain::MountedVolumes {
+                set: domain::VolumeSet { scope: domain::VolumeScope::ProtectedRefs, generation: 2 },
+                names: vec!["data".to_owned()],
+            }),
+        }
+        .into(),
+        domain::BindGroups { connection: "forge".into(), ids: [("acme".to_owned(), 7)].into() }.into(),
         domain::SwitchRepo { repo: RepoId(1), is_enabled: false }.into(),
         domain::SwitchWorkflow { repo: RepoId(1), path: "ci.yml".into(), is_enabled: false }.into(),
     ]

@@ -1,6 +1,6 @@
 //! Says for each command whether the histories have it.
 
-pub const PLAYED: [&str; 33] = [
+pub const PLAYED: [&str; 38] = [
     "AcceptDelivery",
     "AcceptTrial",
     "AddInfluences",
@@ -9,11 +9,14 @@ pub const PLAYED: [&str; 33] = [
     "AssignExpansion",
     "CancelRun",
     "CreateToken",
+    "DecideJob",
     "DisableRepo",
     "EnableRepo",
     "EnterJob",
     "ExpandDelivery",
+    "ForgetRuns",
     "JobStatusSent",
+    "MountVolumes",
     "NoticeSent",
     "PauseRun",
     "Place",
@@ -23,6 +26,7 @@ pub const PLAYED: [&str; 33] = [
     "PutEnvironment",
     "PutPolicy",
     "PutPool",
+    "PutRepo",
     "RaiseRelease",
     "RebuildJob",
     "RegisterNode",
@@ -33,10 +37,11 @@ pub const PLAYED: [&str; 33] = [
     "ReviewJob",
     "StartRerun",
     "SwitchRepo",
+    "SwitchWorkflow",
     "UpdateLinkedRepo",
 ];
 
-pub const NOT_PLAYED: [&[&str]; 6] = [
+pub const NOT_PLAYED: [&[&str]; 5] = [
     // Released forms, which only translate themselves to a command of today.
     &[
         "Rerun",
@@ -58,15 +63,12 @@ pub const NOT_PLAYED: [&[&str]; 6] = [
         "PutPrefixVariable",
         "RemovePrefixVariable",
     ],
-    // It only keeps runs from being made.
-    &["SwitchWorkflow"],
-    // They end, repeat or decide a job as `Report` and `ExpandDelivery` do, or make a delivery as `AcceptDelivery` does.
+    // They end or repeat a job as `Report` does, or make a delivery as `AcceptDelivery` does.
     &[
         "FinishAttempt",
         "FreeSlot",
         "Unplace",
         "LoseNode",
-        "DecideJob",
         "ExpireJobs",
         "EndBackoff",
         "Tick",
@@ -80,9 +82,7 @@ pub const NOT_PLAYED: [&[&str]; 6] = [
     ],
     // They remove what a verdict is about, or change who may ask for a command.
     &[
-        "PutRepo",
         "RemoveRepo",
-        "ForgetRuns",
         "SwitchEdition",
         "RevokeToken",
         "CreateLocalToken",
@@ -91,6 +91,7 @@ pub const NOT_PLAYED: [&[&str]; 6] = [
         "PutRole",
         "RemoveRole",
         "SignIn",
+        "BindGroups",
         "RenewPerson",
         "ReplaceCredentials",
         "RemovePerson",

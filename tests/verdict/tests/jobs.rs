@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use domain::{
-    AddInfluences, ApproveRun, AttemptDetails, AttemptId, AttemptReport, Blob, CancelRun, EnterJob,
-    Influence, InfluenceCause, Job, JobId, JobState, Outcome, Pack, PauseRun, Place, Placement, Progress,
-    PutArtifact, PutCache, ResumeRun, ReviewJob, Sender, ShellId, ShellProgram, Timestamp, TrustLevel,
+    AddInfluences, ApproveRun, AttemptDetails, AttemptId, AttemptReport, Blob, CancelRun, DecideJob,
+    EnterJob, Influence, InfluenceCause, Job, JobId, JobState, MountVolumes, MountedVolumes, Outcome, Pack,
+    PauseRun, Place, Placement, Progress, PutArtifact, PutCache, ResumeRun, ReviewJob, Sender, ShellId,
+    ShellProgram, SpecBytes, Timestamp, TrustLevel, Verdict, VolumeScope,
 };
 use storage::caches::CacheAccess;
 
@@ -15,7 +16,12 @@ use crate::world::{ADMIN, NODES, REPO, World};
 impl World {
     pub fn advance_job(&mut self) -> Result<(), Violation> {
         let state = self.state.clone();
-        let can_move = |job: &Job| matches!(job.state, JobState::Held | JobState::Queued | JobState::Running);
+        self.model
+            .mounts
+            .retain(|attempt, _| state.jobs.get(&attempt.job).is_some_and(|job| job.outcome().is_none()));
+        let can_move = |job: &Job| {
+            matches!(job.state, JobState::Deciding | JobState::Held | JobState::Queued | JobState::Running)
+        };
         let Some((&id, job)) = self.pick(state.jobs.iter().filter(|(_, job)| can_move(job))) else {
             return self.start_run();
         };
@@ -24,11 +30,33 @@ impl World {
             (JobState::Queued, 1) => {
                 _ = self.apply(Some(ADMIN), PauseRun { run: id.run, sender: "somebody".to_owned() })
             }
+            (JobState::Deciding, _) => self.decide(id, job),
             (JobState::Held, _) => self.release(id)?,
             (JobState::Queued, _) => self.place(id, job)?,
             _ => self.run_to_end(job.attempt_id(id), job)?,
         }
         self.send_statuses()
+    }
+
+    /// Does what the leader does with a job whose definition needs the results of others.
+    fn decide(&mut self, id: JobId, job: &Job) {
+        let is_due = job.needs.iter().all(|index| {
+            self.state.jobs.get(&JobId { run: id.run, index: *index }).unwrap().outcome()
+                == Some(Outcome::Succeeded)
+        });
+        let verdict = match self.draw(6) {
+            _ if !is_due => Verdict::Skip,
+            0 => Verdict::Skip,
+            1 => {
+                self.model.runs.get_mut(&id.run).unwrap().results.insert(job.key.to_string(), false);
+                Verdict::Fail { reason: "invalid".to_owned() }
+            }
+            _ => Verdict::Become {
+                jobs: vec![self.job(&job.key, &[])],
+                specs: vec![SpecBytes(Arc::from([1]))],
+            },
+        };
+        self.must(DecideJob { job: id, verdict });
     }
 
     fn release(&mut self, job: JobId) -> Result<(), Violation> {
@@ -52,6 +80,13 @@ impl World {
             self.model.place(attempt, node, job.environment.is_some())?;
             let fence = self.state.jobs.get(&id).unwrap().fence;
             self.must(AttemptReport { attempt, fence, node, what: Progress::Started { at: Timestamp(1) } });
+            let set = self.state.volumes_for(attempt, node);
+            if set.scope != VolumeScope::Job && self.one_in(2) {
+                let volumes = Arc::new(MountedVolumes { set, names: vec!["data".to_owned()] });
+                self.must(MountVolumes { attempt, fence, node, volumes });
+                self.model.mounts.insert(attempt, (node, set));
+                self.model.use_volumes();
+            }
         }
         Ok(())
     }
@@ -63,7 +98,7 @@ impl World {
             self.model.check_restorable(attempt, &entry.key)?;
         }
         match self.draw(8) {
-            0 => self.open_shell(attempt),
+            0 => self.open_shell(attempt)?,
             1 => {
                 let influence = Influence {
                     cause: InfluenceCause::Source("refs/heads/other".into()),
@@ -75,6 +110,7 @@ impl World {
             2..=4 => self.download(attempt, job),
             _ => {}
         }
+        self.model.use_volumes();
         let name = attempt.to_string();
         let mut blob = Blob { digest: [0; 32], size: 1 };
         blob.digest[..16].copy_from_slice(&self.new_id().to_be_bytes());
@@ -102,16 +138,22 @@ impl World {
         self.finish(attempt, job)?;
         let verifies =
             event.ref_and_commit().0 == MAIN && provenance::describe::doubt(&self.state, attempt).is_none();
-        if verifies { self.model.check_verified(attempt) } else { Ok(()) }
+        let checked = if verifies { self.model.check_verified(attempt) } else { Ok(()) };
+        self.model.mounts.remove(&attempt);
+        checked
     }
 
-    fn open_shell(&mut self, attempt: AttemptId) {
+    fn open_shell(&mut self, attempt: AttemptId) -> Result<(), Violation> {
         let by = if self.one_in(4) { ADMIN } else { self.developer() };
         let id = ShellId(self.new_id());
         if self.apply(Some(by), EnterJob { id, attempt, program: ShellProgram::default() }) {
             self.model.tainted.insert(attempt);
             self.model.runs.get_mut(&attempt.job.run).unwrap().shells.insert(by);
+            if self.model.forbids_shells {
+                return Err(Violation::ForbiddenShell(attempt));
+            }
         }
+        Ok(())
     }
 
     fn download(&mut self, attempt: AttemptId, job: &Job) {

@@ -2,16 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use domain::{AttemptId, EventKind, JobId, NodeId, RunId, TokenId, TrustLevel};
+use domain::{AttemptId, EventKind, JobId, NodeId, RunId, TokenId, TrustLevel, VolumeSet};
 
 pub const MAIN: &str = "refs/heads/main";
 
 /// What must also happen in some history.
-pub const GOOD_CASES: [&str; 5] = [GREEN, MENDED, APPROVED, VERIFIED, RESTORED];
+pub const GOOD_CASES: [&str; 6] = [GREEN, MENDED, APPROVED, VERIFIED, RESTORED, VOLUME];
 const GREEN: &str = "a status is green";
 const MENDED: &str = "the same work has replaced a failure";
 const APPROVED: &str = "an approved job starts";
 const VERIFIED: &str = "an artifact verifies as main";
+const VOLUME: &str = "an artifact of a job with a named volume verifies as main";
 const RESTORED: &str = "a job of main restores a cache";
 
 #[derive(Debug)]
@@ -25,6 +26,7 @@ pub enum Violation {
     ForeignCache(AttemptId),
     StartedWhileOff(RunId),
     NumberUsedTwice(RunId),
+    ForbiddenShell(AttemptId),
 }
 
 /// What a player has started. Reruns and rebuilds have that of their run.
@@ -55,12 +57,17 @@ pub struct RunModel {
     pub results: BTreeMap<String, bool>,
 }
 
+/// Decides the name that a volume has in a node's engine.
+pub type Volume = (NodeId, VolumeSet);
+
 #[derive(Debug, Default)]
 pub struct Model {
     pub runs: BTreeMap<RunId, RunModel>,
     pub needs_approval: bool,
     pub prevents_self_review: bool,
     pub is_off: bool,
+    pub disabled_workflow: Option<&'static str>,
+    pub forbids_shells: bool,
     /// Jobs that were seen waiting for a review, and those that have got an approval.
     pub asked: BTreeSet<JobId>,
     pub approved: BTreeSet<JobId>,
@@ -71,12 +78,15 @@ pub struct Model {
     sources: BTreeMap<AttemptId, AttemptId>,
     /// Whether the attempt that has saved each cache was tainted, by key.
     pub caches: BTreeMap<String, bool>,
+    /// The volume that each open attempt has mounted, and the volumes that a tainted attempt could write.
+    pub mounts: BTreeMap<AttemptId, Volume>,
+    tainted_volumes: Vec<Volume>,
     pub seen: BTreeSet<&'static str>,
 }
 
 impl Model {
     pub fn add_run(&mut self, id: RunId, run: RunModel) -> Result<(), Violation> {
-        if self.is_off {
+        if self.is_off || !run.is_rebuild && self.disabled_workflow == Some(&run.start.path) {
             return Err(Violation::StartedWhileOff(id));
         }
         if !run.is_rebuild && self.runs.values().any(|other| other.number >= run.number) {
@@ -152,6 +162,17 @@ impl Model {
         }
     }
 
+    /// Lets each open attempt write and read its volume.
+    pub fn use_volumes(&mut self) {
+        let of_tainted = self.mounts.iter().filter(|(attempt, _)| self.tainted.contains(attempt));
+        let new = Vec::from_iter(
+            of_tainted.map(|(_, volume)| *volume).filter(|one| !self.tainted_volumes.contains(one)),
+        );
+        self.tainted_volumes.extend(new);
+        let readers = self.mounts.iter().filter(|(_, volume)| self.tainted_volumes.contains(volume));
+        self.tainted.extend(readers.map(|(attempt, _)| *attempt));
+    }
+
     /// Checks an attempt whose artifacts `troupe verify --ref main` accepts.
     pub fn check_verified(&mut self, attempt: AttemptId) -> Result<(), Violation> {
         if self.tainted.contains(&attempt) {
@@ -163,6 +184,7 @@ impl Model {
             )));
         }
         self.seen.insert(VERIFIED);
+        self.seen.extend(self.mounts.contains_key(&attempt).then_some(VOLUME));
         Ok(())
     }
 

@@ -5,14 +5,16 @@ use std::sync::Arc;
 
 use domain::{
     AcceptDelivery, AcceptTrial, AssignExpansion, AttemptId, Condition, DeliveryId, DeliveryState, Event,
-    EventKind, ExpandDelivery, Labels, Merge, NewJob, NewRun, RebuildJob, RerunOptions, RerunScope, RunId,
-    SpecBytes, StartRerun, TokenId, Trial, Triggers, TrustLevel, VerifiedFacts, WorkflowRunTrigger,
+    EventKind, ExpandDelivery, ForgetRuns, JobForm, Labels, Merge, NewJob, NewRun, RebuildJob, RerunOptions,
+    RerunScope, RunId, SpecBytes, StartRerun, TokenId, Trial, Triggers, TrustLevel, VerifiedFacts,
+    WorkflowRunTrigger,
 };
 
 use crate::model::{MAIN, RunModel, Start, Violation};
 use crate::settings::ENVIRONMENT;
 use crate::world::{NODES, REPO, World};
 
+pub const PREVIEW: &str = "preview.yml";
 const FOLLOWER: &str = "follower.yml";
 /// Events that only those who may push to main can cause there.
 const REVIEWED: [EventKind; 12] = [
@@ -123,7 +125,12 @@ impl World {
         let id = RunId(self.new_id());
         let (name, path) = match event.cause {
             Some(_) => ("Release", FOLLOWER),
-            None => ("CI", self.pick(["ci.yml", "ci.yml", "preview.yml"]).unwrap()),
+            None => ("CI", {
+                let paths = ["ci.yml", "ci.yml", PREVIEW].into_iter();
+                let enabled =
+                    Vec::from_iter(paths.filter(|path| !self.state.is_workflow_disabled(REPO, path)));
+                self.pick(enabled).unwrap()
+            }),
         };
         let run = NewRun {
             path: path.to_owned(),
@@ -181,16 +188,42 @@ impl World {
         self.add_run(id, start, by, false)
     }
 
-    /// A job's `if` rules it out now and then, and some ask for a label that no node has.
+    /// A job's `if` rules it out now and then, or can only be decided later.
     fn jobs(&mut self) -> Vec<NewJob> {
-        let mut job = |key: &str, needs: &[u16]| NewJob {
+        let mut job = |key: &str, needs: &[u16]| match self.draw(5) {
+            0 => NewJob { condition: Condition::Never, ..self.job(key, needs) },
+            1 | 2 if !needs.is_empty() => NewJob {
+                form: JobForm::Undecided,
+                condition: Condition::Always,
+                needs: needs.to_vec(),
+                ..NewJob::named(key)
+            },
+            _ => self.job(key, needs),
+        };
+        vec![job("build", &[]), job("test", &[]), job("deploy", &[0])]
+    }
+
+    /// Some jobs ask for a label that no node has.
+    pub fn job(&mut self, key: &str, needs: &[u16]) -> NewJob {
+        NewJob {
             needs: needs.to_vec(),
-            condition: if self.one_in(5) { Condition::Never } else { Condition::Success },
             labels: Labels::from_iter([if self.one_in(15) { "windows" } else { "linux" }]),
             environment: (key == "deploy").then(|| ENVIRONMENT.to_owned()),
             ..NewJob::named(key)
+        }
+    }
+
+    /// Does what retention does with the oldest run.
+    pub fn forget_run(&mut self) {
+        let oldest =
+            self.state.runs.iter().min_by_key(|(_, run)| run.number).filter(|(_, run)| run.outcome.is_some());
+        let Some(id) = oldest.map(|(id, _)| *id).filter(|_| self.state.pending_deliveries.is_empty()) else {
+            return;
         };
-        vec![job("build", &[]), job("test", &[]), job("deploy", &[0])]
+        self.must(ForgetRuns { runs: vec![id] });
+        if !self.state.runs.contains(&id) {
+            self.model.runs.get_mut(&id).unwrap().results.clear();
+        }
     }
 
     fn add_run(

@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use domain::{
     Capacity, DisableRepo, EnableRepo, ForgeAccess, ForgeFacts, Labels, NodeProperties, Policy, PoolSettings,
-    Principal, PutEnvironment, PutPolicy, PutPool, RemoveEnvironment, RemovePool, Resources, Sealed,
-    StatusApi, SwitchRepo, TrustLevel, UpdateLinkedRepo,
+    Principal, PutEnvironment, PutPolicy, PutPool, PutRepo, RemoveEnvironment, RemovePool, Resources, Sealed,
+    StatusApi, SwitchRepo, SwitchWorkflow, TrustLevel, TrustSettings, UpdateLinkedRepo,
 };
 
 use crate::model::Violation;
+use crate::runs::PREVIEW;
 use crate::world::{ADMIN, CONNECTION, DEVELOPERS, NODES, POOL, REPO, World};
 
 pub const ENVIRONMENT: &str = "production";
@@ -28,7 +29,7 @@ fn facts(name: &str, owner_id: u64, is_archived: bool) -> ForgeFacts {
 impl World {
     pub fn change_settings(&mut self) -> Result<(), Violation> {
         // A repository that stays off would make the rest of a history empty.
-        match if self.model.is_off { 0 } else { self.draw(12) } {
+        match if self.model.is_off { 0 } else { self.draw(15) } {
             0 => self.enable_repo(),
             1 => self.switch_off(),
             2 => {
@@ -49,6 +50,13 @@ impl World {
                 policy.missing_labels.skip.insert("windows".to_owned());
                 self.must(PutPolicy { policy: Arc::new(policy) });
             }
+            9 => {
+                let is_enabled = self.model.disabled_workflow.is_some();
+                self.must(SwitchWorkflow { repo: REPO, path: PREVIEW.into(), is_enabled });
+                self.model.disabled_workflow = (!is_enabled).then_some(PREVIEW);
+            }
+            10 => self.change_repo(),
+            11 => self.forget_run(),
             _ => self.set_pool(),
         }
         self.send_statuses()
@@ -68,6 +76,21 @@ impl World {
         };
         assert!(self.apply(Some(ADMIN), enable));
         self.model.is_off = false;
+    }
+
+    fn change_repo(&mut self) {
+        let repo = self.state.repos.get(&REPO).unwrap().clone();
+        self.model.forbids_shells = self.one_in(3);
+        let trust =
+            TrustSettings { forbids_shells: self.model.forbids_shells.into(), ..(*repo.trust).clone() };
+        let approve_forks = self.one_in(2);
+        self.must(PutRepo {
+            access: repo.access,
+            approve_forks,
+            checks: repo.checks,
+            trust: trust.into(),
+            ..PutRepo::new(REPO, repo.name, repo.clone_url, repo.webhook_secret)
+        });
     }
 
     fn switch_off(&mut self) {
@@ -125,6 +148,7 @@ impl World {
         self.model.machines.insert(NODES[1], level);
         if level < TrustLevel::ProtectedRef {
             self.model.tainted.extend(self.state.held_jobs(NODES[1]).map(|(id, job)| job.attempt_id(id)));
+            self.model.use_volumes();
         }
     }
 }

@@ -165,7 +165,7 @@ impl World {
             self.forge.iter().filter(|((commit, _), is_green)| **is_green && changed.contains(&**commit))
         {
             let has_name = |run: RunId, key: &str| {
-                let run = state.runs.get(&run).unwrap();
+                let Some(run) = state.runs.get(&run) else { return false };
                 [None, Some(key)].into_iter().any(|job| status_name(repo, run, job) == *name)
             };
             self.model.check_green(commit, name, has_name)?;

@@ -8,6 +8,7 @@ mod comparisons;
 mod origins;
 mod records;
 mod teams;
+mod verdicts;
 mod views;
 
 use std::sync::Arc;

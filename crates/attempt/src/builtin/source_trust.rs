@@ -22,6 +22,10 @@ pub(super) async fn judge(
     {
         return Ok(None);
     }
+    // An earlier job of the run may have pushed to its ref.
+    if git_ref.is_empty() && is_on_ref(mirrors, source, own_ref, commit).await? {
+        return Ok(None);
+    }
     let default_ref = event.verified.as_ref().map_or("", |verified| &verified.default_ref);
     let level =
         if repo.protects(git_ref, default_ref) || is_on_ref(mirrors, source, default_ref, commit).await? {
@@ -31,10 +35,6 @@ pub(super) async fn judge(
         } else {
             TrustLevel::Fork
         };
-    // An earlier job of the run may have pushed to its ref.
-    if git_ref.is_empty() && is_on_ref(mirrors, source, own_ref, commit).await? {
-        return Ok(None);
-    }
     // The ref's name may hold a secret.
     Ok(Some(Influence { cause: InfluenceCause::Source(commit.as_str().into()), level }))
 }

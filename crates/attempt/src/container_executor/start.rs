@@ -1,10 +1,14 @@
 //! Prepares and starts the container of an attempt, or finds the one that ran before a restart of this node.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use containers::{ContainerId, ContainerSpec, ListedContainer, ListedState, Mount};
-use domain::{Influence, InfluenceCause, Material, MaterialKind, Phase, Release, TrustLevel, VolumeScope};
+use domain::{
+    Influence, InfluenceCause, Material, MaterialKind, MountVolumes, MountedVolumes, Phase, Release,
+    TrustLevel, VolumeScope,
+};
 use faults::Point;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -183,35 +187,32 @@ pub(super) async fn adopt(
     if running.directories.init_has_started() { Err(AttemptError::ContainerGone) } else { Ok(None) }
 }
 
-/// Records that a protected ref's job gets a volume that branches write too, as it does without `--separate-volumes`.
-async fn record_shared_volume(
+/// Records the volumes in which earlier jobs may have left files, and in which later ones may find this job's.
+async fn record_volumes(
     RunningAttempt { node, task, inputs, .. }: &RunningAttempt,
 ) -> Result<(), AttemptError> {
-    let is_shared = inputs
-        .repo
-        .as_ref()
-        .is_some_and(|(_, repo)| repo.volume_scope(&inputs.event) == VolumeScope::Branches);
-    let is_protected = inputs.event.verified.as_ref().is_some_and(|verified| verified.is_protected);
-    if !(is_shared && is_protected) {
-        return Ok(());
-    }
-    // An administrator has chosen to trust branches with these volumes, so only statements mention them.
-    let influence = Influence { cause: InfluenceCause::SharedVolume, level: TrustLevel::ProtectedRef };
-    let added = node.storage.add_influences(task.attempt, task.fence, vec![influence]).await;
-    added.map_err(|error| AttemptError::Node(error.to_string()))
-}
-
-/// Records the volumes in which earlier jobs may have left files.
-async fn record_volumes(running: &RunningAttempt) -> Result<(), AttemptError> {
-    let containers = &running.inputs.containers;
+    let containers = &inputs.containers;
     let of_services = containers.services.iter().flat_map(|service| &service.extras.volumes);
-    for volume in containers.extras.volumes.iter().chain(of_services).filter(|volume| volume.name.is_some()) {
-        record_shared_volume(running).await?;
-        let material = Material::named(MaterialKind::Volume, &volume.path);
-        let recorded = running.node.record(running.task.attempt, material).await;
+    let mut names = BTreeSet::new();
+    for volume in containers.extras.volumes.iter().chain(of_services) {
+        let Some((_, name)) = &volume.name else { continue };
+        names.insert(name.clone());
+        let recorded = node.record(task.attempt, Material::named(MaterialKind::Volume, &volume.path)).await;
         recorded.map_err(|error| AttemptError::Node(error.to_string()))?;
     }
-    Ok(())
+    let is_recorded = !names.is_empty() && node.replica.view().release() >= Release::FOURTH;
+    let Some(set) = containers.volume_set.filter(|_| is_recorded) else { return Ok(()) };
+    let (attempt, fence) = (task.attempt, task.fence);
+    let volumes = Arc::new(MountedVolumes { set, names: Vec::from_iter(names) });
+    let mount = MountVolumes { attempt, fence, node: node.options.node, volumes };
+    let mut recorded = node.storage.propose_and_apply(mount.into()).await;
+    let is_protected = inputs.event.verified.as_ref().is_some_and(|verified| verified.is_protected);
+    if recorded.is_ok() && is_protected && set.scope == VolumeScope::Branches {
+        // An administrator has chosen to trust branches with these volumes, so only statements mention them.
+        let influence = Influence { cause: InfluenceCause::SharedVolume, level: TrustLevel::ProtectedRef };
+        recorded = node.storage.add_influences(attempt, fence, vec![influence]).await;
+    }
+    recorded.map_err(|error| AttemptError::Node(error.to_string()))
 }
 
 /// Gives the attempt a warm container, if one is waiting.

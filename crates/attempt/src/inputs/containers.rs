@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use containers::sidecar::{ContainerNames, ServicePort, Volume, parse_service_name};
 use containers::{ContainerExtras, ContainerRole, Error, options, shares};
-use domain::{Container, DockerAccess, RepoId, Resources, Service, VolumeScope};
+use domain::{Container, DockerAccess, RepoId, Resources, Service, VolumeScope, VolumeSet};
 use job_init::docker_wire::DEFAULT_SOCKET;
 use workflow::expression::Value;
 
@@ -30,6 +30,8 @@ pub(crate) struct JobContainers {
     pub(crate) engine: Option<JobEngine>,
     /// Named volumes that start empty and end with the job, because the run may not share volumes.
     pub(crate) temporary_volumes: BTreeSet<String>,
+    /// Where the named volumes come from. None for an ad hoc job.
+    pub(crate) volume_set: Option<VolumeSet>,
     pub(crate) services: Vec<ServiceContainer>,
     /// True if the job names no container. Its services must then be reachable at `localhost`, as if the job
     /// ran on the Docker host.
@@ -55,7 +57,7 @@ impl JobContainers {
         services: &[Service],
         size: JobSize,
         workspace: &Workspace,
-        volumes: Option<(RepoId, VolumeScope)>,
+        volumes: Option<(RepoId, VolumeSet)>,
         has_engine: bool,
     ) -> Result<Self, InputsError> {
         let named = |what: &str, source: Error| InputsError::Options { container: what.to_owned(), source };
@@ -110,6 +112,7 @@ impl JobContainers {
             docker: None,
             engine,
             temporary_volumes,
+            volume_set: volumes.map(|(_, set)| set),
             services: all,
             is_on_host,
         })
@@ -205,16 +208,16 @@ impl LocalPorts {
 /// Parses a container's options and volumes. Adds the names of volumes that end with the job to `temporary`.
 fn parse_extras(
     container: &Container,
-    owner: Option<(RepoId, VolumeScope)>,
+    owner: Option<(RepoId, VolumeSet)>,
     temporary: &mut BTreeSet<String>,
 ) -> Result<ContainerExtras, Error> {
     let mut extras =
         ContainerExtras { options: options::parse(&container.options)?, ..ContainerExtras::default() };
-    let (repo, scope) = owner.unzip();
-    let scope = scope.unwrap_or(VolumeScope::Job);
+    let (repo, set) = owner.unzip();
+    let set = set.unwrap_or(VolumeSet::OF_JOB);
     for text in &container.volumes {
         let volume = Volume::parse(text, repo)?;
-        if let Some((_, name)) = volume.name.as_ref().filter(|_| scope == VolumeScope::Job)
+        if let Some((_, name)) = volume.name.as_ref().filter(|_| set.scope == VolumeScope::Job)
             && !temporary.insert(name.clone())
         {
             let why = format!(
@@ -222,7 +225,7 @@ fn parse_extras(
             );
             return Err(Error::NotAllowed { action: "mount a volume", why });
         }
-        extras.volumes.push(volume.scoped_to(scope));
+        extras.volumes.push(volume.scoped_to(set));
     }
     Ok(extras)
 }
@@ -297,7 +300,7 @@ mod tests {
             &services,
             SIZE,
             &workspace,
-            Some((RepoId(1), VolumeScope::Branches)),
+            Some((RepoId(1), VolumeSet { scope: VolumeScope::Branches, generation: 0 })),
             false,
         )?;
         assert!(found.has_services() && found.services.len() == 1, "one without an image is none");
@@ -308,7 +311,7 @@ mod tests {
             container: Container { image: "x".to_owned(), ..own.clone() },
         }];
         let of_fork =
-            JobContainers::new(&own, &sharing, SIZE, &workspace, Some((RepoId(1), VolumeScope::Job)), false);
+            JobContainers::new(&own, &sharing, SIZE, &workspace, Some((RepoId(1), VolumeSet::OF_JOB)), false);
         assert!(of_fork.is_err_and(|error| error.to_string().contains("cannot share a volume")));
         let bad = |service: Service| {
             JobContainers::new(&Container::default(), &[service], SIZE, &workspace, None, false)

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use domain::{
     Action, AttemptId, BuiltinAction, DockerAccess, Event, Influence, JobId, JobSpec, JobView, Material,
-    MaterialKind, Release, Repo, RepoId, Resource, RunPurpose, Variables, VolumeScope,
+    MaterialKind, Release, Repo, RepoId, Resource, RunPurpose, Variables,
 };
 use job_context::contexts::identity_claims;
 use job_context::contexts::{self, JobFacts, environment};
@@ -207,16 +207,9 @@ impl JobInputs {
         let mut services = sequencer.evaluate_services()?;
         let of_services = services.iter_mut().map(|service| &mut service.container);
         of_services.chain([&mut container]).for_each(containers::options::add_volumes_and_ports);
-        // Such a job must leave nothing in the volumes of protected refs.
-        let is_influenced = state.foreign_influence(own_attempt).is_some()
-            && repo
-                .as_ref()
-                .is_some_and(|(_, repo)| repo.volume_scope(&run.event) == VolumeScope::ProtectedRefs);
         let notices = state.influences_on(own_attempt).iter().map(|one| influence_notice(one, &run.event));
         inputs.restriction_notices.extend(notices);
-        let volumes = repo.as_ref().map(|(id, repo)| {
-            (*id, if is_rebuild || is_influenced { VolumeScope::Job } else { repo.volume_scope(&run.event) })
-        });
+        let volumes = repo.as_ref().map(|(id, _)| (*id, state.volumes_for(own_attempt, node.options.node)));
         let docker = repo.as_ref().filter(|_| !is_builder).map(|(_, repo)| repo.docker_access(&run.event));
         let has_engine = docker == Some(DockerAccess::Rootful);
         let is_denied = matches!(docker, Some(DockerAccess::Denied(_)));
@@ -239,7 +232,7 @@ impl JobInputs {
         }
         let why = match run.event.is_trial() {
             _ if is_rebuild => "this run is a rebuild",
-            _ if is_influenced => "this job is less trusted than its run",
+            _ if state.foreign_influence(own_attempt).is_some() => "this job is less trusted than its run",
             true => "this run is a trial",
             false => "this run's trust level is too low",
         };

@@ -54,6 +54,7 @@ impl ApplyCommand for PutConnection {
             is_down: false,
         };
         context.state.connections.insert(Arc::clone(&self.name), connection);
+        context.state.forget_unused_group_ids();
         Ok(Reply::Done)
     }
 }
@@ -126,6 +127,7 @@ impl ApplyCommand for RemoveConnection {
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         let name = &self.name;
         context.state.connections.remove(name).ok_or_else(|| not_found("connection", name))?;
+        context.state.forget_unused_group_ids();
         let before = context.state.clone();
         for (id, _) in before.people.iter().filter(|(_, person)| person.connection == *name) {
             context.remove_person(*id);

@@ -62,16 +62,21 @@ impl ApplyCommand for AddInfluences {
 }
 
 impl ApplyContext<'_> {
-    /// Like [`Self::add_influences`], for an attempt that may have a volume of tools already.
+    /// Like [`Self::add_influences`], for an attempt that may have its volumes already.
     pub(super) fn influence_open_attempt(
         &mut self,
         attempt: AttemptId,
         new: impl IntoIterator<Item = Influence>,
     ) {
         let could_install_tools = self.state.may_install_tools(attempt);
+        let known = self.state.influences_on(attempt).len();
         self.add_influences(attempt, new);
         if could_install_tools && !self.state.may_install_tools(attempt) {
             self.abandon_tools(attempt);
+        }
+        // Attempts that share volumes pass an influence on to each other, until none is new.
+        if self.state.influences_on(attempt).len() > known {
+            self.abandon_spoiled_volumes(attempt);
         }
     }
 

@@ -395,10 +395,13 @@ impl ApplyContext<'_> {
             (repo.trust.forge_id, repo.trust.forge_owner_id) = (Some(facts.id), Some(facts.owner_id));
         });
         self.follow_visibility(id, facts);
+        let name = self.state.repos.get(&id).map(|repo| &repo.name).filter(|_| self.has_release_0_4());
+        let policies = name.map(|name| self.enforced_policies_of(name)).unwrap_or_default();
         self.rename_repo(id, &facts.name);
         if let Some(old) = name_with_same_owner.filter(|_| self.has_release_0_4()) {
             self.follow_owner(&old, &facts.name);
         }
+        self.keep_policies(&facts.name, policies);
     }
 
     fn replace_access(&mut self, id: RepoId, access: &ForgeAccess) {

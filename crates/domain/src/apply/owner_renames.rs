@@ -143,6 +143,7 @@ impl ApplyContext<'_> {
                 });
                 connection.version = fence;
             });
+            state.forget_unused_group_ids();
         }
         state.refresh_scopes();
         state.refresh_closed_pools();

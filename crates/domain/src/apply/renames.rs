@@ -1,6 +1,8 @@
 //! Renames a repository, also in the grants, rules and policy entries that name it exactly. Prefixes apply to
 //! the new name as they are.
 
+use std::sync::Arc;
+
 use super::ApplyContext;
 use crate::ownership::NamesRepos;
 use crate::{Grant, Policy, Repo, RepoGroup, RepoId, RepoName, RuleRecord, Token};
@@ -15,6 +17,19 @@ impl ApplyContext<'_> {
                 state.roles.remove(key);
             }
         }
+        state.forget_unused_group_ids();
+    }
+
+    /// Removes a repository's exact name from the queue's policy, so that no later one of that name gets its share or image.
+    pub(super) fn end_queue_entries_of(&mut self, name: &RepoName) {
+        self.state.stored_policy.update_all(|policy| {
+            let policy = Arc::make_mut(policy);
+            policy.repos.remove(name);
+            policy.machines.repos.remove(name);
+            policy.groups.retain(|_, group| group.repos != [name.as_str()]);
+            policy.groups.values_mut().for_each(|group| group.repos.retain(|entry| entry != name.as_str()));
+        });
+        self.state.refresh_scopes();
     }
 
     /// The new name must be free. Cost: O(tokens + roles + rules + repositories).

@@ -142,7 +142,12 @@ impl ApplyCommand for RemoveRepo {
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
-        context.remove_repo(self.id)
+        let name = context.state.repos.get(&self.id).map(|repo| repo.name.clone());
+        context.remove_repo(self.id)?;
+        if let Some(name) = name.filter(|_| context.has_release_0_4()) {
+            context.end_queue_entries_of(&name);
+        }
+        Ok(Reply::Done)
     }
 }
 

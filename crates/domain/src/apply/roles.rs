@@ -57,6 +57,7 @@ impl ApplyCommand for RemoveRole {
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         let removed = context.state.roles.remove(&(self.principal.clone(), self.role));
+        context.state.forget_unused_group_ids();
         let who = || context.state.principal_name(&self.principal);
         removed.map(|_| Reply::Done).ok_or_else(|| not_found(self.role.as_str(), who()))
     }

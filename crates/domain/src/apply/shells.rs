@@ -42,8 +42,8 @@ impl ApplyCommand for EnterJob {
             context.abandon_tools(attempt);
         }
         let cause = InfluenceCause::Shell { token, by: Arc::clone(&by) };
-        context.add_influences(attempt, [Influence { cause, level: TrustLevel::Branch }]);
         context.state.shells.insert((attempt, id), Arc::new(Shell { token, by, program: program.clone() }));
+        context.influence_open_attempt(attempt, [Influence { cause, level: TrustLevel::Branch }]);
         context.job_changed(attempt.job, JobChange::Steps);
         Ok(Reply::Done)
     }

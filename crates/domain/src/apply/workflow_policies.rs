@@ -1,6 +1,6 @@
 //! Policies that limit the events, actions and permissions of the workflows of some repositories.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -88,6 +88,37 @@ impl WorkflowPolicy {
         }
     }
 
+    /// Returns an enforced policy that allows only what both allow.
+    fn intersect(&self, other: &Self) -> Self {
+        fn both<T: Clone>(one: &Option<T>, other: &Option<T>, common: impl Fn(&T, &T) -> T) -> Option<T> {
+            one.as_ref()
+                .zip(other.as_ref())
+                .map(|(one, other)| common(one, other))
+                .or_else(|| one.clone())
+                .or_else(|| other.clone())
+        }
+        let covered = |patterns: &[String], by: &[String]| {
+            let allowed = AllowedActions { repositories: Some(by), needs_pins: false };
+            Vec::from_iter(patterns.iter().filter(|pattern| allowed.check(pattern, "").is_ok()).cloned())
+        };
+        Self {
+            events: both(&self.events, &other.events, |one, other| {
+                one.iter().filter(|event| other.contains(event)).copied().collect()
+            }),
+            actions: both(&self.actions, &other.actions, |one, other| {
+                Vec::from_iter(BTreeSet::from_iter([covered(one, other), covered(other, one)].concat()))
+            }),
+            needs_pins: self.needs_pins || other.needs_pins,
+            permissions: both(&self.permissions, &other.permissions, |one, other| {
+                let lower = |(name, may_write): (&String, &bool)| {
+                    Some((name.clone(), *other.get(name)? && *may_write))
+                };
+                one.iter().filter_map(lower).collect()
+            }),
+            is_enforced: true,
+        }
+    }
+
     /// Completes "the policy does not allow ..." for `REPOSITORY@REF`.
     fn forbidden_action(&self, uses: &str) -> Option<String> {
         let (repository, git_ref) = uses.rsplit_once('@')?;
@@ -106,6 +137,25 @@ impl WorkflowPolicy {
         PolicyViolation {
             message: format!("the policy for {repos} {verb} {what}"),
             is_enforced: self.is_enforced,
+        }
+    }
+}
+
+impl ApplyContext<'_> {
+    pub(super) fn enforced_policies_of(&self, repo: &RepoName) -> Vec<WorkflowPolicy> {
+        let all = self.state.workflow_policies_of(repo).map(|(_, policy)| policy);
+        all.filter(|policy| policy.is_enforced).cloned().collect()
+    }
+
+    /// Adds the rules that a repository has left behind with its old name to its own policy. Whoever may rename or transfer
+    /// it must not get rid of them that way.
+    pub(super) fn keep_policies(&mut self, repo: &RepoName, earlier: Vec<WorkflowPolicy>) {
+        let present = self.enforced_policies_of(repo);
+        let key = Arc::<str>::from(repo.as_str());
+        for policy in earlier.into_iter().filter(|policy| !present.contains(policy)) {
+            let own = self.state.workflow_policies.get(&key).filter(|own| own.is_enforced);
+            let kept = own.map(|own| own.intersect(&policy)).unwrap_or(policy);
+            self.state.workflow_policies.insert(Arc::clone(&key), Arc::new(kept));
         }
     }
 }

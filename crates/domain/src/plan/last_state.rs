@@ -16,6 +16,8 @@ pub(super) struct LastState {
     pub(super) release: Release,
     pub(super) policy: Arc<Policy>,
     pub(super) pool_trust: Vec<(String, TrustLevel)>,
+    /// The hash of the repositories' names, by which the policy closes pools.
+    pub(super) repo_names: u64,
     pub(super) queue: Table<QueueKey, ()>,
     pub(super) nodes: Table<NodeId, Node>,
     pub(super) used: Tree<NodeId, Amount>,
@@ -30,6 +32,7 @@ impl LastState {
             release: state.release,
             policy: state.stored_policy.get(&()).cloned().unwrap_or_default(),
             pool_trust: pool_trust(state).map(|(name, level)| (name.clone(), level)).collect(),
+            repo_names: state.repo_names.content_hash(),
             queue: state.queue.clone(),
             nodes: state.nodes.clone(),
             used: state.tally.nodes.clone(),
@@ -42,6 +45,7 @@ impl LastState {
     /// Returns whether pools are still closed to the same jobs. Otherwise queued jobs may have new shapes.
     pub(super) fn closes_same_pools(&self, new: &ClusterState) -> bool {
         self.policy.pool_repos == new.policy().pool_repos
+            && (self.policy.pool_repos.is_empty() || self.repo_names == new.repo_names.content_hash())
             && self.release == new.release
             && self.pool_trust.iter().map(|(name, level)| (name, *level)).eq(pool_trust(new))
     }

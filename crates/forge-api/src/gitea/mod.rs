@@ -82,7 +82,7 @@ impl Platform for Gitea {
         Some(json!({ "type": "gitea", "active": true, "events": WEBHOOK_EVENTS, "config": config }))
     }
 
-    fn organizations<'a>(&self, api: &'a ForgeApi<'a>) -> ApiFuture<'a, Vec<String>> {
+    fn organizations<'a>(&self, api: &'a ForgeApi<'a>) -> ApiFuture<'a, Vec<(String, u64)>> {
         Box::pin(organizations(api))
     }
 
@@ -115,6 +115,7 @@ impl Platform for Gitea {
 
 #[derive(Deserialize)]
 struct Organization {
+    id: u64,
     name: String,
 }
 
@@ -124,12 +125,14 @@ struct Team {
     organization: Organization,
 }
 
-async fn organizations(api: &ForgeApi<'_>) -> Result<Vec<String>, Error> {
+async fn organizations(api: &ForgeApi<'_>) -> Result<Vec<(String, u64)>, Error> {
     let organizations: Vec<Organization> =
         api.pages("list the account's organizations", "/user/orgs").all().await?;
     let teams: Vec<Team> = if_permitted(api.pages("list the account's teams", "/user/teams").all().await)?;
-    let teams = teams.into_iter().map(|team| format!("{}/{}", team.organization.name, team.name));
-    Ok(organizations.into_iter().map(|organization| organization.name).chain(teams).collect())
+    let teams = teams
+        .into_iter()
+        .map(|team| (format!("{}/{}", team.organization.name, team.name), team.organization.id));
+    Ok(organizations.into_iter().map(|one| (one.name, one.id)).chain(teams).collect())
 }
 
 async fn own_repos(api: &ForgeApi<'_>, purpose: &str) -> Result<Vec<ForgeRepo>, Error> {

@@ -89,7 +89,7 @@ impl Platform for GitHub {
         None
     }
 
-    fn organizations<'a>(&self, api: &'a ForgeApi<'a>) -> ApiFuture<'a, Vec<String>> {
+    fn organizations<'a>(&self, api: &'a ForgeApi<'a>) -> ApiFuture<'a, Vec<(String, u64)>> {
         Box::pin(organizations(api))
     }
 
@@ -113,6 +113,7 @@ impl Platform for GitHub {
 
 #[derive(Deserialize)]
 struct Organization {
+    id: u64,
     login: String,
 }
 
@@ -132,13 +133,16 @@ struct Installation {
     id: u64,
 }
 
-async fn organizations(api: &ForgeApi<'_>) -> Result<Vec<String>, Error> {
+async fn organizations(api: &ForgeApi<'_>) -> Result<Vec<(String, u64)>, Error> {
     // `/user/orgs` is empty for fine-grained tokens. Without the state, open invitations would count.
     let memberships: Vec<Membership> =
         api.pages("list the account's organizations", "/user/memberships/orgs?state=active").all().await?;
     let teams: Vec<Team> = if_permitted(api.pages("list the account's teams", "/user/teams").all().await)?;
-    let teams = teams.into_iter().map(|team| format!("{}/{}", team.organization.login, team.slug));
-    Ok(memberships.into_iter().map(|membership| membership.organization.login).chain(teams).collect())
+    let teams = teams
+        .into_iter()
+        .map(|team| (format!("{}/{}", team.organization.login, team.slug), team.organization.id));
+    let organizations = memberships.into_iter().map(|membership| membership.organization);
+    Ok(organizations.map(|one| (one.login, one.id)).chain(teams).collect())
 }
 
 async fn own_repos(api: &ForgeApi<'_>, purpose: &str) -> Result<Vec<ForgeRepo>, Error> {

@@ -48,7 +48,7 @@ pub(super) fn page(
             removal("Workflows that use it get an empty value, or that of the repository.")
         }
         Dialog::RemoveEnvironment => removal(
-            "Its rules, secrets and variables go too. Jobs that name it, also those that wait now, then run from any ref without approval.",
+            "Its rules, secrets and variables go too. If it has rules, its jobs that have not started fail. Later ones run from any ref without approval.",
         ),
         Dialog::RemoveCaches => ("Remove caches?".to_owned(), caches(fields)),
     };
@@ -56,6 +56,7 @@ pub(super) fn page(
     let body = html! {
         p.muted { "In " (settings.title()) }
         (body)
+        @if saves { (fields.keep_protections()) }
         input type="hidden" name="version" value=(settings.version(dialog, name));
     };
     let submit = if saves { Submit::Primary("Save") } else { Submit::Danger("Remove") };

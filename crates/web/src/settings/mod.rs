@@ -200,7 +200,7 @@ async fn submit_dialog(visit: &Visit, settings: &Settings, form: &Form) -> Answe
     }
     match save::apply(visit, settings, dialog, form).await {
         Ok(next_page) => Ok(reply::redirect(&next_page)),
-        Err(problem) if problem.code == Code::Invalid => {
+        Err(problem) if matches!(problem.code, Code::Invalid | Code::LiftsProtection) => {
             let page = dialogs::page(visit, settings, dialog, Fields::refused(form, &problem))?;
             Ok(visit.show_refusal(&page, &problem))
         }

@@ -41,6 +41,7 @@ fn may_propose(state: &ClusterState, worker: NodeId, command: &Command) -> bool 
         Command::FinishAttempt(finish) => was_here(finish.report.attempt),
         Command::FreeSlot(free) => is_open(free.attempt),
         Command::AddInfluences(add) => is_open(add.attempt),
+        Command::MountVolumes(mount) => is_open(mount.attempt),
         Command::KeepAttempt(keep) => is_open(keep.attempt),
         Command::PutArtifact(put) => is_open(put.attempt),
         Command::DeleteArtifact(delete) => is_open(delete.attempt),

@@ -168,6 +168,7 @@ impl Selector<'_> {
             copy!(self, *repos => workflow_policies);
         }
         copy!(self, (id, self.worker) => tool_generations);
+        copy!(self, (id, self.worker, repo.volume_scope(&run.event)) => volume_generations);
         if run.event.verified.is_none() {
             copy!(self, id => triggers);
         }

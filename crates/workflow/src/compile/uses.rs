@@ -292,6 +292,12 @@ pub(super) fn inline_action(
         Runs::Steps { steps, outputs } => (steps, outputs.clone()),
         Runs::Program { runtime, pre, main, post } => {
             let ActionLocation { source, path } = location;
+            if source.is_none() && !pre.program.is_empty() {
+                diags.warn(
+                    action.at,
+                    "the action's `pre` does not run, as on GitHub, because the action is in the workspace",
+                );
+            }
             let (runtime, pre, main, post) = (runtime.clone(), pre.clone(), main.clone(), post.clone());
             let program = Program { source, path, inputs, runtime, pre, main, post };
             return Some(Action::Program(Box::new(program)));

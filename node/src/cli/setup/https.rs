@@ -3,6 +3,10 @@
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+use rustls::client::verify_server_name;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::server::ParsedCertificate;
 use transport::ca;
 use url::Host;
 
@@ -34,7 +38,7 @@ pub(super) fn configure(
             [SELF_SIGNED, SELF_SIGNED_KEY].map(|name| dir.join(name))
         }
     };
-    for (setting, path) in [("http.cert", cert), ("http.key", key)] {
+    for (setting, path) in [("http.cert", &cert), ("http.key", &key)] {
         if !path.is_file() {
             return Err(
                 Problem::invalid("--https", format!("cannot find the file {}", path.display())).into()
@@ -42,7 +46,18 @@ pub(super) fn configure(
         }
         file.set(setting, path.display().to_string());
     }
+    // With a public URL, clients use that name, and a proxy may have its certificate.
+    if !file.is_changed("http.public_url") && !is_for_host(&cert, host) {
+        let why = format!("{} has no certificate for {host}; give its name with --advertise", cert.display());
+        return Err(Problem::invalid("--https", why).into());
+    }
     Ok(())
+}
+
+fn is_for_host(cert: &Path, host: &Host) -> bool {
+    let name = ServerName::try_from(host.to_string().trim_matches(['[', ']']).to_owned());
+    let (Ok(first), Ok(name)) = (CertificateDer::from_pem_file(cert), name) else { return false };
+    ParsedCertificate::try_from(&first).is_ok_and(|parsed| verify_server_name(&parsed, &name).is_ok())
 }
 
 /// Returns the file that clients must trust, if the node has signed its own certificate.

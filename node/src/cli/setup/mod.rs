@@ -64,9 +64,17 @@ pub struct Args {
     /// Run the node in this process, even if systemd has the package's service.
     #[arg(long)]
     foreground: bool,
+    #[arg(from_global)]
+    ca_cert: Option<std::ffi::OsString>,
 }
 
 impl Args {
+    /// Returns the file that this command trusts for the new node's HTTP port. None for the machine's own list.
+    fn ca_cert(&self, config: &Config) -> Result<Option<PathBuf>, Failure> {
+        let given = self.ca_cert.as_ref().filter(|path| !path.is_empty() && config.http.is_tls());
+        Ok(self_signed(config).or(given.map(std::path::absolute).transpose()?))
+    }
+
     fn config_path(&self) -> PathBuf {
         self.dir.join("troupe.toml")
     }
@@ -309,7 +317,7 @@ async fn invite(args: &Args, config: &Config) -> Result<Vec<String>, Failure> {
         input::read_secret_file(&config.node.data_dir.join(raft_store::TOKEN_FILE))?
     };
     let addrs = vec![start::local_url(config)];
-    let ca_cert = self_signed(config);
+    let ca_cert = args.ca_cert(config)?;
     let client = Client::with_ca(&addrs, &token, ca_cert.as_deref())?;
     output::warn(
         SavedLogins::remember(SavedLogin { addrs, token: client.token().to_owned(), ca_cert }).err(),

@@ -31,7 +31,7 @@ pub(super) async fn start(
             }
             return Ok(());
         }
-        wait_until_ready(config).await?;
+        wait_until_ready(config, args.ca_cert(config)?.as_deref()).await?;
         when_ready().await
     };
     let has_service = Path::new("/run/systemd/system").exists()
@@ -69,11 +69,9 @@ pub(in crate::cli) fn local_url(Config { http, .. }: &Config) -> String {
     format!("http://{}", http.listen).replace("//0.0.0.0:", "//127.0.0.1:").replace("[::]", "[::1]")
 }
 
-async fn wait_until_ready(config: &Config) -> Result<(), Failure> {
-    let (client, started) = (
-        Client::with_ca(&[local_url(config)], "", super::self_signed(config).as_deref())?,
-        tokio::time::Instant::now(),
-    );
+async fn wait_until_ready(config: &Config, ca_cert: Option<&Path>) -> Result<(), Failure> {
+    let client = Client::with_ca(&[local_url(config)], "", ca_cert)?;
+    let started = tokio::time::Instant::now();
     while let Err(last) = client.call(&Ready {}).await {
         if started.elapsed() >= CHECK_TIMEOUT && last.to_string().contains(TAKES_NO_WORK) {
             output::warn([last]);
@@ -84,8 +82,14 @@ async fn wait_until_ready(config: &Config) -> Result<(), Failure> {
                 Role::Peer => format!("the other nodes can reach {}", config.cluster.advertise),
                 Role::Worker => "it can reach the peers' cluster ports".to_owned(),
             };
-            let why =
-                format!("timed out waiting for the node: {last}\ncheck that {way}, and read the node's log");
+            let trust = if config.http.is_tls() {
+                " and that this machine trusts the certificate (--ca-cert)"
+            } else {
+                ""
+            };
+            let why = format!(
+                "timed out waiting for the node: {last}\ncheck that {way}{trust}, and read the node's log"
+            );
             return Err(Problem::new(Code::Unavailable, why).into());
         }
         tokio::time::sleep(POLL_INTERVAL).await;

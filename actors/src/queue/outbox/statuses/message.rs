@@ -76,10 +76,9 @@ pub(super) fn build(state: &ClusterState, id: RunId, job: Option<u16>) -> Option
     let (forge, repo, StatusApi { api_url, token, .. }) = destination(state, id)?;
     let run = state.runs.get(&id)?;
     let status = state.commit_status(id, job)?;
-    let key = job.and_then(|index| Some(&state.jobs.get(&JobId { run: id, index })?.key));
     let subject_in = |run: RunId| {
-        let same_job = state.jobs_of(run).find(|(_, job)| Some(&job.key) == key);
-        same_job.map_or(Subject::Run(run), |(job, _)| Subject::Job(job))
+        let same_job = job.and_then(|index| state.same_job_in(run, JobId { run: id, index }));
+        same_job.map_or(Subject::Run(run), Subject::Job)
     };
     let deciding = subject_in(status.run);
     let (result, mut description) = describe(state, deciding, status.result)?;

@@ -47,7 +47,7 @@ impl RunBuilder<'_> {
             Some(found) => evaluate_minutes(found, &variant.contexts).map_err(at)?,
             None => DEFAULT_TIMEOUT_MINUTES,
         });
-        let converted = self.convert_cached(job, work, scope);
+        let converted = self.convert_cached(job, work, scope).map_err(at)?;
         let own = (limit, environment.url);
         let known = converted.specs.borrow().get(&own).copied();
         let spec = match known {
@@ -73,28 +73,32 @@ impl RunBuilder<'_> {
         Ok(())
     }
 
-    /// Compiles a job, or returns the cached result. Ignores errors, because the file has already been
-    /// linted.
-    fn convert_cached(&mut self, job: &Job, work: &Steps, scope: &WorkflowScope<'_>) -> Rc<ConvertedJob> {
+    /// Compiles a job, or returns the cached result. A step with an error is missing from the result, so the job must not run.
+    fn convert_cached(
+        &mut self,
+        job: &Job,
+        work: &Steps,
+        scope: &WorkflowScope<'_>,
+    ) -> Result<Rc<ConvertedJob>, Diagnostic> {
         let Self { converted, files, .. } = self;
-        let convert = || {
-            let mut ignored = Diagnostics::default();
-            let spec = compile_job(
-                scope.workflow,
-                job,
-                work,
-                &mut ActionInliner::new(files, scope.origin()),
-                &mut ignored,
-            );
-            let extension = work.extension.as_ref().map(|found| parse_extension(&found.0, &mut ignored));
-            Rc::new(ConvertedJob {
-                spec,
-                extension: extension.unwrap_or_default(),
-                specs: RefCell::default(),
-            })
-        };
         let key = (scope.path.to_owned(), job.id.value.clone());
-        Rc::clone(converted.entry(key).or_insert_with(convert))
+        if let Some(known) = converted.get(&key) {
+            return Ok(Rc::clone(known));
+        }
+        let mut diags = Diagnostics::default();
+        let spec = compile_job(
+            scope.workflow,
+            job,
+            work,
+            &mut ActionInliner::new(files, scope.origin()),
+            &mut diags,
+        );
+        let extension = work.extension.as_ref().map(|found| parse_extension(&found.0, &mut diags));
+        if let Some(first) = diags.into_errors().into_iter().next() {
+            return Err(first);
+        }
+        let new = ConvertedJob { spec, extension: extension.unwrap_or_default(), specs: RefCell::default() };
+        Ok(Rc::clone(converted.entry(key).or_insert(Rc::new(new))))
     }
 }
 

@@ -1,0 +1,62 @@
+//! Explains reviews and commit statuses.
+
+use domain::JobId;
+
+use super::Queries;
+
+impl Queries {
+    /// Says what may reach the jobs of a run beyond its own code, for whoever approves one of them.
+    pub fn review_warnings(&self, run: domain::RunId) -> Vec<String> {
+        self.state.influences_around(run).iter().map(ToString::to_string).collect()
+    }
+
+    pub(crate) fn environment_warnings(&self, repo: domain::RepoId, name: &str) -> Vec<String> {
+        let Some(environment) = self.environment(repo, name) else { return Vec::new() };
+        let mut warnings = Vec::new();
+        if !environment.approval && *environment.prevent_self_review {
+            warnings.push(
+                "preventing self-review has no effect until the environment requires approval".to_owned(),
+            );
+        } else if *environment.prevent_self_review {
+            let is_strict =
+                self.repo(repo).is_some_and(|repo| repo.edition().has(domain::NewDefault::KnownReviewers));
+            let effect = if is_strict {
+                "they cannot approve its jobs for a push"
+            } else {
+                "they can approve their own pushes"
+            };
+            warnings.extend(self.state.connections_with_other_names(repo).map(|connection| {
+                format!(
+                    "the people of {connection} cannot be told from those who push, so {effect}; if they have the same names \
+                     in the forge, an administrator can say so with `troupe connection add {connection} --forge-names true`"
+                )
+            }));
+        }
+        let waiting = self.state.reviews.iter().filter(|(job, review)| {
+            let of_job = self.state.jobs.get(job).and_then(|job| job.environment.as_deref());
+            review.is_open()
+                && self.state.repo_of(job.run) == Some(repo)
+                && of_job.is_some_and(|own| own.to_lowercase() == name.to_lowercase())
+        });
+        if !environment.approval {
+            warnings.extend(waiting.map(|(job, _)| format!("job {job} still waits for its approval")));
+        }
+        warnings
+    }
+
+    /// Returns the run and the job whose failure the check of this run or job shows. That may be another run of its commit.
+    pub(crate) fn cause_of_status(
+        &self,
+        run: domain::RunId,
+        job: Option<u16>,
+    ) -> (domain::RunId, Option<u16>) {
+        let status = self
+            .state
+            .commit_status(run, job)
+            .filter(|status| status.newest == run && !status.result.passes());
+        let cause = status.map_or(run, |status| status.run);
+        let Some(index) = job else { return (cause, None) };
+        let same_job = self.state.same_job_in(cause, JobId { run, index });
+        same_job.map_or((run, job), |id| (cause, Some(id.index)))
+    }
+}
