@@ -11,6 +11,7 @@ configure_sudo() {
 Defaults !log_allowed, !fqdn
 Defaults env_file=/etc/environment
 Defaults env_keep += "ImageOS ImageVersion http_proxy https_proxy no_proxy HTTP_PROXY HTTPS_PROXY NO_PROXY"
+Defaults env_keep += "APT_CONFIG SSL_CERT_FILE GIT_SSL_CAINFO CURL_CA_BUNDLE REQUESTS_CA_BUNDLE PIP_CERT NODE_EXTRA_CA_CERTS"
 runner ALL=(ALL:ALL) NOPASSWD: ALL
 END
     chmod 440 /etc/sudoers.d/runner

@@ -22,7 +22,7 @@ const LIBRARY_LIMITS: &str = "ractor_cluster=warn";
 /// Maps log targets of earlier releases to their current names, so that existing `log.level` values keep working.
 const MOVED_TARGETS: [(&str, &str); 24] = [
     ("actors", "expansion"),
-    ("actors::app", "attempt::github_app"),
+    ("actors::app", "attempt::node::local_peer"),
     ("actors::attempt", "attempt"),
     ("actors::queue::notifier", "actors::queue::outbox::notifications"),
     ("actors::runner::expander", "expansion::delivery"),

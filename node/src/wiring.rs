@@ -13,7 +13,6 @@ use actors::shells::ShellsAndStorage;
 use actors::supervisor::Policy;
 use actors::{bulk, gateway, queue, runner};
 use attempt::PublishedActions;
-use attempt::github_app::App;
 use attempt::nodejs::Runtimes;
 use attempt::{self, ContainerWork, LocalPeer, PeerServices};
 use containers::eviction::{Budget, DiskSpace};
@@ -22,6 +21,8 @@ use containers::{ContainerEngine, DockerEngine, DockerOptions, FakeEngine, Reach
 use domain::{BootId, Capacity, NodeId, NodeName, NodeProperties, NodeRegistration, Resources};
 use expansion::isolation::Isolation;
 use expansion::published::ActionRules;
+use forge_api::ForgeClient;
+use forge_api::github::App;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use git::Mirrors;
@@ -147,7 +148,7 @@ pub(crate) async fn start(
     let traits = node_traits(&config.node, &attempts)?;
     let images = runner_images(config, &traits, &executor, &storage);
     let peer: Arc<dyn PeerServices> = match &access {
-        ClusterAccess::Peer(peer) => Arc::new(local_peer(config, &storage, &peer.notify.vault)?),
+        ClusterAccess::Peer(peer) => Arc::new(local_peer(config, &storage, &peer.notify)?),
         ClusterAccess::Worker(uplink) => uplink.clone(),
     };
     let work = ContainerWork::new(
@@ -195,6 +196,7 @@ pub(crate) async fn start(
             // Use a separate set of child processes, so that job decisions do not queue behind workflow
             // expansions.
             isolation: Isolation::in_children(program),
+            github_app: github_app(&config.github_app)?,
             ..queue::Options::default()
         },
         runner: runner::Options {
@@ -263,13 +265,14 @@ fn runner_images(
 pub(crate) fn local_peer(
     config: &Config,
     storage: &ClusterStorage,
-    vault: &Vault,
+    notify: &notify::Settings,
 ) -> Result<LocalPeer, Error> {
+    let replica = Arc::clone(&storage.parts().replica);
     Ok(LocalPeer {
         storage: storage.clone(),
-        secrets: secret_selector(vault.clone()),
-        issuer: issuer(config, vault.clone()),
-        github_app: github_app(&config.github_app)?,
+        secrets: secret_selector(notify.vault.clone()),
+        issuer: issuer(config, notify.vault.clone()),
+        connector: Some(forge_sync::Connector::new(replica, notify.clone(), github_app(&config.github_app)?)),
     })
 }
 
@@ -309,12 +312,13 @@ pub(crate) fn issuer(config: &Config, vault: Vault) -> job_context::identity::Is
 }
 
 /// Creates the client for the GitHub App that issues job tokens. Returns `None` if no app is configured.
-fn github_app(config: &config::GithubApp) -> Result<Option<App>, Error> {
+pub(crate) fn github_app(config: &config::GithubApp) -> Result<Option<App>, Error> {
     if config.id.is_empty() {
         return Ok(None);
     }
     let key = SigningKey::read(&config.key_file)?;
-    Ok(Some(App::new(config.api_url.clone(), config.id.clone(), key)?))
+    let client = ForgeClient::new(notify::Settings::default().timeout)?;
+    Ok(Some(App::new(client, config.api_url.clone(), config.id.clone(), key)))
 }
 
 /// Sets up the rules and Node.js runtimes for running actions from other repositories.

@@ -109,6 +109,13 @@ async fn no_setting_starts_a_job_that_waits_for_approval() {
     assert_has(&team.set("environment remove team/demo production").await, &["loses its rules"]);
     assert_eq!(state(), JobState::Finished(Outcome::Failed));
 
+    team.set("environment set team/demo production --approval").await;
+    team.git.commit("NOTE", "another").unwrap();
+    team.send("push", &team.push_of(MAIN, "ann")).await;
+    until_job(&team, 2, 0, "held").await;
+    assert_has(&team.set("environment set team/demo production --ref release").await, &["has failed under"]);
+
+    assert_has(&team.set("policy set team/*").await, &["allows everything"]);
     team.set("policy set team/* --events push --pinned").await;
     assert!(!team.set("policy set team/* --actions --keep").await.contains("lifts"));
     assert_has(
@@ -149,6 +156,29 @@ async fn workflow_that_is_off_starts_nothing_and_keeps_its_numbers() {
     assert_refused(&team.cli("run rerun team/demo#1").await, "troupe workflow enable");
     team.set("workflow enable team/demo .github/workflows/ci.yml").await;
     assert_eq!(team.push(MAIN).await.is("protected_ref", "succeeded").run["number"], 2);
+
+    team.git.commit(".github/workflows/ci.yml", &format!("name: CI\n{DEPLOY}")).unwrap();
+    team.git.commit(".github/workflows/more.yml", &format!("name: ci\n{DEPLOY}")).unwrap();
+    team.send("push", &team.push_of(MAIN, "ann")).await;
+    assert_has(&team.set("workflow disable team/demo ci.yml").await, &["more.yml has the same name"]);
+    team.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn job_that_sums_up_others_shows_that_one_found_no_node() {
+    let workflow = "on: push
+jobs:
+  linux: { runs-on: linux, steps: [run: 'true'] }
+  windows: { runs-on: windows, steps: [run: 'true'] }
+  all: { needs: [linux, windows], if: always(), runs-on: linux, steps: [run: 'true'] }";
+    let team = Team::start(workflow, configure).await;
+    team.node.put("/v1/queue/policy", json!({ "missing_labels": { "skip": ["windows"] } })).await;
+    let run = team.push(MAIN).await.run;
+    let result = |key: &str| {
+        let index = run["jobs"].as_array().unwrap().iter().position(|job| job["key"] == key).unwrap();
+        status(&team, &run, Some(index as u16)).1
+    };
+    assert_eq!([result("linux"), result("all")], [StatusResult::Succeeded, StatusResult::Unserved]);
     team.node.stop().await;
 }
 
@@ -198,6 +228,8 @@ jobs:
     let run = until_job(&team, 1, 0, "running").await;
     assert_eq!(shell(&team, &developer, &format!("{run}.0"), "echo edited >NOTE; touch go").await.code, 0);
     until_job(&team, 1, 1, "held").await;
+
+    assert_has(&team.set(&format!("run show {run}")).await, &["build: token:submit had a shell"]);
 
     let approve = format!("job approve {run}.1");
     assert_refused(&team.cli(&approve).await, "may be the pusher's");

@@ -104,14 +104,13 @@ async fn environment_has_its_own_rules_and_secrets() {
     assert!(browser.page(&own).await.contains("Approval by somebody else"));
     assert!(browser.page(&format!("{own}&form=environment")).await.contains("value=\"3630s\""));
     let (change, typed) = (format!("{own}&form=environment"), "refs=main&wait=3630s");
-    let warned = browser.post(&change, &format!("{}&{typed}", browser.fields(&change).await)).await;
-    let warned = warned.text().await.unwrap();
-    assert!(
-        warned.contains("needs no approval for later jobs") && !warned.contains(api::KEEP_HEADER),
-        "{warned}"
-    );
-    let confirmed = browser.fields(&change).await.replace(api::KEEP_PROTECTIONS, "");
-    assert_eq!(browser.post(&change, &format!("{confirmed}&{typed}")).await.status(), 303);
+    let keep = format!("name=\"{}\"", api::KEEP_HEADER);
+    assert!(browser.page(&change).await.contains(&keep));
+    let first =
+        format!("{}&{typed}&{}={}", browser.fields(&change).await, api::KEEP_HEADER, api::KEEP_PROTECTIONS);
+    let warned = browser.post(&change, &first).await.text().await.unwrap();
+    assert!(warned.contains("needs no approval for later jobs") && !warned.contains(&keep), "{warned}");
+    browser.submit(&change, typed).await;
     let environment = &stored(&node, "environments").await["items"][0];
     assert_eq!((&environment["approval"], &environment["wait_seconds"]), (&json!(false), &json!(3630)));
     assert_eq!(environment["refs"].as_array().unwrap().len(), 1);

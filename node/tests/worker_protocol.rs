@@ -117,6 +117,7 @@ impl Cluster {
     async fn assert_nothing_is_given_for(&self, attempt: AttemptId) {
         self.assert_denied(requests::Secrets { attempt }).await;
         self.assert_denied(requests::ForgeToken { attempt }).await;
+        self.assert_denied(requests::JobToken { attempt }).await;
         self.assert_denied(requests::IdentityToken { attempt, audience: None }).await;
         self.assert_denied(requests::IncludeRun { attempt, run: attempt.job.run.to_string() }).await;
     }
@@ -139,13 +140,14 @@ async fn requests_reach_only_the_workers_open_attempts() {
 
     let boot = peer.store().state().nodes.get(&other.worker.node).unwrap().boot;
     let heartbeat = WorkerHeartbeat { boot, holdings: Vec::new(), slots: 0 };
-    let more: [Request; 8] = [
+    let more: [Request; 9] = [
         requests::Heartbeat { heartbeat, obstacles: Vec::new() }.into(),
         requests::Propose { command: Box::new(domain::RemoveWorker { node: other.worker.node }.into()) }
             .into(),
         requests::IncludeRun { attempt: own.attempt, run: other.attempt.job.run.to_string() }.into(),
         requests::CatchUp {}.into(),
         requests::RevokeForgeToken { token: "unknown".to_owned() }.into(),
+        requests::RevokeJobToken { repo: own.repo, token: "unknown".to_owned() }.into(),
         requests::Repositories {}.into(),
         requests::Time { clock_error_millis: 0 }.into(),
         request_of("foreign").into(),
@@ -161,13 +163,17 @@ async fn requests_reach_only_the_workers_open_attempts() {
             Request::IncludeRun(call) => uplink.call(call).await.unwrap(),
             Request::CatchUp(call) => uplink.call(call).await.unwrap(),
             Request::RevokeForgeToken(call) => uplink.call(call).await.unwrap(),
+            Request::RevokeJobToken(call) => uplink.call(call).await.unwrap(),
             Request::Time(call) => assert!(uplink.call(call).await.unwrap().is_some()),
             Request::Repositories(call) => {
                 assert_eq!(uplink.call(call).await, Ok(BTreeSet::from([own.repo, other.repo])));
             }
             Request::Propose(call) => cluster.assert_denied(call).await,
             Request::Certificate(call) => cluster.assert_denied(call).await,
-            Request::Secrets(_) | Request::ForgeToken(_) | Request::IdentityToken(_) => {
+            Request::Secrets(_)
+            | Request::ForgeToken(_)
+            | Request::JobToken(_)
+            | Request::IdentityToken(_) => {
                 unreachable!("they were sent above")
             }
         }

@@ -11,7 +11,8 @@ use tokio_util::sync::CancellationToken;
 use super::QueueContext;
 
 pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
-    let connector = Connector::new(queue.replica.clone(), queue.options.outbox.clone());
+    let connector =
+        Connector::new(queue.replica.clone(), queue.options.outbox.clone(), queue.options.github_app.clone());
     let mut tick = tokio::time::interval(queue.options.reconcile);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut tasks, mut watchers) = (JoinSet::new(), HashMap::<_, AbortHandle>::new());

@@ -59,6 +59,8 @@ pub struct Options {
     pub missed_every: Duration,
     /// Settings for sending commit statuses and notifications.
     pub outbox: notify::Settings,
+    /// The App of `[github_app]`.
+    pub github_app: Option<forge_api::github::App>,
     /// Where the expressions of undecided jobs are evaluated: in child processes, or on a thread in tests.
     pub isolation: Isolation,
     pub providers: Providers,
@@ -78,6 +80,7 @@ impl Default for Options {
             retention_every: Duration::from_secs(60),
             missed_every: Duration::from_secs(300),
             outbox: notify::Settings::default(),
+            github_app: None,
             isolation: Isolation::default(),
             providers: Providers::default(),
         }

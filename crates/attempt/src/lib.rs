@@ -22,7 +22,6 @@ mod container_work;
 mod disk;
 mod error;
 mod executor;
-pub mod github_app;
 #[cfg(test)]
 pub(crate) mod golden;
 mod inputs;
@@ -41,4 +40,4 @@ pub use container_work::ContainerWork;
 pub use node::devices::DeviceKind;
 pub use node::local_peer::{LocalPeer, SecretSource};
 pub use node::options::{BARE_IMAGE, Options, Preparation, PublishedActions};
-pub use node::peer::{ForgeToken, PeerAnswer, PeerError, PeerServices};
+pub use node::peer::{ForgeToken, IssuedToken, PeerAnswer, PeerError, PeerServices, TokenAnswer};

@@ -7,15 +7,15 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::apply::{ApplyCommand, ApplyContext, ApplyResult};
 use crate::{
-    AcceptDelivery, AcceptTrial, AddCopies, AddInfluences, AddMachines, AddStatements, AdoptSettings,
-    AnnounceContents, AnnounceKeys, AnnounceSettings, AnnounceTraits, ApproveRun, ArchiveAudit,
-    AssignExpansion, Authority, BindGroups, CancelDelivery, CancelRun, CloseSession, ClusterState,
-    CreateIdentityKey, CreateJoinToken, CreateLocalToken, CreateOwnToken, CreateProvenanceKey, CreateToken,
-    CreateWorkerToken, DecideJob, DeferDelivery, DeleteArtifact, DeleteSecret, DeleteVariable, DisableRepo,
-    DropCopies, EnableRepo, EndBackoff, EndReservation, EnterJob, ExpandDelivery, ExpireArtifacts,
-    ExpireJobs, FinishAttempt, ForgetLostOutput, ForgetMachine, ForgetRuns, FreeSlot, InitCluster,
-    JobStatusSent, Join, KeepAttempt, LinkWorker, LoseNode, MountVolumes, NoticeSent, OpenSession, PauseRun,
-    Place, PutArtifact, PutCache, PutConnection, PutEnvironment, PutEnvironmentSecret,
+    AcceptDelivery, AcceptForgeDispatch, AcceptTrial, AddCopies, AddInfluences, AddMachines, AddStatements,
+    AdoptSettings, AnnounceContents, AnnounceKeys, AnnounceSettings, AnnounceTraits, ApproveRun,
+    ArchiveAudit, AssignExpansion, Authority, BindGroups, CancelDelivery, CancelRun, CloseSession,
+    ClusterState, CreateIdentityKey, CreateJoinToken, CreateLocalToken, CreateOwnToken, CreateProvenanceKey,
+    CreateToken, CreateWorkerToken, DecideJob, DeferDelivery, DeleteArtifact, DeleteSecret, DeleteVariable,
+    DisableRepo, DropCopies, EnableRepo, EndBackoff, EndReservation, EnterJob, ExpandDelivery,
+    ExpireArtifacts, ExpireJobs, FinishAttempt, ForgetLostOutput, ForgetMachine, ForgetRuns, FreeSlot,
+    InitCluster, JobStatusSent, Join, KeepAttempt, LinkWorker, LoseNode, MountVolumes, NoticeSent,
+    OpenSession, PauseRun, Place, PutArtifact, PutCache, PutConnection, PutEnvironment, PutEnvironmentSecret,
     PutEnvironmentVariable, PutLimitedSecret, PutPolicy, PutPool, PutPrefixSecret, PutPrefixVariable,
     PutRepo, PutRole, PutRule, PutSecret, PutVariable, PutWorkflowPolicy, RaiseRelease, RebuildJob,
     RecordAction, RecordBackup, RecordJobSecrets, RecordRefusedSignIn, RefreshImages, Release, ReleaseJob,
@@ -177,7 +177,7 @@ commands! {
         FOURTH {
             SwitchEdition, ReportImage, RefreshImages, CreateLocalToken, ReportBackups, SetTime, StartRerun,
             StoreSecret, DeleteSecret, StoreVariable, DeleteVariable, AddInfluences, SwitchRepo, SwitchWorkflow,
-            MountVolumes, BindGroups,
+            MountVolumes, BindGroups, AcceptForgeDispatch,
         }
     }
 }

@@ -13,7 +13,7 @@ use crate::{ClusterState, Condition, EventKind, Job, JobForm, JobId, Outcome, Re
 pub enum StatusResult {
     Skipped,
     Succeeded,
-    /// Skipped because no node has the job's labels.
+    /// Skipped because no node has the job's labels, or passed without such a job that it needs.
     Unserved,
     Unfinished,
     /// Did not run because a job that it needs has not succeeded.
@@ -149,7 +149,8 @@ impl ClusterState {
             EventKind::WorkflowDispatch => field("/inputs"),
             EventKind::RepositoryDispatch => field("/action"),
             EventKind::Schedule => field("/schedule"),
-            EventKind::Deployment | EventKind::DeploymentStatus => field("/deployment/environment"),
+            // The title is the environment.
+            EventKind::Deployment | EventKind::DeploymentStatus => event.title.clone(),
             // The title is the name of the workflow that the run follows. Once that run is forgotten, its ref is unknown.
             EventKind::WorkflowRun => {
                 let cause = event
@@ -197,7 +198,12 @@ impl ClusterState {
                 |id: &JobId| work.job.is_none_or(|key| self.enclosing_keys(*id).any(|own| own == key));
             keys.extend(one.jobs.iter().filter(|(_, (id, _))| within(id)).map(|(key, _)| *key));
         }
-        let results = keys.into_iter().filter_map(|key| self.result_of_key(&contenders, key));
+        let results = keys.into_iter().filter_map(|key| {
+            let (result, one) = self.result_of_key(&contenders, key)?;
+            // A job that sums up others is often the only required status, so it must show what is missing.
+            let is_incomplete = one.jobs.get(key).is_some_and(|(id, _)| self.needs_unserved_job(*id));
+            Some((if is_incomplete { result.max(StatusResult::Unserved) } else { result }, one))
+        });
         // Nothing is final while the run or the group that the status describes is open.
         let is_open = |one: &Contender<'_>| match work.job.and_then(|key| one.jobs.get(key)) {
             Some((_, job)) => job.outcome().is_none(),
@@ -305,6 +311,20 @@ impl ClusterState {
         })
     }
 
+    fn needs_unserved_job(&self, id: JobId) -> bool {
+        let mut enclosing = self.job_and_enclosing_groups(id).filter_map(|id| self.jobs.get(&id));
+        if self.count_unserved_jobs(id.run) == 0 || enclosing.any(|job| job.condition == Condition::Never) {
+            return false;
+        }
+        let needed = self.needed_jobs(id);
+        let mut with_groups = self.unserved_jobs_of(id.run).flat_map(|id| self.job_and_enclosing_groups(id));
+        with_groups.any(|id| needed.contains(&id))
+    }
+
+    fn unserved_jobs_of(&self, run: RunId) -> impl Iterator<Item = JobId> {
+        self.unserved_jobs.range(JobId { run, index: 0 }..=JobId { run, index: u16::MAX }).map(|(id, ())| *id)
+    }
+
     /// Returns whether a member accounts for the group's outcome. None does if the group failed before it opened.
     fn has_member_like(&self, id: JobId, group: &Job) -> bool {
         self.members(id.run, id.index).any(|(_, member)| member.result() == group.outcome())
@@ -346,7 +366,7 @@ impl ClusterState {
     /// Counts the jobs of a run that were skipped because no node has their labels.
     #[must_use]
     pub fn count_unserved_jobs(&self, run: RunId) -> usize {
-        self.unserved_jobs.range(JobId { run, index: 0 }..=JobId { run, index: u16::MAX }).count()
+        self.unserved_jobs_of(run).count()
     }
 }
 

@@ -93,6 +93,7 @@ pub enum NewDefault {
     JobStatuses,
     TokensReadNoSecrets,
     KnownReviewers,
+    NetworkInJobs,
 }
 
 /// The settings of a repository that an edition sets.
@@ -104,7 +105,7 @@ struct Switches<'a> {
 }
 
 impl NewDefault {
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 13] = [
         Self::BuildMerge,
         Self::ShareStatusNames,
         Self::SeparateVolumes,
@@ -117,6 +118,7 @@ impl NewDefault {
         Self::JobStatuses,
         Self::TokensReadNoSecrets,
         Self::KnownReviewers,
+        Self::NetworkInJobs,
     ];
 
     #[must_use]
@@ -133,7 +135,8 @@ impl NewDefault {
             | Self::LostDeploymentsEnd
             | Self::JobStatuses
             | Self::TokensReadNoSecrets
-            | Self::KnownReviewers => Edition::V0_4,
+            | Self::KnownReviewers
+            | Self::NetworkInJobs => Edition::V0_4,
         }
     }
 
@@ -153,6 +156,7 @@ impl NewDefault {
             Self::JobStatuses => "job_statuses",
             Self::TokensReadNoSecrets => "tokens_read_no_secrets",
             Self::KnownReviewers => "known_reviewers",
+            Self::NetworkInJobs => "network_in_jobs",
         }
     }
 
@@ -171,7 +175,8 @@ impl NewDefault {
             | Self::SafeJobsGoOn
             | Self::LostDeploymentsEnd
             | Self::TokensReadNoSecrets
-            | Self::KnownReviewers => {}
+            | Self::KnownReviewers
+            | Self::NetworkInJobs => {}
         }
     }
 
@@ -186,7 +191,8 @@ impl NewDefault {
             | Self::SafeJobsGoOn
             | Self::LostDeploymentsEnd
             | Self::TokensReadNoSecrets
-            | Self::KnownReviewers => repo.edition().has(self),
+            | Self::KnownReviewers
+            | Self::NetworkInJobs => repo.edition().has(self),
             Self::JobStatuses => repo.checks.has_job_statuses,
             Self::RootlessDocker => !*repo.docker && repo.rootless_docker() != crate::RootlessDocker::Off,
         }

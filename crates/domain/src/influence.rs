@@ -52,7 +52,7 @@ impl fmt::Display for Influence {
         let level = self.level;
         match &self.cause {
             InfluenceCause::Shell { by, .. } => {
-                write!(f, "{by} had a shell in it, or in a job that it depends on")
+                write!(f, "{by} had a shell in it, or in a job whose files or outputs it has got")
             }
             InfluenceCause::Source(commit) => {
                 write!(f, "it depends on a checkout of {commit}, which is not on its own ref")

@@ -106,7 +106,10 @@ fn allows_more_refs(old: &[String], new: &[String]) -> bool {
 
 fn of_environment(old: &Environment, new: Option<&Environment>) -> Vec<&'static str> {
     let Some(new) = new else {
-        return those_that_apply([(old.has_rules(), "loses its rules, so later jobs start at once")]);
+        return those_that_apply([(
+            old.has_rules(),
+            "loses its rules, so waiting jobs fail and later jobs start at once",
+        )]);
     };
     let keeps_approval = old.approval && new.approval;
     those_that_apply([

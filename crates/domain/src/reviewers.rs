@@ -119,11 +119,12 @@ impl ClusterState {
         let Some((_, first)) = self.run_and_causes(id).last() else { return false };
         let is_rerun_by_forge =
             |(id, run): (RunId, &Run)| run.rerun_by.is_some() && !self.askers.contains(&id);
+        let delivery = first.delivery.and_then(|id| self.deliveries.get(&id));
+        // Before release 0.2, a delivery named no token.
+        let is_forge_dispatch = delivery.is_some_and(|one| one.by.is_none() && *one.accepted > 0);
         let is_from_within = first.event.is_trial()
-            || matches!(
-                first.event.kind,
-                EventKind::WorkflowDispatch | EventKind::RepositoryDispatch | EventKind::Schedule
-            );
+            || first.event.kind == EventKind::Schedule
+            || first.event.kind.is_dispatch() && !is_forge_dispatch;
         !is_from_within || self.run_and_causes(id).any(is_rerun_by_forge)
     }
 

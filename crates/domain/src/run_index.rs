@@ -76,7 +76,7 @@ impl ClusterState {
     }
 
     /// Returns the runs of the same repository that report on the same commit as this one.
-    pub(crate) fn runs_of_same_commit<'a>(&'a self, run: &'a Run) -> impl Iterator<Item = (RunId, &'a Run)> {
+    pub fn runs_of_same_commit<'a>(&'a self, run: &'a Run) -> impl Iterator<Item = (RunId, &'a Run)> {
         let with_hash = |hash| self.run_index.by_commit.range((hash, RunId(0))..=(hash, RunId(u128::MAX)));
         let ids = commit_hash(run).into_iter().flat_map(with_hash).map(|((_, id), ())| *id);
         ids.filter_map(|id| Some((id, self.runs.get(&id)?))).filter(move |(id, other)| {

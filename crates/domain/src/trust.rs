@@ -2,11 +2,11 @@
 //!
 //! No other module may base a decision on `Event::from_fork`.
 
-use crate::VolumeScope;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    AllowListError, Event, EventKind, PullRequest, Repo, RepoName, SinceFormat, branches, limits, names,
+    AllowListError, Event, EventKind, PullRequest, Repo, RepoName, SinceFormat, VolumeScope, branches,
+    limits, names,
 };
 
 /// How far a run is trusted, judged by who could have chosen its code or input. Ordered from least to most

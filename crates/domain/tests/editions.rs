@@ -73,6 +73,7 @@ fn going_back_keeps_stored_settings() {
         NewDefault::LostDeploymentsEnd,
         NewDefault::TokensReadNoSecrets,
         NewDefault::KnownReviewers,
+        NewDefault::NetworkInJobs,
     ]
     .map(|default| (default, false));
     assert_eq!(repo(&cluster, REPO).changes_in_edition(Edition::V0_3), lost);

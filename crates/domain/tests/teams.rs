@@ -116,6 +116,7 @@ fn facts(name: &str) -> ForgeFacts {
 fn enable(name: &str) -> Command {
     let (webhook_secret, access) = (sealed(2), ForgeAccess::default());
     domain::EnableRepo {
+        disabled_workflows: Default::default(),
         id: APP,
         connection: "forge".into(),
         facts: facts(name),

@@ -224,7 +224,14 @@ fn reruns_and_rebuilds_of_an_older_fork_are_confined() {
 #[test]
 fn worker_that_somebody_has_removed_cannot_join_again_with_its_token() {
     let mut cluster = Cluster::of_fourth_release();
-    cluster.done(crate::support::create_token(1, "admin"));
+    cluster.done(domain::CreateToken {
+        id: TokenId(1),
+        name: "admin".to_owned(),
+        hash: [1; 32],
+        right: domain::Right::Admin,
+        expires_at: None,
+        grant: None.into(),
+    });
     cluster.done(worker_token(9, "own", true));
     cluster.done(join(2, 9));
     let remove = domain::RemoveMember { node: NodeId(2), name: name(2) };

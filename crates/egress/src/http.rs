@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use reqwest::redirect::Policy;
-use reqwest::{Client, ClientBuilder, Response, Url};
+use reqwest::{Certificate, Client, ClientBuilder, NoProxy, Proxy, Response, Url};
 
-use crate::{Refused, Trust, resolve};
+use crate::{Refused, Route, Trust, network, resolve};
 
 /// A DNS resolver that rejects the addresses that [`resolve`] refuses.
 #[derive(Debug)]
@@ -25,35 +25,74 @@ impl Resolve for EgressResolver {
     }
 }
 
-/// Begins a client for a server that a node's own configuration names, for downloads or for traces. It follows
-/// redirects, and uses the proxies of the environment.
-pub fn for_downloads() -> ClientBuilder {
+fn trusting_private_cas() -> ClientBuilder {
     // This fails only if a TLS crypto provider is already installed, which is fine.
     drop(rustls::crypto::ring::default_provider().install_default());
-    Client::builder()
+    let pem = network().private_cas(true).unwrap_or_default();
+    Client::builder().tls_certs_merge(Certificate::from_pem_bundle(pem.as_bytes()).unwrap_or_default())
 }
 
-/// Begins a client that calls only the addresses that `trust` allows. It follows no redirect and uses no proxy, because
-/// either would lead past that check. Call [`check_ip_literal`] before each request.
-pub fn checked(trust: Trust) -> ClientBuilder {
-    for_downloads().redirect(Policy::none()).no_proxy().dns_resolver(Arc::new(EgressResolver(trust)))
+/// Begins a client for a server that a node's own configuration names, for downloads or for traces. It follows
+/// redirects.
+pub fn for_downloads() -> ClientBuilder {
+    let configured = network().configured_proxy();
+    match configured.and_then(|(url, exceptions)| Some((Proxy::all(url.clone()).ok()?, exceptions))) {
+        Some((proxy, exceptions)) => {
+            trusting_private_cas().proxy(proxy.no_proxy(NoProxy::from_string(&exceptions)))
+        }
+        None => trusting_private_cas(),
+    }
 }
 
-/// Builds a [`checked`] client whose requests time out after `timeout`.
-///
-/// # Errors
-/// The certificates of this machine cannot be read.
-pub fn client(trust: Trust, timeout: Duration) -> Result<Client, reqwest::Error> {
-    checked(trust).timeout(timeout).connect_timeout(timeout / 2).build()
+/// Calls only the addresses that its trust allows. It follows no redirect, because that would lead past the check.
+#[derive(Debug, Clone)]
+pub struct CheckedClient {
+    trust: Trust,
+    direct: Client,
+    /// None in a network without a proxy.
+    proxied: Option<Client>,
 }
 
-/// Applies the egress check to a URL whose host is an IP address. Such URLs bypass the client's resolver,
-/// which does the check for host names.
-pub async fn check_ip_literal(trust: Trust, url: &str) -> Result<(), Refused> {
-    let host = Url::parse(url).ok().and_then(|url| url.host_str().map(str::to_owned));
-    match host.filter(|host| host.starts_with('[') || host.parse::<std::net::IpAddr>().is_ok()) {
-        Some(host) => resolve(&host, 0, trust).await.map(drop),
-        None => Ok(()),
+impl CheckedClient {
+    /// Builds a client whose requests time out after `timeout`.
+    ///
+    /// # Errors
+    /// The certificates of this machine cannot be read.
+    pub fn new(trust: Trust, timeout: Duration) -> Result<Self, reqwest::Error> {
+        Self::with_timeouts(trust, |builder| builder.timeout(timeout).connect_timeout(timeout / 2))
+    }
+
+    /// Like [`Self::new`], for a caller that sets other timeouts.
+    ///
+    /// # Errors
+    /// The certificates of this machine cannot be read.
+    pub fn with_timeouts(
+        trust: Trust,
+        set: impl Fn(ClientBuilder) -> ClientBuilder,
+    ) -> Result<Self, reqwest::Error> {
+        let begin = || set(trusting_private_cas()).redirect(Policy::none()).no_proxy();
+        let of_http = network().http_proxy.clone().map(Proxy::http).transpose()?;
+        let of_https = network().https_proxy.clone().map(Proxy::https).transpose()?;
+        let proxies = Vec::from_iter(of_http.into_iter().chain(of_https));
+        let proxied =
+            (!proxies.is_empty()).then(|| proxies.into_iter().fold(begin(), ClientBuilder::proxy).build());
+        let direct = begin().dns_resolver(Arc::new(EgressResolver(trust))).build()?;
+        Ok(Self { trust, direct, proxied: proxied.transpose()? })
+    }
+
+    /// Returns the client for one request to this URL.
+    ///
+    /// # Errors
+    /// [`Refused`] if the server may not be called. For a name, the request itself may fail with that instead.
+    pub async fn for_url(&self, url: &str) -> Result<&Client, Refused> {
+        // The resolver checks names, but it never sees an address, or a name that goes to the proxy.
+        let needs_check =
+            |url: &Url| url.has_host() && url.domain().is_none() || network().proxy_for(url).is_some();
+        let Some(url) = Url::parse(url).ok().filter(needs_check) else { return Ok(&self.direct) };
+        Ok(match (network().route(&url, self.trust).await?, &self.proxied) {
+            (Route::Proxy(_), Some(proxied)) => proxied,
+            _ => &self.direct,
+        })
     }
 }
 

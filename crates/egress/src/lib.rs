@@ -2,8 +2,11 @@
 //! resolved once, its addresses are checked, and callers connect only to those addresses.
 
 pub mod http;
+mod network;
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+
+pub use network::{Network, NetworkError, NetworkSettings, Route, network};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Trust {
@@ -29,6 +32,9 @@ pub enum Refused {
         "{host} is {address}, an address of this machine or of a private network: only the server of the repository's own URL may have one"
     )]
     Private { host: String, address: IpAddr },
+    /// Only a proxy knows the address, and the server was not named by an administrator.
+    #[error("{host} is behind the proxy, where its address cannot be checked: use https")]
+    Unchecked { host: String },
 }
 
 /// Resolves a host name and returns its addresses, at least one.

@@ -123,6 +123,11 @@ impl ForgeApi<'_> {
         Ok(found.map(|branch| branch.commit.id))
     }
 
+    /// Returns the paths of a repository's workflow files that are switched off in the forge's own CI.
+    pub async fn disabled_workflows(&self, full_name: &str) -> Result<Vec<String>, Error> {
+        self.platform()?.disabled_workflows(self, &self.repo_path(full_name)?).await
+    }
+
     /// Registers an application for signing in, and returns its client id and secret. On GitLab only the
     /// instance's administrators may do this.
     pub async fn create_oauth_application(

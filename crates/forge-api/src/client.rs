@@ -4,10 +4,9 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use egress::Trust;
-use egress::http::{check_ip_literal, client, read_body_prefix, root_cause};
+use egress::http::{CheckedClient, read_body_prefix, root_cause};
 use forge::Forge;
 use forge::status::{Request, RetryDecision, classify_response, is_commit_missing};
-use reqwest::Client;
 
 /// Maximum bytes to read from the response to a commit status update. Enough for an error message.
 const MAX_STATUS_RESPONSE_BYTES: usize = 16 * 1024;
@@ -17,7 +16,7 @@ const MAX_RESPONSE_BYTES: usize = 32 << 20;
 /// An HTTP client for forge APIs. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct ForgeClient {
-    client: Client,
+    client: CheckedClient,
 }
 
 #[derive(Debug)]
@@ -49,7 +48,7 @@ impl ForgeClient {
     /// # Errors
     /// Fails if this machine's certificates cannot be read.
     pub fn new(timeout: Duration) -> Result<Self, reqwest::Error> {
-        Ok(Self { client: client(Trust::Registered, timeout)? })
+        Ok(Self { client: CheckedClient::new(Trust::Registered, timeout)? })
     }
 
     pub(crate) async fn send(&self, forge: Forge, request: Request) -> ForgeResponse {
@@ -63,16 +62,16 @@ impl ForgeClient {
 
     async fn exchange(&self, forge: Forge, request: Request, limit: usize) -> (ForgeResponse, Vec<u8>) {
         let unsent = |next, why| (ForgeResponse::unanswered(next, why), Vec::new());
-        if let Err(refused) = check_ip_literal(Trust::Registered, &request.url).await {
-            let next = RetryDecision::GiveUp { why: refused.to_string() };
-            return unsent(next, String::new());
-        }
+        let client = match self.client.for_url(&request.url).await {
+            Ok(client) => client,
+            Err(refused) => return unsent(RetryDecision::GiveUp { why: refused.to_string() }, String::new()),
+        };
         let mut sending = match request.method {
-            "GET" => self.client.get(&request.url),
-            "DELETE" => self.client.delete(&request.url),
-            "PATCH" => self.client.patch(&request.url).body(request.body),
-            "PUT" => self.client.put(&request.url).body(request.body),
-            _ => self.client.post(&request.url).body(request.body),
+            "GET" => client.get(&request.url),
+            "DELETE" => client.delete(&request.url),
+            "PATCH" => client.patch(&request.url).body(request.body),
+            "PUT" => client.put(&request.url).body(request.body),
+            _ => client.post(&request.url).body(request.body),
         };
         for (name, value) in request.headers {
             sending = sending.header(name, value);

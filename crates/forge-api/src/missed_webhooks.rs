@@ -1,5 +1,4 @@
-//! Asks a forge to resend the webhooks that did not arrive. No forge does that by itself. The same code serves the
-//! webhook of an App and that of a repository.
+//! Asks a forge to resend the webhooks that did not arrive from a repository. No forge does that by itself.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -11,8 +10,8 @@ use serde_json::json;
 use crate::request::Call;
 use crate::{Error, FailedCall, ForgeApi};
 
-/// Fewer failed deliveries are normal while the cluster restarts.
-const TRIES_UNTIL_FAILING: u32 = 3;
+/// One check reads only this many of the newest pages. Failing beyond that would never recover.
+const MAX_HISTORY_PAGES: usize = 20;
 /// Limits the requests of one check. The next check continues.
 const MAX_REQUESTS: usize = 100;
 
@@ -29,7 +28,7 @@ pub(crate) struct DeliveryEndpoints {
 /// The place in a forge's API that lists and resends the deliveries of one webhook.
 #[derive(Debug)]
 pub struct DeliveryLog {
-    /// The App or repository, for messages.
+    /// The repository, for messages.
     owner: String,
     path: String,
     endpoints: DeliveryEndpoints,
@@ -62,21 +61,11 @@ impl ForgeApi<'_> {
 /// The events of one webhook that have not arrived yet. Remembering them lets each check read only the new
 /// deliveries.
 pub struct MissedWebhooks {
-    limits: Limits,
+    /// An event is requested as soon as it is found, and then after these delays.
+    backoff: Backoff,
     /// The id of the newest delivery that was read.
     checked_up_to: u64,
     open: HashMap<String, OpenEvent>,
-    failing: usize,
-}
-
-struct Limits {
-    /// An event is requested as soon as it is found, and then after these delays.
-    backoff: Backoff,
-    max_tries: u32,
-    /// Whether a refusal to resend ends the tries. GitLab also refuses while it has disabled a webhook for a while.
-    is_refusal_final: bool,
-    /// One check reads only this many of the newest pages. Failing beyond that would never recover.
-    max_history_pages: usize,
 }
 
 struct OpenEvent {
@@ -86,59 +75,43 @@ struct OpenEvent {
 }
 
 impl MissedWebhooks {
-    /// For the webhook of an App. With a first delay of a minute, the tries span two days. GitHub keeps a webhook
-    /// for three.
-    #[must_use]
-    pub fn for_app(first_delay: Duration) -> Self {
-        let backoff = Backoff::new(first_delay, first_delay * 240);
-        Self::new(Limits { backoff, max_tries: 20, is_refusal_final: true, max_history_pages: 100 })
-    }
-
     /// For the webhook of a repository that is checked every `interval`. An event is requested for as long as the
     /// forge keeps it.
     #[must_use]
     pub fn for_repository(interval: Duration) -> Self {
         let backoff = Backoff::new(interval / 2, interval * 32);
-        Self::new(Limits { backoff, max_tries: u32::MAX, is_refusal_final: false, max_history_pages: 20 })
-    }
-
-    fn new(limits: Limits) -> Self {
-        Self { limits, checked_up_to: 0, open: HashMap::new(), failing: 0 }
-    }
-
-    /// Returns how many webhooks had failed several times at the last check.
-    #[must_use]
-    pub fn failing(&self) -> usize {
-        self.failing
+        Self { backoff, checked_up_to: 0, open: HashMap::new() }
     }
 
     /// Requests the webhooks that are due. Returns how many the forge will resend.
     pub async fn resend(&mut self, api: &ForgeApi<'_>, log: &DeliveryLog) -> Result<usize, FailedCall> {
         let history = self.read_history(api, log).await?;
         let now = Instant::now();
-        self.update(history, now, log);
+        self.update(history, now);
         let mut due: Vec<_> = self.open.iter_mut().filter(|(_, open)| open.due <= now).collect();
         due.sort_by_key(|(_, open)| open.attempt);
         let purpose = format!("resend a webhook of {}", log.owner);
-        let mut resent = 0;
+        let (mut resent, mut gone) = (0, Vec::new());
         for (event, open) in due.into_iter().take(MAX_REQUESTS) {
             let path = format!("{}/{}/{}", log.path, open.attempt, log.endpoints.resend);
             match api.send_keeping_response(Call::post(&purpose, &path, &json!({}))).await {
                 Ok(_) => resent += 1,
-                Err(FailedCall { error: error @ Error::Invalid(_), .. }) if !self.limits.is_refusal_final => {
+                // GitLab also refuses while it has disabled a webhook for a while.
+                Err(FailedCall { error: error @ Error::Invalid(_), .. }) => {
                     tracing::debug!(event, %error, "forge refused to send a webhook again; asking later");
                 }
                 // The refusal affects only this webhook, which is too old or was sent to another address.
-                Err(FailedCall { error: error @ (Error::Invalid(_) | Error::NotFound(_)), .. }) => {
-                    tracing::debug!(event, %error, "forge refused to send a webhook again");
-                    open.tries = self.limits.max_tries;
+                Err(FailedCall { error: error @ Error::NotFound(_), .. }) => {
+                    tracing::warn!(event, %error, "a webhook of {} never arrived; giving up", log.owner);
+                    gone.push(event.clone());
                     continue;
                 }
                 Err(other) => return Err(other),
             }
-            open.due = now + self.limits.backoff.delay(open.tries.saturating_sub(1));
+            open.due = now + self.backoff.delay(open.tries.saturating_sub(1));
             open.tries += 1;
         }
+        self.open.retain(|event, _| !gone.contains(event));
         Ok(resent)
     }
 
@@ -151,7 +124,7 @@ impl MissedWebhooks {
         let purpose = format!("list the webhooks of {}", log.owner);
         let mut history = DeliveryHistory::default();
         let mut position = String::new();
-        for _ in 0..self.limits.max_history_pages {
+        for _ in 0..MAX_HISTORY_PAGES {
             let path = format!("{}?per_page={}{position}", log.path, log.endpoints.page_size);
             let reply = api.send_keeping_response(Call::get(&purpose, &path)).await?;
             history.add_page(&reply.body);
@@ -165,7 +138,7 @@ impl MissedWebhooks {
         Ok(history)
     }
 
-    fn update(&mut self, history: DeliveryHistory, now: Instant, log: &DeliveryLog) {
+    fn update(&mut self, history: DeliveryHistory, now: Instant) {
         let newest = history.attempt_id_range().map_or(0, |(_, newest)| newest);
         self.open.retain(|event, _| !history.has_arrived(event));
         for MissedEvent { event, attempt, tries } in history.missed() {
@@ -175,11 +148,5 @@ impl MissedWebhooks {
             }
         }
         self.checked_up_to = newest.max(self.checked_up_to);
-        // An event stays until it is due again. Otherwise its last failed delivery would look like a new event.
-        let max_tries = self.limits.max_tries;
-        for (event, _) in self.open.extract_if(|_, open| open.tries >= max_tries && open.due <= now) {
-            tracing::warn!(event, "a webhook of {} never arrived; giving up", log.owner);
-        }
-        self.failing = self.open.values().filter(|open| open.tries >= TRIES_UNTIL_FAILING).count();
     }
 }

@@ -60,6 +60,15 @@ pub(crate) trait Platform: Sync {
 
     fn repo<'a>(&self, api: &'a ForgeApi<'a>, purpose: &'a str, path: &'a str) -> ApiFuture<'a, ForgeRepo>;
 
+    /// Returns the paths of the workflow files that are switched off in the forge's own CI.
+    fn disabled_workflows<'a>(
+        &self,
+        _api: &'a ForgeApi<'a>,
+        _repo_path: &'a str,
+    ) -> ApiFuture<'a, Vec<String>> {
+        Box::pin(async { Ok(Vec::new()) })
+    }
+
     /// Only a forge that cannot resend webhooks needs to list its pushes.
     fn recent_pushes<'a>(
         &self,

@@ -99,7 +99,7 @@ async fn endless_list_is_an_error_and_its_links_lead_nowhere_else() -> Result {
     let (server, other, client) = (CannedServer::start()?, CannedServer::start()?, client()?);
     let api = ForgeApi { client: &client, forge: Forge::GitLab, api_url: &server.url(), token: "t" };
     let link = format!("<{}/groups?page=2>; rel=\"next\"", other.url());
-    server.set("GET /groups", 200, &[("link", &link)], &json!([{ "full_path": "a" }]));
+    server.set("GET /groups", 200, &[("link", &link)], &json!([{ "id": 1, "full_path": "a" }]));
     assert!(
         matches!(api.organizations().await, Err(Error::Invalid(why)) if why.contains("at most 200 pages"))
     );

@@ -1,17 +1,14 @@
 //! Tests the calls to GitHub, as an App and for its users.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use domain::Right;
 use fixtures::mock_forge::{MockForge, Role};
 use fixtures::{CannedServer, Result};
 use forge::Forge;
 use forge::status::State;
-use forge_api::github::{
-    self, AnnotationLevel, App, CheckAnnotation, CheckRun, JobTokenError, RerunRequest, RerunTarget,
-};
-use forge_api::{Error, ForgeApi, MissedWebhooks};
+use forge_api::github::{self, AnnotationLevel, App, CheckAnnotation, CheckRun, RerunRequest, RerunTarget};
+use forge_api::{Error, ForgeApi};
 use serde_json::json;
 
 use super::{COMMIT, browser, client, rights};
@@ -88,27 +85,16 @@ async fn app_from_a_manifest_gets_tokens_and_missed_webhooks() -> Result {
     app.installation_token("former-name", Some(owner_id)).await?;
     app.installation_token("acme", Some(u64::MAX)).await?;
 
-    // A lost webhook arrives at the next check.
     mock.set_page_size(2);
-    mock.set_losing_webhooks(true);
-    assert_eq!(mock.push(id, "main", COMMIT, "ann")?, [0]);
-    mock.set_losing_webhooks(false);
-    let mut missed = MissedWebhooks::for_app(Duration::ZERO);
-    assert_eq!(app.resend_webhooks(&mut missed).await?, 1);
-    assert_eq!(receiver.requests().len(), 1);
-    assert_eq!(app.resend_webhooks(&mut missed).await?, 0);
-
-    // One that keeps failing waits between its tries, is reported, and is given up in the end.
-    mock.set_losing_webhooks(true);
-    mock.push(id, "main", COMMIT, "ann")?;
-    let mut patient = MissedWebhooks::for_app(Duration::from_secs(60));
-    assert_eq!([app.resend_webhooks(&mut patient).await?, app.resend_webhooks(&mut patient).await?], [1, 0]);
-    let (mut resent, mut failing) = (0, Vec::new());
-    for _ in 0..21 {
-        resent += app.resend_webhooks(&mut missed).await?;
-        failing.push(missed.failing());
+    for is_lost in [true, false, false] {
+        mock.set_losing_webhooks(is_lost);
+        mock.push(id, "main", COMMIT, "ann")?;
     }
-    assert_eq!((resent, failing[0], failing[1], failing[20]), (18, 0, 1, 0));
+    let tries = app.deliveries_since(0).await?;
+    assert_eq!(Vec::from_iter(tries.iter().map(|one| one.has_arrived())), [true, true, false]);
+    assert_eq!((tries[2].event.as_str(), tries[2].repository_id), ("push", Some(id)));
+    assert!(String::from_utf8(app.payload_of(&tries[2]).await?.ok_or("no payload")?)?.contains(COMMIT));
+    assert_eq!(app.deliveries_since(tries[0].delivered_at + 1).await?, []);
     Ok(())
 }
 
@@ -123,18 +109,22 @@ async fn job_token_is_for_one_repository_has_only_granted_permissions_and_can_be
     let wanted = wanted.map(|(name, level)| (name.to_owned(), level.to_owned())).into();
 
     assert_eq!(app.job_token("other/app", &wanted).await?, None);
-    assert_eq!(app.job_token("acme/app", &wanted).await?.as_deref(), Some("ghs_1"));
+    let issued = app.job_token("acme/app", &wanted).await?.ok_or("no token")?;
+    assert_eq!(
+        (issued.token.as_str(), issued.denied_writes.join(" ").as_str()),
+        ("ghs_1", "issues pull-requests")
+    );
     let permissions = json!({ "contents": "read", "issues": "read", "metadata": "read" });
     assert_eq!(mock.token_requests(), [json!({ "repositories": ["app"], "permissions": permissions })]);
     app.revoke_token("ghs_1").await?;
     assert_eq!(mock.wait_for_revoked_tokens(1)?, ["ghs_1"]);
 
     // A clone URL need not name an owner.
-    assert_eq!(app.job_token("acme", &wanted).await?.as_deref(), Some("ghs_2"));
+    assert_eq!(app.job_token("acme", &wanted).await?.map(|issued| issued.token).as_deref(), Some("ghs_2"));
     let unknown = App::from_pem(&client, &mock.api_url(), "unknown", &key)?;
     assert!(matches!(
         unknown.job_token("acme/app", &wanted).await,
-        Err(JobTokenError::Refused { code: 401, .. })
+        Err(forge_api::FailedCall { error: Error::Rejected(_), .. })
     ));
     Ok(())
 }

@@ -24,7 +24,11 @@ fn client() -> Result<ForgeClient> {
 
 /// Follows no redirects.
 fn browser() -> Result<reqwest::Client> {
-    Ok(egress::http::client(egress::Trust::Registered, TIMEOUT)?)
+    Ok(egress::http::for_downloads()
+        .no_proxy()
+        .redirect(reqwest::redirect::Policy::none())
+        .timeout(TIMEOUT)
+        .build()?)
 }
 
 fn rights(repos: &[ForgeRepo]) -> Vec<(&str, Option<Right>)> {

@@ -26,6 +26,7 @@ async fn each_forge_takes_a_status_with_the_right_token() -> Result {
             api_url,
             repository: "acme/app",
             commit: COMMIT,
+            git_ref: None,
             state: State::Success,
             context: "troupe / ci",
             description: "succeeded",

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use clock::now;
 use domain::{ClusterState, Command, ConnectionSettings, ContactKind, Reply, RepoId, ReportContact, Sealed};
 use forge_api::ForgeClient;
+use forge_api::github::App;
 use raft_store::replica::SharedReplica;
 use secrets::{CLUSTER_SCOPE, Purpose};
 use serde::Serialize;
@@ -13,6 +14,7 @@ use serde::de::DeserializeOwned;
 use tokio::sync::OnceCell;
 use tokio_util::task::TaskTracker;
 
+use crate::job_apps::BotLogins;
 use crate::people::Renewals;
 use crate::server::InstallationTokens;
 use crate::{ConnectionSecrets, Error, Server};
@@ -24,18 +26,30 @@ pub struct Connector(pub(crate) Arc<Shared>);
 pub(crate) struct Shared {
     pub(crate) replica: SharedReplica,
     settings: notify::Settings,
+    /// The App of `[github_app]`.
+    pub(crate) configured_app: Option<App>,
     /// Created at first use, because it reads the machine's certificates and most clusters have no connection.
     client: OnceCell<ForgeClient>,
     pub(crate) renewals: Renewals,
     pub(crate) installation_tokens: InstallationTokens,
+    pub(crate) bot_logins: BotLogins,
     pub(crate) tasks: TaskTracker,
 }
 
 impl Connector {
     #[must_use]
-    pub fn new(replica: SharedReplica, settings: notify::Settings) -> Self {
-        let (client, renewals, installation_tokens, tasks) = Default::default();
-        Self(Arc::new(Shared { replica, settings, client, renewals, installation_tokens, tasks }))
+    pub fn new(replica: SharedReplica, settings: notify::Settings, configured_app: Option<App>) -> Self {
+        let (client, renewals, installation_tokens, bot_logins, tasks) = Default::default();
+        Self(Arc::new(Shared {
+            replica,
+            settings,
+            configured_app,
+            client,
+            renewals,
+            installation_tokens,
+            bot_logins,
+            tasks,
+        }))
     }
 
     /// Returns the URL at which people and forges reach the cluster.

@@ -6,13 +6,17 @@
 mod connector;
 mod deliveries;
 mod error;
+mod job_apps;
+mod missed_deliveries;
 mod people;
 mod repos;
+mod reruns;
 mod server;
 mod watcher;
 
 pub use connector::Connector;
-pub use deliveries::accept_command;
+pub use deliveries::{Admission, accept_command};
 pub use error::Error;
 pub use people::Renewal;
+pub use reruns::{NoRerun, rerun_commands};
 pub use server::{ConnectionSecrets, Server};

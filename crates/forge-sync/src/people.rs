@@ -57,15 +57,17 @@ fn person_id(connection: &str, url: &str, subject: &str) -> PersonId {
 
 impl Server {
     /// Verifies the provider's answer to a sign-in, and builds the command that stores the person. `hash` is that
-    /// of the secret of the browser's new token.
+    /// of the secret of the browser's new token. Also returns the names of the claims that an identity provider has sent.
     pub async fn sign_in(
         &self,
         challenge: &Challenge,
         query: &[(String, String)],
         hash: Digest,
         address: Option<IpAddr>,
-    ) -> Result<SignIn, Error> {
+    ) -> Result<(SignIn, Vec<String>), Error> {
         let (identity, credentials) = self.provider().finish(challenge, query).await?;
+        let mut identity = self.with_personal_account(identity);
+        let claims = std::mem::take(&mut identity.claims);
         let subject: Arc<str> = identity.subject.as_str().into();
         let taken = self.taken_group_names(&identity);
         let (profile, repos_version) = self.read_profile(identity, &credentials).await?;
@@ -77,7 +79,7 @@ impl Server {
             return Err(Refusal::Invalid { field: "sign-in".to_owned(), why }.into());
         }
         let person = person_id(&self.name, &self.settings.url, &subject);
-        Ok(SignIn {
+        let command = SignIn {
             person,
             connection: Arc::clone(&self.name),
             credentials: self.connector.seal_json(Purpose::Person(&self.name, &subject), &credentials)?,
@@ -87,7 +89,8 @@ impl Server {
             token: TokenId::from_parts(now(), rand::random()).for_person(person),
             hash,
             address,
-        })
+        };
+        Ok((command, claims))
     }
 
     /// Returns the repositories in which the forge gives a person a role.
@@ -111,6 +114,17 @@ impl Server {
 
     fn credentials(&self, person: &Person) -> Result<Credentials, Error> {
         self.connector.open_json(Purpose::Person(&self.name, &person.subject), &person.credentials)
+    }
+
+    /// Counts a listed login as a group with one member. In a forge, no organisation can have the name of a user.
+    fn with_personal_account(&self, mut identity: Identity) -> Identity {
+        let login = identity.name.to_lowercase();
+        let is_listed = self.forge().is_some() && self.settings.groups.contains(&login);
+        if let Some(id) = identity.subject.parse().ok().filter(|_| is_listed) {
+            identity.groups.push(login.clone());
+            identity.group_ids.insert(login, id);
+        }
+        identity
     }
 
     /// Returns those of a person's groups that have only taken the name of one that the cluster knows.
@@ -194,7 +208,8 @@ impl Server {
         let Some(identity) = self.provider().identity(credentials, &person.subject).await? else {
             return Ok(false);
         };
-        let (profile, repos_version) = self.read_profile(identity, credentials).await?;
+        let (profile, repos_version) =
+            self.read_profile(self.with_personal_account(identity), credentials).await?;
         let profile = (profile != *person.profile).then(|| Arc::new(profile));
         self.connector.commit(RenewPerson { person: id, profile, repos_version }).await.map(|_| true)
     }

@@ -24,8 +24,9 @@ impl Server {
         Ok(self.api(&self.token_for(organization).await?)?.organization_repos(organization).await?)
     }
 
-    /// Builds the command that enables a repository. Call [`Self::set_up`] once it is applied.
-    pub async fn enable_command(&self, repo: &ForgeRepo) -> Result<EnableRepo, Error> {
+    /// Builds the command that enables a repository. Call [`Self::set_up`] once it is applied. Also returns warnings
+    /// about its workflows.
+    pub async fn enable_command(&self, repo: &ForgeRepo) -> Result<(EnableRepo, Vec<String>), Error> {
         if !self.is_app() && repo.right != Some(Right::Admin) {
             let why = format!(
                 "the token of the connection {} may not add webhooks to {}; make its account an administrator there",
@@ -45,14 +46,38 @@ impl Server {
             }
         };
         let token = self.token_for_owner(&repo.full_name, Some(repo.owner_id)).await?;
-        Ok(EnableRepo {
+        // Later, a workflow is switched off in the forge because it has moved here.
+        let is_new = known.is_none() && state.release >= domain::Release::FOURTH;
+        let found =
+            if is_new { self.api(&token)?.disabled_workflows(&repo.full_name).await } else { Ok(Vec::new()) };
+        let (disabled, warnings) = match found {
+            Ok(paths) => {
+                let warning = |path| {
+                    format!(
+                        "{path} is disabled, as it is in the forge; `troupe workflow enable` switches it on"
+                    )
+                };
+                let warnings = paths.iter().map(warning).collect();
+                (paths, warnings)
+            }
+            Err(error @ (forge_api::Error::Forbidden(_) | forge_api::Error::NotFound(_))) => (
+                Vec::new(),
+                vec![format!(
+                    "all of its workflows run here, also those that are disabled in the forge: {error}"
+                )],
+            ),
+            Err(error) => return Err(error.into()),
+        };
+        let command = EnableRepo {
+            disabled_workflows: Vec::from_iter(disabled.into_iter().map(Arc::from)).into(),
             id: RepoId::from_parts(now(), rand::random()),
             connection: Arc::clone(&self.name),
             access: self.seal_access(scope, &token)?,
             webhook_secret,
             expected_version: record.map(|record| record.version),
             facts,
-        })
+        };
+        Ok((command, warnings))
     }
 
     /// Creates the webhook of an enabled repository, and has its workflows read.

@@ -7,7 +7,7 @@ use clock::now;
 use domain::{ConnectionSettings, Refusal, Sealed, Timestamp};
 use forge::Forge;
 use forge_api::github::App;
-use forge_api::{ForgeApi, ForgeClient, MissedWebhooks};
+use forge_api::{ForgeApi, ForgeClient};
 use serde::{Deserialize, Serialize};
 use sign_in::{Provider, ProviderKind};
 
@@ -78,7 +78,7 @@ impl Server {
         self.forge().is_some_and(Forge::connects_as_app)
     }
 
-    fn app(&self) -> Result<App, forge_api::Error> {
+    pub(crate) fn app(&self) -> Result<App, forge_api::Error> {
         App::from_pem(
             &self.client,
             &self.settings.api_url,
@@ -97,14 +97,6 @@ impl Server {
             self.api(&self.secrets.token)?.account().await?;
         }
         Ok(None)
-    }
-
-    /// Has the missed webhooks of an App sent again. Other connections have no webhook of their own.
-    pub(crate) async fn resend_webhooks(&self, missed: &mut MissedWebhooks) -> Result<(), Error> {
-        if self.is_app() {
-            self.app()?.resend_webhooks(missed).await?;
-        }
-        Ok(())
     }
 
     /// Returns the cluster's token for an organisation, or for a repository given by its full name.

@@ -12,9 +12,10 @@ use domain::{
     Timestamp, UpdateLinkedRepo,
 };
 use forge::Forge;
-use forge_api::{ForgeRepo, MissedPush, MissedWebhooks};
+use forge_api::{ForgeRepo, MissedPush};
 use tokio::time::Instant;
 
+use crate::missed_deliveries::MissedDeliveries;
 use crate::{Connector, Error, Server, accept_command};
 
 /// People who send no requests are renewed this rarely. That keeps their roles from expiring, so they can still
@@ -42,6 +43,11 @@ impl Pace {
     /// The time between two checks of the connection itself.
     fn round(self) -> Duration {
         self.0 / 5
+    }
+
+    /// The time between two fetches of an App's webhooks, while none arrive.
+    fn poll(self) -> Duration {
+        self.0 / 60
     }
 
     /// How long a push's webhook may take. Also how soon a repository with a failing fetch is checked again.
@@ -88,7 +94,10 @@ struct Watcher {
     /// Repositories whose webhook is missing or did not bring a push.
     lacks_webhook: HashSet<RepoId>,
     organizations: HashMap<String, OrganizationFailures>,
-    missed_webhooks: MissedWebhooks,
+    missed_deliveries: MissedDeliveries,
+    next_fetch: Instant,
+    /// Why the last try to fetch missed deliveries has failed.
+    fetch_problem: Option<String>,
     /// The problem that was last committed. The state may hold it shortened.
     reported: Option<String>,
 }
@@ -107,7 +116,9 @@ impl Connector {
             checked,
             lacks_webhook,
             organizations: HashMap::new(),
-            missed_webhooks: MissedWebhooks::for_app(pace.round()),
+            missed_deliveries: MissedDeliveries::default(),
+            next_fetch: next_round,
+            fetch_problem: None,
             reported: None,
         };
         watcher.spread_first_checks();
@@ -134,7 +145,21 @@ impl Watcher {
         }
     }
 
+    async fn fetch_missed_deliveries(&mut self) {
+        let fetch = async {
+            let server = self.connector.server(&self.name).await?;
+            if server.is_app() { self.missed_deliveries.fetch(&server).await } else { Ok(()) }
+        };
+        self.fetch_problem =
+            fetch.await.err().map(|error| format!("webhooks that do not arrive cannot be fetched: {error}"));
+        let is_urgent = self.missed_deliveries.is_cut_off && self.fetch_problem.is_none();
+        self.next_fetch = Instant::now() + if is_urgent { self.pace.poll() } else { self.pace.grace() };
+    }
+
     async fn tick(&mut self) {
+        if self.next_fetch <= Instant::now() {
+            self.fetch_missed_deliveries().await;
+        }
         if self.next_round <= Instant::now() {
             let (problems, is_down) = match self.check_connection().await {
                 Ok(found) => found,
@@ -213,15 +238,7 @@ impl Watcher {
                 problems.push(error.to_string());
             }
         }
-        problems.extend(
-            server.resend_webhooks(&mut self.missed_webhooks).await.err().map(|error| error.to_string()),
-        );
-        if self.missed_webhooks.failing() > 0 {
-            problems.push(format!(
-                "GitHub keeps failing to deliver {} of the App's webhooks; see the recent deliveries in the App's settings",
-                self.missed_webhooks.failing()
-            ));
-        }
+        problems.extend(self.fetch_problem.clone());
         for organization in &server.settings.enable_all {
             let mut failures = self.organizations.remove(organization).unwrap_or_default();
             self.enable_organization(&server, organization, &mut failures).await;
@@ -275,7 +292,8 @@ impl Watcher {
     }
 
     async fn enable(&mut self, server: &Server, repo: &ForgeRepo) -> Result<(), Error> {
-        let Reply::Repo { id, .. } = self.connector.commit(server.enable_command(repo).await?).await? else {
+        let Reply::Repo { id, .. } = self.connector.commit(server.enable_command(repo).await?.0).await?
+        else {
             return Ok(());
         };
         tracing::info!(repository = repo.full_name, "enabled a repository of an organisation");

@@ -91,8 +91,11 @@ impl Webhook {
     fn delivery(&self, number: usize, what: &ParsedEvent, event: domain::Event) -> Delivery {
         // Attach the forge's full payload only to a single event. With several events, the body describes all
         // of them at once.
+        // A dispatch keeps the short one, to which the defaults of its inputs are added.
         let whole: Arc<[u8]> = match self.events.len() {
-            1 => full_payload::build_compressed(self.forge, &self.json, &event.payload).into(),
+            1 if !event.kind.is_dispatch() => {
+                full_payload::build_compressed(self.forge, &self.json, &event.payload).into()
+            }
             _ => Arc::default(),
         };
         let event = domain::Event { whole: whole.into(), ..event };
@@ -102,6 +105,9 @@ impl Webhook {
             _ => "",
         };
         let (key, digest) = (self.delivery_key(number), self.delivery_digest(number));
+        // Two dispatches can have the same body.
+        let digest =
+            if event.kind.is_dispatch() && !key.is_empty() { Sha256::digest(&key).into() } else { digest };
         Delivery { key, digest, action: action.to_owned(), event }
     }
 

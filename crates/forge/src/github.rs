@@ -105,6 +105,8 @@ impl Dialect for GitHub {
                     _ => into_review_comment(request, &action),
                 }
             }
+            "repository_dispatch" => github_format::dispatch::parse_repository_dispatch(json)?,
+            "workflow_dispatch" => github_format::dispatch::parse_workflow_dispatch(json)?,
             "ping" => no_run("a ping: the webhook works"),
             other => github_format::activity::parse_event(other, json)?,
         };

@@ -4,6 +4,7 @@
 //! Each forge's own module handles its deviations from this format.
 
 pub(crate) mod activity;
+pub(crate) mod dispatch;
 
 use serde::Deserialize;
 

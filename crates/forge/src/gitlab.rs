@@ -252,6 +252,10 @@ impl Dialect for GitLab {
             "name": status::shorten_unique(status.context, 255),
             "description": shorten(status.description, 255),
         });
+        // Otherwise GitLab picks one of the commit's branches, and updates only that one's merge requests.
+        if let Some(name) = status.git_ref {
+            body["ref"] = name.into();
+        }
         if status.target_url.len() <= 255 {
             body["target_url"] = status.target_url.into();
         }

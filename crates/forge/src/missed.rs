@@ -144,8 +144,9 @@ impl DeliveryAttempt {
     }
 }
 
+/// The cluster answers no webhook with a redirect, 404, 405, 407, 410 or 421. Those come from something in front of it.
 fn is_transient(code: u16) -> bool {
-    matches!(code, 0 | 408 | 429 | 500..=599)
+    matches!(code, 0 | 300..=399 | 404 | 405 | 407 | 408 | 410 | 421 | 429 | 500..=599)
 }
 
 #[cfg(test)]
@@ -157,7 +158,7 @@ mod tests {
         let github = br#"[
             {"id": 9, "guid": "e", "status_code": 503}, {"id": 8, "guid": "d", "status_code": 202},
             {"id": 7, "guid": "c", "status_code": 401}, {"id": 6, "guid": "b", "status_code": 200},
-            {"id": 5, "guid": "b", "status_code": 502}, {"id": 4, "guid": "a", "status_code": 0}, {"id": 3, "guid": "a", "status_code": 504}
+            {"id": 5, "guid": "b", "status_code": 502}, {"id": 4, "guid": "a", "status_code": 0}, {"id": 3, "guid": "a", "status_code": 404}
         ]"#;
         let found = |pages: &[&[u8]]| {
             let mut attempts = DeliveryHistory::default();

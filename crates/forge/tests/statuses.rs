@@ -15,6 +15,7 @@ fn status(forge: Forge) -> Status<'static> {
         api_url: "https://forge.example/api/",
         repository: "o/r",
         commit: SHA,
+        git_ref: None,
         state: State::Success,
         context: "troupe/build",
         description: "3 jobs",
@@ -274,4 +275,11 @@ fn what_will_never_be_taken_is_not_tried_again() {
         panic!("422")
     };
     assert!(why.len() < 200, "{why}");
+}
+
+#[test]
+fn gitlab_is_told_the_ref() -> Result<(), Box<dyn std::error::Error>> {
+    let request = forge::status::request(&Status { git_ref: Some("topic"), ..status(Forge::GitLab) })?;
+    assert_eq!(body(&request)["ref"], "topic");
+    Ok(())
 }

@@ -14,7 +14,7 @@ use tempfile::NamedTempFile;
 use super::clone_url::Credentials;
 use super::tunnel::Tunnel;
 use super::{CloneUrl, Error, remove_old_files};
-use egress::{Trust, resolve};
+use egress::{Route, Trust, network, resolve};
 
 /// The directory for temporary SSH key files, next to the mirrors.
 const KEYS: &str = ".keys";
@@ -34,8 +34,8 @@ pub(super) struct Remote {
     pub(super) env: Vec<(String, String)>,
     pub(super) credentials: Credentials,
     pub(super) tunnel: Option<Tunnel>,
-    // The private key's file, deleted with this value.
-    _key: Option<NamedTempFile>,
+    // The file with the SSH key or the CAs, deleted with this value.
+    _file: Option<NamedTempFile>,
 }
 
 impl Remote {
@@ -53,7 +53,7 @@ impl Remote {
             env: Vec::new(),
             credentials: url.credentials().clone(),
             tunnel: None,
-            _key: None,
+            _file: None,
         };
         if let Credentials::Relayed(access) = url.credentials() {
             let tunnel = Tunnel::open(access.clone(), access.request(&remote.url, None), url.is_http()).await;
@@ -62,28 +62,45 @@ impl Remote {
             remote.config.push((format!("url.{}.insteadOf", tunnel.url), remote.url.clone()));
             return Ok(Self { tunnel: Some(tunnel), ..remote });
         }
-        let found = resolve(url.host(), url.port(), trust).await;
-        let found = found.map_err(|source| Error::Refused { url: url.redacted(), source })?;
-        match url.url().scheme() {
-            "ssh" => {
-                let known = match trust {
-                    Trust::Registered => root.join(KNOWN_HOSTS),
-                    Trust::Others => mirror.join(KNOWN_HOSTS),
-                };
-                remote.over_ssh(url, &found, root, &known)?;
-            }
-            "git" => remote.url = pin_address(url, &found),
-            _ => remote.over_http(url, &found),
+        let refused = |source| Error::Refused { url: url.redacted(), source };
+        if url.is_http() {
+            remote.over_http(url, network().route(url.url(), trust).await.map_err(refused)?);
+            let trusted = remote.trust_private_cas(url, root);
+            trusted.map_err(|source| Error::Io { action: "make the file of the CAs".to_owned(), source })?;
+            return Ok(remote);
+        }
+        let found = resolve(url.host(), url.port(), trust).await.map_err(refused)?;
+        if url.url().scheme() == "ssh" {
+            let known = match trust {
+                Trust::Registered => root.join(KNOWN_HOSTS),
+                Trust::Others => mirror.join(KNOWN_HOSTS),
+            };
+            remote.over_ssh(url, &found, root, &known)?;
+        } else {
+            remote.url = pin_address(url, &found);
         }
         Ok(remote)
     }
 
-    fn over_http(&mut self, url: &CloneUrl, found: &[SocketAddr]) {
-        let addresses: Vec<String> = found.iter().map(|address| bracketed(*address)).collect();
+    fn trust_private_cas(&mut self, url: &CloneUrl, root: &Path) -> std::io::Result<()> {
+        if url.url().scheme() == "https" && network().private_cas(true).is_some() {
+            let bundle = key_file(root, &network().ca_bundle())?;
+            self.config.push(("http.sslCAInfo".to_owned(), bundle.path().display().to_string()));
+            self._file = Some(bundle);
+        }
+        Ok(())
+    }
+
+    fn over_http(&mut self, url: &CloneUrl, route: Route) {
         let host = url.host().trim_start_matches('[').trim_end_matches(']');
-        if host.parse::<std::net::IpAddr>().is_err() {
-            let pinned = format!("{host}:{}:{}", url.port(), addresses.join(","));
-            self.config.push(("http.curloptResolve".to_owned(), pinned));
+        match route {
+            Route::Proxy(proxy) => self.config.push(("http.proxy".to_owned(), proxy)),
+            Route::Direct(_) if host.parse::<std::net::IpAddr>().is_ok() => {}
+            Route::Direct(found) => {
+                let addresses = Vec::from_iter(found.into_iter().map(bracketed));
+                let pinned = format!("{host}:{}:{}", url.port(), addresses.join(","));
+                self.config.push(("http.curloptResolve".to_owned(), pinned));
+            }
         }
         if let Credentials::Basic(user, password) = url.credentials() {
             // Register the helper for this origin only, so that git sends the password to no other server.
@@ -128,7 +145,7 @@ impl Remote {
         let options: Vec<String> =
             options.iter().map(|option| format!("-o{}", shell_quote(option))).collect();
         self.env.push(("GIT_SSH_COMMAND".to_owned(), format!("ssh -F /dev/null {}", options.join(" "))));
-        self._key = key;
+        self._file = key;
         Ok(())
     }
 }

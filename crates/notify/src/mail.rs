@@ -6,6 +6,7 @@ use std::time::Duration;
 use lettre::message::Mailbox;
 use lettre::message::header::{ContentType, HeaderName, HeaderValue};
 use lettre::transport::smtp::authentication::Credentials;
+use lettre::transport::smtp::client::{Certificate, Tls, TlsParameters};
 use lettre::transport::smtp::extension::ClientId;
 use lettre::transport::smtp::response::Category;
 use lettre::{AsyncSmtpTransport, AsyncTransport, Tokio1Executor};
@@ -115,12 +116,27 @@ impl Mailer {
         }
     }
 
+    fn trusting(&self, pem: &str) -> Result<TlsParameters, lettre::transport::smtp::Error> {
+        TlsParameters::builder(self.host.clone())
+            .add_root_certificate(Certificate::from_pem(pem.as_bytes())?)
+            .build()
+    }
+
     /// Builds the SMTP transport. Blocking, because it reads the password file.
     fn transport(&self) -> Result<Transport, Failure> {
         let builder = match self.security {
             Security::Tls => Transport::relay(&self.host),
             Security::StartTls => Transport::starttls_relay(&self.host),
             Security::None => Ok(Transport::builder_dangerous(&self.host)),
+        };
+        let builder = match (egress::network().private_cas(true), &self.security) {
+            (Some(pem), Security::Tls) => {
+                builder.and_then(|builder| Ok(builder.tls(Tls::Wrapper(self.trusting(pem)?))))
+            }
+            (Some(pem), Security::StartTls) => {
+                builder.and_then(|builder| Ok(builder.tls(Tls::Required(self.trusting(pem)?))))
+            }
+            _ => builder,
         };
         // Use the sender's domain in `EHLO`. The default is 127.0.0.1, which strict servers reject.
         let hello = ClientId::Domain(self.from.email.domain().to_owned());

@@ -96,10 +96,11 @@ pub async fn post_signed(
     timeout: Duration,
 ) -> Result<Response, PostError> {
     let key = parse_signing_key(secret).map_err(|_| PostError::InvalidSecret)?;
-    http::check_ip_literal(Trust::Registered, url).await?;
-    let client = tokio::task::spawn_blocking(move || http::client(Trust::Registered, timeout)).await?;
+    let client =
+        tokio::task::spawn_blocking(move || http::CheckedClient::new(Trust::Registered, timeout)).await?;
     let unsent = |error: reqwest::Error| PostError::Unanswered(error.without_url());
-    with_signed_body(client.map_err(unsent)?.post(url), key, id, body).send().await.map_err(unsent)
+    let request = client.map_err(unsent)?.for_url(url).await?.post(url);
+    with_signed_body(request, key, id, body).send().await.map_err(unsent)
 }
 
 pub(crate) async fn send(
@@ -113,7 +114,6 @@ pub(crate) async fn send(
     // A repository's maintainers must not reach servers of the cluster's own network.
     let trust =
         if domain::split_rule_name(&message.rule).0.is_some() { Trust::Others } else { Trust::Registered };
-    http::check_ip_literal(trust, url).await.map_err(|refused| refusal(&refused))?;
     let unsent = |error: reqwest::Error| {
         let mut causes = std::iter::successors(error.source(), |cause| (*cause).source());
         if let Some(refused @ Refused::Private { .. }) = causes.find_map(|cause| cause.downcast_ref()) {
@@ -122,8 +122,9 @@ pub(crate) async fn send(
         Failure::temporary(format!("failed to post the webhook: {}", http::root_cause(&error.without_url())))
     };
     // Building the client blocks, because it reads the system's TLS certificates.
-    let client = tokio::task::spawn_blocking(move || http::client(trust, timeout));
+    let client = tokio::task::spawn_blocking(move || http::CheckedClient::new(trust, timeout));
     let client = client.await.map_err(Failure::temporary)?.map_err(unsent)?;
+    let client = client.for_url(url).await.map_err(|refused| refusal(&refused))?;
     let request = match format {
         WebhookFormat::Matrix => {
             let (room, token) = parse_url(url).and_then(split_matrix_url).map_err(Failure::temporary)?;

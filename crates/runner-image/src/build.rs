@@ -13,9 +13,6 @@ use crate::recipe::{self, ImageTag, Recipe};
 /// Many times what a build takes. Jobs may be waiting, and no other node builds while this one does.
 const BUILD_TIMEOUT: Duration = Duration::from_secs(2 * 3600);
 
-/// Docker passes these to a build's steps, and keeps them out of the image.
-const PROXY_VARIABLES: [&str; 3] = ["http_proxy", "https_proxy", "no_proxy"];
-
 /// Gives `runner` the ids in the argument `OWNER`. Its line comes first in `/etc/passwd`, because another user may have
 /// the same id, as `ubuntu` has 1000.
 const OTHER_OWNER: &str = r#"ARG BASE
@@ -41,10 +38,8 @@ pub(crate) async fn build(
     let mut arguments = recipe.arguments.clone();
     let day = chrono::DateTime::from_timestamp_millis(tag.built_at.0.cast_signed()).unwrap_or_default();
     arguments.insert("IMAGE_VERSION".to_owned(), day.format("%Y%m%d.%-H%M").to_string());
-    for name in PROXY_VARIABLES {
-        let value = std::env::var(name).or_else(|_| std::env::var(name.to_uppercase()));
-        arguments.extend(value.ok().map(|value| (name.to_owned(), value)));
-    }
+    // Docker passes these to a build's steps, and keeps them out of the image.
+    arguments.extend(egress::network().proxy_variables(true, &[]));
     let context = recipe::definition().map_err(Error::storage("pack the definition"))?;
     run(builder, Build { tag: tag.to_string(), base, context, arguments }, on_step).await
 }

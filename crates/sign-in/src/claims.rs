@@ -37,9 +37,31 @@ impl Claims {
         clean_name(self.text("email").filter(|_| verified == true || verified == "true")?)
     }
 
+    /// Returns the names of the claims, and of the fields of those that are objects.
+    pub(crate) fn names(&self) -> impl Iterator<Item = String> {
+        let all = self.0.iter().flat_map(|(name, value)| match value.as_object() {
+            Some(fields) => fields.keys().map(|field| format!("{name}.{field}")).collect(),
+            None => vec![name.clone()],
+        });
+        all.filter_map(|name| clean_name(&name))
+    }
+
+    /// Returns whether a claim is only named, as Entra does with more than 200 groups.
+    pub(crate) fn leaves_out(&self, claim: &str) -> bool {
+        self.get("_claim_names").is_some_and(|names| names.get(claim).is_some())
+    }
+
+    /// Finds a field by a path such as Keycloak's `realm_access.roles`.
+    fn nested(&self, path: &str) -> Option<&Value> {
+        let (first, rest) = path.split_once('.')?;
+        rest.split('.')
+            .try_fold(self.get(first)?, |value, field| value.get(field))
+            .filter(|value| !value.is_null())
+    }
+
     /// Returns None if the claim is absent.
     pub(crate) fn groups(&self, claim: &str) -> Result<Option<Vec<String>>, Error> {
-        let Some(value) = self.get(claim) else { return Ok(None) };
+        let Some(value) = self.get(claim).or_else(|| self.nested(claim)) else { return Ok(None) };
         let values = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
         let groups: Option<Vec<_>> = values.iter().map(|group| group.as_str().map(str::to_owned)).collect();
         let invalid =
@@ -84,6 +106,15 @@ mod tests {
             |verified| claims(json!({"email": "a@b.example", "email_verified": verified})).verified_email();
         assert!(email(json!(true)).is_some() && email(json!("true")).is_some());
         assert!(email(json!(false)).is_none() && email(Value::Null).is_none());
+    }
+
+    #[test]
+    fn groups_are_found_inside_an_object_unless_a_claim_has_the_whole_name() {
+        let nested = claims(json!({"realm_access": {"roles": ["a"]}, "x.y": "b", "x": {"y": "c"}}));
+        assert_eq!(nested.groups("realm_access.roles"), Ok(Some(vec!["a".into()])));
+        assert_eq!(nested.groups("x.y"), Ok(Some(vec!["b".into()])));
+        assert!(nested.names().any(|name| name == "realm_access.roles"));
+        assert!(claims(json!({"_claim_names": {"groups": "src1"}})).leaves_out("groups"));
     }
 
     #[test]

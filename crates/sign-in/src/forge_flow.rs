@@ -56,7 +56,13 @@ impl<'a> ForgeFlow<'a> {
         let account = api.account().await?;
         let name = clean_name(&account.name).unwrap_or_else(|| account.id.clone());
         let group_ids = api.organizations().await?;
-        Ok(Identity { subject: account.id, name, groups: group_ids.keys().cloned().collect(), group_ids })
+        Ok(Identity {
+            subject: account.id,
+            name,
+            groups: group_ids.keys().cloned().collect(),
+            group_ids,
+            claims: Vec::new(),
+        })
     }
 
     fn token_endpoint(&self) -> TokenEndpoint<'_> {

@@ -47,7 +47,15 @@ pub struct Provider<'a> {
     pub redirect_url: &'a str,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+const GOOGLE: &str = "https://accounts.google.com";
+
+/// Returns the claim in which a provider usually names a person's groups. Google names only the domain.
+#[must_use]
+pub fn default_groups_claim(issuer: &str) -> &'static str {
+    if issuer.trim_end_matches('/') == GOOGLE { "hd" } else { "groups" }
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Identity {
     /// The provider's id of the person, which survives a rename.
     pub subject: String,
@@ -56,6 +64,8 @@ pub struct Identity {
     pub groups: Vec<String>,
     /// A forge's id for each of the groups. An identity provider names none.
     pub group_ids: BTreeMap<String, u64>,
+    /// The names of the claims that an identity provider has sent at the sign-in.
+    pub claims: Vec<String>,
 }
 
 enum Flow<'a> {

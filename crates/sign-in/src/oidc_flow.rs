@@ -3,6 +3,8 @@
 //! Providers name groups in ID tokens, at the userinfo endpoint or in both, and many leave the claim out when
 //! it is empty. So the sign-in notes where they came from, and renewals look in the same place.
 
+use std::collections::BTreeSet;
+
 use forge_api::{Error, now_seconds};
 
 use crate::callback::Callback;
@@ -10,7 +12,7 @@ use crate::claims::{Claims, clean_name};
 use crate::discovery::Discovery;
 use crate::id_token::{KeySet, refuse};
 use crate::token_endpoint::{TokenEndpoint, Tokens};
-use crate::{Challenge, Credentials, IdTokenSummary, Identity, Provider, check_subject, http};
+use crate::{Challenge, Credentials, GOOGLE, IdTokenSummary, Identity, Provider, check_subject, http};
 
 const MICROSOFT_DOMAINS: [&str; 4] =
     ["login.microsoftonline.com", "login.microsoftonline.us", "sts.windows.net", "ciamlogin.com"];
@@ -36,6 +38,10 @@ impl OidcFlow<'_> {
         // Microsoft does not, and would then want an administrator's approval at every sign-in.
         if scopes.contains(&"offline_access") && !is_microsoft(&self.discovery.issuer) {
             extra.push(("prompt", "consent"));
+        }
+        // Google has no such scope, and gives a refresh token only together with consent.
+        if self.discovery.issuer == GOOGLE {
+            extra.extend([("access_type", "offline"), ("prompt", "consent")]);
         }
         challenge.authorize_url(self.provider, &self.discovery.authorization_endpoint, &extra)
     }
@@ -87,6 +93,14 @@ impl OidcFlow<'_> {
             (claims.groups(self.groups_claim)?, userinfo.groups(self.groups_claim)?);
         let is_only_in_token = !has_userinfo || (in_token.is_some() && in_userinfo.is_none());
         let groups = in_token.or(in_userinfo).unwrap_or_default();
+        if groups.is_empty() && claims.leaves_out(self.groups_claim) {
+            return Err(Error::Invalid(format!(
+                "the provider has left out the claim {}, because you are in too many groups; an administrator can make it \
+                 send only the groups that are assigned to the application, or use the claim roles",
+                self.groups_claim
+            )));
+        }
+        let names = Vec::from_iter(BTreeSet::from_iter(claims.names().chain(userinfo.names())));
         let summary = IdTokenSummary {
             subject: subject.clone(),
             name: name.clone(),
@@ -94,7 +108,7 @@ impl OidcFlow<'_> {
             received_at_seconds: now_seconds(),
         };
         Ok((
-            Identity { subject, name, groups, group_ids: Default::default() },
+            Identity { subject, name, groups, claims: names, ..Identity::default() },
             Credentials { id_token: Some(summary), ..credentials },
         ))
     }
@@ -154,7 +168,7 @@ impl OidcFlow<'_> {
             _ => return Ok(None),
         };
         let name = userinfo.and_then(|userinfo| userinfo.username()).unwrap_or_else(|| last.name.clone());
-        Ok(Some(Identity { subject: subject.to_owned(), name, groups, group_ids: Default::default() }))
+        Ok(Some(Identity { subject: subject.to_owned(), name, groups, ..Identity::default() }))
     }
 
     /// Returns None if the provider has no such endpoint.

@@ -35,7 +35,7 @@ fn provider<'a>(client: &'a ForgeClient, url: &'a str) -> Provider<'a> {
 
 fn ada(groups: &[&str]) -> Identity {
     let groups = groups.iter().map(|group| (*group).to_owned()).collect();
-    Identity { subject: "id-of-ada".into(), name: "ada".into(), groups, group_ids: Default::default() }
+    Identity { subject: "id-of-ada".into(), name: "ada".into(), groups, ..Identity::default() }
 }
 
 /// Follows the provider's redirects, chooses Ada on its page if it has one, and returns the callback's query.

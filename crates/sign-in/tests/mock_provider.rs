@@ -39,7 +39,8 @@ async fn person_is_renewed_until_removed() -> Result {
         let provider = provider(&client, &server.url);
         provider.check().await?;
         let (identity, first) = sign_in(&provider).await??;
-        assert_eq!(identity, ada(&["builders"]));
+        assert!(identity.claims.contains(&"sub".to_owned()));
+        assert_eq!(sign_in::Identity { claims: Vec::new(), ..identity }, ada(&["builders"]));
         assert!(!first.needs_refresh(now()? + 3000) && first.needs_refresh(now()? + 3550));
         assert!(!format!("{first:?}").contains("provider-"));
 

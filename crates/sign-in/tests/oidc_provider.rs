@@ -52,7 +52,7 @@ async fn person_is_renewed_until_removed() -> Result {
     let provider = server.provider("troupe");
     provider.check().await?;
     let (identity, first) = sign_in(&provider).await??;
-    assert_eq!(identity, ada(&["builders", "admins"]));
+    assert_eq!(sign_in::Identity { claims: Vec::new(), ..identity.clone() }, ada(&["builders", "admins"]));
 
     let misconfigured = Provider { client_secret: "wrong", ..server.provider("troupe") };
     assert_fails(misconfigured.check().await, Error::Invalid, "invalid_client");

@@ -221,8 +221,13 @@ fn run_confirmation(queries: &Queries, id: RunId, action: RunAction) -> Result<C
         }
         RunAction::ApproveJob(one) => {
             let environment = job(one)?.environment.as_deref().unwrap_or_default();
-            let words =
-                format!("The job runs commit {commit} with the secrets of the environment {environment}.");
+            let event = &run.event;
+            let sender =
+                if event.sender.is_empty() { String::new() } else { format!(", sent by {},", event.sender) };
+            let words = format!(
+                "The job runs commit {commit} of {}{sender} with the secrets of the environment {environment}.",
+                event.git_ref
+            );
             let body = html! { (paragraph(&words)) @for warning in queries.review_warnings(id) { p.notice.held { "The job may get untrusted files: " (warning) "." } } (crate::fragments::inputs(&queries.full_run_view(id, run).inputs)) };
             (format!("Approve {} in {label}?", job_name(job(one)?)), body, "Approve job")
         }

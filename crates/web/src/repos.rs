@@ -72,7 +72,7 @@ pub(super) async fn page(visit: &Visit, name: &RepoName) -> Result<Page, Problem
             }
         }
         div #notices { (contacts::notices(visit, &view, is_maintainer)) }
-        (card("Workflows", workflows(visit, name.as_str(), &all.items, may_dispatch)))
+        (card("Workflows", workflows(visit, name.as_str(), &all.items, may_dispatch, is_maintainer)))
         (card("Recent runs", run_list(visit, &visit.queries(), &runs, "No runs yet.")))
         (test_cards::render(&tests))
         (details)
@@ -99,7 +99,13 @@ async fn details(visit: &Visit, view: &RepoView, is_maintainer: bool) -> Result<
     })
 }
 
-fn workflows(visit: &Visit, repo: &str, all: &[WorkflowView], may_dispatch: bool) -> Markup {
+fn workflows(
+    visit: &Visit,
+    repo: &str,
+    all: &[WorkflowView],
+    may_dispatch: bool,
+    may_switch: bool,
+) -> Markup {
     if all.is_empty() {
         return empty("Workflows appear here after the next push to the default branch.");
     }
@@ -113,7 +119,7 @@ fn workflows(visit: &Visit, repo: &str, all: &[WorkflowView], may_dispatch: bool
                         a.name href=(url("/runs", [("repo", repo), this])) { (workflow.name) }
                         div.muted { (workflow.path) " " (tags(workflow.events.iter().map(String::as_str))) }
                         @if workflow.disabled {
-                            div.muted { strong { "Disabled." } " It starts no runs until " code { "troupe workflow enable" } " switches it on." }
+                            div.muted { strong { "Disabled." } " It starts no runs until a maintainer enables it." }
                         }
                         @for schedule in &workflow.schedules {
                             div.muted {
@@ -127,6 +133,7 @@ fn workflows(visit: &Visit, repo: &str, all: &[WorkflowView], may_dispatch: bool
                         @if workflow.dispatch && may_dispatch && !workflow.disabled {
                             a.button href=(url(&format!("/dispatch/{repo}"), [this])) { "Run workflow" }
                         }
+                        @if may_switch { (crate::settings::workflow_switch(visit, repo, workflow)) }
                     }
                 }
             }

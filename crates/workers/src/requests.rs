@@ -49,6 +49,7 @@ requests! {
     /// Waits until the view has all that was committed before.
     CatchUp {} -> ();
     Secrets { attempt: AttemptId } -> JobSecrets;
+    /// This and the next are sent only until the cluster has agreed on release 0.4.
     ForgeToken { attempt: AttemptId } -> attempt::ForgeToken;
     RevokeForgeToken { token: String } -> ();
     IdentityToken { attempt: AttemptId, audience: Option<String> } -> String;
@@ -59,4 +60,6 @@ requests! {
     Certificate { signing_request: String } -> (String, String);
     /// Asks for the cluster's time, if the peer knows it, and says how far the worker's clock is ahead of that.
     Time { clock_error_millis: i64 } -> Option<Timestamp>;
+    JobToken { attempt: AttemptId } -> attempt::TokenAnswer;
+    RevokeJobToken { repo: RepoId, token: String } -> ();
 }

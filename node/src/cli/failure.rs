@@ -23,6 +23,8 @@ const EXIT_REMOVED: u8 = 7;
 pub enum Failure {
     #[error("{0}")]
     Problem(#[from] api::Problem),
+    #[error(transparent)]
+    Network(#[from] egress::NetworkError),
     #[error("cannot reach {tried}; is a node running there? (--addr, TROUPE_ADDR)")]
     Unreachable { tried: String },
     #[error("invalid address {addr:?}: {why}; use http://HOST:PORT (--addr, TROUPE_ADDR)")]
@@ -198,6 +200,7 @@ impl Failure {
                 | ServerError::WorkerCertificate(transport::Error::NotValidYet { .. }),
             ) => EXIT_UNAVAILABLE,
             Self::Config(_)
+            | Self::Network(_)
             | Self::InvalidAddress { .. }
             | Self::InvalidToken
             | Self::NoConfigFolder

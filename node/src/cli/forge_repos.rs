@@ -1,8 +1,8 @@
 //! `troupe repo available`, `enable` and `disable`: manage the repositories of a connected forge.
 
-use super::client::Reply;
 use domain::RepoName;
 
+use super::client::Reply;
 use super::failure::EXIT_REFUSED;
 use super::pagination::ListFormat;
 use super::{Client, Failure, confirm_removal, output};

@@ -42,6 +42,7 @@ pub struct Args {
 /// Creates a new cluster from a backup. Rejects a truncated or corrupt backup before writing anything.
 pub async fn run(args: &Args, json: bool) -> Result<u8, Failure> {
     let config = Config::load(Some(&args.config))?;
+    config.network.adopt()?;
     let source = Source::parse(&args.file, &args.bucket.added_to(config.backup.options()))?;
     let (backup, path) = source.open().await?;
     let plan = RestorePlan::new(backup, path, &config, &load_vault(&config)?).await?;

@@ -238,6 +238,8 @@ fn print(
     key: String,
 ) -> Result<(), Failure> {
     output::warn(build.doubt());
+    let others = build.own_sources().filter(|source| *source != build.external_parameters.commit);
+    let checked_out = Vec::from_iter(others).join(", ");
     let (claims, facts) = (build.external_parameters, build.internal_parameters);
     table::print_fields(&[
         ("verified", subject),
@@ -245,6 +247,7 @@ fn print(
         ("repository", claims.repository),
         ("ref", claims.git_ref),
         ("commit", claims.commit),
+        ("checked out", checked_out),
         ("workflow", claims.workflow),
         (
             "job",

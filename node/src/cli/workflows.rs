@@ -82,11 +82,24 @@ async fn switch(client: &Client, args: WorkflowArgs, enabled: bool, json: bool) 
     let state = if enabled { "enabled" } else { "disabled" };
     let done = format!("workflow {} of {} is {state}", args.workflow, args.repo);
     let body = RepoSwitch { enabled, workflow: Some(args.workflow) };
-    output::print_result(
-        &client.call_with(&SwitchRepo { repo: args.repo.to_string() }, &body).await?,
-        &done,
-        json,
-    )
+    let answer = client.call_with(&SwitchRepo { repo: args.repo.to_string() }, &body).await?;
+    output::print_result(&answer, &done, json)?;
+    if !enabled {
+        let all = client.get(&ListWorkflows { repo: args.repo.to_string() }).await?.items;
+        output::warn(shared_status_warnings(&all, &answer.parse()?.workflow.unwrap_or_default()));
+    }
+    Ok(())
+}
+
+/// Names the workflows that now send the status of the disabled one alone. A status is named after its workflow.
+fn shared_status_warnings(all: &[WorkflowView], disabled: &str) -> Vec<String> {
+    let name = all.iter().find(|one| one.path == disabled).map(|one| one.name.to_lowercase());
+    let has_same_name = |one: &&WorkflowView| !one.name.is_empty() && Some(one.name.to_lowercase()) == name;
+    all.iter()
+        .filter(|one| !one.disabled)
+        .filter(has_same_name)
+        .map(|one| format!("{} has the same name, so their status can now pass without {disabled}", one.path))
+        .collect()
 }
 
 async fn list(client: &Client, repo: Option<RepoName>, json: bool) -> Result<(), Failure> {

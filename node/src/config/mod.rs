@@ -5,6 +5,7 @@ mod backup;
 mod image;
 pub(crate) mod labels;
 mod mail;
+mod network;
 mod pools;
 mod properties;
 mod reference;
@@ -27,6 +28,7 @@ pub use api::config::{Http, Queue};
 pub use backup::Backup;
 pub use image::Image;
 pub use mail::Mail;
+pub use network::Network;
 pub use pools::{Pools, Provider};
 pub use properties::{Devices, Scalar};
 pub use reference::reference;
@@ -50,6 +52,8 @@ pub struct Config {
     pub http: Http,
     /// The port for other nodes, and how a cluster is formed.
     pub cluster: Cluster,
+    /// The proxy and the private CAs of this node's network, for the node and its jobs.
+    pub network: Network,
     /// Keys that encrypt stored secrets.
     pub secrets: Secrets,
     /// Raft's timing and log. Use the same on all nodes.
@@ -147,7 +151,14 @@ impl Config {
         self.storage.bucket_options.values_mut().for_each(|value| *value = MASK.into());
         self.backup.bucket_options.values_mut().for_each(|value| *value = MASK.into());
         let Actions { source, sources, node_url, node_musl_url, .. } = &mut self.actions;
-        let urls = [&mut self.mail.url, &mut self.traces.endpoint, source, node_url, node_musl_url];
+        let urls = [
+            &mut self.mail.url,
+            &mut self.traces.endpoint,
+            &mut self.network.proxy,
+            source,
+            node_url,
+            node_musl_url,
+        ];
         for url in urls.into_iter().chain(sources.values_mut()) {
             // Search the text instead of parsing the URL: passwords often contain characters that break
             // parsing.

@@ -170,7 +170,7 @@ impl Server {
         let health = Monitor::new(examined.clone(), actors.gateway().clone(), storage.clone());
         process.spawn(guard);
         process.spawn(health.clone().run());
-        let peer = wiring::local_peer(config, &storage, &vault)?;
+        let peer = wiring::local_peer(config, &storage, &notify)?;
         let api = Api {
             store: store.clone(),
             http: config.http.clone(),
@@ -187,7 +187,11 @@ impl Server {
             identity: identity.clone(),
             issuer: wiring::issuer(config, vault.clone()),
             vault,
-            connector: forge_sync::Connector::new(Arc::new(store.clone()), notify.clone()),
+            connector: forge_sync::Connector::new(
+                Arc::new(store.clone()),
+                notify.clone(),
+                wiring::github_app(&config.github_app)?,
+            ),
             mirrors: mirrors.clone(),
             notify,
             tasks: streams.clone(),

@@ -520,6 +520,7 @@ fn commands_of_teams() -> Result<Vec<Command>> {
         .into(),
         domain::RemoveRole { principal: Principal::Person(person), role: Role::Administrator }.into(),
         domain::EnableRepo {
+            disabled_workflows: Default::default(),
             id: repo,
             connection: name.clone(),
             facts: facts.clone(),
@@ -760,6 +761,15 @@ fn commands_of_verdicts() -> Vec<Command> {
                 names: vec!["data".to_owned()],
             }),
         }
+        .into(),
+        domain::AcceptForgeDispatch(Box::new(domain::AcceptDelivery {
+            id: DeliveryId(1),
+            repo: RepoId(1),
+            key: "github:1".to_owned(),
+            digest: [2; 32],
+            event: domain::Event::new(domain::EventKind::WorkflowDispatch),
+            only_path: "ci.yml".to_owned(),
+        }))
         .into(),
         domain::BindGroups { connection: "forge".into(), ids: [("acme".to_owned(), 7)].into() }.into(),
         domain::SwitchRepo { repo: RepoId(1), is_enabled: false }.into(),

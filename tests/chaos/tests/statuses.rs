@@ -107,8 +107,12 @@ async fn statuses_arrive_in_order_despite_a_dead_leader_and_tokens_never_leak() 
         assert_eq!((one.repository.as_str(), &one.commit), ("team/demo", &commit));
         assert!(one.target_url.ends_with(&format!("/runs/{run}")), "{}", one.target_url);
     }
-    let seen = cluster.nodes[runner].get(&format!("/v1/runs/{run}")).await;
-    assert_eq!(seen["outcome"], Value::from("succeeded"));
+    // The new leader may have told the forge before this node has applied the end.
+    let outcome = until("the run has ended", async || {
+        Some(cluster.nodes[runner].try_get(&format!("/v1/runs/{run}")).await?["outcome"].clone())
+            .filter(Value::is_string)
+    });
+    assert_eq!(outcome.await, "succeeded");
     let (mut found, needles) = (Vec::new(), ["right", "wrong", "status"].map(token));
     holding(cluster.dir.path(), &needles, &mut found);
     assert_eq!(found, Vec::<String>::new(), "these files contain a token");

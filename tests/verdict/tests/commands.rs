@@ -73,6 +73,7 @@ pub const NOT_PLAYED: [&[&str]; 5] = [
         "EndBackoff",
         "Tick",
         "SubmitRun",
+        "AcceptForgeDispatch",
         "DeferDelivery",
         "CancelDelivery",
         "KeepAttempt",

@@ -44,6 +44,7 @@ pub struct Start {
     /// The least level of a machine that may see what its jobs get.
     pub needs: TrustLevel,
     pub has_conflict: bool,
+    pub is_trial: bool,
 }
 
 #[derive(Debug)]
@@ -86,7 +87,9 @@ pub struct Model {
 
 impl Model {
     pub fn add_run(&mut self, id: RunId, run: RunModel) -> Result<(), Violation> {
-        if self.is_off || !run.is_rebuild && self.disabled_workflow == Some(&run.start.path) {
+        if self.is_off
+            || !run.is_rebuild && !run.start.is_trial && self.disabled_workflow == Some(&run.start.path)
+        {
             return Err(Violation::StartedWhileOff(id));
         }
         if !run.is_rebuild && self.runs.values().any(|other| other.number >= run.number) {

@@ -184,6 +184,7 @@ impl World {
             is_reviewed,
             needs,
             has_conflict,
+            is_trial: event.is_trial(),
         };
         self.add_run(id, start, by, false)
     }

@@ -71,6 +71,7 @@ impl World {
             connection: CONNECTION.into(),
             facts: facts(known.map_or("acme/app", |repo| repo.name.as_str()), 1, false),
             webhook_secret: sealed,
+            disabled_workflows: Default::default(),
             access: ForgeAccess { status: Some(status), ..ForgeAccess::default() },
             expected_version: known.map(|repo| repo.version),
         };

@@ -120,6 +120,9 @@ fn describe(default: NewDefault) -> &'static str {
         NewDefault::KnownReviewers => {
             "an environment that prevents self-review refuses approvers who cannot be told from the pusher"
         }
+        NewDefault::NetworkInJobs => {
+            "jobs get the proxy and the private CAs that their node's environment variables name"
+        }
         NewDefault::LostDeploymentsEnd => {
             "a job with an environment that is lost after its start is not tried again (x-troupe.retry)"
         }

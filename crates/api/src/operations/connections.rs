@@ -121,6 +121,7 @@ fn merge_settings(
         let names = given.as_ref().or(known).into_iter().flatten();
         Vec::from_iter(names.map(|name| name.trim().trim_start_matches('@').to_lowercase()))
     };
+    let usual_claim = sign_in::default_groups_claim(&url);
     let settings = ConnectionSettings {
         kind,
         url,
@@ -133,7 +134,7 @@ fn merge_settings(
             .groups_claim
             .clone()
             .or(before.map(|before| before.groups_claim.clone()))
-            .unwrap_or_else(|| "groups".to_owned()),
+            .unwrap_or_else(|| usual_claim.to_owned()),
         scopes: input.scopes.clone().or(before.map(|before| before.scopes.clone())).unwrap_or_default(),
         app_url: String::new(),
         has_forge_names: input

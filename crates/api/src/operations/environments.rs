@@ -1,6 +1,6 @@
 //! Lists, stores and removes the environments of a repository.
 
-use domain::Command;
+use domain::{Command, JobId, Outcome};
 
 use crate::call::Call;
 use crate::declaration::operation;
@@ -76,8 +76,14 @@ async fn put_environment(call: &mut Call<'_, PutEnvironment>) -> Result<PutEnvir
         wait_seconds: wait_seconds.into(),
         reviewers: reviewers.into(),
     });
+    let waiting = queries.jobs_in_review(repo, &name);
     call.commit(command).await?;
-    let warnings = call.queries().environment_warnings(repo, &name);
+    let queries = call.queries();
+    let mut warnings = queries.environment_warnings(repo, &name);
+    let has_failed =
+        |id: &&JobId| queries.job(**id).is_some_and(|job| job.outcome() == Some(Outcome::Failed));
+    let failed = waiting.iter().filter(has_failed);
+    warnings.extend(failed.map(|job| format!("job {job} was waiting, and has failed under the new rules")));
     Ok(PutEnvironmentReply { name, existed, warnings })
 }
 

@@ -140,7 +140,8 @@ async fn enable_repo(call: &Call<'_, EnableRepo>) -> Result<RepoEnabled, Problem
     call.api.store.linearizable().await?;
     let is_enabled = || call.api.store.state().linked_repo(&server.name, repo.id).is_some();
     let was_enabled = is_enabled();
-    let (id, existed) = match call.propose_and_apply(server.enable_command(&repo).await?.into()).await {
+    let (command, mut warnings) = server.enable_command(&repo).await?;
+    let (id, existed) = match call.propose_and_apply(command.into()).await {
         Ok(Reply::Repo { id, existed }) => (id, existed),
         Ok(other) => return Err(Problem::unexpected_reply(other)),
         // Another request was faster, as after a double click.
@@ -154,7 +155,8 @@ async fn enable_repo(call: &Call<'_, EnableRepo>) -> Result<RepoEnabled, Problem
         .await
         .err()
         .map(|error| format!("it is not set up completely; enable it again: {error}"));
-    Ok(RepoEnabled { name: repo.full_name, existed, warnings: warning.into_iter().collect() })
+    warnings.extend(warning);
+    Ok(RepoEnabled { name: repo.full_name, existed, warnings })
 }
 
 operation! {

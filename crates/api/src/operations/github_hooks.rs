@@ -1,11 +1,8 @@
 //! Receives the one webhook that a GitHub App has for all its repositories.
 
-use std::collections::HashSet;
-
-use clock::now;
-use domain::{ConnectionKind, JobId, Reply, RepoId, RerunOptions, RerunScope, RunId, StartRerun};
+use domain::{Command, ConnectionKind, Reply, RepoId, RunId};
 use forge::{Forge, Webhook};
-use forge_api::github::{self, RerunRequest, RerunTarget};
+use forge_api::github::{self, RerunRequest};
 
 use super::hooks;
 use crate::declaration::parameters::text;
@@ -70,40 +67,10 @@ async fn webhook_secret(api: &Api, connection: &str) -> Result<String, Problem> 
 
 /// Reruns the runs or the job that the checks stand for. Returns what happened, for GitHub's list of deliveries.
 async fn run_again(api: &Api, repo: RepoId, request: RerunRequest, key: String) -> Result<String, Problem> {
-    let RerunRequest { target, sender } = request;
-    let command = |of, key, scope| {
-        let id = RunId::from_parts(now(), rand::random());
-        StartRerun {
-            id,
-            of,
-            scope,
-            options: RerunOptions::default(),
-            sender: sender.clone(),
-            is_from_forge: true,
-            key,
-        }
+    let commands = match forge_sync::rerun_commands(&api.store.state(), repo, request, &key) {
+        Ok(commands) => commands,
+        Err(why) => return Ok(why.to_string()),
     };
-    let commands = match target {
-        RerunTarget::Check { external_id } => {
-            let job = external_id.parse::<JobId>().ok();
-            let run = job.map(|job| job.run).or_else(|| external_id.parse().ok());
-            let Some(of) = run.filter(|run| api.queries(None).run_repo(*run) == Some(repo)) else {
-                return Ok("the check's run is no longer kept".to_owned());
-            };
-            let (of, job) = api.queries(None).cause_of_status(of, job.map(|job| job.index));
-            vec![command(of, key, job.map(RerunScope::Job))]
-        }
-        RerunTarget::AllChecks { commit, .. } => {
-            let key_for = |run| if key.is_empty() { String::new() } else { format!("{key} {run}") };
-            runs_to_repeat(api, repo, &commit)
-                .into_iter()
-                .map(|run| command(run, key_for(run), None))
-                .collect()
-        }
-    };
-    if commands.is_empty() {
-        return Ok("the commit has no finished run that can be run again".to_owned());
-    }
     api.admit_new_jobs()?;
     let (mut started, mut first_problem) = (Vec::new(), None);
     // One refused run must not keep the others from starting.
@@ -117,17 +84,9 @@ async fn run_again(api: &Api, repo: RepoId, request: RerunRequest, key: String) 
     first_problem.map_or_else(|| Ok(format!("it started the {noun} {}", started.join(", "))), Err)
 }
 
-async fn start_rerun(api: &Api, command: StartRerun) -> Result<RunId, Problem> {
-    match api.store.propose(command.for_release(api.store.state().release)).await?.reply {
+async fn start_rerun(api: &Api, command: Command) -> Result<RunId, Problem> {
+    match api.store.propose(command).await?.reply {
         Reply::Run { id, .. } => Ok(id),
         other => Err(Problem::unexpected_reply(other)),
     }
-}
-
-/// Returns the commit's latest run of each workflow and event, unless it is unfinished or has no jobs.
-fn runs_to_repeat(api: &Api, repo: RepoId, commit: &str) -> Vec<RunId> {
-    let (queries, mut seen) = (api.queries(None), HashSet::new());
-    let runs = queries.runs(Some(repo)).filter(|(_, run)| run.event.status_commit() == commit);
-    let latest = runs.filter(|(_, run)| seen.insert((run.path.clone(), run.event.kind)));
-    latest.filter(|(_, run)| run.outcome.is_some() && run.jobs > 0).map(|(id, _)| id).collect()
 }

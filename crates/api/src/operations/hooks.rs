@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use clock::now;
-use domain::{ContactKind, DeliveryId, EventKind, Reply, RepoId, RepoName, Timestamp};
-use forge::{Deliveries, Delivery, Webhook, WebhookError};
+use domain::{Command, ContactKind, Reply, RepoId, RepoName};
+use forge::{Deliveries, Webhook, WebhookError};
+use forge_sync::Admission;
 use secrets::Purpose;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use warp::http::HeaderMap;
@@ -13,7 +14,6 @@ use crate::declaration::parameters::{Parameter, text};
 use crate::declaration::{Media, Raw, any_object, operation};
 use crate::dto::DeliveryReceipt;
 use crate::problem::{Code, Problem};
-use crate::query::Queries;
 use crate::request::Request;
 use crate::services::Api;
 
@@ -171,22 +171,17 @@ pub(super) async fn accept_all(
     repo: RepoId,
     reported: Deliveries,
 ) -> Result<DeliveryReceipt, Problem> {
-    let (deliveries, reason) = relevant_deliveries(api, repo, reported).await?;
-    if deliveries.is_empty() {
+    let Admission { commands, reason } = api.connector.admit(repo, reported).await?;
+    if commands.is_empty() {
         count_webhook(forge, "no_run");
         report_in_background(api, repo, ContactKind::Webhook, None);
         let answer = DeliveryReceipt { delivery: None, duplicate: false, reason, more: Vec::new() };
         return Ok(answer);
     }
-    // Accept the deliveries one after the other, so that they are built in the order of the push. If one
-    // cannot be accepted, the forge gets an error and sends the webhook again; the earlier ones are then
-    // recognized by their keys.
     let mut ids = Vec::new();
     let mut duplicate = true;
-    for (index, delivery) in deliveries.into_iter().enumerate() {
-        // Add the index to the time, so that ids created in the same millisecond keep the webhook's order.
-        let id = DeliveryId::from_parts(Timestamp(now().0 + index as u64), rand::random());
-        let (id, known) = accept(api, forge, repo, id, delivery).await?;
+    for command in commands {
+        let (id, known) = accept(api, forge, command).await?;
         ids.push(id);
         duplicate &= known;
     }
@@ -219,65 +214,15 @@ pub(super) async fn verify_and_parse<T: Send + 'static>(
     Ok(read.await.map_err(failed)?.inspect_err(|_| count_webhook("unknown", "rejected")))
 }
 
-/// Drops the events that no workflow listens for, so that they never reach the Raft log: forges send a
-/// webhook for every comment. Also returns why the webhook, or a part of it, starts no run.
-async fn relevant_deliveries(
-    api: &Api,
-    repo: RepoId,
-    reported: Deliveries,
-) -> Result<(Vec<Delivery>, Option<String>), Problem> {
-    let all = || reported.all.iter().chain(&reported.implied);
-    if all().any(|one| ignore_reason(&api.queries(None), repo, one).is_some()) {
-        // Catch up before dropping an event: this node may not have applied the push that added its workflow.
-        api.store.linearizable().await?;
-    }
-    let queries = api.queries(None);
-    let reason = reported.no_run_summary().or_else(|| {
-        let reasons = reported.all.iter().map(|one| ignore_reason(&queries, repo, one));
-        reasons.collect::<Option<Vec<_>>>()?.into_iter().next()
-    });
-    let has_listener = |one: &Delivery| ignore_reason(&queries, repo, one).is_none();
-    // Keep an implied event only if a workflow is known to listen for it, except for `pull_request_target`.
-    // Otherwise almost every push to a new repository would add a `create` delivery.
-    let is_subscribed = |one: &Delivery| {
-        let (kind, action) = (one.event.kind, &one.action);
-        let has_known_listener = || queries.has_listener(repo, kind, action) == Some(true);
-        has_listener(one) && (kind == EventKind::PullRequestTarget || has_known_listener())
-    };
-    let mut deliveries: Vec<_> = reported.all.into_iter().filter(has_listener).collect();
-    deliveries.extend(reported.implied.into_iter().filter(is_subscribed));
-    Ok((deliveries, reason))
-}
-
-/// Returns why an event cannot start a run, or `None` if it might start one.
-fn ignore_reason(queries: &Queries, repo: RepoId, delivery: &Delivery) -> Option<String> {
-    let (kind, action) = (delivery.event.kind, &*delivery.action);
-    let name =
-        if action.is_empty() { kind.as_str().to_owned() } else { format!("{} {action}", kind.as_str()) };
-    if queries.release() < kind.since() {
-        return Some(format!("{name} starts runs once all nodes have release {}", kind.since()));
-    }
-    if let Some(why) = queries.inactivity(repo) {
-        return Some(format!("the repository starts no runs, because it is {}", why.as_str()));
-    }
-    let lacks_listener =
-        kind.builds_default_branch() && queries.has_listener(repo, kind, action) == Some(false);
-    lacks_listener.then(|| format!("no workflow of the default branch runs for {name}"))
-}
-
 /// Commits one delivery. Returns its id and whether it was already accepted before.
-async fn accept(
-    api: &Api,
-    forge: &'static str,
-    repo: RepoId,
-    id: DeliveryId,
-    delivery: Delivery,
-) -> Result<(String, bool), Problem> {
+async fn accept(api: &Api, forge: &'static str, command: Command) -> Result<(String, bool), Problem> {
     api.admit_new_jobs().inspect_err(|refused| {
         count_webhook(forge, if refused.code == Code::NoSpace { "no_space" } else { "queue_full" });
     })?;
-    let key = delivery.key.clone();
-    let command = forge_sync::accept_command(id, repo, delivery, api.queries(None).release()).into();
+    let key = match &command {
+        Command::AcceptDelivery(accept) => accept.key.clone(),
+        _ => String::new(),
+    };
     let committed = api.store.propose(command).await.inspect_err(|_| count_webhook(forge, "unavailable"))?;
     match committed.reply {
         Reply::Delivery { id, duplicate } => {

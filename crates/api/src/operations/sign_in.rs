@@ -37,8 +37,8 @@ pub async fn finish(
     request: &Request,
 ) -> Result<String, Problem> {
     let secret = auth::new_secret();
-    let command = match verify(api, connection, challenge, request, auth::hash(&secret)).await {
-        Ok(command) => command,
+    let (command, claims) = match verify(api, connection, challenge, request, auth::hash(&secret)).await {
+        Ok(verified) => verified,
         Err(problem) => {
             let known = api.queries(None).connection(connection).map(|_| Arc::from(connection));
             record_refusal(api, known.unwrap_or_default(), request.address, &problem).await;
@@ -54,6 +54,19 @@ pub async fn finish(
         let (name, refusal) =
             (command.profile.name.to_string(), Denial::NotAdmitted(connection.into()).to_string());
         let problem = Problem::new(Code::Forbidden, &refusal);
+        let groups = &command.profile.groups;
+        tracing::warn!(
+            connection,
+            name,
+            ?groups,
+            ?claims,
+            "refused a sign-in, because none of its groups is listed"
+        );
+        let refusal = match (groups.is_empty(), claims.is_empty()) {
+            (true, true) => refusal,
+            (true, false) => format!("no groups came; the claims were {}", claims.join(", ")),
+            (false, _) => format!("{refusal}; these came: {}", groups.join(", ")),
+        };
         audit::record_sign_in(
             api,
             RecordRefusedSignIn { connection: command.connection, name, address: request.address, refusal },
@@ -73,7 +86,7 @@ async fn verify(
     challenge: &str,
     request: &Request,
     hash: Digest,
-) -> Result<domain::SignIn, Problem> {
+) -> Result<(domain::SignIn, Vec<String>), Problem> {
     let parsed = URL_SAFE_NO_PAD.decode(challenge).ok().and_then(|json| serde_json::from_slice(&json).ok());
     // One provider's code must never be sent to another.
     let Some((_, challenge)): Option<(String, Challenge)> =

@@ -37,12 +37,18 @@ operation! {
 }
 
 async fn put_policy(call: &mut Call<'_, PutWorkflowPolicy>) -> Result<WorkflowPolicyReply, Problem> {
-    let (repos, policy): (String, _) = (call.request.path_param("repos")?, call.body().await?.try_into()?);
+    let repos: String = call.request.path_param("repos")?;
+    let policy: domain::WorkflowPolicy = call.body().await?.try_into()?;
+    let has_limits = policy.events.is_some()
+        || policy.actions.is_some()
+        || policy.needs_pins
+        || policy.permissions.is_some();
     call.commit(domain::PutWorkflowPolicy { repos: repos.clone(), policy: Arc::new(policy) }.into()).await?;
-    Ok(WorkflowPolicyReply {
-        warnings: call.queries().unmatched_patterns(std::slice::from_ref(&repos)),
-        repos,
-    })
+    let mut warnings = call.queries().unmatched_patterns(std::slice::from_ref(&repos));
+    if !has_limits {
+        warnings.push("the policy has no rules, so it allows everything".to_owned());
+    }
+    Ok(WorkflowPolicyReply { repos, warnings })
 }
 
 operation! {

@@ -7,8 +7,8 @@
 mod comparisons;
 mod origins;
 mod records;
+mod reviews;
 mod teams;
-mod verdicts;
 mod views;
 
 use std::sync::Arc;

@@ -3,10 +3,10 @@
 use std::ops::Bound;
 
 use domain::{
-    Attempt, AttemptId, CacheEntry, CacheId, ClusterId, Delivery, DeliveryId, Environment, EventKind,
-    HoldReason, Job, JobId, Node, NodeId, NodeName, NodeProperties, NotificationRule, Release, Repo, RepoId,
-    RepoName, RerunScope, Resources, Run, RunId, RunKey, StepSpec, Subject, Timestamp, Token, TokenId,
-    Triggers, ValueScope,
+    Attempt, AttemptId, CacheEntry, CacheId, ClusterId, Delivery, DeliveryId, Environment, HoldReason, Job,
+    JobId, Node, NodeId, NodeName, NodeProperties, NotificationRule, Release, Repo, RepoId, RepoName,
+    RerunScope, Resources, Run, RunId, RunKey, StepSpec, Subject, Timestamp, Token, TokenId, Triggers,
+    ValueScope,
 };
 use storage::artifacts::catalog::{self, ListedArtifact};
 
@@ -184,12 +184,6 @@ impl Queries {
 
     pub fn triggers(&self, repo: RepoId) -> Option<&Triggers> {
         self.state.triggers.get(&repo).map(|triggers| -> &Triggers { triggers })
-    }
-
-    /// Returns whether a workflow on the default branch is triggered by an event, or `None` if that is
-    /// unknown.
-    pub(crate) fn has_listener(&self, repo: RepoId, kind: EventKind, action: &str) -> Option<bool> {
-        self.state.has_listener(repo, kind, action)
     }
 
     pub fn environments(&self, repo: RepoId) -> impl Iterator<Item = &Environment> {

@@ -153,7 +153,7 @@ pub(super) async fn run(ctx: &StepContext, with: &RawInputs) -> Result<BuiltinOu
     let url = ctx.node.mirrors.clone_url(repo)?;
     let web = if url.is_http() { None } else { web_url(repo) };
     let PushConfig { origin, config } =
-        request.persisted_credentials().prepare(ctx, web.as_ref().unwrap_or(&url)).await?;
+        request.persisted_credentials().prepare(ctx, web.as_ref().unwrap_or(&url), &request.path).await?;
     let (name, asked_ref) = (request.source_name(), request.git_ref.clone());
     let CheckoutRequest { path, git_ref, depth, tags, .. } = request;
     // Fetch a commit by its id, so that one that is no longer on a branch is found too.
@@ -312,7 +312,8 @@ async fn check_out_other_repository(
         ctx.add_influences(vec![Influence { cause, level: TrustLevel::Fork }]).await?;
     }
     record_source(ctx, request.source_name(), &url, &git_ref, &commit).await?;
-    let PushConfig { origin, config } = request.persisted_credentials().prepare(ctx, &url).await?;
+    let PushConfig { origin, config } =
+        request.persisted_credentials().prepare(ctx, &url, &request.path).await?;
     let outputs = [("ref", &request.git_ref), ("commit", &commit)];
     let outputs = outputs.map(|(name, value)| (name.to_owned(), value.clone())).into();
     let sparse =

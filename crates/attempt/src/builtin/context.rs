@@ -38,6 +38,8 @@ pub(crate) struct StepContext {
     pub(crate) event: Arc<Event>,
     /// Whether the attempt builds a snapshot.
     pub(crate) is_builder: bool,
+    /// Whether `github.token` is replaced while the job runs.
+    pub(crate) renews_token: bool,
     /// The value of `HOME` among the container's variables from the workflow.
     pub(crate) container_home: Option<String>,
     pub(crate) docker: Option<DockerAccess>,
@@ -47,6 +49,8 @@ pub(crate) struct StepContext {
     pub(crate) order: u32,
     /// The step's environment, including the variables that no step can change.
     pub(crate) env: Vec<(String, String)>,
+    /// The proxy and the CAs, for a step with a container of its own.
+    pub(crate) network_variables: Vec<(String, String)>,
     /// Loose files (files without an index entry) that earlier steps of this attempt uploaded.
     pub(crate) uploaded: Vec<Artifact>,
     pub(crate) output: OutputSender,

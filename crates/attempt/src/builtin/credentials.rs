@@ -8,6 +8,7 @@ use git::CloneUrl;
 
 use super::context::StepContext;
 use super::error::CheckoutError;
+use super::git_logins::GitLogin;
 use crate::executor::files::FileOwner;
 
 /// The token and SSH inputs of a checkout step.
@@ -54,11 +55,12 @@ impl Credentials {
             .map_err(|source| CheckoutError::Url { input: "token", source })
     }
 
-    /// Prepares the credentials for a checkout of `url`.
+    /// Prepares the credentials for a checkout of `url` at `path` in the workspace.
     pub(super) async fn prepare(
         self,
         ctx: &StepContext,
         url: &CloneUrl,
+        path: &str,
     ) -> Result<PushConfig, CheckoutError> {
         if let Some(url) = self.with_key(url)? {
             let command = self.store(ctx).await.map_err(CheckoutError::SshKey)?;
@@ -77,6 +79,11 @@ impl Credentials {
             ctx.output.write_line(why).await;
             return Ok(PushConfig { origin, config: String::new() });
         };
+        if let Some(prefix) = login.strip_suffix(&self.token).filter(|_| ctx.renews_token) {
+            let stored = GitLogin { checkout: path.to_owned(), prefix: prefix.to_owned() };
+            let root = ctx.node.attempt_directory(ctx.attempt);
+            storage::traced::blocking(move || stored.store(&root)).await.map_err(CheckoutError::Login)?;
+        }
         let login = STANDARD.encode(login);
         ctx.output.write_line(&format!("::add-mask::{login}")).await;
         let section = format!("http \"{}/\"", server_url(&origin));

@@ -63,6 +63,8 @@ pub(crate) enum CheckoutError {
     Url { input: &'static str, source: git::InvalidCloneUrl },
     #[error("cannot store ssh-key: {0}")]
     SshKey(io::Error),
+    #[error("cannot remember where the token is kept: {0}")]
+    Login(io::Error),
     #[error("repository: the run's own repository has no URL with http or https")]
     NoServer,
     #[error("repository: submodules and lfs are supported only for the run's own repository")]

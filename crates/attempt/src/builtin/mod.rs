@@ -8,6 +8,7 @@ mod credentials;
 mod download;
 pub(crate) mod error;
 mod fork_guard;
+pub(crate) mod git_logins;
 mod inputs;
 mod source_trust;
 mod upload;

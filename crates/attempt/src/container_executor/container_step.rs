@@ -110,7 +110,13 @@ pub(super) async fn run(
         mounts,
         workdir: Some(ctx.workspace.path.clone()),
         env: environment(
-            &[vec![("HOME".to_owned(), GITHUB_HOME.to_owned())], defaults, ctx.env.clone()].concat(),
+            &[
+                vec![("HOME".to_owned(), GITHUB_HOME.to_owned())],
+                ctx.network_variables.clone(),
+                defaults,
+                ctx.env.clone(),
+            ]
+            .concat(),
             &with,
         ),
         entrypoint,

@@ -25,6 +25,8 @@ use crate::executor::files::{CheckoutPlan, FileOpener, FileOwner, FilesError, Ma
 use crate::inputs::workspace::Workspace;
 use crate::nodejs::Libc;
 
+const MAX_EDITED_BYTES: u64 = 1 << 20;
+
 impl MachineFiles for ContainerMachine {
     fn hash(
         &self,
@@ -37,6 +39,23 @@ impl MachineFiles for ContainerMachine {
 
     fn read(&self, workspace: &Workspace, path: &Path, limit: u64) -> Option<Vec<u8>> {
         hashes::read_workspace_file(&self.directories.workspace, workspace.path.as_ref(), path, limit)
+    }
+
+    fn edit(&self, path: &Path, change: &dyn Fn(&mut String)) -> io::Result<()> {
+        let root = safe_fs::open_root(&self.directories.workspace)?;
+        // Opening a named pipe must not wait.
+        let file = File::from(safe_fs::open_beneath(root.as_fd(), path, OFlags::RDWR | OFlags::NONBLOCK)?);
+        if !file.metadata().is_ok_and(|found| found.is_file() && found.len() < MAX_EDITED_BYTES) {
+            return Err(io::ErrorKind::InvalidData.into());
+        }
+        let old = io::read_to_string(io::Read::take(&file, MAX_EDITED_BYTES))?;
+        let mut new = old.clone();
+        change(&mut new);
+        if new == old {
+            return Ok(());
+        }
+        std::os::unix::fs::FileExt::write_all_at(&file, new.as_bytes(), 0)?;
+        file.set_len(new.len() as u64)
     }
 
     fn write_private(

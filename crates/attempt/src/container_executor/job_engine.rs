@@ -61,7 +61,7 @@ pub(super) async fn start(
             .chain(running.directories.shared_mounts())
             .collect(),
         workdir: None,
-        env: Vec::new(),
+        env: running.inputs.network.variables(),
         entrypoint: None,
         command: None,
         resources,

@@ -77,7 +77,7 @@ impl RootlessEngine {
                 Mount::writable(directories.temp.clone(), TEMP_MOUNT),
             ],
             workdir: None,
-            env: Vec::new(),
+            env: running.inputs.network.variables(),
             entrypoint: None,
             command: None,
             resources: Resources { memory_mib: HELPER_MEMORY_MIB, ..containers.resources },

@@ -134,7 +134,15 @@ fn container_spec(running: &RunningAttempt, service: &ServiceContainer) -> Resul
         permit: running.directories.permit.clone(),
         mounts: service.folders.iter().map(|folder| folder.mount(&running.directories)).collect(),
         workdir: None,
-        env: env.clone(),
+        env: running
+            .inputs
+            .network
+            .proxy_variables
+            .iter()
+            .filter(|(name, _)| env.iter().all(|(own, _)| own != name))
+            .chain(env)
+            .cloned()
+            .collect(),
         entrypoint: output(entrypoint)?,
         command: output(command)?,
         resources: service.resources,

@@ -292,6 +292,7 @@ async fn prepare_directories(running: &mut RunningAttempt) -> Result<(), Attempt
     .encode();
     let permit = permit_since_boot(running.permits.current());
     let is_builder = running.inputs.is_builder;
+    let network = running.inputs.network.clone();
     let (event, folders) = (Arc::clone(&running.inputs.event), running.inputs.containers.service_folders());
     let objects = running.inputs.visible_mirror().map(|repo| running.node.mirrors.dir(repo).join("objects"));
     let prepared = blocking(move || {
@@ -301,6 +302,7 @@ async fn prepare_directories(running: &mut RunningAttempt) -> Result<(), Attempt
         let payload = payload_text(&event);
         let payload = if payload.is_empty() { "{}" } else { &payload };
         directories.prepare(attempt, fence, &plan, permit, payload)?;
+        network.write_files(&directories.temp)?;
         folders.iter().try_for_each(|folder| folder.create(&directories))?;
         if is_builder { directories.create_trace() } else { Ok(()) }
     })
@@ -310,6 +312,15 @@ async fn prepare_directories(running: &mut RunningAttempt) -> Result<(), Attempt
 
 /// Writes the first order before the container starts, so that its first step need not wait for the node.
 async fn write_first_order(running: &mut RunningAttempt) -> Result<(), AttemptError> {
+    // After a slow start, the step waits until the token is renewed.
+    if running
+        .inputs
+        .forge_tokens
+        .as_ref()
+        .is_some_and(|tokens| tokens.is_expiring() || tokens.texts().nth(1).is_some())
+    {
+        return Ok(());
+    }
     let Some((number, order)) = running.log.take_next_order() else { return Ok(()) };
     let directories = running.directories.clone();
     blocking(move || directories.write_order(number, &order))

@@ -27,6 +27,8 @@ pub(crate) trait MachineFiles: Send + Sync {
     ) -> Result<String, HashError>;
     /// Reads a file of the workspace. Returns None unless it is a regular file of at most `limit` bytes. Blocking.
     fn read(&self, workspace: &Workspace, path: &Path, limit: u64) -> Option<Vec<u8>>;
+    /// Changes a small text file of the workspace in place. Follows no link. Blocking.
+    fn edit(&self, path: &Path, change: &dyn Fn(&mut String)) -> io::Result<()>;
     /// Writes a file into the job's temporary directory, which only its owner can read. Returns its path in the job.
     fn write_private(
         &self,

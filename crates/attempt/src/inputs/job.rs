@@ -18,7 +18,9 @@ use workflow::steps;
 
 use super::containers::{JobContainers, docker_host_variable, remove_socket_volume};
 use super::error::InputsError;
+use super::forge_tokens::ForgeTokens;
 use super::mentions::Mentions;
+use super::network::JobNetwork;
 use super::permissions::JobPermissions;
 use super::size::JobSize;
 use super::tokens::Tokens;
@@ -39,6 +41,9 @@ pub(crate) struct JobInputs {
     pub(crate) containers: JobContainers,
     /// Environment of the container.
     pub(crate) env: BTreeMap<String, String>,
+    pub(crate) network: JobNetwork,
+    /// None unless `github.token` comes from an App.
+    pub(crate) forge_tokens: Option<ForgeTokens>,
     pub(crate) size: JobSize,
     pub(crate) workspace: Workspace,
     /// The part of `env` that `container.env` sets.
@@ -178,6 +183,8 @@ impl JobInputs {
             env: environment::job_environment(&spec, facts),
             image: String::new(),
             containers: JobContainers::default(),
+            network: JobNetwork::default(),
+            forge_tokens: tokens.renewed,
             size,
             workspace: workspace.clone(),
             container_env: Variables::new(),
@@ -202,6 +209,7 @@ impl JobInputs {
             layout: layout.clone(),
             spec: Arc::clone(&spec),
         };
+        inputs.restriction_notices.extend(tokens.notices);
         let sequencer = steps::StepSequencer::new(inputs.sequencer_inputs());
         let mut container = sequencer.evaluate_container()?;
         let mut services = sequencer.evaluate_services()?;
@@ -215,6 +223,12 @@ impl JobInputs {
         let is_denied = matches!(docker, Some(DockerAccess::Denied(_)));
         if docker.is_some() && !is_denied {
             remove_socket_volume(&mut container);
+        }
+        let edition = repo.as_ref().map_or(state.edition(), |(_, repo)| repo.edition());
+        inputs.network = JobNetwork::new(edition, &services, &layout.temp);
+        inputs.restriction_notices.extend(inputs.network.warning());
+        for (name, value) in inputs.network.variables() {
+            inputs.env.entry(name).or_insert(value);
         }
         inputs.env.extend(has_engine.then(docker_host_variable));
         inputs.containers = JobContainers::new(&container, &services, size, &workspace, volumes, has_engine)?;
@@ -335,7 +349,11 @@ impl JobInputs {
         let named = |(name, value): (&String, &String)| {
             (name.trim_start_matches(PASSED_PREFIX).to_owned(), value.clone())
         };
-        let secrets = || self.secrets.iter().map(named).collect();
+        let renewed = || self.forge_tokens.iter().flat_map(ForgeTokens::texts).skip(1);
+        let secrets = || {
+            let renewed = renewed().map(|token| (contexts::TOKEN.to_owned(), token.to_owned()));
+            self.secrets.iter().map(named).chain(renewed).collect()
+        };
         let directories = self.layout.readable.clone();
         self.spec.expressions.then(|| FilterSettings { secrets: secrets(), debug, directories, release })
     }

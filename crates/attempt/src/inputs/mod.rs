@@ -3,9 +3,11 @@
 pub(crate) mod containers;
 pub(crate) mod error;
 pub(crate) mod folders;
+pub(crate) mod forge_tokens;
 pub(crate) mod job;
 pub(crate) mod listing;
 mod mentions;
+pub(crate) mod network;
 pub(crate) mod permissions;
 pub(crate) mod plan;
 pub(crate) mod secrets;

@@ -5,18 +5,25 @@ use std::io;
 use std::path::Path;
 
 use domain::AttemptId;
+use job_context::contexts::TOKEN;
 use job_context::job_secrets::JobSecrets;
 use job_services::Access;
 use storage::traced::blocking;
 
+use super::forge_tokens::{self, ForgeTokens};
 use crate::disk::directories::AttemptDirectory;
 use crate::disk::stored;
-use crate::node::peer::ForgeToken;
+use crate::node::peer::{ForgeToken, TokenAnswer};
 use crate::node::services::NodeServices;
 use crate::node::toolkit;
 
 pub(crate) struct Tokens {
+    /// The first token, which expressions see.
     pub(crate) forge: ForgeToken,
+    /// None if the job has no token that can be renewed.
+    pub(crate) renewed: Option<ForgeTokens>,
+    /// Lines for the job's log.
+    pub(crate) notices: Vec<String>,
     pub(crate) toolkit: Option<Access>,
     /// Never stored.
     pub(crate) secrets: JobSecrets,
@@ -30,9 +37,11 @@ async fn read_stored_token(root: &Path) -> io::Result<Option<ForgeToken>> {
 /// Returns the tokens stored in the attempt's directory `root`. Creates the forge token on first use.
 pub(crate) async fn obtain(node: &NodeServices, attempt: AttemptId, root: &Path) -> io::Result<Tokens> {
     let toolkit = toolkit::read_access(AttemptDirectory::new(root.to_owned()));
-    let (forge, toolkit, secrets) =
-        tokio::join!(forge_token(node, attempt, root), toolkit, secrets(node, attempt));
-    Ok(Tokens { forge: forge?, toolkit: toolkit?, secrets: secrets? })
+    let (toolkit, secrets) = tokio::try_join!(toolkit, secrets(node, attempt))?;
+    let has_own = secrets.all().contains_key(TOKEN);
+    let (forge, notices) = forge_token(node, attempt, root, has_own).await?;
+    let renewed = if matches!(forge, Some(Ok(_))) { ForgeTokens::read(root).await? } else { None };
+    Ok(Tokens { forge, renewed, notices, toolkit, secrets })
 }
 
 async fn secrets(node: &NodeServices, attempt: AttemptId) -> io::Result<JobSecrets> {
@@ -42,23 +51,40 @@ async fn secrets(node: &NodeServices, attempt: AttemptId) -> io::Result<JobSecre
     node.peer.secrets(attempt).await.map_err(io::Error::other)
 }
 
-async fn forge_token(node: &NodeServices, attempt: AttemptId, root: &Path) -> io::Result<ForgeToken> {
+async fn forge_token(
+    node: &NodeServices,
+    attempt: AttemptId,
+    root: &Path,
+    has_stored_secret: bool,
+) -> io::Result<(ForgeToken, Vec<String>)> {
     if let Some(stored_token) = read_stored_token(root).await? {
-        return Ok(stored_token);
+        return Ok((stored_token, Vec::new()));
     }
+    let state = node.replica.view();
     // Storing an answer takes a sync, which most jobs can do without.
-    if !node.peer.may_have_forge_token(attempt) {
-        return Ok(None);
+    let is_offered = !has_stored_secret && node.peer.may_have_forge_token(attempt);
+    let patience = is_offered.then(|| forge_tokens::patience(&state, attempt.job)).flatten();
+    let Some((repo, patience)) = state.repo_of(attempt.job.run).zip(patience) else {
+        return Ok((None, Vec::new()));
+    };
+    drop(state);
+    let (answer, waited_for) =
+        forge_tokens::request(&*node.peer, attempt, patience).await.map_err(io::Error::other)?;
+    let mut notices =
+        Vec::from_iter(waited_for.map(|why| format!("the job has waited for its token: {why}")));
+    if let TokenAnswer::Issued(issued) = &answer {
+        let denied =
+            |name| format!("github.token cannot write {name}, because the GitHub App lacks that permission");
+        notices.extend(issued.denied_writes.iter().map(denied));
+        ForgeTokens::new(repo).add(root, issued.clone()).await?;
     }
-    let token = node.peer.forge_token(attempt).await.map_err(io::Error::other)?;
-    let root = root.to_owned();
-    blocking(move || stored::write(&root, stored::TOKEN, &token).map(|()| token)).await
+    let (root, token) = (root.to_owned(), ForgeToken::from(answer));
+    blocking(move || stored::write(&root, stored::TOKEN, &token).map(|()| (token, notices))).await
 }
 
-/// Revokes the forge token stored in the attempt's directory `root`, if there is one.
+/// Revokes the forge tokens stored in the attempt's directory `root`.
 pub(crate) async fn revoke(node: &NodeServices, root: &Path) {
-    let Ok(Some(Some(Ok(token)))) = read_stored_token(root).await else { return };
-    if let Err(error) = node.peer.revoke_forge_token(token).await {
-        tracing::info!(%error, "cannot revoke the token of a job; it will expire");
+    if let Ok(Some(tokens)) = ForgeTokens::read(root).await {
+        tokens.revoke(&*node.peer).await;
     }
 }

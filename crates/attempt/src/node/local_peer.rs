@@ -9,6 +9,8 @@ use domain::settings::CACHES_REPOSITORY_MIB;
 use domain::{
     AttemptId, ClusterState, Event, Fence, JobId, JobState, JobView, RecordJobSecrets, Release, RepoId,
 };
+use forge_api::github::JobToken;
+use forge_sync::Connector;
 use futures::FutureExt;
 use futures::future::ready;
 use job_context::contexts::urls;
@@ -16,8 +18,7 @@ use job_context::identity::Issuer;
 use job_context::job_secrets::JobSecrets;
 use replication::ClusterStorage;
 
-use super::peer::{ForgeToken, PeerAnswer, PeerError, PeerServices};
-use crate::github_app::App;
+use super::peer::{IssuedToken, PeerAnswer, PeerError, PeerServices, TokenAnswer};
 use crate::inputs::permissions::JobPermissions;
 use crate::inputs::secrets;
 
@@ -30,7 +31,7 @@ pub struct LocalPeer {
     pub secrets: SecretSource,
     pub issuer: Issuer,
     /// Gives jobs their `github.token`.
-    pub github_app: Option<App>,
+    pub connector: Option<Connector>,
 }
 
 impl LocalPeer {
@@ -38,7 +39,7 @@ impl LocalPeer {
     #[must_use]
     pub fn without_keys(storage: ClusterStorage) -> Self {
         let secrets = Arc::new(|_: &ClusterState, _, _, _: &Event| JobSecrets::default());
-        Self { storage, secrets, issuer: Issuer::default(), github_app: None }
+        Self { storage, secrets, issuer: Issuer::default(), connector: None }
     }
 
     /// Returns the secrets of a job on a worker. Leaves out those that the job does not mention.
@@ -57,13 +58,45 @@ impl LocalPeer {
         origin.map(|(repo, event)| (self.secrets)(&state, repo, job, event)).unwrap_or_default()
     }
 
-    /// Returns the app that serves the attempt's repository, and the repository's name at the forge.
-    fn app_for(&self, attempt: AttemptId) -> Option<(&App, String)> {
-        let app = self.github_app.as_ref()?;
+    /// Returns the attempt's repository, if an App may have a token for it.
+    fn served_repo(&self, attempt: AttemptId) -> Option<(&Connector, RepoId)> {
         let state = self.state();
-        let repo = state.repos.get(&state.repo_of(attempt.job.run)?)?;
-        let is_served = state.purpose(attempt.job.run).may_get_credentials() && app.serves(repo);
-        is_served.then(|| (app, urls::repository_name(repo)))
+        let repo = state
+            .repo_of(attempt.job.run)
+            .filter(|_| state.purpose(attempt.job.run).may_get_credentials())?;
+        self.connector
+            .as_ref()
+            .filter(|connector| connector.has_job_app(repo))
+            .map(|connector| (connector, repo))
+    }
+
+    async fn create_token(&self, attempt: AttemptId) -> TokenAnswer {
+        let state = self.state();
+        let Some((connector, id)) = self.served_repo(attempt) else { return TokenAnswer::NoApp };
+        let Some(repository) = state.repos.get(&id).map(urls::repository_name) else {
+            return TokenAnswer::NoApp;
+        };
+        let wanted = JobPermissions::of(&state, attempt.job).granted;
+        let apps = match connector.job_apps(id).await {
+            Ok(apps) => apps,
+            Err(error) => return TokenAnswer::Refused { why: error.to_string() },
+        };
+        for app in apps {
+            match app.job_token(&repository, &wanted).await {
+                Ok(None) => {}
+                Ok(Some(JobToken { token, lifetime_seconds, denied_writes })) => {
+                    return TokenAnswer::Issued(IssuedToken { token, lifetime_seconds, denied_writes });
+                }
+                Err(failed) => {
+                    let why = failed.to_string();
+                    return match failed.retry_after() {
+                        Some(wait) => TokenAnswer::Later { why, seconds: wait.as_secs() },
+                        None => TokenAnswer::Refused { why },
+                    };
+                }
+            }
+        }
+        TokenAnswer::NoApp
     }
 }
 
@@ -84,19 +117,15 @@ impl PeerServices for LocalPeer {
     }
 
     fn may_have_forge_token(&self, attempt: AttemptId) -> bool {
-        self.app_for(attempt).is_some()
+        self.served_repo(attempt).is_some()
     }
 
-    fn forge_token(&self, attempt: AttemptId) -> PeerAnswer<'_, ForgeToken> {
-        Box::pin(async move {
-            let Some((app, repository)) = self.app_for(attempt) else { return Ok(None) };
-            let wanted = JobPermissions::of(&self.state(), attempt.job).granted;
-            Ok(app.create_token(&repository, &wanted).await.map_err(|error| error.to_string()).transpose())
-        })
+    fn forge_token(&self, attempt: AttemptId) -> PeerAnswer<'_, TokenAnswer> {
+        self.create_token(attempt).map(Ok).boxed()
     }
 
-    fn revoke_forge_token(&self, token: String) -> PeerAnswer<'_, ()> {
-        self.github_app.iter().for_each(|app| app.revoke(&token));
+    fn revoke_forge_token(&self, repo: RepoId, token: String) -> PeerAnswer<'_, ()> {
+        self.connector.iter().for_each(|connector| connector.revoke_job_token(Some(repo), token.clone()));
         ready(Ok(())).boxed()
     }
 

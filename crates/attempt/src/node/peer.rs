@@ -9,10 +9,45 @@ use job_context::identity::IssueError;
 use job_context::job_secrets::JobSecrets;
 use raft_store::ProposeError;
 use replication::IndexError;
+use serde::{Deserialize, Serialize};
 
 /// The token created for one job, or the reason why creating it failed. `None` if this cluster gets no forge
-/// tokens for the repository. Workers' links and attempts' directories have it in this form.
+/// tokens for the repository. Attempts' directories and the links of 0.3's workers have it in this form.
 pub type ForgeToken = Option<Result<String, String>>;
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IssuedToken {
+    pub token: String,
+    pub lifetime_seconds: u64,
+    /// What the job's `permissions` would write, but the App may not.
+    pub denied_writes: Vec<String>,
+}
+
+/// The result of one try to get a token for a job. The variant order is part of the format of workers' links.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TokenAnswer {
+    /// No App serves the repository.
+    NoApp,
+    Issued(IssuedToken),
+    /// The forge is down or limits its rate. `seconds` is the least time to wait.
+    Later {
+        why: String,
+        seconds: u64,
+    },
+    Refused {
+        why: String,
+    },
+}
+
+impl From<TokenAnswer> for ForgeToken {
+    fn from(answer: TokenAnswer) -> Self {
+        match answer {
+            TokenAnswer::NoApp => None,
+            TokenAnswer::Issued(issued) => Some(Ok(issued.token)),
+            TokenAnswer::Later { why, .. } | TokenAnswer::Refused { why } => Some(Err(why)),
+        }
+    }
+}
 
 pub type PeerAnswer<'a, T> = BoxFuture<'a, Result<T, PeerError>>;
 
@@ -39,8 +74,8 @@ pub trait PeerServices: Send + Sync {
     fn audit_secrets(&self, attempt: AttemptId, names: Vec<String>) -> PeerAnswer<'_, ()>;
     /// Returns false if [`Self::forge_token`] is known to have no token for the attempt.
     fn may_have_forge_token(&self, attempt: AttemptId) -> bool;
-    fn forge_token(&self, attempt: AttemptId) -> PeerAnswer<'_, ForgeToken>;
-    fn revoke_forge_token(&self, token: String) -> PeerAnswer<'_, ()>;
+    fn forge_token(&self, attempt: AttemptId) -> PeerAnswer<'_, TokenAnswer>;
+    fn revoke_forge_token(&self, repo: RepoId, token: String) -> PeerAnswer<'_, ()>;
     /// Returns the URL that identity tokens name as their issuer, or why the cluster issues none.
     fn issuer_url(&self, view: &JobView) -> Result<String, &'static str>;
     fn identity_token(

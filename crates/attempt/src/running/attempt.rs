@@ -64,7 +64,14 @@ impl RunningAttempt {
         });
         let variables =
             variables.await.map_err(|error| AttemptError::cannot_prepare(&directories.root, &error))?;
-        let tokens = tokens::obtain(&node, attempt, &directories.root).await.map_err(|error| {
+        // An adopted machine must be stopped in order, which takes its inputs.
+        let tokens = tokio::select! {
+            biased;
+            tokens = tokens::obtain(&node, attempt, &directories.root) => tokens,
+            () = task.kill.cancelled(), if !task.adopted => return Err(AttemptError::Killed),
+            () = task.cancel.cancelled(), if !task.adopted => return Err(AttemptError::Cancelled),
+        };
+        let tokens = tokens.map_err(|error| {
             AttemptError::Node(format!("cannot get the job's tokens and secrets: {error}"))
         })?;
         // Reading the inputs and creating the driver both evaluate expressions, which can take seconds.

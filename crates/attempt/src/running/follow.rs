@@ -21,6 +21,7 @@ use super::node_steps::{NodeStepResult, NodeSteps};
 use super::pausing::{self, PauseTracker};
 use super::reused_steps::ReusedOrder;
 use super::shells::AttemptShells;
+use super::token_renewal::TokenRenewal;
 use crate::builtin;
 use crate::builtin::context::{OutputChunk, OutputSender, StepContext};
 use crate::builtin::error::StepError;
@@ -58,6 +59,7 @@ struct FollowState {
     stops: JoinSet<Result<(), MachineError>>,
     pausing: PauseTracker,
     keeper: Keeper,
+    renewal: TokenRenewal,
 }
 
 impl FollowState {
@@ -97,6 +99,7 @@ pub(super) async fn follow_machine(
         stops: JoinSet::new(),
         pausing: PauseTracker::new(is_paused, running.pause_record),
         keeper: Keeper::default(),
+        renewal: TokenRenewal::begin(running),
     };
     let MachineEvents { mut wakeups, mut notices, tasks } = machine.serve(running);
     running.log.set_paused_since(is_paused.then(clock::now));
@@ -171,6 +174,7 @@ pub(super) async fn follow_machine(
                 let task = async move { machine.stop(from).await };
                 state.stops.spawn(task.in_current_span());
             }
+            Some(answer) = state.renewal.next(), if !has_filled_disk => state.renewal.finish(running, answer).await,
             Some(why) = state.keeper.next_release() => {
                 running.log.write_message(0, &format!("the job is kept no longer: {why}")).await;
             }
@@ -226,11 +230,12 @@ async fn poll_spool(running: &mut RunningAttempt, state: &mut FollowState) {
     let is_kept = may_keep && state.keeper.is_keeping();
     // Send orders only after reading the whole spool, which may show that an order was already sent before a
     // restart.
-    if !is_kept
-        && let Some((number, order)) = running.log.take_next_order()
-        && let Err(error) = running.machine.send_order(number, order).await
-    {
-        state.fail(StopCause::from_order_error(number, &error));
+    let is_held = is_kept || state.cause.is_none() && state.renewal.holds_steps(running).await;
+    if !is_held && let Some((number, mut order)) = running.log.take_next_order() {
+        running.inputs.forge_tokens.iter().for_each(|tokens| tokens.renew_order(&mut order));
+        if let Err(error) = running.machine.send_order(number, order).await {
+            state.fail(StopCause::from_order_error(number, &error));
+        }
     }
     if state.lookups.is_idle()
         && let Some(question) = running.log.driver().and_then(StepDriver::pending_lookup).cloned()
@@ -286,8 +291,9 @@ fn request_cancel(running: &RunningAttempt) -> Instant {
     Instant::now() + allowed
 }
 
-fn start_node_step(running: &RunningAttempt, order: StepOrder, state: &mut FollowState) {
+fn start_node_step(running: &RunningAttempt, mut order: StepOrder, state: &mut FollowState) {
     let RunningAttempt { node, machine, task, inputs, .. } = running;
+    inputs.forge_tokens.iter().for_each(|tokens| tokens.renew_work(&mut order.what));
     let credentials = match &order.what {
         StepWork::Docker { image: Image::Name(image), .. } => inputs.credentials_for(image),
         _ => None,
@@ -312,11 +318,13 @@ fn start_node_step(running: &RunningAttempt, order: StepOrder, state: &mut Follo
             repo: inputs.repo.clone(),
             event: Arc::clone(&inputs.event),
             is_builder: inputs.is_builder,
+            renews_token: inputs.forge_tokens.is_some(),
             container_home: inputs.env.get("HOME").filter(|home| !home.is_empty()).cloned(),
             docker: inputs.containers.docker.clone(),
             visible_mirror: inputs.visible_mirror(),
             order: order.number,
             env,
+            network_variables: inputs.network.variables(),
             uploaded: running.uploaded(),
             output,
             write_guard,

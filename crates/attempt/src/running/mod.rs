@@ -17,6 +17,7 @@ mod start;
 mod test_results;
 mod test_tally;
 mod timing;
+mod token_renewal;
 
 use std::sync::Arc;
 

@@ -72,7 +72,7 @@ fn remedy(lack: &Lack, inputs: &JobInputs, repo: &Repo) -> Option<String> {
         }
         Lack::Token if inputs.has_forge_token() => None,
         Lack::Token => Some(format!(
-            "github.token is empty in this job; set up a GitHub App ([github_app]), or store a token with \
+            "github.token is empty in this job; enable the repository through a connection to GitHub, or store a token with \
              `troupe secret set {} GITHUB_TOKEN`, which runs for forks do not get; for a local run, add \
              `--secret GITHUB_TOKEN`",
             repo.name

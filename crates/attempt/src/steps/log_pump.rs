@@ -244,6 +244,15 @@ impl LogPump {
         .await
     }
 
+    /// Masks one more secret from now on. After a restart, it must be among the settings of [`Self::open`].
+    pub(crate) async fn add_secret(&mut self, secret: String) -> Result<(), Error> {
+        self.with_state(move |state| {
+            state.copier.add_secret(&secret);
+            Ok(())
+        })
+        .await
+    }
+
     /// Replaces each secret in `message` with `***`.
     pub(crate) fn masked(&self, message: &str) -> String {
         self.state.as_ref().map_or_else(|| message.to_owned(), |state| state.copier.masked(message))

@@ -46,10 +46,13 @@ impl ApplyCommand for PutConnection {
                 format!("there are {MAX_CONNECTIONS} connections, which is the limit"),
             ));
         }
+        // Other groups let other people in, so everybody's roles are read again.
+        let keeps_roles =
+            |known: &&Connection| known.settings.groups == self.settings.groups || !context.has_release_0_4();
         let connection = Connection {
             settings: Arc::clone(&self.settings),
             version: context.fence,
-            repos_version: known.map_or(context.fence, |known| known.repos_version),
+            repos_version: known.filter(keeps_roles).map_or(context.fence, |known| known.repos_version),
             problem: None,
             is_down: false,
         };

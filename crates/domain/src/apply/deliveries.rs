@@ -87,8 +87,7 @@ impl ApplyCommand for AcceptDelivery {
         let by_ref: Arc<str> = format!("ref:{repo}:{}", event.git_ref).into();
         if let Some((known, of)) = context.find_delivery_by_key(&by_id).filter(|_| !key.is_empty()) {
             // An API client that reuses a key claims to repeat the same request.
-            let asked = matches!(event.kind, EventKind::WorkflowDispatch | EventKind::RepositoryDispatch);
-            if asked && of != digest {
+            if event.kind.is_dispatch() && of != digest {
                 return Err(Refusal::KeyConflict { key: key.to_owned() });
             }
             return Ok(Reply::Delivery { id: known, duplicate: true });
@@ -121,6 +120,25 @@ impl ApplyCommand for AcceptDelivery {
             context.record_contact(repo, ContactKind::Webhook, None);
         }
         Ok(Reply::Delivery { id, duplicate: false })
+    }
+}
+
+/// Accepts a dispatch that a verified webhook has brought. The forge has checked that its sender may dispatch.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AcceptForgeDispatch(pub Box<AcceptDelivery>);
+
+impl ApplyCommand for AcceptForgeDispatch {
+    const ADDS_WORK: bool = true;
+
+    fn authority(&self) -> Authority {
+        Authority::Member
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        if !self.0.event.kind.is_dispatch() {
+            return Err(invalid("event", "expected a dispatch"));
+        }
+        self.0.apply(context)
     }
 }
 

@@ -8,6 +8,7 @@ use super::{
     ApplyCommand, ApplyContext, ApplyResult, PutRepo, changed_meanwhile, invalid, is_same_source, not_found,
     wrong_state,
 };
+use crate::limits::MAX_NAME_BYTES;
 use crate::{
     Authority, ClusterState, ContactKind, Edition, Fence, ForgeAccess, PersonId, Refusal, Release, Reply,
     RepoId, RepoLink, RepoName, Right, Sealed, SinceFormat, Subject, SwitchRepo, Timestamp,
@@ -45,13 +46,15 @@ pub struct EnableRepo {
     pub access: ForgeAccess,
     /// The version of the repository for which the secrets were sealed. None if it is new.
     pub expected_version: Option<Fence>,
+    /// The paths of the workflows that are switched off in the forge. They stay off if the repository is new.
+    pub disabled_workflows: SinceFormat<4, Vec<Arc<str>>>,
 }
 
 impl ApplyCommand for EnableRepo {
     const ADDS_WORK: bool = true;
 
     fn since(&self) -> Release {
-        self.facts.since()
+        if self.disabled_workflows.is_empty() { self.facts.since() } else { Release::FOURTH }
     }
 
     fn authority(&self) -> Authority {
@@ -84,6 +87,9 @@ impl ApplyCommand for EnableRepo {
         let id = known.unwrap_or(self.id);
         if known.is_none() {
             self.registration(context.state.edition()).apply(context)?;
+            for path in self.disabled_workflows.iter().filter(|path| path.len() <= MAX_NAME_BYTES) {
+                context.state.disabled_workflows.insert((id, Arc::clone(path)), ());
+            }
         }
         let (now, fence) = (context.state.now, context.fence);
         let pushes_checked_until =

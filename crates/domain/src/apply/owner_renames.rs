@@ -141,7 +141,7 @@ impl ApplyContext<'_> {
                 rename.apply_to_list(&mut settings.enable_all, |group| {
                     rename.renamed_group(&group.to_lowercase())
                 });
-                connection.version = fence;
+                (connection.version, connection.repos_version) = (fence, fence);
             });
             state.forget_unused_group_ids();
         }

@@ -267,6 +267,12 @@ impl EventKind {
         if self as u8 <= Self::WorkflowRun as u8 { Release::FIRST } else { Release::SECOND }
     }
 
+    /// Returns whether somebody has asked for the event's runs.
+    #[must_use]
+    pub fn is_dispatch(self) -> bool {
+        matches!(self, Self::WorkflowDispatch | Self::RepositoryDispatch)
+    }
+
     /// Returns whether this kind of event always builds the default branch's latest commit and workflow
     /// files. The event's content then cannot choose what runs.
     #[must_use]

@@ -4,7 +4,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use domain::{ClusterState, Delivery, EventKind};
+use domain::{ClusterState, Delivery, EventKind, ONLY_TRIGGERS};
 use workflow::contexts;
 
 /// How many of the latest deliveries are searched.
@@ -35,6 +35,7 @@ pub(super) fn possibly_newer_commits<'a>(
         other.repo == delivery.repo
             && other.event.kind == event.kind
             && !other.event.is_trial()
+            && *other.only_path != *ONLY_TRIGGERS
             && other.event.git_ref == event.git_ref
             && *other.accepted < *delivery.accepted
     };

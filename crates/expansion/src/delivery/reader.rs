@@ -100,7 +100,8 @@ impl DeliveryReader<'_> {
             _ => None,
         };
         if *delivery.only_path == *ONLY_TRIGGERS {
-            let why = "it only read the workflows of a repository that was enabled".to_owned();
+            let why = "it only read the workflows: the repository was enabled, or a job's token has pushed"
+                .to_owned();
             return Ok(ExpansionInputs { event, workflows: Workflows::Skipped(why), triggers });
         }
         if let Some(why) = self.why_skipped(&event).await? {

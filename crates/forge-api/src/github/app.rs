@@ -1,19 +1,22 @@
 //! Calls GitHub as an App, with a token signed by its private key.
 
 use forge::Forge;
+use forge::github::Permissions;
 use forge::status::encode_segment;
 use secrets::SigningKey;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::DELIVERIES;
 use crate::request::{Call, if_found};
-use crate::{DeliveryLog, Error, ForgeApi, ForgeClient, MissedWebhooks, now_seconds};
+use crate::{Error, ForgeApi, ForgeClient, now_seconds};
 
 /// How far a JWT's issue time is backdated to allow for clock skew, as GitHub recommends.
 const BACKDATE_SECONDS: u64 = 60;
 /// Seconds until a JSON Web Token expires. GitHub accepts at most ten minutes, by its own clock.
 const LIFETIME_SECONDS: u64 = 300;
+
+const CLUSTER_READS: [&str; 4] = ["metadata", "contents", "pull_requests", "actions"];
+const CLUSTER_WRITES: [&str; 2] = ["checks", "statuses"];
 
 /// A GitHub App, from a connection or from a node's configuration. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -26,8 +29,24 @@ pub struct App {
 }
 
 #[derive(Deserialize)]
-pub(super) struct Token {
-    pub token: String,
+struct Token {
+    token: String,
+}
+
+#[derive(Deserialize)]
+pub(super) struct Installation {
+    pub id: u64,
+    account: Option<Account>,
+    /// The permissions that the owner has granted to the App.
+    #[serde(default)]
+    pub permissions: Permissions,
+}
+
+#[derive(Deserialize)]
+struct Account {
+    id: Option<u64>,
+    /// An enterprise has none, and its id may equal that of a user or an organization.
+    login: Option<String>,
 }
 
 impl App {
@@ -49,6 +68,11 @@ impl App {
         &self.api_url
     }
 
+    #[must_use]
+    pub fn id(&self) -> &str {
+        &self.id
+    }
+
     /// Checks that GitHub accepts the key. Returns the URL of the App's page.
     pub async fn check(&self) -> Result<String, Error> {
         #[derive(Deserialize)]
@@ -59,28 +83,38 @@ impl App {
         Ok(page.html_url)
     }
 
-    /// Creates a token for an hour, with all of the App's permissions on all of its repositories in an
-    /// organization or a personal account. It is too powerful to give to a job: see [`Self::job_token`].
+    /// Returns the login that GitHub names as the sender of what the App's tokens cause.
+    pub async fn bot_login(&self) -> Result<String, Error> {
+        let page_url = self.check().await?;
+        Ok(format!("{}[bot]", page_url.trim_end_matches('/').rsplit('/').next().unwrap_or_default()))
+    }
+
+    /// Creates the cluster's own token for an hour, for all of the App's repositories in an organization or a personal
+    /// account. It only reads, and reports results. It is too powerful to give to a job: see [`Self::job_token`].
     ///
     /// `owner_id` is tried before the name, because GitHub does not redirect the old name of an organization.
     pub async fn installation_token(&self, owner: &str, owner_id: Option<u64>) -> Result<String, Error> {
         let purpose = format!("get a token of the GitHub App for {owner:?}");
         let jwt = self.jwt()?;
         let api = self.api(&jwt);
-        let path = tokens_path(find_installation(&api, &purpose, owner, owner_id).await?);
-        Ok(api.json::<Token>(Call::post(&purpose, &path, &json!({}))).await?.token)
+        let Installation { id, mut permissions, .. } =
+            find_installation(&api, &purpose, owner, owner_id).await?;
+        permissions.retain(|name, _| {
+            CLUSTER_READS.contains(&name.as_str()) || CLUSTER_WRITES.contains(&name.as_str())
+        });
+        for (_, level) in permissions.iter_mut().filter(|(name, _)| CLUSTER_READS.contains(&name.as_str())) {
+            "read".clone_into(level);
+        }
+        Ok(api
+            .json::<Token>(Call::post(&purpose, &tokens_path(id), &json!({ "permissions": permissions })))
+            .await?
+            .token)
     }
 
     /// Ends one of the App's tokens before it expires.
     pub async fn revoke_token(&self, token: &str) -> Result<(), Error> {
         let call = Call::delete("revoke a token of the GitHub App", "/installation/token");
         self.api(token).send(call).await.map(drop)
-    }
-
-    /// Requests the App's webhooks that are missed and due. Returns how many GitHub will resend.
-    pub async fn resend_webhooks(&self, missed: &mut MissedWebhooks) -> Result<usize, Error> {
-        let log = DeliveryLog::new("the GitHub App", "/app/hook", DELIVERIES);
-        missed.resend(&self.api(&self.jwt()?), &log).await.map_err(|failed| failed.error)
     }
 
     /// Returns a token for the App's own endpoints, valid for minutes.
@@ -110,29 +144,18 @@ async fn find_installation(
     purpose: &str,
     owner: &str,
     owner_id: Option<u64>,
-) -> Result<u64, Error> {
-    #[derive(Deserialize)]
-    struct Installation {
-        id: u64,
-        account: Option<Account>,
-    }
-    #[derive(Deserialize)]
-    struct Account {
-        id: Option<u64>,
-        /// An enterprise has none, and its id may equal that of a user or an organization.
-        login: Option<String>,
-    }
+) -> Result<Installation, Error> {
     if owner_id.is_some() {
         let all: Vec<Installation> = api.pages(purpose, "/app/installations").all().await?;
         let is_owner = |account: &Account| account.id == owner_id && account.login.is_some();
-        if let Some(found) = all.iter().find(|one| one.account.as_ref().is_some_and(is_owner)) {
-            return Ok(found.id);
+        if let Some(found) = all.into_iter().find(|one| one.account.as_ref().is_some_and(is_owner)) {
+            return Ok(found);
         }
     }
     for kind in ["orgs", "users"] {
         let path = format!("/{kind}/{}/installation", encode_segment(owner));
-        if let Some(Installation { id, .. }) = if_found(api.json(Call::get(purpose, &path)).await)? {
-            return Ok(id);
+        if let Some(found) = if_found(api.json(Call::get(purpose, &path)).await)? {
+            return Ok(found);
         }
     }
     Err(Error::NotFound(format!("the GitHub App is not installed on {owner:?}")))

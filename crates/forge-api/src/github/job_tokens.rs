@@ -1,42 +1,31 @@
 //! Creates an App's tokens for jobs: for one repository, and with no more permissions than the job wants.
 
-use std::time::Duration;
-
 use forge::github::Permissions;
-use forge::status::{RetryDecision, encode_path};
+use forge::status::encode_path;
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
 use serde_json::json;
 
-use super::app::{App, Token, tokens_path};
-use crate::request::{Call, Reply};
-use crate::{Error, ForgeApi};
+use super::app::{App, Installation, tokens_path};
+use super::unix_seconds;
+use crate::request::Call;
+use crate::{Error, FailedCall, now_seconds};
 
-/// The delay before each retry.
-const RETRY_DELAYS: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(3)];
-/// Maximum bytes of a response body to quote in an error.
-const MAX_ERROR_BYTES: usize = 300;
+/// How long GitHub says that a token lasts.
+const LIFETIME_SECONDS: u64 = 3600;
 
-/// Why a job gets no token.
-#[derive(Debug, thiserror::Error)]
-pub enum JobTokenError {
-    /// GitHub gave no answer that settles the matter, or the request could not be sent.
-    #[error(transparent)]
-    Call(#[from] Error),
-    #[error("GitHub answered {code}: {body}")]
-    Refused { code: u16, body: String },
-    #[error(transparent)]
-    Unreadable(#[from] serde_json::Error),
-    #[error("the installation of the GitHub App was just removed")]
-    Uninstalled,
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct JobToken {
+    pub token: String,
+    pub lifetime_seconds: u64,
+    /// What the job wanted to write, but the App may not.
+    pub denied_writes: Vec<String>,
 }
 
 #[derive(Deserialize)]
-struct Installation {
-    id: u64,
-    /// The permissions that the repository's owner has granted to the App.
-    #[serde(default)]
-    permissions: Permissions,
+struct Created {
+    token: String,
+    #[serde(default, deserialize_with = "unix_seconds")]
+    expires_at: u64,
 }
 
 impl App {
@@ -45,19 +34,35 @@ impl App {
         &self,
         repository: &str,
         wanted: &Permissions,
-    ) -> Result<Option<String>, JobTokenError> {
+    ) -> Result<Option<JobToken>, FailedCall> {
         let purpose = format!("get a token of the GitHub App for {repository}");
         let jwt = self.jwt()?;
         let api = self.api(&jwt);
         let path = format!("/repos/{}/installation", encode_path(repository));
-        let installation: Option<Installation> = call_with_retries(&api, Call::get(&purpose, &path)).await?;
-        let Some(installation) = installation else { return Ok(None) };
+        let installation: Installation = match api.send_keeping_response(Call::get(&purpose, &path)).await {
+            Err(FailedCall { error: Error::NotFound(_), .. }) => return Ok(None),
+            reply => api.parse(&purpose, &reply?)?,
+        };
         let name = repository.rsplit('/').next().unwrap_or(repository);
         let permissions = limit_to_granted(wanted, &installation.permissions);
         let body = json!({ "repositories": [name], "permissions": permissions });
-        let path = tokens_path(installation.id);
-        let created: Option<Token> = call_with_retries(&api, Call::post(&purpose, &path, &body)).await?;
-        Ok(Some(created.ok_or(JobTokenError::Uninstalled)?.token))
+        let reply =
+            api.send_keeping_response(Call::post(&purpose, &tokens_path(installation.id), &body)).await?;
+        let Created { token, expires_at } = api.parse(&purpose, &reply)?;
+        // Identity tokens come from the cluster.
+        let is_denied = |(name, level): &(&String, &String)| {
+            *level == "write"
+                && *name != domain::IDENTITY_PERMISSION
+                && permissions.get(&name.replace('-', "_")) != Some(level)
+        };
+        Ok(Some(JobToken {
+            token,
+            lifetime_seconds: match expires_at.saturating_sub(now_seconds()) {
+                0 => LIFETIME_SECONDS,
+                seconds => seconds.min(LIFETIME_SECONDS),
+            },
+            denied_writes: wanted.iter().filter(is_denied).map(|(name, _)| name.clone()).collect(),
+        }))
     }
 }
 
@@ -76,28 +81,4 @@ fn limit_to_granted(wanted: &Permissions, granted: &Permissions) -> Permissions 
         }
     }
     permissions
-}
-
-/// Sends a request and parses the answer. Retries transient errors, because a job waits. Returns `None` on a 404.
-async fn call_with_retries<T: DeserializeOwned>(
-    api: &ForgeApi<'_>,
-    call: Call<'_>,
-) -> Result<Option<T>, JobTokenError> {
-    let mut delays = RETRY_DELAYS.into_iter();
-    loop {
-        let Reply { head, body } = api.exchange(call).await?;
-        match head.next {
-            RetryDecision::Done => return Ok(Some(serde_json::from_slice(&body)?)),
-            RetryDecision::GiveUp { .. } if head.code == 404 => return Ok(None),
-            RetryDecision::GiveUp { why } if head.code == 0 => return Err(Error::Invalid(why).into()),
-            RetryDecision::GiveUp { .. } => {
-                let body = String::from_utf8_lossy(&body[..body.len().min(MAX_ERROR_BYTES)]).into_owned();
-                return Err(JobTokenError::Refused { code: head.code, body });
-            }
-            RetryDecision::Retry { .. } => match delays.next() {
-                Some(delay) => tokio::time::sleep(delay).await,
-                None => return Err(Error::Unavailable(head.why).into()),
-            },
-        }
-    }
 }

@@ -8,22 +8,37 @@ use serde_json::{Map, Value, json};
 use crate::request::Call;
 use crate::{Error, ForgeApi, ForgeClient};
 
-/// Each permission, its level, and the events that need it. Events that would need access to a repository's
-/// settings, packages, pages or projects are left out; an owner can add them to the App.
-const PERMISSIONS: [(&str, &str, &[&str]); 10] = [
+/// Each permission, its level, and the events that need it. A job's token can write only what the App can. Events that
+/// would need access to a repository's settings, packages or projects are left out; an owner can add them to the App.
+const PERMISSIONS: [(&str, &str, &[&str]); 13] = [
     ("metadata", "read", &["repository", "label", "public", "watch"]),
-    ("contents", "read", &["push", "create", "delete", "release", "fork", "gollum"]),
-    ("pull_requests", "read", &["pull_request", "pull_request_review", "pull_request_review_comment"]),
-    ("issues", "read", &["issues", "issue_comment", "milestone"]),
+    (
+        "contents",
+        "write",
+        &[
+            "push",
+            "create",
+            "delete",
+            "release",
+            "fork",
+            "gollum",
+            "repository_dispatch",
+            "workflow_dispatch",
+        ],
+    ),
+    ("pull_requests", "write", &["pull_request", "pull_request_review", "pull_request_review_comment"]),
+    ("issues", "write", &["issues", "issue_comment", "milestone"]),
     ("merge_queues", "read", &["merge_group"]),
-    ("deployments", "read", &["deployment", "deployment_status"]),
-    ("discussions", "read", &["discussion", "discussion_comment"]),
+    ("deployments", "write", &["deployment", "deployment_status"]),
+    ("discussions", "write", &["discussion", "discussion_comment"]),
     ("checks", "write", &["check_run", "check_suite"]),
     ("statuses", "write", &["status"]),
+    ("actions", "write", &[]),
+    ("pages", "write", &["page_build"]),
+    ("security_events", "write", &[]),
     // For the organizations and teams of people who sign in.
     ("members", "read", &[]),
 ];
-
 const MAX_NAME_CHARS: usize = 34;
 
 /// Suggests a name for a new App. It has a random end, because no two Apps on GitHub may share a name.

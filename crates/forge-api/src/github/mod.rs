@@ -2,18 +2,20 @@
 
 mod app;
 mod check_runs;
+mod deliveries;
 mod events;
 mod job_tokens;
 mod manifest;
 pub(crate) mod status_checks;
 
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer};
 use serde_json::{Value, json};
 
 pub use self::app::App;
 pub use self::check_runs::{AnnotationLevel, CheckAnnotation, CheckRun};
+pub use self::deliveries::AppDelivery;
 pub use self::events::{RerunRequest, RerunTarget, repository_id, rerun_request};
-pub use self::job_tokens::JobTokenError;
+pub use self::job_tokens::JobToken;
 pub use self::manifest::{CreatedApp, app_name, convert_manifest, manifest, manifest_form_url};
 use crate::github_format::{self, Repository};
 use crate::missed_webhooks::DeliveryEndpoints;
@@ -22,7 +24,6 @@ use crate::request::if_permitted;
 use crate::{Error, ForgeApi, ForgeRepo};
 
 const API_URL: &str = "https://api.github.com";
-/// The same for the webhooks of Apps and of repositories.
 const DELIVERIES: DeliveryEndpoints =
     DeliveryEndpoints { list: "deliveries", page_size: 100, resend: "attempts" };
 
@@ -106,6 +107,14 @@ impl Platform for GitHub {
         Box::pin(organization_repos(api, purpose, organization))
     }
 
+    fn disabled_workflows<'a>(
+        &self,
+        api: &'a ForgeApi<'a>,
+        repo_path: &'a str,
+    ) -> ApiFuture<'a, Vec<String>> {
+        Box::pin(disabled_workflows(api, repo_path))
+    }
+
     fn repo<'a>(&self, api: &'a ForgeApi<'a>, purpose: &'a str, path: &'a str) -> ApiFuture<'a, ForgeRepo> {
         Box::pin(github_format::read_repo(api, purpose, path))
     }
@@ -169,4 +178,22 @@ async fn organization_repos(
         api.pages(purpose, "/installation/repositories").in_field("repositories").all().await?;
     repos.retain(|repo| !repo.archived && repo.owner.login.eq_ignore_ascii_case(organization));
     Ok(repos.into_iter().map(ForgeRepo::from).collect())
+}
+
+async fn disabled_workflows(api: &ForgeApi<'_>, repo_path: &str) -> Result<Vec<String>, Error> {
+    #[derive(Deserialize)]
+    struct Workflow {
+        path: String,
+        state: String,
+    }
+    let path = format!("{repo_path}/actions/workflows");
+    let all: Vec<Workflow> =
+        api.pages("read which workflows are disabled", &path).in_field("workflows").all().await?;
+    // GitHub also disables the workflows of forks, and schedules after two months without activity.
+    Ok(all.into_iter().filter(|one| one.state.starts_with("disabled")).map(|one| one.path).collect())
+}
+
+fn unix_seconds<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
+    let time = chrono::DateTime::parse_from_rfc3339(&String::deserialize(deserializer)?);
+    u64::try_from(time.map_err(serde::de::Error::custom)?.timestamp()).map_err(serde::de::Error::custom)
 }

@@ -57,6 +57,7 @@ struct Subject {
     git_ref: Text,
     sha: Text,
     state: Text,
+    environment: Text,
     tag_name: Text,
     draft: Flag,
     head_ref: Text,
@@ -104,7 +105,8 @@ pub(crate) fn parse_event(event: &str, json: &[u8]) -> Result<ParsedEvent, Webho
         EventKind::Release => target_release_tag(activity, &about.tag_name),
         EventKind::MergeGroup => target_merge_group(activity, about),
         EventKind::Deployment | EventKind::DeploymentStatus => {
-            Ok(target_deployment(activity, get("deployment").unwrap_or(about)))
+            let deployment = get("deployment").unwrap_or(about);
+            Ok(target_deployment(Activity::new(*kind, action, &deployment.environment), deployment))
         }
         _ => Ok(activity.into_parsed()),
     }

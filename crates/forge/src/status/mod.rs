@@ -41,6 +41,8 @@ pub struct Status<'a> {
     pub repository: &'a str,
     /// The full commit id: 40 or 64 hexadecimal digits.
     pub commit: &'a str,
+    /// The short name of a branch or tag that has the commit. Only GitLab keeps the statuses of refs apart.
+    pub git_ref: Option<&'a str>,
     pub state: State,
     /// The name of the status. A new status replaces an earlier one with the same name on the same commit. A
     /// name that is too long for the forge is cut and made unique.

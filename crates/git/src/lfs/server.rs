@@ -23,7 +23,8 @@ use super::pointer::Object;
 use crate::CloneUrl;
 use crate::clone_url::Credentials;
 use crate::relay::{MAX_RELAY_TRIES, RelayAccess, RelayStream, RelayedObject};
-use egress::{Trust, resolve};
+use egress::Trust;
+use egress::http::CheckedClient;
 
 /// Maximum number of objects in one batch API request.
 pub(super) const MAX_BATCH_OBJECTS: usize = 100;
@@ -348,14 +349,13 @@ impl Server {
             return Ok(client.clone());
         }
         let trust = if self.is_repository_origin(url) { Trust::Registered } else { Trust::Others };
-        let port = url.port_or_known_default().unwrap_or(443);
-        let found = resolve(host, port, trust).await.map_err(ConnectionError::Refused)?;
-        let client = egress::http::checked(trust)
-            .connect_timeout(CONNECT_TIMEOUT)
-            .read_timeout(STALL_TIMEOUT)
-            .resolve_to_addrs(host, &found)
-            .build()
-            .map_err(ConnectionError::Client)?;
+        // Unlike a request, this says why a name is refused.
+        egress::network().route(url, trust).await.map_err(ConnectionError::Refused)?;
+        let timeouts = |builder: reqwest::ClientBuilder| {
+            builder.connect_timeout(CONNECT_TIMEOUT).read_timeout(STALL_TIMEOUT)
+        };
+        let checked = CheckedClient::with_timeouts(trust, timeouts).map_err(ConnectionError::Client)?;
+        let client = checked.for_url(url.as_str()).await.map_err(ConnectionError::Refused)?.clone();
         clients.insert(origin, client.clone());
         Ok(client)
     }

@@ -9,7 +9,7 @@ use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::path::Path;
 use object_store::prefix::PrefixStore;
-use object_store::{ObjectStore, RetryConfig};
+use object_store::{Certificate, ClientOptions, ObjectStore, RetryConfig};
 use url::Url;
 
 use crate::buckets::{Bucket, describe};
@@ -41,11 +41,31 @@ impl From<object_store::Error> for InvalidBucket {
     }
 }
 
+const CLIENT_OPTIONS: [&str; 6] =
+    ["allow_http", "timeout", "connect_timeout", "proxy_url", "proxy_excludes", "proxy_ca_certificate"];
+/// A proxy would ask these for the credentials of its own machine.
+const METADATA_SERVICES: &str = "169.254.0.0/16,fd00:ec2::/32,metadata.google.internal";
+
 /// Applies the options to a provider's builder. The builders have the same methods, but no common trait.
 /// `$endpoint` is the provider's name for the endpoint that takes precedence over all others.
 macro_rules! build {
     ($builder:expr, $options:expr, $endpoint:literal) => {{
         let mut builder = $builder.with_retry(retry());
+        if let Some(options) = trusting_private_cas()? {
+            // New options replace those that came from the environment.
+            let before = builder.clone();
+            builder = builder.with_client_options(options);
+            for key in CLIENT_OPTIONS {
+                if let Some(value) = before.get_config_value(&key.parse()?) {
+                    builder = builder.with_config(key.parse()?, value);
+                }
+            }
+        }
+        if let Some((proxy, exceptions)) = egress::network().configured_proxy() {
+            builder = builder
+                .with_proxy_url(proxy.as_str())
+                .with_proxy_excludes(format!("{exceptions},{METADATA_SERVICES}"));
+        }
         for (key, value) in $options {
             let key = key.to_lowercase();
             builder =
@@ -97,6 +117,13 @@ impl Bucket {
         };
         Ok(Self { store: Arc::new(PrefixStore::new(store, folder)) })
     }
+}
+
+/// Returns None unless the configuration names CAs. The client reads those of `SSL_CERT_FILE` itself.
+fn trusting_private_cas() -> Result<Option<ClientOptions>, object_store::Error> {
+    let Some(pem) = egress::network().private_cas(false) else { return Ok(None) };
+    let all = Certificate::from_pem_bundle(pem.as_bytes())?;
+    Ok(Some(all.into_iter().fold(ClientOptions::new(), ClientOptions::with_root_certificate)))
 }
 
 /// Returns a retry policy that gives up early. A job's end waits for the upload, and nodes can store the

@@ -312,6 +312,11 @@ impl SpoolCopier {
         Ok(Some((frame, len)))
     }
 
+    /// Masks one more secret in all later output.
+    pub fn add_secret(&mut self, secret: &str) {
+        self.filter.iter_mut().for_each(|filter| filter.add_own_mask(secret));
+    }
+
     /// Replaces secrets in a text by `***`.
     #[must_use]
     pub fn masked(&self, words: &str) -> String {

@@ -10,9 +10,10 @@ use crate::html::{Page, widgets};
 use crate::reply;
 use crate::visit::{Form, Visit, parse};
 
-const RIGHTS: [(&str, &str); 3] = [
+const RIGHTS: [(&str, &str); 4] = [
     ("read", "read: see runs and logs"),
-    ("submit", "submit: also start and control runs"),
+    ("dispatch", "dispatch: also start workflows"),
+    ("submit", "submit: also run code of its own and control runs"),
     ("admin", "admin: all that you may do"),
 ];
 const DAYS: [(&str, &str); 4] = [("7", "7 days"), ("30", "30 days"), ("90", "90 days"), ("365", "a year")];
@@ -44,7 +45,7 @@ async fn put(visit: &Visit, form: &Form) -> Result<CreatedToken, Problem> {
     let right = rights.into_iter().find(|right| right.as_str() == form.get("right"));
     let token = NewOwnToken {
         name: form.get("name").trim().to_owned(),
-        right: right.ok_or_else(|| Problem::invalid("right", "expected read, submit or admin"))?,
+        right: right.ok_or_else(|| Problem::invalid("right", "expected read, dispatch, submit or admin"))?,
         expires_in_seconds: Some(u64::from(parse::<u16>("days", form.get("days"))?) * 24 * 3600),
         repos: Some(form.list("repos")).filter(|repos| !repos.is_empty()),
         ad_hoc: false,

@@ -1,4 +1,6 @@
-//! Notices about debug runs, kept jobs, and jobs that somebody has entered.
+//! Notices about debug runs, kept jobs, and jobs that a shell or untrusted files have reached.
+
+use std::collections::BTreeMap;
 
 use api::dto::JobView;
 use common::duration;
@@ -23,6 +25,9 @@ impl RunPage<'_> {
                     }
                 }
             }
+            @for (influence, names) in jobs_by_influence(jobs) {
+                p.notice.held { span { "The files of " b { (names.join(", ")) } " count as untrusted: " (influence) "." } }
+            }
         }
     }
 
@@ -37,6 +42,17 @@ impl RunPage<'_> {
             }
         }
     }
+}
+
+/// Groups the jobs, so that a large matrix gets one notice.
+fn jobs_by_influence(jobs: &[JobView]) -> BTreeMap<&str, Vec<&str>> {
+    let mut found = BTreeMap::<_, Vec<_>>::new();
+    for job in jobs {
+        for influence in &job.influences {
+            found.entry(influence.as_str()).or_default().push(name(job));
+        }
+    }
+    found
 }
 
 fn name(job: &JobView) -> &str {

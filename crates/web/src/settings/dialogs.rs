@@ -102,7 +102,7 @@ fn environment(stored: Option<&EnvironmentView>, fields: Fields<'_>) -> Markup {
     let refs = stored.map(|known| known.refs.join(", ")).unwrap_or_default();
     let reviewers = stored.map(|known| known.reviewers.join(", ")).unwrap_or_default();
     let reviewers_hint = format!(
-        "{PRINCIPAL_HINT} Separate them with commas. A list turns approval on; without one, every developer can approve."
+        "{PRINCIPAL_HINT} Separate them with commas. A new list turns approval on; without one, every developer can approve."
     );
     html! {
         (fields.name(stored.is_none(), "As in the key environment of a job, such as production."))

@@ -13,6 +13,7 @@ use api::{Answer, Code, Problem, auth};
 use domain::{RepoId, RepoName, Right, Subject};
 use serde_json::json;
 
+pub(super) use self::repository::workflow_switch;
 use crate::forms::Fields;
 use crate::html::Page;
 use crate::reply::{self, no_page};
@@ -183,6 +184,8 @@ pub(super) async fn submit(visit: &Visit, owner: &str, form: &Form) -> Answer {
         notifications::TEST => notifications::test(visit, repo?, form).await,
         repository::VISIBILITY => repository::set_visibility(visit, repo?, form).await,
         repository::DISABLE => repository::disable(visit, repo?, form).await,
+        repository::ENABLE_WORKFLOW => repository::switch_workflow(visit, repo?, form, true).await,
+        repository::DISABLE_WORKFLOW => repository::switch_workflow(visit, repo?, form, false).await,
         repository::CHECK_CREDENTIALS => repository::check_credentials(visit, repo?, form).await,
         repository::REPAIR_WEBHOOK => repository::repair_webhook(visit, repo?, form).await,
         _ => submit_dialog(visit, &settings, form).await,

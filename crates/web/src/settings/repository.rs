@@ -1,9 +1,9 @@
 //! The settings of a repository as a whole: its link to the forge, who may read it, and disabling it.
 
-use api::dto::Visibility;
+use api::dto::{RepoSwitch, Visibility, WorkflowView};
 use api::operations::credential_checks::CheckCredentials;
 use api::operations::forge_repos::{DisableRepo, EnableRepo};
-use api::operations::repos::PutVisibility;
+use api::operations::repos::{PutVisibility, SwitchRepo};
 use api::{Answer, Code, Problem};
 use maud::{Markup, html};
 
@@ -11,7 +11,7 @@ use super::Repository;
 use crate::forms::{self, Fields, FormPage, Submit, post_button, warn_or_redirect};
 use crate::html::widgets::{card, warnings};
 use crate::html::{Page, Section};
-use crate::visit::{Form, Visit};
+use crate::visit::{Form, Visit, url};
 use crate::{contacts, reply};
 
 // The values of the query parameter `form`.
@@ -19,6 +19,8 @@ pub(super) const VISIBILITY: &str = "visibility";
 pub(super) const DISABLE: &str = "disable";
 pub(super) const CHECK_CREDENTIALS: &str = "check-credentials";
 pub(super) const REPAIR_WEBHOOK: &str = "repair-webhook";
+pub(super) const ENABLE_WORKFLOW: &str = "enable-workflow";
+pub(super) const DISABLE_WORKFLOW: &str = "disable-workflow";
 
 pub(super) fn cards(visit: &Visit, repo: &Repository) -> Markup {
     let (connection, queries) = (repo.view.connection.as_deref(), visit.queries());
@@ -69,6 +71,19 @@ pub(super) async fn set_visibility(visit: &Visit, repo: &Repository, form: &Form
     let visibility = Visibility { public: form.get("public") == "true" };
     visit.post(PutVisibility { repo: repo.name.to_string() }, form, &visibility).await?;
     Ok(reply::redirect(&repo.settings_url()))
+}
+
+/// Renders the button that switches a workflow off or on.
+pub(crate) fn workflow_switch(visit: &Visit, repo: &str, workflow: &WorkflowView) -> Markup {
+    let (form, label) =
+        if workflow.disabled { (ENABLE_WORKFLOW, "Enable") } else { (DISABLE_WORKFLOW, "Disable") };
+    post_button(visit, &url(&format!("/settings/{repo}"), [("form", form), ("name", &workflow.path)]), label)
+}
+
+pub(super) async fn switch_workflow(visit: &Visit, repo: &Repository, form: &Form, enabled: bool) -> Answer {
+    let switch = RepoSwitch { enabled, workflow: Some(super::exact_query(visit, "name").to_owned()) };
+    visit.post(SwitchRepo { repo: repo.name.to_string() }, form, &switch).await?;
+    Ok(reply::redirect(&format!("/repos/{}", repo.name)))
 }
 
 fn connection(repo: &Repository) -> Result<String, Problem> {

@@ -96,10 +96,10 @@ fn environment_change(settings: &Settings, form: &Form) -> Result<dto::PutEnviro
     };
     let stored_refs = stored.map(|known| known.refs.as_slice()).unwrap_or_default();
     let stored_reviewers = stored.map(|known| known.reviewers.as_slice()).unwrap_or_default();
-    let reviewers = form.list("reviewers");
+    let reviewers = Some(form.list("reviewers")).filter(|typed| typed != stored_reviewers);
     Ok(dto::PutEnvironment {
-        approval: Some(form.is_checked("approval") || !reviewers.is_empty()),
-        reviewers: Some(reviewers).filter(|typed| typed != stored_reviewers),
+        approval: Some(form.is_checked("approval") || reviewers.as_ref().is_some_and(|new| !new.is_empty())),
+        reviewers,
         prevent_self_review: Some(form.is_checked("prevent_self_review")),
         refs: Some(form.list("refs")).filter(|typed| typed != stored_refs),
         wait_seconds: Some(wait_seconds)

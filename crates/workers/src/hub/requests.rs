@@ -47,11 +47,27 @@ impl Hub {
             }
             Request::ForgeToken(call) => {
                 self.confirm_fence(worker.id, call.attempt)?;
+                respond(call, async |call| {
+                    peer.forge_token(call.attempt).await.map(Into::into).map_err(denied)
+                })
+                .await
+            }
+            Request::JobToken(call) => {
+                self.confirm_fence(worker.id, call.attempt)?;
                 respond(call, async |call| peer.forge_token(call.attempt).await.map_err(denied)).await
             }
             // Whoever has a token may revoke it.
             Request::RevokeForgeToken(call) => {
-                respond(call, async |call| peer.revoke_forge_token(call.token).await.map_err(denied)).await
+                peer.connector
+                    .iter()
+                    .for_each(|connector| connector.revoke_job_token(None, call.token.clone()));
+                respond(call, async |_| Ok(())).await
+            }
+            Request::RevokeJobToken(call) => {
+                respond(call, async |call| {
+                    peer.revoke_forge_token(call.repo, call.token).await.map_err(denied)
+                })
+                .await
             }
             Request::IdentityToken(call) => {
                 let fence = self.confirm_fence(worker.id, call.attempt)?;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use actors::gateway::{self, Outcome, Rejection, WorkerHeartbeat};
-use attempt::{ForgeToken, PeerAnswer, PeerError, PeerServices};
+use attempt::{IssuedToken, PeerAnswer, PeerError, PeerServices, TokenAnswer};
 use domain::limits::MAX_COMMAND_BYTES;
 use domain::settings::CACHES_REPOSITORY_MIB;
 use domain::{AttemptId, ClusterState, Command, Effect, Fence, JobView, LogIndex, NodeId, Reply, RepoId};
@@ -183,12 +183,30 @@ impl PeerServices for Uplink {
         self.state().repo_of(attempt.job.run).is_some()
     }
 
-    fn forge_token(&self, attempt: AttemptId) -> PeerAnswer<'_, ForgeToken> {
-        self.insist_for_job(requests::ForgeToken { attempt })
+    fn forge_token(&self, attempt: AttemptId) -> PeerAnswer<'_, TokenAnswer> {
+        // Peers of release 0.3 would close the link.
+        if self.state().release >= domain::Release::FOURTH {
+            return self.insist_for_job(requests::JobToken { attempt });
+        }
+        Box::pin(async move {
+            Ok(match self.insist_for_job(requests::ForgeToken { attempt }).await? {
+                None => TokenAnswer::NoApp,
+                Some(Ok(token)) => TokenAnswer::Issued(IssuedToken {
+                    token,
+                    lifetime_seconds: 3600,
+                    denied_writes: Vec::new(),
+                }),
+                Some(Err(why)) => TokenAnswer::Refused { why },
+            })
+        })
     }
 
-    fn revoke_forge_token(&self, token: String) -> PeerAnswer<'_, ()> {
-        self.insist(requests::RevokeForgeToken { token })
+    fn revoke_forge_token(&self, repo: RepoId, token: String) -> PeerAnswer<'_, ()> {
+        if self.state().release >= domain::Release::FOURTH {
+            self.insist(requests::RevokeJobToken { repo, token })
+        } else {
+            self.insist(requests::RevokeForgeToken { token })
+        }
     }
 
     fn issuer_url(&self, view: &JobView) -> Result<String, &'static str> {

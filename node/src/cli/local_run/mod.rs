@@ -144,6 +144,7 @@ async fn prepare(args: &Args, bytes: &[u8]) -> Result<RunRequest, Failure> {
     let secrets = secrets::collect(&args.secret, args.secret_file.as_deref())?;
     secrets.iter().for_each(|(name, value)| super::secrets::warn_if_short(name, value));
     let config = Config::load(args.config.as_deref())?;
+    config.network.adopt()?;
     let checkout = Checkout::around(&args.file).await?;
     let model = workflow::read(bytes).0;
     let event = trigger::event(args.event.as_deref(), &args.input, &checkout, model.as_ref())?;

@@ -142,6 +142,7 @@ fn print_details(run: &RunView, addr: &str) -> Result<(), Failure> {
         ("outcome", format_outcome(run)),
         ("debug", format_debug(run)),
         ("entered", format_entered(run)),
+        ("untrusted", lines(run.jobs.iter().flat_map(format_influences))),
         ("paused", format_pause(run)),
         ("approval", format_approval(run)),
         ("age", times::age(run.created_at)),
@@ -199,6 +200,10 @@ fn format_entered(run: &RunView) -> String {
         format!("{} by {}; no caches or snapshots were saved after that", job.key, job.entered_by.join(", "))
     };
     Vec::from_iter(entered.map(line)).join("\n")
+}
+
+fn format_influences(job: &JobView) -> impl Iterator<Item = String> {
+    job.influences.iter().map(|influence| format!("{}: {influence}", job.key))
 }
 
 fn format_outcome(run: &RunView) -> String {

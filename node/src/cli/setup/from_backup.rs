@@ -57,6 +57,7 @@ pub(super) async fn restore(
 ) -> Result<Option<serde_json::Value>, Failure> {
     let Some(given) = &wanted.restore else { return Ok(None) };
     let existing = args.existing_config()?;
+    existing.iter().try_for_each(|config| config.network.adopt())?;
     let is_node = existing.as_ref().is_some_and(|config| Backup::check_empty(&config.node.data_dir).is_err());
     let done = args.dir.join(RESTORED_FROM);
     let unfinished = args.dir.join(UNFINISHED_RESTORE);

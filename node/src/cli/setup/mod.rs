@@ -90,6 +90,11 @@ impl Args {
             config.node.name,
             self.config_path().display()
         ));
+        if self.https.is_some() && !config.http.is_tls() {
+            output::warn([
+                "--https is ignored for a node that exists; set a certificate in the section [http] of that file",
+            ]);
+        }
         config
     }
 

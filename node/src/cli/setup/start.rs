@@ -77,19 +77,20 @@ async fn wait_until_ready(config: &Config, ca_cert: Option<&Path>) -> Result<(),
             output::warn([last]);
             break;
         }
+        // Waiting does not change which certificates this machine trusts.
+        if last.to_string().contains("invalid peer certificate") {
+            let why = format!(
+                "cannot trust the node's certificate: {last}\nrun this command again with --ca-cert and the file of its issuer"
+            );
+            return Err(Problem::new(Code::Invalid, why).into());
+        }
         if started.elapsed() >= READY_TIMEOUT {
             let way = match config.node.role {
                 Role::Peer => format!("the other nodes can reach {}", config.cluster.advertise),
                 Role::Worker => "it can reach the peers' cluster ports".to_owned(),
             };
-            let trust = if config.http.is_tls() {
-                " and that this machine trusts the certificate (--ca-cert)"
-            } else {
-                ""
-            };
-            let why = format!(
-                "timed out waiting for the node: {last}\ncheck that {way}{trust}, and read the node's log"
-            );
+            let why =
+                format!("timed out waiting for the node: {last}\ncheck that {way}, and read the node's log");
             return Err(Problem::new(Code::Unavailable, why).into());
         }
         tokio::time::sleep(POLL_INTERVAL).await;

@@ -1,17 +1,22 @@
 //! Builds the commit status of a run or job from the current replicated state. Pure.
 
+use std::collections::BTreeSet;
+
 use common::duration;
 use common::text::count;
 use domain::{
-    Annotation, ClusterState, Job, JobId, JobState, Outcome, Repo, RepoId, Review, Run, RunId, Sealed,
+    Annotation, ClusterState, Event, Job, JobId, JobState, Outcome, Repo, RepoId, Review, Run, RunId, Sealed,
     StatusApi, StatusResult,
 };
 use forge::Forge;
 use forge::status::State;
 use job_context::contexts::urls::name_at_forge;
+use workflow::contexts;
 
 /// GitHub takes 50 annotations in each request.
 const MAX_CHECK_ANNOTATIONS: usize = 250;
+/// Limits the requests for one status.
+const MAX_REFS: usize = 10;
 
 /// A commit status and its destination. The forge token is still encrypted.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,6 +29,8 @@ pub(super) struct Message {
     /// The repository's name on the forge.
     pub(super) repository: String,
     pub(super) commit: String,
+    /// The branches and tags that each need the status. Empty unless the forge keeps them apart.
+    pub(super) refs: BTreeSet<String>,
     pub(super) state: State,
     pub(super) context: String,
     pub(super) description: String,
@@ -113,12 +120,29 @@ pub(super) fn build(state: &ClusterState, id: RunId, job: Option<u16>) -> Option
         checks,
         repository: name_at_forge(repo, forge),
         commit: run.event.status_commit().to_owned(),
+        refs: if forge == Forge::GitLab { built_refs(state, run) } else { BTreeSet::new() },
         state: result,
         context: status.name,
         description,
         link: deciding,
         token: token.clone(),
     })
+}
+
+/// Returns the short names of the repository's refs for which the commit was built. Each shows the result of all.
+fn built_refs(state: &ClusterState, run: &Run) -> BTreeSet<String> {
+    let name = |event: &Event| {
+        let of_ref =
+            ["refs/heads/", "refs/tags/"].iter().find_map(|prefix| event.git_ref.strip_prefix(prefix));
+        let of_request = || {
+            let is_own = event.kind.builds_pull_request() && !event.has_foreign_head();
+            is_own.then(|| contexts::text_at(&contexts::payload(event), &["pull_request", "head", "ref"]))
+        };
+        of_ref.map(str::to_owned).or_else(of_request).filter(|name| !name.is_empty())
+    };
+    let of_others =
+        BTreeSet::from_iter(state.runs_of_same_commit(run).filter_map(|(_, other)| name(&other.event)));
+    of_others.into_iter().take(MAX_REFS).chain(name(&run.event)).collect()
 }
 
 /// Returns the state for the forge, and says in words how the subject has come to this result.

@@ -29,6 +29,10 @@ const MAX_OBSOLETE_PER_ROUND: usize = 64;
 /// Retry delay for a repository whose token cannot be decrypted. An operator has to fix the key file first.
 const SEALED_TOKEN_DELAY: Duration = Duration::from_secs(60);
 
+/// GitHub may refuse an App's new token for five seconds, until all of its servers know it.
+const NEW_TOKEN_DELAYS: [Duration; 3] =
+    [Duration::from_secs(1), Duration::from_secs(2), Duration::from_secs(3)];
+
 pub(super) struct Statuses {
     queue: QueueContext,
     client: ForgeClient,
@@ -195,14 +199,14 @@ async fn send(
         api_url: &message.api_url,
         repository: &message.repository,
         commit: &message.commit,
+        git_ref: None,
         state: message.state,
         context: &message.context,
         description: &message.description,
         target_url: &target_url,
         token: &token,
     };
-    let ForgeResponse { next, why, code, lacks_commit, .. } =
-        deliver(&client, &status, &message.checks).await;
+    let ForgeResponse { next, why, code, lacks_commit, .. } = deliver(&client, &status, &message).await;
     let refusal = match next {
         RetryDecision::Done => None,
         RetryDecision::Retry { after_seconds } => {
@@ -235,17 +239,43 @@ async fn send(
     SendOutcome { failure: None, receipt: Receipt::Done { has_reported_start } }
 }
 
-/// Sends a status, or else each of the checks. Returns the first answer that is no success, or the last.
-async fn deliver(client: &ForgeClient, status: &Status<'_>, checks: &[Check]) -> ForgeResponse {
-    for (place, Check { subject, state, description, annotations }) in checks.iter().enumerate() {
-        let status = &Status { state: *state, description, ..*status };
-        let response =
-            client.send_status(status, Some(CheckDetails { external_id: &subject.id(), annotations })).await;
+/// Sends a status for each ref, or else each of the checks. Returns an answer that is no success, if there is one.
+async fn deliver(client: &ForgeClient, status: &Status<'_>, message: &Message) -> ForgeResponse {
+    let Message { checks, refs, .. } = message;
+    for (place, check) in checks.iter().enumerate() {
+        let response = send_check(client, status, check).await;
         if place + 1 == checks.len() || !matches!(response.next, RetryDecision::Done) {
             return response;
         }
     }
-    client.send_status(status, None).await
+    let mut worst = None::<ForgeResponse>;
+    for name in refs {
+        let response = client.send_status(&Status { git_ref: Some(name), ..*status }, None).await;
+        match response.next {
+            RetryDecision::Retry { .. } => return response,
+            // The token may lack the right for one protected branch only.
+            RetryDecision::GiveUp { .. } => worst = Some(response),
+            RetryDecision::Done => worst = worst.or(Some(response)),
+        }
+    }
+    match worst {
+        Some(response) => response,
+        None => client.send_status(status, None).await,
+    }
+}
+
+async fn send_check(client: &ForgeClient, status: &Status<'_>, check: &Check) -> ForgeResponse {
+    let Check { subject, state, description, annotations } = check;
+    let (status, external_id) = (Status { state: *state, description, ..*status }, subject.id());
+    let mut delays = NEW_TOKEN_DELAYS.into_iter();
+    loop {
+        let response =
+            client.send_status(&status, Some(CheckDetails { external_id: &external_id, annotations })).await;
+        match delays.next().filter(|_| response.code == 401) {
+            Some(delay) => tokio::time::sleep(delay).await,
+            None => return response,
+        }
+    }
 }
 
 /// Shows on the repository's page why its statuses wait.

@@ -120,6 +120,13 @@ impl Filter {
         self.unmasked = self.unmasked.take().or(why);
     }
 
+    /// Masks a secret of the node's, which does not count among those that the job may add.
+    pub(in crate::logs) fn add_own_mask(&mut self, secret: &str) {
+        let of_job = std::mem::take(&mut self.added_masks);
+        self.add_mask(secret);
+        self.added_masks = of_job;
+    }
+
     fn add_mask(&mut self, secret: &str) {
         self.register_secret(secret);
         for scan in &mut self.streams {

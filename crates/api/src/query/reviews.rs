@@ -1,6 +1,4 @@
-//! Explains reviews and commit statuses.
-
-use domain::JobId;
+//! Warns of what weakens a review.
 
 use super::Queries;
 
@@ -32,31 +30,20 @@ impl Queries {
                 )
             }));
         }
-        let waiting = self.state.reviews.iter().filter(|(job, review)| {
-            let of_job = self.state.jobs.get(job).and_then(|job| job.environment.as_deref());
-            review.is_open()
-                && self.state.repo_of(job.run) == Some(repo)
-                && of_job.is_some_and(|own| own.to_lowercase() == name.to_lowercase())
-        });
         if !environment.approval {
-            warnings.extend(waiting.map(|(job, _)| format!("job {job} still waits for its approval")));
+            let waiting = self.jobs_in_review(repo, name);
+            warnings.extend(waiting.iter().map(|job| format!("job {job} still waits for its approval")));
         }
         warnings
     }
 
-    /// Returns the run and the job whose failure the check of this run or job shows. That may be another run of its commit.
-    pub(crate) fn cause_of_status(
-        &self,
-        run: domain::RunId,
-        job: Option<u16>,
-    ) -> (domain::RunId, Option<u16>) {
-        let status = self
-            .state
-            .commit_status(run, job)
-            .filter(|status| status.newest == run && !status.result.passes());
-        let cause = status.map_or(run, |status| status.run);
-        let Some(index) = job else { return (cause, None) };
-        let same_job = self.state.same_job_in(cause, JobId { run, index });
-        same_job.map_or((run, job), |id| (cause, Some(id.index)))
+    pub(crate) fn jobs_in_review(&self, repo: domain::RepoId, environment: &str) -> Vec<domain::JobId> {
+        let waiting = self.state.reviews.iter().filter(|(job, review)| {
+            let of_job = self.state.jobs.get(job).and_then(|job| job.environment.as_deref());
+            review.is_open()
+                && self.state.repo_of(job.run) == Some(repo)
+                && of_job.is_some_and(|own| own.to_lowercase() == environment.to_lowercase())
+        });
+        waiting.map(|(job, _)| *job).collect()
     }
 }
