@@ -1,12 +1,16 @@
 //! Sends requests to a forge. A request has a timeout, goes only to permitted addresses, follows no
 //! redirects, and reads a limited amount of the response.
 
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use egress::Trust;
 use egress::http::{CheckedClient, read_body_prefix, root_cause};
 use forge::Forge;
 use forge::status::{Request, RetryDecision, classify_response, is_commit_missing};
+use tokio::time::Instant;
+
+use crate::github::rate_limits::{RateLimits, RequestKey};
 
 /// Maximum bytes to read from the response to a commit status update. Enough for an error message.
 const MAX_STATUS_RESPONSE_BYTES: usize = 16 * 1024;
@@ -17,6 +21,7 @@ const MAX_RESPONSE_BYTES: usize = 32 << 20;
 #[derive(Debug, Clone)]
 pub struct ForgeClient {
     client: CheckedClient,
+    rate_limits: Arc<Mutex<RateLimits>>,
 }
 
 #[derive(Debug)]
@@ -48,7 +53,7 @@ impl ForgeClient {
     /// # Errors
     /// Fails if this machine's certificates cannot be read.
     pub fn new(timeout: Duration) -> Result<Self, reqwest::Error> {
-        Ok(Self { client: CheckedClient::new(Trust::Registered, timeout)? })
+        Ok(Self { client: CheckedClient::new(Trust::Registered, timeout)?, rate_limits: Arc::default() })
     }
 
     pub(crate) async fn send(&self, forge: Forge, request: Request) -> ForgeResponse {
@@ -60,7 +65,17 @@ impl ForgeClient {
         self.exchange(forge, request, MAX_RESPONSE_BYTES).await
     }
 
-    async fn exchange(&self, forge: Forge, request: Request, limit: usize) -> (ForgeResponse, Vec<u8>) {
+    fn rate_limits(&self) -> MutexGuard<'_, RateLimits> {
+        self.rate_limits.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    async fn exchange(&self, forge: Forge, mut request: Request, limit: usize) -> (ForgeResponse, Vec<u8>) {
+        let key = RequestKey::of(&request).filter(|_| forge == Forge::GitHub);
+        if let Some(refusal) = key.as_ref().and_then(|key| self.rate_limits().refusal(key, Instant::now())) {
+            return (refusal, Vec::new());
+        }
+        let known = key.as_ref().and_then(|key| self.rate_limits().known_answer(key));
+        request.headers.extend(known.as_ref().map(|known| ("if-none-match", known.etag.clone())));
         let unsent = |next, why| (ForgeResponse::unanswered(next, why), Vec::new());
         let client = match self.client.for_url(&request.url).await {
             Ok(client) => client,
@@ -80,6 +95,10 @@ impl ForgeClient {
             Ok(answer) => {
                 let code = answer.status().as_u16();
                 let headers = Headers(answer.headers().clone());
+                if let Some(known) = known.filter(|_| code == 304) {
+                    let done = ForgeResponse::unanswered(RetryDecision::Done, String::new());
+                    return (ForgeResponse { code: 200, link: known.link, ..done }, known.body);
+                }
                 let body = read_body_prefix(answer, limit).await;
                 let now = now_seconds();
                 let next = classify_response(forge, code, &headers, &body, now);
@@ -87,7 +106,12 @@ impl ForgeClient {
                 let total = forge::Headers::get(&headers, "x-total-count").and_then(|text| text.parse().ok());
                 let (why, lacks_commit) =
                     (format!("the server answered {code}"), is_commit_missing(code, &body));
-                (ForgeResponse { next, why, code, link, total, lacks_commit }, body)
+                let response = ForgeResponse { next, why, code, link, total, lacks_commit };
+                if let Some(key) = key {
+                    let etag = forge::Headers::get(&headers, "etag");
+                    self.rate_limits().record(key, &response, etag, &body, Instant::now());
+                }
+                (response, body)
             }
             Err(error) => unsent(RetryDecision::Retry { after_seconds: 0 }, root_cause(&error)),
         }

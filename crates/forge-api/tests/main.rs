@@ -6,6 +6,7 @@ mod gitea;
 mod github;
 mod gitlab;
 mod missed_webhooks;
+mod rate_limits;
 mod statuses;
 
 use std::time::Duration;

@@ -33,17 +33,20 @@ async fn each_forge_takes_a_status_with_the_right_token() -> Result {
             target_url: "http://ci/runs/1",
             token: "t",
         };
-        mock.fail(&[Trouble::Limited(7), Trouble::Lost]);
-        assert_eq!(client.send_status(&status, None).await.next, RetryDecision::Retry { after_seconds: 7 });
+        mock.fail(&[Trouble::Lost]);
         assert_eq!(client.send_status(&status, None).await.next, RetryDecision::Retry { after_seconds: 0 });
         assert_eq!(client.send_status(&status, None).await.next, RetryDecision::Done, "{forge:?}");
         assert_eq!(client.send_status(&Status { token: "wrong", ..status }, None).await.code, 401);
-        assert_eq!(mock.status_requests(), 4);
+        assert_eq!(mock.status_requests(), 3);
 
         ForgeApi { client: &client, forge, api_url, token: "t" }.check_status_token("acme/app").await?;
         let accepted = mock.statuses();
         assert_eq!(Vec::from_iter(accepted.iter().map(|told| told.state.as_str())), states, "{forge:?}");
         assert!(accepted.iter().all(|told| told.repository == "acme/app" && told.context == "troupe / ci"));
+
+        mock.fail(&[Trouble::Limited(7)]);
+        let limited = client.send_status(&status, None).await;
+        assert_eq!(limited.next, RetryDecision::Retry { after_seconds: 7 });
     }
     Ok(())
 }

@@ -6,6 +6,7 @@ mod deliveries;
 mod events;
 mod job_tokens;
 mod manifest;
+pub(crate) mod rate_limits;
 pub(crate) mod status_checks;
 
 use serde::{Deserialize, Deserializer};
