@@ -13,7 +13,7 @@ use warp::Filter;
 pub const HTTP_REQUESTS: &str = "troupe_http_requests_total";
 /// Seconds until the headers of an HTTP response are ready.
 pub const HTTP_SECONDS: &str = "troupe_http_request_duration_seconds";
-/// HTTP connections refused because of the connection limits.
+/// HTTP connections refused or closed because of the connection limits.
 pub const HTTP_REFUSED: &str = "troupe_http_connections_refused_total";
 /// A gauge that is always 1. Its `version` and `commit` labels identify the running build.
 pub const BUILD_INFO: &str = "troupe_build_info";
@@ -87,7 +87,7 @@ fn zero_counters() {
 pub fn describe() {
     describe_counter!(HTTP_REQUESTS, "HTTP requests by class of status.");
     describe_histogram!(HTTP_SECONDS, "Seconds until the headers of an HTTP response are ready.");
-    describe_counter!(HTTP_REFUSED, "HTTP connections refused because of the connection limits.");
+    describe_counter!(HTTP_REFUSED, "HTTP connections refused or closed because of the connection limits.");
     describe_gauge!(BUILD_INFO, "Always 1; the labels say which build runs: version and commit.");
     describe_counter!(WEBHOOKS, "Webhooks by forge and outcome.");
     describe_counter!(LINKS, "Connections from other nodes by outcome.");

@@ -110,7 +110,9 @@ impl OpenConnections {
         }
         self.next_search = Some(now + SEARCH_INTERVAL);
         let slow = self.clients.extract_if(|_, client| matches(client) && client.is_slow(now));
-        slow.map(|(_, client)| client.evicted.cancel()).count() > 0
+        let count = slow.map(|(_, client)| client.evicted.cancel()).count();
+        metrics::counter!(crate::telemetry::HTTP_REFUSED).increment(count as u64);
+        count > 0
     }
 }
 

@@ -50,6 +50,16 @@ async fn refused(cluster: &Cluster, node: usize) -> f64 {
     cluster.nodes[node].metric("troupe_http_connections_refused_total").await.unwrap()
 }
 
+/// Waits until the node has closed all but `limit` of the connections, and has counted each. How many it closes
+/// depends on their age, because at a limit all that have been idle for a second make room.
+async fn until_limited(cluster: &Cluster, node: usize, connections: &[TcpStream], limit: usize) {
+    until("the connections above the limit are closed and counted", async || {
+        let closed = closed(connections);
+        (connections.len() - closed <= limit && refused(cluster, node).await >= closed as f64).then_some(())
+    })
+    .await;
+}
+
 async fn term(cluster: &Cluster, node: usize) -> Value {
     let seen = cluster.nodes[node].get("/v1/cluster").await;
     json!([seen["leader"], seen["term"]])
@@ -91,28 +101,15 @@ async fn ten_thousand_connections_are_capped_and_disturb_neither_raft_nor_builds
 
     let from = |number| Ipv4Addr::new(127, 1, 1, number);
     let to = |node: usize| SocketAddr::from((cluster.nodes[node].address, 7070));
-    let of_one = connect(to(other), from(1), OF_ONE + 100).await;
-    until("the connections above the limit per address are closed", async || {
-        (refused(&cluster, other).await >= 100.0).then_some(())
-    })
-    .await;
-    until("exactly these connections are closed", async || (closed(&of_one) == 100).then_some(())).await;
+    let mut of_one = connect(to(other), from(1), OF_ONE).await;
+    assert_eq!(refused(&cluster, other).await, 0.0);
+    of_one.extend(connect(to(other), from(1), 100).await);
+    until_limited(&cluster, other, &of_one, OF_ONE).await;
     let mut all = Vec::new();
     for number in 1..=ADDRESSES {
         all.extend(connect(to(leader), from(number), EACH).await);
     }
-    let over = all.len() - IN_ALL;
-    until("the connections above the total limit are closed", async || {
-        (refused(&cluster, leader).await >= over as f64).then_some(())
-    })
-    .await;
-    // Requests of this test may have used some of the connections meanwhile.
-    let held = until("the clients notice the closed connections", async || {
-        let held = all.len() - closed(&all);
-        (held <= IN_ALL).then_some(held)
-    })
-    .await;
-    assert!(held + 8 >= IN_ALL, "only {held} connections are open");
+    until_limited(&cluster, leader, &all, IN_ALL).await;
     // Changes sent to another node still reach the leader. Jobs on the leader continue, and so does the log.
     let job = json!({ "script": "echo well", "labels": [cluster.nodes[leader].name] });
     let answer = cluster.nodes[follower].request(Method::POST, "/v1/runs").json(&job).send().await.unwrap();

@@ -9,10 +9,11 @@ use fixtures::GitServer;
 use reqwest::Method;
 use serde_json::{Value, json};
 
-/// Waits at its gate only when it builds a snapshot, which is when it does not know the commit.
+/// Waits at its gate only when it builds a snapshot, which is when it does not know the commit. A script that spelled out
+/// the variable would get no snapshot.
 const NPM: &str = "#!/bin/sh
 cat /proc/sys/kernel/random/uuid >/stamp; mkdir node_modules; head -c 20000000 /dev/urandom >node_modules/large
-test -n \"$GITHUB_SHA\" || { echo building; until test -e /tmp/go; do sleep 0.05; done; }
+env | grep -q '^GITHUB_SH.=' || { echo building; until test -e /tmp/go; do sleep 0.05; done; }
 ";
 
 fn workflow(label: &str) -> String {
