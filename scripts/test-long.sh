@@ -37,6 +37,8 @@ readonly PARTS=(
     "helm           the Helm chart"
     "aws            the provider for EC2"
     "gitea          pull requests in Gitea"
+    "company        the guide with a default Gitea, also behind a proxy"
+    "github         500 repositories on the mock of GitHub, whose calls must fit GitHub's description"
     "vault          identity tokens in Vault"
     "teams          teams in Gitea and Chromium"
     "api            generated requests to the API"
@@ -47,7 +49,7 @@ run_without_time_limit() { cargo nextest run --workspace --exclude domain --prof
 
 run_on_worker() {
     TROUPE_TEST_WORKER=1 scripts/test.sh --ignore-default-filter -E 'package(node) and (
-        test(/^(artifacts|bad_sources|caches|cli_artifacts|cli_logs|failures|identity|pinned_actions|provenance|rebuilds)::/)
+        test(/^(artifacts|bad_sources|caches|cli_artifacts|cli_logs|failures|identity|pinned_actions|provenance|rebuilds|run_api)::/)
         or test(/^(secrets|shells|test_results|toolkit|trials|trust|docker_rebuilds|docker_setup|docker_shells)::/))'
 }
 
@@ -78,7 +80,8 @@ run_part() {
     docker | podman) run_on_engine "$1" ;;
     runner-image) scripts/dev/test-runner-image.sh all ;;
     systemd) scripts/dev/test-systemd.sh apparmor selinux ;;
-    hosts | helm | gitea | vault | teams | setups) "scripts/dev/test-$1.sh" ;;
+    hosts | helm | gitea | github | vault | teams | setups) "scripts/dev/test-$1.sh" ;;
+    company) scripts/dev/test-company.sh lan && scripts/dev/test-company.sh proxy ;;
     aws) scripts/dev/test-aws-provider.sh ;;
     api) scripts/dev/fuzz-api.sh ;;
     *) die "cannot run the part $1: it has no command" ;;

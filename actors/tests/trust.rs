@@ -129,6 +129,8 @@ impl History {
             pull_request: None,
             has_conflict: false.into(),
             sender_id: String::new().into(),
+            chain_length: Default::default(),
+            shadow: Default::default(),
         }))
         .into();
         event

@@ -10,7 +10,8 @@ ENV LANG=C.UTF-8 DEBIAN_FRONTEND=noninteractive
 WORKDIR /usr/src/runner-image
 
 ARG APT_MIRROR=
-COPY report.sh apt.sh install-base.sh packages-docker.txt ./
+# A node fills private-cas.pem from network.ca_file.
+COPY report.sh apt.sh install-base.sh packages-docker.txt private-cas.pem ./
 RUN bash install-base.sh
 
 # The layers above are the same for TOOLS=all and TOOLS=few.

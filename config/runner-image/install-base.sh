@@ -28,6 +28,17 @@ END
     chmod 755 /usr/sbin/policy-rc.d
 }
 
+# Adds the node's private CAs to those of the image, and so to those of Java. Each needs a file of its own.
+trust_private_cas() {
+    local bundle=/etc/ssl/certs/ca-certificates.crt folder=/usr/local/share/ca-certificates
+    [[ -s private-cas.pem ]] || return 0
+    mkdir -p "$folder" "${bundle%/*}"
+    csplit --silent --elide-empty-files --prefix "$folder/private-" --suffix-format %d.crt private-cas.pem '/BEGIN CERTIFICATE/' '{*}'
+    # The package ca-certificates writes the bundle again, once it is installed.
+    if command -v update-ca-certificates >/dev/null; then update-ca-certificates >/dev/null; else cat private-cas.pem >>"$bundle"; fi
+    printf 'Acquire::https::CaInfo "%s";\n' "$bundle" >/etc/apt/apt.conf.d/80private-cas
+}
+
 # Replaces the sources of the base. Arguments: URL
 use_mirror() {
     local mirror=${1%/} distribution release
@@ -80,6 +91,7 @@ command -v apt-get >/dev/null || fail 'the base has no apt-get; it must be Ubunt
 mkdir -p "${MISSING%/*}"
 : >"$MISSING"
 configure_apt
+trust_private_cas
 [[ -z $APT_MIRROR ]] || use_mirror "$APT_MIRROR"
 update_lists
 capture apt-get upgrade || fail_with_apt_cause 'upgrade the base'

@@ -7,6 +7,8 @@ set -Eeuo pipefail
 readonly MISSING=/etc/troupe/missing
 # The output of the last command that `capture` ran.
 OUTPUT=
+# Node.js has a list of CAs of its own.
+[[ ! -s private-cas.pem ]] || export NODE_EXTRA_CA_CERTS=$PWD/private-cas.pem
 
 step() {
     STEP=$1

@@ -106,6 +106,7 @@ pub(crate) struct RunningActors {
     pub(crate) storage: ClusterStorage,
     pub(crate) fitness: Fitness,
     pub(crate) mirrors: Mirrors,
+    pub(crate) sources: WorkflowSources,
     pub(crate) work: ContainerWork,
     pub(crate) outputs: WorkerLinks,
     /// A background task that keeps the jobs' firewall rules in place. The caller must spawn it.
@@ -181,10 +182,11 @@ pub(crate) async fn start(
         capacity: capacity(&config.node),
         version: env!("CARGO_PKG_VERSION").to_owned(),
     };
+    let sources = WorkflowSources::new(mirrors.clone(), published.rules, Isolation::in_children(program));
     let mut parts = ActorDependencies {
         replica,
         work: Arc::new(work.clone()),
-        sources: WorkflowSources::new(mirrors.clone(), published.rules, Isolation::in_children(program)),
+        sources: sources.clone(),
         wire: None,
         bulk: None,
         gateway: gateway::Options::new(node, name, boot),
@@ -197,6 +199,7 @@ pub(crate) async fn start(
             // expansions.
             isolation: Isolation::in_children(program),
             github_app: github_app(&config.github_app)?,
+            mirrors: Some(mirrors.clone()),
             ..queue::Options::default()
         },
         runner: runner::Options {
@@ -240,7 +243,7 @@ pub(crate) async fn start(
             .await?
         }
     };
-    Ok(RunningActors { actors, storage, fitness, mirrors, work, outputs, guard: Box::pin(guard) })
+    Ok(RunningActors { actors, storage, fitness, mirrors, sources, work, outputs, guard: Box::pin(guard) })
 }
 
 /// Returns `None` if jobs run as plain processes.

@@ -1,68 +1,140 @@
 //! What one connection to GitHub gives: tokens for jobs, dispatches, and builds without an open port.
 
+use fixtures::mock_forge::{PullRequest, Role};
 use fixtures::{MockForge, PrivateGit};
 use serde_json::{Value, json};
 
+use crate::cli_support::troupe;
+use crate::github_support::{BOT, FILE, OnGitHub};
 use crate::project_support::assert_has;
-use crate::support::Alone;
-use crate::teams_support::Connected;
+use crate::teams_support::{Connected, ended};
 use crate::web::Browser;
 
-const FILE: &str = ".github/workflows/ci.yml";
-const BOT: &str = "troupe[bot]";
+#[tokio::test(flavor = "multi_thread")]
+async fn guide_leads_to_a_green_check_and_a_working_token() {
+    let workflow = r#"on: [push, issue_comment]
+permissions: { contents: read, issues: write }
+jobs:
+  test:
+    runs-on: linux
+    steps:
+      - uses: actions/checkout@v4
+      - run: |
+          curl --silent --fail-with-body --header "Authorization: Bearer ${{ github.token }}" --data '{"body": "Built"}' \
+              "$GITHUB_API_URL/repos/$GITHUB_REPOSITORY/issues/1/comments""#;
+    let (node, forge) = (Connected::node(240).await, MockForge::github().unwrap());
+    let git = PrivateGit::named("acme/app", workflow, "", "").unwrap();
+    let id = forge.add_repo("acme/app", &git.url());
+    forge.set_head(id, "main", &git.commit("README", "").unwrap()).unwrap();
+    let run =
+        async |words: &str| troupe(&[&node.url("")], &node.token, &Vec::from_iter(words.split(' '))).await;
 
-struct OnGitHub {
-    node: Alone,
-    forge: MockForge,
-    git: PrivateGit,
-    id: u64,
+    let link =
+        run(&format!("connection add github --kind github --url {} --group acme", forge.url())).await.text();
+    let mut browser = Browser::with_token(&node, &node.token).await;
+    assert_has(&browser.create_github_app(link.trim()).await, &["github is connected", "/installations/new"]);
+    forge.set_installed("acme", true);
+    assert_eq!(run("repo enable acme/app").await.code, 0);
+    forge.push(id, "main", &git.commit("change", "").unwrap(), "ada").unwrap();
+
+    assert_has(&ended(&node, 1).await.1, &[r#"{"body":"Built"}"#]);
+    forge.wait_for_check_run(|check| check.conclusion == "success").unwrap();
+    assert_eq!(node.store().state().runs.len(), 1, "the job's comment starts no run");
+    let checked = run("connection check github").await;
+    assert!(checked.code == 0 && !checked.text().contains("warning"), "{}", checked.text());
+    node.stop().await;
 }
 
-impl OnGitHub {
-    /// Connects an App that is installed for `acme`, whose repository `app` is not enabled yet.
-    async fn connect(workflow: &str) -> Self {
-        let (node, forge) = (Connected::node(240).await, MockForge::github().unwrap());
-        let urls = ["/login/hub/callback", "/v1/connections/hub/webhook"].map(|path| node.url(path));
-        let app = forge.register_application(&urls[0], &urls[1]).unwrap();
-        let git = PrivateGit::named("acme/app", workflow, "", "").unwrap();
-        let id = forge.add_repo("acme/app", &git.url());
-        forge.set_head(id, "main", &git.commit("README", "").unwrap()).unwrap();
-        forge.set_installed("acme", true);
-        let body = json!({
-            "kind": "github", "url": forge.url(), "groups": ["acme", "solo"], "client_id": app.client_id,
-            "client_secret": app.client_secret, "private_key": app.private_key, "webhook_secret": app.webhook_secret,
-        });
-        assert_eq!(node.put("/v1/connections/hub", body).await.0, 201);
-        Self { node, forge, git, id }
-    }
+#[tokio::test(flavor = "multi_thread")]
+async fn check_names_what_the_app_lacks() {
+    let world = OnGitHub::connect("on: push").await;
+    world.enable().await;
+    world.forge.set_losing_webhooks(true);
+    world.push("ada");
+    world.forge.set_app_permissions(json!({ "metadata": "read", "contents": "read", "statuses": "write" }));
+    let checked = world.troupe("connection check hub").await;
+    let lines = [
+        "the App lacks contents: write",
+        "subscribe it to",
+        "the last one has not arrived",
+        "not installed on \"solo\"",
+    ];
+    assert_has(&checked.text(), &lines);
+    assert_eq!(checked.code, 1);
+    world.node.stop().await;
+}
 
-    async fn enable(&self) -> Value {
-        let (status, answer) = self.node.put("/v1/connections/hub/repos/acme/app", Value::Null).await;
-        assert!(status.is_success(), "{answer}");
-        answer
+#[tokio::test(flavor = "multi_thread")]
+async fn public_runs_protected_branches_and_forks_of_members_follow_the_forge() {
+    let workflow = "on: [push, pull_request]\njobs: { test: { runs-on: linux, steps: [run: 'echo protected=$GITHUB_REF_PROTECTED'] } }";
+    let world = OnGitHub::connect(workflow).await;
+    let commit = world.git.commit("change", "").unwrap();
+    for name in ["heads/release", "heads/topic", "pull/1/head", "pull/2/head"] {
+        fixtures::git(&world.git.repo(), &["update-ref", &format!("refs/{name}"), &commit]).unwrap();
     }
+    for branch in ["release", "topic"] {
+        world.forge.set_head(world.id, branch, &"1".repeat(40)).unwrap();
+    }
+    world.forge.change_repo(world.id, |repo| repo.has_ruleset_for_all = true).unwrap();
+    world
+        .forge
+        .change_repo(world.id, |repo| repo.is_public = repo.protected_branches.insert("release".to_owned()))
+        .unwrap();
+    world.enable().await;
+    for (number, branch, line) in [(1, "release", "protected=true"), (2, "topic", "protected=false")] {
+        world.forge.push(world.id, branch, &commit, "ada").unwrap();
+        assert_has(&world.ended(number).await.1, &[line]);
+    }
+    assert_has(&Browser::new(&world.node).page("/repos/acme/app").await, &["release"]);
 
-    fn push(&self, user: &str) -> (String, Vec<u16>) {
-        let commit = self.git.commit("change", &rand::random::<u64>().to_string()).unwrap();
-        let codes = self.forge.push(self.id, "main", &commit, user).unwrap();
-        (commit, codes)
+    for (number, login, role) in [(1, "stranger", Role::Read), (2, "member", Role::Write)] {
+        world.forge.add_user(login);
+        world.forge.set_role(world.id, login, Some(role)).unwrap();
+        let (author, branch, fork_owner) = (login.to_owned(), "fix".to_owned(), Some(login.to_owned()));
+        let request = PullRequest { number, author, branch, commit: commit.clone(), fork_owner };
+        let mut body = world.forge.put_pull_request(world.id, &request).unwrap();
+        body["action"] = "opened".into();
+        assert_eq!(world.forge.send_webhook(world.id, "pull_request", body, login).unwrap(), [202]);
+        world.count_runs().await;
+        let run = world.node.run_until(|run| run["number"] == number + 2).await;
+        assert_eq!(run["jobs"][0]["state"] == "held", role == Role::Read, "{login}");
     }
+    assert_eq!(world.ended(4).await.0["outcome"], "succeeded");
+    world.node.stop().await;
+}
 
-    /// Waits for the end of the run with this number. Returns it, with the log of its first job.
-    async fn ended(&self, number: u64) -> (Value, String) {
-        let run = self.node.run_until(|run| run["number"] == number && run["outcome"].is_string()).await;
-        let log = self.node.url(&format!("/v1/attempts/{}.0/1/log", run["id"].as_str().unwrap()));
-        (
-            run,
-            self.node.http.get(log).bearer_auth(&self.node.token).send().await.unwrap().text().await.unwrap(),
-        )
-    }
-
-    /// Waits until all deliveries are expanded, and returns how many runs there are.
-    async fn count_runs(&self) -> usize {
-        self.node.until_state("all is expanded", |state| state.pending_deliveries.is_empty()).await;
-        self.node.store().state().runs.len()
-    }
+#[tokio::test(flavor = "multi_thread")]
+async fn run_of_ten_jobs_needs_few_calls() {
+    let workflow = "on: push
+jobs:
+  test:
+    runs-on: linux
+    strategy: { matrix: { part: [0, 1, 2, 3, 4, 5, 6, 7, 8, 9] } }
+    steps: [uses: actions/checkout@v4, run: sleep 1]";
+    let world = OnGitHub::connect(workflow).await;
+    world.enable().await;
+    let before = world.forge.calls().len();
+    world.push("ada");
+    world.ended(1).await;
+    // The run and the matrix have checks, too.
+    let is_done =
+        || world.forge.check_runs().iter().filter(|check| check.conclusion == "success").count() == 12;
+    fixtures::wait::until("all checks are green", async || is_done().then_some(())).await;
+    world.forge.wait_for_revoked_tokens(10).unwrap();
+    let calls = world.forge.calls().split_off(before);
+    let count = |method: &str, part: &str| {
+        calls.iter().filter(|call| call.method == method && call.target.contains(part)).count()
+    };
+    let (created, changed, looked_up) =
+        (count("POST", "check-runs"), count("PATCH", "check-runs"), count("GET", "check-runs"));
+    println!(
+        "{} calls, of which {created} create a check, {changed} change one, and {looked_up} look one up",
+        calls.len()
+    );
+    assert!(created == 12 && changed <= 24 && looked_up == 0, "{calls:#?}");
+    assert!(count("DELETE", "token") == 10 && count("GET", "/installation") <= 3, "{calls:#?}");
+    assert_eq!(calls.iter().filter(|call| call.body["repositories"].is_array()).count(), 10);
+    world.node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -88,12 +160,8 @@ jobs:
     world.push("ada");
     let (run, log) = world.ended(1).await;
     assert_eq!(run["outcome"], "succeeded", "{run} {log}");
-    let lines = [
-        "has waited for its token",
-        "cannot write contents, because the GitHub App lacks",
-        "in git: ***\n",
-        "later: ***\n",
-    ];
+    let lines =
+        ["has waited for its token", "cannot write contents: the App lacks", "in git: ***\n", "later: ***\n"];
     assert_has(&log, &lines);
     world.forge.wait_for_revoked_tokens(1).unwrap();
     world.node.stop().await;
@@ -133,8 +201,8 @@ async fn webhooks_that_cannot_reach_the_cluster_are_fetched_once() {
     for number in [1, 2] {
         let (commit, codes) = world.push("ada");
         assert_eq!(codes, [0]);
-        // A new watcher, as on a new leader, does not know what was fetched.
-        assert_eq!(world.node.put("/v1/connections/hub", json!({})).await.0, 200);
+        // A new watcher does not know what was fetched.
+        world.restart_watcher().await;
         assert_eq!(world.ended(number).await.0["commit"], commit);
     }
     let check = world.forge.wait_for_check_run(|check| check.conclusion == "success").unwrap();
@@ -147,7 +215,7 @@ async fn webhooks_that_cannot_reach_the_cluster_are_fetched_once() {
 #[tokio::test(flavor = "multi_thread")]
 async fn workflow_that_is_off_on_github_stays_off_until_it_is_enabled_here() {
     let world = OnGitHub::connect("on: push\njobs: { test: { runs-on: linux, steps: [run: 'true'] } }").await;
-    world.forge.change_repo(world.id, |repo| repo.disabled_workflows.push(FILE.to_owned())).unwrap();
+    world.forge.change_repo(world.id, |repo| repo.actions.disabled_workflows.push(FILE.to_owned())).unwrap();
     assert_has(&world.enable().await.to_string(), &["ci.yml is disabled, as it is in the forge"]);
     world.push("ada");
     assert_eq!(world.count_runs().await, 0);

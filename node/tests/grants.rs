@@ -68,7 +68,7 @@ fn rule(id: &str) -> Rule {
             "getCluster getHealth listMembers removeMember transferLeader takeBackup listBackups drainNode listActors \
              getStorage getLostOutput forgetLostOutput getNodeStorage listTokens createToken revokeToken \
              putRepo removeRepo getQueuePolicy putQueuePolicy listPeople removePerson listRoles putRole \
-             removeRole listAudit listConnections putConnection removeConnection getIdentity rotateIdentityKey \
+             removeRole listAudit listConnections putConnection checkConnection removeConnection getIdentity rotateIdentityKey \
              listWorkflowPolicies putWorkflowPolicy removeWorkflowPolicy rotateProvenanceKey listPools getPool \
              putPool removePool listImages refreshImages getEditions switchEdition",
         ),
@@ -87,7 +87,7 @@ fn rule(id: &str) -> Rule {
         (Rule::AdHoc, "submitRun planJob"),
         (Rule::Shared, "createSignInLink listNodes getNode getMe"),
         (Rule::Personal, "listOwnTokens createOwnToken revokeOwnToken listForgeRepos"),
-        (Rule::InForge, "enableRepo"),
+        (Rule::InForge, "enableRepo getMigration putMigration"),
     ];
     let found = rules.into_iter().find(|(_, ids)| ids.split_whitespace().any(|known| known == id));
     found.unwrap_or_else(|| panic!("{id} has no rule for limited tokens; add one")).0
@@ -263,7 +263,7 @@ impl World {
             }
             "tellRepository" => json!({ "event_type": "deploy" }),
             "putSecret" | "putVariable" => json!({ "value": "v" }),
-            "putEnvironment" | "openShell" => json!({}),
+            "putEnvironment" | "openShell" | "putMigration" => json!({}),
             "submitRun" | "planJob" => json!({ "script": "true" }),
             "switchRepo" => json!({ "enabled": true, "workflow": "ci.yml" }),
             "putVisibility" => json!({ "public": false }),

@@ -116,5 +116,8 @@ jobs:
 
     let settings = machine.read("troupe.toml").replace("company.pem", "company.key");
     std::fs::write(machine.path("troupe.toml"), settings).unwrap();
-    assert_has(&machine.run("node --config troupe.toml").await.stderr, &["has no certificate in PEM format"]);
+    assert_has(
+        &machine.run("node --config troupe.toml").await.stderr,
+        &["cannot find a certificate in PEM format"],
+    );
 }

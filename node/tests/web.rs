@@ -66,6 +66,25 @@ impl<'a> Browser<'a> {
         Ok(browser)
     }
 
+    /// Follows the link of `troupe connection add` to GitHub and back, and changes no field. Returns the last page.
+    pub async fn create_github_app(&mut self, link: &str) -> String {
+        let path = link.strip_prefix(&self.node.url("")).unwrap();
+        let filled = format!("{}&{}", self.fields(path).await, path.split_once('?').unwrap().1);
+        let confirmation = self.post(path, &filled).await;
+        self.cookie += &format!("; {}", header(&confirmation, "set-cookie").split(';').next().unwrap());
+        let page = confirmation.text().await.unwrap();
+        let unescape = |text: &str| text.replace("&quot;", "\"").replace("&amp;", "&");
+        let action =
+            page.split("action=\"").find(|rest| rest.starts_with("http")).unwrap().split('"').next().unwrap();
+        let form = url::form_urlencoded::Serializer::new(String::new())
+            .append_pair("manifest", &unescape(field(&page, "manifest")))
+            .finish();
+        let request =
+            self.http.post(unescape(action)).header("content-type", "application/x-www-form-urlencoded");
+        let created = request.body(form).send().await.unwrap();
+        self.page(header(&created, "location").strip_prefix(&self.node.url("")).unwrap()).await
+    }
+
     /// Works out the secret of the session's token, which only a node could do.
     pub fn token(&self) -> String {
         use base64::Engine;

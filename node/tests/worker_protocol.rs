@@ -118,6 +118,10 @@ impl Cluster {
         self.assert_denied(requests::Secrets { attempt }).await;
         self.assert_denied(requests::ForgeToken { attempt }).await;
         self.assert_denied(requests::JobToken { attempt }).await;
+        let [method, api_url, path, query] =
+            ["GET", "", "/repos/team/demo/actions/runs", ""].map(str::to_owned);
+        let request = job_context::run_api::RunRequest { method, api_url, path, query };
+        self.assert_denied(requests::ReadRuns { attempt, request }).await;
         self.assert_denied(requests::IdentityToken { attempt, audience: None }).await;
         self.assert_denied(requests::IncludeRun { attempt, run: attempt.job.run.to_string() }).await;
     }
@@ -173,6 +177,7 @@ async fn requests_reach_only_the_workers_open_attempts() {
             Request::Secrets(_)
             | Request::ForgeToken(_)
             | Request::JobToken(_)
+            | Request::ReadRuns(_)
             | Request::IdentityToken(_) => {
                 unreachable!("they were sent above")
             }

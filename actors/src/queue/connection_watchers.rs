@@ -2,7 +2,6 @@
 
 use std::collections::HashMap;
 
-use forge_sync::Connector;
 use ractor::ActorProcessingErr;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::MissedTickBehavior;
@@ -11,8 +10,6 @@ use tokio_util::sync::CancellationToken;
 use super::QueueContext;
 
 pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
-    let connector =
-        Connector::new(queue.replica.clone(), queue.options.outbox.clone(), queue.options.github_app.clone());
     let mut tick = tokio::time::interval(queue.options.reconcile);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut tasks, mut watchers) = (JoinSet::new(), HashMap::<_, AbortHandle>::new());
@@ -28,8 +25,9 @@ pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<
             .extract_if(|(name, version), _| !is_current(name, *version))
             .for_each(|(_, task)| task.abort());
         for (name, connection) in connections.iter() {
-            let watch =
-                || connector.clone().watch(name.clone(), connection.version, queue.options.missed_every);
+            let watch = || {
+                queue.connector.clone().watch(name.clone(), connection.version, queue.options.missed_every)
+            };
             watchers.entry((name.clone(), connection.version)).or_insert_with(|| tasks.spawn(watch()));
         }
     }

@@ -37,7 +37,7 @@ struct RepoCheck {
 }
 
 pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
-    let client = ForgeClient::new(queue.options.outbox.timeout)?;
+    let client = queue.connector.client().await?;
     let interval = queue.options.missed_every;
     // Tick often enough to honour short retry delays, such as GitLab's after five requests in a minute.
     let mut tick =

@@ -11,6 +11,7 @@ mod intents;
 mod leases;
 mod missed_webhooks;
 mod outbox;
+mod polling;
 mod pools;
 mod resealing;
 mod retention;
@@ -24,6 +25,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use domain::{BootId, HeldAttempt, NodeId, RenewError};
+use forge_sync::Connector;
 use replication::ClusterStorage;
 
 use crate::gateway::{Answer, Gateway, GrantedLease, LeaseAnswer, Outcome, Rejection};
@@ -61,6 +63,8 @@ pub struct Options {
     pub outbox: notify::Settings,
     /// The App of `[github_app]`.
     pub github_app: Option<forge_api::github::App>,
+    /// Used to poll git servers. None in tests that poll none.
+    pub mirrors: Option<git::Mirrors>,
     /// Where the expressions of undecided jobs are evaluated: in child processes, or on a thread in tests.
     pub isolation: Isolation,
     pub providers: Providers,
@@ -81,6 +85,7 @@ impl Default for Options {
             missed_every: Duration::from_secs(300),
             outbox: notify::Settings::default(),
             github_app: None,
+            mirrors: None,
             isolation: Isolation::default(),
             providers: Providers::default(),
         }
@@ -168,6 +173,8 @@ struct QueueContext {
     gateway: Gateway,
     options: Options,
     leases: Arc<Leases>,
+    /// Shared, so that a forge's rate limit holds for all of them.
+    connector: Connector,
 }
 
 impl QueueContext {

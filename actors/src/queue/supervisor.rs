@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use domain::LeaseTable;
+use forge_sync::Connector;
 use futures::future::BoxFuture;
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SupervisionEvent};
 use replication::ClusterStorage;
@@ -13,7 +14,7 @@ use super::leases::Leases;
 use super::scheduler::Scheduler;
 use super::{
     HeartbeatReceiver, Options, QueueContext, connection_watchers, decider, dispatcher, expansions, leases,
-    missed_webhooks, outbox, pools, resealing, retention, statements, timer,
+    missed_webhooks, outbox, polling, pools, resealing, retention, statements, timer,
 };
 use crate::gateway::Gateway;
 use crate::mailbox::{Address, Backlog, Mail, Tasks};
@@ -176,6 +177,11 @@ impl State {
             gateway: arguments.gateway.clone(),
             options: arguments.options.clone(),
             leases: Arc::new(Leases::new(term, table, confirmed)),
+            connector: Connector::new(
+                Arc::clone(&arguments.replica),
+                arguments.options.outbox.clone(),
+                arguments.options.github_app.clone(),
+            ),
         };
         let supervisor = Supervisor::new(arguments.policy.clone());
         let (supervisor, _) =
@@ -230,6 +236,7 @@ fn children(queue: &QueueContext) -> Vec<Child> {
         task("notifier", |queue, stop| Box::pin(outbox::send_notifications(queue, stop))),
         task("missed", |queue, stop| Box::pin(missed_webhooks::run(queue, stop))),
         task("connections", |queue, stop| Box::pin(connection_watchers::run(queue, stop))),
+        task("polling", |queue, stop| Box::pin(polling::run(queue, stop))),
         task("retention", |queue, stop| Box::pin(retention::run(queue, stop))),
         task("resealing", |queue, stop| Box::pin(resealing::run(queue, stop))),
         task("statements", |queue, stop| Box::pin(statements::run(queue, stop))),

@@ -12,6 +12,7 @@ pub mod health;
 mod hook_memory;
 pub mod local_token;
 pub mod logs;
+mod migration;
 mod openapi;
 pub mod operations;
 pub mod page;

@@ -247,6 +247,9 @@ impl From<forge_sync::Error> for Problem {
             forge_sync::Error::Server(error) => error.into(),
             forge_sync::Error::Refused(refusal) => refusal.into(),
             forge_sync::Error::Propose(error) => error.into(),
+            forge_sync::Error::Git(_) | forge_sync::Error::TooManyRefs(_) => {
+                Self::new(Code::Conflict, error.to_string())
+            }
             forge_sync::Error::Node(why) => Self::new(Code::Conflict, why),
         }
     }

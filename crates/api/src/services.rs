@@ -56,6 +56,8 @@ pub struct Api {
     pub connector: forge_sync::Connector,
     /// Used to try a repository's credentials.
     pub mirrors: git::Mirrors,
+    /// Used to survey the workflows of a repository that moves here.
+    pub sources: expansion::delivery::WorkflowSources,
     /// Owns the background tasks that produce streamed responses.
     pub tasks: TaskTracker,
     /// Ends all streams when cancelled.

@@ -159,6 +159,11 @@ impl ClusterState {
                 let facts = update.facts.as_ref()?;
                 (self.update_action(update.repo, facts)?, facts.name.to_string())
             }
+            C::SetShadow(set) => match set.shadow {
+                Some(shadow) => ("repo.shadow", format!("secrets={}", shadow.has_secrets)),
+                None => ("repo.unshadow", String::new()),
+            },
+            C::ContinueRunNumbers(_) => ("repo.run_numbers", String::new()),
             C::SetPublic(set) => {
                 (if set.is_public { "repo.publish" } else { "repo.unpublish" }, String::new())
             }

@@ -8,7 +8,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{CheckSettings, JobView, Release, Repo, RepoName, TrustSettings};
+use crate::{CheckSettings, JobView, Release, Repo, RepoId, RepoName, TrustSettings};
 
 /// The variant order is part of the stored format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -94,6 +94,10 @@ pub enum NewDefault {
     TokensReadNoSecrets,
     KnownReviewers,
     NetworkInJobs,
+    ForgeStateCounts,
+    ForgeTokens,
+    RunApiInJobs,
+    ChainsStop,
 }
 
 /// The settings of a repository that an edition sets.
@@ -105,7 +109,7 @@ struct Switches<'a> {
 }
 
 impl NewDefault {
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 17] = [
         Self::BuildMerge,
         Self::ShareStatusNames,
         Self::SeparateVolumes,
@@ -119,6 +123,10 @@ impl NewDefault {
         Self::TokensReadNoSecrets,
         Self::KnownReviewers,
         Self::NetworkInJobs,
+        Self::ForgeStateCounts,
+        Self::ForgeTokens,
+        Self::RunApiInJobs,
+        Self::ChainsStop,
     ];
 
     #[must_use]
@@ -136,7 +144,11 @@ impl NewDefault {
             | Self::JobStatuses
             | Self::TokensReadNoSecrets
             | Self::KnownReviewers
-            | Self::NetworkInJobs => Edition::V0_4,
+            | Self::NetworkInJobs
+            | Self::ForgeStateCounts
+            | Self::ForgeTokens
+            | Self::RunApiInJobs
+            | Self::ChainsStop => Edition::V0_4,
         }
     }
 
@@ -157,6 +169,10 @@ impl NewDefault {
             Self::TokensReadNoSecrets => "tokens_read_no_secrets",
             Self::KnownReviewers => "known_reviewers",
             Self::NetworkInJobs => "network_in_jobs",
+            Self::ForgeStateCounts => "forge_state_counts",
+            Self::ForgeTokens => "forge_tokens",
+            Self::RunApiInJobs => "run_api_in_jobs",
+            Self::ChainsStop => "chains_stop",
         }
     }
 
@@ -176,7 +192,11 @@ impl NewDefault {
             | Self::LostDeploymentsEnd
             | Self::TokensReadNoSecrets
             | Self::KnownReviewers
-            | Self::NetworkInJobs => {}
+            | Self::NetworkInJobs
+            | Self::ForgeStateCounts
+            | Self::ForgeTokens
+            | Self::RunApiInJobs
+            | Self::ChainsStop => {}
         }
     }
 
@@ -192,7 +212,11 @@ impl NewDefault {
             | Self::LostDeploymentsEnd
             | Self::TokensReadNoSecrets
             | Self::KnownReviewers
-            | Self::NetworkInJobs => repo.edition().has(self),
+            | Self::NetworkInJobs
+            | Self::ForgeStateCounts
+            | Self::ForgeTokens
+            | Self::RunApiInJobs
+            | Self::ChainsStop => repo.edition().has(self),
             Self::JobStatuses => repo.checks.has_job_statuses,
             Self::RootlessDocker => !*repo.docker && repo.rootless_docker() != crate::RootlessDocker::Off,
         }
@@ -234,6 +258,12 @@ impl Repo {
 }
 
 impl JobView {
+    /// Returns false for a repository that is not there.
+    #[must_use]
+    pub fn repo_has(&self, repo: RepoId, default: NewDefault) -> bool {
+        self.repos().get(&repo).is_some_and(|repo| repo.edition().has(default))
+    }
+
     /// Returns the edition that new repositories get.
     #[must_use]
     pub fn edition(&self) -> Edition {

@@ -9,6 +9,7 @@ mod audit;
 mod authority;
 mod authorization;
 mod branches;
+mod chains;
 mod change;
 mod command;
 mod commit_status;
@@ -56,6 +57,7 @@ pub use allowed_actions::{ActionDenial, AllowedActions};
 pub use apply::*;
 pub use authority::Authority;
 pub use authorization::{Denial, Requester};
+pub use chains::MAX_CHAIN_LENGTH;
 pub use change::{Change, ChangeId, ChangeSubject, JobChange, NodeChange, RunChange};
 pub use command::{Command, Entry};
 pub use commit_status::{CommitStatus, StatusResult, status_name};
@@ -97,7 +99,7 @@ pub use stated::{CALLED_WORKFLOW, IDENTITY_PERMISSION};
 pub use table::Table;
 pub use time::TimeJump;
 pub use token_index::TokenIndex;
-pub use trust::{Resource, TrustLevel, TrustSettings, VerifiedFacts, full_refs};
+pub use trust::{DEPENDABOT, Resource, TrustLevel, TrustSettings, VerifiedFacts, full_refs};
 
 /// The log index at which a command is applied.
 pub type LogIndex = u64;

@@ -60,7 +60,7 @@ impl ClusterState {
     }
 
     /// Completes "the job is ..." if it gets anything that needs the right to push.
-    fn credential_of(&self, id: JobId, repo: &Repo) -> Option<&'static str> {
+    pub(crate) fn credential_of(&self, id: JobId, repo: &Repo) -> Option<&'static str> {
         let run = self.runs.get(&id.run)?;
         let may_write =
             self.stated_permissions(id).is_some_and(|all| all.values().any(|level| level == "write"));

@@ -11,6 +11,8 @@ pub enum RunPurpose {
     Build,
     /// Tries changes that were not pushed.
     Trial,
+    /// Builds a commit beside the forge's own CI, only to be compared with it.
+    Shadow,
     /// Repeats the set-up of this job, to store a snapshot of it.
     Snapshot(JobId),
     /// Repeats this attempt, to check its artifacts.
@@ -22,7 +24,7 @@ impl RunPurpose {
     #[must_use]
     pub fn repeated_job(self) -> Option<JobId> {
         match self {
-            Self::Build | Self::Trial => None,
+            Self::Build | Self::Trial | Self::Shadow => None,
             Self::Snapshot(job) | Self::Rebuild(AttemptId { job, .. }) => Some(job),
         }
     }
@@ -33,11 +35,16 @@ impl RunPurpose {
         self.repeated_job().is_some()
     }
 
-    /// Returns whether the run's result is that of its commit. Only such a run sends statuses and notifications, and
-    /// starts other workflows.
+    /// Returns whether the run's result is that of its commit. Only such a run sends statuses and notifications.
     #[must_use]
     pub fn reports_result(self) -> bool {
         self == Self::Build
+    }
+
+    /// Returns whether `workflow_run` follows the run.
+    #[must_use]
+    pub fn starts_workflows(self) -> bool {
+        matches!(self, Self::Build | Self::Shadow)
     }
 
     /// Returns whether the run's jobs may read caches. A rebuild must not take what it is to make from one.
@@ -83,6 +90,8 @@ impl JobView {
             RunPurpose::Rebuild(*attempt)
         } else if self.runs().get(&run).is_some_and(|run| run.event.is_trial()) {
             RunPurpose::Trial
+        } else if self.runs().get(&run).is_some_and(|run| run.event.shadow().is_some()) {
+            RunPurpose::Shadow
         } else {
             RunPurpose::Build
         }

@@ -53,7 +53,7 @@ impl ClusterState {
     /// Ad hoc runs have the cluster's edition.
     fn run_has(&self, run: RunId, default: NewDefault) -> bool {
         match self.repo_of(run) {
-            Some(repo) => self.repos.get(&repo).is_some_and(|repo| repo.edition().has(default)),
+            Some(repo) => self.repo_has(repo, default),
             None => self.edition().has(default),
         }
     }

@@ -271,6 +271,9 @@ macro_rules! tables {
             volume_generations: VolumeGeneration(($crate::RepoId, $crate::NodeId, $crate::VolumeScope) => u32) of Repo,
             /// The forge's id behind each group that lets people sign in or has a role, by connection and name.
             group_ids: ForgeGroup((::std::sync::Arc<str>, ::std::string::String) => u64) of Cluster,
+            /// The commit of each ref when it was last compared with the forge. The empty name marks a complete list.
+            seen_refs: SeenRef(($crate::RepoId, ::std::sync::Arc<str>) => ::std::sync::Arc<str>) of Repo,
+            shadow_repos: ShadowRepo($crate::RepoId => $crate::Shadow) of Repo,
         }
     };
 }

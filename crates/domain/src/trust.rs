@@ -5,8 +5,8 @@
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    AllowListError, Event, EventKind, PullRequest, Repo, RepoName, SinceFormat, VolumeScope, branches,
-    limits, names,
+    AllowListError, Event, EventKind, NewDefault, PullRequest, Repo, RepoName, Shadow, SinceFormat,
+    VolumeScope, branches, limits, names,
 };
 
 /// How far a run is trusted, judged by who could have chosen its code or input. Ordered from least to most
@@ -68,7 +68,7 @@ resources! {
 }
 
 /// The sender of Dependabot's events. No person can have this name.
-const DEPENDABOT: &str = "dependabot[bot]";
+pub const DEPENDABOT: &str = "dependabot[bot]";
 
 impl TrustLevel {
     pub const ALL: [Self; 4] = [Self::Fork, Self::OutsideEvent, Self::Branch, Self::ProtectedRef];
@@ -145,6 +145,27 @@ pub struct VerifiedFacts {
     pub has_conflict: SinceFormat<4, bool>,
     /// The forge's id of the sender, which stays when they change their name. Empty if the webhook has none.
     pub sender_id: SinceFormat<4, String>,
+    /// How many runs in a row may have started each other before this event. See [`crate::ClusterState::chain_length`].
+    pub chain_length: SinceFormat<4, u8>,
+    /// The state machine sets it when it creates the runs.
+    pub shadow: SinceFormat<4, Option<Shadow>>,
+}
+
+impl VerifiedFacts {
+    /// Returns the facts of an event of which nothing could be checked.
+    pub(crate) fn none() -> Self {
+        Self {
+            level: TrustLevel::Fork,
+            is_protected: false,
+            default_ref: String::new(),
+            pull_request_head: String::new(),
+            pull_request: None,
+            has_conflict: false.into(),
+            sender_id: String::new().into(),
+            chain_length: 0.into(),
+            shadow: None.into(),
+        }
+    }
 }
 
 impl EventKind {
@@ -205,14 +226,19 @@ impl Event {
             Resource::CacheWrites | Resource::NamedVolumes | Resource::IdentityTokens => true,
             _ => false,
         });
-        !is_withheld && self.trust().allows(resource)
+        let is_kept_from_shadow = self.shadow().is_some_and(|shadow| match resource {
+            Resource::Secrets => !shadow.has_secrets,
+            Resource::WritingToken | Resource::IdentityTokens => true,
+            _ => false,
+        });
+        !is_withheld && !is_kept_from_shadow && self.trust().allows(resource)
     }
 
     /// Returns whether the event's runs build or follow commits that nobody with push access has seen.
     /// Dependabot counts as having push access.
     #[must_use]
     pub fn needs_approval(&self) -> bool {
-        self.from_fork
+        self.from_fork && !*self.is_from_member
     }
 
     /// Returns whether the event builds a pull request from a fork. Its workflow files are then read from the
@@ -320,6 +346,8 @@ pub struct TrustSettings {
     pub forge_owner_id: Option<u64>,
     pub forbids_shells: SinceFormat<4, bool>,
     pub forbids_trials: SinceFormat<4, bool>,
+    /// The names of the branches that the forge protects. They count while `protected_refs` is empty.
+    pub forge_protected_branches: SinceFormat<4, Vec<String>>,
 }
 
 impl TrustSettings {
@@ -347,9 +375,22 @@ impl Repo {
     /// Returns whether a full ref is protected.
     #[must_use]
     pub fn protects(&self, git_ref: &str, default_ref: &str) -> bool {
-        let listed = &self.trust.protected_refs;
-        is_branch_or_tag(git_ref)
-            && (git_ref == default_ref || !listed.is_empty() && branches::include(listed, git_ref))
+        let is_listed = match &self.trust.protected_refs[..] {
+            [] => self
+                .forge_protected_branches()
+                .iter()
+                .any(|name| git_ref.strip_prefix("refs/heads/") == Some(name)),
+            listed => branches::include(listed, git_ref),
+        };
+        is_branch_or_tag(git_ref) && (git_ref == default_ref || is_listed)
+    }
+
+    /// Returns the branches that are protected here because the forge protects them.
+    #[must_use]
+    pub fn forge_protected_branches(&self) -> &[String] {
+        let follows =
+            self.trust.protected_refs.is_empty() && self.edition().has(NewDefault::ForgeStateCounts);
+        if follows { &self.trust.forge_protected_branches } else { &[] }
     }
 
     #[must_use]

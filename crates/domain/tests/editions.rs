@@ -74,6 +74,10 @@ fn going_back_keeps_stored_settings() {
         NewDefault::TokensReadNoSecrets,
         NewDefault::KnownReviewers,
         NewDefault::NetworkInJobs,
+        NewDefault::ForgeStateCounts,
+        NewDefault::ForgeTokens,
+        NewDefault::RunApiInJobs,
+        NewDefault::ChainsStop,
     ]
     .map(|default| (default, false));
     assert_eq!(repo(&cluster, REPO).changes_in_edition(Edition::V0_3), lost);

@@ -117,6 +117,7 @@ fn enable(name: &str) -> Command {
     let (webhook_secret, access) = (sealed(2), ForgeAccess::default());
     domain::EnableRepo {
         disabled_workflows: Default::default(),
+        shadow: Default::default(),
         id: APP,
         connection: "forge".into(),
         facts: facts(name),
@@ -302,6 +303,32 @@ fn only_an_administrator_enables_a_repository_that_was_registered_by_hand() {
     give(cluster, ADA, Role::Administrator, &[]);
     assert_eq!(cluster.apply_by(ADA, adopt), Reply::Repo { id: APP, existed: true });
     assert_eq!(cluster.state.repos.get(&APP).unwrap().trust.submodules, Some(Vec::new()));
+}
+
+#[test]
+fn reading_the_triggers_does_not_stand_in_for_a_found_push() {
+    let mut cluster = Cluster::of_fourth_release();
+    let accept = |id: u8, key: &str, only_path: &str| domain::AcceptDelivery {
+        id: domain::DeliveryId(id.into()),
+        repo: REPO,
+        key: key.to_owned(),
+        digest: [id; 32],
+        event: Event { sender: String::new(), ..push_to_main() },
+        only_path: only_path.to_owned(),
+    };
+    cluster.apply(accept(1, "", domain::ONLY_TRIGGERS));
+    for (id, is_duplicate) in [(2, false), (3, true)] {
+        let reply = cluster.apply(accept(id, &format!("git:{}{id}", domain::RECOVERED_PUSH), ""));
+        assert_eq!(reply, Reply::Delivery { id: domain::DeliveryId(2), duplicate: is_duplicate });
+    }
+}
+
+#[test]
+fn failed_expansion_in_shadow_reports_nothing() {
+    let mut cluster = Cluster::of_fourth_release();
+    cluster.done(domain::SetShadow { repo: REPO, shadow: Some(domain::Shadow { has_secrets: false }) });
+    cluster.push(vec![domain::NewRun::failed(RunId(1), "ci.yml".to_owned(), "it is too large".to_owned())]);
+    assert!(!cluster.state.purpose(RunId(1)).reports_result());
 }
 
 #[test]

@@ -2,6 +2,7 @@
 //! resolved once, its addresses are checked, and callers connect only to those addresses.
 
 pub mod http;
+mod java;
 mod network;
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -33,7 +34,7 @@ pub enum Refused {
     )]
     Private { host: String, address: IpAddr },
     /// Only a proxy knows the address, and the server was not named by an administrator.
-    #[error("{host} is behind the proxy, where its address cannot be checked: use https")]
+    #[error("cannot check the address of {host}, because it is behind the proxy: use https")]
     Unchecked { host: String },
 }
 

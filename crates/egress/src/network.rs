@@ -50,7 +50,7 @@ pub enum NetworkError {
     Proxy,
     #[error("cannot read {} (network.ca_file): {source}", path.display())]
     Unreadable { path: PathBuf, source: std::io::Error },
-    #[error("{} has no certificate in PEM format (network.ca_file)", path.display())]
+    #[error("cannot find a certificate in PEM format in {} (network.ca_file)", path.display())]
     NoCertificate { path: PathBuf },
 }
 
@@ -69,7 +69,7 @@ pub struct Network {
     no_proxy: String,
     exceptions: Matcher,
     /// Whether the configuration names the proxy, and not the environment.
-    is_proxy_configured: bool,
+    pub(crate) is_proxy_configured: bool,
     private_cas: Option<PrivateCas>,
     /// When looking up each name has timed out.
     slow_names: Mutex<BTreeMap<String, Instant>>,
@@ -249,7 +249,7 @@ impl Network {
             .map(|proxy| (proxy, self.exceptions_with(&[])))
     }
 
-    fn exceptions_with(&self, more: &[&str]) -> String {
+    pub(crate) fn exceptions_with(&self, more: &[&str]) -> String {
         if self.no_proxy.trim() == "*" {
             return "*".to_owned();
         }

@@ -8,6 +8,7 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 
 use crate::platform::{Platform, platform};
+use crate::refs::Listed;
 use crate::request::{Call, if_found};
 use crate::{Error, ForgeClient};
 
@@ -108,18 +109,9 @@ impl ForgeApi<'_> {
 
     /// Returns the commit of a branch. None if there is no such branch, as in an empty repository.
     pub async fn branch_head(&self, repo: &ForgeRepo, branch: &str) -> Result<Option<String>, Error> {
-        #[derive(Deserialize)]
-        struct Branch {
-            commit: Commit,
-        }
-        #[derive(Deserialize)]
-        struct Commit {
-            #[serde(alias = "sha")]
-            id: String,
-        }
         let path = self.platform()?.branch_path(&self.repo_path(&repo.full_name)?, branch);
         let purpose = format!("read the branch {branch:?} of {}", repo.full_name);
-        let found: Option<Branch> = if_found(self.json(Call::get(&purpose, &path)).await)?;
+        let found: Option<Listed> = if_found(self.json(Call::get(&purpose, &path)).await)?;
         Ok(found.map(|branch| branch.commit.id))
     }
 

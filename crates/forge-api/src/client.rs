@@ -1,15 +1,17 @@
 //! Sends requests to a forge. A request has a timeout, goes only to permitted addresses, follows no
 //! redirects, and reads a limited amount of the response.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use common::lock;
 use egress::Trust;
 use egress::http::{CheckedClient, read_body_prefix, root_cause};
 use forge::Forge;
 use forge::status::{Request, RetryDecision, classify_response, is_commit_missing};
 use tokio::time::Instant;
 
+use crate::github::KnownInstallations;
 use crate::github::rate_limits::{RateLimits, RequestKey};
 
 /// Maximum bytes to read from the response to a commit status update. Enough for an error message.
@@ -22,6 +24,7 @@ const MAX_RESPONSE_BYTES: usize = 32 << 20;
 pub struct ForgeClient {
     client: CheckedClient,
     rate_limits: Arc<Mutex<RateLimits>>,
+    pub(crate) installations: Arc<Mutex<KnownInstallations>>,
 }
 
 #[derive(Debug)]
@@ -53,7 +56,11 @@ impl ForgeClient {
     /// # Errors
     /// Fails if this machine's certificates cannot be read.
     pub fn new(timeout: Duration) -> Result<Self, reqwest::Error> {
-        Ok(Self { client: CheckedClient::new(Trust::Registered, timeout)?, rate_limits: Arc::default() })
+        Ok(Self {
+            client: CheckedClient::new(Trust::Registered, timeout)?,
+            rate_limits: Arc::default(),
+            installations: Arc::default(),
+        })
     }
 
     pub(crate) async fn send(&self, forge: Forge, request: Request) -> ForgeResponse {
@@ -65,16 +72,14 @@ impl ForgeClient {
         self.exchange(forge, request, MAX_RESPONSE_BYTES).await
     }
 
-    fn rate_limits(&self) -> MutexGuard<'_, RateLimits> {
-        self.rate_limits.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     async fn exchange(&self, forge: Forge, mut request: Request, limit: usize) -> (ForgeResponse, Vec<u8>) {
         let key = RequestKey::of(&request).filter(|_| forge == Forge::GitHub);
-        if let Some(refusal) = key.as_ref().and_then(|key| self.rate_limits().refusal(key, Instant::now())) {
+        if let Some(refusal) =
+            key.as_ref().and_then(|key| lock(&self.rate_limits).refusal(key, Instant::now()))
+        {
             return (refusal, Vec::new());
         }
-        let known = key.as_ref().and_then(|key| self.rate_limits().known_answer(key));
+        let known = key.as_ref().and_then(|key| lock(&self.rate_limits).known_answer(key));
         request.headers.extend(known.as_ref().map(|known| ("if-none-match", known.etag.clone())));
         let unsent = |next, why| (ForgeResponse::unanswered(next, why), Vec::new());
         let client = match self.client.for_url(&request.url).await {
@@ -109,7 +114,7 @@ impl ForgeClient {
                 let response = ForgeResponse { next, why, code, link, total, lacks_commit };
                 if let Some(key) = key {
                     let etag = forge::Headers::get(&headers, "etag");
-                    self.rate_limits().record(key, &response, etag, &body, Instant::now());
+                    lock(&self.rate_limits).record(key, &response, etag, &body, Instant::now());
                 }
                 (response, body)
             }

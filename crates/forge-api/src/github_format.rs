@@ -1,11 +1,12 @@
-//! The form in which GitHub, Gitea and Forgejo address and describe a repository.
+//! The form in which GitHub, Gitea and Forgejo address and describe a repository, and the calls that they share.
 
 use domain::Right;
-use forge::status::encode_path;
+use forge::status::{encode_path, encode_segment};
 use serde::Deserialize;
+use serde_json::Value;
 
 use crate::request::Call;
-use crate::{Error, ForgeApi, ForgeRepo};
+use crate::{Error, ForgeApi, ForgeRepo, OpenPullRequest};
 
 pub(crate) fn repo_path(full_name: &str) -> Option<String> {
     (full_name.matches('/').count() == 1).then(|| format!("/repos/{}", encode_path(full_name)))
@@ -17,6 +18,42 @@ pub(crate) fn branch_path(repo_path: &str, branch: &str) -> String {
 
 pub(crate) async fn read_repo(api: &ForgeApi<'_>, purpose: &str, path: &str) -> Result<ForgeRepo, Error> {
     Ok(api.json::<Repository>(Call::get(purpose, path)).await?.into())
+}
+
+pub(crate) async fn pull_requests(
+    api: &ForgeApi<'_>,
+    purpose: &str,
+    repo: &ForgeRepo,
+) -> Result<Vec<OpenPullRequest>, Error> {
+    let path = format!("{}/pulls?state=open", api.repo_path(&repo.full_name)?);
+    let describe = |description: Value| {
+        let git_ref = format!("refs/pull/{}/head", description["number"].as_u64()?);
+        Some(OpenPullRequest {
+            git_ref,
+            commit: description["head"]["sha"].as_str()?.to_owned(),
+            description,
+        })
+    };
+    Ok(api.pages(purpose, &path).all().await?.into_iter().filter_map(describe).collect())
+}
+
+pub(crate) async fn may_push(api: &ForgeApi<'_>, repo_path: &str, login: &str) -> Result<bool, Error> {
+    let path = format!("{repo_path}/collaborators/{}/permission", encode_segment(login));
+    let answer: Value = api.json(Call::get("find out who may push", &path)).await?;
+    Ok(matches!(answer["permission"].as_str(), Some("write" | "admin" | "owner")))
+}
+
+pub(crate) async fn disabled_workflows(api: &ForgeApi<'_>, repo_path: &str) -> Result<Vec<String>, Error> {
+    #[derive(Deserialize)]
+    struct Workflow {
+        path: String,
+        state: String,
+    }
+    let path = format!("{repo_path}/actions/workflows");
+    let all: Vec<Workflow> =
+        api.pages("read which workflows are disabled", &path).in_field("workflows").all().await?;
+    // GitHub also disables the workflows of forks, and schedules after two months without activity.
+    Ok(all.into_iter().filter(|one| one.state.starts_with("disabled")).map(|one| one.path).collect())
 }
 
 #[derive(Deserialize)]

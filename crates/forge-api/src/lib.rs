@@ -3,6 +3,7 @@
 //!
 //! The crate `forge` has the parts that need no I/O: webhooks, and the requests for commit statuses.
 
+pub mod actions;
 mod api;
 mod client;
 mod error;
@@ -10,8 +11,10 @@ mod gitea;
 pub mod github;
 mod github_format;
 mod gitlab;
+mod job_tokens;
 mod missed_webhooks;
 mod platform;
+mod refs;
 mod request;
 mod statuses;
 mod webhooks;
@@ -19,9 +22,11 @@ mod webhooks;
 pub use api::{Account, ForgeApi, ForgeRepo, MissedPush};
 pub use client::{ForgeClient, ForgeResponse, now_seconds};
 pub use error::{Error, FailedCall};
+pub use job_tokens::{JobAccount, JobToken, JobTokenRequest};
 pub use missed_webhooks::{DeliveryLog, MissedWebhooks};
 pub use platform::{
     OAuthEndpoints, can_resend_webhooks, default_api_url, default_web_url, ends_with_api_path,
     oauth_endpoints,
 };
+pub use refs::{ForgeRef, OpenPullRequest};
 pub use statuses::CheckDetails;

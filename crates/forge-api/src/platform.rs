@@ -2,12 +2,15 @@
 
 use std::pin::Pin;
 
-use forge::Forge;
+use forge::{Forge, Person};
 use serde_json::Value;
 
 use crate::missed_webhooks::DeliveryEndpoints;
 use crate::request::Reply;
-use crate::{Error, ForgeApi, ForgeRepo, MissedPush, gitea, github, gitlab};
+use crate::{
+    Error, ForgeApi, ForgeRepo, JobAccount, JobToken, JobTokenRequest, MissedPush, OpenPullRequest, gitea,
+    github, github_format, gitlab,
+};
 
 pub(crate) type ApiFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, Error>> + Send + 'a>>;
 
@@ -69,6 +72,49 @@ pub(crate) trait Platform: Sync {
         Box::pin(async { Ok(Vec::new()) })
     }
 
+    /// Returns the repository's open pull requests.
+    fn pull_requests<'a>(
+        &self,
+        api: &'a ForgeApi<'a>,
+        purpose: &'a str,
+        repo: &'a ForgeRepo,
+    ) -> ApiFuture<'a, Vec<OpenPullRequest>> {
+        Box::pin(github_format::pull_requests(api, purpose, repo))
+    }
+
+    /// Returns who has pushed this commit to a full ref, if the forge tells.
+    fn pusher<'a>(
+        &self,
+        _api: &'a ForgeApi<'a>,
+        _repo_path: &'a str,
+        _git_ref: &'a str,
+        _commit: &'a str,
+    ) -> ApiFuture<'a, Option<Person>> {
+        Box::pin(async { Ok(None) })
+    }
+
+    fn may_push<'a>(&self, api: &'a ForgeApi<'a>, repo_path: &'a str, login: &'a str) -> ApiFuture<'a, bool> {
+        Box::pin(github_format::may_push(api, repo_path, login))
+    }
+
+    /// A forge that connects as an App has no such tokens.
+    fn job_token<'a>(
+        &self,
+        _api: &'a ForgeApi<'a>,
+        _request: &'a JobTokenRequest<'a>,
+    ) -> ApiFuture<'a, JobToken> {
+        Box::pin(async { Err(Error::Invalid("cannot get a token for a job without an App".to_owned())) })
+    }
+
+    fn revoke_job_token<'a>(
+        &self,
+        _api: &'a ForgeApi<'a>,
+        _account: &'a JobAccount,
+        _token: &'a str,
+    ) -> ApiFuture<'a, ()> {
+        Box::pin(async { Ok(()) })
+    }
+
     /// Only a forge that cannot resend webhooks needs to list its pushes.
     fn recent_pushes<'a>(
         &self,
@@ -94,6 +140,10 @@ pub(crate) struct Conventions {
     pub first_page: &'static str,
     /// The path below which a repository is found by its id.
     pub repos_by_id: &'static str,
+    /// Where a repository lists its branches, below its own path.
+    pub branches: &'static str,
+    /// The same for tags. None if the pushes of tags can be recovered in another way.
+    pub tags: Option<&'static str>,
     /// Parts of the messages with which the forge answers 403, not 401, for an account that may not sign in.
     pub dead_account_messages: &'static [&'static str],
     pub oauth: OAuthEndpoints,

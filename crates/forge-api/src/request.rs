@@ -11,6 +11,7 @@ use crate::{Error, FailedCall, ForgeApi, ForgeResponse};
 
 /// Bounds every list: 20,000 entries on GitHub and GitLab, and 10,000 with Gitea's default page size.
 const MAX_PAGES: usize = 200;
+pub(crate) const PAGE_SIZE: usize = 100;
 const MAX_QUOTED_CHARS: usize = 200;
 
 /// What to ask of a forge.
@@ -22,19 +23,21 @@ pub(crate) struct Call<'a> {
     /// The path below the API's URL, with its query. Already percent-encoded.
     pub path: &'a str,
     pub body: Option<&'a Value>,
+    /// The header `Authorization`, for a call that is not made with the API's token.
+    pub login: Option<&'a str>,
 }
 
 impl<'a> Call<'a> {
     pub(crate) fn get(purpose: &'a str, path: &'a str) -> Self {
-        Self { purpose, method: "GET", path, body: None }
+        Self { purpose, method: "GET", path, body: None, login: None }
     }
 
     pub(crate) fn delete(purpose: &'a str, path: &'a str) -> Self {
-        Self { purpose, method: "DELETE", path, body: None }
+        Self { purpose, method: "DELETE", path, body: None, login: None }
     }
 
     pub(crate) fn post(purpose: &'a str, path: &'a str, body: &'a Value) -> Self {
-        Self { purpose, method: "POST", path, body: Some(body) }
+        Self { purpose, method: "POST", path, body: Some(body), login: None }
     }
 }
 
@@ -63,6 +66,7 @@ pub(crate) struct Pages<'a> {
     path: &'a str,
     /// The field that holds the entries, for the lists that GitHub wraps in an object.
     field: Option<&'a str>,
+    login: Option<&'a str>,
     pages_read: usize,
     entries_read: usize,
     /// The query parameter of the next page. None after the last page.
@@ -72,6 +76,11 @@ pub(crate) struct Pages<'a> {
 impl<'a> Pages<'a> {
     pub(crate) fn in_field(self, field: &'a str) -> Self {
         Self { field: Some(field), ..self }
+    }
+
+    /// See [`Call::login`].
+    pub(crate) fn with_login(self, login: &'a str) -> Self {
+        Self { login: Some(login), ..self }
     }
 
     pub(crate) async fn all<T: DeserializeOwned>(self) -> Result<Vec<T>, Error> {
@@ -101,11 +110,15 @@ impl<'a> Pages<'a> {
         }
         let separator = if path.contains('?') { '&' } else { '?' };
         let size = api.platform()?.conventions().page_size_parameter;
-        let path = format!("{path}{separator}{size}=100{position}");
-        let reply = api.send_keeping_response(Call::get(purpose, &path)).await?;
+        let path = format!("{path}{separator}{size}={PAGE_SIZE}{position}");
+        let reply =
+            api.send_keeping_response(Call { login: self.login, ..Call::get(purpose, &path) }).await?;
         let mut json: Value = api.parse(purpose, &reply)?;
         if let Some(field) = self.field {
             json = json.get_mut(field).map(Value::take).unwrap_or_default();
+        } else if json.is_null() {
+            // Gitea's list of the branches of an empty repository.
+            json = Value::Array(Vec::new());
         }
         let entries: Vec<T> = serde_json::from_value(json).map_err(|_| api.unexpected_answer(purpose))?;
         self.pages_read += 1;
@@ -128,7 +141,7 @@ impl<'a> ForgeApi<'a> {
     pub(crate) fn pages(&'a self, purpose: &'a str, path: &'a str) -> Pages<'a> {
         let first = platform(self.forge).map_or("", |platform| platform.conventions().first_page);
         let next = Some(first.to_owned());
-        Pages { api: self, purpose, path, field: None, pages_read: 0, entries_read: 0, next }
+        Pages { api: self, purpose, path, field: None, login: None, pages_read: 0, entries_read: 0, next }
     }
 
     /// Sends a request and parses the answer, which must be a success.
@@ -155,7 +168,7 @@ impl<'a> ForgeApi<'a> {
 
     /// Sends a request and returns any answer. Without a token, the request is anonymous.
     pub(crate) async fn exchange(&self, call: Call<'_>) -> Result<Reply, Error> {
-        let Call { purpose, method, path, body } = call;
+        let Call { purpose, method, path, body, login } = call;
         let invalid = |why: &str| Err(Error::Invalid(format!("cannot {purpose}: {why}")));
         if !self.api_url.starts_with("https://") && !self.api_url.starts_with("http://") {
             return invalid("the URL of the API must begin with https:// or http://");
@@ -174,7 +187,9 @@ impl<'a> ForgeApi<'a> {
             ("content-type", "application/json".to_owned()),
             ("user-agent", "troupe".to_owned()),
         ];
-        if !self.token.is_empty() {
+        if let Some(login) = login {
+            headers.push(("authorization", login.to_owned()));
+        } else if !self.token.is_empty() {
             headers.push(("authorization", format!("{} {}", conventions.token_scheme, self.token)));
         }
         let url = format!("{}{path}", self.api_url.trim_end_matches('/'));
@@ -252,8 +267,12 @@ pub(crate) fn if_found<T>(result: Result<T, Error>) -> Result<Option<T>, Error> 
 
 /// Turns the refusal of an optional list into an empty list.
 pub(crate) fn if_permitted<T>(result: Result<Vec<T>, Error>) -> Result<Vec<T>, Error> {
+    if_allowed(result).map(Option::unwrap_or_default)
+}
+
+pub(crate) fn if_allowed<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
     match result {
-        Err(Error::Forbidden(_) | Error::NotFound(_)) => Ok(Vec::new()),
-        other => other,
+        Err(Error::Forbidden(_) | Error::NotFound(_)) => Ok(None),
+        other => other.map(Some),
     }
 }

@@ -3,15 +3,16 @@
 use domain::Annotation;
 use forge::status::{self, RetryDecision, Status};
 
-use crate::github::status_checks;
+use crate::github::{KnownCheck, status_checks};
 use crate::{ForgeClient, ForgeResponse};
 
 /// What a check has beyond a commit status.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug)]
 pub struct CheckDetails<'a> {
     /// The id of the run or job. The forge sends it back when somebody presses the check's rerun button.
     pub external_id: &'a str,
     pub annotations: &'a [Annotation],
+    pub known: &'a mut KnownCheck,
 }
 
 impl ForgeClient {

@@ -20,6 +20,12 @@ struct HookConfig {
     url: Option<String>,
 }
 
+impl Hook {
+    fn url(&self) -> Option<&str> {
+        self.config.as_ref().and_then(|config| config.url.as_deref()).or(self.url.as_deref())
+    }
+}
+
 impl ForgeApi<'_> {
     /// Creates a webhook for all events that can start a workflow. First removes those whose URL starts with
     /// `replaces_prefix`, so it can be repeated.
@@ -37,6 +43,13 @@ impl ForgeApi<'_> {
         self.send(Call::post(&purpose, &path, &body)).await.map(drop)
     }
 
+    /// Returns whether the repository has a webhook with this URL.
+    pub async fn has_webhook(&self, full_name: &str, url: &str) -> Result<bool, Error> {
+        let (purpose, list) =
+            (format!("list the webhooks of {full_name}"), format!("{}/hooks", self.repo_path(full_name)?));
+        Ok(self.pages(&purpose, &list).all::<Hook>().await?.iter().any(|hook| hook.url() == Some(url)))
+    }
+
     /// Removes the webhooks whose URL starts with `url_prefix`. An empty prefix matches none.
     pub async fn remove_webhooks(&self, full_name: &str, url_prefix: &str) -> Result<(), Error> {
         if self.forge.connects_as_app() || url_prefix.is_empty() {
@@ -45,8 +58,7 @@ impl ForgeApi<'_> {
         let purpose = format!("manage the webhooks of {full_name}");
         let list = format!("{}/hooks", self.repo_path(full_name)?);
         for hook in self.pages(&purpose, &list).all::<Hook>().await? {
-            let url = hook.config.and_then(|config| config.url).or(hook.url);
-            if url.is_some_and(|url| url.starts_with(url_prefix)) {
+            if hook.url().is_some_and(|url| url.starts_with(url_prefix)) {
                 let path = format!("{list}/{}", hook.id);
                 if_found(self.send(Call::delete(&purpose, &path)).await)?;
             }

@@ -162,7 +162,7 @@ async fn check_run_is_updated_and_gets_each_annotation_once() -> Result {
     let halfway = CheckRun { annotations: &annotations[..50], ..failed };
     let other = CheckRun { external_id: "run-2", state: State::Cancelled, ..running };
     for check in [running, halfway, other, failed, failed, running] {
-        api.put_check_run(&check).await?;
+        api.put_check_run(&check, &mut github::KnownCheck::Unknown).await?;
     }
     let checks = mock.check_runs();
     let checks: Vec<_> = checks

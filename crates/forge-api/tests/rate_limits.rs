@@ -39,12 +39,15 @@ async fn read_is_conditional_for_the_token_that_has_the_answer() -> Result {
 }
 
 #[tokio::test]
-async fn bare_list_is_read_again_because_it_may_have_got_a_next_page() -> Result {
-    let (server, client) = (CannedServer::start()?, client()?);
-    let api = ForgeApi { client: &client, forge: Forge::GitHub, api_url: &server.url(), token: "t" };
-    server.set("GET /user/memberships/orgs", 200, &[("etag", "same")], &json!([]));
-    api.organizations().await?;
-    api.organizations().await?;
-    assert_eq!(server.sent_etags(), [""; 4]);
+async fn full_page_of_a_bare_list_is_read_again_because_it_may_have_got_a_next_page() -> Result {
+    for (entries, expected) in [(99, "same"), (100, "")] {
+        let (server, client) = (CannedServer::start()?, client()?);
+        let api = ForgeApi { client: &client, forge: Forge::GitHub, api_url: &server.url(), token: "t" };
+        let page = vec![json!({ "organization": { "id": 1, "login": "acme" } }); entries];
+        server.set("GET /user/memberships/orgs", 200, &[("etag", "same")], &json!(page));
+        api.organizations().await?;
+        api.organizations().await?;
+        assert_eq!(server.sent_etags(), ["", "", expected, ""]);
+    }
     Ok(())
 }

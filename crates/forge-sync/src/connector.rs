@@ -1,7 +1,6 @@
 //! `Connector`, which holds what all work with connections needs.
 
-use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use clock::now;
 use domain::{ClusterState, Command, ConnectionSettings, ContactKind, Reply, RepoId, ReportContact, Sealed};
@@ -14,7 +13,7 @@ use serde::de::DeserializeOwned;
 use tokio::sync::OnceCell;
 use tokio_util::task::TaskTracker;
 
-use crate::job_apps::BotLogins;
+use crate::job_tokens::BotLogins;
 use crate::people::Renewals;
 use crate::server::InstallationTokens;
 use crate::{ConnectionSecrets, Error, Server};
@@ -143,8 +142,4 @@ impl Connector {
             reply => Ok(self.0.replica.current().await.map(|()| reply)?),
         }
     }
-}
-
-pub(crate) fn lock<K, V>(map: &Mutex<HashMap<K, V>>) -> MutexGuard<'_, HashMap<K, V>> {
-    map.lock().unwrap_or_else(PoisonError::into_inner)
 }

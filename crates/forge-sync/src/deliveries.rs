@@ -1,9 +1,11 @@
 //! Decides which of a forge's events may start runs, and builds the commands that accept them.
 
+use std::time::Duration;
+
 use clock::now;
 use domain::{
-    AcceptDelivery, AcceptForgeDispatch, ClusterState, Command, DeliveryId, EventKind, ONLY_TRIGGERS,
-    Release, RepoId, Timestamp,
+    AcceptDelivery, AcceptForgeDispatch, ClusterState, Command, DeliveryId, Event, EventKind, NewDefault,
+    ONLY_TRIGGERS, Release, RepoId, Timestamp,
 };
 use forge::{Deliveries, Delivery};
 use sha2::{Digest, Sha256};
@@ -11,75 +13,128 @@ use sha2::{Digest, Sha256};
 use crate::{Connector, Error};
 
 const CAUSED_BY_JOB: &str = "a job's token has caused it, so it starts no run";
+/// Forges wait five to ten seconds for the answer to a webhook.
+const MEMBER_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The actions of a pull request that a comparison of refs stands in for.
+pub(crate) const NEW_COMMIT_ACTIONS: [&str; 3] = ["opened", "reopened", "synchronize"];
 
 /// What follows from one webhook.
 #[derive(Debug)]
 pub struct Admission {
-    /// Propose them one after the other, so that they are built in the order of the push. If one fails, all can be tried
-    /// again, because the earlier ones are recognized by their keys.
-    pub commands: Vec<Command>,
+    pub(crate) deliveries: Vec<AcceptDelivery>,
     /// Why the webhook, or a part of it, starts no run.
     pub reason: Option<String>,
+}
+
+impl Admission {
+    /// Propose them one after the other, so that they are built in the order of the push. If one fails, all can be tried
+    /// again, because the earlier ones are recognized by their keys.
+    #[must_use]
+    pub fn commands(&self) -> Vec<Command> {
+        let command = |accept: AcceptDelivery| match accept.event.kind.is_dispatch() {
+            true => AcceptForgeDispatch(Box::new(accept)).into(),
+            false => Command::from(accept),
+        };
+        self.deliveries.iter().cloned().map(command).collect()
+    }
 }
 
 impl Connector {
     /// Drops the events that no workflow listens for, so that they never reach the Raft log: forges send a webhook for
     /// every comment.
     pub async fn admit(&self, repo: RepoId, mut reported: Deliveries) -> Result<Admission, Error> {
-        let sender = reported.all.iter().chain(&reported.implied).map(|one| &one.event.sender).next();
-        let is_by_job = self.is_job_sender(repo, sender.map_or("", String::as_str)).await?;
+        let is_by_job = self.is_job_sender(repo, &reported.sender).await?;
         if is_by_job && !reported.all.iter().any(|one| one.event.kind.is_dispatch()) {
             // A job's push can still change the triggers.
             reported.all.retain(|one| one.event.kind == EventKind::Push);
             reported.implied.clear();
             reported.no_runs.push(CAUSED_BY_JOB.to_owned());
         }
-        if reported
-            .all
-            .iter()
-            .chain(&reported.implied)
-            .any(|one| ignore_reason(&self.state(), repo, one).is_some())
-        {
+        if reported.all.iter().any(|one| is_late_pull_request(&self.state(), repo, one)) {
+            let reason = Some("its commit was found in the forge before this webhook came".to_owned());
+            return Ok(Admission { deliveries: Vec::new(), reason });
+        }
+        let is_from_member = self.is_from_member(repo, &reported).await;
+        let is_ignored = |one: &Delivery| ignore_reason(&self.state(), repo, one).is_some();
+        if reported.all.iter().chain(&reported.implied).any(is_ignored) {
             // Catch up before dropping an event: this node may not have applied the push that added its workflow.
             self.0.replica.current().await?;
         }
-        let state = self.state();
-        let reason = reported.no_run_summary().or_else(|| {
-            let reasons = reported.all.iter().map(|one| ignore_reason(&state, repo, one));
-            reasons.collect::<Option<Vec<_>>>()?.into_iter().next()
-        });
-        let has_listener = |one: &Delivery| ignore_reason(&state, repo, one).is_none();
+        let (state, summary) = (self.state(), reported.no_run_summary());
+        let (mut kept, mut ignored) = (Vec::new(), Vec::new());
+        for one in reported.all {
+            match ignore_reason(&state, repo, &one) {
+                Some(why) => ignored.push(why),
+                None => kept.push(one),
+            }
+        }
+        let reason = summary.or_else(|| ignored.into_iter().next().filter(|_| kept.is_empty()));
         // Keep an implied event only if a workflow is known to listen for it, except for `pull_request_target`.
         // Otherwise almost every push to a new repository would add a `create` delivery.
         let is_subscribed = |one: &Delivery| {
             let (kind, action) = (one.event.kind, &one.action);
             let has_known_listener = || state.has_listener(repo, kind, action) == Some(true);
-            has_listener(one) && (kind == EventKind::PullRequestTarget || has_known_listener())
+            ignore_reason(&state, repo, one).is_none()
+                && (kind == EventKind::PullRequestTarget || has_known_listener())
         };
-        let kept = reported
-            .all
-            .into_iter()
-            .filter(has_listener)
-            .chain(reported.implied.into_iter().filter(is_subscribed));
-        let command = |(delivery, index)| {
+        kept.extend(reported.implied.into_iter().filter(is_subscribed));
+        let accept = |(mut delivery, index): (Delivery, u64)| {
+            delivery.event.is_from_member = (is_from_member && delivery.event.has_foreign_head()).into();
             // Add the index to the time, so that ids created in the same millisecond keep the webhook's order.
             let id = DeliveryId::from_parts(Timestamp(now().0 + index), rand::random());
-            into_command(accept_command(id, repo, delivery, state.release), is_by_job)
+            let only_path = only_path(&delivery, is_by_job);
+            AcceptDelivery { only_path, ..accept_command(id, repo, delivery, state.release) }
         };
-        Ok(Admission { commands: kept.zip(0_u64..).map(command).collect(), reason })
+        Ok(Admission { deliveries: kept.into_iter().zip(0..).map(accept).collect(), reason })
+    }
+
+    /// Returns whether both the sender and the owner of a pull request's fork may push to the repository. If the forge
+    /// does not say so in time, the run waits for an approval like any other.
+    async fn is_from_member(&self, id: RepoId, reported: &Deliveries) -> bool {
+        let state = self.state();
+        let repo = state
+            .repos
+            .get(&id)
+            .filter(|repo| repo.approve_forks && repo.edition().has(NewDefault::ForgeStateCounts));
+        let Some(((owner, repo), link)) =
+            reported.fork_owner.as_deref().zip(repo).zip(state.repo_links.get(&id))
+        else {
+            return false;
+        };
+        let ask = async {
+            let (server, name) = (self.server(&link.connection).await?, repo.name.as_str());
+            let token = server.token_for(name).await?;
+            let (api, sender) = (server.api(&token)?, &reported.sender.login);
+            Ok::<_, Error>(
+                api.may_push(name, owner).await? && (owner == sender || api.may_push(name, sender).await?),
+            )
+        };
+        match tokio::time::timeout(MEMBER_TIMEOUT, ask).await {
+            Ok(Ok(is_member)) => is_member,
+            failed => {
+                tracing::info!(repository = %repo.name, ?failed, "cannot find out whether a fork is a member's");
+                false
+            }
+        }
     }
 }
 
-fn into_command(mut accept: AcceptDelivery, is_by_job: bool) -> Command {
-    if accept.event.kind.is_dispatch() {
-        let payload: serde_json::Value = serde_json::from_str(&accept.event.payload).unwrap_or_default();
-        payload["workflow"].as_str().unwrap_or_default().clone_into(&mut accept.only_path);
-        return AcceptForgeDispatch(Box::new(accept)).into();
+fn only_path(delivery: &Delivery, is_by_job: bool) -> String {
+    if delivery.event.kind.is_dispatch() {
+        let payload: serde_json::Value = serde_json::from_str(&delivery.event.payload).unwrap_or_default();
+        return payload["workflow"].as_str().unwrap_or_default().to_owned();
     }
-    if is_by_job {
-        ONLY_TRIGGERS.clone_into(&mut accept.only_path);
-    }
-    accept.into()
+    if is_by_job { ONLY_TRIGGERS } else { "" }.to_owned()
+}
+
+/// The state machine recognizes the late webhook of a push itself, but it does not know a pull request's action.
+fn is_late_pull_request(state: &ClusterState, repo: RepoId, delivery: &Delivery) -> bool {
+    let Event { kind, git_ref, commit, .. } = &delivery.event;
+    *kind == EventKind::PullRequest
+        && NEW_COMMIT_ACTIONS.contains(&delivery.action.as_str())
+        && state.was_found(repo, git_ref, commit)
+        && state.seen_refs.get(&(repo, git_ref.as_str().into())).is_some_and(|seen| **seen == **commit)
 }
 
 /// Returns why an event cannot start a run, or `None` if it might start one.
@@ -99,8 +154,7 @@ fn ignore_reason(state: &ClusterState, repo: RepoId, delivery: &Delivery) -> Opt
     lacks_listener.then(|| format!("no workflow of the default branch runs for {name}"))
 }
 
-#[must_use]
-pub fn accept_command(id: DeliveryId, repo: RepoId, delivery: Delivery, release: Release) -> AcceptDelivery {
+fn accept_command(id: DeliveryId, repo: RepoId, delivery: Delivery, release: Release) -> AcceptDelivery {
     // The forge's digest covers only the event and the body. Add the repository to keep repositories apart.
     let digest = Sha256::new().chain_update(repo.to_string()).chain_update(delivery.digest).finalize().into();
     let event = delivery.event.for_release(release);

@@ -12,6 +12,10 @@ pub enum Error {
     Refused(#[from] Refusal),
     #[error(transparent)]
     Propose(#[from] ProposeError),
+    #[error(transparent)]
+    Git(#[from] git::CredentialCheckError),
+    #[error("cannot compare more than {0} refs")]
+    TooManyRefs(usize),
     /// This node lacks a key or certificates.
     #[error("{0}")]
     Node(String),

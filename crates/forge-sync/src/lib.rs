@@ -3,20 +3,26 @@
 //! The crates `forge-api` and `sign-in` make the requests. This crate decides which are due, and puts the answers
 //! into the replicated state.
 
+mod checkup;
+mod comparison;
 mod connector;
 mod deliveries;
 mod error;
-mod job_apps;
+mod job_tokens;
+mod missed_changes;
 mod missed_deliveries;
 mod people;
+mod polling;
 mod repos;
 mod reruns;
 mod server;
 mod watcher;
 
+pub use checkup::{CheckOutcome, CheckResult};
 pub use connector::Connector;
-pub use deliveries::{Admission, accept_command};
+pub use deliveries::Admission;
 pub use error::Error;
+pub use job_tokens::NoToken;
 pub use people::Renewal;
 pub use reruns::{NoRerun, rerun_commands};
 pub use server::{ConnectionSecrets, Server};

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use clock::now;
-use domain::{Command, Refusal, RepoId, Timestamp, UpdateLinkedRepo};
+use domain::{ClusterState, Command, EventKind, Refusal, RepoId, Timestamp, UpdateLinkedRepo};
 use forge::Forge;
 use forge_api::github::{self, App, AppDelivery};
 
@@ -54,8 +54,10 @@ impl MissedDeliveries {
         for delivery in tries.iter().rev() {
             let repo = delivery.repository_id.and_then(|id| state.linked_repo(&server.name, id));
             let is_missed = !arrived.contains(&*delivery.guid) && !self.fetched.contains_key(&delivery.guid);
-            if let Some(repo) = repo.filter(|repo| is_missed && delivery.delivered_at >= first_second(*repo))
-            {
+            let is_wanted = |repo: &RepoId| {
+                delivery.delivered_at >= first_second(*repo) && !is_echo(&state, *repo, delivery)
+            };
+            if let Some(repo) = repo.filter(|repo| is_missed && is_wanted(repo)) {
                 // A link's time covers a whole second, so the check ends only between two.
                 if fetches >= MAX_FETCHES && Some(delivery.delivered_at) > self.read_until {
                     self.is_cut_off = true;
@@ -100,6 +102,14 @@ impl MissedDeliveries {
     }
 }
 
+/// Each check that Troupe writes causes webhooks. Returns true for such a one, unless a workflow may listen for it.
+fn is_echo(state: &ClusterState, repo: RepoId, delivery: &AppDelivery) -> bool {
+    let action = delivery.action.as_deref().unwrap_or_default();
+    let kind = EventKind::from_name(&delivery.event)
+        .filter(|kind| matches!(kind, EventKind::CheckRun | EventKind::CheckSuite));
+    action != "rerequested" && kind.is_some_and(|kind| state.has_listener(repo, kind, action) != Some(true))
+}
+
 /// Does what the node would have done with the webhook. Fails only if another try can help.
 async fn accept(server: &Server, app: &App, repo: RepoId, delivery: &AppDelivery) -> Result<(), Error> {
     let AppDelivery { guid, event, .. } = delivery;
@@ -114,7 +124,7 @@ async fn accept(server: &Server, app: &App, repo: RepoId, delivery: &AppDelivery
         Some(rerun) => {
             rerun_commands(&server.connector.state(), repo, rerun, &webhook.key).unwrap_or_default()
         }
-        None => server.connector.admit(repo, webhook.deliveries()).await?.commands,
+        None => server.connector.admit(repo, webhook.deliveries()).await?.commands(),
     };
     for command in commands {
         match server.connector.commit(command).await {

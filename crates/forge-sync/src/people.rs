@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use clock::now;
+use common::lock;
 use domain::limits::MAX_GROUPS;
 use domain::{
     BindGroups, Digest, Fence, Person, PersonId, Profile, Refusal, RenewPerson, ReplaceCredentials, Sealed,
@@ -18,7 +19,6 @@ use sha2::{Digest as _, Sha256};
 use sign_in::{Challenge, Credentials, Identity};
 use tokio::time::Instant;
 
-use crate::connector::lock;
 use crate::{Connector, Error, Server};
 
 /// How long a request waits for a renewal. After that it goes on with the roles that are stored.

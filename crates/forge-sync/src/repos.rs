@@ -6,13 +6,15 @@ use std::sync::Arc;
 use clock::now;
 use domain::{
     AcceptDelivery, CloneCredential, ContactKind, DeliveryId, EnableRepo, Event, EventKind, ForgeAccess,
-    ForgeFacts, ONLY_TRIGGERS, Refusal, Repo, RepoId, Right, StatusApi, UpdateLinkedRepo,
+    ForgeFacts, NewDefault, ONLY_TRIGGERS, Refusal, Repo, RepoId, Right, Shadow, StatusApi, UpdateLinkedRepo,
 };
 use forge_api::ForgeRepo;
+use forge_api::actions::OwnActions;
+use git::{AccessError, CloneUrl, CredentialCheckError};
 use secrets::Purpose;
 use sha2::{Digest, Sha256};
 
-use crate::{Error, Server};
+use crate::{Connector, Error, Server};
 
 impl Server {
     /// Returns a repository as the connection's own token sees it.
@@ -26,7 +28,11 @@ impl Server {
 
     /// Builds the command that enables a repository. Call [`Self::set_up`] once it is applied. Also returns warnings
     /// about its workflows.
-    pub async fn enable_command(&self, repo: &ForgeRepo) -> Result<(EnableRepo, Vec<String>), Error> {
+    pub async fn enable_command(
+        &self,
+        repo: &ForgeRepo,
+        shadow: Option<Shadow>,
+    ) -> Result<(EnableRepo, Vec<String>), Error> {
         if !self.is_app() && repo.right != Some(Right::Admin) {
             let why = format!(
                 "the token of the connection {} may not add webhooks to {}; make its account an administrator there",
@@ -48,8 +54,12 @@ impl Server {
         let token = self.token_for_owner(&repo.full_name, Some(repo.owner_id)).await?;
         // Later, a workflow is switched off in the forge because it has moved here.
         let is_new = known.is_none() && state.release >= domain::Release::FOURTH;
+        let api = self.api(&token)?;
+        // Gitea answers 500 for the workflows of an empty repository.
+        let has_workflows =
+            is_new && (self.is_app() || api.branch_head(repo, &repo.default_branch).await?.is_some());
         let found =
-            if is_new { self.api(&token)?.disabled_workflows(&repo.full_name).await } else { Ok(Vec::new()) };
+            if has_workflows { api.disabled_workflows(&repo.full_name).await } else { Ok(Vec::new()) };
         let (disabled, warnings) = match found {
             Ok(paths) => {
                 let warning = |path| {
@@ -70,6 +80,7 @@ impl Server {
         };
         let command = EnableRepo {
             disabled_workflows: Vec::from_iter(disabled.into_iter().map(Arc::from)).into(),
+            shadow: shadow.into(),
             id: RepoId::from_parts(now(), rand::random()),
             connection: Arc::clone(&self.name),
             access: self.seal_access(scope, &token)?,
@@ -87,7 +98,60 @@ impl Server {
             self.connector.report_own_failure(id, ContactKind::Webhook, why).await;
             return Err(error);
         }
-        self.read_workflows(id, repo).await
+        self.read_workflows(id, repo).await?;
+        // Whatever is pushed after the answer must count as a change.
+        let state = self.connector.state();
+        if state.release >= domain::Release::FOURTH && !state.has_seen_all_refs(id) {
+            let first_list = async {
+                let token = self.token_for(&repo.full_name).await?;
+                self.connector.compare(id, &self.list_refs(self.api(&token)?, id, repo).await?.0).await
+            };
+            if let Err(error) = first_list.await {
+                tracing::debug!(%error, "cannot list the refs of a new repository; the leader will");
+            }
+        }
+        Ok(())
+    }
+
+    /// Keeps the forge's own Actions from leaving each commit pending, once a repository reports from here. Returns what
+    /// its maintainer should know.
+    pub async fn take_over(&self, id: RepoId, repo: &ForgeRepo) -> Option<String> {
+        let state = self.connector.state();
+        if self.is_app()
+            || state.shadow_repos.contains(&id)
+            || !state.repo_has(id, NewDefault::ForgeStateCounts)
+        {
+            return None;
+        }
+        let api = self.api(&self.secrets.token).ok()?;
+        let notice = async {
+            Ok::<_, forge_api::Error>(match api.own_actions(repo).await? {
+                OwnActions::Off => None,
+                OwnActions::WithoutRunner => {
+                    api.switch_off_own_actions(repo).await?;
+                    Some(
+                        "switched off the forge's own Actions, whose statuses would stay pending without a runner",
+                    )
+                }
+                OwnActions::Running => Some(
+                    "the forge's own Actions run its workflows too; switch them off in the repository's settings there",
+                ),
+            })
+        };
+        notice.await.map_or_else(|error| Some(error.to_string()), |notice| notice.map(str::to_owned))
+    }
+
+    /// Returns the URL from which a repository is fetched with the connection's token.
+    pub async fn clone_url(&self, repo: &ForgeRepo) -> Result<CloneUrl, Error> {
+        let token = self.token_for(&repo.full_name).await?;
+        let url = CloneUrl::parse(&repo.clone_url).and_then(|url| url.with_token(&token));
+        Ok(url.map_err(|error| CredentialCheckError::Access(AccessError::Url(error)))?)
+    }
+
+    pub(crate) fn webhook_secret(&self, id: RepoId) -> Result<String, Error> {
+        let state = self.connector.state();
+        let record = state.repos.get(&id).ok_or_else(|| Error::not_found("repository", id))?;
+        self.connector.open(record.sealing_name(), Purpose::Webhooks, &record.webhook_secret)
     }
 
     /// Removes the webhook of `id` from a repository. The name may belong to another one by now.
@@ -105,14 +169,7 @@ impl Server {
         if self.is_app() {
             return Ok(());
         }
-        let record = self
-            .connector
-            .state()
-            .repos
-            .get(&id)
-            .cloned()
-            .ok_or_else(|| Error::not_found("repository", id))?;
-        let secret = self.connector.open(record.sealing_name(), Purpose::Webhooks, &record.webhook_secret)?;
+        let secret = self.webhook_secret(id)?;
         // The URL has the id, so it survives a rename.
         let hooks = self.hooks_url();
         self.api(&self.secrets.token)?.put_webhook(repo, &format!("{hooks}{id}"), &secret, &hooks).await?;
@@ -153,26 +210,17 @@ impl Server {
         Ok(())
     }
 
-    fn hooks_url(&self) -> String {
+    pub(crate) fn hooks_url(&self) -> String {
         format!("{}/v1/hooks/", self.connector.base_url())
     }
 
-    /// Proposes a delivery that reads the triggers of the default branch, unless the repository is empty.
+    /// Has the triggers of the default branch read, unless the repository is empty.
     pub(crate) async fn read_workflows(&self, id: RepoId, repo: &ForgeRepo) -> Result<(), Error> {
         let token = self.token_for(&repo.full_name).await?;
         let Some(commit) = self.api(&token)?.branch_head(repo, &repo.default_branch).await? else {
             return Ok(());
         };
-        let git_ref = format!("refs/heads/{}", repo.default_branch);
-        let command = AcceptDelivery {
-            id: DeliveryId::from_parts(now(), rand::random()),
-            repo: id,
-            key: String::new(),
-            digest: Sha256::digest(format!("{ONLY_TRIGGERS} {git_ref} {commit}")).into(),
-            event: Event { git_ref, commit, ..Event::new(EventKind::Push) },
-            only_path: ONLY_TRIGGERS.to_owned(),
-        };
-        self.connector.commit(command).await.map(drop)
+        self.connector.read_triggers(id, format!("refs/heads/{}", repo.default_branch), commit).await
     }
 
     /// Gives a repository the connection's current token, unless it has it already.
@@ -223,5 +271,25 @@ impl Server {
             is_archived: (repo.is_archived && self.connector.state().release >= domain::Release::FOURTH)
                 .into(),
         })
+    }
+}
+
+impl Connector {
+    /// Proposes a delivery that reads the triggers of the default branch, and starts no run.
+    pub(crate) async fn read_triggers(
+        &self,
+        id: RepoId,
+        git_ref: String,
+        commit: String,
+    ) -> Result<(), Error> {
+        let command = AcceptDelivery {
+            id: DeliveryId::from_parts(now(), rand::random()),
+            repo: id,
+            key: String::new(),
+            digest: Sha256::digest(format!("{ONLY_TRIGGERS} {git_ref} {commit}")).into(),
+            event: Event { git_ref, commit, ..Event::new(EventKind::Push) },
+            only_path: ONLY_TRIGGERS.to_owned(),
+        };
+        self.commit(command).await.map(drop)
     }
 }

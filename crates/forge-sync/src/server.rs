@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
 use clock::now;
+use common::lock;
 use domain::{ConnectionSettings, Refusal, Sealed, Timestamp};
 use forge::Forge;
 use forge_api::github::App;
@@ -11,7 +12,6 @@ use forge_api::{ForgeApi, ForgeClient};
 use serde::{Deserialize, Serialize};
 use sign_in::{Provider, ProviderKind};
 
-use crate::connector::lock;
 use crate::{Connector, Error};
 
 /// GitHub's installation tokens last an hour. They are replaced after half of that.

@@ -1,5 +1,5 @@
 //! The leader's regular work for one connection: tries its credentials, enables organisations, follows renames,
-//! finds missed pushes and renews people who are away.
+//! finds missed changes and renews people who are away.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::convert::Infallible;
@@ -8,15 +8,16 @@ use std::time::Duration;
 
 use clock::now;
 use domain::{
-    ClusterState, ContactKind, DeliveryId, EventKind, Fence, Reply, RepoId, ReportConnection, SetPublic,
-    Timestamp, UpdateLinkedRepo,
+    ClusterState, ContactKind, Fence, Reply, RepoId, ReportConnection, SetPublic, Timestamp, UpdateLinkedRepo,
 };
 use forge::Forge;
-use forge_api::{ForgeRepo, MissedPush};
+use forge_api::Error::{RateLimited, Unavailable};
+use forge_api::ForgeRepo;
 use tokio::time::Instant;
 
+use crate::missed_changes::{Findings, MissedChanges};
 use crate::missed_deliveries::MissedDeliveries;
-use crate::{Connector, Error, Server, accept_command};
+use crate::{Connector, Error, Server};
 
 /// People who send no requests are renewed this rarely. That keeps their roles from expiring, so they can still
 /// work if they return while the forge is down.
@@ -24,6 +25,12 @@ const IDLE_RENEWAL: Duration = Duration::from_secs(6 * 3600);
 const MAX_IDLE_RENEWALS_PER_ROUND: usize = 100;
 /// The forge gets at most one regular check of a repository in this time, to stay within its rate limit.
 const TIME_PER_REPO: Duration = Duration::from_secs(3);
+/// The same while webhooks do not arrive. It holds for forges other than GitHub.
+const QUICK_TIME_PER_REPO: Duration = Duration::from_secs(1);
+/// A page of a list counts as much as a check.
+const REFS_PER_PAGE: usize = 100;
+/// Creating a webhook again does not help behind a firewall.
+const WEBHOOK_REPAIR_PAUSE: Duration = Duration::from_secs(3600);
 const MAX_REPOS_PER_TICK: usize = 5;
 /// A new leader checks this many repositories of an App at once, and spreads the rest because of the rate limit.
 const MAX_REPOS_CHECKED_AT_START: usize = 100;
@@ -48,6 +55,11 @@ impl Pace {
     /// The time between two fetches of an App's webhooks, while none arrive.
     fn poll(self) -> Duration {
         self.0 / 60
+    }
+
+    /// The least time between two checks of a repository whose webhooks do not arrive.
+    fn quick(self) -> Duration {
+        self.0 / 30
     }
 
     /// How long a push's webhook may take. Also how soon a repository with a failing fetch is checked again.
@@ -93,6 +105,9 @@ struct Watcher {
     checked: HashMap<RepoId, (Timestamp, Instant)>,
     /// Repositories whose webhook is missing or did not bring a push.
     lacks_webhook: HashSet<RepoId>,
+    /// When each repository's webhook was last created again.
+    repaired: HashMap<RepoId, Instant>,
+    missed_changes: HashMap<RepoId, MissedChanges>,
     organizations: HashMap<String, OrganizationFailures>,
     missed_deliveries: MissedDeliveries,
     next_fetch: Instant,
@@ -115,6 +130,8 @@ impl Connector {
             next_round,
             checked,
             lacks_webhook,
+            repaired: HashMap::new(),
+            missed_changes: HashMap::new(),
             organizations: HashMap::new(),
             missed_deliveries: MissedDeliveries::default(),
             next_fetch: next_round,
@@ -132,9 +149,7 @@ impl Connector {
 impl Watcher {
     fn spread_first_checks(&mut self) {
         let state = self.connector.state();
-        let forge =
-            state.connections.get(&self.name).and_then(|one| Forge::from_connection(one.settings.kind));
-        if !forge.is_some_and(Forge::connects_as_app) {
+        if !self.is_app(&state) {
             return;
         }
         let mut repos = Vec::from_iter(state.repos_of_connection(&self.name).map(|(_, id)| id));
@@ -175,17 +190,43 @@ impl Watcher {
         let interval = self.pace.0.max(TIME_PER_REPO * count.saturating_sub(1));
         let due = state.repos_of_connection(&self.name).filter(|(_, id)| self.is_due(&state, *id));
         for (forge_id, id) in Vec::from_iter(due.take(MAX_REPOS_PER_TICK)) {
-            let delay = match self.check_repo(forge_id, id).await {
-                Ok(true) => interval,
-                Ok(false) => self.pace.grace(),
+            let is_cut_off = self.is_cut_off(&state, id);
+            let patience = if is_cut_off { self.pace.tick() } else { self.pace.grace() };
+            let delay = match self.check_repo(forge_id, id, patience).await {
+                Ok(Findings { has_recent_change: true, .. }) => patience,
+                Ok(Findings { listed_refs, .. }) => {
+                    let quick = self.pace.quick().max(QUICK_TIME_PER_REPO * count);
+                    let pause = if self.is_cut_off(&self.connector.state(), id) {
+                        quick.min(interval)
+                    } else {
+                        interval
+                    };
+                    pause + TIME_PER_REPO * (listed_refs / REFS_PER_PAGE) as u32
+                }
                 Err(error) => {
                     let why = format!("cannot check the repository in the forge: {error}");
                     self.connector.report_own_failure(id, ContactKind::Fetch, why).await;
-                    interval
+                    if is_cut_off { self.pace.round() } else { interval }
                 }
             };
             self.checked.insert(id, (now(), Instant::now() + delay));
         }
+    }
+
+    /// Returns whether a repository's changes must be asked for, because its webhooks do not arrive. For one that has
+    /// never had any, the others of the connection tell. An App's webhooks are fetched instead.
+    fn is_cut_off(&self, state: &ClusterState, id: RepoId) -> bool {
+        let has_arrived =
+            |id| state.contacts.get(&(id, ContactKind::Webhook)).map(|last| last.error.is_none());
+        let has_any_arrived =
+            || state.repos_of_connection(&self.name).any(|(_, id)| has_arrived(id) == Some(true));
+        !self.is_app(state) && !has_arrived(id).unwrap_or_else(has_any_arrived)
+    }
+
+    fn is_app(&self, state: &ClusterState) -> bool {
+        let forge =
+            state.connections.get(&self.name).and_then(|one| Forge::from_connection(one.settings.kind));
+        forge.is_some_and(Forge::connects_as_app)
     }
 
     /// A failed fetch makes a repository due early, because it may have been renamed.
@@ -227,6 +268,8 @@ impl Watcher {
         }
         let is_down = !problems.is_empty();
         self.checked.retain(|id, _| state.repos.contains(id));
+        self.missed_changes.retain(|id, _| state.repos.contains(id));
+        self.repaired.retain(|_, at| at.elapsed() < WEBHOOK_REPAIR_PAUSE);
         let mut failed_owners = HashSet::new();
         for (_, id) in state.repos_of_connection(&self.name) {
             let Some(record) = state.repos.get(&id) else { continue };
@@ -292,7 +335,8 @@ impl Watcher {
     }
 
     async fn enable(&mut self, server: &Server, repo: &ForgeRepo) -> Result<(), Error> {
-        let Reply::Repo { id, .. } = self.connector.commit(server.enable_command(repo).await?.0).await?
+        let Reply::Repo { id, existed } =
+            self.connector.commit(server.enable_command(repo, None).await?.0).await?
         else {
             return Ok(());
         };
@@ -300,14 +344,16 @@ impl Watcher {
         self.lacks_webhook.insert(id);
         server.set_up(id, repo).await?;
         self.lacks_webhook.remove(&id);
+        if !existed && let Some(notice) = server.take_over(id, repo).await {
+            tracing::info!(repository = repo.full_name, "{notice}");
+        }
         Ok(())
     }
 
-    /// Returns false if the forge has a push that is too recent to count as missed.
-    async fn check_repo(&mut self, forge_id: u64, id: RepoId) -> Result<bool, Error> {
+    async fn check_repo(&mut self, forge_id: u64, id: RepoId, patience: Duration) -> Result<Findings, Error> {
         let (server, state) = (self.connector.server(&self.name).await?, self.connector.state());
         let Some((record, link)) = state.repos.get(&id).zip(state.repo_links.get(&id)) else {
-            return Ok(true);
+            return Ok(Findings::default());
         };
         let repo = self.look_up(&server, id, record.name.as_str(), forge_id).await?;
         let facts = server.facts(&repo)?;
@@ -327,14 +373,12 @@ impl Watcher {
             self.connector.commit(update).await?;
         }
         let state = self.connector.state();
-        let Some((record, link)) =
-            state.repos.get(&id).zip(state.repo_links.get(&id)).filter(|(record, _)| record.name == name)
-        else {
+        if !state.repo_links.contains(&id) || state.repos.get(&id).is_none_or(|record| record.name != name) {
             // The update has recorded why the repository was unlinked or keeps its old name.
-            return Ok(true);
-        };
+            return Ok(Findings::default());
+        }
         if state.inactivity(id).is_some() {
-            return Ok(true);
+            return Ok(Findings::default());
         }
         let fetch = state.contacts.get(&(id, ContactKind::Fetch));
         // An error from before a rename is about the old name.
@@ -348,14 +392,26 @@ impl Watcher {
         {
             server.read_workflows(id, &repo).await?;
         }
-        let token = server.token_for(record.name.as_str()).await?;
-        let pushes = server.api(&token)?.recent_pushes(forge_id, link.pushes_checked_until.0 / 1000).await?;
-        let is_complete = self.accept_missed_pushes(id, pushes).await?;
+        let findings = self.missed_changes.entry(id).or_default().find(&server, id, &repo, patience).await?;
+        if let Some(git_ref) = &findings.built {
+            tracing::info!(repository = %name, git_ref, "found a change that no webhook has brought");
+            // Where none has ever arrived, asking is the normal way.
+            if state.contacts.contains(&(id, ContactKind::Webhook)) {
+                let why = format!(
+                    "no webhook arrived for a push to {git_ref}; it was found in the forge and built anyway"
+                );
+                self.connector.report_contact(id, ContactKind::Webhook, Some(why)).await;
+            }
+            if !self.repaired.contains_key(&id) {
+                self.lacks_webhook.insert(id);
+            }
+        }
         if self.lacks_webhook.contains(&id) || server.has_failed_to_create_webhook(id) {
             server.put_webhook(id, &repo).await?;
             self.lacks_webhook.remove(&id);
+            self.repaired.insert(id, Instant::now());
         }
-        Ok(is_complete)
+        Ok(findings)
     }
 
     /// Reads a repository from the forge. Stops publishing the runs of one that the forge no longer shows, because
@@ -367,7 +423,16 @@ impl Watcher {
         name: &str,
         forge_id: u64,
     ) -> Result<ForgeRepo, Error> {
-        let read = async { Ok(server.api(&server.token_for(name).await?)?.repo_by_id(forge_id).await?) };
+        let read = async {
+            let token = server.token_for(name).await?;
+            let api = server.api(&token)?;
+            // GitHub documents the path with the id only as where an old name redirects to.
+            match if server.is_app() { Some(api.repo_by_name(name).await) } else { None } {
+                Some(Ok(repo)) if repo.id == forge_id => Ok(repo),
+                Some(Err(error @ (Unavailable(_) | RateLimited(_)))) => Err(error.into()),
+                _ => Ok(api.repo_by_id(forge_id).await?),
+            }
+        };
         let result = read.await;
         match &result {
             Err(Error::Server(forge_api::Error::Rejected(_))) => server.forget_installation_tokens(),
@@ -393,45 +458,6 @@ impl Watcher {
             self.connector.commit(update).await?;
         }
         Ok(())
-    }
-
-    /// Returns false if some pushes are too recent to count as missed.
-    async fn accept_missed_pushes(&mut self, id: RepoId, mut pushes: Vec<MissedPush>) -> Result<bool, Error> {
-        let (all, limit) = (pushes.len(), (now().0 / 1000).saturating_sub(self.pace.grace().as_secs()));
-        pushes.retain(|push| push.at_seconds < limit);
-        let is_complete = pushes.len() == all;
-        let Some(until) = pushes.last().map(|push| Timestamp(push.at_seconds * 1000)) else {
-            return Ok(is_complete);
-        };
-        let state = self.connector.state();
-        let arrived = pushed_commits(&state, id);
-        for MissedPush { delivery, .. } in pushes {
-            if arrived.contains(&(&delivery.event.git_ref, &delivery.event.commit)) {
-                continue;
-            }
-            let why = format!(
-                "no webhook arrived for a push to {}; it was found in the forge's feed and built anyway",
-                delivery.event.git_ref
-            );
-            self.connector
-                .commit(accept_command(
-                    DeliveryId::from_parts(now(), rand::random()),
-                    id,
-                    delivery,
-                    state.release,
-                ))
-                .await?;
-            self.connector.report_contact(id, ContactKind::Webhook, Some(why)).await;
-            self.lacks_webhook.insert(id);
-        }
-        let update = UpdateLinkedRepo {
-            repo: id,
-            facts: None,
-            is_missing: false,
-            access: None,
-            pushes_checked_until: Some(until),
-        };
-        self.connector.commit(update).await.map(|_| is_complete)
     }
 
     async fn renew_idle_people(&self) {
@@ -464,12 +490,4 @@ fn summarize(problems: &[String]) -> Option<String> {
         // The count comes first, because a long text is cut off.
         count => Some(format!("{count} problems, among them: {shown}")),
     }
-}
-
-/// Returns the ref and commit of each push that the cluster knows of. Cost: O(deliveries).
-fn pushed_commits(state: &ClusterState, repo: RepoId) -> HashSet<(&String, &String)> {
-    let all = state.deliveries.iter().map(|(_, delivery)| delivery);
-    let pushes =
-        all.filter(|one| one.repo == repo && one.event.kind == EventKind::Push && one.only_path.is_empty());
-    pushes.map(|push| (&push.event.git_ref, &push.event.commit)).collect()
 }

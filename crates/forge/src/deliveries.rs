@@ -6,8 +6,8 @@ use domain::EventKind;
 use sha2::{Digest, Sha256};
 
 use crate::{
-    Activity, BuildTarget, Commit, Event, ParsedEvent, PullRequest, Push, RefChange, Webhook, full_payload,
-    payload,
+    Activity, BuildTarget, Commit, Event, ParsedEvent, Person, PullRequest, Push, RefChange, Webhook,
+    full_payload, payload,
 };
 
 /// The deliveries made from one webhook. Each event in the webhook yields either a delivery or a reason why
@@ -23,6 +23,16 @@ pub struct Deliveries {
     pub implied: Vec<Delivery>,
     /// One reason for each part of the webhook that starts no run.
     pub no_runs: Vec<String>,
+    pub sender: Person,
+    /// The user or organisation that has the fork, if the webhook is about a pull request from one.
+    pub fork_owner: Option<String>,
+}
+
+impl From<Delivery> for Deliveries {
+    fn from(delivery: Delivery) -> Self {
+        let sender = Person::new(&delivery.event.sender, "");
+        Self { all: vec![delivery], implied: Vec::new(), no_runs: Vec::new(), sender, fork_owner: None }
+    }
 }
 
 /// One event in the form that the cluster stores.
@@ -85,7 +95,20 @@ impl Webhook {
             let event = self.implied_event(what);
             implied.extend(event.map(|event| self.delivery(self.events.len() + index, what, event)));
         }
-        Deliveries { all, implied, no_runs }
+        Deliveries { all, implied, no_runs, sender: self.sender.clone(), fork_owner: self.fork_owner() }
+    }
+
+    fn fork_owner(&self) -> Option<String> {
+        let request = match self.events.first()? {
+            ParsedEvent::Event(Event::PullRequest(request)) => &**request,
+            ParsedEvent::Event(Event::Activity(activity)) => match &activity.target {
+                BuildTarget::PullRequest(request) => request,
+                _ => return None,
+            },
+            _ => return None,
+        };
+        let (owner, _) = request.head.repository.rsplit_once('/').filter(|_| request.from_fork)?;
+        Some(owner.to_owned())
     }
 
     fn delivery(&self, number: usize, what: &ParsedEvent, event: domain::Event) -> Delivery {

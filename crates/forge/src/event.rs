@@ -210,7 +210,8 @@ impl Person {
         if self.login.is_empty() { &self.name } else { &self.login }
     }
 
-    pub(crate) fn new(login: &str, name: &str) -> Self {
+    #[must_use]
+    pub fn new(login: &str, name: &str) -> Self {
         Self { login: title_line(login), name: title_line(name) }
     }
 }

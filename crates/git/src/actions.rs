@@ -310,6 +310,27 @@ impl Mirrors {
         }
     }
 
+    pub(super) async fn ls_remote(
+        &self,
+        repository: &ActionRepository,
+        options: &[&str],
+        names: &[String],
+    ) -> Result<String, Error> {
+        let mirror = self.action_mirror(repository);
+        {
+            let lock = self.lock(&mirror);
+            let _guard = lock.lock().await;
+            self.prepare_action_mirror(&mirror).await?;
+        }
+        let remote = Remote::open(&repository.url, repository.trust, &self.root, &mirror).await?;
+        let mut args = vec!["ls-remote"];
+        args.extend(options);
+        args.extend(["--end-of-options", &remote.url]);
+        args.extend(names.iter().map(String::as_str));
+        let output = Git::new(&mirror, self.fetch_timeout).with_remote(&remote).run(&args).await?;
+        Ok(String::from_utf8_lossy(&output).into_owned())
+    }
+
     /// Asks the server for a ref's full name and commit. A short name is looked up under each of `kinds`
     /// (`heads`, `tags`) in order.
     async fn query_ref(
@@ -318,12 +339,6 @@ impl Mirrors {
         git_ref: &str,
         kinds: &[&str],
     ) -> Result<ResolvedRef, Error> {
-        let mirror = self.action_mirror(repository);
-        {
-            let lock = self.lock(&mirror);
-            let _guard = lock.lock().await;
-            self.prepare_action_mirror(&mirror).await?;
-        }
         // Without `--tags --heads`, the server lists all refs, including those of every pull request.
         let (options, names): (&[&str], _) = match git_ref.starts_with("refs/") || git_ref == HEAD {
             true => (&["--symref"], vec![git_ref.to_owned()]),
@@ -333,13 +348,7 @@ impl Mirrors {
         };
         // The server lists an annotated tag's commit as `NAME^{}`, so look for that name first.
         let names: Vec<_> = names.into_iter().flat_map(|name| [format!("{name}^{{}}"), name]).collect();
-        let remote = Remote::open(&repository.url, repository.trust, &self.root, &mirror).await?;
-        let mut args = vec!["ls-remote"];
-        args.extend(options);
-        args.extend(["--end-of-options", &remote.url]);
-        args.extend(names.iter().map(String::as_str));
-        let output = Git::new(&mirror, self.fetch_timeout).with_remote(&remote).run(&args).await?;
-        let output = String::from_utf8_lossy(&output);
+        let output = self.ls_remote(repository, options, &names).await?;
         // `ls-remote` matches patterns by suffix, so the output may include other refs.
         let refs: Vec<_> = output.lines().filter_map(|line| line.split_once('\t')).collect();
         // `HEAD` is listed twice: once with the branch that it points to, and once with its commit.

@@ -26,6 +26,7 @@ mod refs;
 mod relay;
 mod relay_server;
 mod remote;
+mod remote_refs;
 mod spare;
 mod staging;
 mod submodule_checkout;

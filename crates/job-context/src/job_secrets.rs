@@ -63,6 +63,10 @@ impl JobSecrets {
             return found;
         };
         for (scope, Secret { name, value, limits }) in state.secrets_for(repo, environment) {
+            // Nobody can tell what a stored token may write.
+            if name == crate::contexts::TOKEN && event.shadow().is_some() {
+                continue;
+            }
             if limits.is_some_and(|limits| !limits_allow_run(limits, event, path)) {
                 // A secret hides a more general one of the same name, even if it is withheld itself.
                 found.repository.remove(name);

@@ -4,3 +4,4 @@
 pub mod contexts;
 pub mod identity;
 pub mod job_secrets;
+pub mod run_api;

@@ -73,6 +73,12 @@ impl Access {
         format!("{header}.{claims}.{}", self.secret)
     }
 
+    /// Returns the URL at which the services stand in for a forge's API. It keeps the path, from which clients derive others.
+    #[must_use]
+    pub fn stand_in_for(&self, api_url: &str) -> String {
+        format!("http://{}{}", self.address, crate::forge::split_origin(api_url).1)
+    }
+
     pub(crate) fn build_cache_url(&self) -> String {
         format!("http://{}/build/{}", self.address, self.secret)
     }

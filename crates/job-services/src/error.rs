@@ -27,6 +27,10 @@ pub(crate) enum Error {
     Invalid(String),
     #[error("cannot find {0}")]
     NotFound(String),
+    #[error("{0}")]
+    Refused(String),
+    #[error("cannot reach the forge from this job's node: {0}")]
+    Forge(String),
     #[error("{0} already exists")]
     Exists(String),
     #[error("exceeded the limit of {} {}", .0.max, .0.description)]
@@ -66,9 +70,10 @@ impl Error {
         use IndexError::Refused;
         match self {
             Self::Unauthenticated => (StatusCode::UNAUTHORIZED, "unauthenticated"),
-            Self::ReadOnly(_) | Self::Identity(IdentityError::Refused(_)) => {
+            Self::ReadOnly(_) | Self::Refused(_) | Self::Identity(IdentityError::Refused(_)) => {
                 (StatusCode::FORBIDDEN, "permission_denied")
             }
+            Self::Forge(_) => (StatusCode::BAD_GATEWAY, "unavailable"),
             Self::NoRoute => (StatusCode::NOT_FOUND, "bad_route"),
             Self::NotFound(_) | Self::Index(Refused(Refusal::NotFound { .. })) => {
                 (StatusCode::NOT_FOUND, "not_found")

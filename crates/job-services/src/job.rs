@@ -13,7 +13,7 @@ use storage::materials::MaterialLog;
 use storage::traced::blocking;
 
 use crate::error::Error;
-use crate::{Access, IdentitySource, lock};
+use crate::{Access, ForgeRelay, IdentitySource, lock};
 
 /// Recording a cache's use only affects the eviction order, so a job waits at most this long for it.
 const MARK_TIMEOUT: Duration = Duration::from_secs(2);
@@ -25,6 +25,8 @@ pub struct Job {
     pub caches: CacheAccess,
     pub access: Access,
     pub identity: IdentitySource,
+    /// None if the job calls its forge directly.
+    pub forge: Option<ForgeRelay>,
     pub limits: Limits,
     pub materials: ServedMaterials,
     /// The directory for the server's temporary files. It must exist, be on the same disk as the blobs, and

@@ -1,5 +1,5 @@
 //! The services that programs in a job use over HTTP: the cache and artifact services of GitHub's toolkit,
-//! a build cache (docs/reference/caches.md), and identity tokens. Each attempt has its own server on a Unix socket.
+//! a build cache (docs/reference/caches.md), identity tokens, and a stand-in for the forge's API. Each attempt has its own server on a Unix socket.
 
 mod access;
 mod artifacts;
@@ -8,6 +8,7 @@ mod build;
 mod caches;
 mod error;
 mod files;
+mod forge;
 mod identity;
 mod job;
 mod request;
@@ -15,13 +16,10 @@ mod response;
 mod server;
 mod uploads;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use common::lock;
 
 pub use access::Access;
+pub use forge::{ForgeRelay, RunSource};
 pub use identity::{IdentityError, IdentitySource};
 pub use job::{Job, Limits, ServedMaterials};
 pub use server::{Server, listen};
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}

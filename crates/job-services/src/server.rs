@@ -101,6 +101,13 @@ async fn serve(stream: UnixStream, services: Arc<Services>) {
     let answer = service_fn(|request| {
         let (services, mut request) = (Arc::clone(&services), Request(request));
         async move {
+            if let Some(relay) = services.job.forge.as_ref().filter(|_| !is_own_path(request.0.uri().path()))
+            {
+                return Ok(relay
+                    .serve(&services.job, request)
+                    .await
+                    .unwrap_or_else(|error| error.response()));
+            }
             let response = services.route(&mut request).await.unwrap_or_else(|error| error.response());
             request.discard().await;
             Ok::<_, Infallible>(response)
@@ -162,6 +169,13 @@ impl Services {
             _ => Err(Error::NoRoute),
         }
     }
+}
+
+fn is_own_path(path: &str) -> bool {
+    matches!(
+        path.split('/').find(|part| !part.is_empty()),
+        Some("build" | "identity" | "_apis" | "signed" | "twirp")
+    )
 }
 
 fn extract_secret(request: &Request, path: &[&str]) -> Option<String> {

@@ -17,8 +17,10 @@ mod replicate;
 mod survey;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
+
+use common::lock;
 
 use crate::buckets::Bucket;
 use domain::{Blob, ClusterState, CopyLocation, NodeId, Release, settings};
@@ -191,8 +193,4 @@ impl ClusterStorage {
             .member_name(node)
             .map_or_else(|| format!("node {node}"), ToString::to_string)
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -40,7 +40,8 @@ pub(crate) async fn build(
     arguments.insert("IMAGE_VERSION".to_owned(), day.format("%Y%m%d.%-H%M").to_string());
     // Docker passes these to a build's steps, and keeps them out of the image.
     arguments.extend(egress::network().proxy_variables(true, &[]));
-    let context = recipe::definition().map_err(Error::storage("pack the definition"))?;
+    let context = recipe::definition(egress::network().private_cas(true).unwrap_or_default())
+        .map_err(Error::storage("pack the definition"))?;
     run(builder, Build { tag: tag.to_string(), base, context, arguments }, on_step).await
 }
 

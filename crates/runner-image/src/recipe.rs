@@ -12,6 +12,8 @@ use crate::settings::Variant;
 
 /// The files of config/runner-image, by name.
 const DEFINITION: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/definition.rs"));
+/// Empty in the definition, so that all nodes of a cluster agree on a recipe.
+const PRIVATE_CAS: &str = "private-cas.pem";
 
 #[derive(Debug, Clone)]
 pub(crate) struct Recipe {
@@ -36,8 +38,11 @@ impl Recipe {
 }
 
 /// Returns the definition as a context for `docker build`.
-pub(crate) fn definition() -> io::Result<Vec<u8>> {
-    pack(DEFINITION)
+pub(crate) fn definition(private_cas: &str) -> io::Result<Vec<u8>> {
+    let fill = |&(name, bytes): &(&'static str, &'static [u8])| {
+        (name, if name == PRIVATE_CAS { private_cas.as_bytes() } else { bytes })
+    };
+    pack(&Vec::from_iter(DEFINITION.iter().map(fill)))
 }
 
 pub(crate) fn pack(files: &[(&str, &[u8])]) -> io::Result<Vec<u8>> {

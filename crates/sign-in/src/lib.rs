@@ -8,6 +8,7 @@ mod challenge;
 mod claims;
 mod credentials;
 mod discovery;
+mod entra;
 mod forge_flow;
 mod http;
 mod id_token;

@@ -12,7 +12,7 @@ use crate::claims::{Claims, clean_name};
 use crate::discovery::Discovery;
 use crate::id_token::{KeySet, refuse};
 use crate::token_endpoint::{TokenEndpoint, Tokens};
-use crate::{Challenge, Credentials, GOOGLE, IdTokenSummary, Identity, Provider, check_subject, http};
+use crate::{Challenge, Credentials, GOOGLE, IdTokenSummary, Identity, Provider, check_subject, entra, http};
 
 const MICROSOFT_DOMAINS: [&str; 4] =
     ["login.microsoftonline.com", "login.microsoftonline.us", "sts.windows.net", "ciamlogin.com"];
@@ -91,15 +91,12 @@ impl OidcFlow<'_> {
             .ok_or_else(|| Error::Invalid("the provider names nobody".into()))?;
         let (in_token, in_userinfo) =
             (claims.groups(self.groups_claim)?, userinfo.groups(self.groups_claim)?);
+        let in_token = match in_token {
+            None if in_userinfo.is_none() => self.left_out_groups(&claims, &credentials).await?,
+            listed => listed,
+        };
         let is_only_in_token = !has_userinfo || (in_token.is_some() && in_userinfo.is_none());
         let groups = in_token.or(in_userinfo).unwrap_or_default();
-        if groups.is_empty() && claims.leaves_out(self.groups_claim) {
-            return Err(Error::Invalid(format!(
-                "the provider has left out the claim {}, because you are in too many groups; an administrator can make it \
-                 send only the groups that are assigned to the application, or use the claim roles",
-                self.groups_claim
-            )));
-        }
         let names = Vec::from_iter(BTreeSet::from_iter(claims.names().chain(userinfo.names())));
         let summary = IdTokenSummary {
             subject: subject.clone(),
@@ -126,7 +123,7 @@ impl OidcFlow<'_> {
         let Tokens { mut credentials, id_token } = self.token_endpoint()?.refresh(refresh_token).await?;
         credentials.id_token = last.cloned();
         if let (Some(keys), Some(id_token), Some(last)) = (keys, id_token, last) {
-            match self.summarize_refreshed(&keys, &id_token, last) {
+            match self.summarize_refreshed(&keys, &id_token, last, &credentials).await {
                 Ok(summary) => credentials.id_token = Some(summary),
                 Err(error) => {
                     tracing::warn!(issuer = self.provider.url, %error, "cannot renew a person's groups")
@@ -136,17 +133,19 @@ impl OidcFlow<'_> {
         Ok(credentials)
     }
 
-    fn summarize_refreshed(
+    async fn summarize_refreshed(
         &self,
         keys: &KeySet,
         id_token: &str,
         last: &IdTokenSummary,
+        credentials: &Credentials,
     ) -> Result<IdTokenSummary, Error> {
         let claims = self.verify(keys, id_token)?;
+        let groups = claims.groups(self.groups_claim)?.or(self.left_out_groups(&claims, credentials).await?);
         Ok(IdTokenSummary {
             subject: claims.subject()?.to_owned(),
             name: claims.username().unwrap_or_else(|| last.name.clone()),
-            groups: Some(claims.groups(self.groups_claim)?.unwrap_or_default()),
+            groups: Some(groups.unwrap_or_default()),
             received_at_seconds: now_seconds(),
         })
     }
@@ -169,6 +168,19 @@ impl OidcFlow<'_> {
         };
         let name = userinfo.and_then(|userinfo| userinfo.username()).unwrap_or_else(|| last.name.clone());
         Ok(Some(Identity { subject: subject.to_owned(), name, groups, ..Identity::default() }))
+    }
+
+    /// Returns the groups that Entra has left out of a token, because there are more than 200.
+    async fn left_out_groups(
+        &self,
+        claims: &Claims,
+        credentials: &Credentials,
+    ) -> Result<Option<Vec<String>>, Error> {
+        if !claims.leaves_out(self.groups_claim) {
+            return Ok(None);
+        }
+        let userinfo = self.discovery.userinfo_endpoint.as_deref();
+        entra::groups(self.provider.client, userinfo, &credentials.access_token).await.map(Some)
     }
 
     /// Returns None if the provider has no such endpoint.

@@ -92,6 +92,17 @@ async fn groups_only_in_id_tokens_are_renewed_by_a_refresh() -> Result {
 }
 
 #[tokio::test]
+async fn groups_that_entra_leaves_out_come_from_graph() -> Result {
+    let (server, client) =
+        start(Settings { groups_in_id_token: false, groups_in_userinfo: false, ..Settings::default() })?;
+    server.set_groups(ADA, &["admins", "builders"])?;
+    server.set_fault(Some(Fault::Claim("_claim_names", json!({ "groups": "src1" }))));
+    let (identity, _) = sign_in(&provider(&client, &server.url)).await??;
+    assert_eq!(identity.groups, ada(&["admins", "builders"]).groups);
+    Ok(())
+}
+
+#[tokio::test]
 async fn forged_answers_are_refused_with_their_cause() -> Result {
     let (server, client) = start(Settings::default())?;
     let provider = provider(&client, &server.url);

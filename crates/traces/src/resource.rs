@@ -77,6 +77,7 @@ fn purpose_name(purpose: RunPurpose) -> &'static str {
     match purpose {
         RunPurpose::Build => "build",
         RunPurpose::Trial => "trial",
+        RunPurpose::Shadow => "shadow",
         RunPurpose::Snapshot(_) => "snapshot",
         RunPurpose::Rebuild(_) => "rebuild",
     }

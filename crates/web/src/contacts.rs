@@ -13,6 +13,7 @@ pub(super) fn facts(visit: &Visit, repo: &RepoView) -> Markup {
     html! {
         dl.facts {
             (fact("Connection", repo.connection.as_deref().unwrap_or("None")))
+            @if repo.poll_seconds > 0 { (fact("Polled every", common::duration::format(u64::from(repo.poll_seconds) * 1000))) }
             @for (name, contact) in repo.contacts.all() { (fact(&format!("Last {name}"), describe(visit, contact))) }
             @if let Some(request) = &repo.contacts.unsigned_request {
                 (fact("Last unsigned request", html! { (visit.time(request.at)) div.muted { (request.error.as_deref().unwrap_or_default()) } }))
@@ -31,6 +32,14 @@ fn describe(visit: &Visit, contact: Option<&ContactView>) -> Markup {
 pub(super) fn notices(visit: &Visit, repo: &RepoView, is_maintainer: bool) -> Markup {
     html! {
         @if let Some(why) = &repo.inactive { p.notice.held { "This repository starts no runs, because it is " (why) "." } }
+        @if repo.shadow {
+            p.notice.running {
+                span.grow { "This repository runs in shadow. It sends no statuses and skips deployments." }
+                @if let Some(connection) = repo.connection.as_ref().filter(|_| is_maintainer) {
+                    a href=(crate::migrate::link(connection, &repo.name)) { "Compare and move" }
+                }
+            }
+        }
         @for (name, at, error) in repo.contacts.failures() {
             p.notice.failed {
                 span.grow { strong { "The last " (name) " failed " (visit.time(at)) ": " } (error) }

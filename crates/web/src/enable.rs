@@ -41,7 +41,7 @@ pub(super) async fn page(visit: &Visit, refusal: Option<Markup>) -> Page {
     let queries = visit.queries();
     let forges = join_all(queries.own_forges().into_iter().map(|name| forge(visit, name))).await;
     let body = html! {
-        div.heading { h1 { (TITLE) } }
+        div.heading { h1 { (TITLE) } @if !forges.is_empty() { div.actions { a.button href="/migrate" { "Move from GitHub Actions" } } } }
         (refusal.unwrap_or_default())
         @if forges.is_empty() {
             div.card { (empty("Sign in with a connected forge to enable its repositories.")) }

@@ -19,6 +19,7 @@ mod health;
 pub mod html;
 mod log;
 mod login;
+mod migrate;
 mod nodes;
 mod overview;
 pub mod path_prefix;

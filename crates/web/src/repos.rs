@@ -197,7 +197,7 @@ fn registration(repo: &RepoView, prefix: &str, secrets: Option<SecretNames>) -> 
                 (false, RootlessDockerName::Trusted) => "Rootless",
                 (false, RootlessDockerName::Off) => "No",
             }))
-            (fact("Protected refs", html! { "Default branch " (tags(repo.protected_refs.iter().map(String::as_str))) }))
+            (fact("Protected refs", html! { "Default branch " (tags(repo.protected_refs.iter().chain(&repo.forge_protected_branches).map(String::as_str))) }))
             (fact("Private submodules", repo.submodules.as_deref().map_or_else(|| html! { "Any" }, list)))
             (fact("Shares its actions with", match (&repo.shares_actions_with, repo.shares_actions) {
                 (_, false) => html! { "Nobody" },

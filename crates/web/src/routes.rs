@@ -17,8 +17,8 @@ use crate::html::Viewer;
 use crate::reply::{self, no_page};
 use crate::visit::{Form, Visit, parse};
 use crate::{
-    actions, cluster, compare, dispatch, enable, feeds, find, log, login, nodes, overview, queue, repos, run,
-    runs, settings, sign_in,
+    actions, cluster, compare, dispatch, enable, feeds, find, log, login, migrate, nodes, overview, queue,
+    repos, run, runs, settings, sign_in,
 };
 use Handler::{Get, Post, Public};
 
@@ -89,6 +89,8 @@ const SESSION_ROUTES: &[(&str, Handler)] = &[
     ("repos", page!(|visit, _| repos::list(visit).await?)),
     ("enable", page!(|visit, _| enable::page(visit, None).await)),
     ("enable", Post(|visit, form, _| Box::pin(enable::submit(visit, form)))),
+    ("migrate", page!(|visit, _| migrate::page(visit).await?)),
+    ("migrate", Post(|visit, form, _| Box::pin(migrate::submit(visit, form)))),
     ("settings/**", page!(|visit, owner| settings::page(visit, owner).await?)),
     ("settings/**", Post(|visit, form, owner| Box::pin(settings::submit(visit, owner, form)))),
     ("dispatch/**", page!(|visit, name| dispatch::form(visit, &parse("repository", name)?)?)),
@@ -120,6 +122,7 @@ const ADMIN_ROUTES: &[(&str, Handler)] = &[
     ("connections/github-app", Get(|visit, _| Box::pin(github_app::finish(visit)))),
     ("connections/*/edit", page!(|visit, name| connection_form::edit_dialog(visit, name).await?)),
     ("connections/*/edit", Post(|visit, form, name| Box::pin(connection_form::edit(visit, name, form)))),
+    ("connections/*/check", Post(|visit, form, name| Box::pin(connections::check(visit, name, form)))),
     ("connections/*/remove", page!(|visit, name| connections::remove_dialog(visit, name).await?)),
     ("connections/*/remove", Post(|visit, form, name| Box::pin(connections::remove(visit, name, form)))),
     ("people", page!(|visit, _| people::page(visit).await?)),

@@ -8,9 +8,7 @@ pub mod requests;
 mod uplink;
 pub mod view;
 
+use common::lock;
+
 pub use hub::{Hub, HubParts};
 pub use uplink::{LinkStatus, LocalServices, Uplink};
-
-fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
-}

@@ -6,6 +6,7 @@ use actors::fitness::Obstacle;
 use actors::gateway::{LeaseAnswer, WorkerHeartbeat};
 use domain::{AttemptId, Command, Reply, RepoId, Timestamp};
 use job_context::job_secrets::JobSecrets;
+use job_context::run_api::{RunAnswer, RunRequest};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -62,4 +63,5 @@ requests! {
     Time { clock_error_millis: i64 } -> Option<Timestamp>;
     JobToken { attempt: AttemptId } -> attempt::TokenAnswer;
     RevokeJobToken { repo: RepoId, token: String } -> ();
+    ReadRuns { attempt: AttemptId, request: RunRequest } -> RunAnswer;
 }

@@ -149,10 +149,10 @@ fn secrets_of_a_called_workflow_count_for_its_caller() {
 #[test]
 fn what_works_only_on_github_is_a_warning_of_the_run() {
     for (step, cause) in [
-        ("uses: nrwl/nx-set-shas@v4", "nrwl/nx-set-shas"),
+        ("uses: styfle/cancel-workflow-action@v1", "styfle/cancel-workflow-action"),
         (
-            "{uses: actions/github-script@v7, with: {script: 'github.rest.actions.listWorkflowRunArtifacts({})'}}",
-            "listWorkflowRunArtifacts",
+            "{uses: actions/github-script@v7, with: {script: 'github.rest.actions.cancelWorkflowRun({})'}}",
+            "cancelWorkflowRun",
         ),
         (
             "{run: x, env: {A: '${{ github.server_url }}/o/r/actions/runs/${{ github.run_id }}'}}",

@@ -1,4 +1,4 @@
-//! `troupe connection`: adds, lists and removes the connections to forges and identity providers.
+//! `troupe connection`: adds, lists, checks and removes the connections to forges and identity providers.
 
 use std::path::PathBuf;
 
@@ -9,8 +9,8 @@ use super::failure::EXIT_REFUSED;
 use super::pagination::ListFormat;
 use super::{Client, Failure, confirm_removal, input, output, table, times};
 use api::Problem;
-use api::dto::{self, ConnectionKindName, ConnectionView, PutConnectionReply};
-use api::operations::connections::{ListConnections, PutConnection, RemoveConnection};
+use api::dto::{self, ConnectionCheckView, ConnectionKindName, ConnectionView, PutConnectionReply};
+use api::operations::connections::{CheckConnection, ListConnections, PutConnection, RemoveConnection};
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -19,6 +19,15 @@ pub enum Command {
     Add(Box<AddArgs>),
     /// List connections, with their problems.
     List,
+    /// Try each permission of a connection, and each direction in which it talks to its forge; the exit code is 1 if
+    /// one fails.
+    Check {
+        /// Name of the connection.
+        name: String,
+        /// Repository to try [default: one of each organisation].
+        #[arg(long, value_name = "NAME")]
+        repo: Option<domain::RepoName>,
+    },
     /// Remove a connection with its people, their tokens and their roles; its repositories stay. Asks first on a
     /// terminal.
     Remove {
@@ -108,6 +117,15 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
             let columns = ["name", "kind", "url", "groups", "enable all", "repos", "problem"];
             let list = client.call(&ListConnections {}).await?;
             ListFormat { noun: "connections", columns: &columns, row: &row }.print(&list, json)?;
+        }
+        Command::Check { name, repo } => {
+            let results = client
+                .call(&CheckConnection { connection: name, repo: repo.map(|repo| repo.to_string()) })
+                .await?;
+            let row = |one: ConnectionCheckView| vec![one.outcome, one.name, table::one_line(&one.detail)];
+            ListFormat { noun: "checks", columns: &["result", "check", "detail"], row: &row }
+                .print(&results, json)?;
+            return Ok(results.parse()?.items.iter().any(|one| one.outcome == "failed").into());
         }
         Command::Remove { name, yes } => {
             let loss = format!(

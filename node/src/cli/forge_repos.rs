@@ -20,7 +20,7 @@ pub struct ConnectionArg {
 }
 
 impl ConnectionArg {
-    async fn resolve(self, client: &Client) -> Result<String, Failure> {
+    pub async fn resolve(self, client: &Client) -> Result<String, Failure> {
         if let Some(name) = self.connection {
             return Ok(name);
         }

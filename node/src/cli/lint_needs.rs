@@ -102,7 +102,7 @@ fn describe(prerequisite: &Prerequisite) -> Description<'_> {
             kind: "forge-token",
             name: None,
             title: "a token for the forge",
-            remedy: "jobs have none by default; run `troupe secret set REPO GITHUB_TOKEN`, or set up a GitHub App \
+            remedy: "a connection to the forge gives jobs one; without it, run `troupe secret set REPO GITHUB_TOKEN` \
                      (docs/reference/jobs.md#tokens)",
         },
         Prerequisite::IdentityToken => Description {

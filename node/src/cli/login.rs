@@ -43,7 +43,9 @@ pub async fn login(options: ClusterOptions<'_>, args: &Args, json: bool) -> Resu
         warn_of_given_token(options);
         return Ok(0);
     }
+    let mut earlier = None;
     if let Some(before) = options.saved_login()? {
+        earlier = before.client(options.ca).ok();
         ca_cert = ca_cert.or(before.ca_cert);
         if addrs.is_empty() {
             addrs = before.addrs;
@@ -58,6 +60,18 @@ pub async fn login(options: ClusterOptions<'_>, args: &Args, json: bool) -> Resu
     let until = me.token.expires_at.map(|end| format!(" until {}", common::text::rfc3339(end)));
     let done = format!("signed in to {} as {}{}", client.addr(), me.name, until.unwrap_or_default());
     output::print_result(&answer, &done, json)?;
+    if let Some(earlier) = earlier
+        && let Ok(Some(replaced)) = try_token(&earlier).await
+        && let Ok(replaced) = replaced.parse()
+        && replaced.name != me.name
+    {
+        let way_back = if replaced.person.is_none() {
+            "; on a peer, `troupe login --local` makes you an administrator again"
+        } else {
+            ""
+        };
+        output::notice(&format!("this replaces your login as {}{way_back}", replaced.name));
+    }
     warn_of_given_token(options);
     Ok(0)
 }

@@ -50,6 +50,7 @@ mod local_token;
 mod login;
 mod logs;
 mod lost_output;
+mod migrate;
 mod nodes;
 mod notify;
 mod output;
@@ -270,6 +271,8 @@ enum RemoteCommand {
     /// Manage repositories.
     #[command(subcommand)]
     Repo(repos::Command),
+    /// Show what it takes to move a repository or an organisation from its forge's Actions, or move it.
+    Migrate(migrate::Args),
     /// Manage the secrets of repositories.
     #[command(subcommand)]
     Secret(secrets::Command),
@@ -448,6 +451,7 @@ async fn run_remote(client: &Client, command: RemoteCommand, json: bool) -> Resu
         RemoteCommand::Nodes => nodes::list(client, json).await,
         RemoteCommand::Drain(args) => drain::run(client, &args, json).await,
         RemoteCommand::Repo(command) => repos::run(client, command, json).await,
+        RemoteCommand::Migrate(args) => migrate::run(client, args, json).await,
         RemoteCommand::Secret(command) => secrets::run(client, command, json).await,
         RemoteCommand::Variable(command) => variables::run(client, command, json).await,
         RemoteCommand::Environment(command) => environments::run(client, command, json).await,

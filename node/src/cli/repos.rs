@@ -87,10 +87,13 @@ pub struct AddArgs {
     name: RepoName,
     /// URL to clone it from: https, http, ssh or git. Omit it to change other settings of a repository.
     clone_url: Option<String>,
-    /// Secret that signs its webhooks, 8 to 256 bytes; required for a new repository. Set
+    /// Secret that signs its webhooks, 8 to 256 bytes; required for a new repository without --poll. Set
     /// TROUPE_WEBHOOK_SECRET instead to keep it out of the process list.
     #[arg(long, env = "TROUPE_WEBHOOK_SECRET", hide_env_values = true)]
     secret: Option<String>,
+    /// Ask its git server for changed branches and tags this often, such as 1m, so that it needs no webhook. 0 stops that.
+    #[arg(long, value_name = "DURATION", value_parser = common::duration::parse_seconds::<u32>)]
+    poll: Option<u32>,
     /// Label to add to each of its jobs; can be repeated.
     #[arg(long)]
     label: Vec<String>,
@@ -141,7 +144,7 @@ pub struct AddArgs {
     /// repeated, and replaces the list.
     #[arg(long, value_name = "PATTERN")]
     protected_ref: Vec<String>,
-    /// Protect only the default branch from now on.
+    /// Protect only the default branch from now on, and those that a connected forge protects.
     #[arg(long, conflicts_with = "protected_ref")]
     no_protected_ref: bool,
     /// Repository on the same server that its token or key may fetch as a submodule, such as acme/lib or
@@ -215,6 +218,7 @@ impl AddArgs {
             builds_merge: self.build_merge,
             shares_status_names: self.share_status_names,
             job_statuses: self.job_statuses,
+            poll_seconds: self.poll,
             shells: self.shells,
             trials: self.trials,
             protected_refs: (self.no_protected_ref || !self.protected_ref.is_empty())
@@ -268,6 +272,9 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
 async fn add(client: &Client, mut args: AddArgs, json: bool) -> Result<u8, Failure> {
     let (name, no_check) = (args.name.clone(), args.no_check);
     let (clone_url, hooks) = match &args.clone_url {
+        Some(url) if args.poll.is_some_and(|seconds| seconds > 0) => {
+            (url.clone(), "; what is pushed from now on is built".to_owned())
+        }
         Some(url) => (url.clone(), format!("; send its webhooks to /v1/hooks/{name} on any node")),
         None => {
             let known = known_repo(client, &name).await?;
@@ -301,7 +308,7 @@ async fn add(client: &Client, mut args: AddArgs, json: bool) -> Result<u8, Failu
             dropped_secrets.join(", ")
         ));
     }
-    if !no_check && has_credentials(&body) {
+    if !no_check && is_worth_trying(&body) {
         credential_checks::warn_of_failures(client, &name).await;
     }
     Ok(0)
@@ -317,8 +324,9 @@ async fn known_repo(client: &Client, name: &RepoName) -> Result<RepoView, Failur
     }
 }
 
-fn has_credentials(body: &dto::PutRepo) -> bool {
-    matches!(body.token, Some(Some(_)))
+fn is_worth_trying(body: &dto::PutRepo) -> bool {
+    body.poll_seconds.is_some_and(|seconds| seconds > 0)
+        || matches!(body.token, Some(Some(_)))
         || matches!(body.ssh_key, Some(Some(_)))
         || matches!(body.statuses, Some(Some(PutStatuses { token: Some(_), .. })))
         || CloneUrl::parse(&body.clone_url).is_ok_and(|url| url.embedded_token().is_some())
@@ -369,6 +377,14 @@ fn show(repo: &RepoView) -> Result<(), Failure> {
     let mut fields = vec![
         ("name", repo.name.clone()),
         ("starts no runs", repo.inactive.clone().unwrap_or_default()),
+        ("in shadow", if repo.shadow { "true" } else { "" }.to_owned()),
+        (
+            "polled every",
+            Some(u64::from(repo.poll_seconds) * 1000)
+                .filter(|millis| *millis > 0)
+                .map(common::duration::format)
+                .unwrap_or_default(),
+        ),
         ("clone url", repo.clone_url.clone()),
         ("cloned with", repo.cloned_with.clone()),
         ("connection", repo.connection.clone().unwrap_or_default()),
@@ -416,7 +432,9 @@ fn rights_fields(repo: &RepoView) -> [(&'static str, String); 3] {
         Some([]) => "none".to_owned(),
         Some(names) => names.join(", "),
     };
-    let others = Some(domain::full_refs(&repo.protected_refs)).filter(|refs| !refs.is_empty());
+    let others =
+        Some(domain::full_refs(&[&repo.protected_refs[..], &repo.forge_protected_branches].concat()))
+            .filter(|refs| !refs.is_empty());
     let users = if repo.shares_actions { repo.shares_actions_with.as_deref() } else { Some(&[][..]) };
     [
         (

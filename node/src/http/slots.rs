@@ -5,9 +5,10 @@
 
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use common::lock;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -58,10 +59,6 @@ pub(super) struct ConnectionSlot {
 
 /// A guard that keeps its connection from being ended to make room.
 pub(super) struct Answering(Arc<Client>);
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 impl ConnectionCounts {
     pub(super) fn new(limits: &config::Http) -> Self {

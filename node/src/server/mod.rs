@@ -156,7 +156,7 @@ impl Server {
         let (access, fitness) =
             (ClusterAccess::Peer(access.into()), obstacles::of_peer(node, store.clone(), vault.clone()));
         let context = wiring::NodeContext { node, boot, name, http_addr: advertised, fitness, access };
-        let RunningActors { actors, storage, fitness, mirrors, work, outputs, guard } =
+        let RunningActors { actors, storage, fitness, mirrors, sources, work, outputs, guard } =
             Box::pin(wiring::start(config, context, program)).await?;
         let examined = LocalNode {
             node,
@@ -193,6 +193,7 @@ impl Server {
                 wiring::github_app(&config.github_app)?,
             ),
             mirrors: mirrors.clone(),
+            sources,
             notify,
             tasks: streams.clone(),
             shutdown: shutdown.clone(),

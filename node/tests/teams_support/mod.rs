@@ -80,3 +80,15 @@ pub async fn let_roles_age(node: &Alone) {
         tokio::time::sleep(std::time::Duration::from_millis(left)).await;
     }
 }
+
+/// Waits for the end of the run with this number. Returns it, with the log of its first job.
+pub async fn ended(node: &Alone, number: u64) -> (Value, String) {
+    let find = async || {
+        let (_, runs) = node.get("/v1/runs").await;
+        let run = runs["items"].as_array()?.iter().find(|run| run["number"] == number)?;
+        run["id"].as_str().map(str::to_owned)
+    };
+    let run = node.finished(&node.wait("the run exists").until(find).await).await;
+    let log = node.authorized(Method::GET, &format!("/v1/attempts/{}.0/1/log", run["id"].as_str().unwrap()));
+    (run, log.send().await.unwrap().text().await.unwrap())
+}

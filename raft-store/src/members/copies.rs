@@ -2,9 +2,10 @@
 //! answers at its known address.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use common::lock;
 use domain::{BootId, NodeId, Refusal};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -52,10 +53,6 @@ pub(crate) struct Processes {
     /// The process of each member whose links need no further check.
     admitted: Mutex<BTreeMap<u64, BootId>>,
     refused: Mutex<BTreeMap<NodeId, (Instant, String)>>,
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Processes {

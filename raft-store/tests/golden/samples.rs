@@ -51,6 +51,7 @@ fn event() -> Event {
         merge: None.into(),
         verified: None.into(),
         trial: None.into(),
+        is_from_member: false.into(),
     }
 }
 
@@ -173,6 +174,7 @@ fn first_commands() -> Result<Vec<Command>> {
             renamed: false.into(),
             reuses_setup: false.into(),
             rootless_docker: None.into(),
+            poll_seconds: Default::default(),
         }),
         Command::from(domain::RemoveRepo { id: RepoId(1) }),
         Command::from(domain::CreateToken {
@@ -521,6 +523,7 @@ fn commands_of_teams() -> Result<Vec<Command>> {
         domain::RemoveRole { principal: Principal::Person(person), role: Role::Administrator }.into(),
         domain::EnableRepo {
             disabled_workflows: Default::default(),
+            shadow: Default::default(),
             id: repo,
             connection: name.clone(),
             facts: facts.clone(),
@@ -774,6 +777,15 @@ fn commands_of_verdicts() -> Vec<Command> {
         domain::BindGroups { connection: "forge".into(), ids: [("acme".to_owned(), 7)].into() }.into(),
         domain::SwitchRepo { repo: RepoId(1), is_enabled: false }.into(),
         domain::SwitchWorkflow { repo: RepoId(1), path: "ci.yml".into(), is_enabled: false }.into(),
+        domain::MoveRefs {
+            repo: RepoId(1),
+            moves: vec![domain::RefMove::end_of_first_list()],
+            deliveries: Vec::new(),
+        }
+        .into(),
+        domain::SetProtectedBranches { repo: RepoId(1), names: vec!["release".to_owned()] }.into(),
+        domain::SetShadow { repo: RepoId(1), shadow: Some(domain::Shadow { has_secrets: true }) }.into(),
+        domain::ContinueRunNumbers { repo: RepoId(1), last: vec![("ci.yml".to_owned(), 41)] }.into(),
     ]
 }
 

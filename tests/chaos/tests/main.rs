@@ -23,6 +23,7 @@ mod golden;
 mod hand_over;
 mod health;
 mod losses;
+mod lost_webhooks;
 mod members;
 mod moves;
 mod old_git;

@@ -74,6 +74,7 @@ pub const NOT_PLAYED: [&[&str]; 5] = [
         "Tick",
         "SubmitRun",
         "AcceptForgeDispatch",
+        "MoveRefs",
         "DeferDelivery",
         "CancelDelivery",
         "KeepAttempt",
@@ -85,6 +86,9 @@ pub const NOT_PLAYED: [&[&str]; 5] = [
     &[
         "RemoveRepo",
         "SwitchEdition",
+        "SetShadow",
+        "SetProtectedBranches",
+        "ContinueRunNumbers",
         "RevokeToken",
         "CreateLocalToken",
         "CreateOwnToken",

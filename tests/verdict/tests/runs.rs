@@ -121,6 +121,8 @@ impl World {
             pull_request: None,
             has_conflict: has_conflict.into(),
             sender_id: String::new().into(),
+            chain_length: Default::default(),
+            shadow: Default::default(),
         };
         let id = RunId(self.new_id());
         let (name, path) = match event.cause {

@@ -72,6 +72,7 @@ impl World {
             facts: facts(known.map_or("acme/app", |repo| repo.name.as_str()), 1, false),
             webhook_secret: sealed,
             disabled_workflows: Default::default(),
+            shadow: Default::default(),
             access: ForgeAccess { status: Some(status), ..ForgeAccess::default() },
             expected_version: known.map(|repo| repo.version),
         };

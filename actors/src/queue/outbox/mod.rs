@@ -73,7 +73,7 @@ pub(super) async fn send_statuses(
     queue: QueueContext,
     stop: CancellationToken,
 ) -> Result<(), ActorProcessingErr> {
-    let statuses = Statuses::new(queue.clone())?;
+    let statuses = Statuses::new(queue.clone()).await?;
     tokio::select! {
         ended = run(statuses, &queue, &stop) => ended,
         never = faults::poll_faults_at(Point::Outbox) => match never {},

@@ -188,6 +188,29 @@ impl ConnectionView {
     }
 }
 
+/// The result of one check of a connection.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+pub struct ConnectionCheckView {
+    /// What was tried.
+    pub name: String,
+    /// With a warning, builds work, but something is slower or missing.
+    #[schemars(extend("enum" = ["passed", "warning", "failed"]))]
+    pub outcome: String,
+    /// What was found, or what to do. May be empty.
+    pub detail: String,
+}
+
+impl From<forge_sync::CheckResult> for ConnectionCheckView {
+    fn from(result: forge_sync::CheckResult) -> Self {
+        let outcome = match result.outcome {
+            forge_sync::CheckOutcome::Passed => "passed",
+            forge_sync::CheckOutcome::Warning => "warning",
+            forge_sync::CheckOutcome::Failed => "failed",
+        };
+        Self { name: result.name, outcome: outcome.to_owned(), detail: result.detail }
+    }
+}
+
 /// Answer to removing a connection.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct ConnectionRemoved {

@@ -123,6 +123,16 @@ fn describe(default: NewDefault) -> &'static str {
         NewDefault::NetworkInJobs => {
             "jobs get the proxy and the private CAs that their node's environment variables name"
         }
+        NewDefault::ForgeStateCounts => {
+            "branches that the forge protects are protected here, and members' forks need no approval"
+        }
+        NewDefault::ForgeTokens => "connections to Gitea, Forgejo and GitLab give jobs their github.token",
+        NewDefault::RunApiInJobs => {
+            "GITHUB_API_URL leads to the job's node, which also answers for Troupe's runs"
+        }
+        NewDefault::ChainsStop => {
+            "after 25 runs that seem to start each other, the next one waits for approval"
+        }
         NewDefault::LostDeploymentsEnd => {
             "a job with an environment that is lost after its start is not tried again (x-troupe.retry)"
         }

@@ -19,6 +19,7 @@ mod identity;
 mod images;
 mod logs;
 mod members;
+mod migrations;
 pub mod names;
 mod notifications;
 mod people;
@@ -57,8 +58,8 @@ pub use cluster::{
 };
 pub use comparisons::{ChangeView, ComparedFile, ComparisonView, FileVersion};
 pub use connections::{
-    ConnectionKindName, ConnectionRemoved, ConnectionView, ContactView, Contacts, CredentialCheck,
-    ForgeRepoView, PutConnection, PutConnectionReply, RepoDisabled, RepoEnabled, Visibility,
+    ConnectionCheckView, ConnectionKindName, ConnectionRemoved, ConnectionView, ContactView, Contacts,
+    CredentialCheck, ForgeRepoView, PutConnection, PutConnectionReply, RepoDisabled, RepoEnabled, Visibility,
 };
 pub use dispatches::{Dispatch, Input, MAX_EVENT_BYTES, MAX_WORKFLOW_BYTES, RepositoryEvent, Trial};
 pub use editions::{DefaultChangeView, EditionChangesView, EditionSwitchView, EditionsView, SwitchEdition};
@@ -69,6 +70,10 @@ pub use identity::{IdentityKeyView, IdentityView, KeySet, OpenIdConfiguration, P
 pub use images::{BuiltImageView, ImageBuildView, ImageFailureView, ImageView, ImagesRefreshed};
 pub use logs::StepEvent;
 pub use members::{MemberRemoved, MemberRole, MemberView, NewLeader, TransferLeader};
+pub use migrations::{
+    ComparedWorkflowView, DifferenceView, MigrationState, MigrationView, MissingSecretView, PutMigration,
+    Readiness, WorkflowReadinessView, migration_owner,
+};
 pub use notifications::{NotifyOn, PutRule, PutRuleReply, RuleRemoved, RuleTestResult, RuleView};
 pub use people::{
     MeView, NewOwnToken, PRINCIPAL, PersonRemoved, PersonView, PutRole, PutRoleReply, ROLES, RoleName,

@@ -28,7 +28,7 @@ pub struct PutRepo {
     /// as `token`.
     #[schemars(length(min = 1, max = 2048))]
     pub clone_url: String,
-    /// Secret that webhooks are signed with, 8 to 256 bytes. Required for a new repository.
+    /// Secret that webhooks are signed with, 8 to 256 bytes. Required for a new repository, unless it is polled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 256))]
     pub webhook_secret: Option<String>,
@@ -84,6 +84,10 @@ pub struct PutRepo {
     /// false.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job_statuses: Option<bool>,
+    /// Seconds between two requests to the git server for changed branches and tags, from 5 to 86400. 0 stops them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(max = 86400))]
+    pub poll_seconds: Option<u32>,
     /// False to refuse all shells in its jobs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shells: Option<bool>,
@@ -242,6 +246,15 @@ pub struct RepoView {
     /// True if each job has a commit status.
     #[serde(default)]
     pub job_statuses: bool,
+    /// Seconds between two requests to the git server for changes; 0 if it is not polled.
+    #[serde(default)]
+    pub poll_seconds: u32,
+    /// True if it runs in shadow: its runs report nothing and deploy nothing.
+    #[serde(default)]
+    pub shadow: bool,
+    /// Branches that are protected because the forge protects them.
+    #[serde(default)]
+    pub forge_protected_branches: Vec<String>,
     /// True if nobody may open a shell in its jobs.
     #[serde(default)]
     pub shells_off: bool,
@@ -327,6 +340,9 @@ impl RepoView {
             builds_merge: repo.checks.builds_merge,
             shares_status_names: repo.checks.shares_status_names,
             job_statuses: repo.checks.has_job_statuses,
+            poll_seconds: *repo.poll_seconds,
+            shadow: state.shadow_repos.contains(&id),
+            forge_protected_branches: repo.forge_protected_branches().to_vec(),
             shells_off: *repo.trust.forbids_shells,
             trials_off: *repo.trust.forbids_trials,
             inactive: state.inactivity(id).map(|why| why.as_str().to_owned()),

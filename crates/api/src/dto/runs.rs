@@ -104,6 +104,9 @@ pub struct RunView {
     /// True if the run builds somebody's working tree. Its commit is then not on the forge, nor on its ref.
     #[serde(default, skip_serializing_if = "is_default")]
     pub trial: bool,
+    /// True if its repository was in shadow. It then reports nothing and deploys nothing.
+    #[serde(default)]
+    pub shadow: bool,
     /// The inputs of a dispatch, with their defaults; only in the answer for a single run.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub inputs: BTreeMap<String, String>,
@@ -220,6 +223,7 @@ impl RunView {
             merge_commit: run.event.merge.as_ref().map(|merge| merge.commit.clone()),
             pull_request: PullRequestView::from_event(&run.event),
             trial: run.event.is_trial(),
+            shadow: run.event.shadow().is_some(),
             inputs: BTreeMap::new(),
             run_attempts: Vec::new(),
             github_run_id: run.has_github_id_and_paths.then(|| run.github_id(id, state.first_runs.get(&id))),

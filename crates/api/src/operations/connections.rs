@@ -1,4 +1,4 @@
-//! Lists, adds, changes and removes the connections to forges and identity providers.
+//! Lists, adds, changes, checks and removes the connections to forges and identity providers.
 
 use std::sync::Arc;
 
@@ -11,7 +11,8 @@ use secrets::Purpose;
 use super::registration::{check_token, parse_base_url};
 use crate::call::Call;
 use crate::declaration::operation;
-use crate::dto::{self, ConnectionRemoved, ConnectionView, PutConnectionReply};
+use crate::declaration::parameters::any_text;
+use crate::dto::{self, ConnectionCheckView, ConnectionRemoved, ConnectionView, PutConnectionReply};
 use crate::page::Page;
 use crate::problem::{Code, Problem};
 use crate::services::Api;
@@ -259,4 +260,26 @@ async fn remove_connection(call: &Call<'_, RemoveConnection>) -> Result<Connecti
     let name = call.request.path_values.get("connection");
     call.commit(domain::RemoveConnection { name: name.into() }.into()).await?;
     Ok(ConnectionRemoved { removed: name.to_owned() })
+}
+
+operation! {
+    /// Try each permission of a connection, and each direction in which it talks to its forge
+    ///
+    /// Changes nothing in the forge, except for a job's token that it creates and revokes.
+    CheckConnection: POST "/v1/connections/{connection}/check" { connection: String },
+    access: Admin,
+    tag: "connections",
+    query: { repo: String = any_text("Try this repository. Default: one of each organisation.", "acme/web") },
+    answer: Page<ConnectionCheckView> { 200 => "The results, even if checks have failed; `next` is null." },
+    errors: [NotFound, Conflict],
+    handler: check_connection,
+}
+
+async fn check_connection(call: &Call<'_, CheckConnection>) -> Result<Page<ConnectionCheckView>, Problem> {
+    call.api.store.linearizable().await?;
+    let server = call.api.connector.server(call.request.path_values.get("connection")).await?;
+    let repo: Option<domain::RepoName> = call.request.param("repo")?;
+    let results =
+        Box::pin(server.check_all(&call.api.mirrors, repo.as_ref().map(domain::RepoName::as_str))).await;
+    Ok(Page::complete(results.into_iter().map(ConnectionCheckView::from).collect()))
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use domain::{Inactivity, PersonId, Reply, RepoName, Right, Subject};
+use domain::{Inactivity, PersonId, Reply, RepoName, Right, Shadow, Subject};
 use forge_api::ForgeRepo;
 use forge_sync::Server;
 
@@ -114,6 +114,19 @@ operation! {
 }
 
 async fn enable_repo(call: &Call<'_, EnableRepo>) -> Result<RepoEnabled, Problem> {
+    let (server, repo) = open_repo(call).await?;
+    let mut enabled = enable(call, &server, &repo, None).await?;
+    let state = call.api.store.state();
+    if state.linked_repo(&server.name, repo.id).is_some_and(|id| state.shadow_repos.contains(&id)) {
+        enabled
+            .warnings
+            .push("it is in shadow, and reports nothing; `troupe migrate --apply` ends that".to_owned());
+    }
+    Ok(enabled)
+}
+
+/// Finds the repository of the path in its forge, if the caller may enable it.
+pub(super) async fn open_repo(call: &Context<'_>) -> Result<(Server, ForgeRepo), Problem> {
     let name: RepoName = call.request.path_param("repo")?;
     let (server, asker) = open(call).await?;
     let seen = match asker {
@@ -138,25 +151,42 @@ async fn enable_repo(call: &Call<'_, EnableRepo>) -> Result<RepoEnabled, Problem
         return Err(Problem::new(Code::Conflict, "the repository was renamed a moment ago; try again"));
     }
     call.api.store.linearizable().await?;
+    Ok((server, repo))
+}
+
+/// `shadow` applies only to a repository that is new.
+pub(super) async fn enable(
+    call: &Context<'_>,
+    server: &Server,
+    repo: &ForgeRepo,
+    shadow: Option<Shadow>,
+) -> Result<RepoEnabled, Problem> {
     let is_enabled = || call.api.store.state().linked_repo(&server.name, repo.id).is_some();
     let was_enabled = is_enabled();
-    let (command, mut warnings) = server.enable_command(&repo).await?;
+    let (command, mut warnings) = server.enable_command(repo, shadow).await?;
     let (id, existed) = match call.propose_and_apply(command.into()).await {
         Ok(Reply::Repo { id, existed }) => (id, existed),
         Ok(other) => return Err(Problem::unexpected_reply(other)),
         // Another request was faster, as after a double click.
         Err(problem) if problem.code == Code::Conflict && !was_enabled && is_enabled() => {
-            return Ok(RepoEnabled { name: repo.full_name, existed: true, warnings: Vec::new() });
+            return Ok(RepoEnabled { name: repo.full_name.clone(), existed: true, warnings: Vec::new() });
         }
         Err(problem) => return Err(problem),
     };
     let warning = server
-        .set_up(id, &repo)
+        .set_up(id, repo)
         .await
         .err()
         .map(|error| format!("it is not set up completely; enable it again: {error}"));
     warnings.extend(warning);
-    Ok(RepoEnabled { name: repo.full_name, existed, warnings })
+    if !was_enabled {
+        warnings.extend(server.take_over(id, repo).await);
+    }
+    if !existed && call.api.store.state().public_repos.contains(&id) {
+        warnings
+            .push("its runs are public, as its code is; `troupe repo visibility` changes that".to_owned());
+    }
+    Ok(RepoEnabled { name: repo.full_name.clone(), existed, warnings })
 }
 
 operation! {

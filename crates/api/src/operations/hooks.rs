@@ -5,7 +5,6 @@ use std::sync::Arc;
 use clock::now;
 use domain::{Command, ContactKind, Reply, RepoId, RepoName};
 use forge::{Deliveries, Webhook, WebhookError};
-use forge_sync::Admission;
 use secrets::Purpose;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use warp::http::HeaderMap;
@@ -171,7 +170,8 @@ pub(super) async fn accept_all(
     repo: RepoId,
     reported: Deliveries,
 ) -> Result<DeliveryReceipt, Problem> {
-    let Admission { commands, reason } = api.connector.admit(repo, reported).await?;
+    let admission = api.connector.admit(repo, reported).await?;
+    let (commands, reason) = (admission.commands(), admission.reason);
     if commands.is_empty() {
         count_webhook(forge, "no_run");
         report_in_background(api, repo, ContactKind::Webhook, None);

@@ -22,6 +22,7 @@ pub mod images;
 pub mod jobs;
 pub mod logs;
 pub mod members;
+pub mod migrations;
 pub mod newest_artifact;
 pub mod nodes;
 pub mod notifications;
@@ -96,9 +97,12 @@ pub(crate) const ALL: &[&Declaration] = &[
     connections::ListConnections::DECLARATION,
     connections::PutConnection::DECLARATION,
     connections::RemoveConnection::DECLARATION,
+    connections::CheckConnection::DECLARATION,
     forge_repos::ListForgeRepos::DECLARATION,
     forge_repos::EnableRepo::DECLARATION,
     forge_repos::DisableRepo::DECLARATION,
+    migrations::GetMigration::DECLARATION,
+    migrations::PutMigration::DECLARATION,
     github_hooks::ReceiveAppWebhook::DECLARATION,
     repos::ListRepos::DECLARATION,
     repos::PutVisibility::DECLARATION,

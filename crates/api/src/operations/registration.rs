@@ -15,6 +15,7 @@ use crate::services::Api;
 const MAX_TOKEN_BYTES: usize = 4096;
 /// Maximum size of a private SSH key.
 const MAX_KEY_BYTES: usize = 16 * 1024;
+const POLL_SECONDS: std::ops::RangeInclusive<u32> = 5..=86_400;
 
 /// A validated registration, ready to be proposed.
 pub(super) struct CheckedRegistration {
@@ -27,6 +28,7 @@ pub(super) struct CheckedRegistration {
     pub(super) shares_actions: bool,
     pub(super) public_badges: bool,
     pub(super) reuses_setup: bool,
+    pub(super) poll_seconds: u32,
     pub(super) checks: CheckSettings,
     pub(super) trust: TrustSettings,
 }
@@ -42,6 +44,10 @@ pub(super) fn merge(
     let seal = |purpose: Purpose<'_>, text: &str| {
         seal(api, before.map_or(name.as_str(), Repo::sealing_name), purpose, text)
     };
+    let poll_seconds = input.poll_seconds.or(before.map(|repo| *repo.poll_seconds)).unwrap_or(0);
+    if poll_seconds != 0 && !POLL_SECONDS.contains(&poll_seconds) {
+        return Err(Problem::invalid("poll_seconds", "expected 5 seconds to 24 hours, or 0"));
+    }
     let webhook_secret = match (&input.webhook_secret, before) {
         (Some(secret), _) => {
             let bytes = secret.len();
@@ -52,6 +58,10 @@ pub(super) fn merge(
             seal(Purpose::Webhooks, secret)?
         }
         (None, Some(repo)) => repo.webhook_secret.clone(),
+        // Nobody knows this secret, so the repository takes no webhooks.
+        (None, None) if poll_seconds > 0 => {
+            seal(Purpose::Webhooks, &hex::encode(rand::random::<[u8; 32]>()))?
+        }
         (None, None) => {
             return Err(Problem::invalid("webhook_secret", "required for a new repository"));
         }
@@ -112,6 +122,7 @@ pub(super) fn merge(
         shares_actions,
         public_badges,
         reuses_setup,
+        poll_seconds,
         checks,
     })
 }
@@ -137,6 +148,7 @@ fn merge_trust(known: TrustSettings, input: &PutRepo, url: &CloneUrl) -> Result<
         forge_owner_id: input.forge_owner_id.or(known.forge_owner_id),
         forbids_shells: input.shells.map_or(known.forbids_shells, |is_on| (!is_on).into()),
         forbids_trials: input.trials.map_or(known.forbids_trials, |is_on| (!is_on).into()),
+        forge_protected_branches: known.forge_protected_branches,
     })
 }
 

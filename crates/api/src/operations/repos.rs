@@ -17,6 +17,7 @@ use crate::page::{Page, PageRequest};
 use crate::problem::{Code, Problem};
 
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
+const FIRST_POLL_TIMEOUT: Duration = Duration::from_secs(15);
 
 operation! {
     /// List repositories by name, without secrets and credentials
@@ -118,6 +119,13 @@ async fn put_repo(call: &mut Call<'_, PutRepo>) -> Result<PutRepoReply, Problem>
             let why = format!("{name} gets its URL and credentials from the connection {}", link.connection);
             return Err(Problem::new(Code::Conflict, why));
         }
+        if input.poll_seconds.is_some_and(|seconds| seconds > 0) {
+            let why = format!(
+                "the connection {} already asks the forge for the changes of {name}",
+                link.connection
+            );
+            return Err(Problem::new(Code::Conflict, why));
+        }
         // The forge has the secret that the connection chose. The command line sends one with every change.
         input.webhook_secret = None;
     }
@@ -129,6 +137,7 @@ async fn put_repo(call: &mut Call<'_, PutRepo>) -> Result<PutRepoReply, Problem>
         (None, None) => Labels::default(),
     };
     let registration = registration::merge(call.api, &name, input, before.as_ref())?;
+    let is_polled = registration.poll_seconds > 0;
     let command = Command::from(domain::PutRepo {
         labels,
         access: registration.access,
@@ -138,6 +147,7 @@ async fn put_repo(call: &mut Call<'_, PutRepo>) -> Result<PutRepoReply, Problem>
         shares_actions: registration.shares_actions.into(),
         public_badges: registration.public_badges.into(),
         reuses_setup: registration.reuses_setup.into(),
+        poll_seconds: registration.poll_seconds.into(),
         checks: registration.checks.into(),
         trust: registration.trust.into(),
         renamed,
@@ -151,6 +161,11 @@ async fn put_repo(call: &mut Call<'_, PutRepo>) -> Result<PutRepoReply, Problem>
     });
     match call.propose_and_apply(command).await? {
         Reply::Repo { id, existed } => {
+            if is_polled && !call.api.store.state().has_seen_all_refs(id) {
+                // Whatever is pushed after the answer must count as a change. The leader tries again if this fails.
+                let first_list = Box::pin(call.api.connector.poll(&call.api.mirrors, id));
+                drop(tokio::time::timeout(FIRST_POLL_TIMEOUT, first_list).await);
+            }
             let new_secrets = secret_names(call, &name);
             let dropped_secrets =
                 old_secrets.into_iter().filter(|secret| !new_secrets.contains(secret)).collect();

@@ -126,22 +126,23 @@ fn container_spec(running: &RunningAttempt, service: &ServiceContainer) -> Resul
             .map(Some)
             .map_err(|error| AttemptError::Job(format!("services.{}: {error}", service.name))),
     };
+    let network = &running.inputs.network;
+    let cas = network
+        .service_file(&running.directories.root)
+        .map(|(from, to)| containers::Mount::read_only(from, to));
     Ok(SidecarSpec {
         attempt: running.task.attempt,
         fence: running.task.fence,
         part: ContainerRole::Service(service.name.clone()),
         image: image.clone(),
         permit: running.directories.permit.clone(),
-        mounts: service.folders.iter().map(|folder| folder.mount(&running.directories)).collect(),
+        mounts: service.folders.iter().map(|folder| folder.mount(&running.directories)).chain(cas).collect(),
         workdir: None,
-        env: running
-            .inputs
-            .network
-            .proxy_variables
-            .iter()
+        env: network
+            .service_variables()
+            .into_iter()
             .filter(|(name, _)| env.iter().all(|(own, _)| own != name))
-            .chain(env)
-            .cloned()
+            .chain(env.iter().cloned())
             .collect(),
         entrypoint: output(entrypoint)?,
         command: output(command)?,

@@ -302,7 +302,7 @@ async fn prepare_directories(running: &mut RunningAttempt) -> Result<(), Attempt
         let payload = payload_text(&event);
         let payload = if payload.is_empty() { "{}" } else { &payload };
         directories.prepare(attempt, fence, &plan, permit, payload)?;
-        network.write_files(&directories.temp)?;
+        network.write_files(&directories.temp, &directories.root)?;
         folders.iter().try_for_each(|folder| folder.create(&directories))?;
         if is_builder { directories.create_trace() } else { Ok(()) }
     })

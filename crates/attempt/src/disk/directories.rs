@@ -24,7 +24,7 @@ use storage::materials::MaterialLog;
 use storage::snapshots::Tree;
 use tokio::net::unix::pipe;
 
-use super::stored::{TOKEN, VARIABLES};
+use super::stored::{RENEWED_TOKENS, TOKEN, VARIABLES};
 use super::trash::Trash;
 
 /// The control directory's path in the container.
@@ -398,6 +398,7 @@ pub(crate) fn clear(root: &Path, fence: Fence, trash: &Trash) -> io::Result<()> 
         EVENT_FILE,
         VARIABLES,
         TOKEN,
+        RENEWED_TOKENS,
         LogStore::REPLAY_LOG_FILE,
         MaterialLog::FILE,
     ] {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use domain::{
     Action, AttemptId, BuiltinAction, DockerAccess, Event, Influence, JobId, JobSpec, JobView, Material,
-    MaterialKind, Release, Repo, RepoId, Resource, RunPurpose, Variables,
+    MaterialKind, Release, Repo, RepoId, Resource, RunPurpose, Shadow, Variables,
 };
 use job_context::contexts::identity_claims;
 use job_context::contexts::{self, JobFacts, environment};
@@ -29,6 +29,7 @@ use super::{plan, setup};
 use crate::error::AttemptError;
 use crate::executor::{JobLayout, Machine};
 use crate::node::services::NodeServices;
+use crate::node::toolkit;
 
 /// Prefix for the names of secrets that were passed to a called workflow.
 const PASSED_PREFIX: &str = "given:";
@@ -105,7 +106,7 @@ impl JobInputs {
         let purpose = state.purpose(own_attempt.job.run);
         // A side run sees the contexts of the job that it repeats.
         let attempt = match purpose {
-            RunPurpose::Build | RunPurpose::Trial => own_attempt,
+            RunPurpose::Build | RunPurpose::Trial | RunPurpose::Shadow => own_attempt,
             RunPurpose::Snapshot(job) => AttemptId { job, ..own_attempt },
             RunPurpose::Rebuild(original) => original,
         };
@@ -152,7 +153,10 @@ impl JobInputs {
                 .map(|(name, value)| (format!("{PASSED_PREFIX}{PASSED_PREFIX}{name}"), value)),
         );
         secrets_to_mask.extend(secrets.values().cloned());
+        let forge_api = toolkit::forge_api_url(&state, own_attempt.job.run).filter(|_| spec.expressions);
+        let api_url = tokens.toolkit.as_ref().zip(forge_api).map(|(access, url)| access.stand_in_for(&url));
         let facts = JobFacts {
+            api_url: api_url.as_deref(),
             state: &state,
             run,
             first: state.first_runs().get(&attempt.job.run),
@@ -239,6 +243,7 @@ impl JobInputs {
                 .restriction_notices
                 .push(format!("no Docker engine: runs of the trust level `{level}` get none"));
         }
+        inputs.restriction_notices.extend(run.event.shadow().map(shadow_notice));
         if run.event.is_trial() && !run.event.may_use(Resource::Secrets) {
             inputs
                 .restriction_notices
@@ -406,6 +411,11 @@ fn mask_secrets(text: &str, secrets: &[String]) -> String {
 pub(crate) fn influence_notice(influence: &Influence, event: &Event) -> String {
     let more = if influence.is_foreign_to(event) { ", and it saves no caches" } else { "" };
     format!("this job's artifacts count as untrusted{more}: {influence}")
+}
+
+fn shadow_notice(shadow: Shadow) -> String {
+    let secrets = if shadow.has_secrets { "" } else { " it gets no secrets, and" };
+    format!("this run is in shadow:{secrets} its token only reads")
 }
 
 fn excluded_notice(name: &String) -> String {

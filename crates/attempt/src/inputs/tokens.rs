@@ -73,10 +73,17 @@ async fn forge_token(
     let mut notices =
         Vec::from_iter(waited_for.map(|why| format!("the job has waited for its token: {why}")));
     if let TokenAnswer::Issued(issued) = &answer {
-        let denied =
-            |name| format!("github.token cannot write {name}, because the GitHub App lacks that permission");
+        let denied = |name| {
+            format!(
+                "github.token cannot write {name}: the App lacks that permission, or the forge cannot give it"
+            )
+        };
         notices.extend(issued.denied_writes.iter().map(denied));
         ForgeTokens::new(repo).add(root, issued.clone()).await?;
+    }
+    // A job that only checks out does not miss its token.
+    if let (TokenAnswer::NotAllowed { why }, forge_tokens::MAX_WAIT) = (&answer, patience) {
+        notices.push(format!("github.token is empty: {why}"));
     }
     let (root, token) = (root.to_owned(), ForgeToken::from(answer));
     blocking(move || stored::write(&root, stored::TOKEN, &token).map(|()| (token, notices))).await

@@ -9,13 +9,13 @@ use domain::settings::CACHES_REPOSITORY_MIB;
 use domain::{
     AttemptId, ClusterState, Event, Fence, JobId, JobState, JobView, RecordJobSecrets, Release, RepoId,
 };
-use forge_api::github::JobToken;
-use forge_sync::Connector;
+use forge_api::JobToken;
+use forge_sync::{Connector, NoToken};
 use futures::FutureExt;
 use futures::future::ready;
-use job_context::contexts::urls;
 use job_context::identity::Issuer;
 use job_context::job_secrets::JobSecrets;
+use job_context::run_api::{self, RunAnswer, RunRequest};
 use replication::ClusterStorage;
 
 use super::peer::{IssuedToken, PeerAnswer, PeerError, PeerServices, TokenAnswer};
@@ -58,7 +58,7 @@ impl LocalPeer {
         origin.map(|(repo, event)| (self.secrets)(&state, repo, job, event)).unwrap_or_default()
     }
 
-    /// Returns the attempt's repository, if an App may have a token for it.
+    /// Returns the attempt's repository, if its forge may have a token for it.
     fn served_repo(&self, attempt: AttemptId) -> Option<(&Connector, RepoId)> {
         let state = self.state();
         let repo = state
@@ -66,37 +66,23 @@ impl LocalPeer {
             .filter(|_| state.purpose(attempt.job.run).may_get_credentials())?;
         self.connector
             .as_ref()
-            .filter(|connector| connector.has_job_app(repo))
+            .filter(|connector| connector.has_job_tokens(repo))
             .map(|connector| (connector, repo))
     }
 
     async fn create_token(&self, attempt: AttemptId) -> TokenAnswer {
         let state = self.state();
         let Some((connector, id)) = self.served_repo(attempt) else { return TokenAnswer::NoApp };
-        let Some(repository) = state.repos.get(&id).map(urls::repository_name) else {
-            return TokenAnswer::NoApp;
-        };
         let wanted = JobPermissions::of(&state, attempt.job).granted;
-        let apps = match connector.job_apps(id).await {
-            Ok(apps) => apps,
-            Err(error) => return TokenAnswer::Refused { why: error.to_string() },
-        };
-        for app in apps {
-            match app.job_token(&repository, &wanted).await {
-                Ok(None) => {}
-                Ok(Some(JobToken { token, lifetime_seconds, denied_writes })) => {
-                    return TokenAnswer::Issued(IssuedToken { token, lifetime_seconds, denied_writes });
-                }
-                Err(failed) => {
-                    let why = failed.to_string();
-                    return match failed.retry_after() {
-                        Some(wait) => TokenAnswer::Later { why, seconds: wait.as_secs() },
-                        None => TokenAnswer::Refused { why },
-                    };
-                }
+        match connector.job_token(id, &attempt.to_string(), &wanted).await {
+            Ok(JobToken { token, lifetime_seconds, denied_writes }) => {
+                TokenAnswer::Issued(IssuedToken { token, lifetime_seconds, denied_writes })
             }
+            Err(NoToken::NoSource) => TokenAnswer::NoApp,
+            Err(NoToken::Later { why, seconds }) => TokenAnswer::Later { why, seconds },
+            Err(NoToken::Refused { why }) => TokenAnswer::Refused { why },
+            Err(NoToken::NotAllowed { why }) => TokenAnswer::NotAllowed { why },
         }
-        TokenAnswer::NoApp
     }
 }
 
@@ -151,6 +137,11 @@ impl PeerServices for LocalPeer {
     /// A peer's view has all runs.
     fn include_run(&self, _: AttemptId, _: String) -> PeerAnswer<'_, ()> {
         ready(Ok(())).boxed()
+    }
+
+    fn read_runs(&self, attempt: AttemptId, request: RunRequest) -> PeerAnswer<'_, RunAnswer> {
+        let pages_url = self.connector.as_ref().map(Connector::base_url).unwrap_or_default();
+        ready(Ok(run_api::answer(&self.state(), attempt.job.run, &request, &pages_url))).boxed()
     }
 
     fn repositories(&self) -> PeerAnswer<'_, BTreeSet<RepoId>> {

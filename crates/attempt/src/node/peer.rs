@@ -7,6 +7,7 @@ use domain::{AttemptId, Fence, JobView, RepoId};
 use futures::future::BoxFuture;
 use job_context::identity::IssueError;
 use job_context::job_secrets::JobSecrets;
+use job_context::run_api::{RunAnswer, RunRequest};
 use raft_store::ProposeError;
 use replication::IndexError;
 use serde::{Deserialize, Serialize};
@@ -19,14 +20,14 @@ pub type ForgeToken = Option<Result<String, String>>;
 pub struct IssuedToken {
     pub token: String,
     pub lifetime_seconds: u64,
-    /// What the job's `permissions` would write, but the App may not.
+    /// What the job's `permissions` would write, but the token may not.
     pub denied_writes: Vec<String>,
 }
 
 /// The result of one try to get a token for a job. The variant order is part of the format of workers' links.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TokenAnswer {
-    /// No App serves the repository.
+    /// No App or connection serves the repository.
     NoApp,
     Issued(IssuedToken),
     /// The forge is down or limits its rate. `seconds` is the least time to wait.
@@ -37,12 +38,16 @@ pub enum TokenAnswer {
     Refused {
         why: String,
     },
+    /// The connection may not create tokens. The job goes on as if there were no connection.
+    NotAllowed {
+        why: String,
+    },
 }
 
 impl From<TokenAnswer> for ForgeToken {
     fn from(answer: TokenAnswer) -> Self {
         match answer {
-            TokenAnswer::NoApp => None,
+            TokenAnswer::NoApp | TokenAnswer::NotAllowed { .. } => None,
             TokenAnswer::Issued(issued) => Some(Ok(issued.token)),
             TokenAnswer::Later { why, .. } | TokenAnswer::Refused { why } => Some(Err(why)),
         }
@@ -86,6 +91,8 @@ pub trait PeerServices: Send + Sync {
     ) -> PeerAnswer<'_, String>;
     /// Makes sure that the view has the artifacts of another run, if the attempt may read them.
     fn include_run(&self, attempt: AttemptId, run: String) -> PeerAnswer<'_, ()>;
+    /// Answers what the attempt asks the forge's API about runs.
+    fn read_runs(&self, attempt: AttemptId, request: RunRequest) -> PeerAnswer<'_, RunAnswer>;
     fn repositories(&self) -> PeerAnswer<'_, BTreeSet<RepoId>>;
     /// Returns the largest `caches.repository_mib` of any member, in bytes. A worker returns the agreed value, and its
     /// peer applies the largest when a cache is added.

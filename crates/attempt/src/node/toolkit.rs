@@ -10,10 +10,14 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use domain::{AttemptId, Fence};
+use domain::{AttemptId, Fence, JobView, NewDefault, RunId};
+use job_context::contexts::urls;
+use job_context::run_api::RunAnswer;
 use job_init::selinux::with_sockets_for_containers;
 use job_init::wire::{TOOLKIT_ADDRESS, TOOLKIT_SOCKET};
-use job_services::{Access, IdentityError, IdentitySource, Job, Limits, ServedMaterials, Server};
+use job_services::{
+    Access, ForgeRelay, IdentityError, IdentitySource, Job, Limits, RunSource, ServedMaterials, Server,
+};
 use storage::caches::CacheAccess;
 use storage::traced::blocking;
 
@@ -46,7 +50,9 @@ pub(crate) fn start(
     let (storage, directory) = (node.storage.clone(), directories.toolkit.clone());
     let identity = identity_source(Arc::clone(node), attempt, fence);
     let materials = ServedMaterials::new(node.material_log(attempt));
-    let job = Job { storage, attempt, fence, caches, access, identity, limits, materials, directory };
+    let forge = forge_api_url(&node.replica.view(), attempt.job.run)
+        .map(|api_url| ForgeRelay { api_url, runs: run_source(Arc::clone(node), attempt) });
+    let job = Job { storage, attempt, fence, caches, access, identity, forge, limits, materials, directory };
     let socket = socket_directory(&directories).join(TOOLKIT_SOCKET);
     with_sockets_for_containers(|| Server::start(job, &socket)).map(Some)
 }
@@ -58,6 +64,28 @@ pub(crate) fn limits(node: &NodeServices) -> Limits {
         cache_bytes: node.options.cache.bytes,
         caches_quota: node.caches_quota(),
     }
+}
+
+/// Returns the URL of the forge's API, if the services stand in for it in this run's jobs.
+pub(crate) fn forge_api_url(state: &JobView, run: RunId) -> Option<String> {
+    let repo = state
+        .repos()
+        .get(&state.repo_of(run)?)
+        .filter(|repo| repo.edition().has(NewDefault::RunApiInJobs))?;
+    Some(urls::forge_urls(repo).api).filter(|url| !url.is_empty())
+}
+
+fn run_source(node: Arc<NodeServices>, attempt: AttemptId) -> RunSource {
+    Box::new(move |request| {
+        let node = Arc::clone(&node);
+        Box::pin(async move {
+            let answer = node.peer.read_runs(attempt, request).await.map_err(io::Error::other)?;
+            if let RunAnswer::Artifact { run, .. } = answer {
+                node.peer.include_run(attempt, run.to_string()).await.map_err(io::Error::other)?;
+            }
+            Ok(answer)
+        })
+    })
 }
 
 fn identity_source(node: Arc<NodeServices>, attempt: AttemptId, fence: Fence) -> IdentitySource {

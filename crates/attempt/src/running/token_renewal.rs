@@ -72,7 +72,9 @@ impl TokenRenewal {
                 Err(error) => error.to_string(),
             },
             TokenAnswer::NoApp => "the GitHub App is no longer installed".to_owned(),
-            TokenAnswer::Later { why, .. } | TokenAnswer::Refused { why } => why,
+            TokenAnswer::Later { why, .. }
+            | TokenAnswer::Refused { why }
+            | TokenAnswer::NotAllowed { why } => why,
         };
         running.log.write_message(0, &format!("cannot renew github.token, which will expire: {why}")).await;
     }

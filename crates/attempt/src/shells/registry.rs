@@ -1,9 +1,10 @@
 //! Leads requests for a shell to its attempt, and input to its session.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use common::lock;
 use domain::{AttemptId, Shell, ShellId};
 use futures::stream::{self, BoxStream, StreamExt};
 use tokio::sync::mpsc::{self, error::TrySendError};
@@ -111,10 +112,6 @@ async fn wait_for_record(replica: &JobReplica, attempt: AttemptId, id: ShellId) 
     let wait = async { while find().is_none() && applied.changed().await.is_ok() {} };
     let _elapsed = tokio::time::timeout(APPLY_TIMEOUT, wait).await;
     find()
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

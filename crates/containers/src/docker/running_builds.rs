@@ -1,7 +1,9 @@
 //! Numbers the running image builds, so that each gets its own network.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
+
+use common::lock;
 
 use super::ledger;
 
@@ -34,8 +36,4 @@ impl RunningBuilds {
         running.insert(number, ledger::now());
         BuildSlot { builds: self, number }
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -99,7 +99,8 @@ impl ApplyContext<'_> {
     /// Moves a ready job to `Queued`, or a ready group to `Open`, unless there is a reason to hold it. Ends
     /// the job instead if the policy lists its labels as missing, or its environment does not allow its ref.
     pub(super) fn admit(&mut self, id: JobId) {
-        if self.end_if_labels_missing(id)
+        if self.skip_deployment_in_shadow(id)
+            || self.end_if_labels_missing(id)
             || self.fail_unless_ref_is_listed(id)
             || self.fail_if_environment_is_removed(id)
         {

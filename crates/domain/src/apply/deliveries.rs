@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::seen_refs::found_key;
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found};
 use crate::ownership::Owner;
 use crate::{
@@ -12,9 +13,9 @@ use crate::{
     Refusal, Release, Reply, RepoId, Right, SinceFormat, Subject, TokenId, limits, shared_str,
 };
 
-/// The delivery id of a push that was found in a forge's feed, and not sent by a webhook, begins with this text.
+/// The delivery id of an event that Troupe has found itself, and that no webhook has brought, begins with this text.
 pub const RECOVERED_PUSH: &str = "feed-";
-/// How long after a push was recovered its late webhook counts as a duplicate.
+/// How long after a push was recovered its late webhook counts as a duplicate, before release 0.4.
 const LATE_WEBHOOK_MILLIS: u64 = 10 * 60 * 1000;
 
 /// Accepts a verified webhook or a dispatch. If `key` or `digest` is known, the reply names the earlier
@@ -37,7 +38,13 @@ impl ApplyCommand for AcceptDelivery {
     const ADDS_WORK: bool = true;
 
     fn since(&self) -> Release {
-        if self.event.whole.is_empty() { self.event.kind.since() } else { Release::SECOND }
+        if *self.event.is_from_member {
+            Release::FOURTH
+        } else if self.event.whole.is_empty() {
+            self.event.kind.since()
+        } else {
+            Release::SECOND
+        }
     }
 
     fn authority(&self) -> Authority {
@@ -98,7 +105,14 @@ impl ApplyCommand for AcceptDelivery {
             }
             context.release_key(&by_body, known);
         }
-        let by_commit: Arc<str> = format!("found:{repo}:{}:{}", event.git_ref, event.commit).into();
+        let is_recovered = key.split_once(':').is_some_and(|(_, id)| id.starts_with(RECOVERED_PUSH));
+        // The webhook may have arrived since the proposer looked.
+        if let Some(known) =
+            context.last_push_if_same(&by_ref, event).filter(|_| is_recovered && context.has_release_0_4())
+        {
+            return Ok(Reply::Delivery { id: known, duplicate: true });
+        }
+        let by_commit = found_key(repo, &event.git_ref, &event.commit);
         if let Some(known) = context.find_recovered_push(&by_commit)
             && event.kind == EventKind::Push
             && !context.continues_last_push(known, &by_ref, event)
@@ -110,13 +124,14 @@ impl ApplyCommand for AcceptDelivery {
         }
         let by_id = Some(by_id).filter(|_| !key.is_empty());
         let by_ref = Some(by_ref).filter(|_| event.kind == EventKind::Push);
-        let is_recovered = key.split_once(':').is_some_and(|(_, id)| id.starts_with(RECOVERED_PUSH));
         let by_commit = Some(by_commit).filter(|_| is_recovered && context.has_release_0_3());
         for key in [Some(by_body), by_id, by_ref, by_commit].into_iter().flatten() {
             context.remember_key(key, KeyTarget::Delivery(id), digest);
         }
         context.put_delivery(id, repo, context.token, event.clone(), only_path);
-        if self.authority() == Authority::Member && only_path.is_empty() {
+        let is_webhook =
+            self.authority() == Authority::Member && !(is_recovered && context.has_release_0_4());
+        if is_webhook && only_path.is_empty() {
             context.record_contact(repo, ContactKind::Webhook, None);
         }
         Ok(Reply::Delivery { id, duplicate: false })
@@ -146,8 +161,15 @@ impl ApplyContext<'_> {
     fn find_recovered_push(&self, by_commit: &Arc<str>) -> Option<DeliveryId> {
         let at = self.state.keys.get(by_commit)?.at;
         self.find_delivery_by_key(by_commit)
-            .filter(|_| self.state.now.millis_since(at) < LATE_WEBHOOK_MILLIS)
+            .filter(|_| self.has_release_0_4() || self.state.now.millis_since(at) < LATE_WEBHOOK_MILLIS)
             .map(|(id, _)| id)
+    }
+
+    /// Returns the ref's last push, if the event is a push of the same commit.
+    fn last_push_if_same(&self, by_ref: &Arc<str>, event: &Event) -> Option<DeliveryId> {
+        let (last, _) = self.find_delivery_by_key(by_ref).filter(|_| event.kind == EventKind::Push)?;
+        let known = self.state.deliveries.get(&last)?;
+        (known.announces_commit() && known.event.commit == event.commit).then_some(last)
     }
 
     /// Returns whether a push whose body was seen before is still a new push. It is new if it starts at the

@@ -87,7 +87,9 @@ impl ApplyCommand for ExpandDelivery {
     fn since(&self) -> Release {
         let lists_workflows =
             |triggers: &Triggers| triggers.events.is_some() || !triggers.workflows.is_empty();
-        if self.verified.as_ref().is_some_and(|facts| *facts.has_conflict || !facts.sender_id.is_empty()) {
+        if self.verified.as_ref().is_some_and(|facts| {
+            *facts.has_conflict || !facts.sender_id.is_empty() || *facts.chain_length > 0
+        }) {
             Release::FOURTH
         } else if self.merge.is_some() || self.verified.is_some() {
             Release::THIRD
@@ -129,7 +131,8 @@ impl ApplyCommand for ExpandDelivery {
         {
             found.clone_into(field);
         }
-        let event = Arc::new(Event { merge: merge.clone(), verified: verified.clone(), ..event });
+        let facts = context.with_shadow(&delivery, verified.as_ref());
+        let event = Arc::new(Event { merge: merge.clone(), verified: facts.into(), ..event });
         for run in runs {
             let number = context.take_number(Some(delivery.repo));
             let origin = RunOrigin {

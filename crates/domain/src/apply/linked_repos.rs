@@ -10,8 +10,9 @@ use super::{
 };
 use crate::limits::MAX_NAME_BYTES;
 use crate::{
-    Authority, ClusterState, ContactKind, Edition, Fence, ForgeAccess, PersonId, Refusal, Release, Reply,
-    RepoId, RepoLink, RepoName, Right, Sealed, SinceFormat, Subject, SwitchRepo, Timestamp,
+    Authority, ClusterState, ContactKind, Edition, Fence, ForgeAccess, NewDefault, PersonId, Refusal,
+    Release, Reply, RepoId, RepoLink, RepoName, Right, Sealed, Shadow, SinceFormat, Subject, SwitchRepo,
+    Timestamp,
 };
 
 /// What the forge says about a repository.
@@ -48,13 +49,19 @@ pub struct EnableRepo {
     pub expected_version: Option<Fence>,
     /// The paths of the workflows that are switched off in the forge. They stay off if the repository is new.
     pub disabled_workflows: SinceFormat<4, Vec<Arc<str>>>,
+    /// Puts a new repository in shadow before it can start a run.
+    pub shadow: SinceFormat<4, Option<Shadow>>,
 }
 
 impl ApplyCommand for EnableRepo {
     const ADDS_WORK: bool = true;
 
     fn since(&self) -> Release {
-        if self.disabled_workflows.is_empty() { self.facts.since() } else { Release::FOURTH }
+        if self.disabled_workflows.is_empty() && self.shadow.is_none() {
+            self.facts.since()
+        } else {
+            Release::FOURTH
+        }
     }
 
     fn authority(&self) -> Authority {
@@ -90,6 +97,12 @@ impl ApplyCommand for EnableRepo {
             for path in self.disabled_workflows.iter().filter(|path| path.len() <= MAX_NAME_BYTES) {
                 context.state.disabled_workflows.insert((id, Arc::clone(path)), ());
             }
+            if let Some(shadow) = *self.shadow {
+                context.state.shadow_repos.insert(id, shadow);
+            }
+            if facts.is_public && context.state.repo_has(id, NewDefault::ForgeStateCounts) {
+                context.state.public_repos.insert(id, ());
+            }
         }
         let (now, fence) = (context.state.now, context.fence);
         let pushes_checked_until =
@@ -113,6 +126,7 @@ impl ApplyCommand for EnableRepo {
         context.follow_forge(id, facts);
         context.replace_access(id, &self.access);
         if is_new_link {
+            context.forget_seen_refs(id);
             context.state.connections.update(connection, |connection| connection.repos_version = fence);
             // Prefixes were allowed for the repository's own token. The connection's token can read far more.
             context.state.repos.update(&id, |repo| {
@@ -306,6 +320,31 @@ impl ApplyCommand for UpdateLinkedRepo {
     }
 }
 
+/// Records which branches the forge protects.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetProtectedBranches {
+    pub repo: RepoId,
+    pub names: Vec<String>,
+}
+
+impl ApplyCommand for SetProtectedBranches {
+    /// The node that enables a repository reads them first.
+    fn authority(&self) -> Authority {
+        Authority::Member
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        if !context.state.repo_links.contains(&self.repo) {
+            return Err(not_found("repository", self.repo));
+        }
+        context
+            .state
+            .repos
+            .update(&self.repo, |repo| repo.trust.forge_protected_branches = self.names.clone().into());
+        Ok(Reply::Done)
+    }
+}
+
 /// Lets anyone read a repository's runs, logs and artifacts, or stops that.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetPublic {
@@ -427,6 +466,8 @@ impl ApplyContext<'_> {
     pub(super) fn unlink_repo(&mut self, id: RepoId) {
         self.state.public_repos.remove(&id);
         if let Some(link) = self.state.repo_links.remove(&id) {
+            self.forget_seen_refs(id);
+            self.state.repos.update(&id, |repo| repo.trust.forge_protected_branches.clear());
             self.state.linked_repos.insert((link.connection, link.forge_id), None);
         }
     }

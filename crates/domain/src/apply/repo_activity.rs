@@ -45,7 +45,9 @@ impl ApplyCommand for SwitchRepo {
             return Err(not_found("repository", self.repo));
         }
         if self.is_enabled {
-            context.state.disabled_repos.remove(&self.repo);
+            if context.state.disabled_repos.remove(&self.repo).is_some() {
+                context.forget_seen_refs(self.repo);
+            }
         } else {
             context.state.disabled_repos.insert(self.repo, ());
             context.forget_pending_deliveries(self.repo);
@@ -93,6 +95,7 @@ impl ApplyContext<'_> {
             // What was pushed meanwhile was not missed.
             let now = self.state.now;
             self.state.repo_links.update(&repo, |link| link.pushes_checked_until = now);
+            self.forget_seen_refs(repo);
         }
     }
 }

@@ -37,6 +37,7 @@ pub struct PutRepo {
     pub reuses_setup: SinceFormat<3, bool>,
     /// None follows the repository's edition.
     pub rootless_docker: SinceFormat<4, Option<RootlessDocker>>,
+    pub poll_seconds: SinceFormat<4, u32>,
     /// For optimistic locking: the version of the record from which unchanged fields were copied. The command
     /// is refused if the repository has changed since. None skips the check.
     pub expected_version: Option<Fence>,
@@ -74,6 +75,7 @@ impl PutRepo {
             renamed,
             reuses_setup: false.into(),
             rootless_docker: None.into(),
+            poll_seconds: 0.into(),
             expected_version: over,
         }
     }
@@ -83,7 +85,11 @@ impl ApplyCommand for PutRepo {
     const ADDS_WORK: bool = true;
 
     fn since(&self) -> Release {
-        if self.rootless_docker.is_some() || *self.trust.forbids_shells || *self.trust.forbids_trials {
+        if self.rootless_docker.is_some()
+            || *self.trust.forbids_shells
+            || *self.trust.forbids_trials
+            || *self.poll_seconds > 0
+        {
             Release::FOURTH
         } else if *self.trust != TrustSettings::default()
             || *self.renamed
@@ -125,6 +131,7 @@ impl ApplyCommand for PutRepo {
             first_name: known.and_then(|known| known.first_name.0.clone()).into(),
             recorded_edition: (context.state.release >= Release::FOURTH).then_some(edition).into(),
             chosen_rootless_docker: self.rootless_docker,
+            poll_seconds: self.poll_seconds,
         };
         context.put_repo(self.id, repo, self.expected_version, *self.renamed)
     }
@@ -207,6 +214,9 @@ impl ApplyContext<'_> {
         if moved && self.has_release_0_2() {
             // Otherwise anyone who can push to the new source could read the secrets.
             self.remove_all_secrets(target);
+        }
+        if *new.poll_seconds == 0 && !self.state.repo_links.contains(&target) {
+            self.forget_seen_refs(target);
         }
         // Clear the forge's last refusal, because this update may have corrected the token or the URL.
         self.state.refused_statuses.remove(&target);

@@ -3,8 +3,48 @@
 
 use std::sync::Arc;
 
-use super::ApplyContext;
-use crate::{ClusterState, FirstRun, JobView, RepoId, Run, RunId, RunKey, shared_str};
+use serde::{Deserialize, Serialize};
+
+use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found};
+use crate::limits::MAX_NAME_BYTES;
+use crate::{
+    Authority, ClusterState, FirstRun, JobView, Reply, RepoId, Right, Run, RunId, RunKey, Subject, shared_str,
+};
+
+/// Numbers up to this one are exact in expressions.
+const MAX_RUN_NUMBER: u64 = 1 << 52;
+
+/// Makes the runs of workflows continue after the numbers that they had in another CI. Never lowers a number.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ContinueRunNumbers {
+    pub repo: RepoId,
+    /// Each workflow's path with its last number.
+    pub last: Vec<(String, u64)>,
+}
+
+impl ApplyCommand for ContinueRunNumbers {
+    fn authority(&self) -> Authority {
+        Authority::Person(Right::Admin, Subject::Repo(self.repo))
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        if !context.state.repos.contains(&self.repo) {
+            return Err(not_found("repository", self.repo));
+        }
+        let is_valid = |(path, last): &(String, u64)| {
+            (1..=MAX_NAME_BYTES).contains(&path.len()) && *last < MAX_RUN_NUMBER
+        };
+        if !self.last.iter().all(is_valid) {
+            return Err(invalid("workflow", "its path or its last run number is out of range"));
+        }
+        for (path, last) in &self.last {
+            if *last >= context.state.next_workflow_run_number(self.repo, path) {
+                context.state.workflow_runs.insert((self.repo, shared_str(path)), *last);
+            }
+        }
+        Ok(Reply::Done)
+    }
+}
 
 impl Run {
     /// Returns the run's number within its workflow (`github.run_number`).

@@ -104,7 +104,11 @@ pub(super) struct RerunSource<'a> {
 impl ApplyContext<'_> {
     /// Creates the records of a valid run.
     pub(super) fn create_run(&mut self, new: &NewRun, origin: RunOrigin<'_>) {
-        let (now, needs_approval) = (self.state.now, origin.event.needs_approval());
+        let now = self.state.now;
+        let approves_forks =
+            origin.repo.and_then(|repo| self.state.repos.get(&repo)).is_some_and(|repo| repo.approve_forks);
+        let needs_approval =
+            approves_forks && origin.event.needs_approval() || origin.event.ends_long_chain();
         let has_github_id_and_paths = match origin.rerun_of.and_then(|of| self.state.runs.get(&of.run)) {
             Some(old) => *old.has_github_id_and_paths,
             None => origin.repo.is_some() && self.has_release_0_3(),
@@ -151,13 +155,8 @@ impl ApplyContext<'_> {
             }
             self.record_reason(id, &job.skipped);
         }
-        let repo = origin.repo.and_then(|repo| self.state.repos.get(&repo));
         // A rerun counts as approved, because a person asked for it.
-        if needs_approval
-            && origin.rerun_of.is_none()
-            && repo.is_some_and(|repo| repo.approve_forks)
-            && jobs > 0
-        {
+        if needs_approval && origin.rerun_of.is_none() && jobs > 0 {
             self.evict_oldest_unapproved(new.id);
             self.state.unapproved.insert(new.id, ());
             self.run_changed(new.id, RunChange::AwaitsApproval);

@@ -104,7 +104,8 @@ impl ApplyContext<'_> {
     /// Creates a delivery for each workflow whose `workflow_run` trigger matches this run. `outcome` is None
     /// when the run was just created.
     pub(super) fn trigger_workflow_runs(&mut self, run_id: RunId, outcome: Option<Outcome>) {
-        let Some(run) = self.state.runs.get(&run_id).filter(|_| self.state.purpose(run_id).reports_result())
+        let Some(run) =
+            self.state.runs.get(&run_id).filter(|_| self.state.purpose(run_id).starts_workflows())
         else {
             return;
         };
@@ -133,6 +134,7 @@ impl ApplyContext<'_> {
             sender: run.event.sender.clone(),
             title: run.name.to_string(),
             from_fork: run.event.from_fork,
+            is_from_member: run.event.is_from_member,
             cause: Some(run_id),
             // Store only the activity type. The expansion adds the run's details.
             payload: format!(

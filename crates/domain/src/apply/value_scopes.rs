@@ -49,7 +49,8 @@ impl ValueScope {
     }
 
     /// Names a secret or variable of this scope in the audit log, which has the repository in another field.
-    pub(crate) fn qualify(&self, name: &str) -> String {
+    #[must_use]
+    pub fn qualify(&self, name: &str) -> String {
         match self {
             Self::Prefix(prefix) => format!("{name} of {prefix}*"),
             Self::Repo(_) => name.to_owned(),

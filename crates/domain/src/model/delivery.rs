@@ -62,6 +62,14 @@ pub struct Delivery {
 /// has this path.
 pub const ONLY_TRIGGERS: &str = "(triggers)";
 
+impl Delivery {
+    /// Returns false for a delivery that only reads the triggers, unless it stands for the push of a job.
+    #[must_use]
+    pub fn announces_commit(&self) -> bool {
+        self.only_path.is_empty() || *self.only_path == *ONLY_TRIGGERS && !self.event.sender.is_empty()
+    }
+}
+
 /// What a stored delivery key or idempotency key points to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum KeyTarget {

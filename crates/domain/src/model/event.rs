@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{DeliveryId, Release, SinceFormat, VerifiedFacts};
+use crate::{DeliveryId, Release, Shadow, SinceFormat, VerifiedFacts};
 
 /// The normalised event of a delivery.
 #[allow(clippy::derived_hash_with_manual_eq, reason = "the equality below is the derived one, only quicker")]
@@ -41,6 +41,8 @@ pub struct Event {
     /// Set during expansion. See [`Event::trust`].
     pub verified: SinceFormat<3, Option<Arc<VerifiedFacts>>>,
     pub trial: SinceFormat<3, Option<Arc<Trial>>>,
+    /// If true, the forge lets both the fork's owner and the sender push to this repository.
+    pub is_from_member: SinceFormat<4, bool>,
 }
 
 /// The commit that merges a pull request into its base.
@@ -93,6 +95,7 @@ impl PartialEq for Event {
             merge,
             verified,
             trial,
+            is_from_member,
         } = other;
         self.kind == *kind
             && same(&self.git_ref, git_ref)
@@ -108,6 +111,7 @@ impl PartialEq for Event {
             && self.merge == *merge
             && self.verified == *verified
             && self.trial == *trial
+            && self.is_from_member == *is_from_member
     }
 }
 
@@ -231,12 +235,19 @@ impl Event {
             merge: SinceFormat::default(),
             verified: SinceFormat::default(),
             trial: SinceFormat::default(),
+            is_from_member: SinceFormat::default(),
         }
     }
 
     #[must_use]
     pub fn is_trial(&self) -> bool {
         self.trial.is_some()
+    }
+
+    /// Returns None unless the event's repository was in shadow when its runs were created.
+    #[must_use]
+    pub fn shadow(&self) -> Option<Shadow> {
+        *self.verified.as_ref()?.shadow
     }
 
     /// None for events from before release 0.3, too.

@@ -42,6 +42,14 @@ pub struct Repo {
     pub recorded_edition: SinceFormat<4, Option<Edition>>,
     /// None follows the edition. Read it with [`Repo::rootless_docker`].
     pub chosen_rootless_docker: SinceFormat<4, Option<RootlessDocker>>,
+    /// How often the git server is asked for changed refs. 0 if it is not.
+    pub poll_seconds: SinceFormat<4, u32>,
+}
+
+/// Marks a repository that is built beside its forge's own CI, and its runs. They report nothing and deploy nothing.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Shadow {
+    pub has_secrets: bool,
 }
 
 impl Repo {

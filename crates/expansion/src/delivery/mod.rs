@@ -20,6 +20,7 @@ mod runs;
 mod skip;
 mod sources;
 mod subject;
+mod survey;
 mod trust;
 mod workflow_run;
 
@@ -27,3 +28,4 @@ pub use expand::expand;
 pub use pins::ActionPins;
 pub use retry::retry_delay;
 pub use sources::WorkflowSources;
+pub use survey::SurveyError;

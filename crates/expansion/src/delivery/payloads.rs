@@ -1,6 +1,7 @@
 //! Completes the payloads of events that Troupe creates itself, such as dispatches and schedules.
 
 use domain::limits::MAX_PAYLOAD_BYTES;
+use domain::{Event, EventKind};
 use serde_json::{Map, Value, json};
 use workflow::contexts::RunFacts;
 
@@ -13,6 +14,13 @@ pub(super) fn with_ref(payload: &str, git_ref: &str) -> String {
         }
         _ => payload.to_owned(),
     }
+}
+
+/// Returns the payload of a push that a comparison of refs has found.
+pub(super) fn of_found_push(event: &Event) -> Option<Value> {
+    let payload: Value =
+        serde_json::from_str(&event.payload).ok().filter(|_| event.kind == EventKind::Push)?;
+    (payload["found"] == true).then_some(payload)
 }
 
 /// Adds the `repository` field, which every GitHub event has. Returns None if the payload already has the

@@ -3,8 +3,13 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use domain::{ClusterState, Delivery, Event, EventKind, ONLY_TRIGGERS, Release, Repo, Triggers};
+use common::text::shorten;
+use domain::{
+    ClusterState, Delivery, Event, EventKind, MAX_CHAIN_LENGTH, ONLY_TRIGGERS, Release, Repo, Triggers,
+    VerifiedFacts,
+};
 use git::{CloneUrl, Error, Mirrors, Source};
+use serde_json::json;
 use workflow::NoFiles;
 use workflow::contexts::RunFacts;
 
@@ -19,6 +24,9 @@ use crate::isolation::tasks::{Expand, FillInputs, ReadTriggers, WorkflowFiles};
 use crate::published;
 use job_context::contexts::{self, needs};
 use storage::traced::spawn_blocking;
+
+const MAX_MESSAGE_CHARS: usize = 4096;
+const MAX_TITLE_CHARS: usize = 200;
 
 pub(super) async fn read(
     state: &ClusterState,
@@ -70,6 +78,7 @@ impl DeliveryReader<'_> {
             return Ok(ExpansionInputs { event, workflows: Workflows::Skipped(why), triggers: None });
         }
         let warning = self.complete_ref_and_payload(&mut event, git_ref);
+        self.add_head_commit(&mut event).await?;
         let WorkflowOrigin { commit, head, conflict } = self.resolve_origin(&mut event, is_own).await?;
         let default_ref = mirrors.default_branch(delivery.repo).await?;
         if state.release >= Release::THIRD {
@@ -83,7 +92,8 @@ impl DeliveryReader<'_> {
                 conflict.is_some(),
             )
             .await?;
-            event.verified = Some(Arc::new(verified)).into();
+            let chain_length = state.chain_length(delivery).into();
+            event.verified = Some(Arc::new(VerifiedFacts { chain_length, ..verified })).into();
         }
         let (files, reservation) = match sources.read_workflows(delivery.repo, &commit).await {
             // Trying again would not help, so create a failed run that the person who pushed can see.
@@ -131,7 +141,14 @@ impl DeliveryReader<'_> {
             spawn_blocking(move || trust::unknown_id_warnings(&settings, &searched)).await.unwrap_or_else(
                 |error| vec![(None, format!("could not search the files for the forge's ids: {error}"))],
             );
-        let warnings = warning.map(|text| (None, text)).into_iter().chain(unknown_ids).collect();
+        let of_chain = event.ends_long_chain().then(|| {
+            format!(
+                "this run waits for approval, because runs seem to start each other: {MAX_CHAIN_LENGTH} in a row had the \
+                 same sender, and each began while the one before it had credentials"
+            )
+        });
+        let warnings =
+            warning.into_iter().chain(of_chain).map(|text| (None, text)).chain(unknown_ids).collect();
         let (commit_files, isolation) = (Arc::new(commit_files), sources.isolation.clone());
         let files =
             WorkflowSet { task, commit_files, isolation, conflict, warnings, _reservation: reservation };
@@ -179,6 +196,18 @@ impl DeliveryReader<'_> {
         }
         let message = self.mirrors.commit_message(self.delivery.repo, &event.commit).await?;
         Ok(skip::find_marker(&message).map(|marker| format!("the message of {} says {marker}", event.commit)))
+    }
+
+    /// Completes a push that a comparison has found. A list of refs has no commit messages.
+    async fn add_head_commit(&self, event: &mut Event) -> Result<(), Error> {
+        if let Some(mut payload) = payloads::of_found_push(event) {
+            let message = self.mirrors.commit_message(self.delivery.repo, &event.commit).await?;
+            let message = shorten(message.trim_end(), MAX_MESSAGE_CHARS);
+            event.title = shorten(message.lines().next().unwrap_or_default(), MAX_TITLE_CHARS);
+            payload["head_commit"] = json!({ "id": event.commit, "message": message });
+            event.payload = payload.to_string();
+        }
+        Ok(())
     }
 
     /// Sets the event's full ref name, and builds the payload of a `workflow_run` event. Returns a warning if
@@ -280,6 +309,7 @@ impl DeliveryReader<'_> {
         };
         if matches!(event.kind, RepositoryDispatch | Schedule | WorkflowDispatch | WorkflowRun)
             || event.is_trial()
+            || payloads::of_found_push(&event).is_some()
         {
             event.payload =
                 payloads::with_repository(&event.payload, &facts, default_ref).unwrap_or(event.payload);

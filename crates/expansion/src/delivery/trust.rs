@@ -50,6 +50,8 @@ pub(super) async fn verify(
         pull_request: pull_request(event),
         has_conflict: (has_conflict && is_recorded).into(),
         sender_id: if is_recorded { sender_id(event) } else { String::new() }.into(),
+        chain_length: Default::default(),
+        shadow: Default::default(),
     })
 }
 

@@ -32,6 +32,7 @@ pub fn serve() -> io::Result<()> {
         AnyTask::FillInputs(task) => perform(*task),
         AnyTask::Decide(task) => perform(*task),
         AnyTask::ReadAction(task) => perform(*task),
+        AnyTask::Survey(task) => perform(*task),
     }
 }
 

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use workflow::contexts::RunFacts;
 use workflow::graph::{Outcome, UpstreamJobs};
 use workflow::model::Files;
+use workflow::prerequisites::{self, Prerequisite};
 use workflow::{DecisionInput, ExpansionInput, NoFiles};
 
 use crate::run_factory::RunFactory;
@@ -44,6 +45,7 @@ pub enum AnyTask {
     FillInputs(Box<FillInputs>),
     Decide(Box<Decide>),
     ReadAction(Box<ReadAction>),
+    Survey(Box<Survey>),
 }
 
 macro_rules! any_task {
@@ -56,7 +58,7 @@ macro_rules! any_task {
     };
 }
 
-any_task!(Expand, ReadTriggers, FillInputs, Decide, ReadAction);
+any_task!(Expand, ReadTriggers, FillInputs, Decide, ReadAction, Survey);
 
 /// Creates the runs of an event.
 #[derive(Clone, Serialize, Deserialize)]
@@ -171,5 +173,39 @@ impl Task for ReadAction {
     fn perform(self, repository: &dyn Repository) -> Self::Output {
         workflow::compile_runtime_action(&self.late, &self.inputs, repository)
             .map_err(|error| error.to_string())
+    }
+}
+
+/// Finds the errors and the prerequisites of workflow files, without an event.
+#[derive(Serialize, Deserialize)]
+pub struct Survey {
+    pub files: WorkflowFiles,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct SurveyedWorkflow {
+    pub path: String,
+    pub errors: Vec<String>,
+    /// Each with the command, action or expression that has it.
+    pub prerequisites: Vec<(Prerequisite, String)>,
+}
+
+impl Task for Survey {
+    type Output = Vec<SurveyedWorkflow>;
+
+    fn perform(self, repository: &dyn Repository) -> Self::Output {
+        let survey = |(path, bytes): &(String, Vec<u8>)| {
+            let errors = workflow::lint(bytes, repository).err().unwrap_or_default();
+            let usages = prerequisites::find(bytes, repository).into_iter();
+            SurveyedWorkflow {
+                path: path.clone(),
+                errors: errors
+                    .iter()
+                    .map(|error| format!("line {}: {}", error.line, error.message))
+                    .collect(),
+                prerequisites: usages.map(|usage| (usage.prerequisite, usage.cause)).collect(),
+            }
+        };
+        self.files.iter().map(survey).collect()
     }
 }

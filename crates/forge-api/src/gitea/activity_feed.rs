@@ -1,6 +1,7 @@
 //! Recovers pushes from the activity feed of Gitea and Forgejo, which have no API to resend webhooks.
 
 use chrono::DateTime;
+use forge::Person;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -53,8 +54,13 @@ pub(super) async fn recent_pushes(
     let purpose = format!("read the activity of the repository with the id {repo_id}");
     let repository: Value = api.json(Call::get(&purpose, &format!("/repositories/{repo_id}"))).await?;
     let full_name = repository["full_name"].as_str().unwrap_or_default();
-    let entries =
-        ref_entries(api, &purpose, full_name, since_seconds.saturating_sub(LOOK_BACK_SECONDS)).await?;
+    let entries = ref_entries(
+        api,
+        &purpose,
+        &api.repo_path(full_name)?,
+        since_seconds.saturating_sub(LOOK_BACK_SECONDS),
+    )
+    .await?;
     let mut pushes = Vec::new();
     for (index, entry) in entries.iter().enumerate().filter(|(_, entry)| entry.seconds() > since_seconds) {
         // A new branch has two entries, and the first has no content.
@@ -72,14 +78,29 @@ pub(super) async fn recent_pushes(
     Ok(pushes)
 }
 
+/// Looks only at the feed's first page.
+pub(super) async fn pusher(
+    api: &ForgeApi<'_>,
+    repo_path: &str,
+    git_ref: &str,
+    commit: &str,
+) -> Result<Option<Person>, Error> {
+    let entries = ref_entries(api, "find out who has pushed", repo_path, u64::MAX).await?;
+    let has_commit = |entry: &Entry| {
+        serde_json::from_str::<PushContent>(&entry.content).is_ok_and(|push| push.head_commit.sha1 == commit)
+    };
+    let push = entries.iter().rfind(|entry| entry.ref_name == git_ref && has_commit(entry));
+    Ok(push.and_then(|push| push.act_user["login"].as_str()).map(|login| Person::new(login, "")))
+}
+
 /// Reads the feed at least back to a Unix time. Returns the entries about pushed refs, oldest first.
 async fn ref_entries(
     api: &ForgeApi<'_>,
     purpose: &str,
-    full_name: &str,
+    repo_path: &str,
     back_to: u64,
 ) -> Result<Vec<Entry>, Error> {
-    let path = format!("{}/activities/feeds", api.repo_path(full_name)?);
+    let path = format!("{repo_path}/activities/feeds");
     let mut pages = api.pages(purpose, &path);
     let mut entries = Vec::<Entry>::new();
     while let Some(page) = pages.next().await? {

@@ -1,15 +1,18 @@
 //! The API of Gitea and Forgejo.
 
 mod activity_feed;
+mod job_accounts;
 
+use domain::Right;
+use forge::Person;
 use forge::status::encode_segment;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::github_format::{self, Repository};
 use crate::platform::{ApiFuture, Conventions, OAuthEndpoints, Platform};
-use crate::request::if_permitted;
-use crate::{Error, ForgeApi, ForgeRepo, MissedPush};
+use crate::request::{if_allowed, if_permitted};
+use crate::{Error, ForgeApi, ForgeRepo, JobAccount, JobToken, JobTokenRequest, MissedPush};
 
 /// `issues` and `pull_request` include their comments, labels and reviews. Unknown names are ignored.
 const WEBHOOK_EVENTS: [&str; 10] =
@@ -24,6 +27,8 @@ const CONVENTIONS: Conventions = Conventions {
     // Gitea ignores the page size in some lists unless the page is named.
     first_page: "&page=1",
     repos_by_id: "/repositories",
+    branches: "branches",
+    tags: None,
     dead_account_messages: &[
         "prohibited from signing in",
         "account is not activated",
@@ -103,6 +108,46 @@ impl Platform for Gitea {
         Box::pin(github_format::read_repo(api, purpose, path))
     }
 
+    /// Forgejo and Gitea before 1.24 have no such list.
+    fn disabled_workflows<'a>(
+        &self,
+        api: &'a ForgeApi<'a>,
+        repo_path: &'a str,
+    ) -> ApiFuture<'a, Vec<String>> {
+        Box::pin(async { if_permitted(github_format::disabled_workflows(api, repo_path).await) })
+    }
+
+    fn pusher<'a>(
+        &self,
+        api: &'a ForgeApi<'a>,
+        repo_path: &'a str,
+        git_ref: &'a str,
+        commit: &'a str,
+    ) -> ApiFuture<'a, Option<Person>> {
+        Box::pin(activity_feed::pusher(api, repo_path, git_ref, commit))
+    }
+
+    fn may_push<'a>(&self, api: &'a ForgeApi<'a>, repo_path: &'a str, login: &'a str) -> ApiFuture<'a, bool> {
+        Box::pin(may_push(api, repo_path, login))
+    }
+
+    fn job_token<'a>(
+        &self,
+        api: &'a ForgeApi<'a>,
+        request: &'a JobTokenRequest<'a>,
+    ) -> ApiFuture<'a, JobToken> {
+        Box::pin(job_accounts::create_token(api, request))
+    }
+
+    fn revoke_job_token<'a>(
+        &self,
+        api: &'a ForgeApi<'a>,
+        account: &'a JobAccount,
+        token: &'a str,
+    ) -> ApiFuture<'a, ()> {
+        Box::pin(job_accounts::revoke_token(api, account, token))
+    }
+
     fn recent_pushes<'a>(
         &self,
         api: &'a ForgeApi<'a>,
@@ -123,6 +168,16 @@ struct Organization {
 struct Team {
     name: String,
     organization: Organization,
+}
+
+/// Gitea names a team's lowest right as a collaborator's permission. Only a site administrator can ask for the right to
+/// the code, by reading the repository as that user.
+async fn may_push(api: &ForgeApi<'_>, repo_path: &str, login: &str) -> Result<bool, Error> {
+    let path = format!("{repo_path}?sudo={}", encode_segment(login));
+    match if_allowed(github_format::read_repo(api, "find out who may push", &path).await)? {
+        Some(seen) => Ok(seen.right >= Some(Right::Submit)),
+        None => github_format::may_push(api, repo_path, login).await,
+    }
 }
 
 async fn organizations(api: &ForgeApi<'_>) -> Result<Vec<(String, u64)>, Error> {

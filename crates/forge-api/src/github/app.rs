@@ -5,7 +5,7 @@ use forge::github::Permissions;
 use forge::status::encode_segment;
 use secrets::SigningKey;
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::request::{Call, if_found};
 use crate::{Error, ForgeApi, ForgeClient, now_seconds};
@@ -15,7 +15,8 @@ const BACKDATE_SECONDS: u64 = 60;
 /// Seconds until a JSON Web Token expires. GitHub accepts at most ten minutes, by its own clock.
 const LIFETIME_SECONDS: u64 = 300;
 
-const CLUSTER_READS: [&str; 4] = ["metadata", "contents", "pull_requests", "actions"];
+const CLUSTER_READS: [&str; 7] =
+    ["metadata", "contents", "pull_requests", "actions", "actions_variables", "environments", "secrets"];
 const CLUSTER_WRITES: [&str; 2] = ["checks", "statuses"];
 
 /// A GitHub App, from a connection or from a node's configuration. Cheap to clone.
@@ -28,13 +29,20 @@ pub struct App {
     key: SigningKey,
 }
 
+/// What an App's owner has set on GitHub.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AppSettings {
+    pub events: Vec<String>,
+    pub webhook_url: String,
+}
+
 #[derive(Deserialize)]
 struct Token {
     token: String,
 }
 
-#[derive(Deserialize)]
-pub(super) struct Installation {
+#[derive(Debug, Clone, Deserialize)]
+pub(crate) struct Installation {
     pub id: u64,
     account: Option<Account>,
     /// The permissions that the owner has granted to the App.
@@ -42,7 +50,7 @@ pub(super) struct Installation {
     pub permissions: Permissions,
 }
 
-#[derive(Deserialize)]
+#[derive(Debug, Clone, Deserialize)]
 struct Account {
     id: Option<u64>,
     /// An enterprise has none, and its id may equal that of a user or an organization.
@@ -81,6 +89,24 @@ impl App {
         }
         let page: Page = self.api(&self.jwt()?).json(Call::get("read the GitHub App", "/app")).await?;
         Ok(page.html_url)
+    }
+
+    pub async fn settings(&self) -> Result<AppSettings, Error> {
+        let (jwt, purpose) = (self.jwt()?, "read the settings of the GitHub App");
+        let app: Value = self.api(&jwt).json(Call::get(purpose, "/app")).await?;
+        // An App whose webhook is not active has no such settings.
+        let hook: Option<Value> =
+            if_found(self.api(&jwt).json(Call::get(purpose, "/app/hook/config")).await)?;
+        Ok(AppSettings {
+            events: serde_json::from_value(app["events"].clone()).unwrap_or_default(),
+            webhook_url: hook.as_ref().and_then(|hook| hook["url"].as_str()).unwrap_or_default().to_owned(),
+        })
+    }
+
+    /// Returns what an organization or a personal account has granted to the App.
+    pub async fn granted_permissions(&self, owner: &str) -> Result<Permissions, Error> {
+        let purpose = format!("read the installation of the GitHub App for {owner:?}");
+        Ok(find_installation(&self.api(&self.jwt()?), &purpose, owner, None).await?.permissions)
     }
 
     /// Returns the login that GitHub names as the sender of what the App's tokens cause.

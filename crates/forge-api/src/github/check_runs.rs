@@ -47,6 +47,25 @@ pub enum AnnotationLevel {
     Failure,
 }
 
+/// What the sender knows of the check run with one name and external id. It saves a request for each update.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub enum KnownCheck {
+    #[default]
+    Unknown,
+    /// It was never sent.
+    Absent,
+    Sent(SentCheck),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SentCheck {
+    id: u64,
+    conclusion: Option<String>,
+    annotations: usize,
+    /// Its body without annotations. Null if another node has sent it.
+    body: Value,
+}
+
 #[derive(Deserialize)]
 struct StoredCheck {
     id: u64,
@@ -63,24 +82,31 @@ struct StoredOutput {
 impl ForgeApi<'_> {
     /// Updates the commit's check run with this name and external id, or creates it. Needs an installation
     /// token. Can be repeated, also after a failure halfway.
-    pub async fn put_check_run(&self, check: &CheckRun<'_>) -> Result<(), FailedCall> {
+    pub async fn put_check_run(
+        &self,
+        check: &CheckRun<'_>,
+        known: &mut KnownCheck,
+    ) -> Result<(), FailedCall> {
         let purpose = format!("report a check on {}", check.repository);
         let (repo, name) = (self.repo_path(check.repository)?, shorten_unique(check.name, MAX_TITLE_CHARS));
-        let (commit, encoded_name) = (encode_segment(check.commit), encode_segment(&name));
-        let list = format!("{repo}/commits/{commit}/check-runs?check_name={encoded_name}&filter=all");
-        let stored: Vec<StoredCheck> =
-            self.pages(&purpose, &list).in_field("check_runs").all_keeping_response().await?;
-        let stored = stored
-            .into_iter()
-            .filter(|stored| stored.external_id.as_deref().unwrap_or_default() == check.external_id)
-            .max_by_key(|stored| stored.id)
-            // A finished check run keeps its conclusion and annotations, so a rerun gets a new one.
-            .filter(|stored| {
-                stored.conclusion.is_none() || stored.conclusion.as_deref() == conclusion(check.state)
-            });
+        let plain_body = check.body(&[]);
+        if matches!(known, KnownCheck::Sent(sent) if sent.body == plain_body && sent.annotations >= check.annotations.len())
+        {
+            return Ok(());
+        }
+        // After a failure, nobody knows what GitHub has stored.
+        let stored = match std::mem::take(known) {
+            KnownCheck::Unknown => self.find_check_run(&purpose, &repo, &name, check).await?,
+            KnownCheck::Absent => None,
+            KnownCheck::Sent(sent) => Some(sent),
+        };
+        // A finished check run keeps its conclusion and annotations, so a rerun gets a new one.
+        let stored = stored.filter(|stored| {
+            stored.conclusion.is_none() || stored.conclusion.as_deref() == conclusion(check.state)
+        });
 
         // GitHub appends annotations, so leave out those that it has.
-        let sent = stored.as_ref().map_or(0, |stored| stored.output.annotations_count);
+        let sent = stored.as_ref().map_or(0, |stored| stored.annotations);
         let mut batches = check.annotations.get(sent..).unwrap_or_default().chunks(ANNOTATIONS_PER_REQUEST);
         let mut body = check.body(batches.next().unwrap_or_default());
         let id = if let Some(stored) = stored {
@@ -96,7 +122,31 @@ impl ForgeApi<'_> {
         for batch in batches {
             self.update_check_run(&purpose, &repo, id, &check.body(batch)).await?;
         }
+        let (conclusion, annotations) =
+            (conclusion(check.state).map(str::to_owned), sent.max(check.annotations.len()));
+        *known = KnownCheck::Sent(SentCheck { id, conclusion, annotations, body: plain_body });
         Ok(())
+    }
+
+    async fn find_check_run(
+        &self,
+        purpose: &str,
+        repo_path: &str,
+        name: &str,
+        check: &CheckRun<'_>,
+    ) -> Result<Option<SentCheck>, FailedCall> {
+        let (commit, name) = (encode_segment(check.commit), encode_segment(name));
+        let list = format!("{repo_path}/commits/{commit}/check-runs?check_name={name}&filter=all");
+        let all: Vec<StoredCheck> =
+            self.pages(purpose, &list).in_field("check_runs").all_keeping_response().await?;
+        let own =
+            all.into_iter().filter(|one| one.external_id.as_deref().unwrap_or_default() == check.external_id);
+        Ok(own.max_by_key(|one| one.id).map(|one| SentCheck {
+            id: one.id,
+            conclusion: one.conclusion,
+            annotations: one.output.annotations_count,
+            body: Value::Null,
+        }))
     }
 
     async fn update_check_run(

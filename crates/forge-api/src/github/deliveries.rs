@@ -19,6 +19,7 @@ pub struct AppDelivery {
     /// Names the event, in all of its tries and in the header `X-GitHub-Delivery`.
     pub guid: String,
     pub event: String,
+    pub action: Option<String>,
     /// None for an event of the App or of an organisation.
     pub repository_id: Option<u64>,
     /// Unix time, by GitHub's clock.
@@ -51,6 +52,14 @@ impl App {
         }
         all.retain(|one| one.delivered_at >= seconds);
         Ok(all)
+    }
+
+    /// Returns the newest try, if there is one.
+    pub async fn latest_delivery(&self) -> Result<Option<AppDelivery>, Error> {
+        let (jwt, path) = (self.jwt()?, format!("{PATH}?per_page=1"));
+        let all: Vec<AppDelivery> =
+            self.api(&jwt).json(Call::get("list the webhooks of the GitHub App", &path)).await?;
+        Ok(all.into_iter().next())
     }
 
     /// Returns the body of a webhook. None if GitHub no longer has it.

@@ -1,5 +1,9 @@
 //! Creates an App's tokens for jobs: for one repository, and with no more permissions than the job wants.
 
+use std::collections::HashMap;
+use std::time::{Duration, Instant};
+
+use common::lock;
 use forge::github::Permissions;
 use forge::status::encode_path;
 use serde::Deserialize;
@@ -7,19 +11,18 @@ use serde_json::json;
 
 use super::app::{App, Installation, tokens_path};
 use super::unix_seconds;
+use crate::job_tokens::denied_writes;
 use crate::request::Call;
-use crate::{Error, FailedCall, now_seconds};
+use crate::{Error, FailedCall, ForgeApi, JobToken, now_seconds};
 
 /// How long GitHub says that a token lasts.
 const LIFETIME_SECONDS: u64 = 3600;
 
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct JobToken {
-    pub token: String,
-    pub lifetime_seconds: u64,
-    /// What the job wanted to write, but the App may not.
-    pub denied_writes: Vec<String>,
-}
+/// How long an owner's new permissions may go unnoticed.
+const INSTALLATION_LIFETIME: Duration = Duration::from_secs(300);
+
+/// Each installation with the time when it was read, by the App's server and id and the owner.
+pub(crate) type KnownInstallations = HashMap<[String; 3], (Installation, Instant)>;
 
 #[derive(Deserialize)]
 struct Created {
@@ -38,32 +41,58 @@ impl App {
         let purpose = format!("get a token of the GitHub App for {repository}");
         let jwt = self.jwt()?;
         let api = self.api(&jwt);
+        let owner = repository.split('/').next().unwrap_or_default();
+        let key = [self.api_url(), self.id(), owner].map(str::to_owned);
+        let known = {
+            let mut all = lock(&api.client.installations);
+            all.retain(|_, (_, at)| at.elapsed() < INSTALLATION_LIFETIME);
+            all.get(&key).cloned()
+        };
+        if let Some((installation, _)) = known {
+            match create(&api, &purpose, &installation, repository, wanted).await {
+                // The installation has changed, or does not cover this repository.
+                Err(failed) if failed.retry_after().is_none() => {
+                    drop(lock(&api.client.installations).remove(&key))
+                }
+                created => return created.map(Some),
+            }
+        }
         let path = format!("/repos/{}/installation", encode_path(repository));
         let installation: Installation = match api.send_keeping_response(Call::get(&purpose, &path)).await {
             Err(FailedCall { error: Error::NotFound(_), .. }) => return Ok(None),
             reply => api.parse(&purpose, &reply?)?,
         };
-        let name = repository.rsplit('/').next().unwrap_or(repository);
-        let permissions = limit_to_granted(wanted, &installation.permissions);
-        let body = json!({ "repositories": [name], "permissions": permissions });
-        let reply =
-            api.send_keeping_response(Call::post(&purpose, &tokens_path(installation.id), &body)).await?;
-        let Created { token, expires_at } = api.parse(&purpose, &reply)?;
-        // Identity tokens come from the cluster.
-        let is_denied = |(name, level): &(&String, &String)| {
-            *level == "write"
-                && *name != domain::IDENTITY_PERMISSION
-                && permissions.get(&name.replace('-', "_")) != Some(level)
-        };
-        Ok(Some(JobToken {
-            token,
-            lifetime_seconds: match expires_at.saturating_sub(now_seconds()) {
-                0 => LIFETIME_SECONDS,
-                seconds => seconds.min(LIFETIME_SECONDS),
-            },
-            denied_writes: wanted.iter().filter(is_denied).map(|(name, _)| name.clone()).collect(),
-        }))
+        let token = create(&api, &purpose, &installation, repository, wanted).await?;
+        // Whoever grants what the log has asked for must not wait.
+        if token.denied_writes.is_empty() {
+            lock(&api.client.installations).insert(key, (installation, Instant::now()));
+        }
+        Ok(Some(token))
     }
+}
+
+async fn create(
+    api: &ForgeApi<'_>,
+    purpose: &str,
+    installation: &Installation,
+    repository: &str,
+    wanted: &Permissions,
+) -> Result<JobToken, FailedCall> {
+    let name = repository.rsplit('/').next().unwrap_or(repository);
+    let permissions = limit_to_granted(wanted, &installation.permissions);
+    let body = json!({ "repositories": [name], "permissions": permissions });
+    let reply = api.send_keeping_response(Call::post(purpose, &tokens_path(installation.id), &body)).await?;
+    let Created { token, expires_at } = api.parse(purpose, &reply)?;
+    let is_granted =
+        |name: &str| permissions.get(&name.replace('-', "_")).is_some_and(|level| level == "write");
+    Ok(JobToken {
+        token,
+        lifetime_seconds: match expires_at.saturating_sub(now_seconds()) {
+            0 => LIFETIME_SECONDS,
+            seconds => seconds.min(LIFETIME_SECONDS),
+        },
+        denied_writes: denied_writes(wanted, is_granted),
+    })
 }
 
 /// GitHub rejects a request for more than the owner has granted.

@@ -1,6 +1,7 @@
 //! Creates an App: the browser posts a manifest to GitHub, and returns with a code for the credentials.
 
 use forge::Forge;
+use forge::github::Permissions;
 use forge::status::encode_segment;
 use serde::{Deserialize, Deserializer};
 use serde_json::{Map, Value, json};
@@ -10,7 +11,7 @@ use crate::{Error, ForgeApi, ForgeClient};
 
 /// Each permission, its level, and the events that need it. A job's token can write only what the App can. Events that
 /// would need access to a repository's settings, packages or projects are left out; an owner can add them to the App.
-const PERMISSIONS: [(&str, &str, &[&str]); 13] = [
+const PERMISSIONS: [(&str, &str, &[&str]); 16] = [
     ("metadata", "read", &["repository", "label", "public", "watch"]),
     (
         "contents",
@@ -38,8 +39,29 @@ const PERMISSIONS: [(&str, &str, &[&str]); 13] = [
     ("security_events", "write", &[]),
     // For the organizations and teams of people who sign in.
     ("members", "read", &[]),
+    // For `troupe migrate`. GitHub shows only the names of secrets.
+    ("actions_variables", "read", &[]),
+    ("environments", "read", &[]),
+    ("secrets", "read", &[]),
 ];
 const MAX_NAME_CHARS: usize = 34;
+
+/// Returns the permissions that a new App would have beyond these, each as `NAME: LEVEL`.
+#[must_use]
+pub fn missing_permissions(granted: &Permissions) -> Vec<String> {
+    let lacks =
+        |name: &str, level: &str| granted.get(name).is_none_or(|has| has == "read" && level != "read");
+    let missing = PERMISSIONS.iter().filter(|(name, level, _)| lacks(name, level));
+    missing.map(|(name, level, _)| format!("{name}: {level}")).collect()
+}
+
+/// Returns the events that a new App would get beyond these.
+#[must_use]
+pub fn missing_events(subscribed: &[String]) -> Vec<&'static str> {
+    let all = PERMISSIONS.iter().flat_map(|(_, _, events)| *events).copied();
+    // GitHub sends these to every App that writes checks.
+    all.filter(|event| !event.starts_with("check_") && !subscribed.iter().any(|one| one == event)).collect()
+}
 
 /// Suggests a name for a new App. It has a random end, because no two Apps on GitHub may share a name.
 #[must_use]

@@ -9,19 +9,23 @@ mod manifest;
 pub(crate) mod rate_limits;
 pub(crate) mod status_checks;
 
+use forge::Person;
+use forge::status::encode_segment;
 use serde::{Deserialize, Deserializer};
 use serde_json::{Value, json};
 
-pub use self::app::App;
-pub use self::check_runs::{AnnotationLevel, CheckAnnotation, CheckRun};
+pub use self::app::{App, AppSettings};
+pub use self::check_runs::{AnnotationLevel, CheckAnnotation, CheckRun, KnownCheck};
 pub use self::deliveries::AppDelivery;
 pub use self::events::{RerunRequest, RerunTarget, repository_id, rerun_request};
-pub use self::job_tokens::JobToken;
-pub use self::manifest::{CreatedApp, app_name, convert_manifest, manifest, manifest_form_url};
+pub(crate) use self::job_tokens::KnownInstallations;
+pub use self::manifest::{
+    CreatedApp, app_name, convert_manifest, manifest, manifest_form_url, missing_events, missing_permissions,
+};
 use crate::github_format::{self, Repository};
 use crate::missed_webhooks::DeliveryEndpoints;
 use crate::platform::{ApiFuture, Conventions, OAuthEndpoints, Platform};
-use crate::request::if_permitted;
+use crate::request::{Call, if_permitted};
 use crate::{Error, ForgeApi, ForgeRepo};
 
 const API_URL: &str = "https://api.github.com";
@@ -36,6 +40,8 @@ const CONVENTIONS: Conventions = Conventions {
     page_size_parameter: "per_page",
     first_page: "",
     repos_by_id: "/repositories",
+    branches: "branches",
+    tags: None,
     dead_account_messages: &["account was suspended", "account is suspended"],
     oauth: OAuthEndpoints {
         authorize_path: "login/oauth/authorize",
@@ -113,7 +119,17 @@ impl Platform for GitHub {
         api: &'a ForgeApi<'a>,
         repo_path: &'a str,
     ) -> ApiFuture<'a, Vec<String>> {
-        Box::pin(disabled_workflows(api, repo_path))
+        Box::pin(github_format::disabled_workflows(api, repo_path))
+    }
+
+    fn pusher<'a>(
+        &self,
+        api: &'a ForgeApi<'a>,
+        repo_path: &'a str,
+        git_ref: &'a str,
+        commit: &'a str,
+    ) -> ApiFuture<'a, Option<Person>> {
+        Box::pin(pusher(api, repo_path, git_ref, commit))
     }
 
     fn repo<'a>(&self, api: &'a ForgeApi<'a>, purpose: &'a str, path: &'a str) -> ApiFuture<'a, ForgeRepo> {
@@ -181,17 +197,16 @@ async fn organization_repos(
     Ok(repos.into_iter().map(ForgeRepo::from).collect())
 }
 
-async fn disabled_workflows(api: &ForgeApi<'_>, repo_path: &str) -> Result<Vec<String>, Error> {
-    #[derive(Deserialize)]
-    struct Workflow {
-        path: String,
-        state: String,
-    }
-    let path = format!("{repo_path}/actions/workflows");
-    let all: Vec<Workflow> =
-        api.pages("read which workflows are disabled", &path).in_field("workflows").all().await?;
-    // GitHub also disables the workflows of forks, and schedules after two months without activity.
-    Ok(all.into_iter().filter(|one| one.state.starts_with("disabled")).map(|one| one.path).collect())
+async fn pusher(
+    api: &ForgeApi<'_>,
+    repo_path: &str,
+    git_ref: &str,
+    commit: &str,
+) -> Result<Option<Person>, Error> {
+    let path = format!("{repo_path}/activity?ref={}", encode_segment(git_ref));
+    let latest: Vec<Value> = api.json(Call::get("find out who has pushed", &path)).await?;
+    let push = latest.iter().find(|one| one["after"] == commit);
+    Ok(push.and_then(|push| push["actor"]["login"].as_str()).map(|login| Person::new(login, "")))
 }
 
 fn unix_seconds<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {

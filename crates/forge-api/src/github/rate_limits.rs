@@ -11,6 +11,7 @@ use serde::de::IgnoredAny;
 use tokio::time::Instant;
 
 use crate::ForgeResponse;
+use crate::request::PAGE_SIZE;
 
 /// Leaves out long lists, which would displace many small answers.
 const MAX_ANSWER_BYTES: usize = 64 << 10;
@@ -31,7 +32,7 @@ pub(crate) struct KnownAnswer {
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(crate) struct RequestKey {
     credential: Credential,
-    /// None unless the request only reads.
+    /// None unless the request only reads, and may be repeated.
     read_url: Option<String>,
 }
 
@@ -56,7 +57,9 @@ impl RequestKey {
     pub(crate) fn of(request: &Request) -> Option<Self> {
         let (_, credential) =
             request.headers.iter().find(|(name, _)| name.eq_ignore_ascii_case("authorization"))?;
-        let read_url = (request.method == "GET").then(|| request.url.clone());
+        // The App's own token is a JWT that is signed anew for each call, so its answers are never asked for again.
+        let is_lasting = !credential.starts_with("Bearer ey");
+        let read_url = (request.method == "GET" && is_lasting).then(|| request.url.clone());
         Some(Self { credential: credential.clone(), read_url })
     }
 }
@@ -91,7 +94,9 @@ impl RateLimits {
                     .and_modify(|known| *known = pause.max(*known))
                     .or_insert(pause);
             }
-            (200, _, Some(etag)) if key.read_url.is_some() && is_worth_keeping(body) => {
+            (200, _, Some(etag))
+                if key.read_url.is_some() && is_worth_keeping(body, response.link.is_some()) =>
+            {
                 self.keep(
                     key,
                     KnownAnswer { etag: etag.to_owned(), link: response.link.clone(), body: body.to_vec() },
@@ -111,9 +116,10 @@ impl RateLimits {
     }
 }
 
-/// Takes only whole objects. A bare list keeps its `ETag` when a next page appears, while a list in an object has a count.
-fn is_worth_keeping(body: &[u8]) -> bool {
-    body.len() <= MAX_ANSWER_BYTES
-        && body.starts_with(b"{")
-        && serde_json::from_slice::<IgnoredAny>(body).is_ok()
+/// A full page of a bare list keeps its `ETag` when a next page appears, while a list in an object has a count.
+fn is_worth_keeping(body: &[u8], has_more_pages: bool) -> bool {
+    let is_short_list =
+        || serde_json::from_slice::<Vec<IgnoredAny>>(body).is_ok_and(|all| all.len() < PAGE_SIZE);
+    let is_object = || body.starts_with(b"{") && serde_json::from_slice::<IgnoredAny>(body).is_ok();
+    body.len() <= MAX_ANSWER_BYTES && (is_object() || !has_more_pages && is_short_list())
 }

@@ -11,7 +11,7 @@ pub(crate) async fn send(
     status: &Status<'_>,
     details: CheckDetails<'_>,
 ) -> ForgeResponse {
-    let CheckDetails { external_id, annotations } = details;
+    let CheckDetails { external_id, annotations, known } = details;
     let annotations: Vec<_> = annotations.iter().map(convert).collect();
     let check = CheckRun {
         repository: status.repository,
@@ -24,7 +24,7 @@ pub(crate) async fn send(
         annotations: &annotations,
     };
     let api = ForgeApi { client, forge: status.forge, api_url: status.api_url, token: status.token };
-    let Err(FailedCall { error, response }) = api.put_check_run(&check).await else {
+    let Err(FailedCall { error, response }) = api.put_check_run(&check, known).await else {
         return ForgeResponse { code: 200, ..ForgeResponse::unanswered(RetryDecision::Done, String::new()) };
     };
     let retry = RetryDecision::Retry { after_seconds: 0 };

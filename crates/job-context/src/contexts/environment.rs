@@ -143,6 +143,7 @@ mod tests {
             event_path: "/troupe/event.json",
             temp: "/troupe/temp",
             debug: false,
+            api_url: None,
         };
         let found = job_environment(&spec, facts);
         for (name, wanted) in [

@@ -59,6 +59,8 @@ pub fn names() -> impl Iterator<Item = &'static str> {
 pub fn why_refused(event: &Event) -> Option<&'static str> {
     if event.is_trial() {
         Some("this run is a trial")
+    } else if event.shadow().is_some() {
+        Some("this run is in shadow")
     } else if !event.may_use(Resource::IdentityTokens) {
         Some("runs of the trust level `fork` get none")
     } else {
@@ -112,6 +114,7 @@ pub(crate) fn build(
         event_path,
         temp,
         debug: false,
+        api_url: None,
     };
     let github = Value::Object(super::github(&facts).into());
     let field = |name: &str| contexts::text_at(&github, &[name]);

@@ -48,6 +48,8 @@ pub struct JobFacts<'a> {
     pub temp: &'a str,
     /// Whether debug logging was requested.
     pub debug: bool,
+    /// The URL at which the job's node stands in for the forge's API.
+    pub api_url: Option<&'a str>,
 }
 
 /// Collects a run's facts from the replicated state, so the result is the same on every node.
@@ -259,10 +261,13 @@ pub fn secret_values(contexts: &[(String, Value)]) -> Vec<(String, String)> {
 }
 
 pub fn github(facts: &JobFacts<'_>) -> Object {
-    let known = contexts::RunFacts {
+    let mut known = contexts::RunFacts {
         run_attempt: u32::from(facts.attempt.number) + facts.first.map_or(0, |first| first.attempts),
         ..run_facts(facts.state, facts.repo, facts.attempt.job.run, facts.run, facts.first)
     };
+    if let Some(url) = facts.api_url {
+        url.clone_into(&mut known.urls.api);
+    }
     let mut github = contexts::github(&facts.run.event, &known);
     for (name, value) in
         [("job", facts.job), ("event_path", facts.event_path), ("workspace", facts.workspace)]

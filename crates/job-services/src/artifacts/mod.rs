@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chrono::{DateTime, Utc};
-use domain::{ArtifactEntry, AttemptId, DeleteArtifact, JobView, Material, PutArtifact, Refusal};
+use domain::{ArtifactEntry, AttemptId, DeleteArtifact, JobView, Material, PutArtifact, Refusal, RunId};
 use futures::{StreamExt, TryStreamExt, stream};
 use http::header::CONTENT_DISPOSITION;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -203,7 +203,22 @@ async fn delete(job: &Job, NameRequest { name }: NameRequest) -> Result<Value, E
 }
 
 pub(crate) async fn download(job: &Job, id: &str) -> Result<Response, Error> {
-    let found = downloadable(&job.state(), job)
+    let state = job.state();
+    send(job, downloadable(&state, job), id).await
+}
+
+/// The caller has checked that the job may read the run.
+pub(crate) async fn download_from_run(job: &Job, run: RunId, id: u64) -> Result<Response, Error> {
+    let state = job.state();
+    send(job, state.artifacts_of_run(run), &id.to_string()).await
+}
+
+async fn send(
+    job: &Job,
+    all: BTreeMap<&str, (AttemptId, &ArtifactEntry)>,
+    id: &str,
+) -> Result<Response, Error> {
+    let found = all
         .into_iter()
         .find_map(|(name, (by, entry))| (id.parse() == Ok(entry.id)).then(|| (name.to_owned(), by, *entry)));
     let (name, by, entry) =

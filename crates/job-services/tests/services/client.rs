@@ -99,6 +99,8 @@ impl Client {
             pull_request: None,
             has_conflict: false.into(),
             sender_id: String::new().into(),
+            chain_length: Default::default(),
+            shadow: Default::default(),
         };
         let event = Event { verified: Some(verified.into()).into(), ..event };
         let caches = CacheAccess::new(&cluster.node(node).parts().replica.state(), REPO, &event, None);
@@ -116,6 +118,7 @@ impl Client {
             caches: self.caches.clone(),
             access: self.access.clone(),
             identity: Box::new(|_| Box::pin(async { Err(job_services::IdentityError::Refused("a test")) })),
+            forge: None,
             limits: LIMITS,
             materials: job_services::ServedMaterials::new(storage::materials::MaterialLog::new(
                 &self.directory,

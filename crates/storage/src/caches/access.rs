@@ -271,6 +271,8 @@ mod tests {
             pull_request: None,
             has_conflict: false.into(),
             sender_id: String::new().into(),
+            chain_length: Default::default(),
+            shadow: Default::default(),
         };
         Event { verified: Some(verified.into()).into(), ..event }
     }

@@ -1,15 +1,15 @@
-//! Lists and removes the connections to forges and identity providers.
+//! Lists, checks and removes the connections to forges and identity providers.
 
 use api::dto::{ConnectionKindName, ConnectionView};
 use api::operations::account::GetMe;
-use api::operations::connections::{ListConnections, RemoveConnection};
+use api::operations::connections::{CheckConnection, ListConnections, RemoveConnection};
 use api::{Answer, Problem};
 use maud::{Markup, html};
 
 use super::CONNECTIONS;
 use super::connection_form::KINDS;
-use crate::forms::{Fields, FormPage, Submit};
-use crate::html::widgets::{card, fact, tags_or};
+use crate::forms::{Fields, FormPage, Submit, post_button};
+use crate::html::widgets::{card, fact, message, tags_or};
 use crate::html::{Page, Section, Status};
 use crate::reply;
 use crate::visit::{Form, Visit};
@@ -49,6 +49,7 @@ fn connection(visit: &Visit, one: &ConnectionView) -> Markup {
         }
         div.more.actions {
             a.button href={ "/connections/" (one.name) "/edit" } aria-label={ "Change " (one.name) } { "Change" }
+            (post_button(visit, &format!("/connections/{}/check", one.name), "Check"))
             @if let Some(app) = &one.app_url { (install_button(&format!("{app}/installations/new"))) }
             a.button href={ "/connections/" (one.name) "/remove" } aria-label={ "Remove " (one.name) } { "Remove" }
         }
@@ -88,4 +89,22 @@ pub(crate) async fn remove_dialog(visit: &Visit, name: &str) -> Result<Page, Pro
 pub(crate) async fn remove(visit: &Visit, name: &str, form: &Form) -> Answer {
     visit.post(RemoveConnection { connection: name.to_owned() }, form, &()).await?;
     Ok(reply::redirect(CONNECTIONS.path))
+}
+
+pub(crate) async fn check(visit: &Visit, name: &str, form: &Form) -> Answer {
+    let results =
+        visit.post(CheckConnection { connection: name.to_owned(), repo: None }, form, &()).await?.items;
+    let rows = html! {
+        @for one in &results {
+            li.row {
+                div.grow { strong { (one.name) } @if !one.detail.is_empty() { div.muted { (message(&one.detail)) } } }
+                (match one.outcome.as_str() {
+                    "passed" => Status::Succeeded.pill_with("Passed"),
+                    "warning" => Status::Held.pill_with("Warning"),
+                    _ => Status::Failed.pill(),
+                })
+            }
+        }
+    };
+    Ok(visit.show(&CONNECTIONS.page(card(&format!("Checks of {name}"), html! { ul.rows { (rows) } }))))
 }

@@ -161,8 +161,10 @@ impl RunPage<'_> {
             @if let Some(error) = &view.error { div.notice.failed { div { h2 { "This workflow cannot run" } pre { (error) } } } }
             (self.newer_run_notice())
             @if view.trial { p.notice.running { "This is a trial of a working tree. It sends no statuses and saves no caches." } }
+            @if view.shadow { p.notice.running { "This run is in shadow. It sends no statuses and skips deployments." } }
             @if view.needs_approval {
-                p.notice.held { "This run comes from a fork and needs approval." (self.run_button("approve", "Approve")) }
+                @let is_chain = queries.run(self.id).is_some_and(|run| run.event.ends_long_chain());
+                p.notice.held { (if is_chain { "Runs seem to start each other, so this one needs approval." } else { "This run comes from a fork and needs approval." }) (self.run_button("approve", "Approve")) }
             }
             @if let Some(by) = &view.paused_by {
                 p.notice.held { "Paused by " (queries.sender_name(by)) "." (self.run_button("resume", "Resume")) }

@@ -79,6 +79,11 @@ impl Hub {
             Request::IncludeRun(call) => {
                 respond(call, async |call| include_run(&store.state(), worker, call.attempt, &call.run)).await
             }
+            Request::ReadRuns(call) => {
+                own_fence(&store.state(), worker.id, call.attempt)?;
+                respond(call, async |call| peer.read_runs(call.attempt, call.request).await.map_err(denied))
+                    .await
+            }
             Request::Repositories(call) => {
                 respond(call, async |_| peer.repositories().await.map_err(denied)).await
             }

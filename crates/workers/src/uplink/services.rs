@@ -14,6 +14,7 @@ use futures::future::BoxFuture;
 use git::{Relay, RelayRequest, RelayStream};
 use job_context::identity::Issuer;
 use job_context::job_secrets::JobSecrets;
+use job_context::run_api::{RunAnswer, RunRequest};
 use raft_store::replica::Replica;
 use raft_store::{Leadership, ProposeError};
 use replication::bulk::{self, BulkRequest, FetchError, Peers};
@@ -225,6 +226,10 @@ impl PeerServices for Uplink {
 
     fn include_run(&self, attempt: AttemptId, run: String) -> PeerAnswer<'_, ()> {
         self.insist_for_job(requests::IncludeRun { attempt, run })
+    }
+
+    fn read_runs(&self, attempt: AttemptId, request: RunRequest) -> PeerAnswer<'_, RunAnswer> {
+        self.insist_for_job(requests::ReadRuns { attempt, request })
     }
 
     fn repositories(&self) -> PeerAnswer<'_, BTreeSet<RepoId>> {

@@ -64,13 +64,9 @@ const ACTIONS: &[(Prerequisite, &[&str])] = &[
         GitHub(RunApi),
         &[
             "benc-uk/workflow-dispatch",
-            "dawidd6/action-download-artifact",
             "fkirc/skip-duplicate-actions",
             "mattraks/delete-workflow-runs",
-            "nrwl/last-successful-commit-action",
-            "nrwl/nx-set-shas",
             "styfle/cancel-workflow-action",
-            "technote-space/workflow-conclusion-action",
         ],
     ),
     (GitHub(CodeScanning), &["github/codeql-action"]),

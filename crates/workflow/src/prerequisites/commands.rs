@@ -11,21 +11,17 @@ const X86: [&str; 3] = ["amd64", "x86_64", "386"];
 const ARM: [&str; 3] = ["arm64", "aarch64", "arm"];
 const OTHER_ARCHITECTURES: [&str; 5] = ["loong64", "mips64le", "ppc64le", "riscv64", "s390x"];
 
-/// Beginnings of the methods of Octokit's `actions` that are about runs, jobs, artifacts and caches.
-const RUN_METHODS: [&str; 14] = [
+/// Beginnings of the methods of Octokit's `actions` that are about runs, and that a job's node does not answer.
+const RUN_METHODS: [&str; 10] = [
     "cancelWorkflowRun",
     "createWorkflowDispatch",
     "deleteActionsCache",
     "deleteArtifact",
     "deleteWorkflowRun",
-    "downloadArtifact",
     "downloadJobLogs",
     "getActionsCache",
-    "getJobForWorkflowRun",
-    "getWorkflowRun",
-    "listArtifacts",
-    "listJobsForWorkflowRun",
-    "listWorkflowRun",
+    "getWorkflowRunUsage",
+    "downloadWorkflowRun",
     "reRun",
 ];
 
@@ -118,8 +114,10 @@ pub(super) fn run_references(text: &str) -> Vec<(GitHubFeature, String)> {
             // A fixed number names a run that GitHub has, such as an example in a message.
             let is_computed_run =
                 after.strip_prefix('/').is_some_and(|id| !id.starts_with(|c: char| c.is_ascii_digit()));
+            // `gh` does not read GITHUB_API_URL.
+            let asks_node = before.to_ascii_lowercase().contains("api_url") && path != "/actions/caches";
             if before.contains("repos/") {
-                found.push((RunApi, path.to_owned()));
+                found.extend((!asks_node).then(|| (RunApi, path.to_owned())));
             } else if path == "/actions/runs" && is_computed_run {
                 found.push((RunPage, "/actions/runs/".to_owned()));
             }

@@ -1,7 +1,9 @@
 //! The kinds of prerequisites.
 
+use serde::{Deserialize, Serialize};
+
 /// Something that a workflow needs and that its file cannot bring along. Ordered as a report lists them.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Prerequisite {
     /// A Docker engine in the job.
     Docker,
@@ -31,7 +33,7 @@ impl Prerequisite {
 }
 
 /// An operating system that no node runs.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum OtherSystem {
     MacOs,
     Windows,
@@ -56,9 +58,9 @@ impl OtherSystem {
 }
 
 /// Something that only GitHub's service or its virtual machines have.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum GitHubFeature {
-    /// The part of GitHub's API that is about runs, jobs, artifacts and caches.
+    /// What GitHub's API does with runs, artifacts and caches, beyond the reads that a job's node answers.
     RunApi,
     /// The page of a run on the forge.
     RunPage,
@@ -94,7 +96,9 @@ impl GitHubFeature {
     #[must_use]
     pub fn reason(self) -> &'static str {
         match self {
-            Self::RunApi => "the forge's API does not know Troupe's runs, jobs and artifacts",
+            Self::RunApi => {
+                "Troupe answers only reads of runs, jobs and artifacts, and only at $GITHUB_API_URL"
+            }
             Self::RunPage => "the forge has no page for a run of Troupe",
             Self::CodeScanning => "code scanning reports to a run on GitHub",
             Self::DependencyGraph => "other forges have no dependency graph",
@@ -112,7 +116,9 @@ impl GitHubFeature {
     #[must_use]
     pub fn remedy(self) -> &'static str {
         match self {
-            Self::RunApi => "use actions/download-artifact with `run-id`, `concurrency`, or Troupe's API",
+            Self::RunApi => {
+                "read with actions/github-script, and otherwise use `concurrency` or Troupe's API"
+            }
             Self::RunPage => "link to the commit, whose status leads to the run",
             Self::CodeScanning => "keep this job on GitHub",
             Self::DependencyGraph => "leave the step out, unless the repository stays on GitHub",

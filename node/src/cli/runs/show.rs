@@ -221,7 +221,7 @@ pub(super) fn outcome(run: &RunView) -> Option<String> {
 fn format_approval(run: &RunView) -> String {
     match (&run.approved_by, run.needs_approval) {
         (Some(by), _) => format!("by {by}"),
-        (None, true) => format!("needed, it comes from a fork: troupe run approve {}", run.id),
+        (None, true) => format!("needed: troupe run approve {}", run.id),
         (None, false) => String::new(),
     }
 }

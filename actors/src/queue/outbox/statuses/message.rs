@@ -51,7 +51,7 @@ pub(super) struct Check {
 }
 
 /// What a status or a check describes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Subject {
     Run(RunId),
     Job(JobId),
@@ -62,6 +62,12 @@ impl Subject {
         match self {
             Self::Run(id) => id.to_string(),
             Self::Job(id) => id.to_string(),
+        }
+    }
+
+    pub(super) fn run(self) -> RunId {
+        match self {
+            Self::Run(run) | Self::Job(JobId { run, .. }) => run,
         }
     }
 

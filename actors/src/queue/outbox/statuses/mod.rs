@@ -3,6 +3,7 @@
 //! The state holds only notices that a status has changed. The status itself is built when it is sent, so the latest
 //! one wins. A notice is removed once the forge has accepted the status.
 
+mod known_checks;
 mod message;
 
 use std::collections::BTreeSet;
@@ -14,11 +15,13 @@ use domain::{
 };
 use forge::Forge;
 use forge::status::{RetryDecision, State, Status};
+use forge_api::github::KnownCheck;
 use forge_api::{CheckDetails, ForgeClient, ForgeResponse};
 use metrics::{counter, gauge};
 use ractor::ActorProcessingErr;
 use secrets::Purpose;
 
+use self::known_checks::{KnownChecks, SharedCheck};
 use self::message::{Check, Message};
 use super::{Failure, Lanes, MessageKind, Queued, QueuedMessage, SendOutcome, Sending};
 use crate::metrics::{OUTBOX_NOTICES, OUTBOX_OLDEST, OUTBOX_SENT, age_seconds};
@@ -38,6 +41,7 @@ pub(super) struct Statuses {
     client: ForgeClient,
     /// The runs whose start is still to be reported. A start leaves no notice in the state.
     started: BTreeSet<RunId>,
+    checks: KnownChecks,
 }
 
 pub(super) enum Receipt {
@@ -52,9 +56,10 @@ pub(super) enum Receipt {
 }
 
 impl Statuses {
-    pub(super) fn new(queue: QueueContext) -> Result<Self, ActorProcessingErr> {
-        let client = ForgeClient::new(queue.options.outbox.timeout)?;
-        Ok(Self { queue, client, started: BTreeSet::new() })
+    pub(super) async fn new(queue: QueueContext) -> Result<Self, ActorProcessingErr> {
+        let client = queue.connector.client().await?;
+        let checks = KnownChecks::new(&queue.replica.state());
+        Ok(Self { queue, client, started: BTreeSet::new(), checks })
     }
 }
 
@@ -79,6 +84,7 @@ impl MessageKind for Statuses {
     async fn tick(&mut self, state: &ClusterState) {
         gauge!(OUTBOX_NOTICES).set((state.outbox.len() + state.job_outbox.len()) as f64);
         gauge!(OUTBOX_OLDEST).set(age_seconds(state, state.outbox.iter().map(|(_, notice)| notice.at)));
+        self.checks.forget_old(state);
         remove_obsolete_notices(&self.queue, state).await;
     }
 
@@ -113,7 +119,12 @@ impl MessageKind for Statuses {
             None => state.outbox.get(&queued.key).map(|notice| notice.fence),
             Some(index) => state.job_outbox.get(&JobId { run: queued.key, index }).copied(),
         };
-        Some(Box::pin(send(self.queue.clone(), self.client.clone(), queued, message, notice)))
+        let known = message
+            .checks
+            .iter()
+            .map(|check| self.checks.get(state, check.subject, &message.context))
+            .collect();
+        Some(Box::pin(send(self.queue.clone(), self.client.clone(), queued, (message, known), notice)))
     }
 
     fn record(&mut self, run: RunId, receipt: Receipt, pause: Option<Duration>) {
@@ -180,7 +191,7 @@ async fn send(
     queue: QueueContext,
     client: ForgeClient,
     queued: QueuedMessage<Statuses>,
-    message: Message,
+    (message, known): (Message, Vec<SharedCheck>),
     notice: Option<Fence>,
 ) -> SendOutcome<Receipt> {
     let Queued { lane: repo, key: run, detail: job, .. } = queued;
@@ -206,7 +217,8 @@ async fn send(
         target_url: &target_url,
         token: &token,
     };
-    let ForgeResponse { next, why, code, lacks_commit, .. } = deliver(&client, &status, &message).await;
+    let ForgeResponse { next, why, code, lacks_commit, .. } =
+        deliver(&client, &status, &message, &known).await;
     let refusal = match next {
         RetryDecision::Done => None,
         RetryDecision::Retry { after_seconds } => {
@@ -240,10 +252,15 @@ async fn send(
 }
 
 /// Sends a status for each ref, or else each of the checks. Returns an answer that is no success, if there is one.
-async fn deliver(client: &ForgeClient, status: &Status<'_>, message: &Message) -> ForgeResponse {
+async fn deliver(
+    client: &ForgeClient,
+    status: &Status<'_>,
+    message: &Message,
+    known: &[SharedCheck],
+) -> ForgeResponse {
     let Message { checks, refs, .. } = message;
-    for (place, check) in checks.iter().enumerate() {
-        let response = send_check(client, status, check).await;
+    for (place, (check, known)) in checks.iter().zip(known).enumerate() {
+        let response = send_check(client, status, check, &mut *known.lock().await).await;
         if place + 1 == checks.len() || !matches!(response.next, RetryDecision::Done) {
             return response;
         }
@@ -264,13 +281,19 @@ async fn deliver(client: &ForgeClient, status: &Status<'_>, message: &Message) -
     }
 }
 
-async fn send_check(client: &ForgeClient, status: &Status<'_>, check: &Check) -> ForgeResponse {
+async fn send_check(
+    client: &ForgeClient,
+    status: &Status<'_>,
+    check: &Check,
+    known: &mut KnownCheck,
+) -> ForgeResponse {
     let Check { subject, state, description, annotations } = check;
     let (status, external_id) = (Status { state: *state, description, ..*status }, subject.id());
     let mut delays = NEW_TOKEN_DELAYS.into_iter();
     loop {
-        let response =
-            client.send_status(&status, Some(CheckDetails { external_id: &external_id, annotations })).await;
+        let response = client
+            .send_status(&status, Some(CheckDetails { external_id: &external_id, annotations, known }))
+            .await;
         match delays.next().filter(|_| response.code == 401) {
             Some(delay) => tokio::time::sleep(delay).await,
             None => return response,

@@ -6,15 +6,10 @@ pub(crate) mod spares;
 pub(crate) mod warm;
 mod warm_directory;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
+use common::lock;
 use metrics::{counter, gauge};
 
 use crate::metrics::{PREPARED_READY, PREPARED_REQUESTS};
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 fn count_request(kind: &'static str, is_hit: bool) {
     counter!(PREPARED_REQUESTS, "kind" => kind, "result" => if is_hit { "hit" } else { "miss" }).increment(1);

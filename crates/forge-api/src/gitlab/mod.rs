@@ -3,9 +3,13 @@
 //! A project's `permissions` field misses roles that come from an invited group, and in some versions those
 //! from a parent group. The filter `min_access_level` counts all of them, so roles are found by listing.
 
+mod activity;
+mod job_tokens;
+
 use std::collections::BTreeMap;
 
 use domain::Right;
+use forge::Person;
 use forge::status::encode_segment;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -13,12 +17,14 @@ use serde_json::{Value, json};
 use crate::missed_webhooks::DeliveryEndpoints;
 use crate::platform::{ApiFuture, Conventions, OAuthEndpoints, Platform};
 use crate::request::{Call, Reply};
-use crate::{Error, ForgeApi, ForgeRepo};
+use crate::{Error, ForgeApi, ForgeRepo, JobAccount, JobToken, JobTokenRequest, OpenPullRequest};
 
 const GUEST: u8 = 10;
 const REPORTER: u8 = 20;
+const DEVELOPER: u8 = 30;
 /// Reporter, Developer and Maintainer, in ascending order. Guests and Planners cannot read private code.
-const ACCESS_LEVELS: [(u8, Right); 3] = [(REPORTER, Right::Read), (30, Right::Submit), (40, Right::Admin)];
+const ACCESS_LEVELS: [(u8, Right); 3] =
+    [(REPORTER, Right::Read), (DEVELOPER, Right::Submit), (40, Right::Admin)];
 /// The default order, newest first, would shift the pages when a project is created meanwhile.
 const ORDER: &str = "order_by=id&sort=asc";
 /// Confidential issues and comments are left out, because everyone who sees a run sees its event.
@@ -33,6 +39,8 @@ const CONVENTIONS: Conventions = Conventions {
     page_size_parameter: "per_page",
     first_page: "",
     repos_by_id: "/projects",
+    branches: "repository/branches",
+    tags: Some("repository/tags"),
     dead_account_messages: &[
         "account has been blocked",
         "account has been deactivated",
@@ -112,6 +120,46 @@ impl Platform for GitLab {
 
     fn repo<'a>(&self, api: &'a ForgeApi<'a>, purpose: &'a str, path: &'a str) -> ApiFuture<'a, ForgeRepo> {
         Box::pin(project(api, purpose, path))
+    }
+
+    fn pull_requests<'a>(
+        &self,
+        api: &'a ForgeApi<'a>,
+        purpose: &'a str,
+        repo: &'a ForgeRepo,
+    ) -> ApiFuture<'a, Vec<OpenPullRequest>> {
+        Box::pin(activity::merge_requests(api, purpose, repo))
+    }
+
+    fn pusher<'a>(
+        &self,
+        api: &'a ForgeApi<'a>,
+        repo_path: &'a str,
+        git_ref: &'a str,
+        commit: &'a str,
+    ) -> ApiFuture<'a, Option<Person>> {
+        Box::pin(activity::pusher(api, repo_path, git_ref, commit))
+    }
+
+    fn may_push<'a>(&self, api: &'a ForgeApi<'a>, repo_path: &'a str, login: &'a str) -> ApiFuture<'a, bool> {
+        Box::pin(activity::may_push(api, repo_path, login))
+    }
+
+    fn job_token<'a>(
+        &self,
+        api: &'a ForgeApi<'a>,
+        request: &'a JobTokenRequest<'a>,
+    ) -> ApiFuture<'a, JobToken> {
+        Box::pin(job_tokens::create(api, request))
+    }
+
+    fn revoke_job_token<'a>(
+        &self,
+        api: &'a ForgeApi<'a>,
+        _account: &'a JobAccount,
+        token: &'a str,
+    ) -> ApiFuture<'a, ()> {
+        Box::pin(job_tokens::revoke(api, token))
     }
 }
 

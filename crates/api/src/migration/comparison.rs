@@ -1,0 +1,78 @@
+//! Pairs a repository's runs in shadow with the forge's own.
+
+use std::collections::{BTreeMap, HashSet};
+use std::ops::Bound;
+
+use domain::{ClusterState, RepoId, Run, RunId, RunPurpose};
+use forge_api::actions::ForgeRun;
+use job_context::run_api::conclusion;
+
+use crate::dto::{ComparedWorkflowView, DifferenceView};
+
+const MAX_RUNS: usize = 500;
+
+/// Returns the finished runs in shadow, newest first.
+pub(crate) fn shadow_runs(state: &ClusterState, repo: RepoId) -> impl Iterator<Item = (RunId, &Run)> {
+    let all = state.runs_of([repo], Bound::Unbounded);
+    all.filter(|(id, run)| run.outcome.is_some() && state.purpose(*id) == RunPurpose::Shadow).take(MAX_RUNS)
+}
+
+/// Takes the newest run of each side for a workflow, event and commit. A cancelled run has no verdict.
+pub(crate) fn compare(
+    state: &ClusterState,
+    repo: RepoId,
+    of_forge: &[ForgeRun],
+) -> Vec<ComparedWorkflowView> {
+    let (mut paired, mut by_path) = (HashSet::new(), BTreeMap::<&str, Vec<Pair<'_>>>::new());
+    for (id, run) in shadow_runs(state, repo) {
+        let key = (
+            run.path.rsplit('/').next().unwrap_or_default(),
+            run.event.kind.as_str(),
+            run.event.commit.as_str(),
+        );
+        let Some(other) = of_forge.iter().find(|other| (&*other.file, &*other.event, &*other.commit) == key)
+        else {
+            continue;
+        };
+        let Some(conclusions) = run.outcome.map(conclusion).zip(other.conclusion.as_deref()) else {
+            continue;
+        };
+        if paired.insert(key) && conclusions.0 != "cancelled" && conclusions.1 != "cancelled" {
+            by_path.entry(&run.path).or_default().push(Pair { id, run, other, conclusions });
+        }
+    }
+    by_path.into_iter().map(|(path, pairs)| summarize(path, &pairs)).collect()
+}
+
+struct Pair<'a> {
+    id: RunId,
+    run: &'a Run,
+    other: &'a ForgeRun,
+    /// Here, and in the forge.
+    conclusions: (&'a str, &'a str),
+}
+
+fn summarize(path: &str, pairs: &[Pair<'_>]) -> ComparedWorkflowView {
+    let median = |time: fn(&Pair<'_>) -> u64| {
+        let mut all =
+            Vec::from_iter(pairs.iter().filter(|pair| pair.conclusions == ("success", "success")).map(time));
+        all.sort_unstable();
+        all.get(all.len() / 2).copied()
+    };
+    let is_green = |conclusion| matches!(conclusion, "success" | "skipped" | "neutral");
+    let different = pairs.iter().filter(|pair| is_green(pair.conclusions.0) != is_green(pair.conclusions.1));
+    let describe = |pair: &Pair<'_>| DifferenceView {
+        run: pair.id.to_string(),
+        commit: pair.other.commit.clone(),
+        conclusion: pair.conclusions.0.to_owned(),
+        forge_conclusion: pair.conclusions.1.to_owned(),
+        forge_url: pair.other.url.clone(),
+    };
+    ComparedWorkflowView {
+        path: path.to_owned(),
+        runs: pairs.len() as u64,
+        differences: different.map(describe).collect(),
+        millis: median(|pair| pair.run.finished_at.millis_since(pair.run.created_at)),
+        forge_millis: median(|pair| pair.other.millis),
+    }
+}

@@ -1,0 +1,173 @@
+//! Builds the commands that copy variables, environments and run numbers. What the cluster has already stays, and a
+//! rule that cannot be copied becomes stricter.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use domain::{
+    ClusterState, Command, ContinueRunNumbers, Principal, PutEnvironment, RepoId, StoreVariable, ValueScope,
+};
+use forge_api::actions::{ForgeEnvironment, RefRule, Reviewer};
+
+use super::facts::Facts;
+
+/// Ends the name of a group that stands for a reviewer who is not known here. No forge has such a group.
+const NOT_SIGNED_IN: &str = " (has not signed in)";
+
+pub(crate) struct Copy {
+    /// Such as `variable REGION`.
+    pub what: String,
+    pub command: Command,
+}
+
+pub(crate) struct Copier<'a> {
+    pub state: &'a ClusterState,
+    pub connection: &'a Arc<str>,
+    /// The repository's owner in the forge.
+    pub owner: &'a str,
+    /// For a repository that is not enabled, any id that the state lacks.
+    pub id: RepoId,
+    pub copies: Vec<Copy>,
+    pub warnings: Vec<String>,
+}
+
+impl Copier<'_> {
+    pub(crate) fn plan(&mut self, facts: &Facts) {
+        for environment in facts.environments.iter().flatten() {
+            self.environment(environment, &facts.protected_branches);
+            self.variables(
+                &ValueScope::Environment(self.id, environment.name.clone()),
+                &environment.values.variables,
+            );
+        }
+        facts.values.iter().for_each(|values| self.variables(&ValueScope::Repo(self.id), &values.variables));
+        for (path, last) in &facts.last_run_numbers {
+            if *last >= self.state.next_workflow_run_number(self.id, path) {
+                let command = ContinueRunNumbers { repo: self.id, last: vec![(path.clone(), *last)] }.into();
+                self.copies.push(Copy { what: format!("run number {last} of {path}"), command });
+            }
+        }
+    }
+
+    fn variables(&mut self, scope: &ValueScope, all: &BTreeMap<String, String>) {
+        let known = BTreeMap::from_iter(self.state.variables_in(scope));
+        for (name, value) in all {
+            let what = format!("variable {}", scope.qualify(name));
+            match known.get(name.as_str()) {
+                Some(known) if known == value => {}
+                Some(_) => {
+                    self.warnings.push(format!("{what} has another value in the forge; the one here stays"))
+                }
+                None => {
+                    let command =
+                        StoreVariable { scope: scope.clone(), name: name.clone(), value: value.clone() }
+                            .into();
+                    self.copies.push(Copy { what, command });
+                }
+            }
+        }
+    }
+
+    fn environment(&mut self, source: &ForgeEnvironment, protected_branches: &[String]) {
+        let (name, what) = (&source.name, format!("environment {}", source.name));
+        let reviewers = Vec::from_iter(source.reviewers.iter().flatten().map(|one| self.principal(one)));
+        for login in reviewers.iter().filter_map(unknown_login) {
+            self.warnings
+                .push(format!("{login} can review for {name} only after signing in; migrate again then"));
+        }
+        let mut put = PutEnvironment {
+            repo: self.id,
+            name: name.clone(),
+            approval: source.reviewers.is_some() || source.has_custom_rules,
+            prevent_self_review: None.into(),
+            refs: None.into(),
+            wait_seconds: None.into(),
+            reviewers: None.into(),
+        };
+        if let Some(known) =
+            self.state.environments_of(self.id).find(|known| known.name.to_lowercase() == name.to_lowercase())
+        {
+            // Only reviewers who have signed in since take their places.
+            let update = |one: &Principal| {
+                let mut users = source.reviewers.iter().flatten();
+                let user = users.find(|user| matches!(user, Reviewer::User { login, .. } if unknown_login(one) == Some(&login.to_lowercase())));
+                user.map_or_else(|| one.clone(), |user| self.principal(user))
+            };
+            let updated = Vec::from_iter(known.reviewers.iter().map(update));
+            if updated != *known.reviewers {
+                (put.approval, put.reviewers) = (known.approval, Some(updated).into());
+                self.copies.push(Copy { what: format!("reviewers of {name}"), command: put.into() });
+            } else if put.approval && !known.approval {
+                self.warnings
+                    .push(format!("{what} needs a review in the forge, but none here; its rules here stay"));
+            }
+            return;
+        }
+        if source.has_custom_rules {
+            self.warnings
+                .push(format!("an App decides about {what} in the forge; here it needs an approval instead"));
+        }
+        put.refs = Some(self.refs(source, protected_branches)).into();
+        put.prevent_self_review = Some(source.prevents_self_review).into();
+        put.wait_seconds = Some(source.wait_minutes.saturating_mul(60)).into();
+        put.reviewers = Some(reviewers).into();
+        self.copies.push(Copy { what, command: put.into() });
+    }
+
+    fn refs(&mut self, source: &ForgeEnvironment, protected_branches: &[String]) -> Vec<String> {
+        let listed = match &source.refs {
+            RefRule::Any => return Vec::new(),
+            // As on GitHub, all may deploy while none is protected.
+            RefRule::ProtectedBranches if protected_branches.is_empty() => return Vec::new(),
+            RefRule::ProtectedBranches => {
+                self.warnings.push(format!(
+                    "environment {} lists the branches that are protected now; add later ones yourself",
+                    source.name
+                ));
+                protected_branches
+            }
+            RefRule::Listed(patterns) => patterns,
+        };
+        let (kept, others): (Vec<_>, Vec<_>) =
+            listed.iter().partition(|pattern| !pattern.contains(['?', '[', '\\', ',', '^']));
+        for pattern in others {
+            self.warnings.push(format!(
+                "cannot copy the pattern {pattern} of environment {}; add its refs yourself",
+                source.name
+            ));
+        }
+        // GitHub's `**` is a `*` unless a `/` follows it.
+        let kept = kept.into_iter().map(|pattern| {
+            Vec::from_iter(pattern.split("**/").map(|part| part.replace("**", "*"))).join("**/")
+        });
+        // An empty list would allow all refs.
+        Some(Vec::from_iter(kept))
+            .filter(|kept| !kept.is_empty())
+            .unwrap_or_else(|| vec!["**".to_owned(), "!**".to_owned()])
+    }
+
+    /// An empty list of reviewers would let every developer approve, so an unknown one keeps a place in it.
+    fn principal(&self, reviewer: &Reviewer) -> Principal {
+        let group = |name: String| Principal::Group {
+            connection: Arc::clone(self.connection),
+            name: name.to_lowercase(),
+        };
+        match reviewer {
+            Reviewer::Team { slug } => group(format!("{}/{slug}", self.owner)),
+            Reviewer::User { id, login } => {
+                let mut people = self.state.people.iter();
+                let person = people.find(|(_, person)| {
+                    person.connection == *self.connection && *person.subject == id.to_string()
+                });
+                person.map_or_else(
+                    || group(format!("{login}{NOT_SIGNED_IN}")),
+                    |(id, _)| Principal::Person(*id),
+                )
+            }
+        }
+    }
+}
+
+fn unknown_login(reviewer: &Principal) -> Option<&str> {
+    if let Principal::Group { name, .. } = reviewer { name.strip_suffix(NOT_SIGNED_IN) } else { None }
+}

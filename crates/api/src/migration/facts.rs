@@ -1,0 +1,105 @@
+//! Reads all that a move depends on: the workflow files from git, and the rest from the forge.
+
+use std::time::Duration;
+
+use domain::RepoId;
+use expansion::isolation::tasks::SurveyedWorkflow;
+use forge_api::Error::{RateLimited, Unavailable};
+use forge_api::actions::{ActionsValues, ForgeEnvironment, RefRule};
+use forge_api::{ForgeApi, ForgeRepo};
+use forge_sync::Server;
+use git::Source;
+use sha2::{Digest, Sha256};
+
+use crate::problem::{Code, Problem};
+use crate::services::Api;
+
+/// Clients give up after 45 seconds. The fetch goes on without them.
+const FETCH_PATIENCE: Duration = Duration::from_secs(30);
+
+#[derive(Default)]
+pub(crate) struct Facts {
+    pub workflows: Vec<SurveyedWorkflow>,
+    /// None if the forge refuses to list them.
+    pub values: Option<ActionsValues>,
+    /// None if the forge refuses to list them.
+    pub environments: Option<Vec<ForgeEnvironment>>,
+    /// Full refs. Empty unless an environment is limited to them.
+    pub protected_branches: Vec<String>,
+    /// By the workflow's path.
+    pub last_run_numbers: Vec<(String, u64)>,
+    pub warnings: Vec<String>,
+}
+
+impl Facts {
+    pub(crate) async fn read(
+        api: &Api,
+        server: &Server,
+        forge: ForgeApi<'_>,
+        repo: &ForgeRepo,
+    ) -> Result<Self, Problem> {
+        let mut facts = Self::default();
+        if let Some(commit) = forge.branch_head(repo, &repo.default_branch).await? {
+            facts.workflows = survey(api, server, repo, commit).await?;
+        }
+        facts.values = facts.unless_refused(forge.actions_values(repo).await)?;
+        if facts.values.as_ref().is_some_and(|values| values.lacks_organization) {
+            facts.warnings.push(
+                "the connection may not read the organisation's variables and secrets; copy them by hand"
+                    .to_owned(),
+            );
+        }
+        facts.environments = facts.unless_refused(forge.environments(repo).await)?;
+        if facts.environments.iter().flatten().any(|one| one.refs == RefRule::ProtectedBranches) {
+            let protected = forge.refs(repo).await?.into_iter().filter(|one| one.is_protected);
+            facts.protected_branches = protected.map(|one| one.git_ref).collect();
+        }
+        for path in Vec::from_iter(facts.workflows.iter().map(|workflow| workflow.path.clone())) {
+            let Some(last) = facts.unless_refused(forge.last_run_number(repo, &path).await)? else { break };
+            facts.last_run_numbers.extend(last.map(|last| (path, last)));
+        }
+        Ok(facts)
+    }
+
+    /// Turns a missing permission into a warning. An outage is an error, because the next try may see more.
+    pub(crate) fn unless_refused<T>(
+        &mut self,
+        read: Result<T, forge_api::Error>,
+    ) -> Result<Option<T>, Problem> {
+        match read {
+            Ok(found) => Ok(Some(found)),
+            Err(error @ (Unavailable(_) | RateLimited(_))) => Err(error.into()),
+            Err(refusal) => {
+                self.warnings
+                    .push(format!("{refusal}; `troupe connection check` says what the connection lacks"));
+                Ok(None)
+            }
+        }
+    }
+}
+
+async fn survey(
+    api: &Api,
+    server: &Server,
+    repo: &ForgeRepo,
+    commit: String,
+) -> Result<Vec<SurveyedWorkflow>, Problem> {
+    // The mirror of a repository that is not enabled is removed with the next clean-up.
+    let stand_in = || {
+        RepoId(
+            Sha256::digest(&repo.clone_url).iter().take(15).fold(0, |id, byte| id << 8 | u128::from(*byte)),
+        )
+    };
+    let id = api.store.state().linked_repo(&server.name, repo.id).unwrap_or_else(stand_in);
+    let source = Source { repo: id, url: server.clone_url(repo).await?, git_ref: String::new(), commit };
+    let sources = api.sources.clone();
+    let task = api.tasks.spawn(
+        api.shutdown
+            .clone()
+            .run_until_cancelled_owned(async move { Box::pin(sources.survey(&source)).await }),
+    );
+    match tokio::time::timeout(FETCH_PATIENCE, task).await {
+        Ok(Ok(Some(surveyed))) => surveyed.map_err(|error| Problem::new(Code::Conflict, error.to_string())),
+        _ => Err(Problem::new(Code::Unavailable, format!("still fetching {}; try again", repo.full_name))),
+    }
+}

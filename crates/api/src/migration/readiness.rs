@@ -1,0 +1,126 @@
+//! Says for each workflow whether it runs here, what it needs, or why it must stay.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use domain::{ClusterState, RepoId, ValueScope};
+use expansion::isolation::tasks::SurveyedWorkflow;
+use workflow::prerequisites::{GitHubFeature, Prerequisite};
+
+use super::facts::Facts;
+use crate::dto::{MissingSecretView, Readiness, WorkflowReadinessView};
+
+/// A repository and the cluster that it moves to.
+pub(crate) struct Destination<'a> {
+    pub state: &'a ClusterState,
+    /// None until it is enabled.
+    pub id: Option<RepoId>,
+    pub name: &'a str,
+    pub is_on_github: bool,
+    pub issues_identity_tokens: bool,
+}
+
+impl Destination<'_> {
+    fn has_secret(&self, name: &str, environment: Option<&str>) -> bool {
+        let has_in =
+            |scope: ValueScope| self.state.secrets_in(&scope).iter().any(|secret| secret.name == name);
+        let mut of_prefixes = self.state.prefix_secrets.iter().map(|(key, _)| key);
+        match environment {
+            Some(environment) => {
+                self.id.is_some_and(|id| has_in(ValueScope::Environment(id, environment.to_owned())))
+            }
+            None => {
+                self.id.is_some_and(|id| has_in(ValueScope::Repo(id)))
+                    || of_prefixes.any(|(prefix, known)| **known == *name && self.name.starts_with(&**prefix))
+            }
+        }
+    }
+
+    fn has_label(&self, label: &str) -> bool {
+        self.state
+            .offered_labels()
+            .flat_map(domain::Labels::iter)
+            .any(|offered| offered.eq_ignore_ascii_case(label))
+    }
+
+    fn skips_labels(&self) -> bool {
+        !self.state.policy().missing_labels.skip.is_empty()
+    }
+}
+
+/// Returns the secrets that workflows use, wherever the forge has them. One that it lacks is empty there too.
+pub(crate) fn missing_secrets(to: &Destination<'_>, facts: &Facts) -> Vec<MissingSecretView> {
+    let all = facts.workflows.iter().flat_map(|workflow| &workflow.prerequisites);
+    let used = BTreeSet::from_iter(
+        all.filter_map(|(one, _)| if let Prerequisite::Secret(name) = one { Some(name) } else { None }),
+    );
+    // GitLab has no Actions, and so knows none.
+    let known = facts.values.as_ref().filter(|values| to.is_on_github || !values.secrets.is_empty());
+    let of_repo = used.into_iter().filter(|name| known.is_none_or(|values| values.secrets.contains(*name)));
+    let of_environments = facts
+        .environments
+        .iter()
+        .flatten()
+        .flat_map(|one| one.values.secrets.iter().map(|name| (name, Some(&one.name))));
+    let missing = of_repo
+        .map(|name| (name, None))
+        .chain(of_environments)
+        .filter(|(name, environment)| !to.has_secret(name, environment.map(String::as_str)));
+    missing
+        .map(|(name, environment)| MissingSecretView {
+            name: name.clone(),
+            environment: environment.cloned(),
+            shared: environment.is_none() && known.is_some_and(|values| values.shared_secrets.contains(name)),
+        })
+        .collect()
+}
+
+pub(crate) fn judge(
+    to: &Destination<'_>,
+    facts: &Facts,
+    missing: &[MissingSecretView],
+    workflow: &SurveyedWorkflow,
+) -> WorkflowReadinessView {
+    let mut notes =
+        BTreeMap::from_iter(workflow.errors.iter().map(|error| (error.clone(), Readiness::Stays)));
+    for (prerequisite, cause) in &workflow.prerequisites {
+        let needs = |text: String| (text, Readiness::Needs);
+        notes.extend(match prerequisite {
+            Prerequisite::Secret(name) => {
+                missing.iter().any(|one| one.name == *name).then(|| needs(format!("enter the secret {name}")))
+            }
+            Prerequisite::Variable(name) => {
+                facts.values.is_none().then(|| needs(format!("copy the variable {name} by hand")))
+            }
+            Prerequisite::Environment(name) => facts
+                .environments
+                .is_none()
+                .then(|| needs(format!("copy the rules of the environment {name} by hand"))),
+            Prerequisite::Label(label) => {
+                (!to.has_label(label)).then(|| needs(format!("add the label {label} to a node")))
+            }
+            Prerequisite::IdentityToken => Some(needs(format!(
+                "{}let the other side trust this cluster's identity tokens",
+                if to.issues_identity_tokens { "" } else { "set http.public_url, and " }
+            ))),
+            Prerequisite::System(system) => {
+                let remedy = if to.skips_labels() {
+                    ""
+                } else {
+                    "; skip them here with missing_labels in `troupe queue policy`"
+                };
+                Some((format!("its jobs for {} must stay{remedy}", system.name()), Readiness::Stays))
+            }
+            Prerequisite::GitHub(GitHubFeature::DependencyGraph) if to.is_on_github => None,
+            Prerequisite::GitHub(feature) => {
+                let readiness =
+                    if *feature == GitHubFeature::RunPage { Readiness::Needs } else { Readiness::Stays };
+                Some((format!("`{cause}`: {}; {}", feature.reason(), feature.remedy()), readiness))
+            }
+            Prerequisite::Docker | Prerequisite::Emulation | Prerequisite::ForgeToken => None,
+        });
+    }
+    let readiness = notes.values().copied().max().unwrap_or(Readiness::Runs);
+    let is_disabled = to.id.is_some_and(|id| to.state.is_workflow_disabled(id, &workflow.path));
+    let notes = notes.into_keys().chain(is_disabled.then(|| "it is disabled here".to_owned())).collect();
+    WorkflowReadinessView { path: workflow.path.clone(), readiness, notes }
+}

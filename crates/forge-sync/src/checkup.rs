@@ -1,0 +1,216 @@
+//! Tries each permission of a connection, and each direction in which it talks to its forge. Changes nothing but a
+//! token that it creates and revokes.
+
+use std::collections::BTreeSet;
+
+use domain::{ContactKind, RepoId, Right};
+use forge::github::Permissions;
+use forge_api::actions::OwnActions;
+use forge_api::{ForgeRepo, github};
+use git::{CredentialCheckError, Mirrors};
+
+use crate::{Error, NoToken, Server};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CheckOutcome {
+    Passed,
+    /// Builds work, but something is slower or missing.
+    Warning,
+    Failed,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CheckResult {
+    /// What was tried, such as `fetch acme/web`.
+    pub name: String,
+    pub outcome: CheckOutcome,
+    pub detail: String,
+}
+
+/// A check that has run: it has passed, or it warns.
+type Checked = Result<(CheckOutcome, String), Error>;
+
+fn passed(detail: impl Into<String>) -> Checked {
+    Ok((CheckOutcome::Passed, detail.into()))
+}
+
+fn warning(detail: impl Into<String>) -> Checked {
+    Ok((CheckOutcome::Warning, detail.into()))
+}
+
+#[derive(Default)]
+struct Results(Vec<CheckResult>);
+
+impl Results {
+    fn add(&mut self, name: impl Into<String>, checked: Checked) {
+        let (outcome, detail) = checked.unwrap_or_else(|error| (CheckOutcome::Failed, error.to_string()));
+        self.0.push(CheckResult { name: name.into(), outcome, detail });
+    }
+
+    fn add_plain<T>(&mut self, name: impl Into<String>, result: Result<T, impl Into<Error>>) {
+        self.add(name, result.map_err(Into::into).and_then(|_| passed("")));
+    }
+}
+
+impl Server {
+    /// Tries the repository with this name, or else one of each organisation.
+    pub async fn check_all(&self, mirrors: &Mirrors, name: Option<&str>) -> Vec<CheckResult> {
+        let mut results = Results::default();
+        results.add_plain("sign people in", self.provider().check().await);
+        if self.forge().is_none() {
+            return results.0;
+        }
+        let credentials = self.check().await;
+        let can_call = credentials.is_ok();
+        results.add_plain("call the forge", credentials);
+        if !can_call {
+            return results.0;
+        }
+        if self.is_app() {
+            results.add("events of the App", self.check_app_settings().await);
+            results.add("receive webhooks", self.check_app_webhooks().await);
+        }
+        let listed = self.settings.groups.iter().chain(&self.settings.enable_all).map(String::as_str);
+        let listed = name.map_or_else(|| listed.collect(), |name| vec![name]);
+        for owner in BTreeSet::from_iter(listed.into_iter().filter_map(|group| group.split('/').next())) {
+            if self.is_app() {
+                results.add(format!("permissions in {owner}"), self.check_permissions(owner).await);
+            }
+            match self.sample(owner, name).await {
+                Ok(Some(repo)) => self.check_repo(mirrors, &repo, &mut results).await,
+                Ok(None) => {
+                    results.add(format!("list {owner}"), warning("the connection sees no repository there"))
+                }
+                Err(error) => results.add(format!("find a repository of {owner}"), Err(error)),
+            }
+        }
+        results.0
+    }
+
+    fn enabled_id(&self, repo: &ForgeRepo) -> Option<RepoId> {
+        self.connector.state().linked_repo(&self.name, repo.id)
+    }
+
+    /// Prefers an enabled repository, because more can be tried there.
+    async fn sample(&self, owner: &str, name: Option<&str>) -> Result<Option<ForgeRepo>, Error> {
+        if let Some(name) = name {
+            return self.repo(name).await.map(Some);
+        }
+        Ok(self
+            .organization_repos(owner)
+            .await?
+            .into_iter()
+            .min_by_key(|repo| self.enabled_id(repo).is_none()))
+    }
+
+    async fn check_app_settings(&self) -> Checked {
+        let settings = self.app()?.settings().await?;
+        let own_url = format!("{}/v1/connections/{}/webhook", self.connector.base_url(), self.name);
+        match github::missing_events(&settings.events) {
+            _ if settings.webhook_url.is_empty() => warning(format!(
+                "its webhook is not active; set it to {own_url}, even if GitHub cannot reach that"
+            )),
+            _ if settings.webhook_url != own_url => {
+                warning(format!("its webhook goes to {}, not to {own_url}", settings.webhook_url))
+            }
+            missing if !missing.is_empty() => {
+                warning(format!("subscribe it to {}, if workflows run for them", missing.join(", ")))
+            }
+            _ => passed(""),
+        }
+    }
+
+    async fn check_app_webhooks(&self) -> Checked {
+        match self.app()?.latest_delivery().await? {
+            Some(latest) if latest.has_arrived() => passed("the last one has arrived"),
+            Some(_) => warning("the last one has not arrived; Troupe fetches them, which takes some seconds"),
+            None => passed("GitHub has sent none yet; those that do not arrive are fetched"),
+        }
+    }
+
+    async fn check_permissions(&self, owner: &str) -> Checked {
+        match github::missing_permissions(&self.app()?.granted_permissions(owner).await?) {
+            missing if missing.is_empty() => passed(""),
+            missing => warning(format!("the App lacks {}", missing.join(", "))),
+        }
+    }
+
+    async fn check_repo(&self, mirrors: &Mirrors, repo: &ForgeRepo, results: &mut Results) {
+        let name = &repo.full_name;
+        let token = match self.token_for(name).await {
+            Ok(token) => token,
+            Err(error) => return results.add(format!("get a token for {name}"), Err(error)),
+        };
+        let Ok(api) = self.api(&token) else { return };
+        let fetch = async {
+            Ok::<_, Error>(
+                mirrors
+                    .list_remote_refs(self.clone_url(repo).await?)
+                    .await
+                    .map_err(CredentialCheckError::Git)?,
+            )
+        };
+        results.add_plain(format!("fetch {name}"), Box::pin(fetch).await);
+        let lists = async {
+            match api.refs(repo).await.and(api.open_pull_requests(repo).await)? {
+                Some(_) => passed(""),
+                None => warning(
+                    "the forge refuses to list its pull requests; that is fine if they are switched off",
+                ),
+            }
+        };
+        results.add(format!("list the branches and pull requests of {name}"), lists.await);
+        results.add_plain(format!("set statuses on {name}"), api.check_status_token(name).await);
+        let id = self.enabled_id(repo);
+        results.add(format!("give the jobs of {name} tokens"), self.check_job_token(id).await);
+        let settings = async { api.actions_values(repo).await.and(api.environments(repo).await) };
+        let readable = settings
+            .await
+            .map_or_else(|error| warning(format!("`troupe migrate` needs this: {error}")), |_| passed(""));
+        results.add(format!("read the variables and environments of {name}"), readable);
+        if self.is_app() {
+            return;
+        }
+        results.add(format!("receive the webhooks of {name}"), self.check_webhook(id, repo).await);
+        if id.is_some() && matches!(api.own_actions(repo).await, Ok(OwnActions::WithoutRunner)) {
+            let why = "the forge's own Actions are on and have no runner, so commits stay pending; switch them off there";
+            results.add(format!("report alone on {name}"), warning(why));
+        }
+    }
+
+    async fn check_job_token(&self, id: Option<RepoId>) -> Checked {
+        let Some(id) = id else { return warning("not tried, because the repository is not enabled") };
+        let wanted = Permissions::from([("contents".to_owned(), "read".to_owned())]);
+        match self.connector.job_token(id, "check", &wanted).await {
+            Ok(created) => {
+                self.connector.revoke_job_token(Some(id), created.token);
+                passed("")
+            }
+            Err(NoToken::NoSource) => warning("its edition gives jobs none; see `troupe edition`"),
+            Err(NoToken::NotAllowed { why }) => warning(format!("github.token is empty: {why}")),
+            Err(NoToken::Later { why, .. } | NoToken::Refused { why }) => Ok((CheckOutcome::Failed, why)),
+        }
+    }
+
+    /// A forge sends a webhook only for a real event, so this goes by the last one.
+    async fn check_webhook(&self, id: Option<RepoId>, repo: &ForgeRepo) -> Checked {
+        if repo.right != Some(Right::Admin) {
+            return Ok((
+                CheckOutcome::Failed,
+                "the token's account must administer the repository".to_owned(),
+            ));
+        }
+        let Some(id) = id else { return warning("not tried, because the repository is not enabled") };
+        let url = format!("{}{id}", self.hooks_url());
+        if !self.api(&self.secrets.token)?.has_webhook(&repo.full_name, &url).await? {
+            return warning(format!("it has no webhook to {url}; enable it again"));
+        }
+        let remedy = "Troupe asks the forge for pushes and pull requests instead, but misses other events";
+        match self.connector.state().contacts.get(&(id, ContactKind::Webhook)).map(|last| last.error.clone())
+        {
+            Some(None) => passed("the last one has arrived"),
+            Some(Some(why)) => warning(format!("{why}; {remedy}")),
+            None => warning(format!("none has arrived at {} yet; {remedy}", self.connector.base_url())),
+        }
+    }
+}

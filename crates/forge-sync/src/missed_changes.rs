@@ -1,0 +1,257 @@
+//! Finds what has changed in an enabled repository without a webhook: in Gitea's feed, and by comparing the forge's
+//! branches and pull requests.
+
+use std::collections::HashSet;
+use std::time::Duration;
+
+use clock::now;
+use domain::{
+    EventKind, NewDefault, ONLY_TRIGGERS, RefMove, Release, RepoId, SetProtectedBranches, Timestamp,
+    UpdateLinkedRepo,
+};
+use forge::{Deliveries, Forge, Person};
+use forge_api::{ForgeApi, ForgeRepo, OpenPullRequest};
+use serde_json::json;
+use tokio::time::Instant;
+
+use crate::comparison::{Refs, announcements, found_id, found_push, pusher_of};
+use crate::{Error, Server};
+
+const MAX_PROTECTED_BRANCHES: usize = 1000;
+
+/// What the checks of one repository remember.
+#[derive(Default)]
+pub(crate) struct MissedChanges {
+    /// The moves whose webhooks may still come, each with the time when it was first seen.
+    waiting: Vec<(RefMove, Instant)>,
+}
+
+#[derive(Default)]
+pub(crate) struct Findings {
+    /// The last ref that was built without a webhook.
+    pub built: Option<String>,
+    /// Whether a change is too recent to count as missed.
+    pub has_recent_change: bool,
+    pub listed_refs: usize,
+}
+
+impl MissedChanges {
+    /// `patience` is how long a webhook may take. Its payload is richer than what the lists have.
+    pub(crate) async fn find(
+        &mut self,
+        server: &Server,
+        id: RepoId,
+        repo: &ForgeRepo,
+        patience: Duration,
+    ) -> Result<Findings, Error> {
+        let token = server.token_for(&repo.full_name).await?;
+        let (api, mut findings) = (server.api(&token)?, Findings::default());
+        // The list goes first, so that a new branch's run knows whether it is protected.
+        let lists = match server.connector.state().release >= Release::FOURTH {
+            true => Some(server.list_refs(api, id, repo).await),
+            false => None,
+        };
+        read_feed(server, api, id, repo, patience, &mut findings).await?;
+        // The feed has richer payloads, so the comparison waits for it.
+        let Some((listed, pull_requests)) = lists.transpose()?.filter(|_| !findings.has_recent_change) else {
+            return Ok(findings);
+        };
+        findings.listed_refs = listed.len();
+        let (earlier, mut gone, mut failure) = (std::mem::take(&mut self.waiting), Vec::new(), Ok(()));
+        let finder = Finder { server, api, id, repo, listed: &listed };
+        // Branches sort before pull requests, whose sender is found by the push.
+        for change in server.connector.compare(id, &listed).await? {
+            let since = earlier.iter().find(|(known, _)| *known == change).map(|(_, since)| *since);
+            // A list of several pages can also leave a ref out, so that must be seen twice too.
+            let Some(since) = since.filter(|since| since.elapsed() >= patience) else {
+                findings.has_recent_change |= change.to.is_some();
+                self.waiting.push((change, since.unwrap_or_else(Instant::now)));
+                continue;
+            };
+            if change.to.is_none() {
+                gone.push(change);
+                continue;
+            }
+            let request = pull_requests.iter().find(|one| *one.git_ref == *change.git_ref);
+            match finder.build(change.clone(), request).await {
+                Ok(true) => findings.built = Some(change.git_ref.to_string()),
+                Ok(false) => {}
+                // One ref that cannot be built must not hold up the others.
+                Err(error @ (Error::Server(forge_api::Error::Invalid(_)) | Error::Refused(_))) => {
+                    self.waiting.push((change, since));
+                    failure = Err(error);
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        server.connector.record_moves(id, &gone).await.and(failure).map(|()| findings)
+    }
+}
+
+impl Server {
+    /// Lists a repository's refs and open pull requests, and records which branches are protected.
+    pub(crate) async fn list_refs(
+        &self,
+        api: ForgeApi<'_>,
+        id: RepoId,
+        repo: &ForgeRepo,
+    ) -> Result<(Refs, Vec<OpenPullRequest>), Error> {
+        let (refs, pull_requests) = (api.refs(repo).await?, api.open_pull_requests(repo).await?);
+        let protected = refs
+            .iter()
+            .filter(|one| one.is_protected)
+            .filter_map(|one| one.git_ref.strip_prefix("refs/heads/"));
+        let mut names =
+            Vec::from_iter(protected.filter(|name| *name != repo.default_branch).map(str::to_owned));
+        names.sort();
+        names.truncate(MAX_PROTECTED_BRANCHES);
+        let state = self.connector.state();
+        let has_changed =
+            state.repos.get(&id).is_some_and(|known| *known.trust.forge_protected_branches != names);
+        if has_changed && state.repo_has(id, NewDefault::ForgeStateCounts) {
+            self.connector.commit(SetProtectedBranches { repo: id, names }).await?;
+        }
+        let of_requests = match &pull_requests {
+            Some(all) => Vec::from_iter(all.iter().map(|one| (one.git_ref.clone(), one.commit.clone()))),
+            // If they counted as closed, all would be built again once the forge lists them.
+            None => {
+                let is_of_request =
+                    |name: &str| !name.starts_with("refs/heads/") && !name.starts_with("refs/tags/");
+                let seen = state.seen_refs_of(id).filter(|(name, _)| is_of_request(name));
+                seen.map(|(name, commit)| (name.to_string(), commit.to_string())).collect()
+            }
+        };
+        let all = refs.into_iter().map(|one| (one.git_ref, one.commit)).chain(of_requests);
+        let is_valid =
+            |(name, commit): &(String, String)| git::check_ref(name).is_ok() && git::is_commit_id(commit);
+        Ok((all.filter(is_valid).collect(), pull_requests.unwrap_or_default()))
+    }
+}
+
+/// Turns the moves of one list into events.
+struct Finder<'a> {
+    server: &'a Server,
+    api: ForgeApi<'a>,
+    id: RepoId,
+    repo: &'a ForgeRepo,
+    listed: &'a Refs,
+}
+
+impl Finder<'_> {
+    /// Returns whether a webhook was missing. A pull request of a job has no delivery, although its webhook has arrived.
+    async fn build(&self, change: RefMove, request: Option<&OpenPullRequest>) -> Result<bool, Error> {
+        let (connector, commit) = (&self.server.connector, change.to.as_deref().unwrap_or_default());
+        let event = match request {
+            Some(request) => self.pull_request_event(&change, request).await?,
+            None => Some(found_push(
+                &change,
+                self.api.pusher(&self.repo.full_name, &change.git_ref, commit).await?,
+            )),
+        };
+        let Some(event) = event else {
+            return connector.record_moves(self.id, &[change]).await.map(|()| false);
+        };
+        let is_by_job = connector.is_job_sender(self.id, &event.sender).await?;
+        connector.build_move(self.id, change, event).await.map(|()| !is_by_job)
+    }
+
+    /// Builds the webhook that GitHub would have sent. Returns None if a job's push has moved the pull request.
+    async fn pull_request_event(
+        &self,
+        change: &RefMove,
+        request: &OpenPullRequest,
+    ) -> Result<Option<Deliveries>, Error> {
+        let (state, repo, mut description) =
+            (self.server.connector.state(), self.repo, request.description.clone());
+        let text = |value: &serde_json::Value| value.as_str().unwrap_or_default().to_owned();
+        let is_own = description["head"]["repo"]["id"] == repo.id;
+        let [branch, base] =
+            ["head", "base"].map(|side| format!("refs/heads/{}", text(&description[side]["ref"])));
+        let is_push = |one: &&domain::Delivery| {
+            is_own && one.event.git_ref == branch && one.event.commit == request.commit
+        };
+        let sender = match (&change.from, announcements(&state, self.id).into_iter().rfind(is_push)) {
+            (None, _) => {
+                Person::new(&text(&description["user"]["login"]), &text(&description["user"]["name"]))
+            }
+            (Some(_), Some(push)) if *push.only_path == *ONLY_TRIGGERS => return Ok(None),
+            (Some(_), Some(push)) => Person::new(&push.event.sender, ""),
+            (Some(_), None) => match description["head"]["repo"]["full_name"].as_str() {
+                Some(source) => pusher_of(&branch, self.api.pusher(source, &branch, &request.commit).await?),
+                // Anybody with access to the fork may have pushed.
+                None => Person::default(),
+            },
+        };
+        if let Some(fields) = description["base"].as_object_mut() {
+            fields.entry("sha").or_insert_with(|| json!(self.listed.get(&base)));
+        }
+        let (owner, name) = repo.full_name.rsplit_once('/').unwrap_or_default();
+        let payload = json!({
+            "found": true,
+            "action": if change.from.is_some() { "synchronize" } else { "opened" },
+            "number": description["number"],
+            "before": change.from.as_deref(),
+            "after": request.commit,
+            "pull_request": description,
+            "repository": {
+                "id": repo.id,
+                "name": name,
+                "full_name": repo.full_name,
+                "owner": { "id": repo.owner_id, "login": owner },
+                "private": !repo.is_public,
+                "html_url": repo.clone_url.trim_end_matches(".git"),
+                "default_branch": repo.default_branch,
+            },
+            "sender": { "login": sender.login, "name": sender.name },
+        });
+        let webhook =
+            forge::recover(Forge::GitHub, &found_id(), "pull_request", payload.to_string().as_bytes());
+        let mut event = webhook
+            .map_err(|why| forge_api::Error::Invalid(format!("cannot read {}: {why}", request.git_ref)))?
+            .deliveries();
+        for one in event.all.iter_mut().filter(|one| one.event.kind == EventKind::PullRequest) {
+            one.event.git_ref.clone_from(&request.git_ref);
+        }
+        event.fork_owner.take_if(|_| sender.login.is_empty());
+        Ok(Some(event))
+    }
+}
+
+async fn read_feed(
+    server: &Server,
+    api: ForgeApi<'_>,
+    id: RepoId,
+    repo: &ForgeRepo,
+    patience: Duration,
+    findings: &mut Findings,
+) -> Result<(), Error> {
+    let connector = &server.connector;
+    let Some(since) = connector.state().repo_links.get(&id).map(|link| link.pushes_checked_until.0 / 1000)
+    else {
+        return Ok(());
+    };
+    let mut pushes = api.recent_pushes(repo.id, since).await?;
+    let (all, limit) = (pushes.len(), (now().0 / 1000).saturating_sub(patience.as_secs()));
+    pushes.retain(|push| push.at_seconds < limit);
+    findings.has_recent_change = pushes.len() < all;
+    let Some(until) = pushes.last().map(|push| Timestamp(push.at_seconds * 1000)) else { return Ok(()) };
+    let state = connector.state();
+    let arrived: HashSet<_> =
+        announcements(&state, id).iter().map(|one| (&one.event.git_ref, &one.event.commit)).collect();
+    for push in pushes {
+        if !arrived.contains(&(&push.delivery.event.git_ref, &push.delivery.event.commit)) {
+            findings.built = Some(push.delivery.event.git_ref.clone());
+            for command in connector.admit(id, push.delivery.into()).await?.commands() {
+                connector.commit(command).await?;
+            }
+        }
+    }
+    let update = UpdateLinkedRepo {
+        repo: id,
+        facts: None,
+        is_missing: false,
+        access: None,
+        pushes_checked_until: Some(until),
+    };
+    connector.commit(update).await.map(drop)
+}

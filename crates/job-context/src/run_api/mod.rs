@@ -1,0 +1,268 @@
+//! Answers what a job asks GitHub's API about the runs, jobs and artifacts of its repository (docs/reference/jobs.md).
+//! Pure.
+
+mod objects;
+
+use std::ops::Bound;
+
+use domain::{ClusterState, Repo, RepoId, Resource, Run, RunId, RunKey};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use url::form_urlencoded;
+
+pub use objects::{conclusion, head_branch, workflow_id};
+
+use self::objects::{Objects, job_id};
+use crate::contexts::repository_facts;
+
+/// Lists and searches cover this many of the repository's newest runs.
+const MAX_SEARCHED_RUNS: usize = 10_000;
+const DEFAULT_PAGE_SIZE: usize = 30;
+const MAX_PAGE_SIZE: usize = 100;
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RunRequest {
+    pub method: String,
+    /// The API's URL as the job sees it.
+    pub api_url: String,
+    /// The path below that URL, percent-encoded.
+    pub path: String,
+    pub query: String,
+}
+
+/// The variant order is part of the format of workers' links.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RunAnswer {
+    /// The request is about nothing that Troupe has.
+    PassOn,
+    Json {
+        body: String,
+        /// The URL of a list's next page.
+        next: Option<String>,
+    },
+    /// The job asks for the content of an artifact.
+    Artifact {
+        run: RunId,
+        id: u64,
+    },
+    Refused {
+        why: String,
+    },
+    /// A workflow has no such runs here yet. The forge may have some from before the move, at this path.
+    NoRuns {
+        path: String,
+    },
+}
+
+/// Returns false if [`answer`] would pass the request on whatever the state is.
+#[must_use]
+pub fn may_answer(path: &str) -> bool {
+    path.starts_with("/repos/") && path.contains("/actions/")
+}
+
+/// Answers a request from a job of the run `reader`. `pages_url` is where people reach the cluster.
+#[must_use]
+pub fn answer(state: &ClusterState, reader: RunId, request: &RunRequest, pages_url: &str) -> RunAnswer {
+    let found = || {
+        let own = state.runs.get(&reader)?;
+        let (id, repo) = own.repo.and_then(|id| Some((id, state.repos.get(&id)?)))?;
+        let (name, rest) = split_path(id, repo, &request.path)?;
+        let actions_url = format!("{}/repos/{name}/actions", request.api_url);
+        let objects = Objects { state, id, repo, name, actions_url, pages_url };
+        Reader { objects, reader, own, request }.route(&Vec::from_iter(rest.trim_end_matches('/').split('/')))
+    };
+    found().unwrap_or(RunAnswer::PassOn)
+}
+
+/// Returns the repository's name as the path has it, and what follows `actions/`. None for another repository.
+fn split_path<'a>(id: RepoId, repo: &Repo, path: &'a str) -> Option<(&'a str, &'a str)> {
+    let (facts, path) = (repository_facts(id, repo), path.strip_prefix("/repos/")?);
+    facts.other_names.iter().chain([&facts.repository]).find_map(|known| {
+        let (name, rest) = path.split_at_checked(known.len())?;
+        Some((name, rest.strip_prefix("/actions/")?)).filter(|_| name.eq_ignore_ascii_case(known))
+    })
+}
+
+struct Reader<'a> {
+    objects: Objects<'a>,
+    reader: RunId,
+    own: &'a Run,
+    request: &'a RunRequest,
+}
+
+impl<'a> Reader<'a> {
+    /// Returns None for what the forge must answer, such as a run from before the move.
+    fn route(&self, path: &[&str]) -> Option<RunAnswer> {
+        let (objects, state) = (&self.objects, self.objects.state);
+        Some(match (self.request.method.as_str(), path) {
+            ("GET", ["runs"]) => self.list_runs(None),
+            ("GET", ["workflows", key, "runs"]) => self.list_runs(Some(self.find_workflow(key)?)),
+            ("GET", ["workflows", key]) if key.parse::<u64>().is_ok() => {
+                one(&objects.workflow(self.find_workflow(key)?))
+            }
+            (method, ["runs", key, rest @ ..]) => self.about_run(method, key, rest)?,
+            ("GET", ["jobs", key]) => {
+                let key: u64 = key.parse().ok()?;
+                let mut jobs = self.all_runs().flat_map(|(id, _)| state.jobs_of(id));
+                one(&objects.job(jobs.find(|(id, _)| job_id(*id) == key)?.0)?)
+            }
+            ("GET", ["artifacts"]) => self.list_artifacts(self.latest_runs().map(|(id, _)| id)),
+            (method, ["artifacts", key, rest @ ..]) => {
+                let key: u64 = key.parse().ok()?;
+                let (run, name, entry) = self.all_runs().find_map(|(run, _)| {
+                    let mut all = state.artifacts_of_run(run).into_iter();
+                    all.find_map(|(name, (_, entry))| (entry.id == key).then_some((run, name, entry)))
+                })?;
+                match (method, rest) {
+                    ("GET", []) => one(&objects.artifact(run, name, entry)?),
+                    ("GET", ["zip"]) => RunAnswer::Artifact { run, id: key },
+                    _ => unsupported(),
+                }
+            }
+            _ => return None,
+        })
+    }
+
+    fn about_run(&self, method: &str, key: &str, rest: &[&str]) -> Option<RunAnswer> {
+        let (objects, state) = (&self.objects, self.objects.state);
+        let (attempt, rest) = match rest {
+            ["attempts", number, rest @ ..] => (Some(number.parse::<u32>().ok()?), rest),
+            rest => (None, rest),
+        };
+        let number = key.parse().ok()?;
+        let is_wanted = |(id, run): &(RunId, &Run)| {
+            run.github_id(*id, state.first_runs.get(id)) == key
+                && attempt.is_none_or(|wanted| objects.attempt(*id) == wanted)
+        };
+        // The job's own run comes first, also if somebody has started a later attempt.
+        let own = state.purpose(self.reader).repeated_job().map_or(self.reader, |job| job.run);
+        let own = state.runs.get(&own).map(|run| (own, run));
+        let Some((id, run)) = own.into_iter().chain(self.all_runs()).find(is_wanted) else {
+            let is_hidden =
+                state.find_run(RunKey::Number(number)).and_then(|id| state.repo_of(id)) == Some(objects.id);
+            let why = "cannot find this run among those that the job may read".to_owned();
+            return is_hidden.then_some(RunAnswer::Refused { why });
+        };
+        Some(match (method, rest) {
+            ("GET", []) => one(&objects.run(id, run)),
+            ("GET", ["jobs"]) => {
+                let jobs = Vec::from_iter(state.jobs_of(id).filter_map(|(id, _)| objects.job(id)));
+                self.page("jobs", jobs, |job| job)
+            }
+            ("GET", ["artifacts"]) => self.list_artifacts([id].into_iter()),
+            _ => unsupported(),
+        })
+    }
+
+    /// Returns the runs that the job may read, newest first. A fork's job reads only its own run and the one it follows.
+    fn all_runs(&self) -> impl Iterator<Item = (RunId, &'a Run)> {
+        let (state, event) = (self.objects.state, &self.own.event);
+        let all = state.runs_of([self.objects.id], Bound::Unbounded).take(MAX_SEARCHED_RUNS);
+        all.filter(move |(id, _)| {
+            let is_near = *id == self.reader || event.cause == Some(*id);
+            is_near || event.may_use(Resource::OtherArtifacts) && state.purpose(*id).starts_workflows()
+        })
+    }
+
+    /// Leaves out the runs that were repeated, because GitHub lists a run once, with its last attempt.
+    fn latest_runs(&self) -> impl Iterator<Item = (RunId, &'a Run)> {
+        let (state, mut listed) = (self.objects.state, std::collections::HashSet::new());
+        self.all_runs()
+            .filter(move |(id, _)| listed.insert(state.first_runs.get(id).map_or(*id, |first| first.id)))
+    }
+
+    /// Returns the path of a workflow that runs here. `key` is its id or its file's name.
+    fn find_workflow(&self, key: &str) -> Option<&'a str> {
+        let (state, repo) = (self.objects.state, self.objects.id);
+        let key = percent_encoding::percent_decode_str(key).decode_utf8_lossy();
+        let is_named = |path: &&str| {
+            key.parse() == Ok(workflow_id(path)) || *path == key || path.rsplit('/').next() == Some(&key)
+        };
+        let listed = state.triggers.get(&repo).into_iter().flat_map(|triggers| triggers.workflows.iter());
+        let mut paths =
+            listed.map(|workflow| workflow.path.as_str()).chain(self.all_runs().map(|(_, run)| &*run.path));
+        paths.find(is_named).filter(|path| !state.is_workflow_disabled(repo, path))
+    }
+
+    fn parameter(&self, name: &str) -> Option<String> {
+        let mut all = form_urlencoded::parse(self.request.query.as_bytes());
+        all.find(|(known, value)| known == name && !value.is_empty()).map(|(_, value)| value.into_owned())
+    }
+
+    fn list_runs(&self, path: Option<&str>) -> RunAnswer {
+        if let Some(name) =
+            ["created", "check_suite_id"].into_iter().find(|name| self.parameter(name).is_some())
+        {
+            return RunAnswer::Refused { why: format!("cannot filter Troupe's runs by `{name}`") };
+        }
+        let [actor, branch, event, status, commit] =
+            ["actor", "branch", "event", "status", "head_sha"].map(|name| self.parameter(name));
+        let runs = self.latest_runs().filter(|(id, run)| {
+            let has_status = |wanted: &str| {
+                self.objects.run_status(*id, run) == wanted || run.outcome.map(conclusion) == Some(wanted)
+            };
+            path.is_none_or(|path| *run.path == *path)
+                && actor.as_ref().is_none_or(|actor| run.event.sender.eq_ignore_ascii_case(actor))
+                && event.as_ref().is_none_or(|event| run.event.kind.as_str() == event)
+                && commit.as_ref().is_none_or(|commit| run.event.commit == *commit)
+                && status.as_deref().is_none_or(has_status)
+                && branch.as_ref().is_none_or(|branch| head_branch(&run.event) == *branch)
+        });
+        let runs = Vec::from_iter(runs);
+        // Actions look for the last green run. The forge's other runs are not those that they mean.
+        match path
+            .filter(|_| runs.is_empty() && status.as_deref() == Some("success"))
+            .and_then(|path| path.rsplit('/').next())
+        {
+            Some(file) => {
+                let file = percent_encoding::utf8_percent_encode(file, percent_encoding::NON_ALPHANUMERIC)
+                    .to_string()
+                    .replace("%2E", ".");
+                RunAnswer::NoRuns {
+                    path: format!("/repos/{}/actions/workflows/{file}/runs", self.objects.name),
+                }
+            }
+            None => self.page("workflow_runs", runs, |(id, run)| self.objects.run(id, run)),
+        }
+    }
+
+    fn list_artifacts(&self, runs: impl Iterator<Item = RunId>) -> RunAnswer {
+        let (state, wanted) = (self.objects.state, self.parameter("name"));
+        let all = runs.flat_map(|run| {
+            state.artifacts_of_run(run).into_iter().map(move |(name, (_, entry))| (run, name, entry))
+        });
+        let all = all.filter(|(_, name, _)| wanted.as_deref().is_none_or(|wanted| wanted == *name));
+        self.page("artifacts", all.collect(), |(run, name, entry)| {
+            self.objects.artifact(run, name, entry).into()
+        })
+    }
+
+    fn page<T>(&self, field: &str, all: Vec<T>, describe: impl Fn(T) -> Value) -> RunAnswer {
+        let number = |name| {
+            self.parameter(name).and_then(|text| text.parse::<usize>().ok()).filter(|number| *number > 0)
+        };
+        let size = number("per_page").unwrap_or(DEFAULT_PAGE_SIZE).min(MAX_PAGE_SIZE);
+        let (page, total) = (number("page").unwrap_or(1), all.len());
+        let entries =
+            Vec::from_iter(all.into_iter().skip((page - 1).saturating_mul(size)).take(size).map(describe));
+        let next = (page.saturating_mul(size) < total).then(|| {
+            let RunRequest { api_url, path, query, .. } = self.request;
+            let others = form_urlencoded::parse(query.as_bytes()).filter(|(name, _)| name != "page");
+            let mut query = form_urlencoded::Serializer::new(String::new());
+            format!(
+                "{api_url}{path}?{}",
+                query.extend_pairs(others).append_pair("page", &(page + 1).to_string()).finish()
+            )
+        });
+        RunAnswer::Json { body: json!({ "total_count": total, field: entries }).to_string(), next }
+    }
+}
+
+fn one(object: &Value) -> RunAnswer {
+    RunAnswer::Json { body: object.to_string(), next: None }
+}
+
+fn unsupported() -> RunAnswer {
+    let why = "cannot do this with a run of Troupe: here, jobs can only read runs, jobs and artifacts; use Troupe's API";
+    RunAnswer::Refused { why: why.to_owned() }
+}

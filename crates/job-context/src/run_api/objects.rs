@@ -1,0 +1,250 @@
+//! Describes runs, jobs and artifacts in the form of GitHub's API.
+
+use common::text::rfc3339;
+use domain::{
+    ArtifactEntry, ClusterState, Event, EventKind, JobForm, JobId, JobSpec, JobState, Outcome, Repo, RepoId,
+    Run, RunId, StepResult, Timestamp,
+};
+use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
+use workflow::contexts;
+
+use crate::contexts::run_facts;
+
+pub(super) struct Objects<'a> {
+    pub state: &'a ClusterState,
+    pub id: RepoId,
+    pub repo: &'a Repo,
+    /// The repository's `owner/name` in the forge.
+    pub name: &'a str,
+    /// The repository's `actions` in the API, as the job reaches it.
+    pub actions_url: String,
+    pub pages_url: &'a str,
+}
+
+/// Returns a number with 48 bits, which is exact in JavaScript.
+fn number_for(text: &str) -> u64 {
+    Sha256::digest(text).iter().take(6).fold(0, |number, byte| number << 8 | u64::from(*byte))
+}
+
+/// Returns the id of the workflow at this path.
+#[must_use]
+pub fn workflow_id(path: &str) -> u64 {
+    number_for(path)
+}
+
+pub(super) fn job_id(job: JobId) -> u64 {
+    number_for(&job.to_string())
+}
+
+/// Returns GitHub's name of an outcome.
+#[must_use]
+pub fn conclusion(outcome: Outcome) -> &'static str {
+    match outcome {
+        Outcome::Succeeded => "success",
+        Outcome::Cancelled => "cancelled",
+        Outcome::Skipped => "skipped",
+        Outcome::TimedOut => "timed_out",
+        Outcome::Failed | Outcome::Lost => "failure",
+    }
+}
+
+fn time(at: Timestamp) -> Option<String> {
+    (at.0 > 0).then(|| rfc3339(at.0))
+}
+
+impl Objects<'_> {
+    pub(super) fn attempt(&self, run: RunId) -> u32 {
+        1 + self.state.first_runs.get(&run).map_or(0, |first| first.attempts)
+    }
+
+    fn run_id(&self, id: RunId, run: &Run) -> Value {
+        let text = run.github_id(id, self.state.first_runs.get(&id));
+        text.parse::<u64>().map_or_else(|_| json!(text), |number| json!(number))
+    }
+
+    fn repository_id(&self) -> u64 {
+        self.repo.trust.forge_id.unwrap_or(self.id.numeric())
+    }
+
+    pub(super) fn run_status(&self, id: RunId, run: &Run) -> &'static str {
+        match run.outcome {
+            Some(_) => "completed",
+            None if self.state.unapproved.contains(&id) => "waiting",
+            None if self.state.jobs_of(id).any(|(_, job)| job.attempts > 0) => "in_progress",
+            None => "queued",
+        }
+    }
+
+    pub(super) fn workflow(&self, path: &str) -> Value {
+        let mut listed =
+            self.state.triggers.get(&self.id).into_iter().flat_map(|triggers| triggers.workflows.iter());
+        let name = listed.find(|workflow| workflow.path == path).map_or(path, |workflow| &workflow.name);
+        let url = format!("{}/workflows/{}", self.actions_url, workflow_id(path));
+        json!({ "id": workflow_id(path), "name": name, "path": path, "state": "active", "url": url })
+    }
+
+    pub(super) fn run(&self, id: RunId, run: &Run) -> Value {
+        let (facts, event) =
+            (run_facts(self.state, None, id, run, self.state.first_runs.get(&id)), &run.event);
+        let url = format!("{}/runs/{}", self.actions_url, facts.run_id);
+        let (owner, name) = self.name.rsplit_once('/').unwrap_or_default();
+        let repository = json!({ "id": self.repository_id(), "name": name, "full_name": self.name, "owner": { "login": owner } });
+        // Actions compare the two repositories to keep the artifacts of forks out.
+        let head_repository = match is_of_fork(event) {
+            true => {
+                json!({ "full_name": contexts::text_at(&contexts::payload(event), &["pull_request", "head", "repo", "full_name"]) })
+            }
+            false => repository.clone(),
+        };
+        let pull_request = event.pull_request().filter(|_| !is_of_fork(event)).map(|request| {
+            let base = event.base_ref.trim_start_matches("refs/heads/");
+            json!({ "number": request.number, "head": { "ref": request.branch, "sha": event.commit }, "base": { "ref": base } })
+        });
+        json!({
+            "id": self.run_id(id, run),
+            "name": &*run.name,
+            "display_title": &*run.title,
+            "path": &*run.path,
+            "workflow_id": workflow_id(&run.path),
+            "run_number": facts.run_number,
+            "run_attempt": facts.run_attempt,
+            "event": event.kind.as_str(),
+            "status": self.run_status(id, run),
+            "conclusion": run.outcome.map(conclusion),
+            "head_branch": head_branch(event),
+            "head_sha": event.commit,
+            "head_commit": { "id": event.commit, "message": event.title },
+            "pull_requests": Vec::from_iter(pull_request),
+            "actor": { "login": facts.sender_name.as_ref().unwrap_or(&event.sender) },
+            "triggering_actor": { "login": facts.rerun_by.as_ref().or(facts.sender_name.as_ref()).unwrap_or(&event.sender) },
+            "created_at": time(run.created_at),
+            "run_started_at": time(run.created_at),
+            "updated_at": time(run.finished_at.max(run.created_at)),
+            "html_url": format!("{}/runs/{id}", self.pages_url),
+            "jobs_url": format!("{url}/jobs"),
+            "artifacts_url": format!("{url}/artifacts"),
+            "workflow_url": format!("{}/workflows/{}", self.actions_url, workflow_id(&run.path)),
+            "url": url,
+            "repository": repository,
+            "head_repository": head_repository,
+        })
+    }
+
+    /// Returns None for a matrix or a called workflow, of which GitHub lists only the members.
+    pub(super) fn job(&self, id: JobId) -> Option<Value> {
+        let job = self.state.jobs.get(&id).filter(|job| !matches!(job.form, JobForm::Group { .. }))?;
+        let (run, attempt) = (self.state.runs.get(&id.run)?, self.state.attempts.get(&job.attempt_id(id)));
+        let spec = attempt.and_then(|_| codec::job_spec::<JobSpec>(self.state, id).ok()?);
+        let step = |(index, step): (usize, &StepResult)| {
+            let written =
+                spec.as_ref().and_then(|spec| spec.steps.get(index)).map_or("", |written| &written.name);
+            let running = if step.started_at.0 > 0 { "in_progress" } else { "queued" };
+            json!({
+                "number": index + 1,
+                "name": if step.name.is_empty() { written } else { &step.name },
+                "status": if step.outcome.is_some() { "completed" } else { running },
+                "conclusion": step.outcome.map(conclusion),
+                "started_at": time(step.started_at),
+                "completed_at": time(step.finished_at),
+            })
+        };
+        Some(json!({
+            "id": job_id(id),
+            "run_id": self.run_id(id.run, run),
+            "run_attempt": self.attempt(id.run),
+            "workflow_name": &*run.name,
+            "name": if job.name.is_empty() { &*job.key } else { &*job.name },
+            "head_branch": head_branch(&run.event),
+            "head_sha": run.event.commit,
+            "status": match job.state {
+                JobState::Finished(_) => "completed",
+                JobState::Placed | JobState::Running => "in_progress",
+                JobState::Held => "waiting",
+                _ => "queued",
+            },
+            "conclusion": job.outcome().map(conclusion),
+            "created_at": time(run.created_at),
+            "started_at": time(job.started_at.max(run.created_at)),
+            "completed_at": time(job.finished_at),
+            "labels": Vec::from_iter(job.labels.iter()),
+            "runner_name": attempt.and_then(|attempt| self.state.last_name_of(attempt.node)).map(ToString::to_string),
+            "steps": Vec::from_iter(attempt.iter().flat_map(|attempt| attempt.steps.iter().enumerate()).map(step)),
+            "url": format!("{}/jobs/{}", self.actions_url, job_id(id)),
+            "html_url": format!("{}/jobs/{id}", self.pages_url),
+        }))
+    }
+
+    /// Has no digest, because a download is a zip that was built again.
+    pub(super) fn artifact(&self, id: RunId, name: &str, entry: &ArtifactEntry) -> Option<Value> {
+        let (run, url) = (self.state.runs.get(&id)?, format!("{}/artifacts/{}", self.actions_url, entry.id));
+        Some(json!({
+            "id": entry.id,
+            "name": name,
+            "size_in_bytes": entry.pack.stored_bytes(),
+            "expired": false,
+            "created_at": time(entry.created_at),
+            "updated_at": time(entry.created_at),
+            "expires_at": entry.expires_at.and_then(time),
+            "archive_download_url": format!("{url}/zip"),
+            "url": url,
+            "workflow_run": {
+                "id": self.run_id(id, run),
+                "repository_id": self.repository_id(),
+                "head_repository_id": (!is_of_fork(&run.event)).then(|| self.repository_id()),
+                "head_branch": head_branch(&run.event),
+                "head_sha": run.event.commit,
+            },
+        }))
+    }
+}
+
+/// Returns `head_branch` as GitHub defines it: a pull request's head branch, or else the branch or tag name.
+#[must_use]
+pub fn head_branch(event: &Event) -> String {
+    let git_ref = &event.git_ref;
+    if event.kind.builds_pull_request() || event.kind == EventKind::PullRequestTarget {
+        let head = contexts::text_at(&contexts::payload(event), &["pull_request", "head", "ref"]);
+        return if head.is_empty() { git_ref.clone() } else { head };
+    }
+    let named = ["refs/heads/", "refs/tags/"].into_iter().find_map(|kind| git_ref.strip_prefix(kind));
+    named.unwrap_or(git_ref).to_owned()
+}
+
+/// Also holds for a `pull_request_target` run, which builds the repository's own code but has the fork's branch as its head.
+fn is_of_fork(event: &Event) -> bool {
+    let repo =
+        |side| contexts::text_at(&contexts::payload(event), &["pull_request", side, "repo", "full_name"]);
+    event.has_foreign_head() || event.kind == EventKind::PullRequestTarget && repo("head") != repo("base")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn target_run_of_a_fork_has_a_foreign_head() {
+        for (head, expected) in [("eve/app", true), ("acme/app", false)] {
+            let side = |name| json!({ "repo": { "full_name": name } });
+            let payload =
+                json!({ "pull_request": { "head": side(head), "base": side("acme/app") } }).to_string();
+            assert_eq!(is_of_fork(&Event { payload, ..Event::new(EventKind::PullRequestTarget) }), expected);
+        }
+    }
+
+    #[test]
+    fn head_branch_is_found_for_each_event() {
+        let at = |kind, git_ref: &str, payload: &str| {
+            head_branch(&Event {
+                git_ref: git_ref.to_owned(),
+                payload: payload.to_owned(),
+                ..Event::new(kind)
+            })
+        };
+        assert_eq!(at(EventKind::Push, "refs/heads/feature/x", ""), "feature/x");
+        assert_eq!(at(EventKind::Push, "refs/tags/v1", ""), "v1");
+        let payload = r#"{"pull_request":{"head":{"ref":"topic"}}}"#;
+        assert_eq!(at(EventKind::PullRequest, "refs/pull/7/head", payload), "topic");
+        assert_eq!(at(EventKind::PullRequest, "refs/pull/7/head", ""), "refs/pull/7/head");
+    }
+}
