@@ -66,6 +66,7 @@ create_sources() {
     api POST orgs/acme/repos '{"name": "greet"}'
     git init --quiet app
     git init --quiet greet
+    # shellcheck disable=SC2016 # The job expands it.
     echo 'runs: { using: composite, steps: [{ shell: bash, run: echo "greeting=hello" >>"$GITHUB_ENV" }] }' >greet/action.yml
     push greet
     python3 - <<'END'
@@ -181,11 +182,13 @@ run_cluster() {
     process=$!
     # unshare ignores SIGTERM.
     # shellcheck disable=SC2064
-    trap "status=\$?; kill -KILL $process 2>/dev/null || true; finish \$status" EXIT
+    trap "status=\$?; { kill -KILL $process && wait $process; } 2>/dev/null || true; finish \$status" EXIT
     cd "$WORK"
     wait_for "the company's network" test ! "/proc/$process/ns/net" -ef /proc/self/ns/net
     on 1 sh -ec "ip link add eth0 type veth peer name lan netns $process; ip address add $CLUSTER/24 dev eth0; ip link set eth0 up
         ip route add default via $GATEWAY"
+    # The gateway refuses each lookup at once. This machine's name server would leave them unanswered.
+    on 1 sh -ec "rm -f /etc/resolv.conf; echo nameserver $GATEWAY >/etc/resolv.conf"
     wait_for_company "$process" "$company/ready" || die "cannot start Gitea; the reason is above"
 
     if [[ $1 == proxy ]]; then

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs the tests that use the mock of GitHub, with an organisation of 500 repositories. Then checks their requests and
-# the mock's answers against GitHub's description of its API. Takes half an hour, most of it to wait.
+# the mock's answers against GitHub's description of its API. Takes 40 minutes on two cores.
 #
 #   scripts/dev/test-github.sh
 #

@@ -19,6 +19,9 @@ from urllib.parse import parse_qsl
 jsonschema = importlib.import_module("jsonschema_rs")
 
 DESCRIPTION = json.loads(Path(sys.argv[1]).read_text())
+# GitHub has this permission, but its description leaves it out.
+DESCRIPTION["components"]["schemas"]["app-permissions"]["properties"]["actions_variables"] = {"enum": ["read", "write"]}
+PATTERNS = {template: re.compile(re.sub(r"{[^}]+}", "[^/]+", template)) for template in DESCRIPTION["paths"]}
 # Any call can get these, although most operations do not list them.
 COMMON_STATUSES = {304, 401, 403, 404}
 
@@ -30,14 +33,14 @@ def resolve(part: Any) -> Any:
     return part
 
 
-def convert(schema: Any, is_answer: bool) -> Any:
+def convert(schema: Any, is_answer: bool, is_part: bool = False) -> Any:
     """Turns a schema of OpenAPI 3.0 into JSON Schema that refuses unknown fields."""
     schema = resolve(schema)
     result = {name: schema[name] for name in ("type", "enum", "maxLength", "maxItems", "minimum") if name in schema}
     if "properties" in schema:
         result["properties"] = {name: convert(one, is_answer) for name, one in schema["properties"].items()}
-        is_partial = "type" not in schema or schema.get("additionalProperties") or not schema["properties"]
-        result["additionalProperties"] = bool(is_partial)
+        is_open = is_part or "type" not in schema or schema.get("additionalProperties") or not schema["properties"]
+        result["additionalProperties"] = bool(is_open)
     if "required" in schema and not is_answer:
         result["required"] = schema["required"]
     if "items" in schema:
@@ -45,7 +48,7 @@ def convert(schema: Any, is_answer: bool) -> Any:
     if choices := schema.get("oneOf", []) + schema.get("anyOf", []):
         result["anyOf"] = [convert(one, is_answer) for one in choices]
     if "allOf" in schema:
-        result["allOf"] = [convert(one, is_answer) | {"additionalProperties": True} for one in schema["allOf"]]
+        result["allOf"] = [convert(one, is_answer, is_part=True) for one in schema["allOf"]]
     return {"anyOf": [result, {"type": "null"}]} if schema.get("nullable") else result
 
 
@@ -53,7 +56,7 @@ def convert(schema: Any, is_answer: bool) -> Any:
 def find_template(method: str, path: str) -> str | None:
     """Returns the described path that fits with the fewest variables."""
     described = (template for template, operations in DESCRIPTION["paths"].items() if method in operations)
-    fitting = [template for template in described if re.fullmatch(re.sub(r"{[^}]+}", "[^/]+", template), path)]
+    fitting = [template for template in described if PATTERNS[template].fullmatch(path)]
     return min(fitting, key=lambda template: template.count("{"), default=None)
 
 
@@ -62,7 +65,7 @@ def validator(method: str, template: str, status: int | None) -> Any:
     """Returns the validator of an answer, or of the request without a status."""
     operation = DESCRIPTION["paths"][template][method]
     message = resolve(operation.get("requestBody", {}) if status is None else operation["responses"][str(status)])
-    schema = message.get("content", {}).get("application/json", {}).get("schema", {"type": "null"})
+    schema = message.get("content", {}).get("application/json", {}).get("schema", {"enum": [None, {}]})
     return jsonschema.Draft7Validator(convert(schema, status is not None))
 
 

@@ -43,6 +43,9 @@ impl Story {
             lead.sees(".notice", result).await;
             self.check(lead, name).await;
         }
+        lead.go("/migrate?target=acme").await;
+        lead.sees(".row", "runs here").await;
+        self.check(lead, "migrate").await;
         let pages = [("enable", "/enable"), ("repos", "/repos"), ("overview", "/"), ("account", "/account")];
         self.check_all(lead, "", &pages).await;
         lead.click("a", "Revoke").await;
@@ -67,6 +70,10 @@ impl Story {
         }
         self.share_a_secret(lead).await;
 
+        administrator.go("/connections").await;
+        administrator.click("button", "Check").await;
+        administrator.sees(".row", "call the forge").await;
+        self.check(administrator, "connection-check").await;
         let pages = [
             ("connections", ""),
             ("connection-edit", "/gitea/edit"),
