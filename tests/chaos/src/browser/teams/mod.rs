@@ -300,9 +300,12 @@ impl Story {
     }
 
     async fn read_public_run(&mut self, administrator: &Visitor, private_run: &str) {
-        administrator.go(&format!("/settings/{PUBLIC_REPO}")).await;
-        administrator.click("a", "Make public").await;
-        administrator.click("button", "Make public").await;
+        // It begins as public, because it is public in Gitea.
+        for label in ["Make private", "Make public"] {
+            administrator.go(&format!("/settings/{PUBLIC_REPO}")).await;
+            administrator.click("a", label).await;
+            administrator.click("button", label).await;
+        }
         let stranger = Visitor::start("eve", self.node()).await;
         let commit = self.gitea.push(PUBLIC_REPO, None, "Publish the site");
         let (run, _) = self.open_green_run(&stranger, PUBLIC_REPO, &commit).await;
