@@ -207,7 +207,7 @@ run_cluster() {
     on 1 troupe connection check forge
     on 1 troupe migrate acme
     # The branches that the jobs have pushed start nothing.
-    [[ $(on 1 troupe runs --json | jq '.items | length') -eq $((PUSHES + 2)) ]] || die "expected one run for each push" "$(on 1 troupe runs)"
+    [[ $(on 1 troupe runs --json | jq '.items | length') -eq $((PUSHES + 2)) ]] || die "expected one run for each push" "$(on 1 troupe runs --json | jq -c '.items[] | [.git_ref, .commit, .sender]')"
     cat typed
     say "green after $(wc -l <typed) steps; milliseconds from each push to its green status: $(xargs <"$company/done")"
 }

@@ -18,6 +18,8 @@ use crate::comparison::{Refs, announcements, found_id, found_push, pusher_of};
 use crate::{Error, Server};
 
 const MAX_PROTECTED_BRANCHES: usize = 1000;
+/// A forge lists a new commit some seconds before it says who has pushed it, and a job's push must start no run.
+const PUSHER_PATIENCE: Duration = Duration::from_secs(20);
 
 /// What the checks of one repository remember.
 #[derive(Default)]
@@ -73,9 +75,13 @@ impl MissedChanges {
                 continue;
             }
             let request = pull_requests.iter().find(|one| *one.git_ref == *change.git_ref);
-            match finder.build(change.clone(), request).await {
-                Ok(true) => findings.built = Some(change.git_ref.to_string()),
-                Ok(false) => {}
+            match finder.build(change.clone(), request, since).await {
+                Ok(Handled::Missed) => findings.built = Some(change.git_ref.to_string()),
+                Ok(Handled::ByJob) => {}
+                Ok(Handled::AwaitsPusher) => {
+                    findings.has_recent_change = true;
+                    self.waiting.push((change, since));
+                }
                 // One ref that cannot be built must not hold up the others.
                 Err(error @ (Error::Server(forge_api::Error::Invalid(_)) | Error::Refused(_))) => {
                     self.waiting.push((change, since));
@@ -128,6 +134,14 @@ impl Server {
     }
 }
 
+enum Handled {
+    /// Its webhook was missing.
+    Missed,
+    /// A job has caused it. Such a pull request has no delivery, even if its webhook has arrived.
+    ByJob,
+    AwaitsPusher,
+}
+
 /// Turns the moves of one list into events.
 struct Finder<'a> {
     server: &'a Server,
@@ -138,21 +152,27 @@ struct Finder<'a> {
 }
 
 impl Finder<'_> {
-    /// Returns whether a webhook was missing. A pull request of a job has no delivery, although its webhook has arrived.
-    async fn build(&self, change: RefMove, request: Option<&OpenPullRequest>) -> Result<bool, Error> {
+    /// `since` is when the move was first seen.
+    async fn build(
+        &self,
+        change: RefMove,
+        request: Option<&OpenPullRequest>,
+        since: Instant,
+    ) -> Result<Handled, Error> {
         let (connector, commit) = (&self.server.connector, change.to.as_deref().unwrap_or_default());
         let event = match request {
             Some(request) => self.pull_request_event(&change, request).await?,
-            None => Some(found_push(
-                &change,
-                self.api.pusher(&self.repo.full_name, &change.git_ref, commit).await?,
-            )),
+            None => match self.api.pusher(&self.repo.full_name, &change.git_ref, commit).await? {
+                None if since.elapsed() < PUSHER_PATIENCE => return Ok(Handled::AwaitsPusher),
+                pusher => Some(found_push(&change, pusher)),
+            },
         };
         let Some(event) = event else {
-            return connector.record_moves(self.id, &[change]).await.map(|()| false);
+            return connector.record_moves(self.id, &[change]).await.map(|()| Handled::ByJob);
         };
         let is_by_job = connector.is_job_sender(self.id, &event.sender).await?;
-        connector.build_move(self.id, change, event).await.map(|()| !is_by_job)
+        connector.build_move(self.id, change, event).await?;
+        Ok(if is_by_job { Handled::ByJob } else { Handled::Missed })
     }
 
     /// Builds the webhook that GitHub would have sent. Returns None if a job's push has moved the pull request.
