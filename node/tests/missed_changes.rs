@@ -1,7 +1,7 @@
 //! Changes that no webhook brings are found by comparing refs, and are built once.
 
 use fixtures::mock_forge::PullRequest;
-use fixtures::{GitServer, git};
+use fixtures::{GitServer, git, wait};
 use serde_json::{Value, json};
 
 use crate::cli_support::troupe;
@@ -81,6 +81,23 @@ async fn push_and_pull_request_that_github_never_announced_are_built_once() {
     world.forge.change_repo(world.id, |repo| drop(repo.branches.remove("topic"))).unwrap();
     world.forge.push(world.id, "topic", &commit, "bob").unwrap();
     assert_eq!(world.count_runs().await, 3);
+    world.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn branch_of_a_job_starts_nothing_although_the_forge_names_its_pusher_late() {
+    let world = OnGitHub::connect(WORKFLOW).await;
+    world.enable().await;
+    let commit = world.git.commit("change", "").unwrap();
+    git(&world.git.repo(), &["update-ref", "refs/heads/of-job", &commit]).unwrap();
+    world.forge.set_head(world.id, "of-job", &commit).unwrap();
+    world.restart_watcher().await;
+    let is_asked = || world.forge.calls().iter().any(|call| call.target.contains("/activity"));
+    wait::until("the forge is asked who has pushed", async || is_asked().then_some(())).await;
+
+    world.forge.push_silently(world.id, "of-job", &commit, BOT).unwrap();
+    until_seen(&world.node, "refs/heads/of-job", &commit).await;
+    assert_eq!(world.count_runs().await, 0);
     world.node.stop().await;
 }
 

@@ -116,8 +116,8 @@ impl ForgeApi<'_> {
     }
 
     /// Returns the paths of a repository's workflow files that are switched off in the forge's own CI.
-    pub async fn disabled_workflows(&self, full_name: &str) -> Result<Vec<String>, Error> {
-        self.platform()?.disabled_workflows(self, &self.repo_path(full_name)?).await
+    pub async fn disabled_workflows(&self, repo: &ForgeRepo) -> Result<Vec<String>, Error> {
+        self.platform()?.disabled_workflows(self, repo).await
     }
 
     /// Registers an application for signing in, and returns its client id and secret. On GitLab only the

@@ -43,13 +43,13 @@ pub(crate) async fn may_push(api: &ForgeApi<'_>, repo_path: &str, login: &str) -
     Ok(matches!(answer["permission"].as_str(), Some("write" | "admin" | "owner")))
 }
 
-pub(crate) async fn disabled_workflows(api: &ForgeApi<'_>, repo_path: &str) -> Result<Vec<String>, Error> {
+pub(crate) async fn disabled_workflows(api: &ForgeApi<'_>, repo: &ForgeRepo) -> Result<Vec<String>, Error> {
     #[derive(Deserialize)]
     struct Workflow {
         path: String,
         state: String,
     }
-    let path = format!("{repo_path}/actions/workflows");
+    let path = format!("{}/actions/workflows", api.repo_path(&repo.full_name)?);
     let all: Vec<Workflow> =
         api.pages("read which workflows are disabled", &path).in_field("workflows").all().await?;
     // GitHub also disables the workflows of forks, and schedules after two months without activity.

@@ -67,7 +67,7 @@ pub(crate) trait Platform: Sync {
     fn disabled_workflows<'a>(
         &self,
         _api: &'a ForgeApi<'a>,
-        _repo_path: &'a str,
+        _repo: &'a ForgeRepo,
     ) -> ApiFuture<'a, Vec<String>> {
         Box::pin(async { Ok(Vec::new()) })
     }
@@ -146,9 +146,20 @@ pub(crate) struct Conventions {
     pub tags: Option<&'static str>,
     /// Parts of the messages with which the forge answers 403, not 401, for an account that may not sign in.
     pub dead_account_messages: &'static [&'static str],
+    pub own_ci: OwnCi,
     pub oauth: OAuthEndpoints,
     /// None if the forge cannot resend webhooks.
     pub deliveries: Option<DeliveryEndpoints>,
+}
+
+/// The CI that a forge brings, which decides what a migration can read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum OwnCi {
+    GitHubActions,
+    /// Also those of Forgejo.
+    GiteaActions,
+    /// It does not read workflow files.
+    Other,
 }
 
 /// Where people sign in with a forge. The paths are below its web URL.

@@ -4,7 +4,7 @@ use forge::Person;
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::request::{Call, if_allowed};
+use crate::request::{Call, if_allowed, if_found};
 use crate::{Error, ForgeApi, ForgeRepo};
 
 /// A name that only a rule for all branches matches.
@@ -98,9 +98,7 @@ impl ForgeApi<'_> {
 
     /// Returns false for an organisation, and for a login that the forge does not know.
     pub async fn may_push(&self, full_name: &str, login: &str) -> Result<bool, Error> {
-        match self.platform()?.may_push(self, &self.repo_path(full_name)?, login).await {
-            Err(Error::NotFound(_)) => Ok(false),
-            found => found,
-        }
+        let answer = self.platform()?.may_push(self, &self.repo_path(full_name)?, login).await;
+        Ok(if_found(answer)?.unwrap_or(false))
     }
 }

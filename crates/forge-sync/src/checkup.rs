@@ -70,9 +70,8 @@ impl Server {
             results.add("events of the App", self.check_app_settings().await);
             results.add("receive webhooks", self.check_app_webhooks().await);
         }
-        let listed = self.settings.groups.iter().chain(&self.settings.enable_all).map(String::as_str);
-        let listed = name.map_or_else(|| listed.collect(), |name| vec![name]);
-        for owner in BTreeSet::from_iter(listed.into_iter().filter_map(|group| group.split('/').next())) {
+        let named = name.and_then(|name| name.split('/').next());
+        for owner in named.map_or_else(|| self.listed_owners(), |owner| BTreeSet::from([owner])) {
             if self.is_app() {
                 results.add(format!("permissions in {owner}"), self.check_permissions(owner).await);
             }

@@ -11,6 +11,7 @@ use forge::{Deliveries, Person};
 use serde_json::json;
 use workflow::contexts;
 
+use crate::deliveries::Admission;
 use crate::deliveries::NEW_COMMIT_ACTIONS;
 use crate::{Connector, Error};
 
@@ -109,6 +110,15 @@ pub(crate) fn found_id() -> String {
     format!("{RECOVERED_PUSH}{:032x}", rand::random::<u128>())
 }
 
+/// What became of a move.
+pub(crate) enum Handled {
+    /// Its webhook was missing.
+    Missed,
+    /// A job has caused it. Such a pull request has no delivery, even if its webhook has arrived.
+    ByJob,
+    AwaitsPusher,
+}
+
 impl Connector {
     /// Records the moves that need no build. Returns the others, and the refs that are gone. A repository's first list
     /// builds nothing.
@@ -141,9 +151,10 @@ impl Connector {
         repo: RepoId,
         change: RefMove,
         event: Deliveries,
-    ) -> Result<(), Error> {
-        let deliveries = self.admit(repo, event).await?.deliveries;
-        self.commit(MoveRefs { repo, moves: vec![change], deliveries }).await.map(drop)
+    ) -> Result<Handled, Error> {
+        let Admission { deliveries, is_by_job, .. } = self.admit(repo, event).await?;
+        self.commit(MoveRefs { repo, moves: vec![change], deliveries }).await?;
+        Ok(if is_by_job { Handled::ByJob } else { Handled::Missed })
     }
 }
 

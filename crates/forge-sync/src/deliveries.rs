@@ -25,6 +25,8 @@ pub struct Admission {
     pub(crate) deliveries: Vec<AcceptDelivery>,
     /// Why the webhook, or a part of it, starts no run.
     pub reason: Option<String>,
+    /// Whether a job's token has caused the event.
+    pub(crate) is_by_job: bool,
 }
 
 impl Admission {
@@ -53,7 +55,7 @@ impl Connector {
         }
         if reported.all.iter().any(|one| is_late_pull_request(&self.state(), repo, one)) {
             let reason = Some("its commit was found in the forge before this webhook came".to_owned());
-            return Ok(Admission { deliveries: Vec::new(), reason });
+            return Ok(Admission { deliveries: Vec::new(), reason, is_by_job });
         }
         let is_from_member = self.is_from_member(repo, &reported).await;
         let is_ignored = |one: &Delivery| ignore_reason(&self.state(), repo, one).is_some();
@@ -86,7 +88,7 @@ impl Connector {
             let only_path = only_path(&delivery, is_by_job);
             AcceptDelivery { only_path, ..accept_command(id, repo, delivery, state.release) }
         };
-        Ok(Admission { deliveries: kept.into_iter().zip(0..).map(accept).collect(), reason })
+        Ok(Admission { deliveries: kept.into_iter().zip(0..).map(accept).collect(), reason, is_by_job })
     }
 
     /// Returns whether both the sender and the owner of a pull request's fork may push to the repository. If the forge

@@ -14,7 +14,7 @@ use forge_api::{ForgeApi, ForgeRepo, OpenPullRequest};
 use serde_json::json;
 use tokio::time::Instant;
 
-use crate::comparison::{Refs, announcements, found_id, found_push, pusher_of};
+use crate::comparison::{Handled, Refs, announcements, found_id, found_push, pusher_of};
 use crate::{Error, Server};
 
 const MAX_PROTECTED_BRANCHES: usize = 1000;
@@ -134,14 +134,6 @@ impl Server {
     }
 }
 
-enum Handled {
-    /// Its webhook was missing.
-    Missed,
-    /// A job has caused it. Such a pull request has no delivery, even if its webhook has arrived.
-    ByJob,
-    AwaitsPusher,
-}
-
 /// Turns the moves of one list into events.
 struct Finder<'a> {
     server: &'a Server,
@@ -170,9 +162,7 @@ impl Finder<'_> {
         let Some(event) = event else {
             return connector.record_moves(self.id, &[change]).await.map(|()| Handled::ByJob);
         };
-        let is_by_job = connector.is_job_sender(self.id, &event.sender).await?;
-        connector.build_move(self.id, change, event).await?;
-        Ok(if is_by_job { Handled::ByJob } else { Handled::Missed })
+        connector.build_move(self.id, change, event).await
     }
 
     /// Builds the webhook that GitHub would have sent. Returns None if a job's push has moved the pull request.

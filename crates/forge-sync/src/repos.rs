@@ -54,12 +54,7 @@ impl Server {
         let token = self.token_for_owner(&repo.full_name, Some(repo.owner_id)).await?;
         // Later, a workflow is switched off in the forge because it has moved here.
         let is_new = known.is_none() && state.release >= domain::Release::FOURTH;
-        let api = self.api(&token)?;
-        // Gitea answers 500 for the workflows of an empty repository.
-        let has_workflows =
-            is_new && (self.is_app() || api.branch_head(repo, &repo.default_branch).await?.is_some());
-        let found =
-            if has_workflows { api.disabled_workflows(&repo.full_name).await } else { Ok(Vec::new()) };
+        let found = if is_new { self.api(&token)?.disabled_workflows(repo).await } else { Ok(Vec::new()) };
         let (disabled, warnings) = match found {
             Ok(paths) => {
                 let warning = |path| {
@@ -193,13 +188,17 @@ impl Server {
         if self.is_app() || self.forge().is_none() {
             return Vec::new();
         }
-        let listed = self.settings.groups.iter().chain(&self.settings.enable_all);
-        let organizations: BTreeSet<_> = listed.filter_map(|group| group.split('/').next()).collect();
         let mut problems = Vec::new();
-        for organization in organizations {
+        for organization in self.listed_owners() {
             problems.extend(self.try_organization(organization).await.err().map(|error| error.to_string()));
         }
         problems
+    }
+
+    /// Returns the organisations and people that the connection's settings name.
+    pub(crate) fn listed_owners(&self) -> BTreeSet<&str> {
+        let listed = self.settings.groups.iter().chain(&self.settings.enable_all);
+        listed.filter_map(|group| group.split('/').next()).collect()
     }
 
     async fn try_organization(&self, organization: &str) -> Result<(), Error> {

@@ -4,6 +4,7 @@
 use std::io;
 use std::time::Duration;
 
+use common::text::is_commit_id;
 use egress::Trust;
 use egress::http::{CheckedClient, root_cause};
 use futures::future::BoxFuture;
@@ -66,7 +67,6 @@ fn is_in_api(base: &str, path: &str) -> bool {
 
 /// Returns the path that a client of GitHub means, on the forge whose API is below `base`.
 fn path_at_forge(base: &str, path: &str) -> String {
-    let is_commit_id = |text: &str| text.len() >= 40 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
     let below = Vec::from_iter(path.strip_prefix(base).unwrap_or_default().split('/'));
     match below[..] {
         // Some clients take any address but github.com's for an Enterprise Server, and add its paths.
@@ -97,7 +97,7 @@ impl ForgeRelay {
         } else {
             RunAnswer::PassOn
         };
-        match &answer {
+        let response = match answer {
             RunAnswer::PassOn => return self.pass_on(request, &full_path, &own_url).await,
             RunAnswer::NoRuns { path } => {
                 let of_forge = self.pass_on(request, &format!("{base}{path}"), &own_url).await?;
@@ -105,10 +105,6 @@ impl ForgeRelay {
                 let has_none = of_forge.status().is_client_error();
                 return Ok(if has_none { response::whole(StatusCode::OK, JSON, NO_RUNS) } else { of_forge });
             }
-            _ => {}
-        }
-        request.discard().await;
-        match answer {
             RunAnswer::Json { body, next } => {
                 let json = response::whole(StatusCode::OK, JSON, body);
                 let link = next.map(|next| format!("<{next}>; rel=\"next\""));
@@ -122,8 +118,9 @@ impl ForgeRelay {
                 Ok(response::with_header(response::empty(StatusCode::FOUND), header::LOCATION, &location))
             }
             RunAnswer::Refused { why } => Err(Error::Refused(why)),
-            RunAnswer::PassOn | RunAnswer::NoRuns { .. } => Err(Error::NoRoute),
-        }
+        };
+        request.discard().await;
+        response
     }
 
     async fn pass_on(&self, Request(request): Request, path: &str, own_url: &str) -> Result<Response, Error> {

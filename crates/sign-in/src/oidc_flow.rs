@@ -141,7 +141,10 @@ impl OidcFlow<'_> {
         credentials: &Credentials,
     ) -> Result<IdTokenSummary, Error> {
         let claims = self.verify(keys, id_token)?;
-        let groups = claims.groups(self.groups_claim)?.or(self.left_out_groups(&claims, credentials).await?);
+        let groups = match claims.groups(self.groups_claim)? {
+            None => self.left_out_groups(&claims, credentials).await?,
+            listed => listed,
+        };
         Ok(IdTokenSummary {
             subject: claims.subject()?.to_owned(),
             name: claims.username().unwrap_or_else(|| last.name.clone()),

@@ -785,7 +785,7 @@ fn commands_of_verdicts() -> Vec<Command> {
         .into(),
         domain::SetProtectedBranches { repo: RepoId(1), names: vec!["release".to_owned()] }.into(),
         domain::SetShadow { repo: RepoId(1), shadow: Some(domain::Shadow { has_secrets: true }) }.into(),
-        domain::ContinueRunNumbers { repo: RepoId(1), last: vec![("ci.yml".to_owned(), 41)] }.into(),
+        domain::ContinueRunNumbers { repo: RepoId(1), path: "ci.yml".to_owned(), last: 41 }.into(),
     ]
 }
 

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use chaos::client::Client;
 use chaos::cluster::{Cluster, Plan};
+use fixtures::wait::{self, Wait};
 use fixtures::{MockForge, PrivateGit};
 use reqwest::Method;
 use serde_json::{Value, json};
@@ -32,11 +33,16 @@ async fn connect(cluster: &Cluster, forge: &MockForge, receiver: usize) {
 
 /// Waits until nothing is missing. The comparison gets to one repository every three seconds.
 async fn until_none_missing(what: &str, repos: usize, count_missing: impl AsyncFn() -> usize) {
-    let deadline = Instant::now() + Duration::from_secs(180 + 5 * repos as u64);
-    while let missing @ 1.. = count_missing().await {
-        assert!(Instant::now() < deadline, "{missing} {what} are missing");
-        tokio::time::sleep(Duration::from_millis(20 * repos as u64)).await;
-    }
+    let look = async || {
+        let missing = count_missing().await;
+        wait::saw(format!("{missing} are missing"));
+        (missing == 0).then_some(())
+    };
+    Wait::new(format!("all {what} are there"))
+        .limit(Duration::from_secs(180 + 5 * repos as u64))
+        .every(Duration::from_millis(20 * repos as u64))
+        .until(look)
+        .await;
 }
 
 /// Counts the repositories whose refs were listed since a time.

@@ -10,6 +10,7 @@ mod caches;
 mod cluster;
 mod comparisons;
 mod connections;
+mod deliveries;
 mod dispatches;
 mod editions;
 mod events;
@@ -34,6 +35,7 @@ mod requirements;
 mod run_origin;
 mod runs;
 mod secret_keys;
+mod secrets;
 mod sessions;
 mod settings;
 mod shells;
@@ -61,6 +63,7 @@ pub use connections::{
     ConnectionCheckView, ConnectionKindName, ConnectionRemoved, ConnectionView, ContactView, Contacts,
     CredentialCheck, ForgeRepoView, PutConnection, PutConnectionReply, RepoDisabled, RepoEnabled, Visibility,
 };
+pub use deliveries::{DeliveryCancelled, DeliveryReceipt, DeliveryView};
 pub use dispatches::{Dispatch, Input, MAX_EVENT_BYTES, MAX_WORKFLOW_BYTES, RepositoryEvent, Trial};
 pub use editions::{DefaultChangeView, EditionChangesView, EditionSwitchView, EditionsView, SwitchEdition};
 pub use events::EventView;
@@ -87,9 +90,8 @@ pub use pools::{MachineView, PoolReply, PoolSettingsView, PoolTrust, PoolView, W
 pub use queue::{QueueView, ScopeView, TurnView};
 pub use rebuilds::{RebuildResult, RebuildView};
 pub use repos::{
-    DeliveryCancelled, DeliveryReceipt, DeliveryView, MAX_SECRET_BYTES, PutRepo, PutRepoReply, PutSecret,
-    PutSecretReply, PutStatuses, RepoRemoved, RepoSwitch, RepoView, RootlessDockerName, STATUS_FORGES,
-    SecretLimitsView, SecretNames, SecretRemoved, StatusesView,
+    PutRepo, PutRepoReply, PutStatuses, RepoRemoved, RepoSwitch, RepoView, RootlessDockerName, STATUS_FORGES,
+    StatusesView,
 };
 pub use requirements::RequirementsView;
 pub(crate) use run_origin::dispatch_inputs;
@@ -98,6 +100,9 @@ pub use runs::{
     ActionView, ApproveReply, CancelReply, CreatedRun, JobView, PauseReply, ResumeReply, ReviewReply, RunView,
 };
 pub use secret_keys::SecretKeyView;
+pub use secrets::{
+    MAX_SECRET_BYTES, PutSecret, PutSecretReply, SecretLimitsView, SecretNames, SecretRemoved,
+};
 pub use sessions::SignInLink;
 pub use settings::{
     EnvironmentRemoved, EnvironmentView, PutEnvironment, PutEnvironmentReply, PutVariable, PutVariableReply,

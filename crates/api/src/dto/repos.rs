@@ -1,20 +1,13 @@
-//! Repositories, secrets and deliveries as the API shows them. No answer contains a secret or a credential.
+//! Repositories as the API shows them. No answer contains a secret or a credential.
 
-use std::collections::BTreeMap;
-
-use domain::{
-    CloneCredential, ClusterState, Delivery, DeliveryId, DeliveryState, EventKind, Repo, RepoId, SecretLimits,
-};
+use domain::{CloneCredential, ClusterState, Repo, RepoId};
 use git::CloneUrl;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::Contacts;
-use super::names::{DELIVERY_STATES, EVENTS, MAX_LABEL_BYTES, MAX_LABELS, REPO_NAME, ULID};
+use super::names::{MAX_LABEL_BYTES, MAX_LABELS, REPO_NAME};
 
-/// Maximum size of a secret's value.
-pub const MAX_SECRET_BYTES: usize = 48 * 1024;
-pub const SECRET_NAME: &str = "^[A-Z_][A-Z0-9_]*$";
 /// The forges that support commit statuses.
 pub const STATUS_FORGES: [&str; 6] =
     ["github", "gitlab", "gitea", "forgejo", "bitbucket", "bitbucket-data-center"];
@@ -362,108 +355,6 @@ impl RepoView {
     }
 }
 
-/// A secret to store.
-#[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub struct PutSecret {
-    /// Value of the secret: text of 1 byte to 48 KiB. It is never shown again. May be omitted if only the limits change.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(with = "String", length(min = 1, max = MAX_SECRET_BYTES))]
-    pub value: Option<String>,
-    /// Replaces all limits of the secret. If omitted, they stay as they are.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub limits: Option<SecretLimitsView>,
-}
-
-/// Limits which runs get a secret. A run must match every non-empty list.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub struct SecretLimitsView {
-    /// Branches and full refs, with `*`, `**` and a leading `!`.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub refs: Vec<String>,
-    /// Events, such as `push`.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub events: Vec<String>,
-    /// Paths or names of the workflow files that start the runs.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub workflows: Vec<String>,
-}
-
-impl SecretLimitsView {
-    #[must_use]
-    pub fn from_limits(limits: &SecretLimits) -> Self {
-        let events = limits.events.iter().map(|kind| kind.as_str().to_owned()).collect();
-        Self { refs: limits.refs.clone(), events, workflows: limits.workflows.clone() }
-    }
-
-    /// # Errors
-    /// Fails if an event name is unknown.
-    pub fn parse(self) -> Result<SecretLimits, UnknownEvent> {
-        let kind =
-            |name: &String| EventKind::from_name(name).ok_or_else(|| UnknownEvent { name: name.clone() });
-        let events = self.events.iter().map(kind).collect::<Result<_, _>>()?;
-        let workflows = self.workflows.iter().map(|path| path.trim_start_matches("./").to_owned()).collect();
-        Ok(SecretLimits { refs: self.refs, events, workflows })
-    }
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("expected one event such as push, found {name:.80?}")]
-pub struct UnknownEvent {
-    pub name: String,
-}
-
-impl std::fmt::Display for SecretLimitsView {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let lists = [
-            ("", domain::full_refs(&self.refs)),
-            ("events ", self.events.join(", ")),
-            ("workflows ", self.workflows.join(", ")),
-        ];
-        let set = lists.iter().filter(|(_, list)| !list.is_empty());
-        let parts = Vec::from_iter(set.map(|(name, list)| format!("{name}{list}")));
-        if parts.is_empty() { f.write_str("no limits") } else { write!(f, "only {}", parts.join("; ")) }
-    }
-}
-
-/// Answer to storing a secret.
-#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
-#[schemars(rename = "SecretPut")]
-pub struct PutSecretReply {
-    /// Name of the secret.
-    #[schemars(extend("pattern" = SECRET_NAME))]
-    pub name: String,
-    /// True if the secret existed before.
-    pub existed: bool,
-    /// What may be a mistake, such as a prefix that matches no repository.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub warnings: Vec<String>,
-}
-
-/// Answer to removing a secret.
-#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
-pub struct SecretRemoved {
-    /// Name of the secret.
-    #[schemars(extend("pattern" = SECRET_NAME))]
-    pub removed: String,
-}
-
-/// Names of the secrets of a repository or an environment.
-#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
-pub struct SecretNames {
-    /// Names in alphabetical order; at most 100.
-    #[schemars(inner(regex(pattern = SECRET_NAME)))]
-    pub names: Vec<String>,
-    /// Limits of the secrets that have some, by name.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub limits: BTreeMap<String, SecretLimitsView>,
-    /// The secrets that the repository gets from prefixes of its name, each with its prefix. Its own secrets of the
-    /// same name override them.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub inherited: BTreeMap<String, String>,
-}
-
 /// Answer to registering or changing a repository.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "RepoPut")]
@@ -489,88 +380,4 @@ pub struct RepoRemoved {
     /// Name of the repository.
     #[schemars(extend("pattern" = REPO_NAME))]
     pub removed: String,
-}
-
-/// Answer to a webhook, a dispatch or an event. One webhook can lead to several deliveries.
-#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
-#[schemars(rename = "Accepted")]
-pub struct DeliveryReceipt {
-    /// ID of the (first) delivery; null if no run follows.
-    #[schemars(extend("pattern" = ULID))]
-    pub delivery: Option<String>,
-    /// True if every delivery was already accepted before.
-    pub duplicate: bool,
-    /// Why the webhook, or a part of it, starts no run.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub reason: Option<String>,
-    /// IDs of the other deliveries: a push to several refs leads to one for each ref.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(inner(regex(pattern = ULID)))]
-    pub more: Vec<String>,
-}
-
-/// A delivery: an accepted webhook, dispatch or event.
-#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
-pub struct DeliveryView {
-    /// ID of the delivery.
-    #[schemars(extend("pattern" = ULID))]
-    pub id: String,
-    /// Name of the repository; null if it was removed.
-    #[serde(default)]
-    pub repo: Option<String>,
-    /// Kind of the event.
-    #[serde(default)]
-    #[schemars(extend("enum" = EVENTS))]
-    pub event: String,
-    /// Ref that the event names; empty if it concerns the default branch.
-    #[serde(default)]
-    pub git_ref: String,
-    /// The commit that the event names. Empty if it names none.
-    #[serde(default)]
-    pub commit: String,
-    /// State: `pending`, `expanding` or `expanded`.
-    #[schemars(extend("enum" = DELIVERY_STATES))]
-    pub state: String,
-    /// Why the delivery is waiting after a failure, or why it starts no run.
-    pub reason: String,
-    /// Number of times that the cluster has tried to create the runs.
-    pub tries: u16,
-    /// IDs of the runs that were created.
-    #[schemars(inner(regex(pattern = ULID)))]
-    pub runs: Vec<String>,
-    /// Time when the delivery was committed.
-    pub accepted_at: u64,
-}
-
-/// Answer to the cancellation of a delivery.
-#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
-pub struct DeliveryCancelled {
-    /// ID of the delivery.
-    #[schemars(extend("pattern" = ULID))]
-    pub cancelled: String,
-}
-
-impl DeliveryView {
-    #[must_use]
-    pub fn from_state(state: &ClusterState, id: DeliveryId, delivery: &Delivery) -> Self {
-        let (reason, runs) = match &delivery.state {
-            DeliveryState::Pending { reason, .. } => (reason.to_string(), Vec::new()),
-            DeliveryState::Expanding { .. } => Default::default(),
-            DeliveryState::Expanded { runs, reason } => {
-                (reason.to_string(), runs.iter().map(ToString::to_string).collect())
-            }
-        };
-        Self {
-            id: id.to_string(),
-            repo: state.repos.get(&delivery.repo).map(|repo| repo.name.to_string()),
-            event: delivery.event.kind.as_str().to_owned(),
-            git_ref: delivery.event.git_ref.clone(),
-            commit: delivery.event.commit.clone(),
-            state: delivery.state.as_str().to_owned(),
-            reason,
-            tries: delivery.tries,
-            runs,
-            accepted_at: delivery.accepted_at.0,
-        }
-    }
 }

@@ -6,7 +6,7 @@ use domain::Environment;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::repos::SECRET_NAME;
+use super::secrets::SECRET_NAME;
 
 /// A variable to store.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]

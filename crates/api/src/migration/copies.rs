@@ -43,7 +43,7 @@ impl Copier<'_> {
         facts.values.iter().for_each(|values| self.variables(&ValueScope::Repo(self.id), &values.variables));
         for (path, last) in &facts.last_run_numbers {
             if *last >= self.state.next_workflow_run_number(self.id, path) {
-                let command = ContinueRunNumbers { repo: self.id, last: vec![(path.clone(), *last)] }.into();
+                let command = ContinueRunNumbers { repo: self.id, path: path.clone(), last: *last }.into();
                 self.copies.push(Copy { what: format!("run number {last} of {path}"), command });
             }
         }

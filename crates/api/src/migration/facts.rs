@@ -54,10 +54,9 @@ impl Facts {
             let protected = forge.refs(repo).await?.into_iter().filter(|one| one.is_protected);
             facts.protected_branches = protected.map(|one| one.git_ref).collect();
         }
-        for path in Vec::from_iter(facts.workflows.iter().map(|workflow| workflow.path.clone())) {
-            let Some(last) = facts.unless_refused(forge.last_run_number(repo, &path).await)? else { break };
-            facts.last_run_numbers.extend(last.map(|last| (path, last)));
-        }
+        let paths = Vec::from_iter(facts.workflows.iter().map(|workflow| workflow.path.clone()));
+        facts.last_run_numbers =
+            facts.unless_refused(forge.last_run_numbers(repo, &paths).await)?.unwrap_or_default();
         Ok(facts)
     }
 

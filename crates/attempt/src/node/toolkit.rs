@@ -68,11 +68,8 @@ pub(crate) fn limits(node: &NodeServices) -> Limits {
 
 /// Returns the URL of the forge's API, if the services stand in for it in this run's jobs.
 pub(crate) fn forge_api_url(state: &JobView, run: RunId) -> Option<String> {
-    let repo = state
-        .repos()
-        .get(&state.repo_of(run)?)
-        .filter(|repo| repo.edition().has(NewDefault::RunApiInJobs))?;
-    Some(urls::forge_urls(repo).api).filter(|url| !url.is_empty())
+    let id = state.repo_of(run).filter(|id| state.repo_has(*id, NewDefault::RunApiInJobs))?;
+    Some(urls::forge_urls(state.repos().get(&id)?).api).filter(|url| !url.is_empty())
 }
 
 fn run_source(node: Arc<NodeServices>, attempt: AttemptId) -> RunSource {

@@ -14,12 +14,13 @@ use crate::{
 /// Numbers up to this one are exact in expressions.
 const MAX_RUN_NUMBER: u64 = 1 << 52;
 
-/// Makes the runs of workflows continue after the numbers that they had in another CI. Never lowers a number.
+/// Makes the runs of a workflow continue after the number that they had in another CI. Never lowers the number.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ContinueRunNumbers {
     pub repo: RepoId,
-    /// Each workflow's path with its last number.
-    pub last: Vec<(String, u64)>,
+    /// The workflow's path.
+    pub path: String,
+    pub last: u64,
 }
 
 impl ApplyCommand for ContinueRunNumbers {
@@ -31,16 +32,11 @@ impl ApplyCommand for ContinueRunNumbers {
         if !context.state.repos.contains(&self.repo) {
             return Err(not_found("repository", self.repo));
         }
-        let is_valid = |(path, last): &(String, u64)| {
-            (1..=MAX_NAME_BYTES).contains(&path.len()) && *last < MAX_RUN_NUMBER
-        };
-        if !self.last.iter().all(is_valid) {
+        if !(1..=MAX_NAME_BYTES).contains(&self.path.len()) || self.last >= MAX_RUN_NUMBER {
             return Err(invalid("workflow", "its path or its last run number is out of range"));
         }
-        for (path, last) in &self.last {
-            if *last >= context.state.next_workflow_run_number(self.repo, path) {
-                context.state.workflow_runs.insert((self.repo, shared_str(path)), *last);
-            }
+        if self.last >= context.state.next_workflow_run_number(self.repo, &self.path) {
+            context.state.workflow_runs.insert((self.repo, shared_str(&self.path)), self.last);
         }
         Ok(Reply::Done)
     }

@@ -1,11 +1,11 @@
 //! Reads a repository's environments with their rules. Only GitHub has them.
 
-use forge::Forge;
 use forge::status::encode_segment;
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::ActionsValues;
+use crate::platform::OwnCi;
 use crate::request::{Call, if_found};
 use crate::{Error, ForgeApi, ForgeRepo};
 
@@ -55,7 +55,7 @@ struct Listed {
 impl ForgeApi<'_> {
     /// Fails unless all rules could be read, because half of them would let too much deploy.
     pub async fn environments(&self, repo: &ForgeRepo) -> Result<Vec<ForgeEnvironment>, Error> {
-        if self.forge != Forge::GitHub {
+        if self.own_ci()? != OwnCi::GitHubActions {
             return Ok(Vec::new());
         }
         let base = format!("{}/", self.repo_path(&repo.full_name)?);

@@ -5,7 +5,6 @@ mod runs;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use forge::Forge;
 use forge::status::encode_segment;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -13,6 +12,7 @@ use serde_json::{Value, json};
 
 pub use self::environments::{ForgeEnvironment, RefRule, Reviewer};
 pub use self::runs::ForgeRun;
+use crate::platform::OwnCi;
 use crate::request::{Call, if_found};
 use crate::{Error, ForgeApi, ForgeRepo};
 
@@ -45,21 +45,26 @@ struct Named {
 }
 
 impl ForgeApi<'_> {
+    fn own_ci(&self) -> Result<OwnCi, Error> {
+        Ok(self.platform()?.conventions().own_ci)
+    }
+
     /// Returns a repository's values, with those that its organization gives it.
     pub async fn actions_values(&self, repo: &ForgeRepo) -> Result<ActionsValues, Error> {
         let (own, mut values) =
             (format!("{}/actions/", self.repo_path(&repo.full_name)?), ActionsValues::default());
         let owner = encode_segment(repo.full_name.split('/').next().unwrap_or_default());
-        let of_organization = match self.forge {
-            Forge::GitLab => return Ok(values),
-            Forge::GitHub => format!("{own}organization-"),
-            _ => format!("/orgs/{owner}/actions/"),
+        let own_ci = self.own_ci()?;
+        let of_organization = match own_ci {
+            OwnCi::Other => return Ok(values),
+            OwnCi::GitHubActions => format!("{own}organization-"),
+            OwnCi::GiteaActions => format!("/orgs/{owner}/actions/"),
         };
         match self.add_values(&of_organization, &mut values).await {
             // GitHub answers 422 for the repository of a person.
             Err(Error::NotFound(_) | Error::Invalid(_)) => {}
             // Gitea shows them only to the organisation's owners.
-            Err(Error::Forbidden(_)) if self.forge != Forge::GitHub => values.lacks_organization = true,
+            Err(Error::Forbidden(_)) if own_ci == OwnCi::GiteaActions => values.lacks_organization = true,
             added => added?,
         }
         values.shared_secrets = std::mem::take(&mut values.secrets);
@@ -85,14 +90,14 @@ impl ForgeApi<'_> {
     ) -> Result<Vec<T>, Error> {
         let (purpose, path) = (format!("list the {name}"), format!("{path_prefix}{name}"));
         let pages = self.pages(&purpose, &path);
-        if self.forge == Forge::GitHub { pages.in_field(name) } else { pages }.all().await
+        if self.own_ci()? == OwnCi::GitHubActions { pages.in_field(name) } else { pages }.all().await
     }
 
     /// Returns [`OwnActions::Off`] on GitHub and GitLab, where nothing waits for a runner that is not there.
     pub async fn own_actions(&self, repo: &ForgeRepo) -> Result<OwnActions, Error> {
         let (purpose, path) =
             ("find out whether the forge's own Actions are on", self.repo_path(&repo.full_name)?);
-        if matches!(self.forge, Forge::GitHub | Forge::GitLab)
+        if self.own_ci()? != OwnCi::GiteaActions
             || self.json::<Value>(Call::get(purpose, &path)).await?["has_actions"] != true
         {
             return Ok(OwnActions::Off);

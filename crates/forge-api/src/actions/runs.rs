@@ -1,11 +1,11 @@
 //! Reads the runs of the forge's own Actions.
 
 use chrono::DateTime;
-use forge::Forge;
 use forge::status::encode_segment;
 use serde::Deserialize;
 use serde_json::Value;
 
+use crate::platform::OwnCi;
 use crate::request::{Call, if_found};
 use crate::{Error, ForgeApi, ForgeRepo};
 
@@ -110,18 +110,33 @@ impl ForgeApi<'_> {
         Ok(all)
     }
 
-    /// Returns the number of a workflow's last run. Gitea counts the runs of all workflows together.
-    pub async fn last_run_number(&self, repo: &ForgeRepo, workflow_path: &str) -> Result<Option<u64>, Error> {
-        let base = self.repo_path(&repo.full_name)?;
-        let path = match self.forge {
-            Forge::GitLab => return Ok(None),
-            Forge::GitHub => format!(
-                "{base}/actions/workflows/{}/runs?per_page=5",
-                encode_segment(file_name(workflow_path))
-            ),
-            _ => format!("{base}/actions/runs?limit=5&page=1"),
-        };
-        let newest: Option<Value> = if_found(self.json(Call::get("read the last run number", &path)).await)?;
+    /// Returns the number of each workflow's last run, by the workflow's path.
+    pub async fn last_run_numbers(
+        &self,
+        repo: &ForgeRepo,
+        paths: &[String],
+    ) -> Result<Vec<(String, u64)>, Error> {
+        let (base, mut all) = (self.repo_path(&repo.full_name)?, Vec::new());
+        match self.own_ci()? {
+            OwnCi::GitHubActions => {
+                for path in paths {
+                    let file = encode_segment(file_name(path));
+                    let runs = format!("{base}/actions/workflows/{file}/runs?per_page=5");
+                    all.extend(self.highest_run_number(&runs).await?.map(|last| (path.clone(), last)));
+                }
+            }
+            // They count the runs of all workflows together.
+            OwnCi::GiteaActions => {
+                let last = self.highest_run_number(&format!("{base}/actions/runs?limit=5&page=1")).await?;
+                all.extend(paths.iter().filter_map(|path| Some((path.clone(), last?))));
+            }
+            OwnCi::Other => {}
+        }
+        Ok(all)
+    }
+
+    async fn highest_run_number(&self, path: &str) -> Result<Option<u64>, Error> {
+        let newest: Option<Value> = if_found(self.json(Call::get("read the last run number", path)).await)?;
         let runs = newest.as_ref().and_then(|newest| newest["workflow_runs"].as_array());
         Ok(runs
             .into_iter()

@@ -10,7 +10,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::github_format::{self, Repository};
-use crate::platform::{ApiFuture, Conventions, OAuthEndpoints, Platform};
+use crate::platform::{ApiFuture, Conventions, OAuthEndpoints, OwnCi, Platform};
 use crate::request::{if_allowed, if_permitted};
 use crate::{Error, ForgeApi, ForgeRepo, JobAccount, JobToken, JobTokenRequest, MissedPush};
 
@@ -34,6 +34,7 @@ const CONVENTIONS: Conventions = Conventions {
         "account is not activated",
         "must change your password",
     ],
+    own_ci: OwnCi::GiteaActions,
     oauth: OAuthEndpoints {
         authorize_path: "login/oauth/authorize",
         token_path: "login/oauth/access_token",
@@ -112,9 +113,15 @@ impl Platform for Gitea {
     fn disabled_workflows<'a>(
         &self,
         api: &'a ForgeApi<'a>,
-        repo_path: &'a str,
+        repo: &'a ForgeRepo,
     ) -> ApiFuture<'a, Vec<String>> {
-        Box::pin(async { if_permitted(github_format::disabled_workflows(api, repo_path).await) })
+        Box::pin(async {
+            // Gitea answers 500 for the workflows of an empty repository.
+            if api.branch_head(repo, &repo.default_branch).await?.is_none() {
+                return Ok(Vec::new());
+            }
+            if_permitted(github_format::disabled_workflows(api, repo).await)
+        })
     }
 
     fn pusher<'a>(

@@ -24,7 +24,7 @@ pub use self::manifest::{
 };
 use crate::github_format::{self, Repository};
 use crate::missed_webhooks::DeliveryEndpoints;
-use crate::platform::{ApiFuture, Conventions, OAuthEndpoints, Platform};
+use crate::platform::{ApiFuture, Conventions, OAuthEndpoints, OwnCi, Platform};
 use crate::request::{Call, if_permitted};
 use crate::{Error, ForgeApi, ForgeRepo};
 
@@ -43,6 +43,7 @@ const CONVENTIONS: Conventions = Conventions {
     branches: "branches",
     tags: None,
     dead_account_messages: &["account was suspended", "account is suspended"],
+    own_ci: OwnCi::GitHubActions,
     oauth: OAuthEndpoints {
         authorize_path: "login/oauth/authorize",
         token_path: "login/oauth/access_token",
@@ -117,9 +118,9 @@ impl Platform for GitHub {
     fn disabled_workflows<'a>(
         &self,
         api: &'a ForgeApi<'a>,
-        repo_path: &'a str,
+        repo: &'a ForgeRepo,
     ) -> ApiFuture<'a, Vec<String>> {
-        Box::pin(github_format::disabled_workflows(api, repo_path))
+        Box::pin(github_format::disabled_workflows(api, repo))
     }
 
     fn pusher<'a>(

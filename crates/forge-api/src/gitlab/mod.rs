@@ -15,7 +15,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::missed_webhooks::DeliveryEndpoints;
-use crate::platform::{ApiFuture, Conventions, OAuthEndpoints, Platform};
+use crate::platform::{ApiFuture, Conventions, OAuthEndpoints, OwnCi, Platform};
 use crate::request::{Call, Reply};
 use crate::{Error, ForgeApi, ForgeRepo, JobAccount, JobToken, JobTokenRequest, OpenPullRequest};
 
@@ -47,6 +47,7 @@ const CONVENTIONS: Conventions = Conventions {
         "account is pending approval",
         "password expired",
     ],
+    own_ci: OwnCi::Other,
     oauth: OAuthEndpoints {
         authorize_path: "oauth/authorize",
         token_path: "oauth/token",

@@ -78,6 +78,11 @@ pub fn token_name(state: &JobView, sender: &str) -> Option<String> {
     Some(state.token_of_sender(sender)?.qualified_name())
 }
 
+/// Returns the forge's id of a repository, or else Troupe's.
+pub(crate) fn repository_id(id: RepoId, repo: &Repo) -> u64 {
+    repo.trust.forge_id.unwrap_or(id.numeric())
+}
+
 /// Collects the run facts that depend only on the repository's registration.
 pub fn repository_facts(id: RepoId, repo: &Repo) -> contexts::RunFacts {
     let is_own =
@@ -88,7 +93,7 @@ pub fn repository_facts(id: RepoId, repo: &Repo) -> contexts::RunFacts {
     contexts::RunFacts {
         repository: urls::repository_name(repo),
         other_names: in_api.into_iter().chain([repo.name.to_string()]).collect(),
-        repository_id: repo.trust.forge_id.unwrap_or(id.numeric()).to_string(),
+        repository_id: repository_id(id, repo).to_string(),
         owner_id: repo.trust.forge_owner_id.map(|id| id.to_string()).unwrap_or_default(),
         urls: urls::forge_urls(repo),
         ..contexts::RunFacts::default()

@@ -215,9 +215,7 @@ impl<'a> Reader<'a> {
             .and_then(|path| path.rsplit('/').next())
         {
             Some(file) => {
-                let file = percent_encoding::utf8_percent_encode(file, percent_encoding::NON_ALPHANUMERIC)
-                    .to_string()
-                    .replace("%2E", ".");
+                let file = forge::status::encode_segment(file);
                 RunAnswer::NoRuns {
                     path: format!("/repos/{}/actions/workflows/{file}/runs", self.objects.name),
                 }

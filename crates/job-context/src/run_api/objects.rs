@@ -64,7 +64,7 @@ impl Objects<'_> {
     }
 
     fn repository_id(&self) -> u64 {
-        self.repo.trust.forge_id.unwrap_or(self.id.numeric())
+        crate::contexts::repository_id(self.id, self.repo)
     }
 
     pub(super) fn run_status(&self, id: RunId, run: &Run) -> &'static str {
