@@ -98,8 +98,6 @@ pub enum NewDefault {
     ForgeTokens,
     RunApiInJobs,
     ChainsStop,
-    LongestPathFirst,
-    CompilerCaches,
 }
 
 /// The settings of a repository that an edition sets.
@@ -111,7 +109,7 @@ struct Switches<'a> {
 }
 
 impl NewDefault {
-    pub const ALL: [Self; 19] = [
+    pub const ALL: [Self; 17] = [
         Self::BuildMerge,
         Self::ShareStatusNames,
         Self::SeparateVolumes,
@@ -129,8 +127,6 @@ impl NewDefault {
         Self::ForgeTokens,
         Self::RunApiInJobs,
         Self::ChainsStop,
-        Self::LongestPathFirst,
-        Self::CompilerCaches,
     ];
 
     #[must_use]
@@ -152,9 +148,7 @@ impl NewDefault {
             | Self::ForgeStateCounts
             | Self::ForgeTokens
             | Self::RunApiInJobs
-            | Self::ChainsStop
-            | Self::LongestPathFirst
-            | Self::CompilerCaches => Edition::V0_4,
+            | Self::ChainsStop => Edition::V0_4,
         }
     }
 
@@ -179,8 +173,6 @@ impl NewDefault {
             Self::ForgeTokens => "forge_tokens",
             Self::RunApiInJobs => "run_api_in_jobs",
             Self::ChainsStop => "chains_stop",
-            Self::LongestPathFirst => "longest_path_first",
-            Self::CompilerCaches => "compiler_caches",
         }
     }
 
@@ -204,9 +196,7 @@ impl NewDefault {
             | Self::ForgeStateCounts
             | Self::ForgeTokens
             | Self::RunApiInJobs
-            | Self::ChainsStop
-            | Self::LongestPathFirst
-            | Self::CompilerCaches => {}
+            | Self::ChainsStop => {}
         }
     }
 
@@ -226,9 +216,7 @@ impl NewDefault {
             | Self::ForgeStateCounts
             | Self::ForgeTokens
             | Self::RunApiInJobs
-            | Self::ChainsStop
-            | Self::LongestPathFirst
-            | Self::CompilerCaches => repo.edition().has(self),
+            | Self::ChainsStop => repo.edition().has(self),
             Self::JobStatuses => repo.checks.has_job_statuses,
             Self::RootlessDocker => !*repo.docker && repo.rootless_docker() != crate::RootlessDocker::Off,
         }

@@ -37,7 +37,6 @@ mod teams;
 mod time;
 mod trials;
 mod trust;
-mod usual_times;
 mod way_back;
 mod workers;
 mod workflow_policies;

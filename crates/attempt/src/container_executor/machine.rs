@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use containers::{ContainerId, ContainerRole, Error, Exit};
-use domain::{AttemptId, Fence, Outcome};
+use domain::{AttemptId, Fence, Outcome, Reuse};
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt, StreamExt};
@@ -86,7 +86,7 @@ impl ContainerMachine {
     fn expect_similar_job(&self, running: &RunningAttempt) {
         let Some(template) = self.template.get() else { return };
         let setup = running.log.driver().and_then(|driver| driver.setup.as_ref());
-        if setup.is_some_and(|setup| setup.report.reuse.next_builder().is_some()) {
+        if let Some(Reuse::Miss { builder: Some(_), .. }) = setup.map(|setup| &setup.report.reuse) {
             // A job that may get a snapshot has no volume but that of its tools.
             let for_snapshot = template.clone().with_volumes(actions::for_copying);
             self.executor.warm.expect_snapshot(self.attempt.job, for_snapshot);

@@ -7,7 +7,6 @@ use workflow::setup::NoSetup;
 
 use crate::inputs::listing::ListingError;
 use crate::setup::error::{Difference, Obstacle};
-use crate::setup::fresh::AlwaysFresh;
 
 /// Why this node cannot read or write a snapshot's files.
 #[derive(Debug, thiserror::Error)]
@@ -27,8 +26,14 @@ pub(super) enum SnapshotError {
 pub(super) enum Miss {
     #[error(transparent)]
     NoSetup(#[from] NoSetup),
-    #[error(transparent)]
-    AlwaysFresh(#[from] AlwaysFresh),
+    #[error("reuse was turned off")]
+    TurnedOff,
+    #[error("releases and schedules always run it")]
+    ReleaseOrSchedule,
+    #[error("tags always run it")]
+    Tag,
+    #[error("jobs with an environment always run it")]
+    Environment,
     #[error("a snapshot cannot hold the container's volumes or tmpfs")]
     Volumes,
     #[error("the job's id is too long")]

@@ -5,7 +5,6 @@ mod cache;
 mod catalog;
 pub(crate) mod protobuf;
 mod segment;
-mod tally;
 
 use std::sync::Arc;
 
@@ -28,10 +27,6 @@ pub(crate) async fn serve(
     Ok(match method {
         "GET" | "HEAD" => {
             let Some(hit) = cache.find(key).await else { return Ok(miss()) };
-            // sccache reads this object at each start, to try the cache.
-            if method == "GET" && !name.ends_with(".sccache_check") {
-                cache.count_hit(&hit);
-            }
             // Report a read error as a miss, because some clients disable the cache after an error.
             response::download(request, hit.object.size, |range| cache.read(&hit, range))
                 .await
