@@ -61,10 +61,10 @@ quietly() {
 
 # Unpacks a Debian package into a directory, without installing it. Arguments: PACKAGE DIR
 unpack_package() {
-    local package=$1 downloads=$WORK/$1
+    local package=$1 downloads
     on_path apt-get || die "cannot download the package $package: apt-get is missing" \
         "to do: run this on Debian or a system derived from it"
-    mkdir "$downloads"
+    downloads=$(mktemp -d -p "$WORK")
     # On a fresh machine the package lists are empty until the first update.
     if ! (cd "$downloads" && apt-get download "$package") >"$WORK/quietly.log" 2>&1; then
         if [[ $(id -u) -ne 0 ]]; then

@@ -5,7 +5,6 @@ use std::os::unix::fs::PermissionsExt;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::task::JoinSet;
-use warp::Filter;
 
 use crate::trust_support::{Ended, Team};
 
@@ -29,7 +28,7 @@ impl Project {
     /// The job checks the files out before its `steps`, and has a new home each time.
     async fn checked_out(steps: &str, files: &[(&str, &str)]) -> Self {
         let workflow = format!(
-            "on: push\njobs:\n  test:\n    runs-on: linux\n    steps:
+            "on: [push, pull_request]\njobs:\n  test:\n    runs-on: linux\n    steps:
       - run: mkdir $RUNNER_TEMP/home; echo HOME=$RUNNER_TEMP/home >>$GITHUB_ENV; echo GRADLE_USER_HOME=$RUNNER_TEMP/gradle >>$GITHUB_ENV
       - uses: actions/checkout@v4\n{steps}"
         );
@@ -172,6 +171,51 @@ async fn go_and_maven_find_their_downloads_but_not_what_a_job_has_installed() {
     project.team.node.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn cargo_finds_its_downloads_but_not_in_a_fork() {
+    let registry = tempfile::tempdir().unwrap();
+    let (port, server) = serve(&registry).await;
+    let publish = format!(
+        r#"mkdir -p dep-1.0.0/src 3/d; touch dep-1.0.0/src/lib.rs
+        echo "package = {{ name = 'dep', version = '1.0.0' }}" >dep-1.0.0/Cargo.toml; tar -czf dep.crate dep-1.0.0
+        echo '{{"dl": "http://127.0.0.1:{port}/{{crate}}.crate"}}' >config.json
+        printf '{{"name": "dep", "vers": "1.0.0", "deps": [], "features": {{}}, "cksum": "%.64s"}}' "$(sha256sum dep.crate)" >3/d/dep"#
+    );
+    let status = std::process::Command::new("sh").args(["-ec", &publish]).current_dir(&registry).status();
+    assert!(status.unwrap().success());
+    let source = format!(
+        "source.crates-io.replace-with = 'own'\nsource.own.registry = 'sparse+http://127.0.0.1:{port}/'"
+    );
+    let fetch = format!("{} fetch $([ $GITHUB_RUN_NUMBER = 1 ] || echo --offline)", env!("CARGO"));
+    let steps = format!(
+        "      - {}",
+        json!({ "run": format!("PATH={}:$PATH; {fetch}", env!("CARGO").trim_end_matches("/cargo")), "env": { "CARGO_HOME": "${{ runner.temp }}/cargo" } })
+    );
+    let files = [
+        ("Cargo.toml", "package = { name = 'app', edition = '2021' }\ndependencies.dep = '1'"),
+        ("src/lib.rs", ""),
+        (".cargo/config.toml", &source),
+    ];
+    let project = Project::checked_out(&steps, &files).await;
+    assert_eq!(count(&project.push("succeeded").await, "stored"), 1);
+    drop(server);
+    assert_eq!(count(&project.push("succeeded").await, "hits"), 1);
+
+    let team = &project.team;
+    team.commit_at("refs/pull/7/head", "a change");
+    let of_fork = team.run("pull_request", &team.pull_request(7, "eve/demo")).await;
+    of_fork.is("fork", "failed").says(0, "no matching package named `dep`");
+    project.team.node.stop().await;
+}
+
+/// Serves the files of a directory on loopback, until the tasks are dropped. Returns the port.
+async fn serve(directory: &TempDir) -> (String, JoinSet<()>) {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (port, mut tasks) = (listener.local_addr().unwrap().port(), JoinSet::new());
+    tasks.spawn(warp::serve(warp::fs::dir(directory.path().to_owned())).incoming(listener).run());
+    (port.to_string(), tasks)
+}
+
 /// Returns a step that runs the script with an installed tool.
 fn step_with(tool: &str, script: &str) -> String {
     let installed = testbed::binary::script("build-tool.sh", &[tool]);
@@ -186,7 +230,8 @@ async fn build_tool_gradle_reuses_classes_and_downloads_but_runs_its_other_tasks
         repositories { maven { url = 'http://127.0.0.1:' + file('port').text.trim(); allowInsecureProtocol = true } }
         dependencies { implementation 'team:dep:1' }
         tasks.register('lint') { outputs.cacheIf { true }; outputs.file 'linted'; doLast { file('linted').text = ''; println 'LINTING' } }";
-    let (port, server) = serve_empty_jar().await;
+    let repository = maven_repository("jar");
+    let (port, server) = serve(&repository).await;
     let script = "unset JAVA_HOME; gradle --no-daemon --console plain compileJava lint";
     let files = [("build.gradle", build), ("port", &port), ("src/main/java/A.java", "class A {}")];
     let project = Project::checked_out(&step_with("gradle", script), &files).await;
@@ -198,19 +243,41 @@ async fn build_tool_gradle_reuses_classes_and_downloads_but_runs_its_other_tasks
     project.team.node.stop().await;
 }
 
-/// Serves a Maven repository with `team:dep:1`, until the tasks are dropped.
-async fn serve_empty_jar() -> (String, JoinSet<()>) {
-    let answer = warp::path::tail().map(|path: warp::path::Tail| match path.as_str().rsplit('.').next() {
-        Some("pom") => {
-            b"<project><groupId>team</groupId><artifactId>dep</artifactId><version>1</version></project>"
-                .to_vec()
-        }
-        _ => [&b"PK\x05\x06"[..], &[0; 18]].concat(),
-    });
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (port, mut tasks) = (listener.local_addr().unwrap().port(), JoinSet::new());
-    tasks.spawn(warp::serve(answer).incoming(listener).run());
-    (port.to_string(), tasks)
+/// Returns a Maven repository with `team:dep:1`, whose jar is empty.
+fn maven_repository(packaging: &str) -> TempDir {
+    let repository = tempfile::tempdir().unwrap();
+    let version = repository.path().join("team/dep/1");
+    std::fs::create_dir_all(&version).unwrap();
+    std::fs::write(
+        version.join("dep-1.pom"),
+        pom(&format!("{DEPENDENCY}<packaging>{packaging}</packaging>")),
+    )
+    .unwrap();
+    std::fs::write(version.join("dep-1.jar"), [&b"PK\x05\x06"[..], &[0; 18]].concat()).unwrap();
+    repository
+}
+
+const DEPENDENCY: &str = "<groupId>team</groupId><artifactId>dep</artifactId><version>1</version>";
+
+fn pom(content: &str) -> String {
+    format!("<project><modelVersion>4.0.0</modelVersion>{content}</project>")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn build_tool_maven_finds_its_downloads() {
+    let repository = maven_repository("pom");
+    let (port, server) = serve(&repository).await;
+    let mirror = format!("<id>own</id><mirrorOf>*</mirrorOf><url>http://127.0.0.1:{port}</url>");
+    let settings = format!("<settings><mirrors><mirror>{mirror}</mirror></mirrors></settings>");
+    let own = pom(&format!("<parent>{DEPENDENCY}<relativePath/></parent><artifactId>app</artifactId>"));
+    // Java takes the home from the list of users. In a container, that is the same as the variable's.
+    let script = "unset JAVA_HOME; MAVEN_OPTS=-Duser.home=$HOME mvn -B -s settings.xml validate $([ $GITHUB_RUN_NUMBER = 1 ] || echo -o)";
+    let files = [("pom.xml", &*own), ("settings.xml", &settings)];
+    let project = Project::checked_out(&step_with("mvn", script), &files).await;
+    project.push("succeeded").await.says(0, "Downloaded from own");
+    drop(server);
+    assert_eq!(count(&project.push("succeeded").await, "hits"), 1);
+    project.team.node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -160,7 +160,7 @@ async fn replicate_output(context: &RunnerContext, end: &AttemptReport) -> Comma
     let free_slot = async {
         context.work.clean(attempt, fence).await;
         if let Some(supervisor) = context.supervisor.find() {
-            supervisor.send(SupervisorMessage::FreeSlot(attempt));
+            supervisor.send(SupervisorMessage::Cleaned(attempt));
         }
         propose(&context.replica, attempt, FreeSlot { attempt, fence, node }.into()).await
     };

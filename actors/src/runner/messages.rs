@@ -19,8 +19,8 @@ pub(super) enum SupervisorMessage {
     Expanded(DeliveryId),
     /// Nothing of the attempt runs any more, but it is not cleaned up yet.
     Stopped(AttemptId),
-    /// Frees the slot of an attempt that is cleaned up and only waits for its output to be replicated.
-    FreeSlot(AttemptId),
+    /// The attempt is cleaned up, and only waits for its output to be replicated.
+    Cleaned(AttemptId),
     /// The lease was renewed or has expired.
     Lease,
 }

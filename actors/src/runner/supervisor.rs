@@ -105,7 +105,7 @@ impl Actor for RunnerSupervisor {
                 state.free_slot_early(attempt);
                 state.start_waiting(&myself).await?;
             }
-            SupervisorMessage::FreeSlot(attempt) => {
+            SupervisorMessage::Cleaned(attempt) => {
                 state.runners.context.active_runners().entry(attempt).and_modify(|held| held.slot = None);
                 state.start_waiting(&myself).await?;
             }
@@ -220,7 +220,8 @@ impl State {
             if is_mine && context.reason_not_to_start(&state, attempt.job).is_none() {
                 tracing::info!(%attempt, ?slot, "adopting an attempt that started before the restart");
                 // Allow any slot number, because the node may have fewer slots than when the attempt started.
-                let slot = slot.or_else(|| self.free_slot(0..u16::MAX)).ok_or("no slot number is free")?;
+                let slot =
+                    slot.or_else(|| self.first_unused_slot(0..u16::MAX)).ok_or("no slot number is free")?;
                 self.spawn(myself, attempt, fence, Some(slot), Duty::Run { slot, adopted: true }).await?;
             } else {
                 tracing::info!(%attempt, %fence, "removing the remains of an attempt that has ended");
@@ -323,7 +324,7 @@ impl State {
         Ok(())
     }
 
-    fn free_slot(&self, slots: impl IntoIterator<Item = u16>) -> Option<u16> {
+    fn first_unused_slot(&self, slots: impl IntoIterator<Item = u16>) -> Option<u16> {
         let busy: BTreeSet<u16> =
             self.runners.context.active_runners().values().filter_map(|held| held.slot).collect();
         slots.into_iter().find(|slot| !busy.contains(slot))
@@ -333,7 +334,7 @@ impl State {
         let context = &self.runners.context;
         let all = 0..context.options.facts.capacity.slots;
         let prepared = context.work.prepared_slots(attempt.job).into_iter().filter(|slot| all.contains(slot));
-        self.free_slot(prepared.chain(all.clone()))
+        self.first_unused_slot(prepared.chain(all.clone()))
     }
 
     /// Frees the slot before the cleanup, unless too many attempts wait for theirs.

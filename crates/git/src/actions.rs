@@ -14,6 +14,7 @@ use sha2::{Digest, Sha256};
 use super::CredentialCheckError;
 use super::checkout::{change_owner, components, move_into_workspace};
 use super::clone_url::Credentials;
+use super::fetch::Wanted;
 use super::git::Git;
 use super::mirror::{is_commit_id, is_unused, mark_as_used};
 use super::remote::Remote;
@@ -124,9 +125,12 @@ impl Mirrors {
         let commit = self
             .fetch(
                 &mirror,
-                &repository.url,
-                (&point.git_ref, &point.commit),
-                repository.trust,
+                Wanted {
+                    url: &repository.url,
+                    trust: repository.trust,
+                    git_ref: &point.git_ref,
+                    commit: &point.commit,
+                },
                 Instant::now(),
             )
             .await?;

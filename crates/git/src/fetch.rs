@@ -8,26 +8,37 @@ use egress::Trust;
 
 use super::git::Git;
 use super::remote::Remote;
-use super::{CloneUrl, Error, Mirrors, check_ref, is_commit_id};
+use super::{CloneUrl, Error, Mirrors, Source, check_ref, is_commit_id};
 
 /// Exceeds the longest wait for a mirror's lock.
 const MAX_REMEMBERED_AGE: Duration = Duration::from_secs(3600);
 
+/// What a fetch must bring. The ref and the commit may be empty.
+pub(super) struct Wanted<'a> {
+    pub(super) url: &'a CloneUrl,
+    pub(super) trust: Trust,
+    pub(super) git_ref: &'a str,
+    pub(super) commit: &'a str,
+}
+
+impl Source {
+    pub(super) fn wanted(&self, trust: Trust) -> Wanted<'_> {
+        Wanted { url: &self.url, trust, git_ref: &self.git_ref, commit: &self.commit }
+    }
+}
+
 impl Mirrors {
-    /// Fetches all branches and tags. Then fetches `git_ref` and `commit` separately if that did not cover them.
-    /// Either may be empty. Does not repeat a fetch that began after `since`, so a burst of events needs few.
+    /// Fetches all branches and tags. Then fetches the wanted ref and commit separately if that did not cover them.
+    /// Does not repeat a fetch that began after `since`, so a burst of events needs few.
     /// Returns the full id of the commit, if it was found.
     pub(super) async fn fetch(
         &self,
         dir: &Path,
-        url: &CloneUrl,
-        (git_ref, commit): (&str, &str),
-        trust: Trust,
+        wanted: Wanted<'_>,
         since: Instant,
     ) -> Result<Option<String>, Error> {
-        if !self.has_fetched(dir, since) {
-            self.fetch_branches_and_tags(dir, url, trust).await?;
-        }
+        let Wanted { url, trust, git_ref, commit } = wanted;
+        self.fetch_branches_and_tags(dir, url, trust, since).await?;
         let elsewhere = ["refs/heads/", "refs/tags/"].iter().all(|known| !git_ref.starts_with(known));
         if git_ref.starts_with("refs/") && elsewhere {
             self.fetch_other_ref(dir, url, trust, git_ref, since).await?;
@@ -41,7 +52,16 @@ impl Mirrors {
         Ok(self.resolve(dir, commit).await)
     }
 
-    async fn fetch_branches_and_tags(&self, dir: &Path, from: &CloneUrl, trust: Trust) -> Result<(), Error> {
+    pub(super) async fn fetch_branches_and_tags(
+        &self,
+        dir: &Path,
+        from: &CloneUrl,
+        trust: Trust,
+        since: Instant,
+    ) -> Result<(), Error> {
+        if self.has_fetched(dir, since) {
+            return Ok(());
+        }
         let begun = Instant::now();
         let remote = Remote::open(from, trust, &self.root, dir).await?;
         let git = Git::new(dir, self.fetch_timeout).with_remote(&remote);

@@ -13,6 +13,7 @@ mod actions;
 mod changes;
 mod checkout;
 mod clone_url;
+mod commit_files;
 mod config_file;
 mod fetch;
 mod git;
@@ -41,14 +42,12 @@ pub use actions::ActionRepository;
 pub use changes::MAX_CHANGED_PATHS;
 pub use checkout::{Checkout, checkout};
 pub use clone_url::{CloneUrl, InvalidCloneUrl};
+pub use commit_files::{MAX_TOTAL_WORKFLOW_BYTES, MAX_WORKFLOW_BYTES, MAX_WORKFLOW_FILES};
 pub use git::{Error, ProcessGroup};
 pub use lfs::{LargeFiles, LfsError};
 pub use listing::{Listing, TrackedKind};
 pub use merge::{MergeConflict, MergeResult};
-pub use mirror::{
-    MAX_TOTAL_WORKFLOW_BYTES, MAX_WORKFLOW_BYTES, MAX_WORKFLOW_FILES, Mirrors, ResolvedRef, Source,
-    is_commit_id,
-};
+pub use mirror::{Mirrors, ResolvedRef, Source, is_commit_id};
 pub use relay::{Relay, RelayRequest, RelayStream, RelayedObject};
 pub use spare::Spare;
 pub use staging::Sparse;

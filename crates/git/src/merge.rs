@@ -133,6 +133,7 @@ impl Mirrors {
         let guard = lock.lock().await;
         self.fetch_other_ref(&dir, &base.url, Trust::Registered, git_ref, since).await?;
         drop(guard);
+        // A later fetch may move the ref now. That does no harm, because the commit's parents are checked.
         let Some(commit) = self.resolve(&dir, git_ref).await else { return Ok(None) };
         let object = Git::new(&dir, self.fetch_timeout).run(&["cat-file", "commit", &commit]).await?;
         let object = String::from_utf8(object)

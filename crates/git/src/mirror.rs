@@ -8,7 +8,6 @@ use std::time::{Duration, Instant, SystemTime};
 
 pub use common::text::is_commit_id;
 use domain::{CloneCredential, Repo, RepoId, Sealed};
-use futures::{StreamExt, TryStreamExt, stream};
 use sha2::{Digest, Sha256};
 
 use super::clone_url::Credentials;
@@ -19,26 +18,11 @@ use super::{AccessError, ActionRepository, CloneUrl, Error, check_ref, lfs};
 use egress::Trust;
 use secrets::{Purpose, Vault};
 
-/// Maximum size of a workflow file, in bytes.
-pub const MAX_WORKFLOW_BYTES: u64 = 1024 * 1024;
-/// Maximum number of workflow files in one commit.
-pub const MAX_WORKFLOW_FILES: usize = 100;
-/// Maximum total size of a commit's workflow files. A small push can contain the same large file under many
-/// names.
-pub const MAX_TOTAL_WORKFLOW_BYTES: usize = 8 * 1024 * 1024;
-
-/// Each workflow file is read by a process of its own.
-const CONCURRENT_READS: usize = 4;
-/// Linux's path length limit. A longer path cannot exist in a checkout.
-const MAX_PATH_BYTES: usize = 4096;
 /// Appended to a repository's id to name the directory with its submodule mirrors.
 const SUBMODULES: &str = ".submodules";
 /// Mirrors of submodules and actions, and large files, are removed when they have not been used for this
 /// long.
 const MAX_UNUSED_AGE: Duration = Duration::from_secs(14 * 24 * 3600);
-
-const WORKFLOW_DIRECTORIES: [&str; 4] =
-    [".troupe/workflows", ".forgejo/workflows", ".gitea/workflows", ".github/workflows"];
 
 #[derive(Debug, Clone)]
 pub struct Source {
@@ -183,7 +167,7 @@ impl Mirrors {
         let dir = self.dir(source.repo);
         let lock = self.lock(&dir);
         let _guard = lock.lock().await;
-        self.fetch(&dir, &source.url, ("", ""), Trust::Registered, since).await.map(drop)
+        self.fetch_branches_and_tags(&dir, &source.url, Trust::Registered, since).await
     }
 
     /// Makes sure that a submodule's mirror has `commit`, and returns the mirror's path. Submodule mirrors
@@ -230,7 +214,7 @@ impl Mirrors {
         since: Instant,
     ) -> Result<ResolvedRef, Error> {
         let point = |commit| ResolvedRef { git_ref: source.git_ref.clone(), commit };
-        let commit = self.fetch(dir, &source.url, (&source.git_ref, &source.commit), trust, since).await?;
+        let commit = self.fetch(dir, source.wanted(trust), since).await?;
         let found = match (source.commit.as_str(), source.git_ref.as_str()) {
             ("", "") => self.find(dir, &self.default_branch(source.repo).await?).await,
             ("", git_ref) => self.find(dir, git_ref).await,
@@ -260,82 +244,6 @@ impl Mirrors {
         }
         let head = Git::new(dir, self.fetch_timeout).run(&["symbolic-ref", "HEAD"]).await?;
         Ok(String::from_utf8_lossy(&head).trim().to_owned())
-    }
-
-    /// Returns the `(path, content)` of each workflow file at a commit that [`Mirrors::ensure_commit`] has fetched,
-    /// sorted by name. Uses the first of the four workflow directories that exists. A file over
-    /// [`MAX_WORKFLOW_BYTES`] is not read: it is replaced by spaces, one byte over the limit, so that the
-    /// parser rejects only that file.
-    ///
-    /// # Errors
-    /// [`Error::TooLarge`] if there are more than [`MAX_WORKFLOW_FILES`] or [`MAX_TOTAL_WORKFLOW_BYTES`].
-    pub async fn read_workflows(&self, repo: RepoId, commit: &str) -> Result<Vec<(String, Vec<u8>)>, Error> {
-        let dir = self.dir(repo);
-        let git = Git::new(&dir, self.fetch_timeout);
-        let folders = WORKFLOW_DIRECTORIES.map(|folder| format!("{folder}/"));
-        let mut args = vec!["ls-tree", "-z", "-l", "--full-tree", commit];
-        args.extend(folders.iter().map(String::as_str));
-        let listing = git.run(&args).await?;
-        let listing = String::from_utf8_lossy(&listing);
-        let owner = |record: &&str, folder: &str| {
-            record.split_once('\t').is_some_and(|(_, path)| path.starts_with(folder))
-        };
-        for folder in &folders {
-            let listing: Vec<&str> = listing.split('\0').filter(|record| owner(record, folder)).collect();
-            let files = workflow_files(&listing);
-            if let Some(why) = check_workflow_limits(&files) {
-                return Err(Error::TooLarge { path: folder.trim_end_matches('/').to_owned(), why });
-            }
-            if !listing.is_empty() {
-                let reads = files.into_iter().map(|(path, object, size)| {
-                    let git = &git;
-                    async move { Ok((path, read_limited(git, &object, size).await?)) }
-                });
-                return stream::iter(Vec::from_iter(reads)).buffered(CONCURRENT_READS).try_collect().await;
-            }
-        }
-        Ok(Vec::new())
-    }
-
-    /// Returns the full message of a commit that [`Mirrors::ensure_commit`] has fetched.
-    pub async fn commit_message(&self, repo: RepoId, commit: &str) -> Result<String, Error> {
-        let dir = self.dir(repo);
-        let whole = Git::new(&dir, self.fetch_timeout).run(&["cat-file", "commit", commit]).await?;
-        let whole = String::from_utf8_lossy(&whole);
-        Ok(whole.split_once("\n\n").map_or_else(String::new, |(_, message)| message.to_owned()))
-    }
-
-    /// Reads a file at a commit that [`Mirrors::ensure_commit`] has fetched, following symbolic links to other files
-    /// in the repository. Returns None if the file is missing. Limits its size like [`Mirrors::read_workflows`].
-    pub async fn read_file(&self, repo: RepoId, commit: &str, path: &str) -> Result<Option<Vec<u8>>, Error> {
-        self.read_following_links(&self.dir(repo), commit, path.split('/').map(str::to_owned).collect()).await
-    }
-
-    /// Returns the git mode and the content of a file or symbolic link. None if it is missing.
-    pub(super) async fn read_entry(
-        &self,
-        dir: &Path,
-        commit: &str,
-        path: &str,
-    ) -> Result<Option<(String, Vec<u8>)>, Error> {
-        let git = Git::new(dir, self.fetch_timeout);
-        if path.is_empty() || path.len() > MAX_PATH_BYTES {
-            return Ok(None);
-        }
-        // Mark the path as literal. Otherwise git would read a leading colon as pathspec syntax, and fail.
-        let path = format!(":(literal){path}");
-        let listing = git.run(&["ls-tree", "-z", "-l", "--full-tree", commit, "--", &path]).await?;
-        let listing = String::from_utf8_lossy(&listing);
-        // The record has the form `MODE TYPE OBJECT SIZE<tab>PATH`.
-        let Some((facts, _)) = listing.trim_end_matches('\0').split_once('\t') else { return Ok(None) };
-        let facts: Vec<_> = facts.split_whitespace().collect();
-        match facts.as_slice() {
-            [mode, "blob", object, size] => Ok(Some((
-                (*mode).to_owned(),
-                read_limited(&git, object, size.parse().unwrap_or(u64::MAX)).await?,
-            ))),
-            _ => Ok(None),
-        }
     }
 
     /// Removes the mirrors of repositories for which `used` is false, and returns their ids. Skips mirrors
@@ -432,45 +340,6 @@ pub(super) fn is_unused(mirror: &Path) -> io::Result<bool> {
 /// Whether the text is an abbreviated commit id, long enough to be unique.
 fn is_abbreviated_id(text: &str) -> bool {
     (12..40).contains(&text.len()) && text.bytes().all(|b| b.is_ascii_digit() || (b'a'..=b'f').contains(&b))
-}
-
-/// Returns the `(path, object id, size)` of each regular YAML file in the output of `git ls-tree -z -l`.
-fn workflow_files(listing: &[&str]) -> Vec<(String, String, u64)> {
-    listing
-        .iter()
-        .filter_map(|record| {
-            let (meta, path) = record.split_once('\t')?;
-            let mut fields = meta.split_ascii_whitespace();
-            let (mode, _kind, object, size) =
-                (fields.next()?, fields.next()?, fields.next()?, fields.next()?);
-            let yaml = path.ends_with(".yml") || path.ends_with(".yaml");
-            (yaml && mode.starts_with("100")).then_some((
-                path.to_owned(),
-                object.to_owned(),
-                size.parse().ok()?,
-            ))
-        })
-        .collect()
-}
-
-/// Returns an error message if the workflow files exceed the limit on their number or total size.
-fn check_workflow_limits(files: &[(String, String, u64)]) -> Option<String> {
-    if files.len() > MAX_WORKFLOW_FILES {
-        return Some(format!("{} workflow files, the limit is {MAX_WORKFLOW_FILES}", files.len()));
-    }
-    let size =
-        |(path, _, size): &(String, String, u64)| path.len() + (*size).min(MAX_WORKFLOW_BYTES + 1) as usize;
-    let bytes: usize = files.iter().map(size).sum();
-    (bytes > MAX_TOTAL_WORKFLOW_BYTES).then(|| {
-        format!("the workflow files have {bytes} bytes together, the limit is {MAX_TOTAL_WORKFLOW_BYTES}")
-    })
-}
-
-async fn read_limited(git: &Git<'_>, object: &str, size: u64) -> Result<Vec<u8>, Error> {
-    if size > MAX_WORKFLOW_BYTES {
-        return Ok(vec![b' '; MAX_WORKFLOW_BYTES as usize + 1]);
-    }
-    git.run(&["cat-file", "blob", object]).await
 }
 
 /// Whether the server answered and refused, as opposed to being unreachable.

@@ -26,7 +26,7 @@ impl Mirrors {
         let lock = self.lock(&dir);
         let _guard = lock.lock().await;
         // The mirror's copy of the ref may be stale, so fetch and check again.
-        self.fetch(&dir, &source.url, (&source.git_ref, &source.commit), Trust::Registered, since).await?;
+        self.fetch(&dir, source.wanted(Trust::Registered), since).await?;
         if self.is_on_ref(&dir, &source.git_ref, &point.commit).await {
             return Ok(point);
         }
@@ -49,7 +49,7 @@ impl Mirrors {
         let lock = self.lock(&dir);
         let _guard = lock.lock().await;
         // The commit may have been pushed to a branch since the last fetch, so fetch and check again.
-        self.fetch(&dir, &source.url, (&source.git_ref, &source.commit), Trust::Registered, since).await?;
+        self.fetch(&dir, source.wanted(Trust::Registered), since).await?;
         self.is_reachable(&dir, commit).await
     }
 

@@ -198,6 +198,27 @@ async fn default_branch_and_pull_request_heads_are_found() -> Result {
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn burst_of_requests_gets_no_stale_commit() -> Result {
+    let server = GitServer::start("on: push\n")?;
+    let dir = tempfile::tempdir()?;
+    let mirrors = mirrors(dir.path());
+    let (mut commits, mut requests) = (Vec::new(), Vec::new());
+    for number in 0..12 {
+        commits.push(server.commit("file", &number.to_string())?);
+        git(&server.repo(), &["update-ref", "refs/pull/1/head", "HEAD"])?;
+        for git_ref in ["refs/heads/main", "refs/pull/1/head"] {
+            let (mirrors, source) = (mirrors.clone(), source(&server, git_ref, "")?);
+            requests.push((number, tokio::spawn(async move { mirrors.ensure_commit(&source).await })));
+        }
+    }
+    for (number, request) in requests {
+        let found = request.await??;
+        assert!(commits[number..].contains(&found.commit), "request {number} for {}", found.git_ref);
+    }
+    Ok(())
+}
+
 #[tokio::test]
 async fn missing_commits_and_bad_refs_are_errors() -> Result {
     let server = GitServer::start("on: push\n")?;

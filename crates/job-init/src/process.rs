@@ -3,7 +3,7 @@
 use std::ffi::{OsStr, OsString};
 use std::io;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::thread;
@@ -176,8 +176,13 @@ pub fn search_path(run: &Run) -> OsString {
     path
 }
 
+/// `path` is a value of `PATH`.
+pub fn find_program(path: &OsStr, name: &str) -> Option<PathBuf> {
+    std::env::split_paths(path).map(|directory| directory.join(name)).find(|program| program.is_file())
+}
+
 pub fn default_shell(path: &OsStr) -> &'static str {
-    if std::env::split_paths(path).any(|directory| directory.join("bash").is_file()) { "bash" } else { "sh" }
+    if find_program(path, "bash").is_some() { "bash" } else { "sh" }
 }
 
 pub fn set_environment(command: &mut Command, run: &Run, path: OsString, variables: &[(&str, String)]) {

@@ -24,6 +24,11 @@ def run(*words: str | Path, cwd: Path | None = None) -> str:
     return subprocess.run(words, cwd=cwd, check=True, stdout=subprocess.PIPE, text=True).stdout.strip()
 
 
+def last_commits(clone: Path, count: int) -> list[str]:
+    """Returns them in the order in which they were pushed."""
+    return run("git", "rev-list", "--first-parent", "--reverse", f"-{count}", "HEAD", cwd=clone).split()
+
+
 def until(what: str, holds: Callable[[], object], pause: float = 0.05) -> None:
     deadline = time.monotonic() + TIMEOUT_SECONDS
     while not holds():
@@ -95,6 +100,11 @@ class Repository:
     def write(self, path: str, text: str) -> None:
         (self.path / path).parent.mkdir(parents=True, exist_ok=True)
         (self.path / path).write_text(text)
+
+    def take_tree(self, commit: str) -> None:
+        """Replaces all files by those of a fetched commit, but leaves out its workflows."""
+        self.git("read-tree", "-u", "--reset", commit)
+        self.git("rm", "-rqf", "--ignore-unmatch", ".github/workflows")
 
     def commit(self) -> None:
         self.git("add", "--all", "--force")

@@ -1,96 +1,117 @@
 """Builds the last commits of a real project with its own workflow file, with `--reuse-setup` and without.
 
-One job of the file runs, with one combination of its matrix. Prints the time from each webhook to the verdict. Exits
-with 1 if the two builds of a commit differ in their outcome or in the lines that count their tests.
+projects.toml lists the projects. Prints the time from each webhook to the verdict. Exits with 1 if the two builds of a
+commit differ in their outcome, their test counts or what they have built, or if a planted fault goes unnoticed.
 """
 
 import argparse
 import json
 import re
 import sys
+import tomllib
+from collections.abc import Sequence
+from dataclasses import dataclass, field
 from pathlib import Path
 from statistics import median
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import yaml
-from local_node import PORT, Repository, run, started
+from local_node import PORT, Repository, last_commits, started
+
+CHECKSUM = r"^[0-9a-f]{64}  .*"
+COLOR = r"\x1b\[[0-9;]*m"
+
+
+@dataclass
+class Project:
+    repository: str
+    workflow: str
+    job: str
+    compare: str
+    faults: list[list[str]]
+    digest: str = ""
+    matrix: dict[str, Any] = field(default_factory=dict)
+    without: list[str] = field(default_factory=list)
+    replace: list[list[str]] = field(default_factory=list)
 
 
 class Build(NamedTuple):
-    millis: float
+    seconds: float
     outcome: str
-    test_counts: list[str]
+    compared: list[str]
     remarks: str
 
 
-def narrowed(text: str, args: argparse.Namespace) -> str:
-    """Returns the workflow with only the chosen job, and without what needs servers that the benchmark lacks."""
-    for old, new in args.replace:
+def narrowed(text: str, project: Project, first_step: str) -> str:
+    """Returns the workflow with only the project's job, and without what needs servers that the benchmark lacks."""
+    for old, new in project.replace:
         text = re.sub(old, new, text)
+    # This loader makes text of all values, so that a version such as 3.10 stays as it is.
     workflow = yaml.load(text, yaml.BaseLoader)
-    job = workflow["jobs"][args.job]
-    job["steps"] = [step for step in job["steps"] if not any(name in step.get("uses", "") for name in args.without)]
-    job |= {"strategy": {"matrix": {"include": [args.matrix]}}} if args.matrix else {}
+    job = workflow["jobs"][project.job]
+    kept = [step for step in job["steps"] if not any(name in step.get("uses", "") for name in project.without)]
+    job["steps"] = [{"run": first_step}] * bool(first_step) + kept + [{"run": project.digest}] * bool(project.digest)
+    job |= {"strategy": {"matrix": {"include": [project.matrix]}}} if project.matrix else {}
     job.pop("needs", None)
-    # The reader has made text of all values, so that a version such as 3.10 stays as it is.
-    return re.sub(r'"(true|false)"', r"\1", json.dumps(workflow | {"on": "push", "jobs": {args.job: job}}))
+    return re.sub(r'"(true|false)"', r"\1", json.dumps(workflow | {"on": "push", "jobs": {project.job: job}}))
 
 
-def build(repo: Repository, commit: str, plant: list[str], args: argparse.Namespace) -> Build:
-    repo.git("read-tree", "-u", "--reset", commit)
-    workflow = narrowed((repo.path / args.workflow).read_text(), args)
-    repo.git("rm", "-rqf", ".github/workflows")
-    repo.write(args.workflow, workflow)
-    if plant:
-        path, old, new = plant
-        repo.write(path, (repo.path / path).read_text().replace(old, new, 1))
+def build(repo: Repository, project: Project, commit: str, fault: Sequence[str], first_step: str) -> Build:
+    path = f".github/workflows/{project.workflow}"
+    repo.take_tree(commit)
+    repo.write(path, narrowed(repo.git("show", f"{commit}:{path}"), project, first_step))
+    if fault:
+        file = repo.path / fault[0]
+        repo.write(fault[0], (file.read_text() if file.exists() else "") + fault[1])
     repo.commit()
     repo.node.settle()
     sent, job, attempt = repo.push()
-    log = repo.node.text(f"/v1/attempts/{attempt['id']}/log")
-    (args.directory / f"{repo.name}-{commit:.8}-{job['outcome']}.log").write_text(log)
-    setup, cache = job.get("setup", {}), job.get("build_cache", {})
+    log = re.sub(COLOR, "", repo.node.text(f"/v1/attempts/{attempt['id']}/log"))
+    # The last step is not the project's own.
+    ours = attempt["steps"][-1] if project.digest else None
+    digest_millis = ours["finished_at"] - ours["started_at"] if ours and ours.get("started_at") else 0
+    (repo.node.directory / f"{job['id']}-{repo.path.parent.name}.log").write_text(log + json.dumps([job, attempt], indent=1))
+    setup, cache = job.get("setup") or {}, job.get("build_cache")
     remarks = [setup.get("reuse"), setup.get("why"), repo.wait_for_snapshot(job), cache and json.dumps(cache)]
-    counts = sorted(re.findall(args.counts, log))
-    return Build(job["finished_at"] - sent, job["outcome"], counts, "; ".join(filter(None, remarks)))
+    compared = sorted(re.findall(f"{project.compare}|{CHECKSUM}", log, re.MULTILINE))
+    seconds = (job["finished_at"] - sent - digest_millis) / 1000
+    return Build(seconds, job["outcome"], compared, "; ".join(filter(None, remarks)))
 
 
 def main() -> int:
+    projects = tomllib.loads(Path(__file__).with_suffix(".toml").read_text())
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--troupe", type=Path, required=True)
     parser.add_argument("--directory", type=Path, required=True, help="for the node's files and the logs; it is emptied")
     parser.add_argument("--image", required=True)
-    parser.add_argument("--actions", type=Path, required=True, help="has the repositories of actions, as OWNER/NAME")
+    parser.add_argument("--clones", type=Path, required=True, help="has the project and its actions, as OWNER/NAME")
     parser.add_argument("--commits", type=int, default=10)
-    parser.add_argument("--matrix", type=json.loads, help="the combination, as a JSON object")
-    parser.add_argument("--without", action="append", default=[], help="leave out the steps that use this action")
-    parser.add_argument("--replace", action="append", default=[], nargs=2, help="a pattern in the file, and its new text")
-    parser.add_argument("--counts", required=True, help="a pattern for what the log says of the number of tests")
-    parser.add_argument("--plant", action="append", default=[], nargs=3, help="FILE OLD NEW: an edit that must fail")
-    parser.add_argument("project", type=Path, help="a git repository")
-    parser.add_argument("workflow")
-    parser.add_argument("job")
+    parser.add_argument("--no-faults", action="store_true", help="plant no faults")
+    parser.add_argument("--first-step", default="", help="a script to run first, such as one that loads a base image")
+    parser.add_argument("project", choices=list(projects))
     args = parser.parse_args()
-    commits = run("git", "rev-list", "--first-parent", "--reverse", f"-{args.commits}", "HEAD", cwd=args.project).split()
-    settings = {
-        "TROUPE_ACTIONS__SOURCE": f"git://127.0.0.1:{PORT + 3}",
-    }
-    ratios, wrong = [], 0
+    project, clones = Project(**projects[args.project]), args.clones.resolve()
+    commits = last_commits(clones / project.repository, args.commits)
+    faults = [] if args.no_faults else project.faults
+    settings = {"TROUPE_ACTIONS__SOURCE": f"git://127.0.0.1:{PORT + 3}"}
+    times, wrong = [], 0
     with started(args.troupe.resolve(), args.directory.resolve(), args.image, settings) as node:
-        for owner in args.actions.resolve().iterdir():
+        for owner in clones.iterdir():
             (node.directory / "git" / owner.name).symlink_to(owner)
-        repos = [Repository(node, "off", False), Repository(node, "on", True)]
+        # Equal names give equal workspaces, whose path gets into programs.
+        repos = [Repository(node, "off/project", False), Repository(node, "on/project", True)]
         for repo in repos:
-            repo.git("fetch", "-q", args.project.resolve(), "HEAD")
-        for commit, plant in [(commit, []) for commit in commits] + [(commits[-1], plant) for plant in args.plant]:
-            off, on = (build(repo, commit, plant, args) for repo in repos)
-            is_right = (off.outcome, off.test_counts) == (on.outcome, on.test_counts)
-            is_right &= off.outcome == "failed" if plant else bool(off.test_counts)
+            repo.git("fetch", "-q", clones / project.repository, "HEAD")
+        for commit, fault in [(commit, []) for commit in commits] + [(commits[-1], fault) for fault in faults]:
+            off, on = (build(repo, project, commit, fault, args.first_step) for repo in repos)
+            is_right = (off.outcome, off.compared) == (on.outcome, on.compared)
+            is_right &= off.outcome == "failed" if fault else bool(off.compared)
             wrong += not is_right
-            ratios += [] if plant else [on.millis / off.millis]
-            times = f"{off.millis / 1000:.1f} s off, {on.millis / 1000:.1f} s on"
-            print(f"{commit:.8} {off.outcome} {times}; {on.remarks}", "" if is_right else f"WRONG {off} {on}", flush=True)
-    print(f"first push {ratios[0]:.2f}; median of the others {median(ratios[1:]):.2f}; {wrong} wrong")
+            times += [] if fault else [(off.seconds, on.seconds, on.seconds / off.seconds)]
+            result = f"{fault[0] if fault else commit[:8]} {off.outcome}, {off.seconds:.1f} s off, {on.seconds:.1f} s on"
+            print(f"{result}; {on.remarks}", "" if is_right else f"WRONG {off} {on}", flush=True)
+    off_seconds, on_seconds, ratio = map(median, zip(*times[1:], strict=True))
+    print(f"first push {times[0][2]:.2f}; later ones {off_seconds:.1f} s off, {on_seconds:.1f} s on, {ratio:.2f}; {wrong} wrong")
     return min(wrong, 1)
 
 

@@ -9,13 +9,12 @@ import sys
 from collections import Counter
 from pathlib import Path
 
-from local_node import Repository, run, started
+from local_node import Repository, last_commits, started
 
 
 def build(repo: Repository, commit: str, workflow: str) -> tuple[tuple[str, list[str]], str]:
     """Returns the job's outcome with what it has installed, and what became of its set-up."""
-    repo.git("read-tree", "-u", "--reset", commit)
-    repo.git("rm", "-rqf", "--ignore-unmatch", ".github/workflows")
+    repo.take_tree(commit)
     repo.write(".github/workflows/replay.yml", workflow)
     repo.commit()
     _, job, attempt = repo.push()
@@ -35,7 +34,7 @@ def main() -> int:
     parser.add_argument("project", type=Path, help="a git repository")
     parser.add_argument("workflow", type=Path)
     args = parser.parse_args()
-    commits = run("git", "rev-list", "--first-parent", "--reverse", f"-{args.commits}", "HEAD", cwd=args.project).split()
+    commits = last_commits(args.project, args.commits)
     outcomes, reuses, differences = Counter[str](), Counter[str](), 0
     with started(args.troupe.resolve(), args.directory.resolve(), args.image) as node:
         repos = [Repository(node, "fresh", False), Repository(node, "reusing", True)]

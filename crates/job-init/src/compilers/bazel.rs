@@ -1,7 +1,7 @@
 //! Gives Bazel the build cache as its remote cache, through the user's `.bazelrc`.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use super::step::{Step, settings_in};
@@ -18,11 +18,7 @@ pub(super) fn connect(step: &Step) -> io::Result<()> {
     // Each step decides anew, so the user's file only imports this one.
     let options = step.temp.join("troupe.bazelrc");
     let of_user = step.in_home(".bazelrc").filter(|_| step.leaves_to_init("bazel", &[]) && is_used(step));
-    let first = step.files_named(&["*bazelrc", "bazel.rc"]).into_iter().chain(of_user.clone());
-    let mut files = with_imports(first.chain(["/etc/bazel.bazelrc".into()]));
-    files.remove(&options);
-    let settings = settings_in(files);
-    let Some(of_user) = of_user.filter(|_| !OWN_SETTINGS.iter().any(|name| settings.contains(name))) else {
+    let Some(of_user) = of_user.filter(|of_user| !has_own_settings(step, of_user, &options)) else {
         return fs::remove_file(options);
     };
     let (url, toolchain, may_save) = (&step.url, step.toolchain_key(&SYSTEM_TOOLS), step.may_save());
@@ -36,6 +32,15 @@ pub(super) fn connect(step: &Step) -> io::Result<()> {
     let import = format!("try-import {}\n", options.display());
     let own = if of_user.exists() { fs::read_to_string(&of_user)? } else { String::new() };
     if own.contains(&import) { Ok(()) } else { fs::write(of_user, import + &own) }
+}
+
+/// Ignores the file `generated`, which [`connect`] writes.
+fn has_own_settings(step: &Step, of_user: &Path, generated: &Path) -> bool {
+    let of_project = step.files_named(&["*bazelrc", "bazel.rc"]);
+    let mut files = with_imports(of_project.into_iter().chain([of_user.into(), "/etc/bazel.bazelrc".into()]));
+    files.remove(generated);
+    let settings = settings_in(files);
+    OWN_SETTINGS.iter().any(|name| settings.contains(name))
 }
 
 /// Adds the files that these import. Takes the directory of each given file for `%workspace%`.

@@ -13,7 +13,7 @@ use std::thread;
 
 use super::base64;
 use super::build_cache::BuildCache;
-use super::step::Step;
+use super::step::{MODE_VARIABLE, Step, may_save};
 
 pub const SUBCOMMAND: &str = "go-cache";
 const WORKERS: usize = 4;
@@ -32,8 +32,8 @@ enum Task {
 /// The job's own copy of the cache. Several `go` commands may use it at once.
 struct Store(PathBuf);
 
-pub(super) fn connect(step: &Step, command: &mut Command, workspace: &Path) -> io::Result<()> {
-    if step.leaves_to_init("go", &["GOCACHE"]) && !has_tools(workspace) {
+pub(super) fn connect(step: &Step, command: &mut Command) -> io::Result<()> {
+    if step.leaves_to_init("go", &["GOCACHE"]) && !has_tools(&step.workspace) {
         let init = std::env::current_exe()?;
         command.env("GOCACHEPROG", format!("'{}' {SUBCOMMAND} '{}'", init.display(), step.temp.display()));
     }
@@ -66,7 +66,7 @@ pub fn serve(temp: &Path) -> io::Result<()> {
 
 /// Returns the number of the request to close, if one came.
 fn read_requests(store: &Store, tasks: mpsc::Sender<Task>) -> io::Result<Option<u64>> {
-    let may_save = std::env::var("ACTIONS_CACHE_MODE").is_ok_and(|mode| mode == "write");
+    let may_save = may_save(std::env::var_os(MODE_VARIABLE).as_deref());
     let (mut input, mut line) = (io::stdin().lock(), String::new());
     loop {
         line.clear();

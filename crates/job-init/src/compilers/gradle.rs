@@ -14,8 +14,8 @@ pub(super) fn home(step: &Step) -> Option<PathBuf> {
 }
 
 pub(super) fn connect(step: &Step, command: &mut Command) -> io::Result<()> {
-    let is_used = !step.files_named(&["*.gradle", "*.gradle.kts"]).is_empty();
-    let Some(home) = home(step).filter(|_| is_used && step.leaves_to_init("gradle", &[])) else {
+    let is_used = || !step.files_named(&["*.gradle", "*.gradle.kts"]).is_empty();
+    let Some(home) = home(step).filter(|_| step.leaves_to_init("gradle", &[]) && is_used()) else {
         return Ok(());
     };
     let options = step.variable("GRADLE_OPTS").unwrap_or_default().to_string_lossy();

@@ -30,7 +30,7 @@ pub fn connect(command: &mut Command, control: &Path, workspace: &Path, download
     turborepo::connect(&step, command);
     // A tool whose file cannot be written does all of its work, as without a cache.
     let _unconnected = [
-        go::connect(&step, command, workspace),
+        go::connect(&step, command),
         rust::connect(&step, command, control),
         gradle::connect(&step, command),
         bazel::connect(&step),

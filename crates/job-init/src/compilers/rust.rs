@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::step::{Step, digest};
+use crate::process::find_program;
 
 /// The init acts as the wrapper if it is started through a link with this name.
 pub const WRAPPER_NAME: &str = "rustc-wrapper";
@@ -52,8 +53,7 @@ pub fn run(control: &Path, words: &[OsString]) -> io::Result<i32> {
 }
 
 fn find_sccache(path: &OsStr) -> Option<PathBuf> {
-    let directories = [PathBuf::from(IN_RUNNER_IMAGE)].into_iter().chain(std::env::split_paths(path));
-    directories.map(|directory| directory.join("sccache")).find(|program| program.is_file())
+    find_program(IN_RUNNER_IMAGE.as_ref(), "sccache").or_else(|| find_program(path, "sccache"))
 }
 
 fn is_cacheable(arguments: &[OsString]) -> bool {

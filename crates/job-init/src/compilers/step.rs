@@ -1,5 +1,6 @@
 //! What the init knows about a script before it starts: its variables, and the files near the top of the workspace.
 
+use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 use std::fs;
@@ -9,6 +10,9 @@ use std::process::Command;
 
 use job_init::wire::COMPILER_CACHES_VARIABLE;
 
+use crate::process::find_program;
+
+pub(super) const MODE_VARIABLE: &str = "ACTIONS_CACHE_MODE";
 /// Bounds the time that each step spends on listing a workspace.
 const MAX_LISTED_FILES: usize = 20_000;
 /// Where Debian, Alpine and Fedora list their installed packages.
@@ -17,8 +21,8 @@ const PACKAGE_LISTS: [&str; 3] =
 
 pub(super) struct Step {
     variables: BTreeMap<OsString, OsString>,
-    /// What the workspace and its direct subdirectories hold, sorted.
-    files: Vec<PathBuf>,
+    pub(super) workspace: PathBuf,
+    files: OnceCell<Vec<PathBuf>>,
     /// The URL of the build cache.
     pub(super) url: String,
     pub(super) temp: PathBuf,
@@ -32,14 +36,21 @@ impl Step {
         let variables = BTreeMap::from_iter(std::env::vars_os().chain(own));
         let url = variables.get(OsStr::new(super::URL_VARIABLE))?.to_str()?.to_owned();
         let temp = variables.get(OsStr::new("RUNNER_TEMP"))?.into();
+        Some(Self { variables, workspace: workspace.to_owned(), files: OnceCell::new(), url, temp })
+    }
+
+    /// Returns what the workspace and its direct subdirectories hold, sorted.
+    fn files(&self) -> &[PathBuf] {
         let list = |directory: &Path| {
             fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path())
         };
-        let below =
-            list(workspace).filter(|path| !path.ends_with("node_modules")).flat_map(|path| list(&path));
-        let mut files = Vec::from_iter(list(workspace).chain(below).take(MAX_LISTED_FILES));
-        files.sort();
-        Some(Self { variables, files, url, temp })
+        let is_searched = |path: &PathBuf| !path.ends_with("node_modules") && !path.ends_with(".git");
+        self.files.get_or_init(|| {
+            let below = list(&self.workspace).filter(is_searched).flat_map(|path| list(&path));
+            let mut files = Vec::from_iter(list(&self.workspace).chain(below).take(MAX_LISTED_FILES));
+            files.sort();
+            files
+        })
     }
 
     /// An empty variable counts as missing.
@@ -66,7 +77,7 @@ impl Step {
     }
 
     pub(super) fn may_save(&self) -> bool {
-        self.variable("ACTIONS_CACHE_MODE").is_some_and(|mode| mode == "write")
+        may_save(self.variable(MODE_VARIABLE))
     }
 
     /// Lists the files that have one of the names. A name that begins with `*` matches by its end. One with a `/` goes on
@@ -80,20 +91,25 @@ impl Step {
                 (None, None) => (own == name).then(|| path.to_owned()),
             }
         };
-        let found = self.files.iter().filter_map(|path| names.iter().find_map(|name| matching(path, name)));
+        let found = self.files().iter().filter_map(|path| names.iter().find_map(|name| matching(path, name)));
         found.filter(|path| path.is_file()).collect()
     }
 
     /// Returns a digest of the machine's packages and of `programs`, for a tool whose keys omit their versions.
     pub(super) fn toolchain_key(&self, programs: &[&str]) -> String {
-        let path = Vec::from_iter(std::env::split_paths(self.variable("PATH").unwrap_or_default()));
+        let path = self.variable("PATH").unwrap_or_default();
         let identify = |name: &&str| {
-            let program = path.iter().find_map(|directory| directory.join(name).canonicalize().ok())?;
+            let program = find_program(path, name)?.canonicalize().ok()?;
             Some((program.metadata().ok()?.len(), program))
         };
         let packages = PACKAGE_LISTS.map(|list| fs::read(list).ok());
         digest((std::env::consts::ARCH, packages, Vec::from_iter(programs.iter().map(identify))))
     }
+}
+
+/// Takes the value of [`MODE_VARIABLE`].
+pub(super) fn may_save(mode: Option<&OsStr>) -> bool {
+    mode.is_some_and(|mode| mode == "write")
 }
 
 pub(super) fn digest(value: impl Hash) -> String {

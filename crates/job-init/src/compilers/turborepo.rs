@@ -10,8 +10,11 @@ const OWN_SETTINGS: [&str; 5] = ["remoteCache", "teamId", "teamSlug", "--team", 
 const RUNTIMES: [&str; 2] = ["node", "bun"];
 
 pub(super) fn connect(step: &Step, command: &mut Command) {
+    if !step.leaves_to_init("turborepo", &OWN_VARIABLES) {
+        return;
+    }
     let files = step.files_named(&["turbo.json", "turbo.jsonc"]);
-    if files.is_empty() || !step.leaves_to_init("turborepo", &OWN_VARIABLES) {
+    if files.is_empty() {
         return;
     }
     let settings = settings_in([files, step.files_named(&["package.json", ".turbo/config.json"])].concat())

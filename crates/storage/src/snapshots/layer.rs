@@ -21,12 +21,18 @@ pub fn pack_layer<W: Write>(
     rules: Rules<'_>,
 ) -> io::Result<W> {
     let mut layer = Builder::new(CheckedEncoder::new(to, rules)?);
-    for entry in tar::Archive::new(export).entries()? {
+    let (mut export, mut missing) = (tar::Archive::new(export), changed.len());
+    let mut entries = export.entries()?;
+    // Most of a large image is in `/usr`, which comes after the homes, `/opt` and `/tmp`.
+    while missing > 0
+        && let Some(entry) = entries.next()
+    {
         let mut entry = entry?;
         let path: PathBuf =
             entry.path()?.components().filter(|part| matches!(part, Component::Normal(_))).collect();
         if changed.contains(&path) {
             copy_entry(&mut layer, path, &mut entry)?;
+            missing -= 1;
         }
     }
     let list = Vec::from_iter(

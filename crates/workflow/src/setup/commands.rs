@@ -180,6 +180,21 @@ pub(super) fn installs_project(command: &Command) -> bool {
         && (has(&["--path"]) || command.words.iter().any(is_project) && !has(&["-e", "--editable"]))
 }
 
+/// Returns `text`, the command as it is written, with options that make it install its packages and stop. Only tox has
+/// such options. A later call finds its environments, and installs the project itself.
+pub(super) fn only_installing(command: &Command, text: &str) -> Option<String> {
+    let ("tox", arguments) = program_and_arguments(&command.words)? else { return None };
+    let subcommands = match arguments.first().map(String::as_str) {
+        Some("run" | "r" | "run-parallel" | "p") => 1,
+        Some(word) if !word.starts_with('-') => return None,
+        _ => 0,
+    };
+    // The options come before all others, because a variable may hold the `--` after which tox reads none.
+    let start = command.words[..command.words.len() - arguments.len() + subcommands].join(" ");
+    let others = text.strip_prefix(&start).filter(|others| others.is_empty() || others.starts_with(' '))?;
+    (!command.may_fail).then(|| format!("{start} --notest --skip-pkg-install{others}"))
+}
+
 fn is_assignment(word: &str) -> bool {
     word.split_once('=').is_some_and(|(name, _)| name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_'))
 }

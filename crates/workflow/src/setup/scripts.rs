@@ -1,6 +1,6 @@
 //! Finds the part of a script that belongs to a set-up.
 
-use super::commands::{Effect, effect, installs_project};
+use super::commands::{Effect, effect, installs_project, only_installing};
 use super::syntax::{self, Statement};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -35,14 +35,16 @@ pub(super) fn setup_part(script: &str) -> ScriptPart {
     // If an install before `&&` fails, the shell goes on after that list. So the set-up must end with the list.
     let unchecked =
         known.iter().position(|(one, effects)| one.guards_next && effects.contains(&Effect::Installs));
+    let mut next = statements.get(known.len());
     if let Some(last) = unchecked.and_then(|from| (from..known.len()).find(|at| !known[*at].0.guards_next)) {
         known.truncate(last + 1);
+        next = None;
     }
     if is_complete && known.len() == statements.len() {
         let installs = known.iter().any(|(_, effects)| effects.contains(&Effect::Installs));
         return ScriptPart::Whole { installs };
     }
-    split(script, &known).map_or(ScriptPart::Nothing, ScriptPart::Head)
+    split(script, &known, next).map_or(ScriptPart::Nothing, ScriptPart::Head)
 }
 
 /// Returns None if one of its commands may test or publish.
@@ -55,7 +57,12 @@ fn effects(statement: &Statement) -> Option<Vec<Effect>> {
     (0..commands.len()).map(of_command).collect()
 }
 
-fn split(script: &str, known: &[(&Statement, Vec<Effect>)]) -> Option<SplitScript> {
+/// `next` is the statement after the known ones.
+fn split(
+    script: &str,
+    known: &[(&Statement, Vec<Effect>)],
+    mut next: Option<&Statement>,
+) -> Option<SplitScript> {
     // `$_` is the last argument of a command that would be left out.
     let is_name_part = |c: char| c.is_ascii_alphanumeric() || c == '_';
     if script.contains("${_}") || script.split("$_").skip(1).any(|after| !after.starts_with(is_name_part)) {
@@ -74,6 +81,7 @@ fn split(script: &str, known: &[(&Statement, Vec<Effect>)]) -> Option<SplitScrip
         let builds_project =
             effects.contains(&Effect::Installs) && statement.commands.iter().any(installs_project);
         if statement.has_document || builds_project || is_needed && !is_repeated {
+            next = None;
             break;
         }
         let text = &script[statement.range.clone()];
@@ -83,6 +91,13 @@ fn split(script: &str, known: &[(&Statement, Vec<Effect>)]) -> Option<SplitScrip
         if effects.contains(&Effect::Installs) {
             cut = Some((at, rest.len()));
         }
+    }
+    if let Some(next) = next.filter(|next| !next.has_document)
+        && let [command] = &next.commands[..]
+        && let Some(installing) = only_installing(command, &script[next.range.clone()])
+    {
+        let head = format!("{}{installing}\n", &script[..next.range.start]);
+        return Some(SplitScript { head, rest: rest + &script[at..] });
     }
     let (end, length) = cut?;
     rest.truncate(length);
@@ -204,6 +219,39 @@ mod tests {
         ] {
             let expected = SplitScript { head: head.to_owned(), rest: rest.to_owned() };
             assert_eq!(split_script(script), Some(expected), "{script}");
+        }
+    }
+
+    #[test]
+    fn tox_installs_in_the_head_and_runs_whole_in_the_rest() {
+        for (script, head, rest) in [
+            ("tox", "tox OPTIONS\n", "tox"),
+            (
+                "python -m tox -e py -- $ARGS\nmake",
+                "python -m tox OPTIONS -e py -- $ARGS\n",
+                "python -m tox -e py -- $ARGS\nmake",
+            ),
+            (
+                "cd a\npip install tox && A=1 tox run -e tox",
+                "cd a\npip install tox && A=1 tox run OPTIONS -e tox\n",
+                "cd a\n: && A=1 tox run -e tox",
+            ),
+            // The shell would go on after a failed install, so the head must end there.
+            ("pip install tox && echo ok\ntox", "pip install tox\n", ": && echo ok\ntox"),
+        ] {
+            let head = head.replace("OPTIONS", "--notest --skip-pkg-install");
+            assert_eq!(split_script(script), Some(SplitScript { head, rest: rest.to_owned() }), "{script}");
+        }
+        for script in [
+            "tox exec -- make",
+            "tox || true",
+            "tox | tee log",
+            "A=' tox ' tox",
+            "./tox",
+            "pip install . && tox",
+            "tox -e $(./pick)",
+        ] {
+            assert_eq!(split_script(script), None, "{script}");
         }
     }
 

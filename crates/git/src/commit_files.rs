@@ -1,0 +1,142 @@
+//! Reads the files and the message of a commit from a mirror.
+
+use std::path::Path;
+
+use domain::RepoId;
+use futures::{StreamExt, TryStreamExt, stream};
+
+use super::git::Git;
+use super::{Error, Mirrors};
+
+/// Maximum size of a workflow file, in bytes.
+pub const MAX_WORKFLOW_BYTES: u64 = 1024 * 1024;
+/// Maximum number of workflow files in one commit.
+pub const MAX_WORKFLOW_FILES: usize = 100;
+/// Maximum total size of a commit's workflow files. A small push can contain the same large file under many
+/// names.
+pub const MAX_TOTAL_WORKFLOW_BYTES: usize = 8 * 1024 * 1024;
+
+/// Each workflow file is read by a process of its own.
+const CONCURRENT_READS: usize = 4;
+/// Linux's path length limit. A longer path cannot exist in a checkout.
+const MAX_PATH_BYTES: usize = 4096;
+
+const WORKFLOW_DIRECTORIES: [&str; 4] =
+    [".troupe/workflows", ".forgejo/workflows", ".gitea/workflows", ".github/workflows"];
+
+impl Mirrors {
+    /// Returns the `(path, content)` of each workflow file at a commit that [`Mirrors::ensure_commit`] has fetched,
+    /// sorted by name. Uses the first of the four workflow directories that exists. A file over
+    /// [`MAX_WORKFLOW_BYTES`] is not read: it is replaced by spaces, one byte over the limit, so that the
+    /// parser rejects only that file.
+    ///
+    /// # Errors
+    /// [`Error::TooLarge`] if there are more than [`MAX_WORKFLOW_FILES`] or [`MAX_TOTAL_WORKFLOW_BYTES`].
+    pub async fn read_workflows(&self, repo: RepoId, commit: &str) -> Result<Vec<(String, Vec<u8>)>, Error> {
+        let dir = self.dir(repo);
+        let git = Git::new(&dir, self.fetch_timeout);
+        let folders = WORKFLOW_DIRECTORIES.map(|folder| format!("{folder}/"));
+        let mut args = vec!["ls-tree", "-z", "-l", "--full-tree", commit];
+        args.extend(folders.iter().map(String::as_str));
+        let listing = git.run(&args).await?;
+        let listing = String::from_utf8_lossy(&listing);
+        let owner = |record: &&str, folder: &str| {
+            record.split_once('\t').is_some_and(|(_, path)| path.starts_with(folder))
+        };
+        for folder in &folders {
+            let listing: Vec<&str> = listing.split('\0').filter(|record| owner(record, folder)).collect();
+            let files = workflow_files(&listing);
+            if let Some(why) = check_workflow_limits(&files) {
+                return Err(Error::TooLarge { path: folder.trim_end_matches('/').to_owned(), why });
+            }
+            if !listing.is_empty() {
+                let reads = files.into_iter().map(|(path, object, size)| {
+                    let git = &git;
+                    async move { Ok((path, read_limited(git, &object, size).await?)) }
+                });
+                return stream::iter(Vec::from_iter(reads)).buffered(CONCURRENT_READS).try_collect().await;
+            }
+        }
+        Ok(Vec::new())
+    }
+
+    /// Returns the full message of a commit that [`Mirrors::ensure_commit`] has fetched.
+    pub async fn commit_message(&self, repo: RepoId, commit: &str) -> Result<String, Error> {
+        let dir = self.dir(repo);
+        let whole = Git::new(&dir, self.fetch_timeout).run(&["cat-file", "commit", commit]).await?;
+        let whole = String::from_utf8_lossy(&whole);
+        Ok(whole.split_once("\n\n").map_or_else(String::new, |(_, message)| message.to_owned()))
+    }
+
+    /// Reads a file at a commit that [`Mirrors::ensure_commit`] has fetched, following symbolic links to other files
+    /// in the repository. Returns None if the file is missing. Limits its size like [`Mirrors::read_workflows`].
+    pub async fn read_file(&self, repo: RepoId, commit: &str, path: &str) -> Result<Option<Vec<u8>>, Error> {
+        self.read_following_links(&self.dir(repo), commit, path.split('/').map(str::to_owned).collect()).await
+    }
+
+    /// Returns the git mode and the content of a file or symbolic link. None if it is missing.
+    pub(super) async fn read_entry(
+        &self,
+        dir: &Path,
+        commit: &str,
+        path: &str,
+    ) -> Result<Option<(String, Vec<u8>)>, Error> {
+        let git = Git::new(dir, self.fetch_timeout);
+        if path.is_empty() || path.len() > MAX_PATH_BYTES {
+            return Ok(None);
+        }
+        // Mark the path as literal. Otherwise git would read a leading colon as pathspec syntax, and fail.
+        let path = format!(":(literal){path}");
+        let listing = git.run(&["ls-tree", "-z", "-l", "--full-tree", commit, "--", &path]).await?;
+        let listing = String::from_utf8_lossy(&listing);
+        // The record has the form `MODE TYPE OBJECT SIZE<tab>PATH`.
+        let Some((facts, _)) = listing.trim_end_matches('\0').split_once('\t') else { return Ok(None) };
+        let facts: Vec<_> = facts.split_whitespace().collect();
+        match facts.as_slice() {
+            [mode, "blob", object, size] => Ok(Some((
+                (*mode).to_owned(),
+                read_limited(&git, object, size.parse().unwrap_or(u64::MAX)).await?,
+            ))),
+            _ => Ok(None),
+        }
+    }
+}
+
+/// Returns the `(path, object id, size)` of each regular YAML file in the output of `git ls-tree -z -l`.
+fn workflow_files(listing: &[&str]) -> Vec<(String, String, u64)> {
+    listing
+        .iter()
+        .filter_map(|record| {
+            let (meta, path) = record.split_once('\t')?;
+            let mut fields = meta.split_ascii_whitespace();
+            let (mode, _kind, object, size) =
+                (fields.next()?, fields.next()?, fields.next()?, fields.next()?);
+            let yaml = path.ends_with(".yml") || path.ends_with(".yaml");
+            (yaml && mode.starts_with("100")).then_some((
+                path.to_owned(),
+                object.to_owned(),
+                size.parse().ok()?,
+            ))
+        })
+        .collect()
+}
+
+/// Returns an error message if the workflow files exceed the limit on their number or total size.
+fn check_workflow_limits(files: &[(String, String, u64)]) -> Option<String> {
+    if files.len() > MAX_WORKFLOW_FILES {
+        return Some(format!("{} workflow files, the limit is {MAX_WORKFLOW_FILES}", files.len()));
+    }
+    let size =
+        |(path, _, size): &(String, String, u64)| path.len() + (*size).min(MAX_WORKFLOW_BYTES + 1) as usize;
+    let bytes: usize = files.iter().map(size).sum();
+    (bytes > MAX_TOTAL_WORKFLOW_BYTES).then(|| {
+        format!("the workflow files have {bytes} bytes together, the limit is {MAX_TOTAL_WORKFLOW_BYTES}")
+    })
+}
+
+async fn read_limited(git: &Git<'_>, object: &str, size: u64) -> Result<Vec<u8>, Error> {
+    if size > MAX_WORKFLOW_BYTES {
+        return Ok(vec![b' '; MAX_WORKFLOW_BYTES as usize + 1]);
+    }
+    git.run(&["cat-file", "blob", object]).await
+}
