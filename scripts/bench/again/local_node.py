@@ -1,4 +1,4 @@
-"""One Troupe node with Docker, and repositories that a git daemon serves to it on loopback."""
+"""One Troupe node with Docker, and repositories that it fetches over HTTP on loopback."""
 
 import hashlib
 import hmac
@@ -15,7 +15,10 @@ from urllib.error import URLError
 from urllib.parse import quote
 from urllib.request import Request, urlopen
 
+from git_server import serving
+
 PORT = int(os.environ.get("BENCH_PORT", "17100"))
+GIT_URL = f"http://127.0.0.1:{PORT + 3}"
 SECRET = "the secret of a benchmark"
 TIMEOUT_SECONDS = 900
 
@@ -86,7 +89,7 @@ class Repository:
     def __init__(self, node: Node, name: str, reuses: bool) -> None:
         self.node, self.name, self.path = node, name, node.directory / "git" / name
         self.name_in_url = quote(name, safe="")
-        self.url = f"git://127.0.0.1:{PORT + 3}/{name}"
+        self.url = f"{GIT_URL}/{name}"
         run("git", "init", "-q", "-b", "main", self.path)
         self.register(reuses)
 
@@ -152,7 +155,7 @@ def started(binary: Path, directory: Path, image: str, settings: dict[str, str] 
         http = {{ listen = '127.0.0.1:{PORT}' }}
         metrics = {{ listen = '127.0.0.1:{PORT + 2}' }}
         runner = {{ default_image = '{image}', disk_low_mib = 1 }}
-        actions = {{ source = 'http://127.0.0.1:1' }}
+        actions = {{ source = '{GIT_URL}' }}
         secrets = {{ key_file = '{directory}/secrets.key' }}
         [cluster]
         listen = '127.0.0.1:{PORT + 1}'
@@ -161,18 +164,16 @@ def started(binary: Path, directory: Path, image: str, settings: dict[str, str] 
         key = '{pki}/bench-key.pem'
     """)
     (directory / "secrets.key").write_text(run("openssl", "rand", "-hex", "32"))
-    daemon = Path(run("git", "--exec-path")) / "git-daemon"
-    commands: list[list[str | Path]] = [
-        [daemon, "--listen=127.0.0.1", f"--port={PORT + 3}", "--reuseaddr", "--export-all", f"--base-path={directory}/git"],
-        [binary, "node", "--config", directory / "config.toml"],
-    ]
     with ExitStack() as stack:
         stack.callback(remove_leftovers, node)
         log = stack.enter_context((directory / "node.log").open("w"))
-        for command in commands:
-            child = subprocess.Popen(command, stdout=log, stderr=log, env=os.environ | (settings or {}))
-            stack.callback(stack.enter_context(child).terminate)
-        until("the node is ready", node.is_ready)
+        stack.enter_context(serving(directory / "git", PORT + 3))
+        words: list[str | Path] = [binary, "node", "--config", directory / "config.toml"]
+        child = subprocess.Popen(words, stdout=log, stderr=log, env=os.environ | (settings or {}))
+        stack.callback(stack.enter_context(child).terminate)
+        until("the node is ready", lambda: node.is_ready() or child.poll() is not None)
+        if child.poll() is not None:
+            raise SystemExit((directory / "node.log").read_text())
         yield node
 
 

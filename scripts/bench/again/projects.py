@@ -9,14 +9,13 @@ import json
 import re
 import sys
 import tomllib
-from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from statistics import median
 from typing import Any, NamedTuple
 
 import yaml
-from local_node import PORT, Repository, last_commits, started
+from local_node import Repository, last_commits, started
 
 CHECKSUM = r"^[0-9a-f]{64}  .*"
 COLOR = r"\x1b\[[0-9;]*m"
@@ -32,6 +31,7 @@ class Project:
     digest: str = ""
     matrix: dict[str, Any] = field(default_factory=dict)
     without: list[str] = field(default_factory=list)
+    edits: list[list[str]] = field(default_factory=list)
     replace: list[list[str]] = field(default_factory=list)
 
 
@@ -56,13 +56,12 @@ def narrowed(text: str, project: Project, first_step: str) -> str:
     return re.sub(r'"(true|false)"', r"\1", json.dumps(workflow | {"on": "push", "jobs": {project.job: job}}))
 
 
-def build(repo: Repository, project: Project, commit: str, fault: Sequence[str], first_step: str) -> Build:
+def build(repo: Repository, project: Project, commit: str, fault: list[str], first_step: str) -> Build:
     path = f".github/workflows/{project.workflow}"
     repo.take_tree(commit)
     repo.write(path, narrowed(repo.git("show", f"{commit}:{path}"), project, first_step))
-    if fault:
-        file = repo.path / fault[0]
-        repo.write(fault[0], (file.read_text() if file.exists() else "") + fault[1])
+    for name, text in project.edits + [fault] * bool(fault):
+        repo.write(name, ((repo.path / name).read_text() if (repo.path / name).exists() else "") + text)
     repo.commit()
     repo.node.settle()
     sent, job, attempt = repo.push()
@@ -93,9 +92,8 @@ def main() -> int:
     project, clones = Project(**projects[args.project]), args.clones.resolve()
     commits = last_commits(clones / project.repository, args.commits)
     faults = [] if args.no_faults else project.faults
-    settings = {"TROUPE_ACTIONS__SOURCE": f"git://127.0.0.1:{PORT + 3}"}
     times, wrong = [], 0
-    with started(args.troupe.resolve(), args.directory.resolve(), args.image, settings) as node:
+    with started(args.troupe.resolve(), args.directory.resolve(), args.image) as node:
         for owner in clones.iterdir():
             (node.directory / "git" / owner.name).symlink_to(owner)
         # Equal names give equal workspaces, whose path gets into programs.

@@ -19,6 +19,10 @@ pub const SUBCOMMAND: &str = "go-cache";
 const WORKERS: usize = 4;
 /// Go finds the result of a test through an output that begins so. Without that output, it runs the test.
 const TEST_LOG: &[u8] = b"# test log\n";
+const FIRST_CGO_OBJECT: &[u8] = b"_x001.o";
+/// Go has the C compiler write this into the objects of the standard library, in place of their directory.
+const STANDARD_DIRECTORY: &[u8] = b"/_/GOROOT/";
+const MAX_SEARCHED_BYTES: usize = 1 << 20;
 /// A SHA-256 in base64.
 const ID_BYTES: usize = 44;
 /// A multiple of four, so that each piece of base64 can be decoded alone.
@@ -177,7 +181,7 @@ impl Store {
 
     fn upload(&self, action: &str, output: &str, cache: &mut BuildCache) -> io::Result<()> {
         let (file, line) = (File::open(self.output_path(output))?, format!("{output}\n"));
-        if has_cgo_objects(&file) {
+        if may_include_project_headers(&file) {
             return Ok(());
         }
         let size = line.len() as u64 + file.metadata()?.len();
@@ -186,20 +190,28 @@ impl Store {
     }
 }
 
-/// Returns whether the file is the archive of a package with cgo. Go does not notice changes to the headers that it includes
-/// from other directories.
-fn has_cgo_objects(archive: &File) -> bool {
+/// Returns whether the file is the archive of a package with cgo, outside of Go's standard library. Go does not notice changes
+/// to the headers that such a package includes from other directories.
+fn may_include_project_headers(archive: &File) -> bool {
+    let Some(start) = find_member(archive, FIRST_CGO_OBJECT) else { return false };
+    let mut objects = vec![0; MAX_SEARCHED_BYTES];
+    let length = archive.read_at(&mut objects, start).unwrap_or(0);
+    !objects[..length].windows(STANDARD_DIRECTORY.len()).any(|bytes| bytes == STANDARD_DIRECTORY)
+}
+
+/// Returns the offset of a file in an archive of `ar`.
+fn find_member(archive: &File, name: &[u8]) -> Option<u64> {
     let (mut magic, mut header, mut at) = ([0; 8], [0; 60], 8);
-    let is_archive = archive.read_exact_at(&mut magic, 0).is_ok() && magic == *b"!<arch>\n";
-    while is_archive && archive.read_exact_at(&mut header, at).is_ok() {
-        if header.starts_with(b"_x001.o") {
-            return true;
+    archive.read_exact_at(&mut magic, 0).ok().filter(|()| magic == *b"!<arch>\n")?;
+    loop {
+        archive.read_exact_at(&mut header, at).ok()?;
+        let size = str::from_utf8(&header[48..58]).ok()?.trim().parse::<u64>().ok()?;
+        at += header.len() as u64;
+        if header.starts_with(name) {
+            return Some(at);
         }
-        let size = str::from_utf8(&header[48..58]).ok().and_then(|size| size.trim().parse::<u64>().ok());
-        let Some(size) = size else { return false };
-        at += 60 + size.next_multiple_of(2);
+        at += size.next_multiple_of(2);
     }
-    false
 }
 
 fn is_id(text: &str) -> bool {
