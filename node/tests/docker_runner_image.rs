@@ -232,10 +232,14 @@ jobs:
     x-troupe: {setup: install}
     steps:
       - uses: actions/checkout@v4
-      - {id: install, run: 'sudo cp package-lock.json /usr/share/lock; touch ~/own'}
+      - {id: install, run: 'sudo cp package-lock.json /usr/share/lock; touch ~/own; python3 ring.py'}
       - run: echo got $(cat /usr/share/lock) $(stat -c %U /usr/share/lock ~/own)";
     let project =
         Project::reusing(workflow, |config| config.runner.default_image = SMALL_IMAGE.to_owned()).await;
+    // Node.js uses io_uring like this, wherever it can set it up.
+    let ring = "import ctypes; call = ctypes.CDLL(None).syscall
+if (ring := call(425, 1, ctypes.create_string_buffer(120))) >= 0: call(426, ring, 0, 0, 0, None, 0)";
+    project.commit("ring.py", ring);
     let first = project.push().await;
     project.builder(&first).await.is("protected_ref", "succeeded");
     for (path, text, expected) in [("src/code", "code-2", "hit"), ("package-lock.json", "lock-2", "miss")] {

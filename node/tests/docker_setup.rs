@@ -227,6 +227,36 @@ jobs:
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn search_of_a_set_up_action_is_no_input_but_that_of_its_programs_is() {
+    let workflow = "on: push
+jobs:
+  test:
+    runs-on: linux
+    steps:
+      - uses: actions/checkout@v4
+      - { uses: actions/setup-java@v1, with: { tool-version: GITHUB_ACTOR } }
+      - run: make || true
+";
+    let project = Project::reusing(workflow, |_| {}).await;
+    project.commit("lib/old", "");
+    project.commit("src/old", "");
+    project.add_action(
+        "actions/setup-java",
+        "for one in src/*; do [ -f $one ]; done; /bin/ls lib; true",
+        "true",
+    );
+    project.register_action("actions/setup-java").await;
+    push_and_build(&project).await;
+    project.team.in_git(&["mv", "src/old", "src/new"]);
+    project.commit("src/code", "code-2");
+    assert_hit(&project.push().await);
+    project.commit("lib/new", "");
+    let changed = push_and_build(&project).await;
+    assert_eq!(setup(&changed)["why"], "files were added or removed in lib");
+    project.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn steps_after_a_failure_are_not_taken_for_the_set_up() {
     let workflow = "on: push
 jobs:

@@ -19,7 +19,11 @@ pub enum Access {
     Read = b'r',
     /// It has learned the names in a directory.
     Listed = b'l',
-    /// It has opened the run's event. The path is empty, as for the following kinds.
+    /// A published action itself has listed a directory below the workspace, and may have looked at what it holds.
+    Searched = b'g',
+    /// It has asked git for the names of the tracked files. The path is empty, as for the following kinds.
+    TrackedNames = b'n',
+    /// It has opened the run's event.
     Event = b'e',
     /// It has made a call that the tracer cannot follow.
     Untraceable = b'u',
@@ -34,10 +38,11 @@ pub fn encode(access: Access, path: &Path) -> Vec<u8> {
 
 /// A record of an unknown kind counts as [`Access::Untraceable`].
 pub fn decode(trace: &[u8]) -> impl Iterator<Item = (Access, &Path)> {
-    use Access::{Event, LeftRunning, Listed, Read, Seen, Untraceable};
+    use Access::{Event, LeftRunning, Listed, Read, Searched, Seen, TrackedNames, Untraceable};
     trace.split(|byte| *byte == 0).filter_map(<[u8]>::split_first).map(|(kind, path)| {
-        let known =
-            [Seen, Read, Listed, Event, LeftRunning].into_iter().find(|access| *access as u8 == *kind);
+        let known = [Seen, Read, Listed, Searched, TrackedNames, Event, LeftRunning]
+            .into_iter()
+            .find(|access| *access as u8 == *kind);
         (known.unwrap_or(Untraceable), Path::new(OsStr::from_bytes(path)))
     })
 }

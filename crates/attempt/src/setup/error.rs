@@ -52,7 +52,7 @@ pub(crate) enum Obstacle {
     ReadsEvent,
     #[error("it leaves a process running")]
     LeavesProcess,
-    #[error("one of its programs cannot be traced")]
+    #[error("one of its programs cannot be traced: it is built for another architecture, or forbids tracing")]
     Untraceable,
     #[error("it uses too many paths")]
     TooManyPaths,

@@ -55,6 +55,10 @@ impl TrackedInputs {
         path: &Path,
         listing: &Listing,
     ) -> Result<(), Obstacle> {
+        if access == Access::TrackedNames {
+            self.ask(Question::Matches(vec!["**".to_owned()]), listing);
+            return Ok(());
+        }
         let is_whole = access == Access::Read && Path::new(&self.checkout).starts_with(path);
         let Ok(path) =
             path.strip_prefix(&self.checkout).or(if is_whole { Ok(Path::new("")) } else { Err(()) })
@@ -74,7 +78,7 @@ impl TrackedInputs {
             (Some(Some((TrackedKind::Submodule, _))), _) | (None | Some(Some(_)), Access::Read) => {
                 Question::Content(bytes)
             }
-            (None, Access::Listed) => Question::Names(bytes),
+            (None, Access::Listed | Access::Searched) => Question::Names(bytes),
             _ => Question::Kind(bytes),
         };
         self.ask(question, listing);
@@ -220,13 +224,15 @@ mod tests {
 
     #[test]
     fn only_what_was_used_matters() {
-        use Access::{Listed, Read, Seen};
+        use Access::{Listed, Read, Searched, Seen, TrackedNames};
         for (access, path, unrelated, related, why) in [
             (Read, "app/lock", "src/a=2", "lock=2", "lock has changed"),
             (Seen, "app/lock", "lock=2", "lock/=2", "lock has changed"),
             (Seen, "app/shrinkwrap", "other=1", "shrinkwrap=1", "shrinkwrap is new"),
             (Read, "app/src/out/x/y", "src/a=2 src/=2", "src/out/=1", "src/out is new"),
             (Listed, "app/src", "src/a=2 src/deep/c=1", "src/c=1", "files were added or removed in src"),
+            (Searched, "app/src", "src/a=2", "src/c=1", "files were added or removed in src"),
+            (TrackedNames, "", "src/a=2", "src/deep/.c=1", "other files match **"),
             (Listed, "app", "src/c=1", "c=1", "files were added or removed in the repository"),
             (Read, "app/src", "lock=2", "src/=2", "src has changed"),
             (Seen, "app/vendor/x", "lock=2", "vendor+=2", "vendor has changed"),

@@ -120,13 +120,26 @@ pub(super) fn filter() -> Vec<Instruction> {
     program
 }
 
-/// Returns whether the filter would stop at a call. Without the filter, io_uring can be set up, so its use counts.
-pub(super) fn matters(architecture: u32, number: u64) -> bool {
+/// Does the filter's work for a process that enters a call without one. Returns whether the filter would stop it.
+pub(super) fn filter_by_hand(pid: i32, architecture: u32, number: u64) -> bool {
     let is_listed = CALLS.iter().flat_map(Calls::numbers).any(|known| u64::from(*known) == number);
+    if architecture == ARCHITECTURE && number == IO_URING_SETUP.into() {
+        // If this fails, the use of the ring counts as untraceable.
+        drop(refuse_io_uring(pid));
+    }
     is_listed
         || architecture != ARCHITECTURE
         || number >= FIRST_FOREIGN_CALL.into()
         || number == IO_URING_ENTER
+}
+
+/// Sets a reserved field of the call's `io_uring_params`, so that Linux refuses it. Unlike a change to the registers, that
+/// is the same on all architectures.
+fn refuse_io_uring(pid: i32) -> io::Result<()> {
+    const RESERVED_OFFSET: u64 = 28;
+    let (_, _, [_, parameters, ..]) = ptrace::current_call(pid)?;
+    let memory = File::options().write(true).open(format!("/proc/{pid}/mem"))?;
+    memory.write_all_at(&[1], parameters.saturating_add(RESERVED_OFFSET))
 }
 
 pub(super) struct UsedPath {

@@ -3,6 +3,7 @@
 //! A seccomp filter stops a process only at the calls that take a path. Seccomp's notifications would be simpler,
 //! but a signal makes such a call fail, and shells then take an existing file for a missing one.
 
+mod actions;
 mod calls;
 mod git;
 mod paths;
@@ -46,16 +47,18 @@ pub fn run(mut args: impl Iterator<Item = OsString>) -> io::Result<i32> {
     }
     let file = BufWriter::new(OpenOptions::new().append(true).open(control.join(trace::FILE))?);
     let places = paths::Places::new(&control, Path::new(&workspace));
-    let mut recorder = Recorder { file, places, known: HashSet::new() };
-    let code = if attaches {
+    let (first, until) = if attaches {
         let pid =
             args.next().and_then(|pid| pid.to_str()?.parse().ok()).ok_or(io::ErrorKind::InvalidInput)?;
         with_sudo::attach(pid)?;
-        follow(pid, Until::AnyCall, &mut recorder)?
+        (pid, Until::AnyCall)
     } else {
         let first = ptrace::spawn(Command::new(std::env::current_exe()?).arg("traced").args(args))?;
-        follow(first, Until::FilteredCall, &mut recorder)?
+        (first, Until::FilteredCall)
     };
+    let searches = actions::Searches::new(&control, first);
+    let mut recorder = Recorder { file, places, searches, known: HashSet::new() };
+    let code = follow(first, until, &mut recorder)?;
     recorder.file.flush().map(|()| code)
 }
 
@@ -92,7 +95,7 @@ fn follow(first: i32, until: Until, recorder: &mut Recorder) -> io::Result<i32> 
             }
             (Stop::AnyCall(pid), _) => {
                 if ptrace::entered_call(pid)
-                    .is_some_and(|(architecture, number)| calls::matters(architecture, number))
+                    .is_some_and(|(architecture, number)| calls::filter_by_hand(pid, architecture, number))
                 {
                     recorder.record_call(pid)?;
                 }
@@ -111,6 +114,7 @@ fn follow(first: i32, until: Until, recorder: &mut Recorder) -> io::Result<i32> 
 struct Recorder {
     file: BufWriter<File>,
     places: paths::Places,
+    searches: actions::Searches,
     known: HashSet<(Access, PathBuf)>,
 }
 
@@ -126,10 +130,19 @@ impl Recorder {
     }
 
     fn record_path(&mut self, pid: i32, access: Access, path: &Path, moves: bool) -> io::Result<()> {
-        for (access, path) in paths::resolve(pid, path, access, moves) {
-            if let Some((access, path)) = self.places.classify(access, &path) {
+        for (access, absolute) in paths::resolve(pid, path, access, moves) {
+            if let Some((access, path)) = self.places.classify(access, &absolute) {
                 let is_in_git = access == Access::Read && path.iter().any(|part| part == ".git");
-                self.write(if is_in_git && git::ignores_commit(pid) { Access::Seen } else { access }, path)?;
+                match is_in_git.then(|| git::use_of_repository(pid)) {
+                    Some(git::Use::Settings) => self.write(Access::Seen, path)?,
+                    Some(git::Use::Names) => self.write(Access::TrackedNames, PathBuf::new())?,
+                    Some(git::Use::Anything) => self.write(access, path)?,
+                    None => {
+                        if let Some(access) = self.searches.classify(pid, access, &path, &absolute) {
+                            self.write(access, path)?;
+                        }
+                    }
+                }
             }
         }
         Ok(())

@@ -110,7 +110,10 @@ impl TokenNames {
             Action::Wait { .. } => return Ok(()),
         };
         for (name, value) in inputs {
-            check_run_values(value)?;
+            // `actions/setup-java` takes the name of a variable, and leaves it to Maven to read that.
+            if !(is_in_setup_action && names_run(value)) {
+                check_run_values(value)?;
+            }
             if has_secret(value) {
                 return Err(Obstacle::Secret);
             }
