@@ -104,8 +104,12 @@ class Repository:
         (self.path / path).parent.mkdir(parents=True, exist_ok=True)
         (self.path / path).write_text(text)
 
+    def borrow_commits(self, clone: Path) -> None:
+        objects = run("git", "rev-parse", "--path-format=absolute", "--git-path", "objects", cwd=clone)
+        self.write(".git/objects/info/alternates", objects)
+
     def take_tree(self, commit: str) -> None:
-        """Replaces all files by those of a fetched commit, but leaves out its workflows."""
+        """Replaces all files by those of a borrowed commit, but leaves out its workflows."""
         self.git("read-tree", "-u", "--reset", commit)
         self.git("rm", "-rqf", "--ignore-unmatch", ".github/workflows")
 

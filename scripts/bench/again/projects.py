@@ -99,7 +99,7 @@ def main() -> int:
         # Equal names give equal workspaces, whose path gets into programs.
         repos = [Repository(node, "off/project", False), Repository(node, "on/project", True)]
         for repo in repos:
-            repo.git("fetch", "-q", clones / project.repository, "HEAD")
+            repo.borrow_commits(clones / project.repository)
         for commit, fault in [(commit, []) for commit in commits] + [(commits[-1], fault) for fault in faults]:
             off, on = (build(repo, project, commit, fault, args.first_step) for repo in repos)
             is_right = (off.outcome, off.compared) == (on.outcome, on.compared)

@@ -39,7 +39,7 @@ def main() -> int:
     with started(args.troupe.resolve(), args.directory.resolve(), args.image) as node:
         repos = [Repository(node, "fresh", False), Repository(node, "reusing", True)]
         for repo in repos:
-            repo.git("fetch", "-q", args.project.resolve(), "HEAD")
+            repo.borrow_commits(args.project)
         for commit in commits:
             (fresh, _), (reusing, reuse) = (build(repo, commit, args.workflow.read_text()) for repo in repos)
             is_same = fresh == reusing and (bool(fresh[1]) or fresh[0] != "succeeded")
