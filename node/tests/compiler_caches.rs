@@ -115,8 +115,7 @@ async fn go_reuses_packages_but_runs_its_tests() {
 async fn go_reuses_cgo_packages_of_the_standard_library_but_not_those_of_the_project() {
     let main =
         "package main\n// #include \"include/a.h\"\nimport \"C\"\nfunc main() { println(\"got\", C.A) }";
-    let script =
-        "export HOME=$RUNNER_TEMP GOTOOLCHAIN=local GOPROXY=off CGO_ENABLED=1 CC=gcc; go build -v; ./a";
+    let script = "export HOME=$RUNNER_TEMP GOTOOLCHAIN=local GOPROXY=off CGO_ENABLED=1 CC=gcc; rm -f a; go build -v; ./a";
     let files =
         [("script", script), ("go.mod", "module a\ngo 1.24"), ("a.go", main), ("include/a.h", "#define A 1")];
     let project = Project::start(&files).await;
