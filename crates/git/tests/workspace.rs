@@ -203,17 +203,17 @@ async fn burst_of_requests_gets_no_stale_commit() -> Result {
     let server = GitServer::start("on: push\n")?;
     let dir = tempfile::tempdir()?;
     let mirrors = mirrors(dir.path());
-    let (mut commits, mut requests) = (Vec::new(), Vec::new());
+    let (mut commits, mut requests) = (Vec::new(), tokio::task::JoinSet::new());
     for number in 0..12 {
         commits.push(server.commit("file", &number.to_string())?);
         git(&server.repo(), &["update-ref", "refs/pull/1/head", "HEAD"])?;
         for git_ref in ["refs/heads/main", "refs/pull/1/head"] {
             let (mirrors, source) = (mirrors.clone(), source(&server, git_ref, "")?);
-            requests.push((number, tokio::spawn(async move { mirrors.ensure_commit(&source).await })));
+            requests.spawn(async move { (number, mirrors.ensure_commit(&source).await) });
         }
     }
-    for (number, request) in requests {
-        let found = request.await??;
+    for (number, found) in requests.join_all().await {
+        let found = found?;
         assert!(commits[number..].contains(&found.commit), "request {number} for {}", found.git_ref);
     }
     Ok(())
