@@ -169,7 +169,7 @@ async fn read_trace(
         |patterns: &[String]| Vec::from_iter(patterns.iter().map(|one| workspace.translate_paths(one)));
     let hashed = Vec::from_iter(recording.hashes.iter().map(|hash| translate(&hash.patterns)));
     // Without `x-troupe.setup`, the set-up has only known actions.
-    let has_any_actions = running.inputs.spec.setup_steps.is_some();
+    let may_have_unknown_actions = running.inputs.spec.setup_steps.is_some();
     let read = move || {
         let (file, mut bytes) = (directories.open_trace()?, Vec::new());
         if file.take(MAX_TRACE_BYTES).read_to_end(&mut bytes)? as u64 == MAX_TRACE_BYTES {
@@ -182,7 +182,7 @@ async fn read_trace(
                 (Access::Event, _) => Err(Obstacle::ReadsEvent),
                 (Access::LeftRunning, _) => Err(Obstacle::LeavesProcess),
                 (Access::Untraceable, _) => Err(Obstacle::Untraceable),
-                (Access::Searched, _) if !has_any_actions => Ok(()),
+                (Access::Searched, _) if !may_have_unknown_actions => Ok(()),
                 (_, Some(tracked)) => tracked.add_access(access, path, &listing).and_then(|()| {
                     let is_new_script =
                         access == Access::Read && tracked.has_file(path, &listing) && scanned.insert(path);

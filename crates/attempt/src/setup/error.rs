@@ -52,7 +52,7 @@ pub(crate) enum Obstacle {
     ReadsEvent,
     #[error("it leaves a process running")]
     LeavesProcess,
-    #[error("one of its programs cannot be traced: it is built for another architecture, or forbids tracing")]
+    #[error("it runs a program that forbids tracing or is built for another architecture")]
     Untraceable,
     #[error("it uses too many paths")]
     TooManyPaths,
