@@ -11,21 +11,19 @@ use std::time::Instant;
 
 use sha2::{Digest, Sha256};
 
-use super::CredentialCheckError;
 use super::checkout::{change_owner, components, move_into_workspace};
 use super::clone_url::Credentials;
 use super::fetch::Wanted;
 use super::git::Git;
 use super::mirror::{is_commit_id, is_unused, mark_as_used};
 use super::remote::Remote;
+use super::remote_refs::HEAD;
 use super::staging::{self, Commit};
 use super::{CloneUrl, Error, Mirrors, ResolvedRef, check_ref};
 use egress::Trust;
 
 /// The directory for action mirrors, next to the repository mirrors. Its name is not a valid repository id.
 const ACTIONS: &str = "actions";
-/// The ref that points to a server's default branch.
-const HEAD: &str = "HEAD";
 /// The mode that git gives to symbolic links.
 const SYMLINK_MODE: &str = "120000";
 /// Maximum length of a chain of symbolic links when reading a file.
@@ -242,8 +240,10 @@ impl Mirrors {
     ) -> Result<(), Error> {
         self.extract_action(repository, commit, staging, owner).await?;
         let (tree, actions, parts) = (staging.to_owned(), actions.to_owned(), components(path)?);
-        blocking("move the action's files", move || move_into_workspace(&tree, &actions, &parts, owner, None))
-            .await
+        blocking("move the action's files", move || {
+            move_into_workspace(&tree, &actions, &parts, owner, None).map(drop)
+        })
+        .await
     }
 
     /// Removes mirrors of actions that have not been used for a long time, except those being fetched.
@@ -266,7 +266,7 @@ impl Mirrors {
 
     /// Returns the path of a repository's action mirror. Fetches with and without credentials use separate
     /// mirrors.
-    fn action_mirror(&self, repository: &ActionRepository) -> PathBuf {
+    pub(super) fn action_mirror(&self, repository: &ActionRepository) -> PathBuf {
         let trust = match repository.trust {
             Trust::Registered => "registered",
             Trust::Others => "others",
@@ -280,7 +280,7 @@ impl Mirrors {
     }
 
     /// Creates the mirror if it does not exist, and marks it as used. The caller must hold the mirror's lock.
-    async fn prepare_action_mirror(&self, mirror: &Path) -> Result<(), Error> {
+    pub(super) async fn prepare_action_mirror(&self, mirror: &Path) -> Result<(), Error> {
         let all = self.root.join(ACTIONS);
         blocking("make the directory of actions", move || {
             fs::create_dir_all(&all)?;
@@ -290,87 +290,6 @@ impl Mirrors {
         .await?;
         self.init(mirror).await?;
         mark_as_used(mirror)
-    }
-
-    /// Asks the server whether the URL's credentials may read the repository. The mirror's contents prove
-    /// nothing, because they may have been fetched with other credentials. Does nothing for a URL without
-    /// credentials.
-    pub(super) async fn check_access(
-        &self,
-        repository: &ActionRepository,
-        wanted: &str,
-    ) -> Result<(), Error> {
-        if *repository.url.credentials() == Credentials::Nobody {
-            return Ok(());
-        }
-        self.query_ref(repository, HEAD, &[])
-            .await
-            .map(drop)
-            .map_err(|error| add_context(error, repository, wanted))
-    }
-
-    /// Asks a repository's server whether the stored credentials may fetch it. Fetches nothing.
-    ///
-    /// # Errors
-    /// Says what went wrong, without the credentials.
-    pub async fn try_credentials(&self, repo: &domain::Repo) -> Result<(), CredentialCheckError> {
-        let repository = ActionRepository { url: self.clone_url(repo)?, trust: Trust::Registered };
-        match self.query_ref(&repository, HEAD, &[]).await {
-            // An empty repository has no `HEAD`.
-            Ok(_) | Err(Error::NoSuchCommit { .. }) => Ok(()),
-            Err(error) => Err(CredentialCheckError::Git(error)),
-        }
-    }
-
-    pub(super) async fn ls_remote(
-        &self,
-        repository: &ActionRepository,
-        options: &[&str],
-        names: &[String],
-    ) -> Result<String, Error> {
-        let mirror = self.action_mirror(repository);
-        {
-            let lock = self.lock(&mirror);
-            let _guard = lock.lock().await;
-            self.prepare_action_mirror(&mirror).await?;
-        }
-        let remote = Remote::open(&repository.url, repository.trust, &self.root, &mirror).await?;
-        let mut args = vec!["ls-remote"];
-        args.extend(options);
-        args.extend(["--end-of-options", &remote.url]);
-        args.extend(names.iter().map(String::as_str));
-        let output = Git::new(&mirror, self.fetch_timeout).with_remote(&remote).run(&args).await?;
-        Ok(String::from_utf8_lossy(&output).into_owned())
-    }
-
-    /// Asks the server for a ref's full name and commit. A short name is looked up under each of `kinds`
-    /// (`heads`, `tags`) in order.
-    async fn query_ref(
-        &self,
-        repository: &ActionRepository,
-        git_ref: &str,
-        kinds: &[&str],
-    ) -> Result<ResolvedRef, Error> {
-        // Without `--tags --heads`, the server lists all refs, including those of every pull request.
-        let (options, names): (&[&str], _) = match git_ref.starts_with("refs/") || git_ref == HEAD {
-            true => (&["--symref"], vec![git_ref.to_owned()]),
-            false => {
-                (&["--tags", "--heads"], kinds.iter().map(|kind| format!("refs/{kind}/{git_ref}")).collect())
-            }
-        };
-        // The server lists an annotated tag's commit as `NAME^{}`, so look for that name first.
-        let names: Vec<_> = names.into_iter().flat_map(|name| [format!("{name}^{{}}"), name]).collect();
-        let output = self.ls_remote(repository, options, &names).await?;
-        // `ls-remote` matches patterns by suffix, so the output may include other refs.
-        let refs: Vec<_> = output.lines().filter_map(|line| line.split_once('\t')).collect();
-        // `HEAD` is listed twice: once with the branch that it points to, and once with its commit.
-        let branch = refs.iter().find_map(|(id, _)| id.strip_prefix("ref: "));
-        let is_of = |name: &String, (id, found): &(&str, &str)| found == name && is_commit_id(id);
-        let found = names.iter().find_map(|name| refs.iter().find(|one| is_of(name, one)));
-        let (id, name) = found.ok_or_else(|| missing(repository, git_ref))?;
-        let name = branch.unwrap_or(name);
-        let git_ref = name.strip_suffix("^{}").unwrap_or(name).to_owned();
-        Ok(ResolvedRef { git_ref, commit: (*id).to_owned() })
     }
 
     /// Resolves a branch or tag on the server. For a full commit id, only checks access to the repository.
@@ -487,13 +406,13 @@ pub(super) fn contains_any(stderr: &str, words: &[&str]) -> bool {
     words.iter().any(|words| stderr.contains(words))
 }
 
-fn missing(repository: &ActionRepository, wanted: &str) -> Error {
+pub(super) fn missing(repository: &ActionRepository, wanted: &str) -> Error {
     Error::NoSuchCommit { wanted: Some(wanted.to_owned()), url: repository.url.redacted() }
 }
 
 /// Adds the repository and ref to an error. Maps a missing repository or commit to `NoSuchCommit`, because
 /// retrying cannot help.
-fn add_context(error: Error, repository: &ActionRepository, git_ref: &str) -> Error {
+pub(super) fn add_context(error: Error, repository: &ActionRepository, git_ref: &str) -> Error {
     let named = |action: String| format!("{action} for {git_ref} of {}", repository.url);
     match error {
         Error::Failed { stderr, .. } if contains_any(&stderr, &[NO_COMMIT_MESSAGE]) => {

@@ -15,6 +15,7 @@ use std::time::Duration;
 use rustix::fs::{AtFlags, Gid, Mode, OFlags, Uid, chownat, fchown, openat, renameat};
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
+use super::index::Index;
 use super::lfs::{self, LargeFiles};
 use super::staging::{self, Commit, Sparse};
 use super::submodule_checkout::Submodules;
@@ -97,7 +98,9 @@ pub async fn checkout(wanted: Checkout) -> Result<Vec<String>, Error> {
         if let Some(owner) = owner {
             change_owner(&tree, owner)?;
         }
-        move_into_workspace(&tree, &workspace, &parts, owner, earlier.as_deref())?;
+        let indexes = Index::open_all(&tree)?;
+        let target = move_into_workspace(&tree, &workspace, &parts, owner, earlier.as_deref())?;
+        indexes.into_iter().try_for_each(|index| index.record_move(target.as_fd()))?;
         safe_fs::remove_tree(&staging)
     });
     match moved.await {
@@ -189,14 +192,14 @@ pub(super) fn change_owner(directory: &Path, (user, group): (u32, u32)) -> io::R
 
 /// Moves the contents of `tree` to `workspace/parts`. Replaces everything there, or only the `earlier` files
 /// if they are given. Also gives the directories on that path to `owner`, because git refuses to work in
-/// another user's directory.
+/// another user's directory. Returns the destination.
 pub(super) fn move_into_workspace(
     tree: &Path,
     workspace: &Path,
     parts: &[String],
     owner: Option<(u32, u32)>,
     earlier: Option<&[PathBuf]>,
-) -> io::Result<()> {
+) -> io::Result<OwnedFd> {
     let change_owner = |directory: &OwnedFd| match owner {
         Some((user, group)) => fchown(directory, Some(Uid::from_raw(user)), Some(Gid::from_raw(group))),
         None => Ok(()),
@@ -213,7 +216,7 @@ pub(super) fn move_into_workspace(
     }
     change_owner(&target)?;
     if let Some(earlier) = earlier {
-        return overlay::overlay_tree(tree, target.as_fd(), earlier);
+        return overlay::overlay_tree(tree, target.as_fd(), earlier).map(|()| target);
     }
     // Use the open descriptor, so that a directory that is swapped for a symbolic link is not followed.
     let target_path = PathBuf::from(format!("/proc/self/fd/{}", std::os::fd::AsRawFd::as_raw_fd(&target)));
@@ -225,7 +228,7 @@ pub(super) fn move_into_workspace(
         let name = entry?.file_name();
         renameat(&source, &name, &target, &name)?;
     }
-    Ok(())
+    Ok(target)
 }
 
 #[cfg(test)]

@@ -1,19 +1,32 @@
-//! Changes the times of checked-out files, and keeps git's index in line with them. Git could refresh the index only
-//! by reading every file. Format: git's `gitformat-index`, version 2.
+//! Keeps git's index in line with files whose times or owners the node changes. Git could refresh the index only by
+//! reading every file. Format: git's `gitformat-index`, versions 2 and 3.
 
 use std::ffi::OsStr;
+use std::fs::File;
+use std::io::{self, Read};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
-use std::path::Path;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
-use std::{fs, io};
 
-use rustix::fs::{AtFlags, Timespec, Timestamps, statat, utimensat};
+use rustix::fs::{AtFlags, OFlags, Timespec, Timestamps, statat, utimensat};
 use sha1::{Digest, Sha1};
 
-const HEADER: &[u8] = b"DIRC\0\0\0\x02";
+const HEADERS: [&[u8]; 2] = [b"DIRC\0\0\0\x02", b"DIRC\0\0\0\x03"];
 const CHECKSUM_BYTES: usize = 20;
-/// An entry has ten numbers from `stat`, an object id and flags before its path.
-const PATH_OFFSET: usize = 62;
+/// An entry begins with ten numbers from `stat`. These are their offsets.
+const CHANGED_AT: usize = 0;
+const MODIFIED_AT: usize = 8;
+const DEVICE_AND_INODE: usize = 16;
+const MODE: usize = 24;
+const OWNER: usize = 28;
+const SIZE: usize = 36;
+/// The flags follow the object id, and the path follows them.
+const FLAGS: usize = 60;
+/// In the first byte of the flags. Two more bytes of flags follow.
+const HAS_MORE_FLAGS: u8 = 0x40;
+const SUBMODULE_MODE: u32 = 0o160_000;
 
 /// Gives every file and directory the current time, as a fresh checkout would. Otherwise `make` would trust outputs
 /// that are newer than the spare. Blocking.
@@ -27,41 +40,127 @@ pub(super) fn mark_as_settled(tree: &Path) -> io::Result<()> {
 }
 
 fn set_times(tree: &Path, time: SystemTime) -> io::Result<()> {
-    let (file, root) = (tree.join(".git/index"), safe_fs::open_root(tree)?);
-    let invalid = || io::Error::new(io::ErrorKind::InvalidData, "the index is not of version 2");
-    let mut index = fs::read(&file)?;
-    let count = index.strip_prefix(HEADER).and_then(|rest| rest.first_chunk()).ok_or_else(invalid)?;
-    let (count, mut at) = (u32::from_be_bytes(*count), HEADER.len() + 4);
+    let root = safe_fs::open_root(tree)?;
     let time =
         Timespec::try_from(time.duration_since(UNIX_EPOCH).unwrap_or_default()).map_err(io::Error::other)?;
     let times = Timestamps { last_access: time, last_modification: time };
-    let mut directory = (Path::new("").to_owned(), root.try_clone()?);
-    for _ in 0..count {
-        let rest = index.get(at + PATH_OFFSET..).ok_or_else(invalid)?;
-        let length = rest.iter().position(|byte| *byte == 0).ok_or_else(invalid)?;
-        let path = Path::new(OsStr::from_bytes(&rest[..length]));
+    let mut directory = (PathBuf::new(), root.try_clone()?);
+    let mut index = Index::open(root.as_fd(), Path::new(""))?;
+    index.for_each_entry(|path, entry| {
         let (parent, name) = path.parent().zip(path.file_name()).ok_or_else(invalid)?;
         if parent != directory.0 {
             // The entries are sorted, so the directories that contain the last one are done.
             for above in parent.ancestors().take_while(|above| !directory.0.starts_with(above)) {
                 utimensat(&root, above, &times, AtFlags::SYMLINK_NOFOLLOW)?;
             }
-            directory = (parent.to_owned(), safe_fs::open_root(&tree.join(parent))?);
+            directory = (parent.to_owned(), open_directory(root.as_fd(), parent)?);
         }
         utimensat(&directory.1, name, &times, AtFlags::SYMLINK_NOFOLLOW)?;
         let found = statat(&directory.1, name, AtFlags::SYMLINK_NOFOLLOW)?;
-        let numbers = [
-            found.st_ctime as u32,
-            found.st_ctime_nsec as u32,
-            found.st_mtime as u32,
-            found.st_mtime_nsec as u32,
-        ];
-        index[at..at + 16].copy_from_slice(numbers.map(u32::to_be_bytes).as_flattened());
-        // One to eight zeros end the entry.
-        at += (PATH_OFFSET + length + 8) / 8 * 8;
+        put(entry, CHANGED_AT, [found.st_ctime as u32, found.st_ctime_nsec as u32]);
+        put(entry, MODIFIED_AT, [found.st_mtime as u32, found.st_mtime_nsec as u32]);
+        Ok(())
+    })?;
+    index.save()
+}
+
+/// An index file, which stays open while its checkout is moved to where a job could replace it.
+pub(super) struct Index {
+    file: File,
+    bytes: Vec<u8>,
+    /// The repository's directory in the checkout. Empty, except for a submodule.
+    repository: PathBuf,
+}
+
+impl Index {
+    /// Opens the index of a checkout, and those of its submodules. Blocking.
+    pub(super) fn open_all(tree: &Path) -> io::Result<Vec<Self>> {
+        let (root, mut left, mut all) = (safe_fs::open_root(tree)?, vec![PathBuf::new()], Vec::new());
+        while let Some(repository) = left.pop() {
+            let mut index = match Self::open(root.as_fd(), &repository) {
+                // The submodule is not checked out.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+                opened => opened?,
+            };
+            index.for_each_entry(|path, entry| {
+                if entry[MODE..].starts_with(&SUBMODULE_MODE.to_be_bytes()) {
+                    left.push(repository.join(path));
+                }
+                Ok(())
+            })?;
+            all.push(index);
+        }
+        Ok(all)
     }
-    let end = index.len().checked_sub(CHECKSUM_BYTES).filter(|end| *end >= at).ok_or_else(invalid)?;
-    let checksum = Sha1::digest(&index[..end]);
-    index[end..].copy_from_slice(&checksum);
-    fs::write(file, index)
+
+    fn open(root: BorrowedFd<'_>, repository: &Path) -> io::Result<Self> {
+        let mut file = File::from(safe_fs::open_beneath(root, &repository.join(".git/index"), OFlags::RDWR)?);
+        let mut bytes = Vec::new();
+        file.read_to_end(&mut bytes)?;
+        Ok(Self { file, bytes, repository: repository.to_owned() })
+    }
+
+    /// Records the owners and change times that the files have in the checkout at `root`. Without that, `git diff-index`
+    /// reports each file as changed that was moved or given to another user. Blocking.
+    pub(super) fn record_move(mut self, root: BorrowedFd<'_>) -> io::Result<()> {
+        let (repository, mut directory) = (self.repository.clone(), None::<(PathBuf, Option<OwnedFd>)>);
+        self.for_each_entry(|path, entry| {
+            let (parent, name) = path.parent().zip(path.file_name()).ok_or_else(invalid)?;
+            if directory.as_ref().is_none_or(|(known, _)| known != parent) {
+                directory = Some((parent.to_owned(), open_directory(root, &repository.join(parent)).ok()));
+            }
+            // A sparse checkout lacks files, and the job may have removed some already.
+            if let Some((_, Some(directory))) = &directory
+                && let Ok(found) = statat(directory, name, AtFlags::SYMLINK_NOFOLLOW)
+            {
+                put(entry, CHANGED_AT, [found.st_ctime as u32, found.st_ctime_nsec as u32]);
+                put(entry, OWNER, [found.st_uid, found.st_gid]);
+                // A file of Git LFS has replaced its pointer, and git knows nothing of it.
+                if entry[MODIFIED_AT..].starts_with(&[0; 8]) {
+                    put(entry, MODIFIED_AT, [found.st_mtime as u32, found.st_mtime_nsec as u32]);
+                    put(entry, DEVICE_AND_INODE, [found.st_dev as u32, found.st_ino as u32]);
+                    put(entry, SIZE, [found.st_size as u32]);
+                }
+            }
+            Ok(())
+        })?;
+        self.save()
+    }
+
+    /// Passes each entry's path, and the fields before it.
+    fn for_each_entry(
+        &mut self,
+        mut visit: impl FnMut(&Path, &mut [u8]) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let count = HEADERS.iter().find_map(|header| self.bytes.strip_prefix(*header)?.first_chunk());
+        let (count, mut at) = (u32::from_be_bytes(*count.ok_or_else(invalid)?), HEADERS[0].len() + 4);
+        for _ in 0..count {
+            let flags = self.bytes.get(at + FLAGS).ok_or_else(invalid)?;
+            let path_offset = FLAGS + if flags & HAS_MORE_FLAGS == 0 { 2 } else { 4 };
+            let (fields, rest) = self.bytes[at..].split_at_mut_checked(path_offset).ok_or_else(invalid)?;
+            let length = rest.iter().position(|byte| *byte == 0).ok_or_else(invalid)?;
+            visit(Path::new(OsStr::from_bytes(&rest[..length])), fields)?;
+            // One to eight zeros end the entry.
+            at += (path_offset + length + 8) / 8 * 8;
+        }
+        if at + CHECKSUM_BYTES <= self.bytes.len() { Ok(()) } else { Err(invalid()) }
+    }
+
+    fn save(mut self) -> io::Result<()> {
+        let (content, checksum) = self.bytes.split_last_chunk_mut::<CHECKSUM_BYTES>().ok_or_else(invalid)?;
+        checksum.copy_from_slice(&Sha1::digest(content));
+        self.file.write_all_at(&self.bytes, 0)
+    }
+}
+
+fn open_directory(root: BorrowedFd<'_>, path: &Path) -> io::Result<OwnedFd> {
+    safe_fs::open_beneath(root, &Path::new(".").join(path), OFlags::DIRECTORY)
+}
+
+fn put<const N: usize>(entry: &mut [u8], offset: usize, numbers: [u32; N]) {
+    entry[offset..offset + 4 * N].copy_from_slice(numbers.map(u32::to_be_bytes).as_flattened());
+}
+
+fn invalid() -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, "the index is not of version 2 or 3")
 }

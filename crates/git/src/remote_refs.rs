@@ -1,10 +1,19 @@
-//! Asks a server for all of a repository's branches and tags, without fetching.
+//! Asks a server about a repository's refs, without fetching.
 
 use std::collections::BTreeMap;
 
 use egress::Trust;
 
-use super::{ActionRepository, CloneUrl, Error, Mirrors, check_ref, is_commit_id};
+use super::actions::{add_context, missing};
+use super::clone_url::Credentials;
+use super::git::Git;
+use super::remote::Remote;
+use super::{
+    ActionRepository, CloneUrl, CredentialCheckError, Error, Mirrors, ResolvedRef, check_ref, is_commit_id,
+};
+
+/// The ref that points to a server's default branch.
+pub(super) const HEAD: &str = "HEAD";
 
 impl Mirrors {
     /// Returns the commit of each branch and tag, by its full name.
@@ -23,11 +32,92 @@ impl Mirrors {
     /// Git's failure.
     pub async fn remote_default_ref(&self, url: CloneUrl) -> Result<Option<String>, Error> {
         let repository = ActionRepository { url, trust: Trust::Registered };
-        let output = self.ls_remote(&repository, &["--symref"], &["HEAD".to_owned()]).await?;
+        let output = self.ls_remote(&repository, &["--symref"], &[HEAD.to_owned()]).await?;
         Ok(output
             .lines()
             .find_map(|line| line.strip_prefix("ref: ")?.strip_suffix("\tHEAD"))
             .map(str::to_owned))
+    }
+
+    /// Asks the server whether the URL's credentials may read the repository. The mirror's contents prove
+    /// nothing, because they may have been fetched with other credentials. Does nothing for a URL without
+    /// credentials.
+    pub(super) async fn check_access(
+        &self,
+        repository: &ActionRepository,
+        wanted: &str,
+    ) -> Result<(), Error> {
+        if *repository.url.credentials() == Credentials::Nobody {
+            return Ok(());
+        }
+        self.query_ref(repository, HEAD, &[])
+            .await
+            .map(drop)
+            .map_err(|error| add_context(error, repository, wanted))
+    }
+
+    /// Asks a repository's server whether the stored credentials may fetch it. Fetches nothing.
+    ///
+    /// # Errors
+    /// Says what went wrong, without the credentials.
+    pub async fn try_credentials(&self, repo: &domain::Repo) -> Result<(), CredentialCheckError> {
+        let repository = ActionRepository { url: self.clone_url(repo)?, trust: Trust::Registered };
+        match self.query_ref(&repository, HEAD, &[]).await {
+            // An empty repository has no `HEAD`.
+            Ok(_) | Err(Error::NoSuchCommit { .. }) => Ok(()),
+            Err(error) => Err(CredentialCheckError::Git(error)),
+        }
+    }
+
+    pub(super) async fn ls_remote(
+        &self,
+        repository: &ActionRepository,
+        options: &[&str],
+        names: &[String],
+    ) -> Result<String, Error> {
+        let mirror = self.action_mirror(repository);
+        {
+            let lock = self.lock(&mirror);
+            let _guard = lock.lock().await;
+            self.prepare_action_mirror(&mirror).await?;
+        }
+        let remote = Remote::open(&repository.url, repository.trust, &self.root, &mirror).await?;
+        let mut args = vec!["ls-remote"];
+        args.extend(options);
+        args.extend(["--end-of-options", &remote.url]);
+        args.extend(names.iter().map(String::as_str));
+        let output = Git::new(&mirror, self.fetch_timeout).with_remote(&remote).run(&args).await?;
+        Ok(String::from_utf8_lossy(&output).into_owned())
+    }
+
+    /// Asks the server for a ref's full name and commit. A short name is looked up under each of `kinds`
+    /// (`heads`, `tags`) in order.
+    pub(super) async fn query_ref(
+        &self,
+        repository: &ActionRepository,
+        git_ref: &str,
+        kinds: &[&str],
+    ) -> Result<ResolvedRef, Error> {
+        // Without `--tags --heads`, the server lists all refs, including those of every pull request.
+        let (options, names): (&[&str], _) = match git_ref.starts_with("refs/") || git_ref == HEAD {
+            true => (&["--symref"], vec![git_ref.to_owned()]),
+            false => {
+                (&["--tags", "--heads"], kinds.iter().map(|kind| format!("refs/{kind}/{git_ref}")).collect())
+            }
+        };
+        // The server lists an annotated tag's commit as `NAME^{}`, so look for that name first.
+        let names: Vec<_> = names.into_iter().flat_map(|name| [format!("{name}^{{}}"), name]).collect();
+        let output = self.ls_remote(repository, options, &names).await?;
+        // `ls-remote` matches patterns by suffix, so the output may include other refs.
+        let refs: Vec<_> = output.lines().filter_map(|line| line.split_once('\t')).collect();
+        // `HEAD` is listed twice: once with the branch that it points to, and once with its commit.
+        let branch = refs.iter().find_map(|(id, _)| id.strip_prefix("ref: "));
+        let is_of = |name: &String, (id, found): &(&str, &str)| found == name && is_commit_id(id);
+        let found = names.iter().find_map(|name| refs.iter().find(|one| is_of(name, one)));
+        let (id, name) = found.ok_or_else(|| missing(repository, git_ref))?;
+        let name = branch.unwrap_or(name);
+        let git_ref = name.strip_suffix("^{}").unwrap_or(name).to_owned();
+        Ok(ResolvedRef { git_ref, commit: (*id).to_owned() })
     }
 }
 

@@ -80,6 +80,7 @@ async fn submodules_are_checked_out_as_requested_and_git_status_is_clean() -> Re
     }
     let lib = node.workspace().join("vendor/lib");
     assert_eq!(head(&lib)?, of_lib);
+    git(&lib, &["diff-index", "--quiet", "HEAD"])?;
     assert_eq!(git(&lib, &["status", "--porcelain"])?, "");
     assert_eq!(git(&lib, &["rev-list", "--count", "HEAD"])?.trim(), "1", "as deep as the superproject");
     git(&lib, &["fsck", "--no-dangling"])?;
@@ -266,7 +267,7 @@ async fn large_files_are_fetched_with_the_repositorys_token_and_verified() -> Re
     }
     assert_eq!(node.mirrors.remove_unused(|_| true).await?, []);
     assert!(fs::read_dir(&store)?.all(|entry| entry.is_ok_and(|entry| entry.path().is_dir())));
-    // In an image without git-lfs, `git status` works and shows the large files as changed.
+    // In an image without git-lfs, `git status` works.
     let found = Command::new("sh").args(["-c", "command -v git"]).output()?.stdout;
     let mut status = Command::new(String::from_utf8(found)?.trim());
     status
@@ -274,14 +275,13 @@ async fn large_files_are_fetched_with_the_repositorys_token_and_verified() -> Re
         .current_dir(node.workspace())
         .env("PATH", "/nonexistent");
     let status = status.output()?;
-    let said = String::from_utf8(status.stdout)?;
-    assert!(status.status.success() && said.contains(" M two.bin\n"), "{} {said}", status.status);
+    assert!(status.status.success(), "{status:?}");
     Command::new("git-lfs")
         .arg("version")
         .output()
         .map_err(|error| format!("this test needs git-lfs: {error}"))?;
-    // git-lfs always shows a file as changed if it should be a pointer and is not.
-    assert_eq!(git(&node.workspace(), &["status", "--porcelain"])?, " M plain.bin\n");
+    // git-lfs may show a file as changed if it should be a pointer and is not.
+    assert_eq!(git(&node.workspace(), &["diff-index", "HEAD", "--", ":!plain.bin"])?, "");
     let kept = fixtures::files_with(node.dir.path(), "t0ken")?;
     assert!(kept.is_empty(), "{kept:?}");
     Ok(())

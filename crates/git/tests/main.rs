@@ -3,5 +3,6 @@
 mod actions;
 mod checkout_contents;
 mod checkouts;
+mod mirrors;
 mod support;
 mod workspace;
