@@ -115,14 +115,19 @@ async fn go_reuses_packages_but_runs_its_tests() {
 async fn go_reuses_cgo_packages_of_the_standard_library_but_not_those_of_the_project() {
     let main =
         "package main\n// #include \"include/a.h\"\nimport \"C\"\nfunc main() { println(\"got\", C.A) }";
-    let script = "export HOME=$RUNNER_TEMP GOTOOLCHAIN=local GOPROXY=off CGO_ENABLED=1 CC=gcc; rm -f a; go build -v; ./a";
+    let script = "export HOME=$RUNNER_TEMP GOTOOLCHAIN=local GOPROXY=off CGO_ENABLED=1 CC=gcc; rm -f a; go build -v; ./a
+        grep -h '^const _Ciconst_A' $(go list -compiled -f '{{join .CompiledGoFiles \" \"}}')";
     let files =
         [("script", script), ("go.mod", "module a\ngo 1.24"), ("a.go", main), ("include/a.h", "#define A 1")];
     let project = Project::start(&files).await;
     project.push("succeeded").await.says(0, "runtime/cgo").says(0, "got 1");
     project.write("include/a.h", "#define A 2");
     let second = project.push("succeeded").await;
-    assert!(!second.says(0, "got 2").logs[0].contains("runtime/cgo"), "{}", second.logs[0]);
+    assert!(
+        !second.says(0, "got 2").says(0, "_Ciconst_A = 0x2").logs[0].contains("runtime/cgo"),
+        "{}",
+        second.logs[0]
+    );
     project.team.node.stop().await;
 }
 

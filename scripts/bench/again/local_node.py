@@ -108,10 +108,11 @@ class Repository:
         objects = run("git", "rev-parse", "--path-format=absolute", "--git-path", "objects", cwd=clone)
         self.write(".git/objects/info/alternates", objects)
 
-    def take_tree(self, commit: str) -> None:
-        """Replaces all files by those of a borrowed commit, but leaves out its workflows."""
+    def take_tree(self, commit: str, workflow_path: str, workflow: str) -> None:
+        """Replaces all files by those of a borrowed commit, and its workflows by this one."""
         self.git("read-tree", "-u", "--reset", commit)
         self.git("rm", "-rqf", "--ignore-unmatch", ".github/workflows")
+        self.write(workflow_path, workflow)
 
     def commit(self) -> None:
         self.git("add", "--all", "--force")
@@ -144,6 +145,15 @@ class Repository:
         if setup.get("reuse") != "miss" or not setup["builder"]:
             return ""
         return str(self.node.finished(setup["builder"])["jobs"][0]["reason"] or "")
+
+
+def without_and_with_reuse(node: Node, clone: Path) -> list[Repository]:
+    """Returns two repositories that can take the commits of the clone."""
+    # Equal names give equal workspaces, whose path gets into programs.
+    repos = [Repository(node, "off/project", False), Repository(node, "on/project", True)]
+    for repo in repos:
+        repo.borrow_commits(clone)
+    return repos
 
 
 @contextmanager
@@ -183,8 +193,16 @@ def started(binary: Path, directory: Path, image: str, settings: dict[str, str] 
 
 def remove_leftovers(node: Node) -> None:
     label = "label=troupe.node=" + (node.directory / "data/node-id").read_text().strip()
-    for kind in ["container", "network", "volume", "image"]:
-        for name in set(run("docker", kind, "ls", "-aq" if kind == "container" else "-q", "--filter", label).split()):
+
+    def listed(kind: str) -> set[str]:
+        return set(run("docker", kind, "ls", "-aq" if kind == "container" else "-q", "--filter", label).split())
+
+    # The engine refuses to remove a container that it is still removing for the node.
+    for name in listed("container"):
+        subprocess.run(["docker", "container", "rm", "-f", name], check=False, capture_output=True)
+    until("the node's containers are gone", lambda: not listed("container"))
+    for kind in ["network", "volume", "image"]:
+        for name in listed(kind):
             run("docker", kind, "rm", *([] if kind == "network" else ["-f"]), name)
     for part in ["data", "git"]:
         shutil.rmtree(node.directory / part)

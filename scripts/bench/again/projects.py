@@ -15,7 +15,7 @@ from statistics import median
 from typing import Any, NamedTuple
 
 import yaml
-from local_node import Repository, last_commits, started
+from local_node import Repository, last_commits, started, without_and_with_reuse
 
 CHECKSUM = r"^[0-9a-f]{64}  .*"
 COLOR = r"\x1b\[[0-9;]*m"
@@ -58,8 +58,7 @@ def narrowed(text: str, project: Project, first_step: str) -> str:
 
 def build(repo: Repository, project: Project, commit: str, fault: list[str], first_step: str) -> Build:
     path = f".github/workflows/{project.workflow}"
-    repo.take_tree(commit)
-    repo.write(path, narrowed(repo.git("show", f"{commit}:{path}"), project, first_step))
+    repo.take_tree(commit, path, narrowed(repo.git("show", f"{commit}:{path}"), project, first_step))
     for name, text in project.edits + [fault] * bool(fault):
         repo.write(name, ((repo.path / name).read_text() if (repo.path / name).exists() else "") + text)
     repo.commit()
@@ -96,20 +95,19 @@ def main() -> int:
     with started(args.troupe.resolve(), args.directory.resolve(), args.image) as node:
         for owner in clones.iterdir():
             (node.directory / "git" / owner.name).symlink_to(owner)
-        # Equal names give equal workspaces, whose path gets into programs.
-        repos = [Repository(node, "off/project", False), Repository(node, "on/project", True)]
-        for repo in repos:
-            repo.borrow_commits(clones / project.repository)
+        repos = without_and_with_reuse(node, clones / project.repository)
         for commit, fault in [(commit, []) for commit in commits] + [(commits[-1], fault) for fault in faults]:
             off, on = (build(repo, project, commit, fault, args.first_step) for repo in repos)
             is_right = (off.outcome, off.compared) == (on.outcome, on.compared)
-            is_right &= off.outcome == "failed" if fault else bool(off.compared)
+            is_right &= off.outcome == "failed" if fault else bool(off.compared) or off.outcome == "failed"
             wrong += not is_right
             times += [] if fault else [(off.seconds, on.seconds, on.seconds / off.seconds)]
             result = f"{fault[0] if fault else commit[:8]} {off.outcome}, {off.seconds:.1f} s off, {on.seconds:.1f} s on"
             print(f"{result}; {on.remarks}", "" if is_right else f"WRONG {off} {on}", flush=True)
-    off_seconds, on_seconds, ratio = map(median, zip(*times[1:], strict=True))
-    print(f"first push {times[0][2]:.2f}; later ones {off_seconds:.1f} s off, {on_seconds:.1f} s on, {ratio:.2f}; {wrong} wrong")
+    print(f"first push {times[0][2]:.2f}; {wrong} wrong")
+    if times[1:]:
+        off_seconds, on_seconds, ratio = map(median, zip(*times[1:], strict=True))
+        print(f"later pushes {off_seconds:.1f} s off, {on_seconds:.1f} s on, {ratio:.2f}")
     return min(wrong, 1)
 
 

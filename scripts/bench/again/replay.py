@@ -9,13 +9,12 @@ import sys
 from collections import Counter
 from pathlib import Path
 
-from local_node import Repository, last_commits, started
+from local_node import Repository, last_commits, started, without_and_with_reuse
 
 
 def build(repo: Repository, commit: str, workflow: str) -> tuple[tuple[str, list[str]], str]:
     """Returns the job's outcome with what it has installed, and what became of its set-up."""
-    repo.take_tree(commit)
-    repo.write(".github/workflows/replay.yml", workflow)
+    repo.take_tree(commit, ".github/workflows/replay.yml", workflow)
     repo.commit()
     _, job, attempt = repo.push()
     log = repo.node.text(f"/v1/attempts/{attempt['id']}/log")
@@ -37,9 +36,7 @@ def main() -> int:
     commits = last_commits(args.project, args.commits)
     outcomes, reuses, differences = Counter[str](), Counter[str](), 0
     with started(args.troupe.resolve(), args.directory.resolve(), args.image) as node:
-        repos = [Repository(node, "fresh", False), Repository(node, "reusing", True)]
-        for repo in repos:
-            repo.borrow_commits(args.project)
+        repos = without_and_with_reuse(node, args.project)
         for commit in commits:
             (fresh, _), (reusing, reuse) = (build(repo, commit, args.workflow.read_text()) for repo in repos)
             is_same = fresh == reusing and (bool(fresh[1]) or fresh[0] != "succeeded")

@@ -182,7 +182,10 @@ async fn read_trace(
                 (Access::Event, _) => Err(Obstacle::ReadsEvent),
                 (Access::LeftRunning, _) => Err(Obstacle::LeavesProcess),
                 (Access::Untraceable, _) => Err(Obstacle::Untraceable),
-                (Access::Searched, _) if !may_have_unknown_actions => Ok(()),
+                (Access::Searched, Some(tracked)) if !may_have_unknown_actions => {
+                    tracked.add_search_of_known_action(&listing);
+                    Ok(())
+                }
                 (_, Some(tracked)) => tracked.add_access(access, path, &listing).and_then(|()| {
                     let is_new_script =
                         access == Access::Read && tracked.has_file(path, &listing) && scanned.insert(path);

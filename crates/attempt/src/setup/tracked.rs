@@ -85,6 +85,12 @@ impl TrackedInputs {
         Ok(())
     }
 
+    /// Such a search only names a cache, except that `setup-python` chooses the interpreter of each Poetry project that it
+    /// finds.
+    pub(crate) fn add_search_of_known_action(&mut self, listing: &Listing) {
+        self.ask(Question::Matches(vec!["**/poetry.lock".to_owned()]), listing);
+    }
+
     /// Returns whether a path of the workspace is a file of the commit, or lies in one of its submodules.
     pub(crate) fn has_file(&self, path: &Path, listing: &Listing) -> bool {
         let nearest = path

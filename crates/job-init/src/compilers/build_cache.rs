@@ -6,6 +6,7 @@ use std::time::Duration;
 
 /// Longer than the wait for a node that is restarting.
 const TIMEOUT: Duration = Duration::from_secs(40);
+const BUFFER_BYTES: usize = 256 * 1024;
 
 pub(super) struct BuildCache {
     /// The address, and the path without a `/` at either end. None after a failure: the cache is then only a miss.
@@ -67,7 +68,7 @@ fn connect(address: &str) -> io::Result<BufReader<TcpStream>> {
     stream.set_nodelay(true)?;
     stream.set_read_timeout(Some(TIMEOUT))?;
     stream.set_write_timeout(Some(TIMEOUT))?;
-    Ok(BufReader::new(stream))
+    Ok(BufReader::with_capacity(BUFFER_BYTES, stream))
 }
 
 /// Returns the status. The node states the length of each answer.
@@ -82,6 +83,15 @@ fn read_response(connection: &mut impl BufRead, to: &mut impl Write) -> io::Resu
         length = length.or_else(|| line.strip_prefix("content-length:")?.trim().parse::<u64>().ok());
     }
     let (status, length) = status.zip(length).ok_or(io::ErrorKind::InvalidData)?;
-    let is_whole = io::copy(&mut connection.take(length), to)? == length;
-    if is_whole { Ok(status) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
+    // `io::copy` would pass the body through a small buffer of its own.
+    let mut body = connection.take(length);
+    while body.limit() > 0 {
+        let piece = body.fill_buf()?;
+        if piece.is_empty() {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        let count = to.write_all(piece).map(|()| piece.len())?;
+        body.consume(count);
+    }
+    Ok(status)
 }

@@ -27,11 +27,11 @@ impl Searches {
         path: &Path,
         absolute: &Path,
     ) -> Option<Access> {
-        // At the top of the workspace, an action may choose a package manager by what it finds.
-        let is_below_top = !path.as_os_str().is_empty();
+        // At the top of the workspace or of a checkout, an action may choose a package manager by what it finds.
+        let is_below_top = || !path.as_os_str().is_empty() && !absolute.join(".git").exists();
         let is_in_searched = || path.parent().is_some_and(|parent| self.searched.contains(parent));
         match access {
-            Access::Listed if is_below_top && self.is_action(thread) => {
+            Access::Listed if is_below_top() && self.is_action(thread) => {
                 self.searched.insert(path.to_owned());
                 Some(Access::Searched)
             }

@@ -192,7 +192,9 @@ pub(super) fn only_installing(command: &Command, text: &str) -> Option<String> {
     // The options come before all others, because a variable may hold the `--` after which tox reads none.
     let start = command.words[..command.words.len() - arguments.len() + subcommands].join(" ");
     let others = text.strip_prefix(&start).filter(|others| others.is_empty() || others.starts_with(' '))?;
-    (!command.may_fail).then(|| format!("{start} --notest --skip-pkg-install{others}"))
+    // The last option changes nothing, but tox 3 refuses it. That version would never install the project's dependencies
+    // into such an environment.
+    (!command.may_fail).then(|| format!("{start} --notest --skip-pkg-install --no-recreate-pkg{others}"))
 }
 
 fn is_assignment(word: &str) -> bool {

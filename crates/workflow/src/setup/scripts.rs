@@ -239,7 +239,7 @@ mod tests {
             // The shell would go on after a failed install, so the head must end there.
             ("pip install tox && echo ok\ntox", "pip install tox\n", ": && echo ok\ntox"),
         ] {
-            let head = head.replace("OPTIONS", "--notest --skip-pkg-install");
+            let head = head.replace("OPTIONS", "--notest --skip-pkg-install --no-recreate-pkg");
             assert_eq!(split_script(script), Some(SplitScript { head, rest: rest.to_owned() }), "{script}");
         }
         for script in [
