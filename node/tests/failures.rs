@@ -108,3 +108,29 @@ async fn command_line_prints_only_what_failed_the_run() {
     );
     run.node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_the_last_success_printed_too_is_not_the_cause() {
+    let project = crate::project_support::Project::start(
+        "on: push\njobs: {a: {runs-on: linux, steps: [uses: actions/checkout@v4, run: sh check]}}",
+    )
+    .await;
+    let marked = async |middle: &str| {
+        let run = project
+            .push(
+                "check",
+                &format!("echo checking; {middle}; echo \"error: no cache after $$ ms\"; exit $code"),
+            )
+            .await;
+        let printed = project.troupe(&["logs", run["id"].as_str().unwrap(), "--failed"]).await.text();
+        assert!(run["outcome"] == "succeeded" || printed.contains("no cache"), "{printed}");
+        printed.lines().find_map(|line| Some(line.strip_prefix('>')?.split_once("| ")?.1.to_owned()))
+    };
+    assert_eq!(marked("code=0").await, None);
+    assert_eq!(
+        marked("code=1; echo two files claim number 2").await.as_deref(),
+        Some("two files claim number 2")
+    );
+    assert_eq!(marked("code=1").await, None);
+    project.node.stop().await;
+}

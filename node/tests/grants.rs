@@ -81,12 +81,18 @@ fn rule(id: &str) -> Rule {
              listArtifacts readArtifactZip readArtifact putVisibility checkCredentials disableRepo \
              listNotificationRules putNotificationRule removeNotificationRule testNotificationRule getFailure \
              getRepoTests startTrial openShell writeToShell releaseJob getStatement rebuildJob compareRuns \
-             readNewestArtifact switchRepo",
+             readNewestArtifact switchRepo deleteRun deleteLogs deleteArtifact listDeployments",
         ),
-        (Rule::Filtered, "listRepos listDeliveries listRuns listJobs getQueue watchEvents findFile"),
+        (
+            Rule::Filtered,
+            "listRepos listDeliveries listRuns listJobs getQueue watchEvents findFile getUsage getUsageCsv",
+        ),
         (Rule::AdHoc, "submitRun planJob"),
         (Rule::Shared, "createSignInLink listNodes getNode getMe"),
-        (Rule::Personal, "listOwnTokens createOwnToken revokeOwnToken listForgeRepos"),
+        (
+            Rule::Personal,
+            "listOwnTokens createOwnToken revokeOwnToken listForgeRepos getOwnMail chooseOwnMail",
+        ),
         (Rule::InForge, "enableRepo getMigration putMigration"),
     ];
     let found = rules.into_iter().find(|(_, ids)| ids.split_whitespace().any(|known| known == id));
@@ -263,7 +269,7 @@ impl World {
             }
             "tellRepository" => json!({ "event_type": "deploy" }),
             "putSecret" | "putVariable" => json!({ "value": "v" }),
-            "putEnvironment" | "openShell" | "putMigration" => json!({}),
+            "putEnvironment" | "openShell" | "putMigration" | "chooseOwnMail" => json!({}),
             "submitRun" | "planJob" => json!({ "script": "true" }),
             "switchRepo" => json!({ "enabled": true, "workflow": "ci.yml" }),
             "putVisibility" => json!({ "public": false }),
@@ -293,8 +299,8 @@ impl World {
                 |ids: &Ids, (status, text): (u16, String)| (status, ids.blank(&text.replace("%2F", "/")));
             assert_eq!(blank(&self.theirs, hidden), blank(&Ids::missing(), missing), "{id}");
         }
-        // It would remove the repository that the other operations need. The tests of `teams` call it.
-        if id == "disableRepo" && has_right {
+        // They would remove what the other operations need. The tests of `teams` and `deletion` call them.
+        if matches!(id, "disableRepo" | "deleteLogs") && has_right {
             return;
         }
         let (status, text) = call(&self.ours).await;
@@ -313,7 +319,8 @@ impl World {
                 "post" if id == "writeToShell" => status == 404 && text.contains("no shell"),
                 "get" => status == 404 && text.contains("no successful run"),
                 "post" => status == 409 && !text.contains("token"),
-                "delete" => status == 404 && is_person,
+                "delete" if id == "deleteArtifact" && status == 404 => text.contains("no artifact"),
+                "delete" => status == 404 && is_person || status == 409 && text.contains("not finished"),
                 _ => false,
             };
             assert!(status < 300 || is_too_late, "{what}");

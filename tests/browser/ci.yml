@@ -53,6 +53,7 @@ jobs:
   deploy:
     needs: test
     runs-on: "%RUNNER%"
+    environment: production
     steps:
       - run: echo deployed
   greet:

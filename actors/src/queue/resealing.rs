@@ -180,6 +180,7 @@ mod tests {
             settings.webhook_target("chat", "https://h/chat", &secret, domain::WebhookFormat::Standard)?;
         let (repos, branches) = Default::default();
         let rule = NotificationRule {
+            on_approval: false.into(),
             repos,
             branches,
             pull_requests: false,

@@ -233,6 +233,7 @@ fn children(queue: &QueueContext) -> Vec<Child> {
         task("decider", |queue, stop| Box::pin(decider::run(queue, stop))),
         task("timer", |queue, stop| Box::pin(timer::run(queue, stop))),
         task("outbox", |queue, stop| Box::pin(outbox::send_statuses(queue, stop))),
+        task("deployments", |queue, stop| Box::pin(outbox::send_deployments(queue, stop))),
         task("notifier", |queue, stop| Box::pin(outbox::send_notifications(queue, stop))),
         task("missed", |queue, stop| Box::pin(missed_webhooks::run(queue, stop))),
         task("connections", |queue, stop| Box::pin(connection_watchers::run(queue, stop))),

@@ -84,7 +84,7 @@ async fn sweep(runners: &Runners) -> Result<(), Error> {
     context.work.tidy(context.options.facts.capacity.slots).await;
     let keep: BTreeSet<AttemptId> =
         context.active_runners().keys().copied().chain(left.iter().map(|left| left.attempt)).collect();
-    found.logs.retain(|attempt| !keep.contains(attempt) && !state.attempts.contains(attempt));
+    found.logs.retain(|attempt| !keep.contains(attempt) && state.attempt_with_log(*attempt).is_none());
     let options = std::sync::Arc::clone(&context.options);
     blocking("remove what attempts have left", move || {
         options.storage.exclude_needed_blobs(&state, &mut found.blobs);

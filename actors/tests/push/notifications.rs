@@ -59,6 +59,7 @@ impl World {
     fn rule(&self, name: &str, target: NotificationTarget) {
         let (repos, branches) = (Vec::new(), vec!["main".to_owned()]);
         let rule = NotificationRule {
+            on_approval: false.into(),
             repos,
             branches,
             pull_requests: false,

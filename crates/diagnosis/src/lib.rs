@@ -1,17 +1,22 @@
 //! Finds errors and failed tests in the output of compilers and test runners. Pure.
 //!
-//! [`Ranking`] sees every line of every log, and chooses the one that best explains a failure. [`TestReader`] runs only
-//! when somebody asks, and extracts the failed tests from the lines around it. [`read_junit`] reads the reports that
+//! [`Ranking`] sees every line of every log, and chooses the one that best explains a failure. When somebody asks,
+//! [`Comparison`] chooses again without the lines that the step also prints when it succeeds, and [`TestReader`] extracts the
+//! failed tests. [`read_junit`] reads the reports that
 //! runners write to files.
 
+mod comparison;
 mod details;
+mod evidence;
 pub mod junit;
 mod keywords;
 mod lacks;
+mod prefix;
 mod ranking;
 mod reader;
 mod verdict;
 
+pub use comparison::{Comparison, UsualOutput};
 pub use junit::{ReportError, TestCase, TestStatus, read_junit};
 pub use keywords::{Level, guess_level};
 pub use lacks::{Lack, find_lack};

@@ -6,6 +6,7 @@ use common::text::shorten;
 
 use crate::details;
 use crate::keywords::first_word;
+use crate::prefix;
 use crate::verdict::{JEST_SUITE, Runner, Verdict, is_number, passed_retry};
 
 const MAX_TESTS: usize = 100;
@@ -95,6 +96,7 @@ pub struct TestReader {
     found: Vec<Found>,
     has_more: bool,
     has_verdict: bool,
+    prefix: Option<String>,
     list: Option<Runner>,
     /// Whether Surefire is listing the tests that have passed on a retry.
     is_in_flakes: bool,
@@ -110,7 +112,7 @@ impl TestReader {
     pub const LINES_BEFORE: u64 = 300;
 
     pub fn push(&mut self, number: u64, bytes: &[u8]) {
-        let line = Line::new(number, bytes);
+        let Some(line) = self.without_prefix(Line::new(number, bytes)) else { return };
         let in_list = self.list.and_then(|runner| Verdict::parse_in_list(runner, &line.text));
         let verdict =
             in_list.or_else(|| Verdict::parse(&line.text)).or_else(|| self.name_in_failure_list(&line.text));
@@ -125,6 +127,29 @@ impl TestReader {
         }
         self.forget_if_flaky(&line.text);
         push_bounded(&mut self.recent, line, Self::LINES_BEFORE as usize);
+    }
+
+    /// If the first verdict has a wrapper's prefix, only the lines with that prefix are read.
+    fn without_prefix(&mut self, line: Line) -> Option<Line> {
+        let strip = |prefix: &str, line: &Line| {
+            let text = prefix::split(&line.text).filter(|split| split.has_prefix(prefix))?.rest.to_owned();
+            Some(Line { text, ..*line })
+        };
+        if !self.has_verdict
+            && Verdict::parse(&line.text).is_none()
+            && let Some(split) =
+                prefix::split(&line.text).filter(|split| Verdict::parse(split.rest).is_some())
+        {
+            let earlier =
+                VecDeque::from_iter(self.recent.iter().filter_map(|line| strip(split.prefix, line)));
+            if !split.is_ambiguous() || !earlier.is_empty() {
+                (self.recent, self.prefix) = (earlier, Some(split.prefix.to_owned()));
+            }
+        }
+        match &self.prefix {
+            Some(prefix) => strip(prefix, &line),
+            None => Some(line),
+        }
     }
 
     /// Returns whether any line so far says that a test has failed.

@@ -1,17 +1,21 @@
 //! Scores the readers on the logs of real tools. Run it with `--nocapture` to see the figures.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use diagnosis::{FailedTest, Ranking, TestReader};
+use diagnosis::{Comparison, FailedTest, Ranking, TestReader, UsualOutput};
 use serde_json::Value;
 
-/// Returns the line that is shown first, and the failed tests, as the API computes them.
+fn lines(log: &[u8]) -> impl Iterator<Item = (u64, &[u8])> {
+    (1..).zip(log.trim_ascii_end().split(|byte| *byte == b'\n'))
+}
+
+/// Returns the marked line, or 0, and the failed tests, as the API computes them for a step that has never succeeded.
 fn diagnose(log: &[u8]) -> (u64, Vec<FailedTest>) {
-    let lines = || (1..).zip(log.trim_ascii_end().split(|byte| *byte == b'\n'));
+    let lines = || lines(log);
     let mut ranking = Ranking::default();
     lines().for_each(|(number, line)| ranking.push(number, line));
-    let Some(best) = ranking.best() else { return (lines().count() as u64, Vec::new()) };
+    let Some(best) = ranking.best() else { return (0, Vec::new()) };
     let mut reader = TestReader::default();
     for (number, line) in lines().filter(|(number, _)| number + TestReader::LINES_BEFORE >= best) {
         reader.push(number, line);
@@ -21,6 +25,15 @@ fn diagnose(log: &[u8]) -> (u64, Vec<FailedTest>) {
     }
     let tests = reader.finish().tests;
     (tests.first().map_or(best, |test| test.log_line), tests)
+}
+
+/// The same for a step that has printed `green` when it succeeded.
+fn compare(log: &[u8], green: &[u8]) -> u64 {
+    let mut usual = UsualOutput::default();
+    lines(green).for_each(|(_, line)| usual.push(line));
+    let mut comparison = Comparison::new(usual);
+    lines(log).for_each(|(number, line)| comparison.push(number, line));
+    diagnose(log).1.first().map(|test| test.log_line).or(comparison.best()).unwrap_or(0)
 }
 
 /// Returns for each criterion whether the log meets it, or `None` if its label says nothing about it.
@@ -47,15 +60,60 @@ fn judge(label: &Value, shown: u64, tests: &[FailedTest]) -> [(&'static str, Opt
     ]
 }
 
-fn assert_first_lines_are_causes(folder: &str) {
+fn logs_in(folder: &str) -> Vec<PathBuf> {
     let entries = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/logs").join(folder));
     let mut paths = Vec::from_iter(entries.expect("the folder exists").flatten().map(|entry| entry.path()));
     paths.retain(|path| path.extension().is_some_and(|extension| extension == "log"));
     paths.sort();
+    paths
+}
+
+fn label_of(log: &Path) -> Value {
+    let label = fs::read(log.with_extension("json")).expect("each log has a label");
+    serde_json::from_slice(&label).expect("a label is JSON")
+}
+
+/// Returns the percentages of logs whose cause is marked: with the output of the last success, and without it.
+fn score_with_green_logs(folder: &str) -> [usize; 2] {
+    let paths = logs_in(folder);
+    [true, false].map(|uses_green| {
+        let (mut right, mut unmarked) = (0, 0);
+        for path in &paths {
+            let [log, green] = ["log", "green"]
+                .map(|kind| fs::read(path.with_extension(kind)).expect("both logs are readable"));
+            let shown = if uses_green { compare(&log, &green) } else { diagnose(&log).0 };
+            let [(_, is_cause), ..] = judge(&label_of(path), shown, &[]);
+            right += usize::from(is_cause == Some(true));
+            unmarked += usize::from(shown == 0);
+            if is_cause != Some(true) {
+                println!(
+                    "{folder}/{}: green {uses_green}: line {shown}",
+                    path.file_name().unwrap_or_default().display()
+                );
+            }
+        }
+        println!("{folder}: green {uses_green}: {right} of {} are right, {unmarked} unmarked", paths.len());
+        right * 100 / paths.len()
+    })
+}
+
+#[test]
+fn cause_is_marked_in_the_logs_of_other_tools() {
+    let [with_green, without] = score_with_green_logs("other-tools");
+    assert!(with_green >= 95 && without >= 80, "{with_green} % and {without} %");
+}
+
+#[test]
+fn nothing_is_marked_if_no_line_stands_out() {
+    let log = b"error: tolerated\nchecked a\nmake: *** [all] Error 1";
+    assert_eq!(compare(log, b"error: tolerated\nchecked a\nchecked b"), 0);
+    assert_eq!(diagnose(b"checked a\nmake: *** [all] Error 1").0, 0);
+}
+
+fn assert_first_lines_are_causes(folder: &str) {
     let mut scores = [("", 0, 0); 4];
-    for path in paths {
-        let label = fs::read(path.with_extension("json")).expect("each log has a label");
-        let label = serde_json::from_slice(&label).expect("a label is JSON");
+    for path in logs_in(folder) {
+        let label = label_of(&path);
         let (shown, tests) = diagnose(&fs::read(&path).expect("the log is readable"));
         for (score, (criterion, is_met)) in scores.iter_mut().zip(judge(&label, shown, &tests)) {
             *score =
@@ -104,6 +162,7 @@ fn tests_are_found_in_formats_that_the_logs_lack() {
         ("=== FAIL: app TestA (0.00s)\n    a_test.go:3: no\n\nDONE 1 tests", 2, "TestA"),
         ("[ RUN      ] A.B\na.cc:3: Failure\n[  FAILED  ] A.B (0 ms)\n[  FAILED  ] A.B", 2, "A.B"),
         ("A > b() FAILED\n    no\nA > c() FAILED\n    no\nA > b() PASSED", 4, "A > c()"),
+        ("[a] x\n[b] --- FAIL: TestA (0.00s)\n[a] Error: noise\n[b]     a_test.go:3: no", 4, "TestA"),
         (" FAIL  |web| a.test.js > b\nError: no", 2, "|web| a.test.js > b"),
     ] {
         assert_eq!(summary(log), (line, vec![name.to_owned()]), "{log}");
@@ -127,4 +186,20 @@ fn cause_without_a_verdict_outranks_the_noise_around_it() {
 fn printed_line_in_the_form_of_unittest_is_no_verdict() {
     let log = "ERROR: expected (net.down)\nERROR: check (a.B.check)\nERROR: test_a (a.B)";
     assert_eq!(summary(log).1, ["check (a.B.check)", "test_a (a.B)"]);
+}
+
+#[test]
+fn no_mix_of_the_marks_that_the_rules_look_for_makes_a_reader_panic() {
+    let parts = [
+        "[", "]", "#", "12", ":", " ", "\t", "\r", "\x0c", "|", "é", "✖", "-->", "--- ", "+++", "npm",
+        "error", "00:00:00", "a.c", "\x1b[", "\n", "FAIL", " at ", " line ", ".",
+    ];
+    let mut seed = 1_u64;
+    for _ in 0..2000 {
+        let log = String::from_iter((0..40).map(|_| {
+            seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+            parts[(seed >> 33) as usize % parts.len()]
+        }));
+        assert!(compare(log.as_bytes(), b"error") <= lines(log.as_bytes()).count() as u64, "{log:?}");
+    }
 }

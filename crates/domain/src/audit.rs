@@ -117,6 +117,15 @@ impl ClusterState {
             C::CancelRun(cancel) => ("run.cancel", cancel.run.to_string()),
             C::PauseRun(pause) => ("run.pause", pause.run.to_string()),
             C::ResumeRun(resume) => ("run.resume", resume.run.to_string()),
+            C::DeleteRun(delete) => {
+                let runs = self.runs_deleted_with(delete.run).into_iter().filter(|run| *run != delete.run);
+                ("run.delete", runs.fold(delete.run.to_string(), |all, run| format!("{all} {run}")))
+            }
+            C::DeleteLogs(crate::DeleteLogs { run, job }) => {
+                ("log.delete", job.map_or_else(|| run.to_string(), |job| format!("{run}.{job}")))
+            }
+            C::DeleteRunArtifact(delete) => ("artifact.delete", format!("{} {}", delete.run, delete.name)),
+            C::ChooseMail(choose) => ("notification.choose", choose.address.clone().unwrap_or_default()),
             C::ApproveRun(approve) => ("run.approve", approve.run.to_string()),
             C::ReleaseJob(release) => ("job.release", release.job.to_string()),
             C::EnterJob(enter) => {

@@ -9,10 +9,11 @@ use crate::apply::{ApplyCommand, ApplyContext, ApplyResult};
 use crate::{
     AcceptDelivery, AcceptForgeDispatch, AcceptTrial, AddCopies, AddInfluences, AddMachines, AddStatements,
     AdoptSettings, AnnounceContents, AnnounceKeys, AnnounceSettings, AnnounceTraits, ApproveRun,
-    ArchiveAudit, AssignExpansion, Authority, BindGroups, CancelDelivery, CancelRun, CloseSession,
-    ClusterState, ContinueRunNumbers, CreateIdentityKey, CreateJoinToken, CreateLocalToken, CreateOwnToken,
-    CreateProvenanceKey, CreateToken, CreateWorkerToken, DecideJob, DeferDelivery, DeleteArtifact,
-    DeleteSecret, DeleteVariable, DisableRepo, DropCopies, EnableRepo, EndBackoff, EndReservation, EnterJob,
+    ArchiveAudit, AssignExpansion, Authority, BindGroups, CancelDelivery, CancelRun, ChooseMail,
+    ClosePullRequest, CloseSession, ClusterState, ContinueRunNumbers, CreateIdentityKey, CreateJoinToken,
+    CreateLocalToken, CreateOwnToken, CreateProvenanceKey, CreateToken, CreateWorkerToken, DecideJob,
+    DeferDelivery, DeleteArtifact, DeleteLogs, DeleteRun, DeleteRunArtifact, DeleteSecret, DeleteVariable,
+    DeploymentSent, DisableRepo, DropCopies, EnableRepo, EndBackoff, EndReservation, EnterJob,
     ExpandDelivery, ExpireArtifacts, ExpireJobs, FinishAttempt, ForgetLostOutput, ForgetMachine, ForgetRuns,
     FreeSlot, InitCluster, JobStatusSent, Join, KeepAttempt, LinkWorker, LoseNode, MountVolumes, MoveRefs,
     NoticeSent, OpenSession, PauseRun, Place, PutArtifact, PutCache, PutConnection, PutEnvironment,
@@ -179,6 +180,7 @@ commands! {
             SwitchEdition, ReportImage, RefreshImages, CreateLocalToken, ReportBackups, SetTime, StartRerun,
             StoreSecret, DeleteSecret, StoreVariable, DeleteVariable, AddInfluences, SwitchRepo, SwitchWorkflow,
             MountVolumes, BindGroups, AcceptForgeDispatch, MoveRefs, SetProtectedBranches, SetShadow, ContinueRunNumbers,
+            DeleteRun, DeleteLogs, DeleteRunArtifact, ChooseMail, ClosePullRequest, DeploymentSent,
         }
     }
 }

@@ -100,6 +100,8 @@ pub enum NewDefault {
     ChainsStop,
     LongestPathFirst,
     CompilerCaches,
+    PersonalMail,
+    ForgeDeployments,
 }
 
 /// The settings of a repository that an edition sets.
@@ -111,7 +113,7 @@ struct Switches<'a> {
 }
 
 impl NewDefault {
-    pub const ALL: [Self; 19] = [
+    pub const ALL: [Self; 21] = [
         Self::BuildMerge,
         Self::ShareStatusNames,
         Self::SeparateVolumes,
@@ -131,6 +133,8 @@ impl NewDefault {
         Self::ChainsStop,
         Self::LongestPathFirst,
         Self::CompilerCaches,
+        Self::PersonalMail,
+        Self::ForgeDeployments,
     ];
 
     #[must_use]
@@ -154,7 +158,9 @@ impl NewDefault {
             | Self::RunApiInJobs
             | Self::ChainsStop
             | Self::LongestPathFirst
-            | Self::CompilerCaches => Edition::V0_4,
+            | Self::CompilerCaches
+            | Self::PersonalMail
+            | Self::ForgeDeployments => Edition::V0_4,
         }
     }
 
@@ -181,6 +187,8 @@ impl NewDefault {
             Self::ChainsStop => "chains_stop",
             Self::LongestPathFirst => "longest_path_first",
             Self::CompilerCaches => "compiler_caches",
+            Self::PersonalMail => "personal_mail",
+            Self::ForgeDeployments => "forge_deployments",
         }
     }
 
@@ -206,7 +214,9 @@ impl NewDefault {
             | Self::RunApiInJobs
             | Self::ChainsStop
             | Self::LongestPathFirst
-            | Self::CompilerCaches => {}
+            | Self::CompilerCaches
+            | Self::PersonalMail
+            | Self::ForgeDeployments => {}
         }
     }
 
@@ -228,7 +238,9 @@ impl NewDefault {
             | Self::RunApiInJobs
             | Self::ChainsStop
             | Self::LongestPathFirst
-            | Self::CompilerCaches => repo.edition().has(self),
+            | Self::CompilerCaches
+            | Self::PersonalMail
+            | Self::ForgeDeployments => repo.edition().has(self),
             Self::JobStatuses => repo.checks.has_job_statuses,
             Self::RootlessDocker => !*repo.docker && repo.rootless_docker() != crate::RootlessDocker::Off,
         }

@@ -73,6 +73,11 @@ impl ClusterState {
         Ok(Permissions { right: record.right, grant: record.grant.0.clone(), roles })
     }
 
+    /// Returns what a person's own roles allow, whatever their tokens may do.
+    pub(crate) fn permissions_of_person(&self, id: PersonId, now: Timestamp) -> Result<Permissions, Denial> {
+        Ok(Permissions { right: Right::Admin, grant: None, roles: self.roles_of(id, now)? })
+    }
+
     /// Returns the highest right for a subject, or None if there is none.
     #[must_use]
     pub fn right_for(&self, permissions: &Permissions, subject: Subject) -> Option<Right> {

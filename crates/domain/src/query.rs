@@ -56,7 +56,7 @@ impl ClusterState {
     }
 
     /// Returns the run, followed by the runs that have caused it by `workflow_run`, as far as they are kept.
-    pub(crate) fn run_and_causes(&self, id: RunId) -> impl Iterator<Item = (RunId, &Run)> {
+    pub fn run_and_causes(&self, id: RunId) -> impl Iterator<Item = (RunId, &Run)> {
         let with_record = |id: RunId| Some((id, self.runs.get(&id)?));
         std::iter::successors(with_record(id), move |(_, run)| with_record(run.event.cause?))
             .take(crate::limits::MAX_WORKFLOW_RUN_DEPTH + 1)

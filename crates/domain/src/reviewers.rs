@@ -4,7 +4,7 @@ use crate::apply::is_same_server;
 use crate::permissions::principals_of;
 use crate::{
     ClusterState, ConnectionKind, Environment, EventKind, InfluenceCause, JobId, NewDefault, Person,
-    Principal, Refusal, Release, RepoId, Run, RunId, Sender, TokenId,
+    PersonId, Principal, Refusal, Release, RepoId, Run, RunId, Sender, TokenId,
 };
 
 impl ClusterState {
@@ -97,6 +97,32 @@ impl ClusterState {
             .chain([run].into_iter().chain(earlier).map(|run| run.event.sender.as_str()))
             .any(|sender| sender.eq_ignore_ascii_case(&person.profile.name))
             || self.run_and_causes(id).any(|(_, run)| self.has_id_of_sender(person, run))
+    }
+
+    /// Returns whether the person has pushed, dispatched or rerun the run or its cause. Of a rerun, only the last
+    /// request counts.
+    #[must_use]
+    pub fn is_started_by(&self, id: RunId, person: PersonId, record: &Person) -> bool {
+        let mut chain = self.run_and_causes(id);
+        let Some((id, run)) = chain.find(|(_, run)| run.rerun_by.is_some() || run.event.cause.is_none())
+        else {
+            return false;
+        };
+        if let Some(asker) = self.askers.get(&id) {
+            return asker.for_person(person) == *asker;
+        }
+        let sender = run.rerun_by.as_deref().unwrap_or(&run.event.sender);
+        let has_id = run.rerun_by.is_none()
+            && run.event.verified.as_ref().is_some_and(|facts| !facts.sender_id.is_empty());
+        let is_of_forge = |repo| self.is_forge_of(&record.connection, repo);
+        match run.repo {
+            Some(repo) if has_id && is_of_forge(repo) => self.has_id_of_sender(record, run),
+            Some(repo) => {
+                sender.eq_ignore_ascii_case(&record.profile.name)
+                    && self.has_name_of_forge(&record.connection, repo)
+            }
+            None => false,
+        }
     }
 
     fn has_id_of_sender(&self, person: &Person, run: &Run) -> bool {

@@ -274,6 +274,14 @@ macro_rules! tables {
             /// The commit of each ref when it was last compared with the forge. The empty name marks a complete list.
             seen_refs: SeenRef(($crate::RepoId, ::std::sync::Arc<str>) => ::std::sync::Arc<str>) of Repo,
             shadow_repos: ShadowRepo($crate::RepoId => $crate::Shadow) of Repo,
+            /// Attempts whose log somebody has deleted. No node may serve or seal a copy that it still has.
+            deleted_logs: DeletedLog($crate::AttemptId => ()) of Run,
+            /// Which mail each person has chosen to get. Most people have no record.
+            personal_mail: PersonalMail($crate::PersonId => $crate::PersonalMail) of Cluster,
+            /// What each workflow has cost in each month. It outlives runs and repositories.
+            usage: Usage($crate::UsageKey => $crate::Usage) of Cluster,
+            /// Jobs whose deployment is still to be reported to the forge, with the entry that last changed each.
+            deployment_outbox: DeploymentNotice($crate::JobId => $crate::Fence) of Run,
         }
     };
 }

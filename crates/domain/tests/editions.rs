@@ -80,6 +80,8 @@ fn going_back_keeps_stored_settings() {
         NewDefault::ChainsStop,
         NewDefault::LongestPathFirst,
         NewDefault::CompilerCaches,
+        NewDefault::PersonalMail,
+        NewDefault::ForgeDeployments,
     ]
     .map(|default| (default, false));
     assert_eq!(repo(&cluster, REPO).changes_in_edition(Edition::V0_3), lost);

@@ -13,6 +13,7 @@ fn rule(name: &str, change: impl FnOnce(&mut NotificationRule)) -> PutRule {
     let (repos, branches) = Default::default();
     let target = NotificationTarget::Mail { to: vec!["a@example.com".to_owned()] };
     let mut rule = NotificationRule {
+        on_approval: false.into(),
         repos,
         branches,
         pull_requests: false,

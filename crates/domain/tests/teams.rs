@@ -49,7 +49,7 @@ fn cluster() -> Cluster {
 fn profile(name: &str, groups: &[&str], right: Option<Right>) -> Arc<Profile> {
     let (groups, roles) =
         (groups.iter().map(ToString::to_string).collect(), Vec::from_iter(right.map(|it| (REPO, it))));
-    Arc::new(Profile { name: name.into(), groups, roles })
+    Arc::new(Profile { name: name.into(), groups, roles, mail: Default::default() })
 }
 
 fn sign_in(person: u128, token: u128, name: &str, right: Option<Right>) -> domain::SignIn {

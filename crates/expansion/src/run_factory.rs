@@ -44,10 +44,13 @@ impl workflow::RunIdsAndEncoding for RunFactory {
                     "containers and services whose keys, lists or credentials an expression computes";
                 return Err(EncodeError::NeedsRelease { features, needed });
             }
-            Spec::Job(spec) if self.release < Release::THIRD => {
+            Spec::Job(spec) if self.release < Release::FOURTH => {
                 let mut spec = spec.clone();
-                downgrade_steps(&mut spec.steps)?;
-                (*spec.setup_steps, *spec.test_reports, *spec.reproduce) = (None, None, false);
+                *spec.skips_deployment = false;
+                if self.release < Release::THIRD {
+                    downgrade_steps(&mut spec.steps)?;
+                    (*spec.setup_steps, *spec.test_reports, *spec.reproduce) = (None, None, false);
+                }
                 codec::encode(&spec)
             }
             Spec::Job(spec) => codec::encode(spec),

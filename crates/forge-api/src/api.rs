@@ -18,6 +18,8 @@ pub struct Account {
     pub id: String,
     /// The login.
     pub name: String,
+    /// GitHub names only an address that the person has made public.
+    pub mail: Option<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -63,12 +65,13 @@ impl ForgeApi<'_> {
             login: Option<String>,
             /// GitLab's name for `login`. Gitea sends both.
             username: Option<String>,
+            email: Option<String>,
         }
         let user: User = self.json(Call::get("read the account", "/user")).await?;
         let name = user.login.or(user.username).filter(|name| !name.is_empty());
         let name =
             name.ok_or_else(|| Error::Invalid("cannot read the account: it has no login".to_owned()))?;
-        Ok(Account { id: user.id.to_string(), name })
+        Ok(Account { id: user.id.to_string(), name, mail: user.email })
     }
 
     /// Returns the account's organizations, and its teams as `organization/team`, in lower case. Each has the id of the

@@ -6,6 +6,7 @@
 pub mod actions;
 mod api;
 mod client;
+mod deployments;
 mod error;
 mod gitea;
 pub mod github;
@@ -21,6 +22,7 @@ mod webhooks;
 
 pub use api::{Account, ForgeApi, ForgeRepo, MissedPush};
 pub use client::{ForgeClient, ForgeResponse, now_seconds};
+pub use deployments::{Deployment, takes_deployment};
 pub use error::{Error, FailedCall};
 pub use job_tokens::{JobAccount, JobToken, JobTokenRequest};
 pub use missed_webhooks::{DeliveryLog, MissedWebhooks};

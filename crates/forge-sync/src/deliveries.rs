@@ -1,14 +1,16 @@
 //! Decides which of a forge's events may start runs, and builds the commands that accept them.
 
+use std::ops::Bound;
 use std::time::Duration;
 
 use clock::now;
 use domain::{
-    AcceptDelivery, AcceptForgeDispatch, ClusterState, Command, DeliveryId, Event, EventKind, NewDefault,
-    ONLY_TRIGGERS, Release, RepoId, Timestamp,
+    AcceptDelivery, AcceptForgeDispatch, ClosePullRequest, ClusterState, Command, DeliveryId, Event,
+    EventKind, NewDefault, ONLY_TRIGGERS, Release, RepoId, RunId, Timestamp,
 };
 use forge::{Deliveries, Delivery};
 use sha2::{Digest, Sha256};
+use workflow::contexts::payload_text;
 
 use crate::{Connector, Error};
 
@@ -46,6 +48,7 @@ impl Connector {
     /// Drops the events that no workflow listens for, so that they never reach the Raft log: forges send a webhook for
     /// every comment.
     pub async fn admit(&self, repo: RepoId, mut reported: Deliveries) -> Result<Admission, Error> {
+        self.end_waiting_runs_if_closed(repo, &reported).await?;
         let is_by_job = self.is_job_sender(repo, &reported.sender).await?;
         if is_by_job && !reported.all.iter().any(|one| one.event.kind.is_dispatch()) {
             // A job's push can still change the triggers.
@@ -91,6 +94,18 @@ impl Connector {
         Ok(Admission { deliveries: kept.into_iter().zip(0..).map(accept).collect(), reason, is_by_job })
     }
 
+    /// Does so also if no workflow listens for the closing of pull requests.
+    async fn end_waiting_runs_if_closed(&self, repo: RepoId, reported: &Deliveries) -> Result<(), Error> {
+        let closes = |one: &&Delivery| one.event.kind == EventKind::PullRequest && one.action == "closed";
+        let Some(Delivery { event, .. }) = reported.all.iter().find(closes) else { return Ok(()) };
+        self.0.replica.current().await?;
+        let close = ClosePullRequest { runs: waiting_runs_of(&self.state(), repo, event) };
+        if !close.runs.is_empty() && self.state().release >= Release::FOURTH {
+            self.commit(close).await?;
+        }
+        Ok(())
+    }
+
     /// Returns whether both the sender and the owner of a pull request's fork may push to the repository. If the forge
     /// does not say so in time, the run waits for an approval like any other.
     async fn is_from_member(&self, id: RepoId, reported: &Deliveries) -> bool {
@@ -120,6 +135,26 @@ impl Connector {
             }
         }
     }
+}
+
+/// Returns the runs of a pull request that need an approval. Leaves out those of its closing, whose webhook may come twice.
+fn waiting_runs_of(state: &ClusterState, repo: RepoId, closing: &Event) -> Vec<RunId> {
+    let payload =
+        |event: &Event| serde_json::from_str::<serde_json::Value>(&payload_text(event)).unwrap_or_default();
+    let number = payload(closing)["pull_request"]["number"].as_u64();
+    let is_of_request = |event: &Event| {
+        let is_about_one = event.kind.builds_pull_request() || event.kind == EventKind::PullRequestTarget;
+        let own = is_about_one.then(|| payload(event));
+        own.is_some_and(|own| {
+            number.is_some() && own["pull_request"]["number"].as_u64() == number && own["action"] != "closed"
+        })
+    };
+    let open = state
+        .runs_of([repo], Bound::Unbounded)
+        .filter(|(id, run)| run.outcome.is_none() && state.needs_approval(*id));
+    open.map(|(id, _)| id)
+        .filter(|id| state.run_and_causes(*id).last().is_some_and(|(_, first)| is_of_request(&first.event)))
+        .collect()
 }
 
 fn only_path(delivery: &Delivery, is_by_job: bool) -> String {

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use clock::now;
 use common::lock;
-use domain::limits::MAX_GROUPS;
+use domain::limits::{MAX_GROUPS, MAX_NAME_BYTES};
 use domain::{
-    BindGroups, Digest, Fence, Person, PersonId, Profile, Refusal, RenewPerson, ReplaceCredentials, Sealed,
-    SignIn, TokenId,
+    BindGroups, Digest, Fence, Person, PersonId, Profile, Refusal, Release, RenewPerson, ReplaceCredentials,
+    Sealed, SignIn, TokenId,
 };
 use forge_api::Error::{Rejected, Unavailable};
 use forge_api::ForgeRepo;
@@ -161,7 +161,14 @@ impl Server {
         roles.dedup_by_key(|(repo, _)| *repo);
         let version = state.connections.get(&self.name).map(|connection| connection.repos_version);
         let name = identity.name.replace(':', "_").into();
-        Ok((Profile { name, groups, roles }, version.unwrap_or_default()))
+        // An identity provider names the address only at a sign-in.
+        let known = state.people.get(&person_id(&self.name, &self.settings.url, &identity.subject));
+        let mail = identity.mail.or_else(|| Some(known?.profile.mail.to_string()));
+        let mail = mail.filter(|mail| mail.len() <= MAX_NAME_BYTES && state.release >= Release::FOURTH);
+        Ok((
+            Profile { name, groups, roles, mail: mail.unwrap_or_default().into() },
+            version.unwrap_or_default(),
+        ))
     }
 
     /// Gets new tokens for a person, and stores them.

@@ -29,6 +29,8 @@ pub type Permissions = BTreeMap<String, String>;
 
 /// The description of the Apps that Troupe creates. Webhooks about checks repeat it, which tells Troupe's own.
 pub const APP_DESCRIPTION: &str = "Runs workflows on a Troupe cluster.";
+/// The start of the names of Troupe's own commit statuses, and of the descriptions of its deployments.
+pub const OWN_NAME_PREFIX: &str = "troupe / ";
 
 /// GitHub lists at most this many commits in a push payload.
 const MAX_LISTED_COMMITS: usize = 2048;

@@ -1,5 +1,5 @@
 //! The protocol between the node and the first process of a container: see [`wire`], [`permit`], [`shell`],
-//! [`trace`] and [`docker_wire`]. Also recognises errors that are the machine's fault: [`disk`], and labels
+//! [`trace`], [`usage`] and [`docker_wire`]. Also recognises errors that are the machine's fault: [`disk`], and labels
 //! sockets: [`selinux`].
 
 pub mod disk;
@@ -8,4 +8,5 @@ pub mod permit;
 pub mod selinux;
 pub mod shell;
 pub mod trace;
+pub mod usage;
 pub mod wire;

@@ -18,6 +18,7 @@ mod home;
 mod layer;
 mod lease;
 mod machine;
+mod meter;
 mod orders;
 mod process;
 mod relay;
@@ -73,7 +74,11 @@ fn run(control: PathBuf) -> io::Result<bool> {
     });
     let own = Arc::clone(&job);
     thread::spawn(move || state::read_control_fifo(fifo, &own.shared, |number| shells::open(&own, number)));
+    let meter = meter::Meter::start(&job.control);
     let result = job.run();
+    if let Some(meter) = meter {
+        meter.finish();
+    }
     if matches!(result, Ok(true)) {
         job.downloads.keep();
     }

@@ -5,7 +5,7 @@ use common::text::shorten;
 use domain::WebhookFormat;
 use serde_json::{Value, json};
 
-use crate::message::{Fact, Message, escape_for_chat};
+use crate::message::{Fact, Message, Tone, escape_for_chat};
 
 /// Slack refuses a section of more than 3,000 characters, and Teams a card of more than 28 KB.
 const MAX_FACT_CHARS: usize = 400;
@@ -30,7 +30,11 @@ fn facts(message: &Message) -> impl Iterator<Item = (&Fact, String)> {
 }
 
 fn colour(message: &Message) -> &'static str {
-    if message.is_failure { "#cf222e" } else { "#1a7f37" }
+    match message.tone {
+        Tone::Good => "#1a7f37",
+        Tone::Bad => "#cf222e",
+        Tone::Waiting => "#9a6700",
+    }
 }
 
 /// Slack's rich text has no markup that would need escaping.
@@ -81,7 +85,11 @@ fn escape_markdown(text: &str) -> String {
 /// Builds an Adaptive Card. Unlike a `TextBlock`, a `TextRun` is not read as Markdown.
 fn teams(message: &Message) -> Value {
     let open = |url: &str| json!({ "type": "Action.OpenUrl", "title": "Open in Troupe", "url": url });
-    let colour = if message.is_failure { "Attention" } else { "Good" };
+    let colour = match message.tone {
+        Tone::Good => "Good",
+        Tone::Bad => "Attention",
+        Tone::Waiting => "Warning",
+    };
     let title = json!({ "type": "TextRun", "text": message.subject, "weight": "Bolder", "color": colour });
     let lines = facts(message).map(|(fact, text)| {
         let mut value = json!({ "type": "TextRun", "text": text });

@@ -28,6 +28,11 @@ fn invalid(field: &'static str, why: impl Into<String>) -> Error {
     Error::Invalid { field, why: why.into() }
 }
 
+/// Checks a mail address, and drops its display name.
+pub fn bare_address(field: &'static str, text: &str) -> Result<String, Error> {
+    Ok(mail::parse_mailbox(field, text)?.email.to_string())
+}
+
 /// Why a notification could not be delivered.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{why}")]
@@ -108,7 +113,7 @@ impl Settings {
     /// Builds a mail target from a list of addresses, dropping display names and duplicates. Fails if an
     /// address is invalid or the node has no mail server.
     pub fn mail_target(&self, addresses: &[String]) -> Result<NotificationTarget, Error> {
-        let bare = addresses.iter().map(|text| Ok(mail::parse_mailbox("mail", text)?.email.to_string()));
+        let bare = addresses.iter().map(|text| bare_address("mail", text));
         let to = bare.collect::<Result<BTreeSet<_>, Error>>()?.into_iter().collect();
         self.mailer
             .as_ref()

@@ -198,11 +198,7 @@ impl Mailer {
             .message_id(Some(format!("<{}@{}>", message.id, self.from.email.domain())))
             .raw_header(automatic)
             .header(ContentType::TEXT_PLAIN)
-            .body(format!(
-                "{}\n\nSent by Troupe for the notification rule {}.\n",
-                message.text(),
-                message.rule
-            ))
+            .body(format!("{}\n\n{}\n", message.text(), message.footer))
             .map_err(Failure::temporary)
     }
 }

@@ -2,7 +2,7 @@
 
 use chrono::{DateTime, SecondsFormat, Utc};
 use common::text::one_line;
-use domain::{JobId, Notification, NotificationId, Outcome};
+use domain::{JobId, Notification, NotificationId, Outcome, WaitingJob};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
@@ -15,10 +15,23 @@ pub(crate) struct Message {
     pub(crate) subject: String,
     /// The page that the message is about.
     pub(crate) url: String,
-    pub(crate) is_failure: bool,
+    pub(crate) tone: Tone,
+    /// The last line of a mail, which says why it was sent.
+    pub(crate) footer: String,
     pub(crate) facts: Vec<Fact>,
     kind: &'static str,
     data: Value,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Tone {
+    Good,
+    Bad,
+    Waiting,
+}
+
+fn rule_footer(rule: &str) -> String {
+    format!("Sent by Troupe for the notification rule {}.", domain::split_rule_name(rule).1)
 }
 
 /// A line of a message.
@@ -47,6 +60,7 @@ impl Fact {
 impl Message {
     pub(crate) fn for_run(id: &NotificationId, run: &Notification, base_url: &str) -> Self {
         let (kind, verb) = match run.outcome {
+            _ if !run.waiting_jobs.is_empty() => ("run.waiting", "waits for approval"),
             Outcome::Succeeded => ("run.recovered", "recovered"),
             Outcome::TimedOut => ("run.failed", "timed out"),
             _ => ("run.failed", "failed"),
@@ -74,7 +88,13 @@ impl Message {
             facts.push(Fact::new("Failed job", name, Some(url.clone())));
             jobs.push(json!({ "id": job.to_string(), "name": name, "url": url }));
         }
-        let data = json!({
+        let mut waiting = Vec::new();
+        for WaitingJob { index, name, environment } in run.waiting_jobs.iter() {
+            let job = JobId { run: id.run, index: *index };
+            facts.push(Fact::new("Waiting job", &format!("{name}, for {environment}"), Some(url.clone())));
+            waiting.push(json!({ "id": job.to_string(), "name": name, "environment": environment }));
+        }
+        let mut data = json!({
             "rule": domain::split_rule_name(&id.rule).1,
             "run": id.run.to_string(),
             "url": url,
@@ -93,6 +113,18 @@ impl Message {
             "failed_jobs": jobs,
             "failed_test": *run.failed_test,
         });
+        let tone = match run.outcome {
+            _ if !waiting.is_empty() => Tone::Waiting,
+            Outcome::Succeeded => Tone::Good,
+            _ => Tone::Bad,
+        };
+        if tone == Tone::Waiting {
+            (data["outcome"], data["waiting_jobs"]) = (Value::Null, waiting.into());
+        }
+        let footer = match domain::person_of_rule(&id.rule) {
+            Some(_) => format!("Choose which mail you get from Troupe: {base_url}/account"),
+            None => rule_footer(&id.rule),
+        };
         // Hash the id, because a rule name may contain dots and the webhook signature uses dots as
         // separators.
         let digest = Sha256::digest(format!("{} {} {}", id.run, id.index, id.rule));
@@ -102,7 +134,8 @@ impl Message {
             at: DateTime::from_timestamp_millis(run.at.0 as i64).unwrap_or_default(),
             subject: one_line(&format!("{repo}#{number}: {workflow} {verb} on {branch}")),
             url,
-            is_failure: run.outcome != Outcome::Succeeded,
+            tone,
+            footer,
             facts,
             kind,
             data,
@@ -120,7 +153,8 @@ impl Message {
             facts: vec![Fact::new("Runs", "", Some(url.clone()))],
             data: json!({ "rule": name, "url": url }),
             url,
-            is_failure: false,
+            tone: Tone::Good,
+            footer: rule_footer(rule),
         }
     }
 

@@ -36,6 +36,7 @@ async fn send(
     reached: &mut DeliveredAddresses,
 ) -> Result<Option<Failure>> {
     let run = Notification {
+        waiting_jobs: Vec::new().into(),
         at: Timestamp(1_500),
         outcome: Outcome::Failed,
         outdated: false,

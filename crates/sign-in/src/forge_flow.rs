@@ -60,6 +60,7 @@ impl<'a> ForgeFlow<'a> {
             subject: account.id,
             name,
             groups: group_ids.keys().cloned().collect(),
+            mail: Some(account.mail.unwrap_or_default()),
             group_ids,
             claims: Vec::new(),
         })

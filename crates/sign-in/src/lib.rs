@@ -63,6 +63,8 @@ pub struct Identity {
     /// For display only: at some providers people choose it freely, and two may have the same.
     pub name: String,
     pub groups: Vec<String>,
+    /// Empty if a forge has no address. None if an identity provider has named none this time.
+    pub mail: Option<String>,
     /// A forge's id for each of the groups. An identity provider names none.
     pub group_ids: BTreeMap<String, u64>,
     /// The names of the claims that an identity provider has sent at the sign-in.

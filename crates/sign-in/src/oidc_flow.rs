@@ -98,6 +98,7 @@ impl OidcFlow<'_> {
         let is_only_in_token = !has_userinfo || (in_token.is_some() && in_userinfo.is_none());
         let groups = in_token.or(in_userinfo).unwrap_or_default();
         let names = Vec::from_iter(BTreeSet::from_iter(claims.names().chain(userinfo.names())));
+        let mail = claims.verified_email().or_else(|| userinfo.verified_email());
         let summary = IdTokenSummary {
             subject: subject.clone(),
             name: name.clone(),
@@ -105,7 +106,7 @@ impl OidcFlow<'_> {
             received_at_seconds: now_seconds(),
         };
         Ok((
-            Identity { subject, name, groups, claims: names, ..Identity::default() },
+            Identity { subject, name, groups, mail, claims: names, ..Identity::default() },
             Credentials { id_token: Some(summary), ..credentials },
         ))
     }

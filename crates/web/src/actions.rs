@@ -9,6 +9,7 @@ use common::text::count;
 use domain::{JobId, NodeName, RerunScope, Right, Run, RunId, Subject};
 use maud::{Markup, html};
 
+use crate::deletion::{self, Part};
 use crate::fragments::{job_name, run_label, short_commit};
 use crate::html::widgets::options;
 use crate::html::{Page, Section};
@@ -66,6 +67,7 @@ pub(super) fn run_buttons(visit: &Visit, queries: &Queries, id: RunId, run: &Run
             @if queries.jobs_to_rerun(id, RerunScope::Failed).is_ok() { (button("rerun-failed", "Rerun failed jobs")) }
             (button("rerun", "Rerun all jobs"))
         }
+        @if run.outcome.is_some() { (deletion::button(visit, id, &Part::Whole, "Delete")) }
     }
 }
 

@@ -82,7 +82,7 @@ impl Activity {
         let sum = |part: fn(&Interval) -> u64| self.intervals.iter().map(part).sum::<u64>();
         let chart = |caption: String, unit, column: fn(&Interval) -> Column| {
             let columns: Vec<_> = self.intervals.iter().map(column).collect();
-            Chart { caption: &caption, since: self.since, unit, columns: &columns }.draw()
+            Chart { caption: &caption, since: self.since, until: "now", unit, columns: &columns }.draw()
         };
         let finished = count(sum(|one| one.succeeded + one.failed + one.cancelled) as usize, "job");
         let mean = duration::format(sum(|one| one.total_wait) / sum(|one| one.placed).max(1));

@@ -128,6 +128,8 @@ pub(super) fn run_list(visit: &Visit, queries: &Queries, ids: &[RunId], if_empty
                             (run_label(queries, run)) " · "
                             @if !run.path.is_empty() { (shorten(&run.name, 60)) " · " }
                             (cause(queries, run)) " "
+                            @if let Some(pull) = run.event.pull_request() { "· PR " (pull.number) " " }
+                            @if !run.event.commit.is_empty() { "· " code { (short_commit(&run.event.commit)) } " " }
                             @if !run.event.git_ref.is_empty() { span.tag { (shorten(run.event.pull_request().map_or(short_ref(&run.event.git_ref), |pull| &pull.branch), 40)) } }
                         }
                     }

@@ -1,19 +1,18 @@
-//! The home page, which summarizes the cluster. Every list has a length limit, so that the page stays small.
+//! The part of the home page that summarizes the cluster. Every list has a length limit, so that the page stays small.
 
 use std::time::Duration;
 
 use api::Problem;
 use api::query::Queries;
 use domain::{RunId, Timestamp, UnavailableNodes};
-use maud::html;
+use maud::{Markup, html};
 use tokio::time::timeout;
 
 use crate::activity::Activity;
 use crate::fragments::run_list;
 use crate::html::widgets::{card, fact, omitted_count, slots};
-use crate::html::{Page, Section};
 use crate::visit::Visit;
-use crate::{contacts, enable, nodes, queue};
+use crate::{nodes, queue};
 
 const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_NODES: usize = 12;
@@ -24,7 +23,7 @@ fn runs(queries: &Queries, open: bool) -> impl Iterator<Item = RunId> {
     queries.runs(None).filter(move |(_, run)| run.outcome.is_none() == open).map(|(id, _)| id)
 }
 
-pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
+pub(super) async fn cards(visit: &Visit) -> Result<Markup, Problem> {
     // Check that the leader answers: a partitioned node still reports its last leader for a few seconds.
     let has_leader = matches!(timeout(LEADER_TIMEOUT, visit.api.store.linearizable()).await, Ok(Ok(_)));
     let absences = if has_leader { visit.api.unavailable_nodes().await } else { UnavailableNodes::new() };
@@ -48,9 +47,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
     let busy: u64 = live.iter().map(|(id, _)| u64::from(queries.node_usage(**id).1)).sum();
     let total: u64 = live.iter().map(|(_, node)| u64::from(node.capacity.slots)).sum();
     let leader = nodes::leader(visit).filter(|_| has_leader).and_then(|id| queries.member_name(id));
-    let body = html! {
-        div.heading { h1 { "Overview" } }
-        div #notices { (enable::hint(&queries)) (contacts::failing_repos(visit, &queries, MAX_ROWS)) }
+    Ok(html! {
         dl.card.facts.large {
             (fact("Runs in progress", html! { a.name href="/runs?outcome=open" { (open_runs) } }))
             (fact("Jobs queued", html! { a.name href="/queue" { (queued) } }))
@@ -75,6 +72,5 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
         }
         div.columns { @for period in &activity { (period.draw()) } }
         (queue::queued(visit, &queries, &turns, queued))
-    };
-    Ok(Page::new(Section::Overview, "Overview", body).live())
+    })
 }

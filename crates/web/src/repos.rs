@@ -20,7 +20,7 @@ use crate::fragments::{run_list, run_status, run_title, short_ref};
 use crate::html::widgets::{card, empty, fact, table, table_card, tags, tags_or};
 use crate::html::{Page, Section, Status};
 use crate::visit::{Visit, url};
-use crate::{contacts, enable, runs, test_cards};
+use crate::{contacts, deployments, enable, runs, test_cards};
 
 pub(super) async fn list(visit: &Visit) -> Result<Page, Problem> {
     let queries = visit.queries();
@@ -83,15 +83,17 @@ pub(super) async fn page(visit: &Visit, name: &RepoName) -> Result<Page, Problem
 /// Renders the cards that stay hidden from the public.
 async fn details(visit: &Visit, view: &RepoView, is_maintainer: bool) -> Result<Markup, Problem> {
     let repo = || view.name.clone();
-    let environments = environments(&visit.get(ListEnvironments { repo: repo() }).await?);
+    let environments = environments(&view.name, &visit.get(ListEnvironments { repo: repo() }).await?);
     let variables = variables(&visit.get(ListVariables { repo: repo(), environment: None }).await?);
     let caches = caches(
         visit,
         &visit.get(ListCaches { repo: repo(), limit: Some(50), ..ListCaches::default() }).await?,
     );
+    let deployments = deployments::recent(visit, &view.name).await?;
     let secrets = ListSecrets { repo: repo(), environment: None };
     let secrets = if is_maintainer { Some(visit.get(secrets).await?) } else { None };
     Ok(html! {
+        (deployments)
         (card("Forge", contacts::facts(visit, view)))
         div.columns { (environments) (variables) }
         (caches)
@@ -145,11 +147,11 @@ fn yes_or_no(value: bool) -> &'static str {
     if value { "Yes" } else { "No" }
 }
 
-fn environments(all: &List<EnvironmentView>) -> Markup {
+fn environments(repo: &str, all: &List<EnvironmentView>) -> Markup {
     let rows = html! {
         @for one in &all.items {
             tr {
-                td { (one.name) }
+                td { a href=(deployments::url_of(repo, &one.name)) { (one.name) } }
                 td { @if one.refs.is_empty() { "Any" } (tags(one.refs.iter().map(String::as_str))) }
                 td { (one.describe_approval()) " " (tags_or(&one.reviewers, "")) }
                 td { @if one.wait_seconds == 0 { "None" } @else { (common::duration::format(u64::from(one.wait_seconds) * 1000)) } }

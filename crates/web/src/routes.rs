@@ -10,15 +10,15 @@ use futures::future::BoxFuture;
 use warp::http::{Method, StatusCode, header};
 use warp::reply::Response;
 
-use crate::account::{self, terminal, tokens};
+use crate::account::{self, mail, terminal, tokens};
 use crate::admin::{audit, connection_form, connections, github_app, people, roles, trust};
 use crate::forms::Fields;
 use crate::html::Viewer;
 use crate::reply::{self, no_page};
 use crate::visit::{Form, Visit, parse};
 use crate::{
-    actions, cluster, compare, dispatch, enable, feeds, find, log, login, migrate, nodes, overview, queue,
-    repos, run, runs, settings, sign_in,
+    actions, cluster, compare, deletion, deployments, dispatch, enable, feeds, find, home, log, login,
+    migrate, nodes, queue, repos, run, runs, settings, sign_in, usage,
 };
 use Handler::{Get, Post, Public};
 
@@ -79,7 +79,9 @@ const SESSION_ROUTES: &[(&str, Handler)] = &[
     ("cctray.xml", Public(Method::GET, |api, request, _| Box::pin(feeds::cctray(api, request)))),
     ("sign-out", Post(|visit, _, _| Box::pin(sign_in::sign_out(visit)))),
     ("spare-link", Post(|visit, _, _| Box::pin(sign_in::failover_link(visit)))),
-    ("", page!(|visit, _| overview::page(visit).await?)),
+    ("", page!(|visit, _| home::page(visit).await?)),
+    ("runs/*/delete", page!(|visit, id| deletion::dialog(visit, parse("run", id)?)?)),
+    ("runs/*/delete", Post(|visit, form, id| Box::pin(deletion::submit(visit, id, form)))),
     ("runs/**", page!(|visit, _| actions::confirmation(visit)?)),
     ("runs/**", Post(|visit, form, _| Box::pin(actions::perform(visit, form)))),
     ("jobs/**", page!(|visit, _| actions::confirmation(visit)?)),
@@ -96,10 +98,15 @@ const SESSION_ROUTES: &[(&str, Handler)] = &[
     ("dispatch/**", page!(|visit, name| dispatch::form(visit, &parse("repository", name)?)?)),
     ("dispatch/**", Post(|visit, form, name| Box::pin(dispatch::send(visit, name, form)))),
     ("deliveries/*", Get(|visit, id| Box::pin(dispatch::delivery(visit, id)))),
+    ("deployments/**", page!(|visit, name| deployments::page(visit, name).await?)),
+    ("usage", page!(|visit, _| usage::page(visit).await?)),
+    ("usage.csv", Get(|visit, _| Box::pin(visit.download()))),
     ("queue", page!(|visit, _| queue::page(visit).await?)),
     ("nodes", page!(|visit, _| nodes::list(visit).await?)),
     ("nodes/*", page!(|visit, name| nodes::page(visit, name).await?)),
     ("account", page!(|visit, _| account::page(visit).await?)),
+    ("account/mail", page!(|visit, _| mail::dialog(visit, Fields::STORED).await?)),
+    ("account/mail", Post(|visit, form, _| Box::pin(mail::save(visit, form)))),
     ("account/login", page!(|visit, _| terminal::dialog(visit, Fields::STORED)?)),
     ("account/login", Post(|visit, form, _| Box::pin(terminal::confirm(visit, form)))),
     ("account/tokens/new", page!(|visit, _| tokens::dialog(visit, Fields::STORED))),

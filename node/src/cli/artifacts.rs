@@ -5,12 +5,13 @@ mod download;
 use std::collections::{BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
 
+use clap::builder::Resettable;
 use domain::{AttemptId, JobId, RunId};
 use serde_json::json;
 use storage::artifacts::named::SUMMARY;
 
 use super::resolve::TargetArgs;
-use super::{Client, Failure, output, run_view, table, target, times};
+use super::{Client, Failure, deletion, output, run_view, table, target, times};
 use api::Problem;
 use api::dto::{ArtifactView, JobView, RunArtifactView};
 use api::operations::artifacts::{ListArtifacts, ListRunArtifacts};
@@ -44,6 +45,31 @@ pub struct Args {
     /// Download only these paths; use NAME/PATH if several artifacts have that path.
     #[arg(value_name = "PATH", requires = "download")]
     paths: Vec<String>,
+}
+
+#[derive(Debug, clap::Subcommand)]
+pub enum Command {
+    /// List the files of artifacts, or with --summary the artifacts.
+    List(Args),
+    /// Download artifacts; into the current folder unless --download or --zip is given.
+    #[command(mut_arg("download", |folder| folder.visible_alias("dir")))]
+    #[command(mut_arg("summary", |summary| summary.hide(true)))]
+    #[command(mut_arg("force", |force| force.requires(Resettable::Reset)))]
+    #[command(mut_arg("paths", |paths| paths.requires(Resettable::Reset)))]
+    Download(Args),
+    /// Delete an artifact of a finished run, also in the reruns that have reused it. Asks first on a terminal.
+    Remove(deletion::ArtifactArgs),
+}
+
+pub async fn run_command(client: &Client, command: Command, json: bool) -> Result<u8, Failure> {
+    match command {
+        Command::List(args) => run(client, &args, json).await,
+        Command::Download(args) => {
+            let download = args.download.clone().or_else(|| args.zip.is_none().then(|| ".".into()));
+            run(client, &Args { download, summary: false, ..args }, json).await
+        }
+        Command::Remove(args) => deletion::artifact(client, args, json).await,
+    }
 }
 
 type AttemptArtifacts = (AttemptId, Vec<ArtifactView>);

@@ -16,6 +16,7 @@ use api::operations::connections::{CheckConnection, ListConnections, PutConnecti
 pub enum Command {
     /// Connect a forge or an identity provider, or change the connection; what is omitted stays as it is. For a
     /// new GitHub connection without credentials, prints a link that creates the App.
+    #[command(visible_alias = "edit")]
     Add(Box<AddArgs>),
     /// List connections, with their problems.
     List,
@@ -27,6 +28,11 @@ pub enum Command {
         /// Repository to try [default: one of each organisation].
         #[arg(long, value_name = "NAME")]
         repo: Option<domain::RepoName>,
+    },
+    /// Show a connection.
+    Show {
+        /// Name of the connection.
+        name: String,
     },
     /// Remove a connection with its people, their tokens and their roles; its repositories stay. Asks first on a
     /// terminal.
@@ -110,13 +116,18 @@ impl AddArgs {
     }
 }
 
+const FORMAT: ListFormat<'_, ConnectionView> = ListFormat {
+    noun: "connections",
+    columns: &["name", "kind", "url", "groups", "enable all", "repos", "problem"],
+    row: &row,
+};
+
 pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Failure> {
     match command {
         Command::Add(args) => add(client, *args, json).await?,
-        Command::List => {
-            let columns = ["name", "kind", "url", "groups", "enable all", "repos", "problem"];
-            let list = client.call(&ListConnections {}).await?;
-            ListFormat { noun: "connections", columns: &columns, row: &row }.print(&list, json)?;
+        Command::List => FORMAT.print(&client.call(&ListConnections {}).await?, json)?,
+        Command::Show { name } => {
+            FORMAT.print_one(&client.call(&ListConnections {}).await?, &["name"], &name, json)?
         }
         Command::Check { name, repo } => {
             let results = client

@@ -4,44 +4,28 @@ use clap::Subcommand;
 use common::duration;
 use domain::RepoName;
 
-use super::{Client, Failure, checkout_repo, output, table};
-use api::dto::{self, EnvironmentView};
+use super::pagination::{self, Limit, ListFormat};
+use super::{Client, Failure, checkout_repo, output, run_view, table, times};
+use api::Problem;
+use api::dto::{self, DeploymentView, EnvironmentView};
+use api::operations::deployments::ListDeployments;
 use api::operations::environments::{ListEnvironments, PutEnvironment, RemoveEnvironment};
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Create an environment of a repository, or change the rules that you name.
-    Set {
+    #[command(alias = "add")]
+    Set(SetArgs),
+    /// Change the rules that you name, of an environment that exists.
+    Edit(SetArgs),
+    /// Show an environment's rules and its last deployments.
+    Show {
         /// Name of the repository.
         repo: RepoName,
-        /// Name of the environment, as jobs refer to it; case does not matter.
+        /// Name of the environment.
         name: String,
-        /// Hold its jobs until somebody approves them (troupe job approve).
-        #[arg(long)]
-        approval: bool,
-        /// Stop requiring approval; jobs that wait for one go on waiting.
-        #[arg(long, conflicts_with = "approval")]
-        no_approval: bool,
-        /// Person, group:NAME or token:NAME that may approve its jobs; implies --approval, can be repeated, and
-        /// replaces the list.
-        #[arg(long = "reviewer", value_name = "WHO", conflicts_with = "no_approval")]
-        reviewers: Vec<String>,
-        /// Let every developer approve its jobs, which is the default for a new one.
-        #[arg(long, conflicts_with = "reviewers")]
-        no_reviewer: bool,
-        /// Refuse approval by whoever pushed, dispatched or reran the run, or had a shell in it.
-        #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
-        prevent_self_review: Option<bool>,
-        /// Branch or full ref whose runs may use it, such as main or 'refs/tags/v*'; can be repeated, and
-        /// replaces the list.
-        #[arg(long = "ref", value_name = "PATTERN")]
-        refs: Vec<String>,
-        /// Let every ref use the environment, which is the default for a new one.
-        #[arg(long, conflicts_with = "refs")]
-        any_ref: bool,
-        /// Hold its jobs for this long, such as 30m or 2h; 0 for no timer.
-        #[arg(long, value_name = "TIME", value_parser = duration::parse_seconds::<u32>)]
-        wait: Option<u32>,
+        #[command(flatten)]
+        limit: Limit,
     },
     /// List a repository's environments.
     List {
@@ -57,37 +41,48 @@ pub enum Command {
     },
 }
 
+#[derive(Debug, clap::Args)]
+pub struct SetArgs {
+    /// Name of the repository.
+    repo: RepoName,
+    /// Name of the environment, as jobs refer to it; case does not matter.
+    name: String,
+    /// Hold its jobs until somebody approves them (troupe job approve).
+    #[arg(long)]
+    approval: bool,
+    /// Stop requiring approval; jobs that wait for one go on waiting.
+    #[arg(long, conflicts_with = "approval")]
+    no_approval: bool,
+    /// Person, group:NAME or token:NAME that may approve its jobs; implies --approval, can be repeated, and
+    /// replaces the list.
+    #[arg(long = "reviewer", value_name = "WHO", conflicts_with = "no_approval")]
+    reviewers: Vec<String>,
+    /// Let every developer approve its jobs, which is the default for a new one.
+    #[arg(long, conflicts_with = "reviewers")]
+    no_reviewer: bool,
+    /// Refuse approval by whoever pushed, dispatched or reran the run, or had a shell in it.
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
+    prevent_self_review: Option<bool>,
+    /// Branch or full ref whose runs may use it, such as main or 'refs/tags/v*'; can be repeated, and
+    /// replaces the list.
+    #[arg(long = "ref", value_name = "PATTERN")]
+    refs: Vec<String>,
+    /// Let every ref use the environment, which is the default for a new one.
+    #[arg(long, conflicts_with = "refs")]
+    any_ref: bool,
+    /// Hold its jobs for this long, such as 30m or 2h; 0 for no timer.
+    #[arg(long, value_name = "TIME", value_parser = duration::parse_seconds::<u32>)]
+    wait: Option<u32>,
+}
+
 pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Failure> {
     match command {
-        Command::Set {
-            repo,
-            name,
-            approval,
-            no_approval,
-            reviewers,
-            no_reviewer,
-            prevent_self_review,
-            refs,
-            any_ref,
-            wait,
-        } => {
-            let refs = (any_ref || !refs.is_empty()).then_some(refs);
-            let reviewers = (no_reviewer || !reviewers.is_empty()).then_some(reviewers);
-            let approval = (approval || no_approval).then_some(approval);
-            let body =
-                dto::PutEnvironment { approval, prevent_self_review, refs, wait_seconds: wait, reviewers };
-            let answer = client
-                .call_with(&PutEnvironment { repo: repo.to_string(), environment: name.clone() }, &body)
-                .await?;
-            let all = client.get(&ListEnvironments { repo: repo.to_string() }).await?;
-            output::warn(answer.parse()?.warnings);
-            let rules = all.items.iter().find(|one| one.name == name).map(describe_rules).unwrap_or_default();
-            output::print_result(
-                &answer,
-                &format!("jobs for the environment {name} of {repo} {rules}"),
-                json,
-            )?;
+        Command::Set(args) => set(client, args, json).await?,
+        Command::Edit(args) => {
+            find(client, &args.repo, &args.name).await?.ok_or_else(|| missing(&args.repo, &args.name))?;
+            set(client, args, json).await?;
         }
+        Command::Show { repo, name, limit } => show(client, &repo, &name, limit, json).await?,
         Command::List { repo } => {
             let repo = checkout_repo::name_or_default(client, repo).await?;
             let answer = client.call(&ListEnvironments { repo }).await?;
@@ -115,6 +110,77 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
         }
     }
     Ok(0)
+}
+
+async fn set(client: &Client, args: SetArgs, json: bool) -> Result<(), Failure> {
+    let SetArgs {
+        repo,
+        name,
+        approval,
+        no_approval,
+        reviewers,
+        no_reviewer,
+        prevent_self_review,
+        refs,
+        any_ref,
+        wait,
+    } = args;
+    let refs = (any_ref || !refs.is_empty()).then_some(refs);
+    let reviewers = (no_reviewer || !reviewers.is_empty()).then_some(reviewers);
+    let approval = (approval || no_approval).then_some(approval);
+    let body = dto::PutEnvironment { approval, prevent_self_review, refs, wait_seconds: wait, reviewers };
+    let answer = client
+        .call_with(&PutEnvironment { repo: repo.to_string(), environment: name.clone() }, &body)
+        .await?;
+    let all = client.get(&ListEnvironments { repo: repo.to_string() }).await?;
+    output::warn(answer.parse()?.warnings);
+    let rules = all.items.iter().find(|one| one.name == name).map(describe_rules).unwrap_or_default();
+    output::print_result(&answer, &format!("jobs for the environment {name} of {repo} {rules}"), json)?;
+    Ok(())
+}
+
+async fn find(client: &Client, repo: &RepoName, name: &str) -> Result<Option<EnvironmentView>, Failure> {
+    let all = client.get(&ListEnvironments { repo: repo.to_string() }).await?.items;
+    Ok(all.into_iter().find(|one| one.name.to_lowercase() == name.to_lowercase()))
+}
+
+fn missing(repo: &RepoName, name: &str) -> Problem {
+    Problem::not_found("environment", &format!("{name:?} in {repo}; add it with `troupe environment set`"))
+}
+
+/// A job may also name an environment that nobody has registered.
+async fn show(client: &Client, repo: &RepoName, name: &str, limit: Limit, json: bool) -> Result<(), Failure> {
+    let environment = find(client, repo, name).await?;
+    let request = |limit, cursor| ListDeployments {
+        repo: repo.to_string(),
+        limit,
+        cursor,
+        environment: Some(name.to_owned()),
+    };
+    let deployments = pagination::fetch(client, limit, request).await?;
+    let items = deployments.raw_page()?.items;
+    if environment.is_none() && items.is_empty() {
+        return Err(missing(repo, name).into());
+    }
+    if json {
+        return output::print_json(&serde_json::json!({ "environment": environment, "deployments": items }));
+    }
+    let rules = environment.as_ref().map_or_else(|| "have no rules".to_owned(), describe_rules);
+    output::print(&table::sanitize(&format!("jobs for the environment {name} of {repo} {rules}")))?;
+    let row = |one: DeploymentView| {
+        vec![
+            format!("{repo}#{}", one.run_number),
+            one.name,
+            one.status + if one.is_current { ", current" } else { "" },
+            run_view::short_commit(&one.commit),
+            one.git_ref.trim_start_matches("refs/heads/").to_owned(),
+            table::or_dash(Some(&one.sender)),
+            table::or_dash(one.approved_by.as_deref()),
+            times::relative(one.finished_at),
+        ]
+    };
+    let columns = &["run", "job", "state", "commit", "ref", "by", "approved by", "finished"];
+    ListFormat { noun: "deployments", columns, row: &row }.print(&deployments, false)
 }
 
 fn wait_timer(environment: &EnvironmentView) -> Option<String> {

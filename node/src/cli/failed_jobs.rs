@@ -131,7 +131,7 @@ impl<'a> FailedJob<'a> {
         }
         if !output.is_empty() && (*tests_are_earlier || !tests.first().is_some_and(is_shown_by_test)) {
             lines.push(String::new());
-            lines.extend(numbered(output, *log_line));
+            lines.extend(numbered(output, log_line.filter(|_| !self.failure.is_unsure)));
         }
         if *tests_are_earlier {
             lines.extend(self.test_lines("failed in an earlier step", 0));
@@ -143,7 +143,7 @@ impl<'a> FailedJob<'a> {
     fn test_lines(&self, label: &str, with_output: usize) -> Vec<String> {
         let (FailureView { tests, has_more_tests, .. }, mut lines) = (&self.failure, Vec::new());
         for (at, test) in tests.iter().take(LISTED_TESTS).enumerate() {
-            let location = test.file.as_ref().zip(test.line).map(|(file, line)| format!(" at {file}:{line}"));
+            let location = test.location().map(|location| format!(" at {location}"));
             lines.extend([String::new(), format!("{label}: {}{}", test.name, location.unwrap_or_default())]);
             lines.extend(test.describe_history().map(|history| format!("  ({history})")));
             let indented = |text: &str| Vec::from_iter(text.lines().map(|line| format!("  {line}")));

@@ -1,12 +1,14 @@
 //! `troupe jobs` and `troupe job`, and the table of jobs that other commands show.
 
+use domain::JobId;
+
 use super::failure::EXIT_REFUSED;
 use super::pagination::{self, Limit, ListFormat};
 use super::resolve::{self, TargetArgs};
 use super::target::{Target, job_status};
 use super::{Client, Failure, confirm_removal, output, run_view, shell, table, times};
 use api::dto::JobView;
-use api::operations::jobs::{ApproveJob, ListJobs, RejectJob};
+use api::operations::jobs::{ApproveJob, GetJob, ListJobs, RejectJob};
 
 pub const COLUMNS: [&str; 7] = ["id", "key", "state", "node", "attempts", "took", "reason"];
 
@@ -15,12 +17,19 @@ pub struct ListArgs {
     /// List only jobs in this state: waiting, deciding, queued, held, placed, running, open or finished.
     #[arg(long)]
     state: Option<String>,
+    /// List only jobs that wait for a review which you may give.
+    #[arg(long)]
+    to_review: bool,
     #[command(flatten)]
     limit: Limit,
 }
 
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
+    /// List jobs, newest first.
+    List(ListArgs),
+    /// Show a job, with its time and what it has used.
+    Show(TargetArgs),
     /// Approve a job for its environment, so that it can start.
     #[command(mut_arg("target", resolve::required))]
     Approve(TargetArgs),
@@ -33,17 +42,42 @@ pub enum Command {
 
 pub async fn run(client: &Client, command: &Command, json: bool) -> Result<u8, Failure> {
     match command {
+        Command::List(args) => list(client, args, json).await,
+        Command::Show(target) => show(client, target, json).await.map(|()| 0),
         Command::Approve(target) => review(client, target, true, json).await,
         Command::Reject(target) => review(client, target, false, json).await,
         Command::Release(target) => shell::release(client, target, json).await,
     }
 }
 
-async fn review(client: &Client, target: &TargetArgs, approve: bool, json: bool) -> Result<u8, Failure> {
-    let id = match target.resolve(client).await?.0 {
+/// A run stands for its only job.
+async fn resolve_job(client: &Client, target: &TargetArgs) -> Result<JobId, Failure> {
+    Ok(match target.resolve(client).await?.0 {
         Target::Job(id) => id,
         run => run.job(&run_view::fetch(client, run.run()).await?)?.0,
-    };
+    })
+}
+
+async fn show(client: &Client, target: &TargetArgs, json: bool) -> Result<(), Failure> {
+    let answer = client.call(&GetJob { job: resolve_job(client, target).await?.to_string() }).await?;
+    if json {
+        return output::print_json(&answer);
+    }
+    let job = answer.parse()?;
+    let mut fields = Vec::from_iter(COLUMNS.into_iter().zip(row(&job)).filter(|(_, value)| value != "-"));
+    fields.extend([
+        ("name", job.name),
+        ("environment", job.environment.unwrap_or_default()),
+        ("approved by", job.approved_by.unwrap_or_default()),
+        ("labels", job.labels.join(",")),
+        ("tests", job.tests.map(|tests| tests.describe()).unwrap_or_default()),
+        ("used", job.used.map(|used| used.describe()).unwrap_or_default()),
+    ]);
+    table::print_fields(&fields)
+}
+
+async fn review(client: &Client, target: &TargetArgs, approve: bool, json: bool) -> Result<u8, Failure> {
+    let id = resolve_job(client, target).await?;
     if approve {
         let run = run_view::fetch(client, id.run).await?;
         let job = run.jobs.into_iter().find(|job| job.id == id.to_string() && job.outcome.is_none());
@@ -68,6 +102,7 @@ pub async fn list(client: &Client, args: &ListArgs, json: bool) -> Result<u8, Fa
         limit,
         cursor,
         state: args.state.clone(),
+        to_review: args.to_review.then_some(true),
     })
     .await?;
     let row = |job: JobView| row(&job);

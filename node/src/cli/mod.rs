@@ -23,6 +23,7 @@ mod confirm_removal;
 mod connections;
 mod contacts;
 mod credential_checks;
+mod deletion;
 mod deliveries;
 mod dispatches;
 mod drain;
@@ -35,6 +36,7 @@ mod failure;
 mod forge_repos;
 mod git;
 mod health;
+mod help;
 mod hints;
 mod identity;
 mod images;
@@ -56,6 +58,7 @@ mod notify;
 mod output;
 mod pagination;
 mod people;
+mod personal_mail;
 mod plan;
 mod plan_setups;
 mod policy_file;
@@ -83,6 +86,7 @@ mod setup;
 mod shell;
 mod statements;
 mod times;
+mod usage;
 mod verify;
 
 mod event_file;
@@ -112,6 +116,7 @@ use clap::{CommandFactory, Parser, Subcommand};
 pub use client::Client;
 use cluster_options::ClusterOptions;
 pub use failure::Failure;
+use help::Guessable as _;
 
 const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (", env!("TROUPE_COMMIT"), ")");
 
@@ -120,7 +125,7 @@ const GLOBAL_OPTIONS: &str = "Global options";
 
 /// Run builds on a cluster of identical peers, with optional workers.
 #[derive(Debug, Parser)]
-#[command(name = "troupe", bin_name = "troupe", version = VERSION, arg_required_else_help = true)]
+#[command(name = "troupe", bin_name = "troupe", version = VERSION, arg_required_else_help = true, guessable())]
 pub struct Cli {
     /// Addresses of nodes, separated by commas; the next is tried when one cannot be reached [default: those of
     /// `troupe login` if no token is given, or else http://127.0.0.1:7070].
@@ -174,7 +179,7 @@ enum Command {
         #[command(flatten)]
         args: setup::Args,
     },
-    /// Run a node until SIGTERM or SIGINT, or show the details of one.
+    /// Run a node until SIGTERM or SIGINT, or list and show nodes.
     #[command(args_conflicts_with_subcommands = true)]
     Node {
         /// Configuration file; without one, only defaults and environment variables apply.
@@ -220,12 +225,12 @@ enum RemoteCommand {
     Submit(submit::Args),
     /// List runs, newest first.
     Runs(runs::ListArgs),
-    /// List, show, watch or control runs.
+    /// List, show, watch, control or delete runs.
     #[command(subcommand)]
     Run(runs::Command),
     /// List jobs, newest first.
     Jobs(jobs::ListArgs),
-    /// Approve or reject a job that waits for approval, or release a kept job.
+    /// List or show jobs, approve or reject one that waits for approval, or release a kept one.
     #[command(subcommand)]
     Job(jobs::Command),
     /// Explain what a job waits for, or the unfinished jobs of a run.
@@ -241,6 +246,11 @@ enum RemoteCommand {
     Shell(shell::Args),
     /// List or download the artifacts of jobs.
     Artifacts(artifacts::Args),
+    /// List, download or delete the artifacts of a run.
+    #[command(subcommand)]
+    Artifact(artifacts::Command),
+    /// Show machine time and waiting time by month, repository and workflow, and jobs whose size is far from their need.
+    Usage(usage::Args),
     /// Find which runs built a file, or get the signed statements about artifacts and their key.
     #[command(subcommand)]
     Provenance(statements::Command),
@@ -262,7 +272,7 @@ enum RemoteCommand {
     },
     /// Follow the changes of runs, jobs and nodes, one per line.
     Events(events::Args),
-    /// Manage the rules that send notifications about runs, by webhook or mail.
+    /// Manage the rules that send notifications about runs, by webhook or mail, or choose your own mail.
     #[command(subcommand)]
     Notify(notify::Command),
     /// List nodes with their state and load.
@@ -441,6 +451,8 @@ async fn run_remote(client: &Client, command: RemoteCommand, json: bool) -> Resu
         RemoteCommand::Logs(args) => logs::run(client, &args, json).await,
         RemoteCommand::Shell(args) => shell::run(client, args, json).await,
         RemoteCommand::Artifacts(args) => artifacts::run(client, &args, json).await,
+        RemoteCommand::Artifact(command) => artifacts::run_command(client, command, json).await,
+        RemoteCommand::Usage(args) => usage::run(client, args, json).await,
         RemoteCommand::Provenance(command) => statements::run(client, command, json).await,
         RemoteCommand::Compare(args) => compare::run(client, &args, json).await,
         RemoteCommand::Rebuild(args) => rebuild::run(client, &args, json).await,

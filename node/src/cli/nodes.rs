@@ -18,6 +18,8 @@ const COLUMNS: [&str; 12] = [
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
+    /// List nodes with their state and load.
+    List,
     /// List the actors of the node at --addr, with their state, restarts and waiting messages.
     Actors,
     /// Show a node with its pool, attributes, taints, disk space and devices.
@@ -29,6 +31,7 @@ pub enum Command {
 
 pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Failure> {
     match command {
+        Command::List => list(client, json).await,
         Command::Actors => list_actors(client, json).await,
         Command::Show { node } => show(client, &node, json).await.map(|()| 0),
     }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{ArgGroup, Args, Subcommand};
 
 use super::pagination::ListFormat;
-use super::{Client, Failure, input, output, table, times};
+use super::{Client, Failure, input, output, personal_mail, table, times};
 use api::dto::{NotifyOn, PutRule, PutRuleReply, RuleTestResult, RuleView};
 use api::operations::notifications::{
     ListNotificationRules, PutNotificationRule, RemoveNotificationRule, TestNotificationRule,
@@ -20,6 +20,15 @@ pub enum Command {
         #[command(flatten)]
         owner: Owner,
     },
+    /// Show a rule.
+    Show {
+        /// Name of the rule.
+        name: String,
+        #[command(flatten)]
+        owner: Owner,
+    },
+    /// Show or choose which mail you get about your own runs and reviews.
+    Me(personal_mail::Args),
     /// Remove a rule and its waiting messages.
     Remove {
         /// Name of the rule.
@@ -69,7 +78,7 @@ pub struct AddArgs {
     /// Report runs of pull requests, too.
     #[arg(long)]
     pull_requests: bool,
-    /// Report only a failure, or only a recovery [default: failure,recovery].
+    /// What to report: failure, recovery, or approval for a job that waits for its reviewers [default: failure,recovery].
     #[arg(long, value_name = "WHEN", value_delimiter = ',', value_parser = parse_trigger)]
     on: Option<Vec<NotifyOn>>,
     #[command(flatten)]
@@ -79,7 +88,11 @@ pub struct AddArgs {
 pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Failure> {
     let owner = match &command {
         Command::Add(rule) => &rule.owner,
-        Command::List { owner } | Command::Remove { owner, .. } | Command::Test { owner, .. } => owner,
+        Command::List { owner }
+        | Command::Show { owner, .. }
+        | Command::Remove { owner, .. }
+        | Command::Test { owner, .. } => owner,
+        Command::Me(_) => return execute(client, command, json).await,
     };
     let is_of_cluster = owner.in_repo.is_none();
     execute(client, command, json).await.map_err(|failure| match failure {
@@ -90,15 +103,27 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
     })
 }
 
+const FORMAT: ListFormat<'_, RuleView> = ListFormat {
+    noun: "notification rules",
+    columns: &["name", "to", "on", "repos", "branches", "pending", "dropped", "last sent", "last error"],
+    row: &row,
+};
+
 async fn execute(client: &Client, command: Command, json: bool) -> Result<u8, Failure> {
     match command {
         Command::Add(rule) => add(client, *rule, json).await?,
         Command::List { owner } => {
-            let rules = client.call(&ListNotificationRules { repo: owner.in_repo }).await?;
-            let columns =
-                ["name", "to", "on", "repos", "branches", "pending", "dropped", "last sent", "last error"];
-            ListFormat { noun: "notification rules", columns: &columns, row: &row }.print(&rules, json)?;
+            FORMAT.print(&client.call(&ListNotificationRules { repo: owner.in_repo }).await?, json)?
         }
+        Command::Show { name, owner } => {
+            FORMAT.print_one(
+                &client.call(&ListNotificationRules { repo: owner.in_repo }).await?,
+                &["name"],
+                &name,
+                json,
+            )?;
+        }
+        Command::Me(args) => personal_mail::run(client, args, json).await?,
         Command::Remove { name, owner } => {
             let answer =
                 client.call(&RemoveNotificationRule { name: name.clone(), repo: owner.in_repo }).await?;
@@ -146,12 +171,13 @@ async fn add(client: &Client, rule: AddArgs, json: bool) -> Result<(), Failure> 
 
 fn row(rule: RuleView) -> Vec<String> {
     let or_all = |items: &[String]| if items.is_empty() { "all".to_owned() } else { items.join(",") };
+    let on = Vec::from_iter(rule.occasions().into_iter().map(trigger_name)).join(",");
     let chat = rule.format.filter(|format| format != "standard").map(|format| format!(" ({format})"));
     let error = rule.last_error.map(|why| format!("{}: {why}", times::relative(rule.last_error_at)));
     vec![
         rule.name,
         rule.server.unwrap_or_else(|| rule.mail.join(",")) + &chat.unwrap_or_default(),
-        rule.on.into_iter().map(trigger_name).collect::<Vec<_>>().join(","),
+        on,
         or_all(&rule.repos),
         or_all(&rule.branches) + if rule.pull_requests { " and pull requests" } else { "" },
         rule.pending.to_string(),
@@ -165,10 +191,12 @@ fn trigger_name(on: NotifyOn) -> &'static str {
     match on {
         NotifyOn::Failure => "failure",
         NotifyOn::Recovery => "recovery",
+        NotifyOn::Approval => "approval",
     }
 }
 
 fn parse_trigger(text: &str) -> Result<NotifyOn, &'static str> {
-    let mut all = [NotifyOn::Failure, NotifyOn::Recovery].into_iter();
-    all.find(|on| trigger_name(*on).eq_ignore_ascii_case(text.trim())).ok_or("expected failure or recovery")
+    let mut all = [NotifyOn::Failure, NotifyOn::Recovery, NotifyOn::Approval].into_iter();
+    all.find(|on| trigger_name(*on).eq_ignore_ascii_case(text.trim()))
+        .ok_or("expected failure, recovery or approval")
 }

@@ -1,18 +1,22 @@
 //! Fetches lists page by page until there are as many entries as requested.
 
 use serde::de::DeserializeOwned;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::client::Reply;
 use super::{Client, Failure, output, table};
-use api::Operation;
 use api::page::{self, Page};
+use api::{Code, Operation, Problem};
 
 #[derive(Debug, Clone, Copy, clap::Args)]
 pub struct Limit {
     /// Show at most this many entries.
     #[arg(long, value_name = "N", default_value_t = Limit::default().limit, value_parser = clap::value_parser!(u32).range(1..))]
     limit: u32,
+}
+
+impl Limit {
+    pub const ALL: Self = Self { limit: u32::MAX };
 }
 
 impl Default for Limit {
@@ -52,6 +56,42 @@ pub struct ListFormat<'a, T> {
 }
 
 impl<T: DeserializeOwned> ListFormat<'_, T> {
+    /// Prints the entry that has `name` in one of the JSON fields `keys`, with a line for each column. Ignores case.
+    pub fn print_one(
+        &self,
+        list: &Reply<Page<T>>,
+        keys: &[&str],
+        name: &str,
+        json: bool,
+    ) -> Result<(), Failure> {
+        let has_name = |item: &Value| {
+            keys.iter().any(|key| {
+                item[key].as_str().is_some_and(|own| own.to_lowercase() == name.trim().to_lowercase())
+            })
+        };
+        let found =
+            list.raw_page()?.items.into_iter().zip(list.parse()?.items).filter(|(raw, _)| has_name(raw));
+        let (raw, items): (Vec<_>, Vec<_>) = found.unzip();
+        match &raw[..] {
+            [] => {
+                Err(Problem::new(Code::NotFound, format!("none of the {} is named {name:?}", self.noun))
+                    .into())
+            }
+            [one] if json => output::print_json(one),
+            [_] => items.into_iter().try_for_each(|item| {
+                table::print_fields(&Vec::from_iter(self.columns.iter().copied().zip((self.row)(item))))
+            }),
+            _ => {
+                let ids = Vec::from_iter(raw.iter().filter_map(|item| item["id"].as_str())).join(", ");
+                Err(Problem::invalid(
+                    "name",
+                    format!("several {} have it; use one of the ids {ids}", self.noun),
+                )
+                .into())
+            }
+        }
+    }
+
     /// Prints the list as a table or as JSON. Adds a notice on stderr if the table is empty or truncated.
     pub fn print(&self, list: &Reply<Page<T>>, json: bool) -> Result<(), Failure> {
         let Page { items, next } = list.raw_page()?;

@@ -18,6 +18,11 @@ pub enum Command {
         #[command(flatten)]
         limit: Limit,
     },
+    /// Show a person with their groups and roles.
+    Show {
+        /// Name or id of the person.
+        who: String,
+    },
     /// Remove a person with their tokens, sessions and roles. Asks first on a terminal.
     Remove {
         /// Person's name or id; if several connections have the name, CONNECTION:NAME.
@@ -28,14 +33,27 @@ pub enum Command {
     },
 }
 
+const FORMAT: ListFormat<'_, PersonView> = ListFormat {
+    noun: "people",
+    columns: &["id", "name", "connection", "groups", "roles", "forge repos", "signed in", "blocked"],
+    row: &row,
+};
+
 pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Failure> {
     match command {
         Command::List { search, limit } => {
             let request = |limit, cursor| ListPeople { limit, cursor, search: search.clone() };
-            let list = pagination::fetch(client, limit, request).await?;
-            let columns =
-                ["id", "name", "connection", "groups", "roles", "forge repos", "signed in", "blocked"];
-            ListFormat { noun: "people", columns: &columns, row: &row }.print(&list, json)?;
+            FORMAT.print(&pagination::fetch(client, limit, request).await?, json)?;
+        }
+        Command::Show { who } => {
+            let search = who.parse::<domain::PersonId>().is_err().then(|| who.trim().to_owned());
+            let request = |limit, cursor| ListPeople { limit, cursor, search: search.clone() };
+            FORMAT.print_one(
+                &pagination::fetch(client, Limit::ALL, request).await?,
+                &["name", "id"],
+                &who,
+                json,
+            )?;
         }
         Command::Remove { who, yes } => {
             let loss = format!("this removes {who} with their tokens, sessions and roles");

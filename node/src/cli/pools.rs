@@ -25,6 +25,7 @@ pub enum Command {
         pool: String,
     },
     /// Add a pool, or change the settings that you name.
+    #[command(visible_alias = "edit", alias = "add")]
     Set(Box<SetArgs>),
     /// Remove a pool that has no machines.
     Remove {

@@ -39,6 +39,7 @@ pub enum Command {
         yes: bool,
     },
     /// Add a repository or change it; secrets that are omitted stay as they are.
+    #[command(visible_alias = "edit")]
     Add(Box<AddArgs>),
     /// Show a repository's settings.
     Show {
@@ -364,7 +365,9 @@ async fn list(client: &Client, limit: Limit, json: bool) -> Result<(), Failure> 
         output::warn(
             repo.inactive.iter().map(|why| format!("{} starts no runs, because it is {why}", repo.name)),
         );
-        for (kind, contact) in repo.contacts.all() {
+        for (kind, contact) in
+            repo.contacts.all().into_iter().chain([("deployment report", repo.contacts.deployment.as_ref())])
+        {
             let failed = contact.filter(|contact| contact.error.is_some());
             output::warn(failed.map(|contact| contacts::describe(&repo.name, kind, contact)));
         }
@@ -413,11 +416,12 @@ fn show(repo: &RepoView) -> Result<(), Failure> {
     fields.push(("rootless docker", domain::RootlessDocker::from(repo.rootless_docker).as_str().to_owned()));
     fields.push(("edition", table::or_dash(Some(repo.edition.as_str()).filter(|name| !name.is_empty()))));
     fields.extend(rights_fields(repo));
-    let dto::Contacts { webhook, fetch, status, unsigned_request } = &repo.contacts;
+    let dto::Contacts { webhook, fetch, status, unsigned_request, deployment } = &repo.contacts;
     for (name, contact) in [
         ("last webhook", webhook),
         ("last fetch", fetch),
         ("last status", status),
+        ("last deployment report", deployment),
         ("last unsigned request", unsigned_request),
     ] {
         fields.extend(contact.as_ref().map(|contact| (name, contacts::state_with_error(contact))));

@@ -15,6 +15,7 @@ pub enum Command {
     /// List the roles that administrators have given; those from a forge are not listed.
     List,
     /// Give a role to a person or group, or replace the role's repositories.
+    #[command(visible_alias = "edit")]
     Add {
         /// Role to give.
         role: RoleName,

@@ -1,9 +1,10 @@
-//! `troupe runs` and `troupe run`: list, show, watch, cancel, pause, approve and rerun runs.
+//! `troupe runs` and `troupe run`: list, show, watch, cancel, pause, approve, rerun and delete runs.
 
 mod head;
 mod list;
 mod missing_run;
 mod show;
+mod verdict;
 
 use std::time::Duration;
 
@@ -16,10 +17,10 @@ use super::client::Reply;
 use super::reference::{NEWEST, Reference, RunName};
 use super::resolve::{self, RUN_HELP, TargetArgs};
 use super::target::Target;
-use super::{Client, Failure, deliveries, output, run_view, table, watch};
+use super::{Client, Failure, deletion, deliveries, output, run_view, watch};
 use api::Operation;
 use api::Problem;
-use api::dto::{CreatedRun, JobView, RunView};
+use api::dto::{CreatedRun, JobView};
 use api::operations::runs::{ApproveRun, CancelRun, PauseRun, RerunRun, ResumeRun};
 pub use list::{ListArgs, list};
 pub use show::annotation_row;
@@ -39,7 +40,7 @@ pub enum Command {
         steps: bool,
     },
     /// Watch a run until it ends: live on a terminal, elsewhere one line per change; the exit code is 1 if it
-    /// did not succeed.
+    /// did not succeed. Without a run, watch all runs of the checked-out commit; skipped ones then count as passed.
     Watch {
         #[arg(help = format!("{RUN_HELP}; or the id of a delivery [default: the runs of the commit that is checked out]"))]
         run: Option<RunName>,
@@ -87,6 +88,9 @@ pub enum Command {
         #[arg(long, value_name = "TIME", value_parser = parse_keep, requires = "debug")]
         keep: Option<u32>,
     },
+    /// Delete a finished run with its reruns, or only logs. Asks first on a terminal.
+    #[command(mut_arg("target", resolve::required))]
+    Delete(deletion::RunArgs),
 }
 
 fn parse_keep(text: &str) -> Result<u32, String> {
@@ -125,7 +129,7 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
                 // `troupe dispatch` prints the id of a delivery.
                 Err(missing) if missing.is_not_found() => {
                     match deliveries::wait_for_runs(client, DeliveryId(id.0)).await {
-                        Ok(runs) => watch_all(client, &runs, json).await,
+                        Ok(runs) => verdict::watch_delivery(client, &runs, json).await,
                         Err(error) => Err(if error.is_not_found() { missing } else { error }),
                     }
                 }
@@ -133,7 +137,7 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
             }
         }
         Command::Watch { run: None, wait } => {
-            watch_all(client, &head::find_runs(client, Duration::from_secs(wait)).await?, json).await
+            verdict::watch_commit(client, Duration::from_secs(wait), json).await
         }
         Command::Cancel { run, force } => {
             let cancel = |run| CancelRun { run, force: force.then_some(true) };
@@ -143,6 +147,7 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
             }
             Ok(0)
         }
+        Command::Delete(args) => deletion::run(client, &args, json).await,
         Command::Pause { run } => {
             control_run(client, &run, |run| PauseRun { run }, "is being paused", json).await.map(|_| 0)
         }
@@ -170,26 +175,6 @@ async fn control_run<O: Operation<Body = ()>>(
     let id = resolve::run(client, run).await?;
     let answer = client.call(&operation(id.to_string())).await?;
     output::print_result(&answer, &format!("run {id} {result}"), json).map(|()| id)
-}
-
-/// Watches runs one after another. Returns exit code 1 unless all succeed.
-async fn watch_all(client: &Client, runs: &[RunView], json: bool) -> Result<u8, Failure> {
-    let mut failed = Vec::new();
-    for (index, run) in runs.iter().enumerate() {
-        output::notice(&table::sanitize(&format!(
-            "run {} of {}: {}",
-            index + 1,
-            runs.len(),
-            run_view::summary(run)
-        )));
-        if watch::run(client, client.parse_id(&run.id)?, json).await? != 0 {
-            failed.push(format!("{} {}", run_view::label(run), run.name));
-        }
-    }
-    if runs.len() > 1 && !failed.is_empty() {
-        output::notice(&table::sanitize(&format!("did not succeed: {}", failed.join(", "))));
-    }
-    Ok(u8::from(!failed.is_empty()))
 }
 
 async fn rerun(

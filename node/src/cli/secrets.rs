@@ -13,6 +13,7 @@ use api::operations::secrets::{ListSecrets, PutSecret, RemoveSecret};
 pub enum Command {
     /// Create or change a secret of a repository; its value is read from the standard input unless
     /// --from-file is given.
+    #[command(visible_alias = "edit", alias = "add")]
     Set {
         /// Name of the repository, or a prefix such as 'acme/*' for all that match.
         repo: SettingsOwner,

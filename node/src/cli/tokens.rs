@@ -50,7 +50,16 @@ pub enum Command {
         #[arg(long)]
         own: bool,
     },
+    /// Show a token, without its secret.
+    Show {
+        /// Name or id of the token.
+        token: String,
+        /// Show one of your own tokens.
+        #[arg(long)]
+        own: bool,
+    },
     /// Revoke a token.
+    #[command(visible_alias = "remove")]
     Revoke {
         /// Id of the token, from `troupe token list`.
         id: TokenId,
@@ -61,7 +70,10 @@ pub enum Command {
 }
 
 pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Failure> {
-    let (Command::Create { own, .. } | Command::List { own } | Command::Revoke { own, .. }) = command;
+    let (Command::Create { own, .. }
+    | Command::List { own }
+    | Command::Show { own, .. }
+    | Command::Revoke { own, .. }) = command;
     match execute(client, command, json).await {
         Err(Failure::Problem(problem)) if problem.code == Code::Forbidden && !own => {
             let is_person = client.get(&GetMe {}).await.is_ok_and(|me| me.person.is_some());
@@ -69,6 +81,19 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
         }
         result => result,
     }
+}
+
+const FORMAT: ListFormat<'_, TokenView> = ListFormat {
+    noun: "tokens",
+    columns: &["id", "name", "right", "age", "expires", "limited to"],
+    row: &row,
+};
+
+async fn list(
+    client: &Client,
+    own: bool,
+) -> Result<super::client::Reply<api::page::Page<TokenView>>, Failure> {
+    if own { client.call(&ListOwnTokens {}).await } else { client.call(&ListTokens {}).await }
 }
 
 async fn execute(client: &Client, command: Command, json: bool) -> Result<u8, Failure> {
@@ -118,11 +143,9 @@ async fn execute(client: &Client, command: Command, json: bool) -> Result<u8, Fa
                 output::print(&created.token)?;
             }
         }
-        Command::List { own } => {
-            let list =
-                if own { client.call(&ListOwnTokens {}).await? } else { client.call(&ListTokens {}).await? };
-            let columns = ["id", "name", "right", "age", "expires", "limited to"];
-            ListFormat { noun: "tokens", columns: &columns, row: &row }.print(&list, json)?;
+        Command::List { own } => FORMAT.print(&list(client, own).await?, json)?,
+        Command::Show { token, own } => {
+            FORMAT.print_one(&list(client, own).await?, &["name", "id"], &token, json)?
         }
         Command::Revoke { id, own } => {
             let token = id.to_string();

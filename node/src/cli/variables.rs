@@ -11,6 +11,7 @@ use api::operations::variables::{ListVariables, PutVariable, RemoveVariable};
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Create or change a variable for a repository's workflows; it is not secret.
+    #[command(visible_alias = "edit", alias = "add")]
     Set {
         /// Name of the repository, or a prefix such as 'acme/*' for all that match.
         repo: SettingsOwner,
@@ -26,6 +27,16 @@ pub enum Command {
         /// Name of the repository, or a prefix such as 'acme/*' for all that match [default: the repository of the
         /// current checkout].
         repo: Option<SettingsOwner>,
+        #[command(flatten)]
+        scope: Scope,
+    },
+    /// Print the value of a variable.
+    #[command(visible_alias = "get")]
+    Show {
+        /// Name of the repository, or a prefix such as 'acme/*'.
+        repo: SettingsOwner,
+        /// Name of the variable.
+        name: String,
         #[command(flatten)]
         scope: Scope,
     },
@@ -72,6 +83,13 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
             for (name, prefix) in inherited {
                 output::notice(&format!("jobs also get {name}, from '{prefix}'"));
             }
+        }
+        Command::Show { repo, name, scope } => {
+            let all =
+                client.get(&ListVariables { repo: repo.to_string(), environment: scope.environment }).await?;
+            let found = all.items.into_iter().find(|one| one.name.eq_ignore_ascii_case(&name));
+            let variable = found.ok_or_else(|| api::Problem::not_found("variable", &name))?;
+            if json { output::print_json(&variable)? } else { output::print(&variable.value)? }
         }
         Command::Remove { repo, name, scope } => {
             let operation = RemoveVariable {

@@ -15,6 +15,11 @@ use api::dto::RunView;
 
 /// Follows the run until it is finished. Returns the exit code: 1 if it did not succeed.
 pub async fn run(client: &Client, id: RunId, json: bool) -> Result<u8, Failure> {
+    Ok(run_view::exit_code(follow(client, id, json).await?.outcome.as_deref()))
+}
+
+/// Shows the run until it is finished, and returns it.
+pub async fn follow(client: &Client, id: RunId, json: bool) -> Result<RunView, Failure> {
     // Fail at once if the run is unknown or the node is unreachable. Only later failures are retried.
     run_view::fetch(client, id).await?;
     let run = if !json && std::io::stdout().is_terminal() {
@@ -36,7 +41,7 @@ pub async fn run(client: &Client, id: RunId, json: bool) -> Result<u8, Failure> 
         )?;
         run_view::suggest_next(id, &run, true);
     }
-    Ok(run_view::exit_code(run.outcome.as_deref()))
+    Ok(run)
 }
 
 async fn print_until_finished(client: &Client, id: RunId, json: bool) -> Result<RunView, Failure> {

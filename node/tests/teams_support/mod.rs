@@ -27,7 +27,11 @@ impl Connected {
 
     /// Connects GitLab under the name `forge`. Members of `groups` may sign in.
     pub async fn to_gitlab(groups: &[&str], renewal_seconds: u64) -> Self {
-        let (node, forge) = (Self::node(renewal_seconds).await, MockForge::gitlab().unwrap());
+        Self::with_gitlab(Self::node(renewal_seconds).await, groups).await
+    }
+
+    pub async fn with_gitlab(node: Alone, groups: &[&str]) -> Self {
+        let forge = MockForge::gitlab().unwrap();
         forge.add_administrator("bot");
         groups.iter().for_each(|group| forge.set_member(group, "bot", Some(Role::Admin)));
         let token = forge.personal_token("bot");

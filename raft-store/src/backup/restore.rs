@@ -126,9 +126,10 @@ impl Backup {
                 (copies.places, *copies.forgotten) = ([CopyLocation::Node(node)].into(), false)
             });
         }
-        // Drop unsent statuses and notifications: the old cluster may have sent newer ones since.
+        // Drop unsent statuses, deployments and notifications: the old cluster may have sent newer ones since.
         let notices = std::mem::take(&mut state.outbox);
         state.job_outbox = domain::Table::default();
+        state.deployment_outbox = domain::Table::default();
         state.unsent_statuses = domain::Table::default();
         state.notifications = domain::Table::default();
         state.recover(last.index, at, cluster, node, &others);

@@ -343,6 +343,7 @@ fn commands_of_output() -> Vec<Command> {
 
 fn commands_of_people() -> Result<Vec<Command>> {
     let rule = NotificationRule {
+        on_approval: false.into(),
         repos: vec!["o/r".parse()?],
         branches: vec!["b".to_owned()],
         pull_requests: false,
@@ -464,8 +465,12 @@ fn commands_of_teams() -> Result<Vec<Command>> {
         app_url: "p".to_owned(),
         has_forge_names: false.into(),
     });
-    let profile =
-        Arc::new(Profile { name: "n".into(), groups: vec![text()], roles: vec![(repo, Right::Submit)] });
+    let profile = Arc::new(Profile {
+        name: "n".into(),
+        groups: vec![text()],
+        roles: vec![(repo, Right::Submit)],
+        mail: Default::default(),
+    });
     let (address, repos_version) = (Some([192, 0, 2, 1].into()), Fence(4));
     let grant = Arc::new(Grant { repos: vec![text()], ad_hoc: true });
     let token = domain::CreateToken {
@@ -786,6 +791,18 @@ fn commands_of_verdicts() -> Vec<Command> {
         domain::SetProtectedBranches { repo: RepoId(1), names: vec!["release".to_owned()] }.into(),
         domain::SetShadow { repo: RepoId(1), shadow: Some(domain::Shadow { has_secrets: true }) }.into(),
         domain::ContinueRunNumbers { repo: RepoId(1), path: "ci.yml".to_owned(), last: 41 }.into(),
+        domain::DeleteRun { run: RunId(1) }.into(),
+        domain::DeleteLogs { run: RunId(1), job: Some(2) }.into(),
+        domain::DeleteRunArtifact { run: RunId(1), name: "a".into() }.into(),
+        domain::ChooseMail { address: Some("a@b".to_owned()), on_failure: Some(false), on_approval: None }
+            .into(),
+        domain::ClosePullRequest { runs: vec![RunId(1)] }.into(),
+        domain::DeploymentSent {
+            job: domain::JobId { run: RunId(1), index: 2 },
+            fence: Fence(3),
+            result: domain::DeploymentResult::Refused("why".to_owned()),
+        }
+        .into(),
     ]
 }
 

@@ -47,6 +47,7 @@ async fn reader_follows_a_run_across_a_dead_node_finds_its_failure_and_reruns_it
     tour.rerun().await;
     tour.rebuild().await;
     tour.dispatch().await;
+    tour.look_back_and_delete_a_log().await;
     tour.choose_a_file(runner).await;
     tour.site.browser.click("button", "Sign out").await;
     tour.sees("h1", "Sign in").await;
@@ -221,6 +222,23 @@ impl Tour {
         self.site.go("/trust").await;
         self.sees("td", "signing").await;
         self.check("trust").await;
+    }
+
+    async fn look_back_and_delete_a_log(&mut self) {
+        for (name, path, words) in
+            [("deployments", "/deployments/demo", "Current"), ("usage", "/usage", "demo")]
+        {
+            self.site.go(path).await;
+            self.sees("main", words).await;
+            self.check(name).await;
+        }
+        self.site.go(&format!("/runs/{}", self.run)).await;
+        self.site.browser.click(".graph a", "test").await;
+        self.site.browser.click("a", "Delete log").await;
+        self.check("delete").await;
+        self.site.browser.click(".dialog button", "Delete log").await;
+        self.sees("main", "has deleted").await;
+        self.check("log-deleted").await;
     }
 
     /// Without HTTPS, browsers compute digests only on `localhost`.

@@ -65,6 +65,7 @@ pub const NOT_PLAYED: [&[&str]; 5] = [
     ],
     // They end or repeat a job as `Report` does, or make a delivery as `AcceptDelivery` does.
     &[
+        "ClosePullRequest",
         "FinishAttempt",
         "FreeSlot",
         "Unplace",
@@ -84,6 +85,9 @@ pub const NOT_PLAYED: [&[&str]; 5] = [
     ],
     // They remove what a verdict is about, or change who may ask for a command.
     &[
+        "DeleteRun",
+        "DeleteLogs",
+        "DeleteRunArtifact",
         "RemoveRepo",
         "SwitchEdition",
         "SetShadow",
@@ -134,6 +138,8 @@ pub const NOT_PLAYED: [&[&str]; 5] = [
     ],
     // They keep stored data, keys and reports.
     &[
+        "ChooseMail",
+        "DeploymentSent",
         "UseCache",
         "RemoveCaches",
         "Reseal",

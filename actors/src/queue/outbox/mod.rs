@@ -1,9 +1,10 @@
 //! Sends the messages that wait in the replicated state to other servers, while this node leads.
 //!
 //! A message leaves the state only after it has been sent, so delivery is at least once. A slow receiver delays
-//! neither builds nor other receivers. Commit statuses and notifications are the kinds of message. A kind says what
-//! waits and how to send it, and [`Lanes`] decides when.
+//! neither builds nor other receivers. Commit statuses, deployments and notifications are the kinds of message. A
+//! kind says what waits and how to send it, and [`Lanes`] decides when.
 
+mod deployments;
 mod lanes;
 mod notifications;
 mod statuses;
@@ -12,7 +13,7 @@ use std::hash::Hash;
 use std::pin::Pin;
 use std::time::Duration;
 
-use domain::{ClusterState, Effect};
+use domain::{ClusterState, ContactKind, Effect, RepoId, ReportContact};
 use faults::Point;
 use ractor::ActorProcessingErr;
 use tokio::sync::broadcast::error::RecvError;
@@ -20,10 +21,14 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
+use self::deployments::Deployments;
 use self::lanes::{Failure, Lanes, Queued};
 use self::notifications::Notifications;
 use self::statuses::Statuses;
 use super::QueueContext;
+
+/// Retry delay for a repository whose token cannot be decrypted. An operator has to fix the key file first.
+const SEALED_TOKEN_DELAY: Duration = Duration::from_secs(60);
 
 /// A kind of message, with what the leader remembers about it between two tries.
 trait MessageKind {
@@ -40,9 +45,9 @@ trait MessageKind {
     fn observe(&mut self, effect: &Effect) -> bool;
 
     /// Runs regularly, whether or not messages wait.
-    async fn tick(&mut self, state: &ClusterState);
+    async fn tick(&mut self, _state: &ClusterState) {}
 
-    fn clear_gauges();
+    fn clear_gauges() {}
 
     /// Drops what this kind and the lanes remember about messages and receivers that are gone.
     fn forget_obsolete(&mut self, state: &ClusterState, lanes: &mut Lanes<Self::Lane, Self::Key>);
@@ -78,6 +83,13 @@ pub(super) async fn send_statuses(
         ended = run(statuses, &queue, &stop) => ended,
         never = faults::poll_faults_at(Point::Outbox) => match never {},
     }
+}
+
+pub(super) async fn send_deployments(
+    queue: QueueContext,
+    stop: CancellationToken,
+) -> Result<(), ActorProcessingErr> {
+    run(Deployments::new(queue.clone()).await?, &queue, &stop).await
 }
 
 pub(super) async fn send_notifications(
@@ -145,4 +157,15 @@ fn record_try<M: MessageKind>(
     };
     let pause = lanes.record_failure(lane, key.clone(), failure, rand::random(), Instant::now());
     kind.record(key, outcome.receipt, Some(pause));
+}
+
+/// Shows on the repository's page why messages to its forge wait.
+async fn report_delay(queue: &QueueContext, repo: RepoId, kind: ContactKind, why: &str) {
+    let report =
+        ReportContact { repo, kind, error: Some(format!("{why}; trying again")), is_of_connection: false };
+    if report.should_record(&queue.replica.state(), clock::now())
+        && let Err(error) = queue.replica.propose(report.into()).await
+    {
+        tracing::debug!(%error, ?kind, "failed to record why a message to a forge waits");
+    }
 }

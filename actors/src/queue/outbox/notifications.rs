@@ -1,4 +1,4 @@
-//! Notifications as a kind of message. Each rule is a lane, so it sends independently of the others.
+//! Notifications as a kind of message. Each rule or person is a lane, so it sends independently of the others.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -52,8 +52,8 @@ impl MessageKind for Notifications {
 
     async fn tick(&mut self, state: &ClusterState) {
         gauge!(NOTIFICATIONS_PENDING).set(state.notifications.len() as f64);
-        let firsts = state.rules.iter().filter_map(|(rule, _)| state.notifications_of(rule).next());
-        gauge!(NOTIFICATIONS_OLDEST).set(age_seconds(state, firsts.map(|(_, message)| message.at)));
+        gauge!(NOTIFICATIONS_OLDEST)
+            .set(age_seconds(state, state.notifications.iter().map(|(_, message)| message.at)));
     }
 
     fn clear_gauges() {
@@ -66,8 +66,7 @@ impl MessageKind for Notifications {
         lanes.retain_keys(|id| state.notifications.contains(id));
         // A lane that is sending is left for later, because its failure would still be that of the old target.
         let is_outdated = |rule: &Arc<str>, target: &mut NotificationTarget| {
-            !lanes.is_sending(rule)
-                && state.rules.get(rule).is_none_or(|record| record.rule.target != *target)
+            !lanes.is_sending(rule) && state.notification_target(rule).as_ref() != Some(target)
         };
         let outdated: Vec<_> = self.targets.extract_if(is_outdated).collect();
         for (rule, _) in outdated {
@@ -76,15 +75,14 @@ impl MessageKind for Notifications {
     }
 
     fn queued(&self, state: &ClusterState, is_free: impl Fn(&Arc<str>) -> bool) -> Vec<QueuedMessage<Self>> {
-        let rules = state.rules.iter().map(|(rule, _)| rule).filter(|rule| is_free(rule));
-        let queue = |(id, notification): (&NotificationId, &Notification)| Queued {
+        let queue = |(id, notification): (&NotificationId, &Arc<Notification>)| Queued {
             lane: Arc::clone(&id.rule),
             key: id.clone(),
             subject: format!("{}\0{}\0{}", notification.repo, notification.path, notification.git_ref),
             shared_server: None,
             detail: (),
         };
-        rules.flat_map(|rule| state.notifications_of(rule)).map(queue).collect()
+        state.notifications.iter().filter(|(id, _)| is_free(&id.rule)).map(queue).collect()
     }
 
     fn send(
@@ -94,7 +92,7 @@ impl MessageKind for Notifications {
     ) -> Option<Sending<DeliveredAddresses>> {
         let Queued { lane: rule, key: id, .. } = queued;
         let message = Arc::clone(state.notifications.get(&id)?);
-        let target = state.rules.get(&rule)?.rule.target.clone();
+        let target = state.notification_target(&rule)?;
         self.targets.insert(rule, target.clone());
         let reached = self.reached.remove(&id).unwrap_or_default();
         Some(Box::pin(send(self.queue.clone(), id, message, target, reached)))
@@ -116,7 +114,17 @@ async fn send(
     mut reached: DeliveredAddresses,
 ) -> SendOutcome<DeliveredAddresses> {
     let max_age = if reached.is_empty() { NOTIFICATION_MILLIS } else { PARTLY_SENT_MILLIS };
-    let sent = queue.notify_settings().send(&id, &message, &target, &mut reached).await;
+    let settings = queue.notify_settings();
+    // Nobody has asked for personal mail, so a cluster without a mail server drops it. Each account page says so.
+    if settings.mailer.is_none() && domain::person_of_rule(&id.rule).is_some() {
+        let result = SendResult::GivenUp("the leader has no mail server".to_owned());
+        let dropped = queue.replica.propose(ReportNotification { id, result }.into()).await;
+        return SendOutcome {
+            failure: dropped.err().map(|_| Failure::Unclear(Duration::ZERO)),
+            receipt: reached,
+        };
+    }
+    let sent = settings.send(&id, &message, &target, &mut reached).await;
     let is_recent = {
         let state = queue.replica.state();
         !state.has_passed(message.at.plus_millis(max_age), clock::now().max(state.now))
@@ -146,8 +154,8 @@ async fn send(
 
 fn count_dropped(state: &ClusterState, rule: &Arc<str>) {
     tracing::warn!(rule = &**rule, "too many pending notifications; dropped the oldest");
-    if let Some(record) = state.rules.get(rule) {
-        count_outcome(&record.rule.target, "never");
+    if let Some(target) = state.notification_target(rule) {
+        count_outcome(&target, "never");
     }
 }
 

@@ -278,6 +278,9 @@ pub struct Contacts {
     /// The last request without a valid signature, unless a webhook has come since. Anyone can send one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unsigned_request: Option<ContactView>,
+    /// The last report of a deployment.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deployment: Option<ContactView>,
 }
 
 /// A webhook, fetch or commit status.
@@ -299,12 +302,13 @@ impl Contacts {
             webhook: view(ContactKind::Webhook),
             fetch: view(ContactKind::Fetch),
             status: view(ContactKind::Status),
+            deployment: view(ContactKind::Deployment),
             unsigned_request: view(ContactKind::UnsignedRequest)
                 .filter(|request| view(ContactKind::Webhook).is_none_or(|webhook| webhook.at < request.at)),
         }
     }
 
-    /// Returns each contact with its name for people.
+    /// Returns each contact that all repositories have, with its name for people.
     #[must_use]
     pub fn all(&self) -> [(&'static str, Option<&ContactView>); 3] {
         [
@@ -318,6 +322,7 @@ impl Contacts {
     pub fn failures(&self) -> impl Iterator<Item = (&'static str, u64, &str)> {
         self.all()
             .into_iter()
+            .chain([("deployment report", self.deployment.as_ref())])
             .filter_map(|(name, contact)| Some((name, contact?.at, contact?.error.as_deref()?)))
     }
 }

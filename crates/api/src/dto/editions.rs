@@ -137,6 +137,10 @@ fn describe(default: NewDefault) -> &'static str {
             "of a run's jobs, the one with the longest path to the run's end starts first"
         }
         NewDefault::CompilerCaches => "with --reuse-setup, compilers use the build cache by themselves",
+        NewDefault::ForgeDeployments => "a connected GitHub or GitLab hears of the jobs that deploy",
+        NewDefault::PersonalMail => {
+            "people get mail about their failed runs and waiting reviews (troupe notify me)"
+        }
         NewDefault::LostDeploymentsEnd => {
             "a job with an environment that is lost after its start is not tried again (x-troupe.retry)"
         }

@@ -23,6 +23,9 @@ pub struct FailureView {
     pub tests_are_earlier: bool,
     /// Number of the log line that most likely explains the failure.
     pub log_line: Option<u64>,
+    /// True if no line stands out, so that `log_line` is only the step's last line.
+    #[serde(default)]
+    pub is_unsure: bool,
     /// Up to 30 lines around that line.
     pub output: Vec<LineView>,
 }
@@ -36,6 +39,9 @@ pub struct FailedTestView {
     pub message: String,
     /// Source file in which it failed, as its runner prints it.
     pub file: Option<String>,
+    /// The same file relative to the repository; null if that is unknown.
+    #[serde(default)]
+    pub path: Option<String>,
     /// Line in that file.
     pub line: Option<u32>,
     /// Number of the log line with the message, or else with the verdict; null for a test from a report.
@@ -62,6 +68,12 @@ pub struct BaseResultView {
 }
 
 impl FailedTestView {
+    /// Returns the file and the line, for people.
+    #[must_use]
+    pub fn location(&self) -> Option<String> {
+        Some(format!("{}:{}", self.path.as_ref().or(self.file.as_ref())?, self.line?))
+    }
+
     /// Returns a few words for people on whether the failure is new; `None` if that is unknown.
     #[must_use]
     pub fn describe_history(&self) -> Option<String> {

@@ -10,7 +10,9 @@ mod caches;
 mod cluster;
 mod comparisons;
 mod connections;
+mod deletion;
 mod deliveries;
+mod deployments;
 mod dispatches;
 mod editions;
 mod events;
@@ -24,6 +26,7 @@ mod migrations;
 pub mod names;
 mod notifications;
 mod people;
+mod personal_mail;
 mod policy;
 mod policy_error;
 mod pools;
@@ -44,6 +47,7 @@ mod storage;
 mod submit;
 mod test_results;
 mod times;
+mod usage;
 mod why;
 mod words;
 mod workflow_policies;
@@ -63,7 +67,9 @@ pub use connections::{
     ConnectionCheckView, ConnectionKindName, ConnectionRemoved, ConnectionView, ContactView, Contacts,
     CredentialCheck, ForgeRepoView, PutConnection, PutConnectionReply, RepoDisabled, RepoEnabled, Visibility,
 };
+pub use deletion::Deleted;
 pub use deliveries::{DeliveryCancelled, DeliveryReceipt, DeliveryView};
+pub use deployments::DeploymentView;
 pub use dispatches::{Dispatch, Input, MAX_EVENT_BYTES, MAX_WORKFLOW_BYTES, RepositoryEvent, Trial};
 pub use editions::{DefaultChangeView, EditionChangesView, EditionSwitchView, EditionsView, SwitchEdition};
 pub use events::EventView;
@@ -82,6 +88,7 @@ pub use people::{
     MeView, NewOwnToken, PRINCIPAL, PersonRemoved, PersonView, PutRole, PutRoleReply, ROLES, RoleName,
     RoleRemoved, RoleView,
 };
+pub use personal_mail::{MailChoices, OwnMailView};
 pub use policy::{
     GroupPolicy, PoolPolicy, PoolStrategy, PutPolicyReply, QueueLimits, QueuePolicy, RepoPolicy,
 };
@@ -120,6 +127,7 @@ pub use submit::{
 };
 pub use test_results::{FlakyTestView, RepoTestsView, SlowTestView, TestCounts, WorkflowTimesView};
 pub use times::*;
+pub use usage::{ResourceUseView, SizeAdvice, UsageRow, UsageView};
 pub use why::{ExplanationView, NodeSample, PlanView, RejectionView, WhyView};
 pub use workflow_policies::{WorkflowLimits, WorkflowPolicyReply, WorkflowPolicyView};
 pub use workflows::{InputView, ScheduleView, WorkflowView};

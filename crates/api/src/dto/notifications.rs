@@ -15,6 +15,8 @@ pub enum NotifyOn {
     Failure,
     /// A run succeeded after the one before it had failed.
     Recovery,
+    /// A job has begun to wait for its reviewers.
+    Approval,
 }
 
 /// A notification rule to add or to replace. It has either `url` or `mail`.
@@ -58,8 +60,11 @@ pub struct RuleView {
     pub branches: Vec<String>,
     /// True if the rule also covers runs of pull requests.
     pub pull_requests: bool,
-    /// When the rule sends a message.
+    /// Whether the rule sends a message on failure and on recovery.
     pub on: Vec<NotifyOn>,
+    /// True if it also does for `approval`, which `on` leaves out because older clients cannot read it.
+    #[serde(default)]
+    pub on_approval: bool,
     /// Scheme, host and port that webhooks go to; null for mail.
     pub server: Option<String>,
     /// Format of the webhooks; missing for mail.
@@ -82,6 +87,11 @@ pub struct RuleView {
 
 impl RuleView {
     #[must_use]
+    pub fn occasions(&self) -> Vec<NotifyOn> {
+        self.on.iter().copied().chain(self.on_approval.then_some(NotifyOn::Approval)).collect()
+    }
+
+    #[must_use]
     pub fn from_state(state: &ClusterState, name: &str, record: &RuleRecord) -> Self {
         let rule = &record.rule;
         let (server, mail) = match &rule.target {
@@ -98,6 +108,7 @@ impl RuleView {
             branches: rule.branches.clone(),
             pull_requests: rule.pull_requests,
             on: on.into_iter().flatten().collect(),
+            on_approval: *rule.on_approval,
             server,
             format: rule.target.format().map(|format| format.as_str().to_owned()),
             mail,

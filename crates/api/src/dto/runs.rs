@@ -122,6 +122,9 @@ pub struct RunView {
     pub trust: Option<String>,
     /// Title of the run: the workflow's `run-name`, or the first line of the commit message.
     pub title: String,
+    /// ID of the run that `workflow_run` has started this one after; missing for other events.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub follows: Option<String>,
     /// Who caused the run.
     pub sender: String,
     /// ID of the delivery that led to the run.
@@ -243,6 +246,7 @@ impl RunView {
             keep_seconds: state.rerun_options(id).debug_seconds,
             cancel_requested: run.cancel_requested,
             outcome: run.outcome.map(outcome),
+            follows: run.event.cause.map(|id| id.to_string()),
             unserved_jobs: state.count_unserved_jobs(id),
             error: run.error.as_ref().map(ToString::to_string),
             created_at: time(run.created_at),
@@ -402,6 +406,9 @@ pub struct JobView {
     /// What the job has got from the build cache. Missing if it has not used it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub build_cache: Option<BuildCacheView>,
+    /// What its last attempt has used; missing if that is unknown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub used: Option<super::ResourceUseView>,
     /// How the tests of its last attempt have ended; missing if that is unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tests: Option<TestCounts>,
@@ -463,6 +470,7 @@ impl JobView {
             },
             setup: SetupView::from_state(state, id, job),
             build_cache: BuildCacheView::from_state(state, id, job),
+            used: state.attempts.get(&job.attempt_id(id)).and_then(super::ResourceUseView::of_attempt),
             tests: state
                 .attempts
                 .get(&job.attempt_id(id))

@@ -4,7 +4,6 @@ use std::io::{self, ErrorKind};
 use std::ops::Range;
 
 use domain::{Attempt, AttemptId, Outcome, StepSpec};
-use replication::ClusterStorage;
 pub use replication::logs::Collector;
 use storage::logs::{Outline, Section};
 
@@ -12,7 +11,8 @@ use crate::query::Queries;
 use crate::services::Api;
 
 pub struct LogWithOutline<'a> {
-    pub(super) storage: &'a ClusterStorage,
+    pub(super) api: &'a Api,
+    pub(super) queries: &'a Queries,
     pub id: AttemptId,
     pub attempt: &'a Attempt,
     /// The attempt id under which the log is stored. For a reused job, this may be the original attempt.
@@ -29,11 +29,17 @@ impl<'a> LogWithOutline<'a> {
         let original = queries.reused_from(id.job).filter(|_| !queries.has_sealed_log(id));
         let stored_as = AttemptId { job: original.unwrap_or(id.job), ..id };
         let outline = match api.storage.log_outline(stored_as).await {
-            Err(error) if error.kind() == ErrorKind::NotFound && attempt.log_bytes == 0 => Outline::default(),
+            Err(error)
+                if error.kind() == ErrorKind::NotFound
+                    && attempt.log_bytes == 0
+                    && !queries.is_log_deleted(id) =>
+            {
+                Outline::default()
+            }
             outline => outline?,
         };
         let (is_kept, specs) = (queries.is_kept(id), queries.step_specs(id.job));
-        Ok(Self { storage: &api.storage, id, attempt, stored_as, is_kept, specs, outline })
+        Ok(Self { api, queries, id, attempt, stored_as, is_kept, specs, outline })
     }
 
     #[must_use]
@@ -77,7 +83,7 @@ impl<'a> LogWithOutline<'a> {
 
     /// Returns a step's directory as its file has it. Empty for the workspace.
     #[must_use]
-    pub fn working_directory(&self, step: usize) -> &str {
+    pub(super) fn working_directory(&self, step: usize) -> &str {
         match self.specs.get(step).map(|spec| &spec.action) {
             Some(domain::Action::Run { working_directory, .. }) => working_directory,
             _ => "",
@@ -86,6 +92,6 @@ impl<'a> LogWithOutline<'a> {
 
     /// Feeds a range of log lines to `collector`.
     pub async fn collect<C: Collector>(&self, range: Range<u64>, collector: C) -> io::Result<C> {
-        self.storage.collect_lines(self.stored_as, &self.outline, range, collector).await
+        self.api.storage.collect_lines(self.stored_as, &self.outline, range, collector).await
     }
 }

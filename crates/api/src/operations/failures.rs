@@ -5,11 +5,8 @@ use std::io;
 use crate::call::Call;
 use crate::declaration::operation;
 use crate::dto::{FailureView, LineView, RepoTestsView};
-use crate::logs::failure::lines_around;
 use crate::logs::outlined::LogWithOutline;
 use crate::problem::Problem;
-use crate::query::Queries;
-use crate::services::Api;
 use crate::test_results;
 
 const OUTPUT_LINES: u64 = 30;
@@ -18,7 +15,7 @@ operation! {
     /// Find out why an attempt has failed
     ///
     /// Reads its test reports, and the log of the step that failed. A test runner's verdict ranks above a compiler's error, and that above
-    /// a line that only looks like one.
+    /// a line that only looks like one. What the step also printed when it last succeeded does not count.
     GetFailure: GET "/v1/attempts/{job}/{number}/failure" { job: String, number: u16 },
     access: Read,
     limited_tokens: true,
@@ -31,18 +28,15 @@ operation! {
 
 async fn get_failure(call: &Call<'_, GetFailure>) -> Result<FailureView, Problem> {
     let (attempt, queries) = (call.path_attempt()?, call.queries());
-    let read = async {
-        explain(call.api, &queries, &LogWithOutline::open(call.api, &queries, attempt).await?).await
-    };
+    let read = async { explain(&LogWithOutline::open(call.api, &queries, attempt).await?).await };
     read.await.map_err(Problem::unreadable_output)
 }
 
-async fn explain(api: &Api, queries: &Queries, log: &LogWithOutline<'_>) -> io::Result<FailureView> {
-    let (step, found) = (log.failed_step(), log.failed_tests().await?);
-    let list = test_results::failed_tests(api, queries, log.id, found).await;
-    let cause = log.cause(&list);
-    let around = cause.map(|(section, line)| lines_around(section, line, OUTPUT_LINES));
-    let output = log.collect(around.unwrap_or_default(), Vec::new()).await?;
+async fn explain(log: &LogWithOutline<'_>) -> io::Result<FailureView> {
+    let (step, list) = (log.failed_step(), log.failed_tests().await?);
+    let cause = log.cause_among(&list).await;
+    let output =
+        log.collect(cause.map(|cause| cause.lines(OUTPUT_LINES)).unwrap_or_default(), Vec::new()).await?;
     Ok(FailureView {
         step: step.map(|step| step as u16 + 1),
         step_name: step.and_then(|step| log.step_name(step)).map(str::to_owned),
@@ -50,7 +44,8 @@ async fn explain(api: &Api, queries: &Queries, log: &LogWithOutline<'_>) -> io::
         tests: list.tests,
         has_more_tests: list.has_more,
         tests_are_earlier: list.are_earlier,
-        log_line: cause.map(|(_, line)| line),
+        log_line: cause.map(|cause| cause.anchor()),
+        is_unsure: cause.is_some_and(|cause| cause.line.is_none()),
         output: output.into_iter().map(LineView::from).collect(),
     })
 }

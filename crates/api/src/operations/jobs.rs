@@ -8,7 +8,7 @@ use super::artifacts;
 use crate::call::Call;
 use crate::context::Context;
 use crate::declaration::operation;
-use crate::declaration::parameters::{JOB_CURSOR, LIMIT, one_of};
+use crate::declaration::parameters::{JOB_CURSOR, LIMIT, flag, one_of};
 use crate::dto::names::JOB_STATES;
 use crate::dto::{AttemptView, JobView, ReviewReply};
 use crate::page::{Page, PageRequest};
@@ -24,6 +24,7 @@ operation! {
         limit: usize = LIMIT,
         cursor: String = JOB_CURSOR,
         state: String = one_of("Return only jobs in this state.", &JOB_STATES),
+        to_review: bool = flag("True to return only jobs that wait for a review which the caller may give."),
     },
     answer: Page<JobView> { 200 => "One page of jobs." },
     handler: list_jobs,
@@ -32,7 +33,8 @@ operation! {
 async fn list_jobs(call: &Call<'_, ListJobs>) -> Result<Page<JobView>, Problem> {
     let page = PageRequest::<JobId>::from_request(call.request)?;
     let filter = call.request.choice("state", &JOB_STATES)?;
-    call.queries().scan(move |queries| queries.job_page(page, filter, now())).await
+    let to_review = call.request.param("to_review")?.unwrap_or(false);
+    call.queries().scan(move |queries| queries.job_page(page, filter, to_review, now())).await
 }
 
 operation! {

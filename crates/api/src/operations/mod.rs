@@ -7,7 +7,9 @@ pub mod backup;
 pub mod caches;
 pub mod connections;
 pub mod credential_checks;
+pub mod deletion;
 pub mod deliveries;
+pub mod deployments;
 pub mod describe;
 pub mod dispatches;
 pub mod editions;
@@ -27,6 +29,7 @@ pub mod newest_artifact;
 pub mod nodes;
 pub mod notifications;
 pub mod people;
+pub mod personal_mail;
 pub mod policy;
 pub mod pools;
 pub mod probes;
@@ -43,6 +46,7 @@ pub mod sign_in;
 pub mod statements;
 pub mod storage;
 pub mod tokens;
+pub mod usage;
 pub mod variables;
 pub mod workflow_policies;
 
@@ -88,6 +92,8 @@ pub(crate) const ALL: &[&Declaration] = &[
     account::ListOwnTokens::DECLARATION,
     account::CreateOwnToken::DECLARATION,
     account::RevokeOwnToken::DECLARATION,
+    personal_mail::GetOwnMail::DECLARATION,
+    personal_mail::ChooseOwnMail::DECLARATION,
     people::ListPeople::DECLARATION,
     people::RemovePerson::DECLARATION,
     people::ListRoles::DECLARATION,
@@ -128,6 +134,7 @@ pub(crate) const ALL: &[&Declaration] = &[
     environments::ListEnvironments::DECLARATION,
     environments::PutEnvironment::DECLARATION,
     environments::RemoveEnvironment::DECLARATION,
+    deployments::ListDeployments::DECLARATION,
     workflow_policies::ListWorkflowPolicies::DECLARATION,
     workflow_policies::PutWorkflowPolicy::DECLARATION,
     workflow_policies::RemoveWorkflowPolicy::DECLARATION,
@@ -142,6 +149,9 @@ pub(crate) const ALL: &[&Declaration] = &[
     runs::ResumeRun::DECLARATION,
     runs::ApproveRun::DECLARATION,
     runs::RerunRun::DECLARATION,
+    deletion::DeleteRun::DECLARATION,
+    deletion::DeleteLogs::DECLARATION,
+    deletion::DeleteArtifact::DECLARATION,
     jobs::ListJobs::DECLARATION,
     jobs::GetJob::DECLARATION,
     jobs::ApproveJob::DECLARATION,
@@ -159,6 +169,8 @@ pub(crate) const ALL: &[&Declaration] = &[
     logs::ReadLog::DECLARATION,
     failures::GetFailure::DECLARATION,
     failures::GetRepoTests::DECLARATION,
+    usage::GetUsage::DECLARATION,
+    usage::GetUsageCsv::DECLARATION,
     artifacts::ListRunArtifacts::DECLARATION,
     artifacts::ListArtifacts::DECLARATION,
     artifacts::ReadArtifactZip::DECLARATION,

@@ -101,6 +101,7 @@ async fn put_notification_rule(call: &mut Call<'_, PutNotificationRule>) -> Resu
         pull_requests: input.pull_requests,
         on_failure: is_on(NotifyOn::Failure),
         on_recovery: is_on(NotifyOn::Recovery),
+        on_approval: input.on.as_ref().is_some_and(|on| on.contains(&NotifyOn::Approval)).into(),
         target,
     };
     call.commit(domain::PutRule { name: Arc::clone(&name), rule }.into()).await?;

@@ -5,10 +5,13 @@
 //! see. Queries for details, such as a repository's variables, take an id or a record that one of those returned.
 
 mod comparisons;
+mod deployments;
 mod origins;
+mod personal;
 mod records;
 mod reviews;
 mod teams;
+mod usage;
 mod views;
 
 use std::sync::Arc;

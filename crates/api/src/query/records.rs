@@ -297,6 +297,14 @@ impl Queries {
         self.state.first_runs.get(&id).map_or(id, |first| first.id)
     }
 
+    pub fn runs_deleted_with(&self, id: RunId) -> Vec<RunId> {
+        self.state.runs_deleted_with(id)
+    }
+
+    pub(crate) fn logs_deleted_by(&self, command: &domain::DeleteLogs) -> Vec<AttemptId> {
+        self.state.logs_deleted_by(command).unwrap_or_default()
+    }
+
     pub fn is_side_run(&self, id: RunId) -> bool {
         self.state.purpose(id).is_side_run()
     }
@@ -388,6 +396,16 @@ impl Queries {
 
     pub fn has_sealed_log(&self, id: AttemptId) -> bool {
         self.state.logs.contains(&id)
+    }
+
+    pub fn is_log_deleted(&self, id: AttemptId) -> bool {
+        self.state.deleted_logs.contains(&id)
+    }
+
+    /// Returns the earlier jobs of the same workflow and key that have succeeded, newest first.
+    pub(crate) fn earlier_successes(&self, id: JobId) -> Vec<(JobId, &Job)> {
+        let Some((run, job)) = self.run(id.run).zip(self.job(id)) else { return Vec::new() };
+        domain::EarlierJobs::before(&self.state, id.run, run.repo, &run.path).with_key(&job.key).to_vec()
     }
 
     pub(crate) fn is_kept(&self, id: AttemptId) -> bool {

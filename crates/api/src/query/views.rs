@@ -186,12 +186,15 @@ impl Queries {
         &self,
         page: PageRequest<JobId>,
         job_state: Option<&str>,
+        only_to_review: bool,
         now: Timestamp,
     ) -> Page<JobView> {
         let view = self.job_view_builder(now);
         let newest_first = self.state.jobs.range((Bound::Unbounded, page.end())).rev();
         let matching = newest_first.filter(|(id, job)| {
-            job_state.is_none_or(|name| job.state.as_str() == name) && self.can_see_run(id.run)
+            job_state.is_none_or(|name| job.state.as_str() == name)
+                && self.can_see_run(id.run)
+                && (!only_to_review || self.may_review(**id))
         });
         Page::take(page.limit, matching.map(|(id, job)| (*id, view(*id, job))))
     }

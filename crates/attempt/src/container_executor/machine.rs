@@ -150,6 +150,11 @@ impl Machine for ContainerMachine {
         start::adopt(self, running).boxed()
     }
 
+    fn read_usage(&self, limit: u64) -> String {
+        let file = self.directories.open_control_file(job_init::usage::FILE);
+        file.and_then(|file| io::read_to_string(io::Read::take(file, limit))).unwrap_or_default()
+    }
+
     fn has_started(&self) -> bool {
         self.directories.init_has_started()
     }

@@ -171,7 +171,7 @@ async fn read_trace(
     // Without `x-troupe.setup`, the set-up has only known actions.
     let may_have_unknown_actions = running.inputs.spec.setup_steps.is_some();
     let read = move || {
-        let (file, mut bytes) = (directories.open_trace()?, Vec::new());
+        let (file, mut bytes) = (directories.open_control_file(trace::FILE)?, Vec::new());
         if file.take(MAX_TRACE_BYTES).read_to_end(&mut bytes)? as u64 == MAX_TRACE_BYTES {
             return Err(Obstacle::TooManyPaths.into());
         }

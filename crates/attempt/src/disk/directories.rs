@@ -296,9 +296,10 @@ impl AttemptDirectory {
         File::create(self.control.join(trace::FILE))?.set_permissions(Permissions::from_mode(0o666))
     }
 
-    pub(crate) fn open_trace(&self) -> io::Result<File> {
+    /// Opens a file that the init has written, and that the job may have replaced.
+    pub(crate) fn open_control_file(&self, name: &str) -> io::Result<File> {
         let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
-        Ok(File::from(rustix::fs::open(self.control.join(trace::FILE), flags, Mode::empty())?))
+        Ok(File::from(rustix::fs::open(self.control.join(name), flags, Mode::empty())?))
     }
 
     /// Returns where a snapshot's trees are, unpacked, until they are moved into the job's directories.

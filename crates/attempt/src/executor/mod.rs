@@ -84,6 +84,8 @@ pub(crate) trait Machine: Send + Sync {
 
     /// Returns whether the init has ever started, even if it has ended since.
     fn has_started(&self) -> bool;
+    /// Returns up to `limit` bytes of the readings of [`job_init::usage`]. Empty if there are none. Blocking.
+    fn read_usage(&self, limit: u64) -> String;
     /// Gives the init the order for a step.
     fn send_order(&self, number: u32, order: Order) -> BoxFuture<'_, io::Result<()>>;
     /// Must not wait for the init.

@@ -10,6 +10,7 @@ mod node_steps;
 mod pausing;
 mod permit;
 pub(crate) mod remedy;
+mod resource_use;
 mod results;
 mod reused_steps;
 mod shells;

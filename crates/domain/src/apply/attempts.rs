@@ -71,5 +71,6 @@ impl ApplyContext<'_> {
             attempt.finished_at = now;
             attempt.reason = truncate_reason(reason);
         });
+        self.state.count_usage(attempt);
     }
 }

@@ -26,7 +26,10 @@ pub struct ReportContact {
 
 impl ApplyCommand for ReportContact {
     fn since(&self) -> Release {
-        if self.kind == ContactKind::UnsignedRequest { Release::FOURTH } else { Release::THIRD }
+        match self.kind {
+            ContactKind::Webhook | ContactKind::Fetch | ContactKind::Status => Release::THIRD,
+            ContactKind::UnsignedRequest | ContactKind::Deployment => Release::FOURTH,
+        }
     }
 
     fn authority(&self) -> Authority {

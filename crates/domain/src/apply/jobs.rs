@@ -92,6 +92,7 @@ impl ApplyContext<'_> {
                 self.state.count_finished_job(id.run);
                 self.effects.push(Effect::JobFinished { job: id, outcome });
                 self.queue_job_status(id);
+                self.queue_deployment(id);
                 self.state.backoffs.remove(&id);
                 self.state.wait_timers.remove(&id);
                 self.end_review(id);
@@ -103,8 +104,8 @@ impl ApplyContext<'_> {
                 self.state.undecided.insert(id, ());
                 self.effects.push(Effect::WakeDecider);
             }
-            JobState::Waiting(_) | JobState::Held | JobState::Open | JobState::Placed | JobState::Running => {
-            }
+            JobState::Running => self.queue_deployment(id),
+            JobState::Waiting(_) | JobState::Held | JobState::Open | JobState::Placed => {}
         }
     }
 }

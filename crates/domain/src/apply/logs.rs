@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::members::removed_node_refusal;
 use super::{ApplyCommand, ApplyContext, ApplyResult};
-use crate::{AttemptId, Authority, ClusterState, CopyLocation, NodeId, Reply, SealedLog};
+use crate::{Attempt, AttemptId, Authority, ClusterState, CopyLocation, NodeId, Reply, SealedLog};
 
 /// Reports logs that were sealed after their attempts ended, for example because the attempts were lost.
 /// Ignores open and unknown attempts.
@@ -33,10 +33,16 @@ impl ApplyCommand for SealLogs {
 }
 
 impl ClusterState {
+    /// Returns None for an unknown attempt, and for one whose log was deleted.
+    #[must_use]
+    pub fn attempt_with_log(&self, id: AttemptId) -> Option<&Attempt> {
+        self.attempts.get(&id).filter(|_| !self.deleted_logs.contains(&id))
+    }
+
     /// Records a sealed log, unless a log at least as long is already recorded. A lost node may come back
     /// with lines that the live copy never received.
     pub(super) fn seal_log(&mut self, id: AttemptId, log: Option<SealedLog>, by: NodeId) {
-        let Some(attempt) = self.attempts.get(&id).filter(|attempt| attempt.outcome.is_some()) else {
+        let Some(attempt) = self.attempt_with_log(id).filter(|attempt| attempt.outcome.is_some()) else {
             return;
         };
         if by == attempt.node || !self.is_peer(attempt.node) {

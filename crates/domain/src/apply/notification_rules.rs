@@ -23,7 +23,13 @@ impl ApplyCommand for PutRule {
 
     fn since(&self) -> Release {
         let is_chat = self.rule.target.format().is_some_and(|format| format != WebhookFormat::Standard);
-        if is_chat || split_rule_name(&self.name).0.is_some() { Release::THIRD } else { Release::SECOND }
+        if *self.rule.on_approval {
+            Release::FOURTH
+        } else if is_chat || split_rule_name(&self.name).0.is_some() {
+            Release::THIRD
+        } else {
+            Release::SECOND
+        }
     }
 
     fn authority(&self) -> Authority {
@@ -64,8 +70,8 @@ impl PutRule {
             let why = "expected 1 to 63 characters of A-Z a-z 0-9 . _ -, the first a letter or digit";
             return Err(invalid("name", why));
         }
-        if !rule.on_failure && !rule.on_recovery {
-            return Err(invalid("on", "expected failure, recovery or both"));
+        if !rule.on_failure && !rule.on_recovery && !*rule.on_approval {
+            return Err(invalid("on", "expected at least one of failure, recovery and approval"));
         }
         check_count("repos", rule.repos.len(), 0)?;
         check_count("branches", rule.branches.len(), 0)?;
@@ -126,9 +132,7 @@ fn rule_authority(name: &str) -> Authority {
 impl ApplyContext<'_> {
     fn remove_rule(&mut self, name: &Arc<str>) {
         self.state.rules.remove(name);
-        for id in Vec::from_iter(self.state.notifications_of(name).map(|(id, _)| id.clone())) {
-            self.state.notifications.remove(&id);
-        }
+        self.state.forget_messages_of(name);
     }
 
     pub(super) fn forget_rules(&mut self, repo: RepoId) {

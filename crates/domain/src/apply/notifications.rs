@@ -1,4 +1,4 @@
-//! Creates notifications in the same log entry that finishes a run, and keeps them until they are sent.
+//! Creates notifications in the same log entry that finishes a run or holds a job, and keeps them until they are sent.
 
 use std::sync::Arc;
 
@@ -6,12 +6,14 @@ use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult, truncate_reason};
 use crate::limits::{MAX_NOTIFICATIONS, MAX_SERIES, MAX_WORKFLOW_RUN_DEPTH};
+use crate::model::person_as_rule;
 use crate::{
-    Authority, ClusterState, Effect, Event, EventKind, JobForm, LatestResult, Notification, NotificationId,
-    NotificationRule, Outcome, Reply, RepoId, RepoName, Run, RunId, RunSeries, Token, branches,
+    Authority, ClusterState, Effect, Event, EventKind, Job, JobForm, JobId, LatestResult, Notification,
+    NotificationId, NotificationRule, NotificationTarget, Outcome, Reply, RepoId, RepoName, Review, Run,
+    RunId, RunSeries, Token, WaitingJob, branches, person_of_rule,
 };
 
-/// Maximum number of failed jobs that a message lists.
+/// Maximum number of jobs that a message lists.
 const MAX_NAMED_JOBS: usize = 10;
 
 /// Records the result of sending a message. Changes nothing if the message is no longer pending.
@@ -56,13 +58,44 @@ impl ApplyContext<'_> {
         if !failed && before != PreviousResult::Failure {
             return;
         }
-        let rules = self.state.rules_of(None).chain(self.state.rules_of(Some(repo)));
-        let rules = rules.filter(|(_, one)| one.rule.matches_run(&name, &event, failed));
-        let mut message = None;
-        for rule in Vec::from_iter(rules.map(|(rule, _)| Arc::clone(rule))) {
-            let describe = || Arc::new(self.state.build_notification(id, run, &name, outcome, before));
-            let message = Arc::clone(message.get_or_insert_with(describe));
-            self.enqueue(NotificationId { rule, index: self.fence.0, run: id }, message);
+        let wants = |rule: &NotificationRule| if failed { rule.on_failure } else { rule.on_recovery };
+        let mut rules = self.state.rules_for(repo, &name, &event, wants);
+        if failed && before != PreviousResult::Superseded && self.has_release_0_4() {
+            rules.extend(self.state.people_told_of_failure(id).into_iter().map(person_as_rule));
+        }
+        self.enqueue_all(id, rules, |state| state.build_notification(id, run, &name, outcome, before));
+    }
+
+    /// Tells of a job that has begun to wait for its reviewers. The jobs of one entry share a message.
+    pub(super) fn notify_reviewers(&mut self, job: JobId) {
+        let state = &*self.state;
+        let is_told = self.has_release_0_4() && state.purpose(job.run).reports_result();
+        let Some(run) = state.runs.get(&job.run).filter(|_| is_told).cloned() else { return };
+        let Some((repo, name)) = run.repo.and_then(|id| Some((id, state.repos.get(&id)?.name.clone())))
+        else {
+            return;
+        };
+        let mut rules = state.rules_for(repo, &name, &state.root_event(&run), |rule| *rule.on_approval);
+        rules.extend(state.people_told_of_review(job).into_iter().map(person_as_rule));
+        self.enqueue_all(job.run, rules, |state| {
+            let message =
+                state.build_notification(job.run, &run, &name, Outcome::Skipped, PreviousResult::NoFailure);
+            Notification { waiting_jobs: state.waiting_jobs(job.run).into(), ..message }
+        });
+    }
+
+    fn enqueue_all(
+        &mut self,
+        run: RunId,
+        rules: Vec<Arc<str>>,
+        build: impl FnOnce(&ClusterState) -> Notification,
+    ) {
+        if rules.is_empty() {
+            return;
+        }
+        let message = Arc::new(build(self.state));
+        for rule in rules {
+            self.enqueue(NotificationId { rule, index: self.fence.0, run }, Arc::clone(&message));
         }
     }
 
@@ -95,6 +128,9 @@ impl ClusterState {
         }
         if !matches!(result, SendResult::Failed(_)) {
             self.notifications.remove(id);
+        }
+        if let Some(person) = person_of_rule(&id.rule) {
+            return self.record_personal_send(person, result);
         }
         self.rules.update(&id.rule, |record| match result {
             SendResult::Sent => record.last_sent_at = Some(self.now),
@@ -160,7 +196,8 @@ impl ClusterState {
         }
     }
 
-    fn results_of(&self, repo: RepoId) -> impl Iterator<Item = (&RunSeries, &LatestResult)> {
+    /// Returns the last result of each of a repository's workflows on each ref.
+    pub fn results_of(&self, repo: RepoId) -> impl Iterator<Item = (&RunSeries, &LatestResult)> {
         let first = RunSeries { repo, path: String::new(), git_ref: String::new(), cron: String::new() };
         self.latest_results.range(first..).take_while(move |(series, _)| series.repo == repo)
     }
@@ -197,16 +234,44 @@ impl ClusterState {
                 .map(|(id, job)| (id.index, truncate_field(&job.name)))
                 .collect(),
             failed_test: self.first_failed_test(id).map(truncate_field).into(),
+            waiting_jobs: Vec::new().into(),
+        }
+    }
+
+    fn waiting_jobs(&self, run: RunId) -> Vec<WaitingJob> {
+        let waiting = self.jobs_of(run).filter(|(id, _)| self.reviews.get(id).is_some_and(Review::is_open));
+        let describe = |(id, job): (JobId, &Job)| WaitingJob {
+            index: id.index,
+            name: truncate_field(&job.name),
+            environment: truncate_field(job.environment.as_deref().unwrap_or_default()),
+        };
+        waiting.take(MAX_NAMED_JOBS).map(describe).collect()
+    }
+
+    /// Returns the names of the rules that cover an event, and that `wants` selects.
+    fn rules_for(
+        &self,
+        repo: RepoId,
+        name: &RepoName,
+        event: &Event,
+        wants: impl Fn(&NotificationRule) -> bool,
+    ) -> Vec<Arc<str>> {
+        let rules = self.rules_of(None).chain(self.rules_of(Some(repo)));
+        let rules = rules.filter(|(_, one)| wants(&one.rule) && one.rule.covers(name, event));
+        rules.map(|(rule, _)| Arc::clone(rule)).collect()
+    }
+
+    pub(super) fn forget_messages_of(&mut self, rule: &str) {
+        for id in Vec::from_iter(self.notifications_of(rule).map(|(id, _)| id.clone())) {
+            self.notifications.remove(&id);
         }
     }
 }
 
 impl NotificationRule {
-    fn matches_run(&self, repo: &RepoName, event: &Event, failed: bool) -> bool {
+    fn covers(&self, repo: &RepoName, event: &Event) -> bool {
         let git_ref = if event.base_ref.is_empty() { &event.git_ref } else { &event.base_ref };
-        let wants_outcome = if failed { self.on_failure } else { self.on_recovery };
-        wants_outcome
-            && (self.repos.is_empty() || self.repos.contains(repo))
+        (self.repos.is_empty() || self.repos.contains(repo))
             && (self.pull_requests || !event.concerns_pull_request())
             && branches::include(&self.branches, git_ref)
     }
@@ -217,6 +282,17 @@ fn truncate_field(text: &str) -> String {
 }
 
 impl ClusterState {
+    /// Returns where the messages go that wait under a rule's name.
+    #[must_use]
+    pub fn notification_target(&self, rule: &Arc<str>) -> Option<NotificationTarget> {
+        match person_of_rule(rule) {
+            Some(person) => Some(NotificationTarget::Mail {
+                to: Vec::from_iter(self.mail_address(person).map(str::to_owned)),
+            }),
+            None => Some(self.rules.get(rule)?.rule.target.clone()),
+        }
+    }
+
     /// Returns a rule's pending notifications, oldest first.
     pub fn notifications_of(&self, rule: &str) -> impl Iterator<Item = (&NotificationId, &Notification)> {
         let first = NotificationId { rule: rule.into(), index: 0, run: RunId(0) };

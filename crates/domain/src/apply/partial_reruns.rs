@@ -69,6 +69,9 @@ impl ClusterState {
         if let Some(influences) = self.influences.get(&from).cloned() {
             self.influences.insert(to, influences);
         }
+        if self.deleted_logs.contains(&from) {
+            self.deleted_logs.insert(to, ());
+        }
         if let Some(log) = self.logs.get(&from).copied() {
             self.share_blob(log.blob);
             self.logs.insert(to, log);

@@ -10,8 +10,8 @@ use crate::limits::{
     MAX_GROUPS, MAX_NAME_BYTES, MAX_PEOPLE, MAX_SEALED_BYTES, MAX_TOKENS_PER_PERSON, SESSION_MILLIS,
 };
 use crate::{
-    Authority, Denial, Digest, Fence, Person, PersonId, Principal, Profile, Refusal, Reply, Right, Sealed,
-    Subject, Token, TokenId, TokenOwner,
+    Authority, Denial, Digest, Fence, Person, PersonId, Principal, Profile, Refusal, Release, Reply, Right,
+    Sealed, Subject, Token, TokenId, TokenOwner,
 };
 
 /// Stores a person whom the provider has just identified, and creates the token for their browser.
@@ -31,6 +31,10 @@ pub struct SignIn {
 }
 
 impl ApplyCommand for SignIn {
+    fn since(&self) -> Release {
+        self.profile.since()
+    }
+
     fn authority(&self) -> Authority {
         // The node that the browser talks to has verified the provider's answer.
         Authority::Member
@@ -95,6 +99,10 @@ pub struct RenewPerson {
 }
 
 impl ApplyCommand for RenewPerson {
+    fn since(&self) -> Release {
+        self.profile.as_deref().map_or(Release::THIRD, Profile::since)
+    }
+
     fn authority(&self) -> Authority {
         Authority::Member
     }
@@ -170,10 +178,16 @@ impl ApplyContext<'_> {
         }
         self.remove_roles_of(&Principal::Person(id));
         self.state.people.remove(&id);
+        self.state.personal_mail.remove(&id);
+        self.state.forget_messages_of(&crate::model::person_as_rule(id));
     }
 }
 
 impl Profile {
+    fn since(&self) -> Release {
+        if self.mail.is_empty() { Release::THIRD } else { Release::FOURTH }
+    }
+
     fn check(&self) -> Result<(), Refusal> {
         // Names with a colon could pass for `token:NAME` in runs and in the audit log.
         if !(1..=MAX_NAME_BYTES).contains(&self.name.len())

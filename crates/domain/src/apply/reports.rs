@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found, truncate_reason, wrong_state};
 use crate::{
     Annotation, Artifact, AttemptDetails, AttemptId, Authority, Fence, JobChange, JobState, NodeId, Outcome,
-    Refusal, Reply, SinceFormat, StepResult, Timestamp, limits, planted_bugs, shared_list,
+    Refusal, Reply, ResourceUse, SinceFormat, StepResult, Timestamp, limits, planted_bugs, shared_list,
 };
 
 /// A runner's report about its attempt.
@@ -141,6 +141,13 @@ impl ApplyContext<'_> {
             } => {
                 check_steps(steps)?;
                 check_outputs_and_annotations(outputs, annotations)?;
+                let used = details.as_ref().and_then(|details| details.resources.as_deref());
+                if used.is_some_and(|used| used.samples.len() > ResourceUse::MAX_SAMPLES) {
+                    return Err(invalid(
+                        "details",
+                        format!("more than {} samples", ResourceUse::MAX_SAMPLES),
+                    ));
+                }
                 if *outcome == Outcome::Skipped {
                     return Err(invalid("outcome", "an attempt cannot be skipped"));
                 }

@@ -38,7 +38,7 @@ impl ApplyContext<'_> {
         }
     }
 
-    fn forget_run(&mut self, id: RunId) {
+    pub(super) fn forget_run(&mut self, id: RunId) {
         self.state.remove_artifacts(id, |_, _| true);
         let Some(run) = self.state.runs.remove(&id) else { return };
         self.state.run_index.remove(id, &run);

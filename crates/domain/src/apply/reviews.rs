@@ -41,7 +41,7 @@ impl ApplyCommand for ReviewJob {
         }
         if approve {
             context.state.check_active(context.state.repo_of(id.run), "approving a job")?;
-            context.ask_for_review(id);
+            context.open_review(id);
             context.state.reviews.update(&id, |review| review.by = shared_str(sender));
             context.job_changed(id, JobChange::Approved);
             context.queue_run_status(id.run, None);
@@ -57,8 +57,15 @@ impl ApplyCommand for ReviewJob {
 }
 
 impl ApplyContext<'_> {
-    /// Records that a job waits for a review.
+    /// Records that a job waits for a review, and tells its reviewers.
     pub(super) fn ask_for_review(&mut self, id: JobId) {
+        if !self.state.reviews.contains(&id) {
+            self.open_review(id);
+            self.notify_reviewers(id);
+        }
+    }
+
+    fn open_review(&mut self, id: JobId) {
         if !self.state.reviews.contains(&id) {
             self.state.reviews.insert(id, Review { asked_at: self.state.now, by: shared_str("") });
             self.job_changed(id, JobChange::AwaitsReview);

@@ -213,7 +213,15 @@ pub(super) fn reused_jobs_need_only_reused_jobs(state: &ClusterState) -> Check {
     Ok(())
 }
 
-/// J-2: a finished job, attempt or run never changes, although it may be removed.
+fn has_only_lost_output(before: &crate::Attempt, now: &crate::Attempt, is_log_deleted: bool) -> bool {
+    let mut expected = crate::Attempt { artifacts: now.artifacts.clone(), ..before.clone() };
+    if is_log_deleted {
+        expected.remove_excerpts();
+    }
+    expected == *now && now.artifacts.iter().all(|file| before.artifacts.contains(file))
+}
+
+/// J-2: a finished job, attempt or run never changes, although it or its output may be removed.
 pub(super) fn finished_never_changes(before: &ClusterState, after: &ClusterState) -> Check {
     for (id, job) in before.jobs.iter().filter(|(_, job)| job.outcome().is_some()) {
         if after.jobs.get(id).is_some_and(|now| now != job) {
@@ -221,7 +229,9 @@ pub(super) fn finished_never_changes(before: &ClusterState, after: &ClusterState
         }
     }
     for (id, attempt) in before.attempts.iter().filter(|(_, attempt)| attempt.outcome.is_some()) {
-        if after.attempts.get(id).is_some_and(|now| now != attempt) {
+        if after.attempts.get(id).is_some_and(|now| {
+            now != attempt && !has_only_lost_output(attempt, now, after.deleted_logs.contains(id))
+        }) {
             return violation("J-2", format!("attempt {id} had ended {:?}", attempt.outcome));
         }
     }

@@ -70,10 +70,11 @@ pub(super) fn pending_deliveries_are_those_not_expanded(state: &ClusterState) ->
     }
 }
 
-/// T-2: each pending notification belongs to a rule, and no rule has more than `MAX_NOTIFICATIONS`.
+/// T-2: each pending notification belongs to a rule or a person, and none of them has more than `MAX_NOTIFICATIONS`.
 pub(super) fn notifications_belong_to_rules(state: &ClusterState) -> Check {
     let of_rule = |name: &str| state.notifications_of(name).count().min(limits::MAX_NOTIFICATIONS);
-    let allowed: usize = state.rules.iter().map(|(name, _)| of_rule(name)).sum();
+    let people = state.people.iter().map(|(id, _)| of_rule(&crate::model::person_as_rule(*id)));
+    let allowed: usize = state.rules.iter().map(|(name, _)| of_rule(name)).chain(people).sum();
     match state.notifications.len() - allowed {
         0 => Ok(()),
         others => violation("T-2", format!("{others} messages have no rule, or are over its limit")),

@@ -47,6 +47,21 @@ pub struct Annotation {
     pub step: u16,
 }
 
+impl Annotation {
+    /// The title of the notice whose message is the job's `environment.url`.
+    pub const ENVIRONMENT_URL_TITLE: &str = "Environment";
+}
+
+impl Attempt {
+    /// Returns the job's `environment.url`, if it is a web address.
+    #[must_use]
+    pub fn environment_url(&self) -> Option<&str> {
+        let url =
+            &self.annotations.iter().rfind(|one| one.title == Annotation::ENVIRONMENT_URL_TITLE)?.message;
+        (url.starts_with("https://") || url.starts_with("http://")).then_some(url)
+    }
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum AnnotationLevel {
     Notice,
@@ -81,6 +96,9 @@ pub struct StepResult {
     /// When the step ended, by the node's clock. 0 until then.
     pub finished_at: Timestamp,
 }
+
+/// The name under which an attempt lists the summaries of its steps.
+pub const STEP_SUMMARY: &str = ".summary";
 
 /// A file that a job keeps from its workspace.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]

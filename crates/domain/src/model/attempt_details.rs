@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Materials, RunId, SinceFormat, TestSummary};
+use crate::{Materials, ResourceUse, RunId, SinceFormat, TestSummary};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct AttemptDetails {
@@ -16,6 +16,7 @@ pub struct AttemptDetails {
     /// The id for a rebuild, if the job has `x-troupe.reproduce`.
     pub rebuild: Option<RunId>,
     pub build_cache: SinceFormat<4, BuildCacheUse>,
+    pub resources: SinceFormat<4, Option<Box<ResourceUse>>>,
 }
 
 /// What an attempt has got from the build cache. A node that restarted counts only since then.

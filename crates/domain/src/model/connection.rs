@@ -92,6 +92,8 @@ pub enum ContactKind {
     Status,
     /// A request without a valid signature. Anyone can send one, so it says nothing about the webhook.
     UnsignedRequest,
+    /// The report of a deployment.
+    Deployment,
 }
 
 /// The last webhook, fetch or commit status of a repository.

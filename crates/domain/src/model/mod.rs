@@ -33,6 +33,7 @@ mod split_record;
 mod test_results;
 mod token;
 mod trigger;
+mod usage;
 mod worker;
 mod workflow_summary;
 
@@ -67,6 +68,7 @@ pub use spec::*;
 pub use test_results::*;
 pub use token::*;
 pub use trigger::*;
+pub use usage::*;
 pub use worker::{
     MachineState, Pool, PoolMachine, PoolSettings, Probation, Worker, WorkerGrant, WorkerKind, WorkerSample,
 };

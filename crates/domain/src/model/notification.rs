@@ -1,11 +1,12 @@
-//! Notification rules for failed and recovered workflows, and the notifications waiting to be sent.
+//! Notification rules for failed, recovered and waiting workflows, and the notifications waiting to be sent.
 
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    DeliveryId, EventKind, LogIndex, Outcome, RepoId, RepoName, RunId, Sealed, SinceFormat, Timestamp,
+    DeliveryId, EventKind, LogIndex, Outcome, PersonId, RepoId, RepoName, RunId, Sealed, SinceFormat,
+    Timestamp,
 };
 
 /// Selects the runs to notify about, and says where to send the notifications.
@@ -20,6 +21,32 @@ pub struct NotificationRule {
     pub on_failure: bool,
     pub on_recovery: bool,
     pub target: NotificationTarget,
+    /// If true, a job that begins to wait for its reviewers causes a message.
+    pub on_approval: SinceFormat<4, bool>,
+}
+
+/// Which mail a person gets about their own runs and reviews. None stands for the default.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct PersonalMail {
+    /// The default is the address that the person's provider names.
+    pub address: Option<String>,
+    pub on_failure: Option<bool>,
+    pub on_approval: Option<bool>,
+    /// When and why sending failed, unless a later message was sent.
+    pub last_error: Option<(Timestamp, Arc<str>)>,
+}
+
+/// A person's messages wait under this character and the person's id, in place of a rule's name.
+const PERSON_MARK: char = '@';
+
+pub(crate) fn person_as_rule(person: PersonId) -> Arc<str> {
+    format!("{PERSON_MARK}{person}").into()
+}
+
+/// Returns whom a message is for, unless a rule has caused it.
+#[must_use]
+pub fn person_of_rule(rule: &str) -> Option<PersonId> {
+    rule.strip_prefix(PERSON_MARK)?.parse().ok()
 }
 
 impl NotificationTarget {
@@ -103,7 +130,7 @@ pub struct RuleRecord {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct NotificationId {
     pub rule: Arc<str>,
-    /// Index of the entry that finished the run.
+    /// Index of the entry that caused it.
     pub index: LogIndex,
     pub run: RunId,
 }
@@ -112,7 +139,7 @@ pub struct NotificationId {
 /// notification is sent.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Notification {
-    /// When the run finished.
+    /// When the run finished, or its job began to wait.
     pub at: Timestamp,
     /// `Succeeded` means that the workflow recovered. Any other value is a failure.
     pub outcome: Outcome,
@@ -133,6 +160,16 @@ pub struct Notification {
     pub failed_jobs: Vec<(u16, String)>,
     /// The first test that failed.
     pub failed_test: SinceFormat<3, Option<String>>,
+    /// If there are any, the run has not finished, and `outcome` says nothing.
+    pub waiting_jobs: SinceFormat<4, Vec<WaitingJob>>,
+}
+
+/// A job that waits for its reviewers.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct WaitingJob {
+    pub index: u16,
+    pub name: String,
+    pub environment: String,
 }
 
 /// The runs of one workflow on one ref. A success after a failure in the same series counts as a recovery.

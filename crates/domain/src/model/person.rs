@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Fence, PersonId, RepoId, Right, Sealed, Timestamp, TokenId};
+use crate::{Fence, PersonId, RepoId, Right, Sealed, SinceFormat, Timestamp, TokenId};
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Person {
@@ -29,6 +29,8 @@ pub struct Profile {
     pub groups: Vec<String>,
     /// The person's rights in the forge for the enabled repositories, sorted by repository.
     pub roles: Vec<(RepoId, Right)>,
+    /// Empty if the provider names no address.
+    pub mail: SinceFormat<4, String>,
 }
 
 impl Profile {

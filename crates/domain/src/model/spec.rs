@@ -96,6 +96,8 @@ pub struct JobSpec {
     pub computed_container: SinceFormat<4, Option<ComputedValue>>,
     /// Stands in for `services` in the same way.
     pub computed_services: SinceFormat<4, Option<ComputedValue>>,
+    /// Whether the job uses its environment without deploying to it (`environment.deployment: false`).
+    pub skips_deployment: SinceFormat<4, bool>,
 }
 
 /// A part of a workflow file whose form is known only once its expressions are evaluated.

@@ -3,6 +3,7 @@
 mod app;
 mod check_runs;
 mod deliveries;
+pub(crate) mod deployments;
 mod events;
 mod job_tokens;
 mod manifest;

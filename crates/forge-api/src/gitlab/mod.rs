@@ -4,6 +4,7 @@
 //! from a parent group. The filter `min_access_level` counts all of them, so roles are found by listing.
 
 mod activity;
+pub(crate) mod deployments;
 mod job_tokens;
 
 use std::collections::BTreeMap;

@@ -44,9 +44,6 @@ const EVENTS: [(EventKind, &str); 23] = [
     (EventKind::ProjectColumn, "project_column"),
 ];
 
-/// The name prefix of Troupe's own commit statuses.
-const OWN_STATUS_PREFIX: &str = "troupe / ";
-
 /// The main object of an event, such as an issue or a release. Has the fields of all event types.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
@@ -58,6 +55,7 @@ struct Subject {
     sha: Text,
     state: Text,
     environment: Text,
+    description: Text,
     tag_name: Text,
     draft: Flag,
     head_ref: Text,
@@ -106,6 +104,9 @@ pub(crate) fn parse_event(event: &str, json: &[u8]) -> Result<ParsedEvent, Webho
         EventKind::MergeGroup => target_merge_group(activity, about),
         EventKind::Deployment | EventKind::DeploymentStatus => {
             let deployment = get("deployment").unwrap_or(about);
+            if deployment.description.starts_with(github::OWN_NAME_PREFIX) {
+                return Ok(no_run(format!("event {event:?}: the deployment is Troupe's own")));
+            }
             Ok(target_deployment(Activity::new(*kind, action, &deployment.environment), deployment))
         }
         _ => Ok(activity.into_parsed()),
@@ -131,11 +132,11 @@ fn reason_to_ignore(
     about: &Subject,
 ) -> Option<&'static str> {
     let is_of_actions = about.app.0.as_ref().is_some_and(|app| &*app.slug == "github-actions");
-    let is_own_check = about.name.starts_with(OWN_STATUS_PREFIX)
+    let is_own_check = about.name.starts_with(github::OWN_NAME_PREFIX)
         || about.app.0.as_ref().is_some_and(|app| app.description.starts_with(github::APP_DESCRIPTION));
     match kind {
         EventKind::CheckRun | EventKind::CheckSuite if is_own_check => Some("the check is Troupe's own"),
-        EventKind::Status if texts.context.starts_with(OWN_STATUS_PREFIX) => {
+        EventKind::Status if texts.context.starts_with(github::OWN_NAME_PREFIX) => {
             Some("the status is Troupe's own")
         }
         EventKind::CheckRun | EventKind::CheckSuite if is_of_actions => {

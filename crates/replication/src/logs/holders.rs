@@ -11,7 +11,7 @@ pub(super) enum Holder {
     Other(NodeId),
 }
 
-/// Where a log may be found, according to the replicated state. The default describes a deleted attempt.
+/// Where a log may be found, according to the replicated state. The default describes a deleted log.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Holders {
     /// The locations to try, best first.
@@ -23,7 +23,7 @@ pub(super) struct Holders {
 
 impl Holders {
     pub(super) fn from_state(state: &ClusterState, id: AttemptId, reader: NodeId) -> Self {
-        let Some(attempt) = state.attempts.get(&id) else { return Self::default() };
+        let Some(attempt) = state.attempt_with_log(id) else { return Self::default() };
         let (sealed, open) = (state.logs.get(&id), state.open_logs.get(&id));
         let (first, second) = (attempt.node, open.copied().flatten());
         let is_live = |node: &NodeId| state.is_live(CopyLocation::Node(*node));

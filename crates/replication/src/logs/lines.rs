@@ -91,3 +91,17 @@ impl Collector for Vec<diagnosis::Line> {
         true
     }
 }
+
+impl Collector for diagnosis::UsualOutput {
+    fn take(&mut self, line: Line<'_>) -> bool {
+        self.push(line.bytes);
+        true
+    }
+}
+
+impl Collector for diagnosis::Comparison {
+    fn take(&mut self, line: Line<'_>) -> bool {
+        self.push(line.start.number, line.bytes);
+        true
+    }
+}

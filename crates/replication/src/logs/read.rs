@@ -319,6 +319,10 @@ impl LogReader {
     fn not_found_error(&self) -> io::Error {
         let (attempt, why) = (self.attempt, self.round.failures.join("; "));
         match why.is_empty() {
+            _ if self.storage.parts.replica.state().deleted_logs.contains(&attempt) => io::Error::new(
+                ErrorKind::NotFound,
+                format!("a maintainer has deleted the log of attempt {attempt}"),
+            ),
             true => io::Error::new(ErrorKind::NotFound, format!("no node has a log of attempt {attempt}")),
             false => io::Error::other(format!("cannot read the log of attempt {attempt}: {why}")),
         }

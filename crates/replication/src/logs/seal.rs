@@ -203,9 +203,9 @@ impl ClusterStorage {
         history: &SweepHistory,
     ) -> Option<LogTask> {
         let id = file.attempt;
-        let first = match state.attempts.get(&id) {
+        let first = match state.attempt_with_log(id) {
             _ if file.is_growing => return None,
-            // The attempt was deleted. Remove only a replica; the reaper removes the original with the
+            // The log was deleted. Remove only a replica; the reaper removes the original with the
             // attempt's directory.
             None => return (kind == Kind::Copy).then_some(LogTask::Remove),
             Some(attempt) => attempt.outcome.map(|_| attempt.node)?,

@@ -14,7 +14,7 @@ const MAX_NAME_BYTES: usize = 255;
 const FORBIDDEN_CHARS: [char; 7] = ['"', ':', '<', '>', '|', '*', '?'];
 
 /// The artifact that contains the step summaries. Nobody can upload or download an artifact with this name.
-pub const SUMMARY: &str = ".summary";
+pub const SUMMARY: &str = domain::STEP_SUMMARY;
 
 /// # Errors
 /// [`Error::BadName`] if the name is empty, too long, reserved, or contains a forbidden character.

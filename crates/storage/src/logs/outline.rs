@@ -37,6 +37,11 @@ pub struct Section {
 }
 
 impl Section {
+    #[must_use]
+    pub fn has_reported_error(&self) -> bool {
+        self.reported_error.is_some()
+    }
+
     /// Returns the line number of the first error that the job reported, or else of the best guess.
     #[must_use]
     pub fn first_error(&self) -> Option<u64> {

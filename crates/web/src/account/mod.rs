@@ -1,5 +1,6 @@
 //! The page on which people see who they are, and manage their own tokens and browsers.
 
+pub(super) mod mail;
 pub(super) mod terminal;
 pub(super) mod tokens;
 
@@ -16,7 +17,10 @@ use crate::visit::Visit;
 pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
     let me = visit.get(GetMe {}).await?;
     let details = match &me.person {
-        Some(person) => person_cards(visit, person, &me.token, &visit.get(ListOwnTokens {}).await?.items),
+        Some(person) => {
+            let (tokens, mail) = (visit.get(ListOwnTokens {}).await?.items, mail::card(visit).await?);
+            html! { (person_cards(visit, person, &me.token, &tokens)) (mail) }
+        }
         None => card(
             "Service token",
             html! {

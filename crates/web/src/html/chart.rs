@@ -19,12 +19,14 @@ impl Column {
     }
 }
 
-/// A bar chart over a time period that ends now.
+/// A bar chart over a period of time.
 #[derive(Debug, Clone)]
 pub struct Chart<'a> {
     pub caption: &'a str,
     /// Label for the left end of the time axis, such as "1 hour ago".
     pub since: &'a str,
+    /// Label for its right end.
+    pub until: &'a str,
     pub unit: fn(u64) -> String,
     pub columns: &'a [Column],
 }
@@ -52,7 +54,7 @@ impl Chart<'_> {
                         }
                     }
                 }
-                div.axis aria-hidden="true" { span { (self.since) } span { "now" } }
+                div.axis aria-hidden="true" { span { (self.since) } span { (self.until) } }
             }
         }
     }
@@ -109,7 +111,7 @@ mod tests {
             tooltip: String::new(),
         };
         let columns = &[column(1, 2), column(0, 0), column(4, 0)];
-        let drawn = Chart { caption: "", since: "", unit: |n| n.to_string(), columns }.draw().0;
+        let drawn = Chart { caption: "", since: "", until: "", unit: |n| n.to_string(), columns }.draw().0;
         assert_eq!(drawn.matches("<rect").count(), 3);
         assert!(drawn.contains(r#"class="failed" width="80%" y="25.00%" height="50.00%""#), "{drawn}");
     }

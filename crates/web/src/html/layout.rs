@@ -12,16 +12,18 @@ pub enum Section {
     Overview,
     Runs,
     Repos,
+    Usage,
     Queue,
     Nodes,
     Cluster,
     Admin,
 }
 
-const NAVIGATION: [(Section, &str, &str); 7] = [
+const NAVIGATION: [(Section, &str, &str); 8] = [
     (Section::Overview, "/", "Overview"),
     (Section::Runs, "/runs", "Runs"),
     (Section::Repos, "/repos", "Repositories"),
+    (Section::Usage, "/usage", "Usage"),
     (Section::Queue, "/queue", "Queue"),
     (Section::Nodes, "/nodes", "Nodes"),
     (Section::Cluster, "/cluster", "Cluster"),
@@ -65,8 +67,15 @@ pub struct Account {
 }
 
 impl Account {
+    /// Nodes concern only operators, unless the cluster is unwell.
+    #[must_use]
+    pub fn cares_for_nodes(&self) -> bool {
+        self.sees_cluster || self.health.status != Status::Succeeded
+    }
+
     fn sees(&self, section: Section) -> bool {
         match section {
+            Section::Nodes => self.cares_for_nodes(),
             Section::Cluster => self.sees_cluster,
             Section::Admin => self.is_administrator,
             _ => true,

@@ -6,13 +6,14 @@ use common::text::shorten;
 use domain::{Attempt, AttemptId, Job, JobForm, JobId, RerunScope, Run};
 use maud::{Markup, html};
 
+use crate::deletion::{self, Part};
 use crate::fragments::{
     self, job_link, job_name, job_status, node_link, outcome_status, run_label, run_link,
 };
 use crate::html::widgets::empty;
 use crate::html::{Page, Section, Status, assets};
 use crate::visit::Visit;
-use crate::{actions, why};
+use crate::{actions, usage, why};
 
 /// Maximum number of jobs in the list beside the log.
 const MAX_NEIGHBOURS: usize = 100;
@@ -56,6 +57,7 @@ impl JobPage<'_> {
         let (status, reason) = self.status_and_reason();
         let scope = RerunScope::Job(shown.job.index);
         let can_rerun = run.outcome.is_some() && queries.jobs_to_rerun(shown.job.run, scope).is_ok();
+        let has_finished_log = job.outcome().is_some() && job.attempts > 0 && !queries.is_log_deleted(shown);
         let body = html! {
             p.crumbs.muted {
                 @if let Some(repo) = fragments::repo_name(queries, run) { a href={ "/repos/" (repo) } { (repo) } " / " }
@@ -68,11 +70,13 @@ impl JobPage<'_> {
                 div.actions {
                     (self.attempts())
                     @if can_rerun { (actions::button(visit, shown.job.run, &format!("/jobs/{}/rerun", shown.job), "Rerun job")) }
+                    @if has_finished_log { (deletion::button(visit, shown.job.run, &Part::Log(shown.job), "Delete log")) }
                 }
             }
             @if let Some(reason) = reason { p #reason .notice.(status.class()) { (reason) } }
             @if let Some(why) = &self.why { (why::cards(visit, why)) }
             div #job { section.card.log aria-label="Log" { (log) } (self.neighbours()) }
+            @if let Some(attempt) = self.attempt() { (usage::charts(attempt)) }
         };
         let title = format!("{} · {} · {}", status.label(), job_name(job), run_label(queries, run));
         Page { is_live, assets: assets::LOG, ..Page::new(Section::Runs, title, body) }

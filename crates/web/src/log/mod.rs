@@ -12,10 +12,10 @@ use std::ops::Deref;
 use std::time::Duration;
 
 use api::Problem;
-use api::logs::failure::lines_around;
+use api::logs::failure::Cause;
 use api::logs::outlined::LogWithOutline;
 use api::query::Queries;
-use api::test_results::{self, FailedTestList};
+use api::test_results::FailedTestList;
 use common::text::shorten;
 use domain::{AttemptId, JobId, JobState};
 use maud::{Markup, html};
@@ -64,16 +64,20 @@ pub(super) async fn page(visit: &Visit, id: JobId) -> Result<Page, Problem> {
     let is_live = run.outcome.is_none() && pattern.is_none();
     let read = async {
         let log = Log::open(visit, queries, shown).await?;
+        let cause = log.cause().await;
         let body = match pattern {
             Some(pattern) => {
                 log.search(pattern, position.map_or(1, |at| at.anchor(log.outline.lines()))).await?
             }
-            None => log.draw(position.or_else(|| log.position_of_step(step?))).await?,
+            None => log.draw(position.or_else(|| log.position_of_step(step?)), cause).await?,
         };
-        io::Result::Ok(html! { (log.toolbar()) (body) })
+        io::Result::Ok(html! { (log.toolbar(cause)) (body) })
     };
     Ok(match timeout(READ_TIMEOUT, Box::pin(read)).await.unwrap_or_else(|late| Err(late.into())) {
         Ok(log) => page.render(log, is_live),
+        Err(_) if queries.is_log_deleted(shown) => {
+            page.render(empty("A maintainer has deleted this log."), is_live)
+        }
         Err(error) if error.kind() == ErrorKind::NotFound => {
             page.render(empty("No node has this log any more."), is_live)
         }
@@ -89,8 +93,6 @@ pub(crate) struct Excerpt {
     /// The URL of the log's page, with a query.
     pub(crate) page: String,
     pub(crate) tests: FailedTestList,
-    /// The `working-directory` in which the tests ran. None if their step is unknown.
-    pub(crate) directory: Option<String>,
     /// The lines around the cause, or the script of a step that printed nothing.
     pub(crate) lines: Markup,
 }
@@ -100,20 +102,17 @@ pub(crate) async fn excerpt(visit: &Visit, attempt: AttemptId) -> Excerpt {
     let queries = visit.queries();
     let read = async {
         let log = Log::open(visit, &queries, attempt).await.ok()?;
-        let (page, found) = (format!("/jobs/{}{}", attempt.job, log.url()), log.failed_tests().await.ok()?);
-        let tests = test_results::failed_tests(&visit.api, &queries, attempt, found).await;
-        let lines = match log.cause(&tests) {
-            Some((section, line)) => {
-                let lines = log.window(lines_around(section, line, EXCERPT_LINES), line).await.ok()?;
-                crate::html::log::excerpt(&page, &lines, line)
+        let (page, tests) = (format!("/jobs/{}{}", attempt.job, log.url()), log.failed_tests().await.ok()?);
+        let lines = match log.cause_among(&tests).await {
+            Some(cause) => {
+                let lines = log.window(cause.lines(EXCERPT_LINES), cause.anchor()).await.ok()?;
+                crate::html::log::excerpt(&page, &lines, cause.line)
             }
             None => html! {
                 @if let Some(script) = log.failed_step().and_then(|step| log.script(step)) { pre.script tabindex="0" { (shorten(script, EXCERPT_SCRIPT_CHARS)) } }
             },
         };
-        let step = log.failed_step().filter(|_| !tests.are_earlier);
-        let directory = step.map(|step| log.working_directory(step).to_owned());
-        Some(Excerpt { page, tests, directory, lines })
+        Some(Excerpt { page, tests, lines })
     };
     timeout(EXCERPT_TIMEOUT, Box::pin(read)).await.ok().flatten().unwrap_or_default()
 }
@@ -148,7 +147,7 @@ impl<'a> Log<'a> {
         section.first_error().or(section.lines.clone().next()).map(Position::Around)
     }
 
-    fn toolbar(&self) -> Markup {
+    fn toolbar(&self, cause: Option<Cause<'_>>) -> Markup {
         html! {
             div.toolbar id={ "toolbar-" (self.stored_as.number) } {
                 form role="search" {
@@ -156,7 +155,7 @@ impl<'a> Log<'a> {
                     input type="search" name="search" value=(self.visit.query("search"))
                         maxlength=(search::MAX_CHARACTERS) placeholder="Search the log" aria-label="Search the log";
                 }
-                @if let Some(line) = self.first_error() {
+                @if let Some(line) = cause.map_or_else(|| self.first_error(), |cause| cause.line) {
                     a #first-error .button href={ (self.url()) "&line=" (line) } { "First error" }
                 }
                 a.button href={ (self.url()) "&after=0#end" } { "End" }
@@ -166,9 +165,9 @@ impl<'a> Log<'a> {
         }
     }
 
-    async fn draw(&self, requested: Option<Position>) -> io::Result<Markup> {
+    async fn draw(&self, requested: Option<Position>, cause: Option<Cause<'_>>) -> io::Result<Markup> {
         let (lines, page, is_running) = (self.outline.lines(), self.url(), self.attempt.outcome.is_none());
-        let failure = self.failure().map(|(_, line)| Position::Around(line));
+        let failure = cause.map(|cause| Position::Around(cause.anchor()));
         let chosen = requested.or(failure).or(is_running.then_some(Position::After(0)));
         let position = chosen.unwrap_or(Position::From(1));
         let anchor = position.anchor(lines);

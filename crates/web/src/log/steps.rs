@@ -15,8 +15,7 @@ const MAX_SCRIPT_CHARS: usize = 4000;
 
 impl Log<'_> {
     pub(super) fn first_error(&self) -> Option<u64> {
-        let anywhere = || self.outline.sections.iter().find_map(Section::first_error);
-        self.failure().map(|(_, line)| line).or_else(anywhere)
+        self.outline.sections.iter().find_map(Section::first_error)
     }
 
     /// Returns the steps to show: the log's sections in order, followed by the steps that have not begun.

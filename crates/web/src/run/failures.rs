@@ -8,7 +8,6 @@ use futures::future::join_all;
 use maud::{Markup, html};
 
 use super::RunPage;
-use super::source::path_in_repository;
 use crate::fragments::{self, job_link};
 use crate::html::widgets::omitted_count;
 use crate::log::{self, Excerpt};
@@ -83,16 +82,15 @@ impl RunPage<'_> {
         }
     }
 
-    fn failed_test(&self, Excerpt { page, directory, .. }: &Excerpt, test: &FailedTestView) -> Markup {
-        let href =
-            |file| self.source.as_ref()?.line(&path_in_repository(directory.as_deref(), file)?, test.line);
+    fn failed_test(&self, Excerpt { page, .. }: &Excerpt, test: &FailedTestView) -> Markup {
+        let href = || self.source.as_ref()?.line(test.path.as_ref()?, test.line);
         html! {
             li {
                 a.name href={ (page) @if let Some(line) = test.log_line { "&line=" (line) } } { (test.name) }
-                @if let Some((file, line)) = test.file.as_deref().zip(test.line) {
-                    @let location = html! { code { (file) ":" (line) } };
+                @if let Some(location) = test.location() {
+                    @let location = html! { code { (location) } };
                     " " span.muted {
-                        @if let Some(href) = href(file) { a href=(href) { (location) } }
+                        @if let Some(href) = href() { a href=(href) { (location) } }
                         @else { (location) }
                     }
                 }

@@ -7,7 +7,7 @@ use api::Problem;
 use api::dto::AnnotationView;
 use api::operations::artifacts::ListRunArtifacts;
 use common::size;
-use domain::{Artifact, Job, JobId};
+use domain::{Artifact, Job, JobId, Right, Subject};
 use futures::TryStreamExt;
 use futures::future::join_all;
 use maud::{Markup, html};
@@ -15,6 +15,7 @@ use storage::artifacts::named::SUMMARY;
 use storage::blobs::Source as _;
 
 use super::RunPage;
+use crate::deletion::{self, Part};
 use crate::fragments::job_name;
 use crate::html::widgets::{card, omitted_count, table_card};
 use crate::html::{Status, markdown};
@@ -109,6 +110,8 @@ impl RunPage<'_> {
 
     pub(super) async fn artifacts(&self) -> Result<Markup, Problem> {
         let all = self.visit.get(ListRunArtifacts { run: self.id.to_string() }).await?;
+        let may_delete =
+            self.run.outcome.is_some() && self.visit.has_right(Right::Admin, Subject::Run(self.id));
         let rows = html! {
             @for one in &all.items {
                 @let href = url(&format!("/attempts/{}/artifacts.zip", one.attempt), [("name", one.name.as_str())]);
@@ -117,14 +120,13 @@ impl RunPage<'_> {
                     td { (one.job_name) } td { (one.files) } td { (size::format(one.size)) }
                     td { @if let Some(at) = one.expires_at { (self.visit.time(at)) } @else { "with the run" } }
                     td { (self.provenance(one)) }
+                    @if may_delete { td { (deletion::button(self.visit, self.id, &Part::Artifact(one.name.clone()), "Delete")) } }
                 }
             }
         };
-        Ok(optional_table_card(
-            "Artifacts",
-            &["Download", "Job", "Files", "Size", "Expires", "Provenance"],
-            rows,
-        ))
+        let mut columns = vec!["Download", "Job", "Files", "Size", "Expires", "Provenance"];
+        columns.extend(may_delete.then_some("Action"));
+        Ok(optional_table_card("Artifacts", &columns, rows))
     }
 
     pub(super) fn tests(&self) -> Markup {

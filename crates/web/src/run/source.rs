@@ -1,7 +1,5 @@
 //! Links to a run's commit and files on its forge.
 
-use std::path::Path;
-
 use api::query::Queries;
 use domain::Run;
 use url::Url;
@@ -53,16 +51,6 @@ impl SourceLinks {
     }
 }
 
-/// Finds the file that a test runner means, if it ran in `directory` of a checkout in the workspace.
-pub(super) fn path_in_repository(directory: Option<&str>, file: &str) -> Option<String> {
-    if let Some(rest) = file.strip_prefix("/home/runner/work/") {
-        return rest.splitn(3, '/').nth(2).map(str::to_owned);
-    }
-    // Some runners print only the file's name, which may be in any directory.
-    let directory = directory.filter(|directory| file.contains('/') && !directory.contains("${{"))?;
-    Some(Path::new(directory).join(file).to_str()?.to_owned())
-}
-
 /// Derives the URL of the repository's web page from its clone URL, without credentials.
 fn repo_url(clone_url: &str) -> Option<String> {
     let full = if clone_url.contains("://") {
@@ -82,19 +70,6 @@ fn repo_url(clone_url: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn test_file_is_found_from_its_directory_or_the_workspace() {
-        for (directory, file, expected) in [
-            (Some(""), "tests/a.py", Some("tests/a.py")),
-            (Some("pkg/"), "tests/a.py", Some("pkg/tests/a.py")),
-            (None, "/home/runner/work/shop/shop/web/a.js", Some("web/a.js")),
-            (Some("web"), "a.js", None),
-            (Some("${{ matrix.dir }}"), "tests/a.py", None),
-        ] {
-            assert_eq!(path_in_repository(directory, file).as_deref(), expected);
-        }
-    }
 
     #[test]
     fn links_have_no_credentials_and_stay_in_the_repository() {

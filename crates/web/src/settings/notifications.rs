@@ -21,9 +21,10 @@ pub(super) const REMOVE: &str = "remove-rule";
 pub(super) const TEST: &str = "test-rule";
 
 /// Each occasion with its field and label.
-const OCCASIONS: [(NotifyOn, &str, &str); 2] = [
+const OCCASIONS: [(NotifyOn, &str, &str); 3] = [
     (NotifyOn::Failure, "on_failure", "When a run fails"),
     (NotifyOn::Recovery, "on_recovery", "When a run succeeds after a failure"),
+    (NotifyOn::Approval, "on_approval", "When a deployment waits for its reviewers"),
 ];
 
 const FORMATS: [(&str, &str); 5] = [
@@ -74,7 +75,7 @@ fn describe(rule: &RuleView) -> String {
         Some(server) => format!("Webhook to {server}"),
         None => format!("Mail to {}", rule.mail.join(", ")),
     }];
-    let occasions = OCCASIONS.iter().filter(|(on, ..)| rule.on.contains(on));
+    let occasions = OCCASIONS.iter().filter(|(on, ..)| rule.occasions().contains(on));
     parts.extend(occasions.map(|(_, _, label)| (*label).to_owned()));
     if !rule.branches.is_empty() {
         parts.push(format!("Only for {}", rule.branches.join(", ")));
@@ -105,7 +106,7 @@ pub(super) async fn dialog(visit: &Visit, repo: &Repository, fields: Fields<'_>)
         (fields.text("url", "Send webhooks to", &url_hint, ""))
         (fields.choice("format", "Format of the webhooks", &FORMATS, stored.and_then(|rule| rule.format.as_deref()).unwrap_or("standard")))
         (fields.text("mail", "Or send mail to", "Addresses, separated by commas.", &mail))
-        @for (on, field, label) in OCCASIONS { (fields.checkbox(field, label, stored.is_none_or(|rule| rule.on.contains(&on)))) }
+        @for (on, field, label) in OCCASIONS { (fields.checkbox(field, label, stored.map_or(on != NotifyOn::Approval, |rule| rule.occasions().contains(&on)))) }
         (fields.checkbox("pull_requests", "Also for pull requests", stored.is_some_and(|rule| rule.pull_requests)))
         (fields.text("branches", "Only for these branches", "Such as main, release/*. Empty for all branches and tags.", &branches))
     };

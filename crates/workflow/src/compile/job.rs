@@ -124,6 +124,7 @@ pub(crate) fn compile_job(
         reproduce: extension.reproduce.into(),
         computed_container: None.into(),
         computed_services: None.into(),
+        skips_deployment: false.into(),
     };
     // What the file writes out has been checked above. The node reads it again with the rest.
     if let Some(own) = work.container.as_ref().filter(|own| has_computed_parts(&own.written, &CONTAINER)) {

@@ -38,6 +38,7 @@ pub(super) struct EvaluatedEnvironment {
     pub(super) name: Option<String>,
     /// The `url`, if an expression computed it together with the name.
     pub(super) url: Option<String>,
+    pub(super) skips_deployment: bool,
 }
 
 pub(super) fn evaluate_environment(
@@ -50,8 +51,12 @@ pub(super) fn evaluate_environment(
         None => None,
     };
     let name = evaluate_text(&computed.as_ref().unwrap_or(found).name, contexts)?;
+    let skips_deployment = match &computed.as_ref().unwrap_or(found).deployment {
+        Some(deploys) => !evaluate_bool(deploys, contexts)?,
+        None => false,
+    };
     let url = computed.and_then(|computed| computed.url?.value.literal().cloned());
-    Ok(EvaluatedEnvironment { name: Some(name).filter(|name| !name.is_empty()), url })
+    Ok(EvaluatedEnvironment { name: Some(name).filter(|name| !name.is_empty()), url, skips_deployment })
 }
 
 pub(super) fn evaluate_bool(found: &Located<Dynamic<bool>>, contexts: &Object) -> Result<bool, Diagnostic> {

@@ -9,7 +9,7 @@ pub struct Deployment {
     pub name: Located<Dynamic<String>>,
     /// The deployment's URL, which is shown to users.
     pub url: Option<Located<Dynamic<String>>>,
-    /// The `deployment` key. False asks GitHub not to record a deployment.
+    /// The `deployment` key. False keeps the job out of the history of deployments.
     pub deployment: Option<Located<Dynamic<bool>>>,
     /// The complete value, if expressions may compute its keys. The other fields then have only what the file
     /// writes out. A `url` that it writes out is left out here, because that is evaluated after the steps.

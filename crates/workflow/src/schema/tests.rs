@@ -22,6 +22,7 @@ const READ: &[&str] = &[
     "credentials.password",
     "credentials.username",
     "defaults.run",
+    "environment.deployment",
     "environment.name",
     "environment.url",
     "jobs.cache-mode",
@@ -89,7 +90,7 @@ const READ: &[&str] = &[
 ];
 
 /// Keys that are accepted without effect: for people only, or for features that Troupe does not have.
-const NOTHING: &[&str] = &["environment.deployment", "the file.description"];
+const NOTHING: &[&str] = &["the file.description"];
 
 /// Refused keys. Each is tested in a job with the first text, or in a step with the second.
 const REFUSED: &[(&str, &str, &str)] = &[

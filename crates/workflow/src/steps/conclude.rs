@@ -65,7 +65,7 @@ impl StepSequencer {
             ),
             Ok(url) => self.annotations.add_unchecked(Annotation {
                 level: domain::AnnotationLevel::Notice,
-                title: "Environment".to_owned(),
+                title: Annotation::ENVIRONMENT_URL_TITLE.to_owned(),
                 message: url,
                 file: String::new(),
                 line: 0,

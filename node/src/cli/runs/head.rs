@@ -11,7 +11,7 @@ use api::dto::RunView;
 use api::operations::run_list::ListRuns;
 use api::page;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const DIAGNOSIS_INTERVAL: Duration = Duration::from_secs(2);
 /// Caps the wait for a run on the current branch if the commit already has runs on another branch. The commit
 /// may never be built again.
@@ -72,17 +72,28 @@ async fn is_unpushed(git: &Git) -> Result<bool, Failure> {
 
 /// Keeps the newest run for each workflow, event and ref, and returns the runs oldest first. Drops finished
 /// runs of events other than pushes and pull requests, such as schedules, unless no other runs remain.
-fn relevant_runs(mut newest_first: Vec<RunView>) -> Vec<RunView> {
-    let mut seen = BTreeSet::new();
-    newest_first.retain(|run| {
-        seen.insert((run.repo.clone(), run.path.clone(), run.event.clone(), run.git_ref.clone()))
-    });
-    let matters =
-        |run: &RunView| run.outcome.is_none() || matches!(run.event.as_str(), "push" | "pull_request");
+fn relevant_runs(newest_first: Vec<RunView>) -> Vec<RunView> {
+    let mut newest_first = newest_of_each_work(newest_first);
+    // A run that follows another may belong to another commit.
+    let matters = |run: &RunView| {
+        run.outcome.is_none() && run.follows.is_none()
+            || matches!(run.event.as_str(), "push" | "pull_request")
+    };
     if newest_first.iter().any(matters) {
         newest_first.retain(matters);
     }
     newest_first.into_iter().rev().collect()
+}
+
+/// Returns what a run and its reruns have in common.
+pub(super) fn same_work(run: &RunView) -> [String; 4] {
+    [run.repo.clone().unwrap_or_default(), run.path.clone(), run.event.clone(), run.git_ref.clone()]
+}
+
+pub(super) fn newest_of_each_work(mut newest_first: Vec<RunView>) -> Vec<RunView> {
+    let mut seen = BTreeSet::new();
+    newest_first.retain(|run| seen.insert(same_work(run)));
+    newest_first
 }
 
 #[cfg(test)]

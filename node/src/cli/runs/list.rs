@@ -69,7 +69,8 @@ pub async fn list(client: &Client, args: &ListArgs, json: bool) -> Result<u8, Fa
     };
     let list = pagination::fetch(client, args.limit, page_request).await?;
     let show = if std::io::stdout().is_terminal() {
-        let columns = &["run", "outcome", "title", "workflow", "branch", "event", "took", "created"];
+        let columns =
+            &["run", "outcome", "title", "workflow", "branch", "commit", "event", "took", "created"];
         ListFormat { noun: "runs", columns, row: &row_for_terminal }
     } else {
         let columns = &["id", "repo", "number", "workflow", "event", "outcome", "age", "took", "title"];
@@ -86,8 +87,10 @@ fn row_for_terminal(run: RunView) -> Vec<String> {
     };
     let (took, created) = (times::elapsed(run.created_at, run.finished_at), times::relative(run.created_at));
     let branch = table::or_dash(Some(run.pull_request.as_ref().map_or(branch(&run), |pull| &pull.branch)));
-    let event = event_or_trial(&run);
-    vec![label(&run), status(&run).to_owned(), title, run.name, branch, event, took, created]
+    let event =
+        run.pull_request.as_ref().map_or_else(|| event_or_trial(&run), |pull| format!("PR {}", pull.number));
+    let commit = table::or_dash(run.commit.get(..7));
+    vec![label(&run), status(&run).to_owned(), title, run.name, branch, commit, event, took, created]
 }
 
 fn event_or_trial(run: &RunView) -> String {

@@ -109,7 +109,12 @@ async fn fetch_queued(client: &Client) -> Result<(Vec<JobView>, bool), Failure> 
 /// Returns the newest jobs in a state, the oldest of them first, and whether there are more.
 async fn fetch_newest_jobs(client: &Client, state: &str) -> Result<(Vec<JobView>, bool), Failure> {
     let page = client
-        .get(&ListJobs { limit: Some(MAX_ENTRIES), cursor: None, state: Some(state.to_owned()) })
+        .get(&ListJobs {
+            to_review: None,
+            limit: Some(MAX_ENTRIES),
+            cursor: None,
+            state: Some(state.to_owned()),
+        })
         .await?;
     Ok((page.items.into_iter().rev().collect(), page.next.is_some()))
 }

@@ -10,8 +10,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use domain::{
-    ClusterState, Command, ContactKind, Effect, Fence, JobId, JobStatusSent, RepoId, ReportContact,
-    ReportStatus, RunId,
+    ClusterState, Command, ContactKind, Effect, Fence, JobId, JobStatusSent, RepoId, ReportStatus, RunId,
 };
 use forge::Forge;
 use forge::status::{RetryDecision, State, Status};
@@ -23,14 +22,15 @@ use secrets::Purpose;
 
 use self::known_checks::{KnownChecks, SharedCheck};
 use self::message::{Check, Message};
-use super::{Failure, Lanes, MessageKind, Queued, QueuedMessage, SendOutcome, Sending};
+use super::{
+    Failure, Lanes, MessageKind, Queued, QueuedMessage, SEALED_TOKEN_DELAY, SendOutcome, Sending,
+    report_delay,
+};
 use crate::metrics::{OUTBOX_NOTICES, OUTBOX_OLDEST, OUTBOX_SENT, age_seconds};
 use crate::queue::QueueContext;
 
 /// Maximum number of obsolete notices removed in one round.
 const MAX_OBSOLETE_PER_ROUND: usize = 64;
-/// Retry delay for a repository whose token cannot be decrypted. An operator has to fix the key file first.
-const SEALED_TOKEN_DELAY: Duration = Duration::from_secs(60);
 
 /// GitHub may refuse an App's new token for five seconds, until all of its servers know it.
 const NEW_TOKEN_DELAYS: [Duration; 3] =
@@ -223,7 +223,7 @@ async fn send(
         RetryDecision::Done => None,
         RetryDecision::Retry { after_seconds } => {
             count_outcome(message.forge, "again");
-            report_delay(&queue, repo, &why).await;
+            report_delay(&queue, repo, ContactKind::Status, &why).await;
             let failure = match after_seconds {
                 0 if code != 0 => Failure::Message,
                 seconds => Failure::Receiver(Duration::from_secs(seconds)),
@@ -298,21 +298,6 @@ async fn send_check(
             Some(delay) => tokio::time::sleep(delay).await,
             None => return response,
         }
-    }
-}
-
-/// Shows on the repository's page why its statuses wait.
-async fn report_delay(queue: &QueueContext, repo: RepoId, why: &str) {
-    let report = ReportContact {
-        repo,
-        kind: ContactKind::Status,
-        error: Some(format!("{why}; trying again")),
-        is_of_connection: false,
-    };
-    if report.should_record(&queue.replica.state(), clock::now())
-        && let Err(error) = queue.replica.propose(report.into()).await
-    {
-        tracing::debug!(%error, "failed to record why a commit status waits");
     }
 }
 

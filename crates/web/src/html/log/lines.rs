@@ -100,13 +100,13 @@ pub(super) fn grouped(page: &str, lines: &[Line], focus: Option<u64>) -> Markup 
 
 /// Renders a few log lines for the run's page. Each line links to its place in the full log.
 #[must_use]
-pub fn excerpt(page: &str, lines: &[Line], focus: u64) -> Markup {
+pub fn excerpt(page: &str, lines: &[Line], focus: Option<u64>) -> Markup {
     html! {
         div.lines.excerpt {
             @for line in lines.iter().filter(|line| !line.ends_group()) {
                 @let bytes = line.group_title().unwrap_or(&line.bytes);
                 @let is_long = plain(bytes).chars().count() > EXCERPT_CHARACTERS;
-                a class=(line.classes(visible_focus(lines, focus))) href={ (page) "&line=" (line.number) } {
+                a class=(line.classes(focus.and_then(|focus| visible_focus(lines, focus)))) href={ (page) "&line=" (line.number) } {
                     span { (line.number) }
                     samp { @if is_long { (shorten(&plain(bytes), EXCERPT_CHARACTERS)) } @else { (coloured(bytes)) } }
                 }

@@ -23,10 +23,12 @@ pub(super) struct ConvertedJob {
     /// Holds the literal or default timeout. Each job of a matrix replaces it with its evaluated timeout.
     spec: JobSpec,
     extension: Extension,
-    /// Maps a timeout in seconds and a computed `environment.url` to the index of the run's specification that
-    /// has them.
-    specs: RefCell<HashMap<(u32, Option<String>), u16>>,
+    /// Maps a timeout in seconds, a computed `environment.url` and whether the job skips its deployment to the index
+    /// of the run's specification that has them.
+    specs: RefCell<HashMap<EvaluatedFields, u16>>,
 }
+
+type EvaluatedFields = (u32, Option<String>, bool);
 
 impl RunBuilder<'_> {
     pub(super) fn expand_steps(
@@ -48,12 +50,13 @@ impl RunBuilder<'_> {
             None => DEFAULT_TIMEOUT_MINUTES,
         });
         let converted = self.convert_cached(job, work, scope).map_err(at)?;
-        let own = (limit, environment.url);
+        let own = (limit, environment.url, environment.skips_deployment);
         let known = converted.specs.borrow().get(&own).copied();
         let spec = match known {
             Some(known) => known,
             None => {
                 let mut spec = JobSpec { timeout_seconds: limit, ..converted.spec.clone() };
+                *spec.skips_deployment = environment.skips_deployment;
                 if let Some(url) = &own.1 {
                     spec.environment_url = escape(url);
                 }

@@ -1,0 +1,76 @@
+//! Finds the deployments of a repository among its jobs.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+
+use domain::{Job, JobForm, JobId, JobSpec, JobState, Outcome, RepoId, Run, Timestamp};
+
+use super::Queries;
+use crate::dto::DeploymentView;
+use crate::page::{Page, PageRequest};
+
+impl Queries {
+    /// Lists those of one environment or of all, newest first. Cost: O(jobs of the repository).
+    pub(crate) fn deployment_page(
+        &self,
+        repo: RepoId,
+        environment: Option<&str>,
+        page: &PageRequest<JobId>,
+    ) -> Page<DeploymentView> {
+        let wanted = environment.map(str::to_lowercase);
+        let (mut listed, mut current) = (Vec::new(), BTreeMap::<String, (Timestamp, JobId)>::new());
+        for (run_id, run) in self.state.runs_of([repo], Bound::Unbounded) {
+            let jobs = Vec::from_iter(self.jobs_of(run_id).filter(|(id, job)| self.is_deployment(*id, job)));
+            for (id, job) in jobs.into_iter().rev() {
+                let name = job.environment.as_deref().unwrap_or_default().to_lowercase();
+                if wanted.as_ref().is_some_and(|wanted| *wanted != name) {
+                    continue;
+                }
+                if listed.len() <= page.limit && page.cursor.is_none_or(|cursor| id < cursor) {
+                    listed.push((id, job, run));
+                }
+                // An older run may have been approved later.
+                if job.outcome() == Some(Outcome::Succeeded) {
+                    let last = current.entry(name).or_insert((job.finished_at, id));
+                    *last = (job.finished_at, id).max(*last);
+                }
+            }
+        }
+        let is_current = |id| current.values().any(|(_, last)| *last == id);
+        Page::take(
+            page.limit,
+            listed.into_iter().map(|(id, job, run)| (id, self.deployment_view(id, job, run, is_current(id)))),
+        )
+    }
+
+    /// Leaves out what was skipped or reused, what has not reached its environment yet, and what only uses it.
+    fn is_deployment(&self, id: JobId, job: &Job) -> bool {
+        job.environment.is_some()
+            && job.form == JobForm::Job
+            && !matches!(job.state, JobState::Waiting(_) | JobState::Finished(Outcome::Skipped))
+            && !self.state.reused.contains(&id)
+            && self.state.purpose(id.run).may_get_credentials()
+            && !codec::job_spec::<JobSpec>(&self.state, id)
+                .ok()
+                .flatten()
+                .is_some_and(|spec| *spec.skips_deployment)
+    }
+
+    fn deployment_view(&self, id: JobId, job: &Job, run: &Run, is_current: bool) -> DeploymentView {
+        let approval = self.state.reviews.get(&id).filter(|review| !review.is_open());
+        DeploymentView {
+            job: id.to_string(),
+            name: job.name.to_string(),
+            environment: job.environment.as_deref().unwrap_or_default().to_owned(),
+            run_number: run.number,
+            title: if run.title.is_empty() { run.event.title.clone() } else { run.title.to_string() },
+            git_ref: run.event.git_ref.clone(),
+            commit: run.event.commit.clone(),
+            sender: self.sender_name(run.rerun_by.as_deref().unwrap_or(&run.event.sender)).to_owned(),
+            approved_by: approval.map(|review| self.sender_name(&review.by).to_owned()),
+            status: job.outcome().map_or(job.state.as_str(), Outcome::as_str).to_owned(),
+            is_current,
+            finished_at: job.outcome().map(|_| job.finished_at.0),
+        }
+    }
+}

@@ -1,0 +1,46 @@
+//! Adds each attempt that ends to its workflow's usage in that month.
+
+use std::sync::Arc;
+
+use crate::{AttemptId, ClusterState, Release, Usage, UsageKey};
+
+/// Beyond this, the oldest month loses its records.
+const MAX_RECORDS: usize = 100_000;
+/// A fork can bring any number of workflow files.
+const MAX_WORKFLOWS_PER_MONTH: usize = 200;
+
+impl ClusterState {
+    pub(super) fn count_usage(&mut self, id: AttemptId) {
+        let records = self.attempts.get(&id).zip(self.jobs.get(&id.job)).zip(self.runs.get(&id.job.run));
+        let Some(((attempt, job), run)) = records.filter(|_| self.release >= Release::FOURTH) else { return };
+        let month =
+            common::text::rfc3339(self.now.0).chars().take("2026-03".len()).collect::<String>().into();
+        let mut key = UsageKey { month, repo: run.repo, path: Arc::clone(&run.path) };
+        if !self.usage.contains(&key) && self.workflows_with_usage(&key) >= MAX_WORKFLOWS_PER_MONTH {
+            key.path = Arc::default();
+        }
+        let used = attempt.details.as_ref().and_then(|details| details.resources.as_deref());
+        let repo = run.repo.and_then(|repo| self.repos.get(&repo));
+        let old = self.usage.get(&key).cloned().unwrap_or_default();
+        let usage = Usage {
+            repo_name: repo.map_or(old.repo_name, |repo| repo.name.to_string()),
+            attempts: old.attempts + 1,
+            machine_millis: old.machine_millis.saturating_add(self.now.millis_since(attempt.placed_at)),
+            waiting_millis: old.waiting_millis.saturating_add(attempt.placed_at.millis_since(job.queued_at)),
+            processor_millis: old
+                .processor_millis
+                .saturating_add(used.map_or(0, |used| used.processor_millis)),
+        };
+        self.usage.insert(key, usage);
+        if let Some(oldest) =
+            self.usage.first().filter(|_| self.usage.len() > MAX_RECORDS).map(|(key, _)| key.clone())
+        {
+            self.usage.remove(&oldest);
+        }
+    }
+
+    fn workflows_with_usage(&self, key: &UsageKey) -> usize {
+        let all = self.usage.range(UsageKey { path: Arc::default(), ..key.clone() }..);
+        all.take_while(|(other, _)| other.month == key.month && other.repo == key.repo).count()
+    }
+}

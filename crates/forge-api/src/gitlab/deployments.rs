@@ -1,0 +1,35 @@
+//! Records a finished deployment in GitLab.
+
+use forge::status::State;
+use serde_json::json;
+
+use crate::request::Call;
+use crate::{Deployment, FailedCall, ForgeApi};
+
+/// `path` is that of the project's deployments.
+pub(crate) async fn send(
+    api: &ForgeApi<'_>,
+    purpose: &str,
+    path: &str,
+    Deployment { environment, git_ref, commit, state, .. }: &Deployment,
+) -> Result<(), FailedCall> {
+    let status = match state {
+        State::Pending | State::Running => "running",
+        State::Success | State::PartialSuccess => "success",
+        State::Failure | State::Error => "failed",
+        State::Cancelled => "canceled",
+    };
+    let create = async |name: &str, is_tag: bool| {
+        let body = json!({ "environment": environment, "sha": commit, "ref": name, "tag": is_tag, "status": status });
+        api.send_keeping_response(Call::post(purpose, path, &body)).await.map(drop)
+    };
+    let tag = git_ref.strip_prefix("refs/tags/");
+    if let Some(name) = tag.or_else(|| git_ref.strip_prefix("refs/heads/")) {
+        match create(name, tag.is_some()).await {
+            // GitLab refuses a ref that is gone, such as the branch of a merged request. It takes a commit instead.
+            Err(failed) if failed.response.as_ref().is_some_and(|response| response.code == 400) => {}
+            result => return result,
+        }
+    }
+    create(commit, false).await
+}

@@ -1,0 +1,101 @@
+//! The pages on which a maintainer deletes a run, logs or an artifact.
+
+use api::operations::deletion::{DeleteArtifact, DeleteLogs, DeleteRun};
+use api::{Answer, Problem};
+use domain::{JobId, Right, RunId, Subject};
+use maud::{Markup, html};
+
+use crate::forms::{Fields, FormPage, Submit};
+use crate::fragments::{job_name, repo_name, run_label, run_link};
+use crate::html::{Page, Section};
+use crate::reply;
+use crate::visit::{Form, Visit, parse, url};
+
+/// What to delete of a run.
+pub(super) enum Part {
+    Whole,
+    Log(JobId),
+    Artifact(String),
+}
+
+impl Part {
+    fn from_query(visit: &Visit) -> Result<Self, Problem> {
+        Ok(match visit.query("part") {
+            "log" => Self::Log(parse("job", visit.query("job"))?),
+            "artifact" => Self::Artifact(visit.request.param("name")?.unwrap_or_default()),
+            _ => Self::Whole,
+        })
+    }
+}
+
+/// Renders a link to the confirmation, for maintainers only.
+pub(super) fn button(visit: &Visit, run: RunId, part: &Part, label: &str) -> Markup {
+    let path = format!("/runs/{run}/delete");
+    let href = match part {
+        Part::Whole => path,
+        Part::Log(job) => url(&path, [("part", "log"), ("job", &job.to_string())]),
+        Part::Artifact(name) => url(&path, [("part", "artifact"), ("name", name)]),
+    };
+    html! { @if visit.has_right(Right::Admin, Subject::Run(run)) { a.button href=(href) { (label) } } }
+}
+
+pub(super) fn dialog(visit: &Visit, id: RunId) -> Result<Page, Problem> {
+    let queries = visit.queries();
+    let label = run_label(&queries, queries.run(id).ok_or_else(|| Problem::not_found("run", &id))?);
+    visit.require(Right::Admin, Subject::Run(id))?;
+    let (title, body, button) = match Part::from_query(visit)? {
+        Part::Whole => {
+            let others = queries
+                .runs_deleted_with(id)
+                .into_iter()
+                .filter(|run| *run != id && !queries.is_side_run(*run));
+            let others = html! { @for run in others { li { (run_link(&queries, run)) } } };
+            let body = html! {
+                p { "The run is deleted with its logs and artifacts." }
+                @if !others.0.is_empty() { p { "So are its other attempts:" } ul { (others) } }
+                label.check { input type="checkbox" name="only_logs"; "Delete only this run's logs" }
+            };
+            (format!("Delete {label}?"), body, "Delete")
+        }
+        Part::Log(job) => {
+            let name = job_name(queries.job(job).ok_or_else(|| Problem::not_found("job", &job))?);
+            let body = html! { p { "The logs of all its attempts are deleted, with their annotations, summaries and failed tests." } };
+            (format!("Delete the log of {name} in {label}?"), body, "Delete log")
+        }
+        Part::Artifact(name) => {
+            let what = if name.is_empty() { "the kept files" } else { &name };
+            (
+                format!("Delete {what} of {label}?"),
+                html! { p { "Reruns that have reused it lose it too." } },
+                "Delete artifact",
+            )
+        }
+    };
+    let body = html! { (body) p.notice.held { "This cannot be undone. If a password has leaked, change it too: somebody may have read it." } };
+    let back = &format!("/runs/{id}");
+    Ok(FormPage { section: Some(Section::Runs), title, body, submit: Submit::Danger(button), back }
+        .render(visit, Fields::STORED))
+}
+
+pub(super) async fn submit(visit: &Visit, id: &str, form: &Form) -> Answer {
+    let (id, queries) = (parse::<RunId>("run", id)?, visit.queries());
+    let (run, mut next) = (id.to_string(), format!("/runs/{id}"));
+    match Part::from_query(visit)? {
+        Part::Whole if form.is_checked("only_logs") => {
+            visit.post(DeleteLogs { run, job: None }, form, &()).await?
+        }
+        Part::Whole => {
+            next = url(
+                "/runs",
+                queries.run(id).and_then(|run| repo_name(&queries, run)).map(|repo| ("repo", repo)),
+            );
+            visit.post(DeleteRun { run }, form, &()).await?
+        }
+        Part::Log(job) => {
+            next = format!("/jobs/{job}");
+            visit.post(DeleteLogs { run, job: Some(job.to_string()) }, form, &()).await?
+        }
+        Part::Artifact(name) => visit.post(DeleteArtifact { run, name: Some(name) }, form, &()).await?,
+    };
+    Ok(reply::redirect(&next))
+}

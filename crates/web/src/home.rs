@@ -1,0 +1,79 @@
+//! The home page. It begins with what concerns the visitor, and shows the cluster to those who care for it.
+
+use api::Problem;
+use api::query::Queries;
+use common::text::shorten;
+use domain::{JobId, RunId};
+use maud::{Markup, html};
+
+use crate::fragments::{cause, job_name, run_label, run_list, run_title, short_commit};
+use crate::html::widgets::{card, omitted_count};
+use crate::html::{Account, Page, Section, Status};
+use crate::visit::Visit;
+use crate::{contacts, enable, overview};
+
+const MAX_ROWS: usize = 8;
+
+pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
+    let queries = visit.queries();
+    let search = |queries: &Queries| {
+        let recent = Vec::from_iter(queries.runs(None).map(|(id, _)| id).take(MAX_ROWS));
+        (queries.own_runs(MAX_ROWS), queries.red_default_branches(), recent)
+    };
+    let (own, red, recent) = queries.scan(search).await?;
+    let shows_cluster = visit.viewer().account().is_some_and(Account::cares_for_nodes);
+    let cluster = if shows_cluster { overview::cards(visit).await? } else { Markup::default() };
+    let body = html! {
+        div.heading { h1 { "Overview" } }
+        div #notices { (enable::hint(&queries)) (contacts::failing_repos(visit, &queries, MAX_ROWS)) }
+        div #approvals { (approvals(visit, &queries)) }
+        div #red {
+            @if !red.is_empty() {
+                (card("Failing on a default branch", html! {
+                    (run_list(visit, &queries, &red[..red.len().min(MAX_ROWS)], "")) (omitted_count(red.len(), MAX_ROWS))
+                }))
+            }
+        }
+        div #own {
+            @if queries.is_person() {
+                (card("Your pull requests and pushes", run_list(visit, &queries, &own, "Your next push appears here.")))
+            }
+        }
+        @if shows_cluster { (cluster) } @else { (card("Recent runs", run_list(visit, &queries, &recent, "No runs yet."))) }
+    };
+    Ok(Page::new(Section::Overview, "Overview", body).live())
+}
+
+/// Lists the reviews first, because anybody can cause runs of forks.
+fn approvals(visit: &Visit, queries: &Queries) -> Markup {
+    let reviews = queries.jobs_to_review().map(|job| (job.run, Some(job)));
+    let all = Vec::from_iter(reviews.chain(queries.runs_to_approve().map(|run| (run, None))));
+    let rows = html! {
+        ul.rows { @for (run, job) in all.iter().take(MAX_ROWS) { (approval(visit, queries, *run, *job).unwrap_or_default()) } }
+        (omitted_count(all.len(), MAX_ROWS))
+    };
+    html! { @if !all.is_empty() { (card("Waiting for your approval", rows)) } }
+}
+
+fn approval(visit: &Visit, queries: &Queries, id: RunId, job: Option<JobId>) -> Option<Markup> {
+    let run = queries.run(id)?;
+    let what = match job.and_then(|job| queries.job(job)) {
+        Some(job) => format!("{} to {}", job_name(job), job.environment.as_deref().unwrap_or_default()),
+        None => run.name.to_string(),
+    };
+    let label = run_label(queries, run);
+    Some(html! {
+        li.row {
+            (Status::Held.icon())
+            div.grow {
+                a.name href={ "/runs/" (id) } { (run_title(run)) }
+                div.muted {
+                    (label) " · " b { (shorten(&what, 100)) } " · " (cause(queries, run))
+                    @if let Some(pull) = run.event.pull_request() { " · PR " (pull.number) }
+                    " · " code { (short_commit(&run.event.commit)) } " · " (visit.time(run.created_at.0))
+                }
+            }
+            a.button href={ "/runs/" (id) } aria-label={ "Review " (label) } { "Review" }
+        }
+    })
+}

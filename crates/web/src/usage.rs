@@ -1,0 +1,114 @@
+//! What builds cost: the page of all workflows, and the charts of one attempt.
+
+use api::Problem;
+use api::dto::{UsageRow, UsageView};
+use api::operations::usage::GetUsage;
+use common::{duration, size};
+use domain::{Attempt, Resources};
+use maud::{Markup, html};
+
+use crate::forms::filter;
+use crate::html::chart::{Chart, Column};
+use crate::html::widgets::{card, omitted_count, options, table, table_card};
+use crate::html::{Page, Section, Status};
+use crate::visit::{Visit, non_empty, url};
+
+const MAX_MONTHS: usize = 3;
+const MAX_ROWS: usize = 200;
+const COLUMNS: [&str; 6] =
+    ["Repository", "Workflow", "Attempts", "Machine time", "Waiting time", "Processor time"];
+
+pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
+    let (repo, month, queries) = (visit.query("repo"), visit.query("month"), visit.queries());
+    let UsageView { items, sizes } =
+        visit.get(GetUsage { repo: non_empty(repo), month: non_empty(month) }).await?;
+    let months = Vec::from_iter(items.chunk_by(|one, other| one.month == other.month));
+    let shown = if month.is_empty() && repo.is_empty() { MAX_MONTHS } else { months.len() };
+    let repos = queries.repo_names().map(|(name, _)| (name.as_str(), name.as_str()));
+    let advice = html! {
+        @for one in sizes.iter().take(MAX_ROWS) {
+            tr { td { (one.repo) } td { (workflow_name(&one.workflow)) } td { a href={ "/jobs/" (one.job) } { (one.key) } } td { (one.advice) } }
+        }
+    };
+    let body = html! {
+        div.heading {
+            h1 { "Usage" }
+            div.actions { a.button href=(url("/usage.csv", [("repo", repo), ("month", month)])) { "Download CSV" } }
+        }
+        form.filters role="search" {
+            label.field { "Repository" select name="repo" { (options([("", "Any")].into_iter().chain(repos), repo)) } }
+            (filter(visit, "month", "Month (2026-03) or year"))
+            button { "Filter" }
+        }
+        @if !sizes.is_empty() { (table_card("Jobs whose size is far from their need", &["Repository", "Workflow", "Job", "Finding"], "", advice)) }
+        @if months.is_empty() { div.card { p.empty { "No job has ended in this time." } } }
+        @for rows in months.iter().take(shown) { (month_card(rows)) }
+        @if months.len() > shown { p.muted { "To see earlier months, enter a month or a year." } }
+    };
+    Ok(Page::new(Section::Usage, "Usage", body))
+}
+
+fn workflow_name(path: &str) -> &str {
+    path.rsplit('/').next().unwrap_or(path)
+}
+
+fn month_card(rows: &[UsageRow]) -> Markup {
+    let time = |seconds: u64| duration::format(seconds.saturating_mul(1000));
+    let sum = |part: fn(&UsageRow) -> u64| rows.iter().map(part).fold(0, u64::saturating_add);
+    let lines = html! {
+        @for row in rows.iter().take(MAX_ROWS) {
+            tr {
+                td { (if row.repo.is_empty() { "Ad hoc jobs" } else { &row.repo }) }
+                td title=(row.workflow) { (workflow_name(&row.workflow)) }
+                td { (row.attempts) } td { (time(row.machine_seconds)) } td { (time(row.waiting_seconds)) } td { (time(row.processor_seconds)) }
+            }
+        }
+        @if rows.len() > 1 {
+            tr {
+                td colspan="2" { b { "Total" } } td { b { (sum(|row| row.attempts)) } } td { b { (time(sum(|row| row.machine_seconds))) } }
+                td { b { (time(sum(|row| row.waiting_seconds))) } } td { b { (time(sum(|row| row.processor_seconds))) } }
+            }
+        }
+    };
+    let month = &rows[0].month;
+    card(month, html! { (table(month, &COLUMNS, "", lines)) (omitted_count(rows.len(), MAX_ROWS)) })
+}
+
+/// Plots the processor and the memory over an attempt's time. Empty if they were not measured.
+pub(super) fn charts(attempt: &Attempt) -> Markup {
+    let Some(used) = attempt.details.as_ref().and_then(|details| details.resources.as_deref()) else {
+        return Markup::default();
+    };
+    let until = &duration::format(used.millis);
+    let chart = |caption: String, value: fn(&Resources) -> u32, unit: fn(u64) -> String| {
+        let column = |sample| Column {
+            parts: vec![(Status::Running, value(sample).into())],
+            tooltip: unit(value(sample).into()),
+        };
+        let columns = &Vec::from_iter(used.samples.iter().map(column));
+        // One column shows nothing that the caption does not say.
+        if columns.len() > 1 {
+            Chart { caption: &caption, since: "start", until, unit, columns }.draw()
+        } else {
+            html! { p.padded { (caption) } }
+        }
+    };
+    let cpus: fn(u64) -> String = |millis| format!("{:.2} CPUs", millis as f64 / 1000.0);
+    let memory: fn(u64) -> String = |mib| size::format(mib << 20);
+    let limit = |value: u32, unit: fn(u64) -> String| {
+        if value == 0 { String::new() } else { format!("; the limit is {}", unit(value.into())) }
+    };
+    let processor = format!(
+        "{} of processor time{}",
+        duration::format(used.processor_millis),
+        limit(used.limits.cpu_millis, cpus)
+    );
+    let peak =
+        format!("At most {}{}", memory(used.peak().memory_mib.into()), limit(used.limits.memory_mib, memory));
+    html! {
+        div #used .columns {
+            (card("Processor", chart(processor, |sample| sample.cpu_millis, cpus)))
+            (card("Memory", chart(peak, |sample| sample.memory_mib, memory)))
+        }
+    }
+}

@@ -1,0 +1,36 @@
+//! `troupe run watch` without a run ends with the verdict of the commit that is checked out.
+
+use serde_json::json;
+
+use crate::cli_support;
+use crate::project_support::{Project, assert_has};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn skipped_run_passes() {
+    let project = Project::start(
+        "on: push\njobs: {a: {runs-on: linux, if: github.ref_type == 'tag', steps: [run: 'true']}}",
+    )
+    .await;
+    assert_eq!(project.push("a", "").await["outcome"], "skipped");
+    let watched = project.troupe_in(&project.clone_repo(), &project.node.token, &["run", "watch"]).await;
+    assert_eq!(watched.code, 0, "{}", watched.stderr);
+    project.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn run_that_follows_counts_too() {
+    let first = "name: first\non: push\njobs: {a: {runs-on: linux, steps: [run: 'until [ -e $SHARED/go ]; do sleep 0.05; done']}}";
+    let second = "name: second\non: {workflow_run: {workflows: [first], types: [completed]}}\njobs: {b: {runs-on: linux, steps: [run: exit 1]}}";
+    let project = Project::start(first).await;
+    let commit = project.git.commit(".github/workflows/second.yml", second).unwrap();
+    project.node.event("push", "1", &json!({ "ref": "refs/heads/main", "after": commit })).await;
+    project.node.run_until(|run| run["jobs"][0]["state"] == "running").await;
+    let mut command = cli_support::command(&[&project.node.url("")], &project.node.token, &["run", "watch"]);
+    let mut watch = command.current_dir(project.clone_repo()).spawn().unwrap();
+    tokio::io::AsyncReadExt::read_u8(watch.stdout.as_mut().unwrap()).await.unwrap();
+    std::fs::write(project.dir.path().join("go"), "").unwrap();
+    let watched = cli_support::finish(watch).await;
+    assert_eq!(watched.code, 1, "{}", watched.stderr);
+    assert_has(&watched.stderr, &["did not succeed: demo#2 second"]);
+    project.node.stop().await;
+}
