@@ -1,7 +1,7 @@
 //! Forges hear of the jobs that deploy.
 
 use fixtures::MockForge;
-use fixtures::mock_forge::{Deployment, Role};
+use fixtures::mock_forge::{Deployment, PullRequest, Role};
 use serde_json::{Value, json};
 
 use crate::github_support::OnGitHub;
@@ -52,6 +52,33 @@ async fn github_gets_one_deployment_for_each_job_and_its_webhooks_start_no_run()
     assert_eq!(hub.troupe(&format!("run rerun {} --failed", run["id"].as_str().unwrap())).await.code, 0);
     hub.node.until_state("the rerun has ended", |state| state.runs.len() == 2 && state.open_jobs == 0).await;
     assert_eq!(results(&sent(&hub.node, &hub.forge).await)[2..], [("canary", "failure")]);
+    hub.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn fork_deploys_only_to_an_environment_whose_reviewer_agrees() {
+    let workflow = "on: pull_request
+jobs:
+  claim: { runs-on: linux, environment: production, steps: [run: 'true'] }
+  preview: { runs-on: linux, needs: claim, environment: preview, steps: [run: 'true'] }";
+    let hub = OnGitHub::connect(workflow).await;
+    hub.forge.set_app_permissions(json!({ "contents": "read", "checks": "write", "deployments": "write" }));
+    hub.enable().await;
+    assert_eq!(hub.troupe("environment set acme/app preview --approval").await.code, 0);
+    let commit = hub.git.commit("change", "").unwrap();
+    fixtures::git(&hub.git.repo(), &["update-ref", "refs/pull/1/head", &commit]).unwrap();
+    hub.forge.add_user("eve");
+    let (author, branch, fork_owner) = ("eve".to_owned(), "fix".to_owned(), Some("eve".to_owned()));
+    let request = PullRequest { number: 1, author, branch, commit, fork_owner };
+    let mut body = hub.forge.put_pull_request(hub.id, &request).unwrap();
+    body["action"] = "opened".into();
+    hub.forge.send_webhook(hub.id, "pull_request", body, "eve").unwrap();
+    assert_eq!(hub.count_runs().await, 1);
+    assert_eq!(hub.troupe("run approve acme/app#1").await.code, 0);
+    hub.node.until_state("the preview waits", |state| !state.reviews.is_empty()).await;
+    assert_eq!(hub.troupe("job approve acme/app#1/preview").await.code, 0);
+    assert_eq!(hub.ended(1).await.0["outcome"], "succeeded");
+    assert_eq!(results(&sent(&hub.node, &hub.forge).await), [("preview", "success")]);
     hub.node.stop().await;
 }
 

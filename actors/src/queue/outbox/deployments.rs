@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use domain::{
     ClusterState, ContactKind, DeploymentResult, DeploymentSent, Effect, Fence, JobId, JobSpec, Outcome,
-    Repo, RepoId, StatusApi,
+    Repo, RepoId, StatusApi, TrustLevel,
 };
 use forge::Forge;
 use forge::status::State;
@@ -104,6 +104,11 @@ impl Message {
     fn build(state: &ClusterState, id: JobId, base_url: &str) -> Option<Self> {
         let (run, job) = (state.runs.get(&id.run)?, state.jobs.get(&id)?);
         let repo: &Repo = state.repos.get(&run.repo?)?;
+        // Anybody can name any environment in a fork's workflow.
+        let is_approved = state.reviews.get(&id).is_some_and(|review| !review.is_open());
+        if run.event.trust() == TrustLevel::Fork && !is_approved {
+            return None;
+        }
         let api = repo.access.status.clone()?;
         let forge = Forge::from_name(&api.forge)?;
         let result = match job.outcome() {
@@ -122,7 +127,7 @@ impl Message {
             repository: name_at_forge(repo, forge),
             environment: job.environment.as_deref()?.to_owned(),
             git_ref: run.event.git_ref.clone(),
-            commit: Some(run.event.status_commit()).filter(|commit| !commit.is_empty())?.to_owned(),
+            commit: run.event.commit.clone(),
             job: id.to_string(),
             state: result,
             log_url: format!("{base_url}/jobs/{id}"),

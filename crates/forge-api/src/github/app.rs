@@ -17,7 +17,7 @@ const LIFETIME_SECONDS: u64 = 300;
 
 const CLUSTER_READS: [&str; 7] =
     ["metadata", "contents", "pull_requests", "actions", "actions_variables", "environments", "secrets"];
-const CLUSTER_WRITES: [&str; 2] = ["checks", "statuses"];
+const CLUSTER_WRITES: [&str; 3] = ["checks", "statuses", "deployments"];
 
 /// A GitHub App, from a connection or from a node's configuration. Cheap to clone.
 #[derive(Debug, Clone)]

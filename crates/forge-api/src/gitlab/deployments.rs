@@ -4,7 +4,7 @@ use forge::status::State;
 use serde_json::json;
 
 use crate::request::Call;
-use crate::{Deployment, FailedCall, ForgeApi};
+use crate::{Deployment, Error, FailedCall, ForgeApi};
 
 /// `path` is that of the project's deployments.
 pub(crate) async fn send(
@@ -13,6 +13,11 @@ pub(crate) async fn send(
     path: &str,
     Deployment { environment, git_ref, commit, state, .. }: &Deployment,
 ) -> Result<(), FailedCall> {
+    // GitLab answers such a name with 500, which would be tried again for ever.
+    if !is_environment_name(environment) {
+        let allowed = "ASCII letters, digits, spaces, any of -_.${}, and slashes between them";
+        return Err(Error::Invalid(format!("cannot {purpose}: GitLab takes only names of {allowed}")).into());
+    }
     let status = match state {
         State::Pending | State::Running => "running",
         State::Success | State::PartialSuccess => "success",
@@ -32,4 +37,20 @@ pub(crate) async fn send(
         }
     }
     create(commit, false).await
+}
+
+fn is_environment_name(name: &str) -> bool {
+    name.trim_matches('/') == name
+        && name.chars().all(|one| one.is_ascii_alphanumeric() || " -_.${}/".contains(one))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn environment_names_follow_gitlab() {
+        let names = ["production", "review/my fix-1.2", "prod (eu)", "review/fix#1", "review/", "prüfung"];
+        assert_eq!(names.map(is_environment_name), [true, true, false, false, false, false]);
+    }
 }
