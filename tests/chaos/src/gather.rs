@@ -214,7 +214,7 @@ fn left_on(
 ) -> Vec<String> {
     let is_waiting = |container: &String| matches!(Vec::from_iter(container.split_whitespace())[..], [_, own] if claimant(own).is_none());
     let (waiting, used): (Vec<_>, Vec<_>) = docker.containers(&node.id).into_iter().partition(is_waiting);
-    let extra = waiting.iter().skip(WARM_CONTAINERS.into());
+    let extra = waiting.iter().skip(usize::from(WARM_CONTAINERS) * node.slots);
     let mut left = Vec::from_iter(
         used.iter().chain(extra).map(|container| format!("{name} left a container: {container}")),
     );

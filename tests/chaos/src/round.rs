@@ -26,7 +26,7 @@ use crate::world::{World, within};
 
 /// Slots of each node, as in `Plan`.
 const SLOTS: usize = 2;
-/// Warm containers of each node, in runs with an odd seed. The others have none.
+/// Warm containers of each slot, in runs with an odd seed. The others have none.
 pub(crate) const WARM_CONTAINERS: u16 = 2;
 /// Leases of the leader and the nodes. They are short, so that attempts are lost within a run.
 const LEASES_MS: [u64; 2] = [5_000, 2_500];

@@ -77,8 +77,9 @@ impl Fleet {
         let plan = Plan {
             // As after `troupe init` and `troupe join`, every peer can admit a machine.
             environment: vec![("TROUPE_CLUSTER__CA_KEY", dir.path().join("ca/ca-key.pem").into())],
+            // A safe job's container would outlive its destroyed worker, and could run beside the next attempt.
             more: format!(
-                "{NO_ACTIONS}pools.providers.local.command = ['{PROVIDER}', '--image', '{}']\n",
+                "{NO_ACTIONS}leases.safe_job_ms = 0\npools.providers.local.command = ['{PROVIDER}', '--image', '{}']\n",
                 machines.image
             ),
             ..Plan::docker(3).patient()
