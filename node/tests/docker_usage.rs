@@ -20,5 +20,9 @@ async fn job_reports_its_processor_time_and_its_memory_without_cached_files() {
     assert!((40..200).contains(&used["peak_memory_mib"].as_u64().unwrap()), "{used}");
     let page = Browser::with_token(node, &node.token).await.page(&format!("/jobs/{}", id(job))).await;
     assert_has(&page, &["of processor time", "the limit is 512", "<rect"]);
+
+    let greedy = serde_json::json!({ "script": "sleep 1; dd if=/dev/zero of=/dev/null bs=200M count=1", "memory_mib": 64 });
+    let run = node.finished(id(&node.post("/v1/runs", greedy).await.1)).await;
+    assert_eq!(run["jobs"][0]["used"]["peak_memory_mib"], 64, "{run:#}");
     project.stop().await;
 }

@@ -101,6 +101,25 @@ async fn reviewers_hear_of_a_waiting_deployment_and_see_its_history() {
         troupe(&[&world.node.url("")], &ann.token(), &["environment", "show", "labs/app", "production"])
             .await;
     assert_has(&shown.text(), &["wait for approval by somebody else", "succeeded, current"]);
+
+    // What the deleted run has deployed is still there, so the older deployment does not become current again.
+    assert_eq!(
+        world
+            .node
+            .put(
+                "/v1/repos/labs/app/environments/production",
+                json!({ "approval": false, "reviewers": [], "prevent_self_review": false })
+            )
+            .await
+            .0,
+        200
+    );
+    world.push(&repo, "ann");
+    let (second, _) = ended(&world.node, 2).await;
+    let deleted =
+        call(&world.node, &world.node.token, &format!("DELETE /v1/runs/{}", id(&second)), Value::Null).await;
+    let (_, history) = world.node.get("/v1/deployments/labs/app").await;
+    assert_eq!((deleted.0, &history["items"][0]["is_current"]), (200, &json!(false)), "{history}");
     world.node.stop().await;
 }
 

@@ -282,6 +282,8 @@ macro_rules! tables {
             usage: Usage($crate::UsageKey => $crate::Usage) of Cluster,
             /// Jobs whose deployment is still to be reported to the forge, with the entry that last changed each.
             deployment_outbox: DeploymentNotice($crate::JobId => $crate::Fence) of Run,
+            /// When the newest success of a deleted run ended, by environment in lower case. No earlier one is current.
+            deleted_deployments: DeletedDeployment(($crate::RepoId, ::std::sync::Arc<str>) => $crate::Timestamp) of Repo,
         }
     };
 }

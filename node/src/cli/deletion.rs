@@ -63,7 +63,20 @@ pub async fn run(client: &Client, args: &RunArgs, json: bool) -> Result<u8, Fail
         false => (client.call(&DeleteRun { run }).await?, "run"),
     };
     let done = format!("deleted {}", count(answer.parse()?.deleted.len(), noun));
-    output::print_result(&answer, &done, json).map(|()| 0)
+    output::print_result(&answer, &done, json)?;
+    let others = Vec::from_iter(
+        view.run_attempts
+            .iter()
+            .filter(|other| other.id != view.id)
+            .map(|other| format!("#{}", other.number)),
+    );
+    if args.logs && !others.is_empty() {
+        output::notice(&format!(
+            "the jobs that ran in {} have logs of their own, which stay",
+            others.join(", ")
+        ));
+    }
+    Ok(0)
 }
 
 pub async fn artifact(

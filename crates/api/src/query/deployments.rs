@@ -36,6 +36,12 @@ impl Queries {
                 }
             }
         }
+        current.retain(|name, (end, _)| {
+            self.state
+                .deleted_deployments
+                .get(&(repo, name.as_str().into()))
+                .is_none_or(|deleted| *deleted < *end)
+        });
         let is_current = |id| current.values().any(|(_, last)| *last == id);
         Page::take(
             page.limit,

@@ -16,14 +16,20 @@ const MAX_CPUS: u64 = 1024;
 /// A sample covers at least this long, unless the job is shorter.
 const MIN_SAMPLE_MILLIS: u64 = 1000;
 
-pub(super) async fn collect(running: &RunningAttempt) -> Option<Box<ResourceUse>> {
+/// `reason` is why the attempt has ended.
+pub(super) async fn collect(running: &RunningAttempt, reason: &str) -> Option<Box<ResourceUse>> {
     if running.node.replica.view().release() < Release::FOURTH || !running.machine.has_started() {
         return None;
     }
     let machine = Arc::clone(&running.machine);
     let text = blocking(move || Ok(machine.read_usage(MAX_FILE_BYTES))).await.ok()?;
-    let readings = Vec::from_iter(text.lines().filter_map(Reading::decode));
-    summarize(&readings, running.inputs.size.limits).map(Box::new)
+    let mut readings = Vec::from_iter(text.lines().filter_map(Reading::decode));
+    let size = running.inputs.size;
+    // A process can reach the limit and be killed between two readings.
+    if let Some(last) = readings.last_mut().filter(|_| reason.contains(&size.out_of_memory_message())) {
+        last.memory_bytes = u64::from(size.limits.memory_mib) << 20;
+    }
+    summarize(&readings, size.limits).map(Box::new)
 }
 
 fn summarize(readings: &[Reading], limits: Resources) -> Option<ResourceUse> {

@@ -61,7 +61,7 @@ pub(super) async fn store(
     if let Some(details) = &mut details {
         (details.materials, details.rebuild) =
             (materials::collect(&running).await, materials::rebuild_id(&running));
-        *details.resources = super::resource_use::collect(&running).await;
+        *details.resources = super::resource_use::collect(&running, &reason).await;
     }
     let RunningAttempt { log, node, task, inputs, .. } = running;
     let LogSummary { steps, log_bytes, mut annotations } = log.close(outcome).await;

@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult, not_found, wrong_state};
 use crate::{
-    Artifact, Attempt, AttemptId, Authority, ClusterState, JobChange, JobId, Refusal, Reply, RepoId, Right,
-    RunId, STEP_SUMMARY, Subject, TEST_RESULTS, shared_list,
+    Artifact, Attempt, AttemptId, Authority, ClusterState, JobChange, JobId, Outcome, Refusal, Reply, RepoId,
+    Right, RunId, STEP_SUMMARY, Subject, TEST_RESULTS, shared_list,
 };
 
 /// Deletes the runs of [`ClusterState::runs_deleted_with`]. Refused unless they have all finished.
@@ -35,6 +35,7 @@ impl ApplyCommand for DeleteRun {
         }
         for run in runs {
             context.state.forget_tests_in_messages(run);
+            context.state.remember_deployments(run);
             context.forget_run(run);
         }
         Ok(Reply::Done)
@@ -89,7 +90,7 @@ impl ApplyCommand for DeleteRunArtifact {
             |id: &AttemptId| state.attempts.get(id).is_some_and(|one| one.artifacts.iter().any(is_listed));
         let listing = Vec::from_iter(state.attempts_of_run(self.run).filter(has_file));
         if uploads.is_empty() && listing.is_empty() {
-            return Err(not_found("artifact", format!("named {:?}", self.name)));
+            return Err(not_found("artifact", format!("{:?}", self.name)));
         }
         for run in Vec::from_iter(state.run_family(self.run).into_iter().map(|(run, _)| run)) {
             state.remove_artifacts(run, |_, upload| uploads.contains(&upload));
@@ -166,6 +167,18 @@ impl ClusterState {
         let mut pending = self.pending_deliveries.iter().filter_map(|(id, ())| self.deliveries.get(id));
         let mut open = self.runs_of(repo, Bound::Unbounded).filter(|(_, run)| run.outcome.is_none());
         pending.any(|one| follows(one.event.cause)) || open.any(|(_, run)| follows(run.event.cause))
+    }
+
+    fn remember_deployments(&mut self, run: RunId) {
+        let Some(repo) = self.repo_of(run).filter(|repo| self.repos.contains(repo)) else { return };
+        let succeeded = self.jobs_of(run).filter(|(_, job)| job.outcome() == Some(Outcome::Succeeded));
+        let ends = succeeded
+            .filter_map(|(_, job)| Some((job.environment.as_ref()?.to_lowercase(), job.finished_at)));
+        for (environment, end) in Vec::from_iter(ends) {
+            let key = (repo, Arc::from(environment));
+            let newest = self.deleted_deployments.get(&key).map_or(end, |known| end.max(*known));
+            self.deleted_deployments.insert(key, newest);
+        }
     }
 
     fn attempts_of_run(&self, run: RunId) -> impl Iterator<Item = AttemptId> {

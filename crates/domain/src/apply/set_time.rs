@@ -119,6 +119,7 @@ impl Rewind {
         state.kept_attempts.update_all(|kept| self.deadline(&mut kept.until));
         state.outbox.update_all(|status| self.event(&mut status.at));
         state.notifications.update_all(|message| self.event(&mut Arc::make_mut(message).at));
+        state.deleted_deployments.update_all(|at| self.event(at));
         state.unsigned.update_all(|at| self.event(at));
         state.keys.update_all(|key| self.event(&mut key.at));
         state.key_ages =
