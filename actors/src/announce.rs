@@ -15,16 +15,17 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Announces this node's key ids and settings whenever they differ from those in the replicated state. Waits
 /// until the node is registered and every node supports the command. Runs until the future is dropped.
-pub async fn keep_announced(vault: &Vault, settings: Arc<Values>, replica: &dyn Replica, node: NodeId) {
+pub async fn keep_announced(vault: &Vault, own: Arc<Values>, replica: &dyn Replica, node: NodeId) {
     let mut tick = tokio::time::interval(CHECK_INTERVAL);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut changes = vault.changes();
     loop {
         let (state, keys) = (replica.state(), vault.key_ids());
+        let settings = Arc::new(state.with_default_retention(Values::clone(&own)));
         let has_settings = state.announced_settings.get(&node) == Some(&settings);
         let announcements = [
             ("keys for secrets", state.keys_of(node) == &*keys, Command::from(AnnounceKeys { node, keys })),
-            ("settings", has_settings, AnnounceSettings { node, values: Arc::clone(&settings) }.into()),
+            ("settings", has_settings, AnnounceSettings { node, values: settings }.into()),
         ];
         for (what, is_known, command) in announcements {
             if !is_known && state.nodes.contains(&node) && state.check_release(&command).is_ok() {

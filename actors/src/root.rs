@@ -162,7 +162,14 @@ fn replication_tasks(storage: ClusterStorage) -> [Child; 2] {
         })
     };
     [
-        keeper("blob keeper", |storage| Box::pin(storage.maintain_blobs())),
+        keeper("blob keeper", |storage| {
+            Box::pin(async {
+                tokio::select! {
+                    never = Box::pin(storage.maintain_blobs()) => never,
+                    never = provenance::index::maintain(storage) => never,
+                }
+            })
+        }),
         keeper("log keeper", |storage| Box::pin(storage.maintain_logs())),
     ]
 }

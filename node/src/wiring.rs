@@ -193,7 +193,8 @@ pub(crate) async fn start(
         queue: queue::Options {
             lease,
             safe_job_time,
-            retention: Duration::from_secs(config.queue.retention_hours * 3600),
+            retention: config.queue.retention(),
+            memory: Duration::from_secs(config.queue.memory_seconds),
             statement_retention: Duration::from_secs(config.artifacts.provenance_days * 24 * 3600),
             // Use a separate set of child processes, so that job decisions do not queue behind workflow
             // expansions.
@@ -294,6 +295,7 @@ fn cluster_storage(
         blobs: Blobs::new(data.join("blobs")).with_reserve(config.raft.min_free_mib << 20),
         logs: LogStore::new(data.join("attempts"), config.runner.max_log_bytes),
         log_copies: LogStore::new(data.join("log-copies"), config.runner.max_log_bytes),
+        indexes: data.join("index"),
         peers,
         bucket: bucket.transpose()?,
         replicas: *replicas,

@@ -56,6 +56,7 @@ mod members;
 mod migrate;
 mod missed_changes;
 mod network;
+mod old_runs;
 mod openapi;
 mod openapi_answers;
 mod openapi_support;

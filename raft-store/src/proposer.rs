@@ -88,6 +88,7 @@ impl Proposals {
             Command::ExpandDelivery(_) | Command::DecideJob(_) | Command::AcceptTrial(_) => {
                 2 * limits::spec_bytes(release)
             }
+            Command::ArchiveRuns(_) | Command::RestoreRuns(_) => limits::MAX_HISTORY_COMMAND_BYTES,
             _ => limits::MAX_COMMAND_BYTES,
         };
         if size > limit as u64 {

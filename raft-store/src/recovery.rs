@@ -128,7 +128,7 @@ impl Recovery {
             last_log: last.index,
             committed: committed.map_or(0, |id| id.index),
             members: members(&membership),
-            runs: state.runs.len(),
+            runs: state.runs.len() + state.count_archived_runs() as usize,
             at: state.now,
             doubt: log.doubt(),
         };

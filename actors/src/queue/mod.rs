@@ -24,7 +24,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use domain::{BootId, HeldAttempt, NodeId, RenewError};
+use domain::{BootId, HeldAttempt, NodeId, RenewError, Retention};
 use forge_sync::Connector;
 use replication::ClusterStorage;
 
@@ -51,8 +51,10 @@ pub struct Options {
     pub debounce: Duration,
     /// Timeout for expanding a delivery into runs. After it, the delivery is taken back and retried later.
     pub expansion: Duration,
-    /// This node's `queue.retention_hours`. Zero keeps finished runs for ever.
-    pub retention: Duration,
+    /// This node's times for runs, logs and artifacts.
+    pub retention: Retention,
+    /// This node's `queue.memory_seconds`.
+    pub memory: Duration,
     /// This node's `artifacts.provenance_days`.
     pub statement_retention: Duration,
     /// How often to look for runs past retention.
@@ -79,7 +81,8 @@ impl Default for Options {
             reconcile: Duration::from_millis(500),
             debounce: Duration::from_millis(2),
             expansion: Duration::from_secs(300),
-            retention: Duration::from_secs(90 * 24 * 3600),
+            retention: Retention::default(),
+            memory: Duration::from_secs(30 * 24 * 3600),
             statement_retention: Duration::MAX,
             retention_every: Duration::from_secs(60),
             missed_every: Duration::from_secs(300),

@@ -1,70 +1,78 @@
-//! Deletes finished runs and artifacts that are past retention.
+//! Moves finished runs out of memory, and deletes the runs, logs and artifacts that are past their time.
 
+use std::convert::Infallible;
+use std::io;
 use std::time::Duration;
 
-use domain::settings::RETENTION_HOURS;
-use domain::{ArtifactKey, ClusterState, Command, ExpireArtifacts, Reply, RunId, Timestamp};
+use domain::settings::MEMORY_SECONDS;
+use domain::{Command, ExpireArtifacts, ExpireLogs, ForgetRuns, Release, Reply};
+use faults::Point;
 use ractor::ActorProcessingErr;
-use tokio::time::MissedTickBehavior;
+use storage::traced::blocking;
+use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::QueueContext;
-use faults::Point;
-
-/// Maximum number of runs or artifacts deleted by one command.
-const MAX_BATCH: usize = 256;
 
 pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
-    let mut tick = tokio::time::interval(queue.options.retention_every);
-    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    loop {
-        tokio::select! {
-            () = stop.cancelled() => return Ok(()),
-            never = faults::poll_faults_at(Point::Retention) => match never {},
-            _ = tick.tick() => {}
-        }
-        let (state, now) = (queue.replica.state(), clock::now());
-        let keep = retention(&state, queue.options.retention);
-        let runs = keep.map_or_else(Vec::new, |keep| old_runs(&state, now, keep));
-        let (artifacts, hours) = (expired_artifacts(&state, now), keep.map(|keep| keep.as_secs() / 3600));
-        drop(state);
-        let deletions = [
-            ("finished runs", runs.len(), hours, Command::from(domain::ForgetRuns { runs })),
-            ("expired artifacts", artifacts.len(), None, ExpireArtifacts { artifacts }.into()),
-        ];
-        for (what, count, retention_hours, command) in deletions.into_iter().filter(|deletion| deletion.1 > 0)
-        {
-            match stop.run_until_cancelled(queue.replica.propose(command)).await {
-                Some(Ok(Reply::Refused(why))) => {
-                    tracing::warn!(%why, count, "retention could not delete {what}")
-                }
-                Some(Ok(_)) => tracing::info!(count, retention_hours, "retention deleted {what}"),
-                Some(Err(error)) => {
-                    tracing::warn!(%error, count, "retention may not have deleted {what}; trying again")
-                }
-                None => return Ok(()),
-            }
-        }
+    tokio::select! {
+        () = stop.cancelled() => Ok(()),
+        never = faults::poll_faults_at(Point::Retention) => match never {},
+        never = delete_regularly(&queue) => match never {},
+        never = Box::pin(archive_regularly(&queue)) => match never {},
     }
 }
 
-/// Returns how long finished runs are kept: the longest retention of any member. None if no run may be
-/// deleted.
-pub(super) fn retention(state: &ClusterState, own: Duration) -> Option<Duration> {
-    let longest = own.max(Duration::from_secs(state.largest_setting(&RETENTION_HOURS).saturating_mul(3600)));
-    (!own.is_zero() && state.is_agreed_for_deletion(&RETENTION_HOURS)).then_some(longest)
+async fn delete_regularly(queue: &QueueContext) -> Infallible {
+    loop {
+        let (state, now) = (queue.replica.state(), clock::now());
+        let keep = queue.options.retention.agreed_in(&state);
+        let (runs, artifacts) = (state.expired_runs(keep, now), state.expired_artifacts(now));
+        let (logs, history) = (state.runs_with_expired_logs(keep, now), state.expired_history(keep, now));
+        let mut deletions = vec![
+            ("finished runs", runs.len(), keep.run_millis, Command::from(ForgetRuns { runs })),
+            ("expired artifacts", artifacts.len(), None, ExpireArtifacts { artifacts }.into()),
+            ("the logs of runs", logs.len(), keep.log_millis, ExpireLogs { runs: logs }.into()),
+            ("segments and bundles of old runs", history.len(), None, history.into()),
+        ];
+        deletions.retain(|(_, count, _, command)| *count > 0 && state.check_release(command).is_ok());
+        drop(state);
+        for (what, count, millis, command) in deletions {
+            let retention_hours = millis.map(|millis| millis / 3_600_000);
+            match queue.replica.propose(command).await {
+                Ok(Reply::Refused(why)) => tracing::warn!(%why, count, "retention could not delete {what}"),
+                Ok(_) => tracing::info!(count, retention_hours, "retention deleted {what}"),
+                Err(error) => {
+                    tracing::warn!(%error, count, "retention may not have deleted {what}; trying again")
+                }
+            }
+        }
+        sleep(queue.options.retention_every).await;
+    }
 }
 
-fn old_runs(state: &ClusterState, now: Timestamp, keep: Duration) -> Vec<RunId> {
-    let keep_millis = u64::try_from(keep.as_millis()).unwrap_or(u64::MAX);
-    let is_old = |at: Timestamp| at.0 > 0 && state.has_passed(at.plus_millis(keep_millis), now);
-    state.runs.iter().filter(|(_, run)| is_old(run.finished_at)).map(|(id, _)| *id).take(MAX_BATCH).collect()
+async fn archive_regularly(queue: &QueueContext) -> Infallible {
+    loop {
+        let agreed = queue.replica.state().agreed_setting(&MEMORY_SECONDS);
+        let memory = agreed.map_or(queue.options.memory, Duration::from_secs);
+        if let Err(error) = archive(queue, memory).await {
+            tracing::warn!(%error, "cannot move finished runs out of memory; trying again");
+        }
+        // A new leader may not know the agreed time yet.
+        sleep(queue.options.retention_every.min(memory).min(queue.options.memory)).await;
+    }
 }
 
-fn expired_artifacts(state: &ClusterState, now: Timestamp) -> Vec<ArtifactKey> {
-    let expired = state
-        .artifacts
-        .iter()
-        .filter(|(_, entry)| entry.expires_at.is_some_and(|at| state.has_passed(at, now)));
-    expired.map(|(key, _)| key.clone()).take(MAX_BATCH).collect()
+/// Goes on after a day that fails, and returns the first error.
+async fn archive(queue: &QueueContext, memory: Duration) -> io::Result<()> {
+    let state = queue.replica.state();
+    if state.release < Release::FOURTH {
+        return Ok(());
+    }
+    let mut result = Ok(());
+    for day in blocking(move || Ok(state.runs_to_archive(clock::now(), memory.as_millis() as u64))).await? {
+        let archived = queue.storage.archive_runs(day).await;
+        result = result.and(archived);
+    }
+    result
 }

@@ -13,7 +13,7 @@ use ractor::ActorProcessingErr;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::{Options, QueueContext, retention};
+use super::{Options, QueueContext};
 
 const MAX_BATCH: usize = 256;
 const RETRY_DELAY: Duration = Duration::from_secs(5);
@@ -91,7 +91,8 @@ async fn compact_regularly(queue: &QueueContext) -> Infallible {
 /// Returns the longest time that any member asks for, and at least that of runs. None if nothing may be deleted.
 fn statement_retention(state: &ClusterState, options: &Options) -> Option<Duration> {
     let longest = Duration::from_secs(state.largest_setting(&PROVENANCE_DAYS).saturating_mul(24 * 3600));
-    let longest =
-        longest.max(options.statement_retention).max(retention::retention(state, options.retention)?);
+    let longest = longest
+        .max(options.statement_retention)
+        .max(Duration::from_millis(options.retention.agreed_in(state).run_millis?));
     state.is_agreed_for_deletion(&PROVENANCE_DAYS).then_some(longest)
 }

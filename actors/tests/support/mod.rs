@@ -120,6 +120,7 @@ impl Shelves {
             blobs: Blobs::new(dir.join("blobs")),
             logs,
             log_copies: LogStore::new(dir.join("log-copies"), 0),
+            indexes: dir.join("index"),
             peers: Arc::clone(self) as _,
             bucket: None,
             replicas: 2,

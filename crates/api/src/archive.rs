@@ -72,19 +72,12 @@ impl BackupBlobs {
 /// # Errors
 /// Fails if writing to `out` fails.
 pub fn pack<W: Write>(state: &ClusterState, storage: &ClusterStorage, out: &mut Writer<W>) -> io::Result<()> {
-    let mut packer =
-        Packer { state, out, failures: BTreeMap::new(), missing: BTreeMap::new(), may_have_expired: false };
+    let mut packer = Packer::new(state, out);
     let origin = |node| [CopyLocation::Node(node)];
-    let file_name = |blob: &Blob| format!("{FILE_PREFIX}{}", hex::encode(blob.digest));
     // Statements come first, because a merge soon replaces their files.
     let mut packed = BTreeSet::from_iter(state.statement_segments.iter().map(|(_, segment)| segment.blob));
-    for blob in &packed {
-        packer.add(
-            &file_name(blob),
-            state.copy_locations(&blob.digest),
-            storage.read(*blob, 0..blob.size),
-        )?;
-    }
+    packed.extend(old_run_records(state));
+    packer.add_files(storage, &packed)?;
     packer.may_have_expired = true;
     for (id, attempt) in state.attempts.iter() {
         match state.logs.get(id).map(|log| log.blob) {
@@ -115,8 +108,32 @@ pub fn pack<W: Write>(state: &ClusterState, storage: &ClusterStorage, out: &mut 
         packer.add(&file_name(blob), places, storage.read(*blob, 0..blob.size))?;
     }
     let missing: Vec<_> = packer.missing.into_values().collect();
+    write_missing(out, &missing)
+}
+
+/// Writes the records of the runs that have left the state, which every backup has. Returns what could not be read.
+/// Blocking.
+pub fn pack_old_runs<W: Write>(
+    state: &ClusterState,
+    storage: &ClusterStorage,
+    out: &mut Writer<W>,
+) -> io::Result<Vec<MissingData>> {
+    let mut packer = Packer::new(state, out);
+    packer.add_files(storage, &old_run_records(state).collect())?;
+    Ok(packer.missing.into_values().collect())
+}
+
+pub(crate) fn write_missing<W: Write>(out: &mut Writer<W>, missing: &[MissingData]) -> io::Result<()> {
     out.part(MISSING_PART)?;
-    out.write_all(&serde_json::to_vec(&missing)?)
+    out.write_all(&serde_json::to_vec(missing)?)
+}
+
+fn old_run_records(state: &ClusterState) -> impl Iterator<Item = Blob> {
+    state.history.iter().map(|(_, segment)| segment.records)
+}
+
+fn file_name(blob: &Blob) -> String {
+    format!("{FILE_PREFIX}{}", hex::encode(blob.digest))
 }
 
 struct Packer<'a, W> {
@@ -130,7 +147,23 @@ struct Packer<'a, W> {
     may_have_expired: bool,
 }
 
-impl<W: Write> Packer<'_, W> {
+impl<'a, W: Write> Packer<'a, W> {
+    fn new(state: &'a ClusterState, out: &'a mut Writer<W>) -> Self {
+        Self { state, out, failures: BTreeMap::new(), missing: BTreeMap::new(), may_have_expired: false }
+    }
+
+    fn add_files(&mut self, storage: &ClusterStorage, blobs: &BTreeSet<Blob>) -> io::Result<()> {
+        let state = self.state;
+        for blob in blobs {
+            self.add(
+                &file_name(blob),
+                state.copy_locations(&blob.digest),
+                storage.read(*blob, 0..blob.size),
+            )?;
+        }
+        Ok(())
+    }
+
     fn add(
         &mut self,
         name: &str,

@@ -110,19 +110,44 @@ impl Default for Http {
     }
 }
 
-/// Limits of the queue.
+/// Limits of the queue, and how long finished runs are kept.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Queue {
     /// Maximum number of unfinished jobs, 1 to 10000000; beyond that, submits are answered with 429.
     pub max_open_jobs: u32,
-    /// Hours to keep finished runs, 1 to 876000.
+    /// Hours to keep finished runs, up to 876000. 0 means 400 days, or 30 in a cluster of an edition before 0.4.
     pub retention_hours: u64,
+    /// Days to keep logs, up to 36500. 0 means 90 days while runs have their default of 400, and otherwise as long as
+    /// their run.
+    pub log_days: u64,
+    /// Days to keep a new artifact that has no `retention-days`, up to 36500. 0 means the same as in `log_days`.
+    pub artifact_days: u64,
+    /// Seconds after which a finished run leaves the peers' memory for their disks, 1 to 31536000. It leaves after a day
+    /// if its repository has 500 newer runs. Go below a day only to try this out.
+    pub memory_seconds: u64,
 }
 
 impl Default for Queue {
     fn default() -> Self {
-        Self { max_open_jobs: 100_000, retention_hours: 30 * 24 }
+        Self {
+            max_open_jobs: 100_000,
+            retention_hours: 0,
+            log_days: 0,
+            artifact_days: 0,
+            memory_seconds: 30 * 24 * 3600,
+        }
+    }
+}
+
+impl Queue {
+    #[must_use]
+    pub fn retention(&self) -> domain::Retention {
+        domain::Retention {
+            run_hours: self.retention_hours,
+            log_days: self.log_days,
+            artifact_days: self.artifact_days,
+        }
     }
 }
 

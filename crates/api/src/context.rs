@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use domain::{
-    AttemptId, Authority, ClusterState, Command, Entry, JobId, NodeId, PersonId, Reply, RepoId, RepoName,
-    Right, RunId, Subject, ValueScope, lifted_protections,
+    AttemptId, Authority, Command, JobId, NodeId, PersonId, Reply, RepoId, RepoName, Right, RunId, RunKey,
+    Subject, ValueScope, lifted_protections,
 };
 
 use crate::auth::Caller;
@@ -23,19 +23,32 @@ pub(crate) struct Context<'a> {
     pub(crate) request: &'a mut Request,
     /// The right that the caller needs for the repository in the path. None if it is enough that it is public.
     pub(crate) needed: Option<Right>,
+    /// See [`Queries::pinned_to`].
+    pub(crate) pinned: Option<Queries>,
 }
 
 impl Context<'_> {
-    /// Returns a snapshot of the current state, as the caller may see it.
+    /// Returns a snapshot of the state, as the caller may see it. It has the run or the delivery that the path names.
     pub(crate) fn queries(&self) -> Queries {
-        self.api.queries(Some(self.caller))
+        self.pinned.clone().unwrap_or_else(|| self.api.queries(Some(self.caller)))
+    }
+
+    /// See [`Api::queries_catching_up`]. What is pinned has ended, so waiting would not change it.
+    pub(crate) async fn queries_catching_up(
+        &self,
+        is_present: impl Fn(&Queries) -> bool,
+    ) -> Result<Queries, Problem> {
+        match &self.pinned {
+            Some(pinned) => Ok(pinned.clone()),
+            None => self.api.queries_catching_up(self.caller, is_present).await,
+        }
     }
 
     /// Returns whether the caller may see a subject. Catches up with the leader before it answers no, because
     /// the subject may be new.
     pub(crate) async fn can_see(&self, subject: Subject) -> Result<bool, Problem> {
         let is_visible = |queries: &Queries| queries.can_see(subject);
-        Ok(is_visible(&self.api.queries_catching_up(self.caller, is_visible).await?))
+        Ok(is_visible(&self.queries_catching_up(is_visible).await?))
     }
 
     /// Proposes a command as the caller, and waits until this node has applied it. See [`Api::propose_and_apply`].
@@ -43,7 +56,21 @@ impl Context<'_> {
         if self.request.headers.get(KEEP_HEADER).is_some_and(|value| value == KEEP_PROTECTIONS) {
             self.check_protections(&command).await?;
         }
-        self.api.propose_and_apply(self.caller, command).await
+        // Bringing an old run back is too much work for a command that is refused.
+        if let (Some(old), Authority::Person(right, subject)) = (&self.pinned, command.authority()) {
+            old.require(right, subject)?;
+            let (reply, _) = old.try_command(self.api.store.view().current().index + 1, command.clone());
+            if matches!(reply, Reply::Refused(_)) {
+                return Ok(reply);
+            }
+        }
+        let propose = |command| self.api.propose_and_apply(self.caller, command);
+        match command.authority() {
+            Authority::Person(_, Subject::Run(run)) => {
+                Box::pin(self.api.with_run_in_state(run, || propose(command.clone()))).await
+            }
+            _ => propose(command).await,
+        }
     }
 
     /// Tries a command on a copy of the state, and fails if it lifts a protection there.
@@ -54,10 +81,9 @@ impl Context<'_> {
         // Another node may just have added the protection.
         self.api.store.linearizable().await?;
         let current = self.api.store.view().current();
-        let mut after = ClusterState::clone(&current.state);
-        let entry = Entry { by: Some(self.caller.token).into(), ..Entry::new(after.now, command.clone()) };
-        after.apply(current.index + 1, &entry);
-        let lifted = lifted_protections(&current.state, &after);
+        let before = Queries::new(Arc::clone(&current.state), Some(self.caller.token));
+        let lifted =
+            lifted_protections(&current.state, &before.try_command(current.index + 1, command.clone()).1);
         if lifted.is_empty() { Ok(()) } else { Err(Problem::new(Code::LiftsProtection, lifted.join("; "))) }
     }
 
@@ -115,7 +141,11 @@ impl Context<'_> {
     }
 
     pub(crate) async fn path_run(&self) -> Result<RunId, Problem> {
-        self.api.resolve_run(self.caller, self.request.path_param("run")?).await
+        let key: RunKey = self.request.path_param("run")?;
+        match &self.pinned {
+            Some(pinned) => pinned.find_run(key).ok_or_else(|| Problem::not_found("run", &key)),
+            None => Box::pin(self.api.resolve_run(self.caller, key)).await,
+        }
     }
 
     pub(crate) fn path_job(&self) -> Result<JobId, Problem> {

@@ -186,6 +186,12 @@ pub(crate) fn expect_done(reply: Reply) -> Result<(), Problem> {
     }
 }
 
+impl From<replication::HistoryError> for Problem {
+    fn from(error: replication::HistoryError) -> Self {
+        Self::new(Code::Unavailable, error.to_string())
+    }
+}
+
 impl From<Refusal> for Problem {
     fn from(refusal: Refusal) -> Self {
         let detail = refusal.to_string();

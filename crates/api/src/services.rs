@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use actors::gateway;
 use clock::now;
+use common::text::count;
 use domain::{Command, JobId, Permissions, Refusal, Reply, RunId, RunKey, UnavailableNodes, settings};
 use raft_store::{Space, Store};
 use secrets::Vault;
@@ -16,7 +17,7 @@ use crate::auth::Caller;
 use crate::config;
 use crate::dto::WhyView;
 use crate::problem::{Code, Problem};
-use crate::query::Queries;
+use crate::query::{Named, Queries};
 
 const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Limits concurrent `Absences` requests to the leader, which share the gateway's limit with heartbeats.
@@ -91,6 +92,9 @@ impl Api {
     pub async fn resolve_run(&self, caller: &Caller, key: RunKey) -> Result<RunId, Problem> {
         let is_known = |queries: &Queries| matches!(key, RunKey::Id(_)) && queries.find_run(key).is_some();
         let queries = self.queries_catching_up(caller, is_known).await?;
+        // A token that sees everything may name any id, so only other requests need the record here.
+        let queries =
+            if is_known(&queries) { queries } else { queries.with_named(self, &[Named::Run(key)]).await? };
         queries.find_run(key).ok_or_else(|| Problem::not_found("run", &key))
     }
 
@@ -117,10 +121,12 @@ impl Api {
         if open < limit { Ok(()) } else { Err(Refusal::QueueFull { open, limit }.into()) }
     }
 
-    /// Returns how long finished runs are kept. If nodes differ, the longest time applies.
+    /// Says how long finished runs are kept. If nodes differ, the longest time applies.
     #[must_use]
-    pub fn retention_hours(&self) -> u64 {
-        self.store.state().largest_setting(&settings::RETENTION_HOURS).max(self.queue.retention_hours)
+    pub fn describe_retention(&self) -> String {
+        let hours = self.queue.retention().longest_in(&self.store.state()).run_hours as usize;
+        let time = if hours.is_multiple_of(24) { count(hours / 24, "day") } else { count(hours, "hour") };
+        format!("finished runs are kept for {time}")
     }
 
     pub(crate) fn max_open_jobs(&self) -> u32 {
@@ -180,6 +186,31 @@ impl Api {
             );
         }
         Ok(committed.reply)
+    }
+
+    /// Proposes a command about a run, which may have left the state or be leaving it. Check the caller's right first.
+    pub(crate) async fn with_run_in_state<F>(
+        &self,
+        run: RunId,
+        propose: impl Fn() -> F,
+    ) -> Result<Reply, Problem>
+    where
+        F: Future<Output = Result<Reply, Problem>>,
+    {
+        let is_in_state = || self.store.state().runs.contains(&run);
+        if !is_in_state() {
+            self.storage.restore_run(RunKey::Id(run)).await?;
+        }
+        let answer = propose().await;
+        let was_turned_down = match &answer {
+            Ok(reply) => matches!(reply, Reply::Refused(_)),
+            Err(problem) => problem.code == Code::Forbidden,
+        };
+        if !was_turned_down || self.store.linearizable().await.is_err() || is_in_state() {
+            return answer;
+        }
+        self.storage.restore_run(RunKey::Id(run)).await?;
+        if is_in_state() { propose().await } else { answer }
     }
 
     /// Asks the leader which nodes currently get no jobs. Returns no nodes if the leader does not answer; the

@@ -2,9 +2,13 @@
 //!
 //! Never reads a clock, a random source, a file or a socket. Time, ids and randomness are parameters.
 
+// `record.rs` takes one step for each table.
+#![recursion_limit = "256"]
+
 mod allow_list;
 mod allowed_actions;
 mod apply;
+mod archiving;
 mod audit;
 mod authority;
 mod authorization;
@@ -36,11 +40,14 @@ mod protections;
 mod purpose;
 mod query;
 mod queue;
+mod record;
 mod release;
 mod repetition;
 mod replicas;
 mod reply;
+mod retention;
 mod reviewers;
+mod run_group;
 mod run_index;
 mod sender;
 pub mod settings;
@@ -57,6 +64,7 @@ mod usual_times;
 pub use allow_list::AllowListError;
 pub use allowed_actions::{ActionDenial, AllowedActions};
 pub use apply::*;
+pub use archiving::RUNS_IN_MEMORY;
 pub use authority::Authority;
 pub use authorization::{Denial, Requester};
 pub use chains::MAX_CHAIN_LENGTH;
@@ -91,9 +99,12 @@ pub use queue::{
     PoolObstacle, PropertyError, ReachedLimit, RefusedJobs, RepoGroup, Requirements, Scope, ScopeUsage,
     ShareHistory, Shortage, Strategy, Tally, Turn, WaitExplainer, WaitReason, check_identifier,
 };
+pub use record::Record;
 pub use release::Release;
 pub use replicas::ReplicaPolicy;
 pub use reply::{Refusal, Reply};
+pub use retention::{AgreedRetention, Retention};
+pub use run_group::RunGroup;
 pub use run_index::RunIndex;
 pub use sender::Sender;
 pub use size_advice::SizeMismatch;

@@ -196,3 +196,6 @@ pub const MAX_WORKFLOW_POLICIES: usize = 256;
 pub const MAX_MATERIAL_BYTES: usize = 32 * 1024;
 /// Old keys stay, because their statements do.
 pub const MAX_PROVENANCE_KEYS: usize = 1000;
+/// The size of a command that moves runs out of the state or back, such as one group with all its records.
+pub const MAX_HISTORY_COMMAND_BYTES: usize = 2 * MAX_SPEC_BYTES;
+pub const DAY_MILLIS: u64 = 24 * 3600 * 1000;

@@ -15,7 +15,7 @@ pub(crate) enum Owner {
 }
 
 /// A key that names its record's owner. Such keys must sort by their owner first.
-trait OwnedKey {
+pub(crate) trait OwnedKey {
     type OwnerId: Ord + Copy;
 
     fn owner(&self) -> Self::OwnerId;
@@ -57,6 +57,18 @@ macro_rules! owned_tuples {
 }
 
 owned_tuples!((A)(A, B)(A, B, C));
+
+/// Returns the records of one owner, in key order.
+pub(crate) fn owned_records<K: OwnedKey + Ord + Clone + Hash, V: Clone + Hash>(
+    table: &Table<K, V>,
+    id: K::OwnerId,
+) -> impl Iterator<Item = (&K, &V)> {
+    let first = table.first_key_after(|key| key.owner() < id).filter(|key| key.owner() == id);
+    first
+        .into_iter()
+        .flat_map(|first| table.range(first.clone()..))
+        .take_while(move |(key, _)| key.owner() == id)
+}
 
 fn remove_owned<K: OwnedKey + Ord + Clone + Hash, V: Clone + Hash>(table: &mut Table<K, V>, id: K::OwnerId) {
     while let Some(key) =

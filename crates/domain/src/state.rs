@@ -274,8 +274,8 @@ macro_rules! tables {
             /// The commit of each ref when it was last compared with the forge. The empty name marks a complete list.
             seen_refs: SeenRef(($crate::RepoId, ::std::sync::Arc<str>) => ::std::sync::Arc<str>) of Repo,
             shadow_repos: ShadowRepo($crate::RepoId => $crate::Shadow) of Repo,
-            /// Attempts whose log somebody has deleted. No node may serve or seal a copy that it still has.
-            deleted_logs: DeletedLog($crate::AttemptId => ()) of Run,
+            /// Attempts whose log is gone. No node may serve or seal a copy that it still has.
+            deleted_logs: DeletedLog($crate::AttemptId => $crate::LogRemoval) of Run,
             /// Which mail each person has chosen to get. Most people have no record.
             personal_mail: PersonalMail($crate::PersonId => $crate::PersonalMail) of Cluster,
             /// What each workflow has cost in each month. It outlives runs and repositories.
@@ -284,6 +284,10 @@ macro_rules! tables {
             deployment_outbox: DeploymentNotice($crate::JobId => $crate::Fence) of Run,
             /// When the newest success of a deleted run ended, by environment in lower case. No earlier one is current.
             deleted_deployments: DeletedDeployment(($crate::RepoId, ::std::sync::Arc<str>) => $crate::Timestamp) of Repo,
+            /// The runs that have left the state, by the index of the entry that moved them.
+            history: HistorySegment($crate::LogIndex => ::std::sync::Arc<$crate::HistorySegment>) of Cluster,
+            /// When each run last came back from `history`.
+            restored_runs: RestoredRun($crate::RunId => $crate::Timestamp) of Run,
         }
     };
 }

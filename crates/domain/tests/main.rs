@@ -15,6 +15,7 @@ mod language;
 mod machines;
 mod members;
 mod notifications;
+mod old_runs;
 mod order;
 mod output;
 mod pool_waste;

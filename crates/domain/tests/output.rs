@@ -178,7 +178,7 @@ fn only_output_without_any_copy_is_forgotten() {
     let artifacts = [(attempt, "lost".to_owned())].into();
     assert_eq!(
         cluster.state.lost_output(),
-        domain::LostOutput { statements: 0, logs: vec![attempt], artifacts, caches: 0 }
+        domain::LostOutput { logs: vec![attempt], artifacts, ..Default::default() }
     );
     cluster.done(domain::ForgetLostOutput);
     assert_eq!(cluster.state.lost_output(), domain::LostOutput::default());

@@ -56,7 +56,10 @@ fn token_connection(state: &ClusterState, repo: RepoId) -> Option<Arc<str>> {
 /// An attempt that this node does not know may be newer than its state.
 fn has_ended(state: &ClusterState, label: &str) -> bool {
     let Ok(id) = label.parse::<AttemptId>() else { return false };
-    let is_forgotten = || state.runs.first().is_some_and(|(oldest, _)| id.job.run < *oldest);
+    let is_forgotten = || {
+        state.runs.first().is_some_and(|(oldest, _)| id.job.run < *oldest)
+            || Some(id.job.run) <= state.newest_archived_run()
+    };
     state.attempts.get(&id).map_or_else(is_forgotten, |attempt| attempt.outcome.is_some())
 }
 

@@ -1,10 +1,13 @@
 //! Finds statements in the segments, by the digest of a file or by their artifact.
 
 use std::cmp::Reverse;
+use std::convert::Infallible;
 use std::io;
 
 use domain::{AttemptId, Blob, Digest};
 use futures::{StreamExt, TryStreamExt, stream};
+use history::{Entries, KeyMatch};
+use replication::{ClusterStorage, IndexKind};
 use storage::blobs::Source;
 use storage::traced::blocking;
 
@@ -12,6 +15,18 @@ use crate::envelope::Envelope;
 use crate::segment::{self, HEADER_BYTES, IndexEntry, Summary};
 
 const MAX_CONCURRENT_READS: usize = 16;
+/// The peer's index has only this much of each key. A chance match costs two reads.
+const INDEXED_KEY_BYTES: usize = 8;
+
+/// Keeps this peer's index of which segment has which key, until the future is dropped.
+pub async fn maintain(storage: &ClusterStorage) -> Infallible {
+    let entries = |segment: Vec<u8>| {
+        Ok(Entries::Keys(
+            segment::keys(&segment)?.iter().map(|key| key[..INDEXED_KEY_BYTES].to_vec()).collect(),
+        ))
+    };
+    storage.keep_index(IndexKind::Statements, entries).await
+}
 
 pub struct Index<'a> {
     pub source: &'a dyn Source,
@@ -26,7 +41,15 @@ impl IndexEntry {
     }
 }
 
-impl Index<'_> {
+impl<'a> Index<'a> {
+    /// Leaves out the segments that are known to lack `key`: a file's digest, or an [`crate::artifact_key`].
+    pub async fn for_key(storage: &'a ClusterStorage, mut segments: Vec<Blob>, key: Digest) -> Self {
+        let wanted = KeyMatch::Exactly(key[..INDEXED_KEY_BYTES].to_vec());
+        let others = storage.blobs_without(IndexKind::Statements, wanted).await;
+        segments.retain(|blob| !others.contains(blob));
+        Self { source: storage, segments }
+    }
+
     /// Returns the first `limit` wanted artifacts that have a file with this digest, in the order of
     /// [`IndexEntry::position`].
     pub async fn find_file(

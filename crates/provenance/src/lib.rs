@@ -12,4 +12,4 @@ mod segment;
 pub mod signer;
 pub mod statement;
 
-pub use segment::{IndexEntry, Summary};
+pub use segment::{IndexEntry, Summary, artifact_key};

@@ -52,7 +52,8 @@ pub struct IndexEntry {
     pub(crate) record: [u32; 3],
 }
 
-pub(crate) fn artifact_key(attempt: AttemptId, name: &str) -> Digest {
+#[must_use]
+pub fn artifact_key(attempt: AttemptId, name: &str) -> Digest {
     Sha256::digest(format!("{attempt} {name}")).into()
 }
 
@@ -160,6 +161,16 @@ pub(crate) fn decode_bucket(stored: &[u8]) -> io::Result<Vec<IndexEntry>> {
     } else {
         Ok(codec::decode(&zstd::decode_all(stored)?, codec::MAX_BYTES)?)
     }
+}
+
+/// Returns the keys of all entries.
+pub(crate) fn keys(segment: &[u8]) -> io::Result<Vec<Digest>> {
+    let mut keys = Vec::new();
+    for first_byte in 0..=u8::MAX {
+        let entries = decode_bucket(segment.get(bucket_range(segment, first_byte)?).ok_or_else(unreadable)?)?;
+        keys.extend(entries.into_iter().map(|entry| entry.key));
+    }
+    Ok(keys)
 }
 
 /// Joins whole segments. Decodes one bucket of each at a time.

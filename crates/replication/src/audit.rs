@@ -1,5 +1,6 @@
-//! Moves old audit records into blobs, so that the replicated state stays bounded, and reads them back.
+//! Moves old audit records into blobs, so that the replicated state stays bounded, indexes them, and reads them back.
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::sync::Arc;
@@ -7,9 +8,11 @@ use std::time::Duration;
 
 use domain::limits::AUDIT_ARCHIVE_RECORDS;
 use domain::{ArchiveAudit, AuditRecord, Blob, LogIndex, Reply};
+use history::{Entries, KeyMatch};
+use storage::blobs::Source as _;
 use storage::traced::blocking;
 
-use crate::ClusterStorage;
+use crate::{ClusterStorage, IndexKind};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The fastest regular level, because a busy cluster archives several times a second.
@@ -18,7 +21,58 @@ const ZSTD_LEVEL: i32 = 1;
 /// Audit records with the indexes of their entries, oldest first.
 pub type AuditRecords = Vec<(LogIndex, Arc<AuditRecord>)>;
 
+/// What audit records are searched by.
+#[derive(Debug, Clone, Copy)]
+pub struct AuditKey<'a> {
+    pub actor: &'a str,
+    pub action: &'a str,
+    pub repo: Option<&'a str>,
+    pub prefix: Option<&'a str>,
+}
+
+type StoredKey = (String, String, Option<String>, Option<String>);
+
+impl<'a> From<&'a AuditRecord> for AuditKey<'a> {
+    fn from(record: &'a AuditRecord) -> Self {
+        let (repo, prefix) = (record.repo.as_ref().map(|name| name.as_str()), record.prefix.as_deref());
+        Self { actor: &record.actor.name, action: &record.action, repo, prefix }
+    }
+}
+
+fn index_entries(archive: Vec<u8>) -> io::Result<Entries> {
+    let mut keys = BTreeSet::new();
+    for (_, record) in decode(archive.as_slice())? {
+        let AuditKey { actor, action, repo, prefix } = AuditKey::from(&*record);
+        keys.insert(codec::encode(&(actor, action, repo, prefix))?);
+    }
+    Ok(Entries::Keys(keys))
+}
+
 impl ClusterStorage {
+    pub(crate) async fn index_audit(&self) -> Infallible {
+        self.keep_index(IndexKind::Audit, index_entries).await
+    }
+
+    /// Returns the archives that are known to have no wanted record.
+    pub async fn audit_archives_without(
+        &self,
+        is_wanted: impl Fn(AuditKey<'_>) -> bool + Send + 'static,
+    ) -> BTreeSet<Blob> {
+        let passes = move |stored: &[u8]| {
+            let Ok((actor, action, repo, prefix)) = codec::decode::<StoredKey>(stored, codec::MAX_BYTES)
+            else {
+                return true;
+            };
+            is_wanted(AuditKey {
+                actor: &actor,
+                action: &action,
+                repo: repo.as_deref(),
+                prefix: prefix.as_deref(),
+            })
+        };
+        self.blobs_without(IndexKind::Audit, KeyMatch::Passing(Box::new(passes))).await
+    }
+
     pub(crate) async fn archive_audit_regularly(&self) -> Infallible {
         loop {
             match self.archive_audit().await {
@@ -48,8 +102,8 @@ impl ClusterStorage {
     }
 
     pub async fn read_audit_archive(&self, blob: Blob) -> io::Result<AuditRecords> {
-        let file = self.fetch_and_open(blob).await?;
-        blocking(move || decode(file)).await
+        let bytes = self.read_to_vec(blob, 0..blob.size).await?;
+        blocking(move || decode(bytes.as_slice())).await
     }
 }
 

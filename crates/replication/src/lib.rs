@@ -8,15 +8,18 @@ pub mod buckets;
 pub mod bulk;
 mod finish;
 mod index;
+mod indexes;
 mod locks;
 pub mod logs;
 mod maintenance;
 pub mod metrics;
+mod old_runs;
 mod read;
 mod replicate;
 mod survey;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -30,8 +33,10 @@ use storage::logs::LogStore;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-pub use audit::AuditRecords;
+pub use audit::{AuditKey, AuditRecords};
 pub use index::IndexError;
+pub use indexes::IndexKind;
+pub use old_runs::{HistoryError, Overlay, SegmentBuilder, SegmentFiles};
 pub use read::JobSource;
 pub use survey::{AtRisk, Health};
 
@@ -50,6 +55,8 @@ pub struct StorageParts {
     pub logs: LogStore,
     /// This node's replicas of logs that other nodes are still writing.
     pub log_copies: LogStore,
+    /// The folder of this node's indexes.
+    pub indexes: PathBuf,
     pub peers: Arc<dyn bulk::Peers>,
     /// The object store to which blobs are moved, if one is configured.
     pub bucket: Option<Bucket>,
@@ -64,6 +71,9 @@ pub struct StorageParts {
 pub struct ClusterStorage {
     parts: Arc<StorageParts>,
     activity: Arc<Activity>,
+    indexes: Arc<[indexes::LocalIndex; 3]>,
+    /// See [`Self::reading`].
+    old_output: Option<Arc<old_runs::OldOutput>>,
 }
 
 #[derive(Default)]
@@ -84,6 +94,8 @@ struct Activity {
     /// Copies that a read found damaged or missing.
     bad: Inbox<(Blob, CopyLocation)>,
     surveyed: Mutex<Health>,
+    /// Held while an old run is restored, which takes the memory of its segment.
+    restoring: tokio::sync::Mutex<()>,
 }
 
 /// A work queue for a background task. Duplicate items are merged.
@@ -119,7 +131,8 @@ impl std::fmt::Debug for ClusterStorage {
 impl ClusterStorage {
     #[must_use]
     pub fn new(parts: StorageParts) -> Self {
-        Self { parts: Arc::new(parts), activity: Arc::default() }
+        let indexes = Arc::new(indexes::LocalIndex::all_in(&parts.indexes));
+        Self { parts: Arc::new(parts), activity: Arc::default(), indexes, old_output: None }
     }
 
     #[must_use]

@@ -44,6 +44,8 @@ impl ClusterStorage {
             never = self.repair_bad_copies() => never,
             never = self.scrub_regularly() => never,
             never = self.archive_audit_regularly() => never,
+            never = self.index_audit() => never,
+            never = Box::pin(self.maintain_old_runs()) => never,
             never = self.collect_bucket_regularly() => never,
         }
     }
@@ -83,6 +85,7 @@ impl ClusterStorage {
         let (health, duties) = blocking(move || {
             let (state, blobs) = (storage.parts.replica.state(), &storage.parts.blobs);
             let mut duties = storage.duties(&state);
+            storage.recreate_segments(&state, &duties.unavailable);
             duties.unavailable.retain(|blob| storage.has_unlisted_copy(*blob));
             duties.surplus.retain(|blob| {
                 !state.copy_locations(&blob.digest).contains(&CopyLocation::Bucket)

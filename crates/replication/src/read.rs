@@ -19,6 +19,12 @@ use crate::{ClusterStorage, FAILOVER_TIMEOUT};
 impl Source for ClusterStorage {
     /// Returns once the first bytes have arrived. A whole blob is also checked against its digest.
     fn read(&self, blob: Blob, range: Range<u64>) -> BoxFuture<'_, io::Result<ByteStream>> {
+        let (blob, range) = match self.old_output.as_ref().and_then(|old| old.find_in_bundle(blob)) {
+            Some((bundle, offset)) => {
+                (bundle, offset + range.start.min(blob.size)..offset + range.end.min(blob.size))
+            }
+            None => (blob, range),
+        };
         BlobReader::of_all_places(self, blob, range).start().boxed()
     }
 }

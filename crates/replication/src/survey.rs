@@ -100,6 +100,10 @@ impl ClusterStorage {
         risk.caches =
             state.caches.iter().filter(|(_, cache)| only_there(cache.blob(), Some(cache.node))).count()
                 as u64;
+        // The runs themselves are in the index of every peer.
+        let old = state.count_history(|blob| only_there(blob, None));
+        risk.logs += old.logs;
+        risk.artifacts += old.artifacts;
         risk.to_copy += blobs(state)
             .filter(|(_, places)| places.contains(&own) && !replicas.has_enough_copies(places))
             .count() as u64;

@@ -3,7 +3,6 @@
 use api::Problem;
 use api::dto::DeploymentView;
 use api::operations::deployments::ListDeployments;
-use api::query::Queries;
 use common::text::shorten;
 use maud::{Markup, html};
 
@@ -41,7 +40,7 @@ pub(super) async fn page(visit: &Visit, repo: &str) -> Result<Page, Problem> {
         }
         div.card {
             @if found.items.is_empty() { (empty("Nothing has been deployed here yet.")) }
-            @else { ul.rows { (rows(visit, &visit.queries(), repo, &found.items)) } }
+            @else { ul.rows { (rows(visit, repo, &found.items).await) } }
         }
         (paging(visit, &url_of(repo, ""), &[("environment", environment)], found.next.as_deref()))
     };
@@ -55,12 +54,14 @@ pub(super) async fn recent(visit: &Visit, repo: &str) -> Result<Markup, Problem>
         limit: Some(ROWS_ON_REPO_PAGE),
         ..ListDeployments::default()
     };
-    let rows = rows(visit, &visit.queries(), repo, &visit.get(request).await?.items);
+    let rows = rows(visit, repo, &visit.get(request).await?.items).await;
     let all = html! { a.button href=(url_of(repo, "")) { "All deployments" } };
     Ok(if rows.0.is_empty() { rows } else { list_card("Recent deployments", "", rows, all) })
 }
 
-fn rows(visit: &Visit, queries: &Queries, repo: &str, all: &[DeploymentView]) -> Markup {
+async fn rows(visit: &Visit, repo: &str, all: &[DeploymentView]) -> Markup {
+    let runs = Vec::from_iter(all.iter().filter_map(|one| Some(one.job.parse::<domain::JobId>().ok()?.run)));
+    let queries = &visit.queries().with_runs(&visit.api, &runs).await;
     let status = |one: &DeploymentView| {
         let id = one.job.parse().ok()?;
         Some(job_status(queries, id, queries.job(id)?))

@@ -99,6 +99,7 @@ pub(super) async fn badge(api: &Api, request: &Request, file: &str) -> Answer {
     let (repo, _) = queries.find_repo(&name).ok_or_else(missing)?;
     let (workflow, branch) =
         (form_value(&request.query, "workflow"), form_value(&request.query, "branch").to_owned());
+    let queries = queries.with_last_results(api, Some(repo), &branch).await?;
     let all = queries.scan(move |queries| workflow_statuses(queries, Some(repo), &branch)).await?;
     let runs = all.values().filter_map(|one| one.last_result.as_ref());
     let runs = runs.filter(|(_, run)| workflow.is_empty() || run.is_of_workflow(workflow));
@@ -115,6 +116,7 @@ pub(super) async fn cctray(api: &Api, request: &Request) -> Answer {
         return Ok(reply::with_status(refusal, StatusCode::UNAUTHORIZED));
     };
     let (queries, branch) = (api.queries(Some(&caller)), form_value(&request.query, "branch").to_owned());
+    let queries = queries.with_last_results(api, None, &branch).await?;
     let all = queries.scan(move |queries| workflow_statuses(queries, None, &branch)).await?;
     let base = api.http.base_url(request.header("host").unwrap_or_default());
     let document = html! {

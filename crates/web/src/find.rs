@@ -3,6 +3,7 @@
 use api::Problem;
 use api::dto::{FileOriginView, parse_sha256};
 use api::operations::statements::FindFile;
+use api::query::Queries;
 use maud::{Markup, html};
 
 use crate::forms::{filter, paging};
@@ -40,18 +41,20 @@ async fn results(visit: &Visit, sha256: &str) -> Result<Markup, Problem> {
             cursor: non_empty(visit.query("cursor")),
         })
         .await?;
+    let runs = Vec::from_iter(found.items.iter().filter_map(|one| one.run.parse().ok()));
+    let queries = visit.queries().with_runs(&visit.api, &runs).await;
     let columns = ["Run", "Job", "Commit", "Artifact", "Path", "Built", "Provenance"];
     let if_empty = "No artifact that you can see has this file. Files inside archives are not searched.";
     Ok(html! {
-        (table_card("Artifacts with this file", &columns, if_empty, html! { @for one in &found.items { (row(visit, one)) } }))
+        (table_card("Artifacts with this file", &columns, if_empty, html! { @for one in &found.items { (row(visit, &queries, one)) } }))
         (paging(visit, "/find", &[("sha256", sha256)], found.next.as_deref()))
     })
 }
 
-fn row(visit: &Visit, one: &FileOriginView) -> Markup {
+fn row(visit: &Visit, queries: &Queries, one: &FileOriginView) -> Markup {
     let (label, is_kept) = (
         format!("{}#{}", one.repo, one.run_number),
-        one.run.parse().is_ok_and(|id| visit.queries().run(id).is_some()),
+        one.run.parse().is_ok_and(|id| queries.run(id).is_some()),
     );
     html! {
         tr {

@@ -15,7 +15,12 @@ use crate::{contacts, enable, overview};
 const MAX_ROWS: usize = 8;
 
 pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
-    let queries = visit.queries();
+    let queries = visit
+        .queries()
+        .with_newest_runs(&visit.api, None, MAX_ROWS)
+        .await
+        .with_red_branches(&visit.api)
+        .await;
     let search = |queries: &Queries| {
         let recent = Vec::from_iter(queries.runs(None).map(|(id, _)| id).take(MAX_ROWS));
         (queries.own_runs(MAX_ROWS), queries.red_default_branches(), recent)

@@ -27,7 +27,7 @@ pub(super) async fn cards(visit: &Visit) -> Result<Markup, Problem> {
     // Check that the leader answers: a partitioned node still reports its last leader for a few seconds.
     let has_leader = matches!(timeout(LEADER_TIMEOUT, visit.api.store.linearizable()).await, Ok(Ok(_)));
     let absences = if has_leader { visit.api.unavailable_nodes().await } else { UnavailableNodes::new() };
-    let (queries, now) = (visit.queries(), visit.now);
+    let (queries, now) = (visit.queries().with_newest_runs(&visit.api, None, MAX_ROWS).await, visit.now);
     let (activity, open_runs, [open, finished], turns, queued) = queries
         .scan(move |queries| {
             let newest = |open| runs(queries, open).take(MAX_ROWS).collect::<Vec<_>>();

@@ -23,7 +23,7 @@ use crate::visit::{Visit, url};
 use crate::{contacts, deployments, enable, runs, test_cards};
 
 pub(super) async fn list(visit: &Visit) -> Result<Page, Problem> {
-    let queries = visit.queries();
+    let queries = visit.queries().with_last_run_of_each_repo(&visit.api).await;
     let failing = queries.failing_repos();
     let rows = html! {
         @for (name, repo) in queries.repo_names() {
@@ -59,6 +59,7 @@ pub(super) async fn page(visit: &Visit, name: &RepoName) -> Result<Page, Problem
         [Right::Read, Right::Submit, Right::Admin].map(|right| queries.has_right(right, subject));
     let recent = ListRuns { repo: Some(name.to_string()), limit: Some(5), ..ListRuns::default() };
     let (runs, _) = runs::find(visit, recent).await?;
+    let with_runs = visit.queries().with_runs(&visit.api, &runs).await;
     let all = visit.get(ListWorkflows { repo: name.to_string() }).await?;
     let tests = visit.get(GetRepoTests { repo: name.to_string() }).await?;
     let details = if has_role { details(visit, &view, is_maintainer).await? } else { Markup::default() };
@@ -73,7 +74,7 @@ pub(super) async fn page(visit: &Visit, name: &RepoName) -> Result<Page, Problem
         }
         div #notices { (contacts::notices(visit, &view, is_maintainer)) }
         (card("Workflows", workflows(visit, name.as_str(), &all.items, may_dispatch, is_maintainer)))
-        (card("Recent runs", run_list(visit, &visit.queries(), &runs, "No runs yet.")))
+        (card("Recent runs", run_list(visit, &with_runs, &runs, "No runs yet.")))
         (test_cards::render(&tests))
         (details)
     };

@@ -240,6 +240,7 @@ async fn answer_visit(visit: &mut Visit, route: Option<Route>) -> Answer {
     if visit.request.segments != ["cluster"] {
         visit.api.check_tokens_are_current()?;
     }
+    Box::pin(visit.pin_named_record()).await?;
     let form = if visit.request.method == Method::POST { Some(visit.form().await?) } else { None };
     match (route, form) {
         (Some(Route { handler: Get(handler), rest, .. }), _) => handler(visit, &rest).await,

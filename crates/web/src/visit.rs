@@ -7,11 +7,11 @@ use std::sync::Arc;
 use api::auth::Caller;
 use api::health::Report;
 use api::operations::sessions::SignedIn;
-use api::query::Queries;
+use api::query::{Named, Queries};
 use api::request::Request;
 use api::{Answer, Api, Code, Operation, Problem, auth};
 use bytes::Bytes;
-use domain::{Right, Subject};
+use domain::{Right, RunId, RunKey, Subject};
 use http_body_util::BodyExt;
 use maud::{Markup, html};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -37,6 +37,8 @@ pub(super) struct Visit {
     /// The time of the request on this node's clock, in milliseconds since 1970.
     pub(super) now: u64,
     pub(super) health: Arc<Report>,
+    /// See [`Queries::pinned_to`].
+    pinned: Option<Queries>,
 }
 
 /// The fields of a posted form.
@@ -103,7 +105,27 @@ impl Visit {
     pub(super) async fn new(api: Arc<Api>, request: Request, signed_in: Option<SignedIn>) -> Self {
         let caller = signed_in.as_ref().map_or_else(Caller::anonymous, |found| found.caller.clone());
         let health = api.health.recent_report().await;
-        Self { api, request, caller, signed_in, now: api::now().0, health }
+        Self { api, request, caller, signed_in, now: api::now().0, health, pinned: None }
+    }
+
+    /// Makes sure that [`Self::queries`] has the run or the delivery that the path names.
+    pub(super) async fn pin_named_record(&mut self) -> Result<(), Problem> {
+        let named = match &self.request.segments[..] {
+            [kind, id, ..] if ["runs", "jobs", "compare"].contains(&kind.as_str()) => Named::run_or_job(id),
+            [kind, id] if kind == "deliveries" => id.parse().ok().map(Named::Delivery),
+            _ => None,
+        };
+        if let Some(named) = named {
+            self.pinned = self.queries().pinned_to(&self.api, named, true).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn resolve_run(&self, key: RunKey) -> Result<RunId, Problem> {
+        match &self.pinned {
+            Some(pinned) => pinned.find_run(key).ok_or_else(|| Problem::not_found("run", &key)),
+            None => self.api.resolve_run(&self.caller, key).await,
+        }
     }
 
     pub(super) fn session(&self) -> Result<&SignedIn, Problem> {
@@ -111,7 +133,7 @@ impl Visit {
     }
 
     pub(super) fn queries(&self) -> Queries {
-        self.api.queries(Some(&self.caller))
+        self.pinned.clone().unwrap_or_else(|| self.api.queries(Some(&self.caller)))
     }
 
     /// Returns the current state, after catching up with the leader if `has` returns false. A browser may
@@ -120,7 +142,10 @@ impl Visit {
         &self,
         has: impl Fn(&Queries) -> bool,
     ) -> Result<Queries, Problem> {
-        self.api.queries_catching_up(&self.caller, has).await
+        match &self.pinned {
+            Some(pinned) => Ok(pinned.clone()),
+            None => self.api.queries_catching_up(&self.caller, has).await,
+        }
     }
 
     /// Returns a trimmed query parameter, or an empty string if it is missing.
@@ -133,7 +158,7 @@ impl Visit {
     }
 
     pub(super) fn require(&self, right: Right, subject: Subject) -> Result<(), Problem> {
-        self.api.require(&self.caller, right, subject)
+        self.queries().require(right, subject)
     }
 
     pub(super) fn time(&self, at: u64) -> Markup {

@@ -11,6 +11,7 @@ use common::size;
 use containers::eviction::DiskSpace;
 use domain::{BackupFailure, BackupFile, ClusterId};
 use raft_store::backup::{CapturedState, Contents};
+use replication::ClusterStorage;
 use storage::traced::blocking;
 
 use super::{names, rotation};
@@ -63,13 +64,14 @@ impl LocalFolder {
     pub(super) async fn add(
         &self,
         state: CapturedState,
+        storage: ClusterStorage,
         own: ClusterId,
         name: String,
         keep: usize,
     ) -> Result<(), BackupFailure> {
         let added = async {
             let folder = self.clone();
-            blocking(move || folder.write(&state, own)).await.map_err(storage_failure)?;
+            blocking(move || folder.write(&state, &storage, own)).await.map_err(storage_failure)?;
             self.verify().await?;
             let folder = self.clone();
             blocking(move || folder.publish(&name, own, keep)).await.map_err(storage_failure)
@@ -82,7 +84,7 @@ impl LocalFolder {
         added
     }
 
-    fn write(&self, state: &CapturedState, own: ClusterId) -> io::Result<()> {
+    fn write(&self, state: &CapturedState, storage: &ClusterStorage, own: ClusterId) -> io::Result<()> {
         DirBuilder::new().recursive(true).mode(0o700).create(&self.path)?;
         let path = self.path.join(UNFINISHED);
         let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(path)?;
@@ -92,7 +94,17 @@ impl LocalFolder {
         let lacking = (self.reserve + expected).saturating_sub(DiskSpace::measure(&self.path)?.free);
         self.delete(rotation::to_free(&stored, lacking))?;
         let out = ReserveGuard { file: file.try_clone()?, folder: self.clone() };
-        state.write(BufWriter::with_capacity(BUFFER_BYTES, out))?.end()?;
+        let mut writer = state.write(BufWriter::with_capacity(BUFFER_BYTES, out))?;
+        // The rest is worth keeping. Health reports the blobs that have no copy.
+        for missing in api::archive::pack_old_runs(state.state(), storage, &mut writer)? {
+            tracing::warn!(
+                segments = missing.files,
+                node = missing.node,
+                why = missing.why,
+                "a backup lacks old runs"
+            );
+        }
+        writer.end()?;
         file.sync_all()
     }
 

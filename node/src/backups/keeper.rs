@@ -10,6 +10,7 @@ use domain::{
 };
 use raft_store::Store;
 use raft_store::backup::CapturedState;
+use replication::ClusterStorage;
 use replication::buckets::InvalidBucket;
 use tokio::time::Instant;
 
@@ -32,6 +33,7 @@ fn is_scheduled(state: &ClusterState, is_chosen: bool) -> bool {
 pub(crate) struct Keeper {
     node: NodeId,
     store: Store,
+    storage: ClusterStorage,
     started_at: Instant,
     interval: Duration,
     keep: u64,
@@ -55,16 +57,17 @@ impl Keeper {
 
     pub(crate) fn new(
         config: &Config,
-        node: NodeId,
         store: Store,
+        storage: ClusterStorage,
         bucket: Option<BackupBucket>,
         program: &Path,
     ) -> Self {
         let interval = Duration::from_secs(config.backup.interval_seconds);
         let path = config.node.data_dir.join(FOLDER);
         Self {
-            node,
+            node: storage.parts().node,
             store,
+            storage,
             started_at: Instant::now(),
             interval,
             keep: config.backup.keep,
@@ -137,7 +140,11 @@ impl Keeper {
         let began = self.started_at.elapsed();
         let state = CapturedState::from_store(&self.store, api::now());
         let name = names::format(cluster, state.about().index, state.about().at);
-        let result = self.folder.add(state, cluster, name.clone(), self.keep()).await.map_err(shorten);
+        let result = self
+            .folder
+            .add(state, self.storage.clone(), cluster, name.clone(), self.keep())
+            .await
+            .map_err(shorten);
         match &result {
             Ok(()) => tracing::info!(name, "took a backup"),
             Err(failure) => tracing::warn!(why = failure.why(), "cannot take a backup"),

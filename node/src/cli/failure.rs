@@ -144,10 +144,10 @@ pub enum Failure {
     #[error("cannot verify {}: {source}", path.display())]
     VerifyBackup { path: PathBuf, source: raft_store::backup::BackupError },
     #[error(
-        "refusing to shorten queue.retention_hours from {hours} to {own}, which would delete runs at the first start; \
-         set it to {hours} in the configuration, and shorten it afterwards if you want to. Nothing was changed"
+        "refusing to shorten {name} from {old} to {own}, which would delete runs or logs at the first start; \
+         set it to {old} in the configuration, and shorten it afterwards if you want to. Nothing was changed"
     )]
-    ShorterRetention { own: u64, hours: u64 },
+    ShorterRetention { name: &'static str, own: u64, old: u64 },
     #[error("{addr} sent an incomplete or invalid backup: {why}; nothing was kept")]
     BadBackup { addr: String, why: String },
     #[error(transparent)]

@@ -32,7 +32,13 @@ pub(super) async fn run(client: &Client, yes: bool, json: bool) -> Result<u8, Fa
 
 /// Formats the lost counts, such as "2 logs, 1 cache". Returns `None` if nothing is lost.
 pub(super) fn summary(lost: &LostOutputView) -> Option<String> {
-    storage::describe_output_counts(lost.logs, lost.artifacts, lost.caches, lost.statements)
+    storage::describe_counts(&[
+        (lost.runs, "old run"),
+        (lost.logs, "log"),
+        (lost.artifacts, "artifact"),
+        (lost.caches, "cache"),
+        (lost.statements, "statement"),
+    ])
 }
 
 /// Prints a table of the most recent lost logs and artifacts.
@@ -49,7 +55,7 @@ pub(super) fn list(lost: &LostOutputView) -> Result<(), Failure> {
         vec![item.attempt.clone(), what]
     };
     table::print(&["attempt", "lost"], lost.items.iter().take(MAX_ROWS).map(row))?;
-    match (lost.logs + lost.artifacts).saturating_sub(MAX_ROWS as u64) {
+    match (lost.logs + lost.artifacts).saturating_sub(lost.items.len().min(MAX_ROWS) as u64) {
         0 => Ok(()),
         more => output::print(&format!("and {more} more; see --json")),
     }

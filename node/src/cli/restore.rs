@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use domain::settings::{RETENTION_HOURS, Value};
+use domain::settings::{LOG_DAYS, RETENTION_HOURS, Value};
 use domain::{ClusterState, Digest, NodeId};
 use job_context::job_secrets::stored_secrets;
 use raft_store::backup::{Backup, BackupError, RestoreSummary};
@@ -198,16 +198,21 @@ impl RestorePlan {
 /// Fails if the configured retention is shorter than the old cluster's. A single node applies its settings
 /// immediately, so it would delete restored runs on its first start.
 pub(super) fn check_retention(state: &ClusterState, config: &Config) -> Result<(), Failure> {
-    let own = config.queue.retention_hours;
-    match state.settings.get(&RETENTION_HOURS.name.into()) {
-        Some(&Value::Number(hours)) if own < hours => Err(Failure::ShorterRetention { own, hours }),
-        _ => Ok(()),
+    let own = state.with_default_retention(config.shared_settings());
+    for name in [RETENTION_HOURS.name, LOG_DAYS.name] {
+        if let (Some(&Value::Number(old)), Some(&Value::Number(own))) =
+            (state.settings.get(&name.into()), own.get(name))
+            && own < old
+        {
+            return Err(Failure::ShorterRetention { name, own, old });
+        }
     }
+    Ok(())
 }
 
 /// Lists the settings that the old cluster had agreed on, and for which this node has other values.
 fn other_settings(state: &ClusterState, config: &Config) -> Vec<String> {
-    let own = config.shared_settings();
+    let own = state.with_default_retention(config.shared_settings());
     let others = state.settings.iter().filter(|(name, old)| own.get(*name).is_some_and(|own| own != *old));
     others.map(|(name, old)| format!("{name} = {old}")).collect()
 }

@@ -19,6 +19,12 @@ pub(super) async fn summary(client: &Client) -> Result<Option<String>, Failure> 
             line = format!("{line}, {count} {state}");
         }
     }
+    if let Some(old) = describe_counts(&[(all.old_runs, "old run")]) {
+        line = format!("{line}; {old}");
+    }
+    if let Some(lacking) = describe_counts(&[(all.unindexed_segments, "segment")]) {
+        line = format!("{line}, {lacking} not indexed yet");
+    }
     Ok(Some(line))
 }
 
@@ -28,18 +34,17 @@ pub(super) async fn fetch_node(client: &Client, node: &str) -> Result<NodeStorag
 
 /// Counts the logs, artifacts and caches that exist only on this node, as text. `None` if there are none.
 pub(super) fn describe_sole_copies(node: &NodeStorageView) -> Option<String> {
-    describe_output_counts(node.logs, node.artifacts, node.caches, node.statements)
+    describe_counts(&[
+        (node.logs, "log"),
+        (node.artifacts, "artifact"),
+        (node.caches, "cache"),
+        (node.statements, "statement"),
+    ])
 }
 
 /// Formats the non-zero counts, such as "2 logs, 1 cache". Returns `None` if all counts are 0.
-pub(super) fn describe_output_counts(
-    logs: u64,
-    artifacts: u64,
-    caches: u64,
-    statements: u64,
-) -> Option<String> {
-    let kinds = [(logs, "log"), (artifacts, "artifact"), (caches, "cache"), (statements, "statement")];
-    let some = kinds.into_iter().filter(|(count, _)| *count > 0);
+pub(super) fn describe_counts(kinds: &[(u64, &str)]) -> Option<String> {
+    let some = kinds.iter().copied().filter(|(count, _)| *count > 0);
     some.map(|(count, noun)| text::count(count as usize, noun)).reduce(|list, next| format!("{list}, {next}"))
 }
 

@@ -240,7 +240,7 @@ impl Config {
         self.node.check_traits()
     }
 
-    fn ranges(&self) -> [(&'static str, u64, u64, u64); 39] {
+    fn ranges(&self) -> [(&'static str, u64, u64, u64); 42] {
         [
             ("node.slots", u64::from(self.node.slots), 0, 1024),
             ("cluster.bootstrap_expect", self.cluster.bootstrap_expect as u64, 1, 7),
@@ -285,7 +285,10 @@ impl Config {
                 1,
                 domain::limits::SNAPSHOT_MILLIS / 1000,
             ),
-            ("queue.retention_hours", self.queue.retention_hours, 1, 876_000),
+            ("queue.retention_hours", self.queue.retention_hours, 0, 876_000),
+            ("queue.log_days", self.queue.log_days, 0, domain::Retention::WITH_RUN),
+            ("queue.artifact_days", self.queue.artifact_days, 0, domain::Retention::WITH_RUN),
+            ("queue.memory_seconds", self.queue.memory_seconds, 1, 365 * 86_400),
         ]
     }
 }

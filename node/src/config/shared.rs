@@ -44,7 +44,7 @@ impl Config {
             settings::PUBLIC_URL.with(http.public_url.trim_end_matches('/').to_owned()),
             settings::ISSUER.with(identity.issuer.trim_end_matches('/').to_owned()),
             settings::MAX_OPEN_JOBS.with(queue.max_open_jobs.into()),
-            settings::RETENTION_HOURS.with(queue.retention_hours),
+            settings::MEMORY_SECONDS.with(queue.memory_seconds),
             settings::COPY_TIMEOUT_MS.with(storage.copy_timeout_ms),
             settings::REPLICAS.with(storage.replicas.into()),
         ];
@@ -65,7 +65,12 @@ impl Config {
             Setting::new("raft.propose_timeout_ms").with(raft.propose_timeout_ms),
             settings::BUCKET.with(storage.bucket.trim_end_matches('/').to_owned()),
         ];
-        adopted.into_iter().chain(compared).chain(self.image.shared()).collect()
+        adopted
+            .into_iter()
+            .chain(compared)
+            .chain(queue.retention().to_values())
+            .chain(self.image.shared())
+            .collect()
     }
 
     /// Returns the settings that a joining machine takes over, as far as they are not the defaults. Mail and

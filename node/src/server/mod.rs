@@ -47,6 +47,7 @@ pub struct Server {
     pub http_addr: std::net::SocketAddr,
     pub node: domain::NodeId,
     pub store: Store,
+    pub storage: replication::ClusterStorage,
     actors: actors::root::Handle,
     links: Arc<dyn Fn() -> transport::Counters + Send + Sync>,
     streams: TaskTracker,
@@ -205,7 +206,7 @@ impl Server {
             store: store.clone(),
             gateway,
             identity,
-            storage,
+            storage: storage.clone(),
             outputs,
             work,
             peer,
@@ -215,7 +216,7 @@ impl Server {
         });
         actors.answer_other_requests(other_requests(examined, Arc::downgrade(&hub)));
         process.spawn(hub.run(worker_links));
-        process.spawn(Keeper::new(config, node, store.clone(), backup_bucket, program).run());
+        process.spawn(Keeper::new(config, store.clone(), storage.clone(), backup_bucket, program).run());
         if let Some(exporter) = exporter {
             process.spawn(exporter.run(actors.gateway().clone()));
         }
@@ -227,7 +228,7 @@ impl Server {
         }
         process.serve_http(config, http, Destination::Here(routes));
         tracing::info!(%node, %http_addr, "the node is running");
-        Ok(Self { http_addr, node, store, actors, links, streams, process })
+        Ok(Self { http_addr, node, store, storage, actors, links, streams, process })
     }
 
     /// Stops the node. Hands over leadership first, then shuts down streams, actors, listeners and the store.

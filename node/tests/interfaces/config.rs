@@ -18,8 +18,14 @@ fn load(text: &str) -> Config {
 fn every_key_of_a_release_is_there_and_has_its_default() {
     baseline::keep("reference.toml", &node::config::reference());
     for (commit, text) in baseline::files("reference.toml") {
-        let (then, now) =
-            [load(&text), Config::default()].map(|config| toml::to_string(&config).unwrap()).into();
+        let mut defaults = Config::default();
+        // This default depends on the edition, which is an earlier one in the clusters of those releases.
+        let of_old_cluster = defaults.queue.retention().with_defaults(&domain::ClusterState::default());
+        let then = load(&text);
+        if then.queue.retention_hours != 0 {
+            defaults.queue.retention_hours = of_old_cluster.run_hours;
+        }
+        let (then, now) = [then, defaults].map(|config| toml::to_string(&config).unwrap()).into();
         let changed: Vec<_> = then.lines().zip(now.lines()).filter(|(then, now)| then != now).collect();
         assert_eq!(changed, [], "the defaults of {commit} were others");
     }

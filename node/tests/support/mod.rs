@@ -186,6 +186,22 @@ impl Alone {
         self.wait(what).until(async || wanted(&self.store().state()).then_some(())).await;
     }
 
+    /// Waits until nothing is left to seal, sign or send for any run, and returns their groups.
+    pub async fn until_runs_are_at_rest(&self) -> Vec<Vec<domain::RunId>> {
+        let look = async || {
+            let state = self.store().state();
+            let groups = state.runs_to_archive(state.now, 0).concat();
+            (groups.concat().len() == state.runs.len()).then_some(groups)
+        };
+        self.wait("all runs may leave memory").until(look).await
+    }
+
+    /// Moves all runs into one segment.
+    pub async fn archive_runs(&self) {
+        self.server.storage.archive_runs(self.until_runs_are_at_rest().await).await.unwrap();
+        assert!(self.store().state().runs.is_empty());
+    }
+
     /// Waits until the answer for a path matches, and returns it.
     pub async fn get_until(&self, path: &str, what: &str, wanted: impl Fn(&Value) -> bool) -> Value {
         self.wait(&format!("{path} {what}"))

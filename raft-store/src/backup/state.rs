@@ -39,7 +39,7 @@ impl CapturedState {
             cluster: applied.state.cluster.map(|cluster| cluster.to_string()).unwrap_or_default(),
             index: applied.index,
             at,
-            runs: applied.state.runs.len() as u64,
+            runs: applied.state.runs.len() as u64 + applied.state.count_archived_runs(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
         };
         let meta = SnapshotMetaOf::<TypeConfig> {

@@ -27,6 +27,7 @@ pub(super) fn commands() -> Result<Vec<Command>> {
         commands_of_workers(),
         commands_of_machines(),
         commands_of_verdicts(),
+        commands_of_old_runs(),
     ]
     .concat())
 }
@@ -803,6 +804,33 @@ fn commands_of_verdicts() -> Vec<Command> {
             result: domain::DeploymentResult::Refused("why".to_owned()),
         }
         .into(),
+    ]
+}
+
+fn commands_of_old_runs() -> Vec<Command> {
+    let (blob, kind) = (Blob { digest: [1; 32], size: 2 }, OutputKind::Artifacts(Some(Timestamp(3))));
+    let quota_bytes = [(Some(RepoId(1)), 5)].into();
+    let output = ArchivedOutput { bundle: Some(blob), bundled: 4, single: vec![blob], quota_bytes };
+    let outputs = [(kind, output)].into();
+    let segment =
+        HistorySegment { records: blob, runs: 1, newest_run: RunId(5), finished_at: Timestamp(6), outputs };
+    let copies = vec![([1; 32], CopyLocation::Node(NodeId(1)))];
+    let records = vec![Record::Log(ATTEMPT, SealedLog { blob, frame_bytes: 7 })];
+    vec![
+        ArchiveRuns { groups: vec![(vec![RunId(5)], 8)], segment: Arc::new(segment), copies: copies.clone() }
+            .into(),
+        RestoreRuns {
+            segment: 9,
+            old_records: blob,
+            group: RunGroup { records },
+            single: [(OutputKind::Logs, blob)].into(),
+            new_records: Some(blob),
+            new_bundles: vec![(OutputKind::Files, blob)],
+            copies,
+        }
+        .into(),
+        ExpireHistory { segments: vec![9], outputs: vec![(10, kind)] }.into(),
+        ExpireLogs { runs: vec![RunId(5)] }.into(),
     ]
 }
 

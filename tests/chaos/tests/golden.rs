@@ -33,6 +33,8 @@ async fn opens_and_continues(commit: &str) {
     let project = Project::kept(dir.path());
     let mut cluster = golden::open(dir, stored.at, &stored.token).await;
     shows_the_same(&cluster, &stored).await;
+    move_runs_out_of_memory(&mut cluster).await;
+    shows_the_same(&cluster, &stored).await;
     golden::go_on(&mut cluster, stored.at + golden::SCHEDULE_AFTER).await;
     goes_on(&cluster, &project).await;
 }
@@ -79,6 +81,26 @@ async fn shows_the_same(cluster: &Cluster, stored: &Golden) {
     }
     assert!(found.is_empty(), "{} differences:\n{}", found.len(), found.join("\n"));
     println!("{} answers are unchanged", all.len() + 2 * api.len());
+}
+
+/// Kills a node meanwhile, and deletes the index of the one that is asked most.
+async fn move_runs_out_of_memory(cluster: &mut Cluster) {
+    for node in &mut cluster.nodes {
+        node.stop();
+        node.environment.push(("TROUPE_QUEUE__MEMORY_SECONDS", "1".into()));
+    }
+    cluster.start_all();
+    let old_runs =
+        async |cluster: &Cluster| cluster.nodes[0].try_get("/v1/storage").await?["old_runs"].as_u64();
+    until("runs leave memory", async || old_runs(cluster).await.filter(|count| *count > 0)).await;
+    let leader = cluster.leader().await;
+    cluster.nodes[leader].kill();
+    cluster.start_node(leader);
+    cluster.settled().await;
+    let index = cluster.nodes[0].data().join("index");
+    until("the first node has an index", async || index.join("runs.db").exists().then_some(())).await;
+    std::fs::remove_dir_all(index).unwrap();
+    println!("{:?} runs have left memory", old_runs(cluster).await);
 }
 
 async fn change(cluster: &Cluster, method: Method, path: &str, body: Value) {

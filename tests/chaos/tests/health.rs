@@ -187,7 +187,8 @@ async fn settings_of_one_node_delete_and_demote_nothing() {
     // A new leader applies retention and checks the voters at once.
     cluster.let_lead(1).await;
     let node = &cluster.nodes[1];
-    let words = "queue.retention_hours differs: 1 on node-2, 720 on node-1 and node-3; the cluster keeps 720";
+    let words =
+        "queue.retention_hours differs: 1 on node-2, 9600 on node-1 and node-3; the cluster keeps 9600";
     health_names(node, words).await;
     assert!(node.cli(&["status"]).expect_success().contains(words));
     prometheus.raises("TroupeSettingsDiffer").await;

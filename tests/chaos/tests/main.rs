@@ -27,6 +27,7 @@ mod lost_webhooks;
 mod members;
 mod moves;
 mod old_git;
+mod old_runs;
 mod partitions;
 mod pausing;
 mod planted;

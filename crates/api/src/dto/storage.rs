@@ -20,6 +20,12 @@ pub struct StorageView {
     pub unavailable: u64,
     /// Logs of ended attempts that a node has yet to seal.
     pub unsealed_logs: u64,
+    /// Finished runs that have left the peers' memory.
+    #[serde(default)]
+    pub old_runs: u64,
+    /// Segments of those runs that this node's index lacks.
+    #[serde(default)]
+    pub unindexed_segments: u64,
 }
 
 /// Counts the data that depends on one node. Copies on lost nodes do not count.
@@ -51,7 +57,10 @@ pub struct LostOutputView {
     /// Number of statements about artifacts.
     #[serde(default)]
     pub statements: u64,
-    /// The logs and artifacts, newest first. The API lists at most 1,000.
+    /// Number of old runs.
+    #[serde(default)]
+    pub runs: u64,
+    /// The logs and artifacts, newest first. The API lists at most 1,000, and none of runs that have left memory.
     pub items: Vec<LostItem>,
 }
 
@@ -76,8 +85,9 @@ impl LostOutputView {
             artifact: name.cloned(),
         };
         Self {
-            logs: lost.logs.len() as u64,
-            artifacts: lost.artifacts.len() as u64,
+            logs: lost.logs.len() as u64 + lost.history.logs,
+            artifacts: lost.artifacts.len() as u64 + lost.history.artifacts,
+            runs: lost.history.runs,
             caches: lost.caches,
             statements: lost.statements,
             items: all.into_iter().take(limit).map(item).collect(),

@@ -69,15 +69,15 @@ impl LogWithOutline<'_> {
         let (lines, Some(step)) = (last_lines(section), section.step.map(usize::from)) else {
             return Ok(None);
         };
-        let earlier =
-            self.queries.earlier_successes(self.id.job).into_iter().map(|(id, job)| job.attempt_id(id));
-        let mut earlier = earlier.filter(|id| self.queries.has_sealed_log(*id));
+        let queries = self.queries.with_earlier_runs(self.api, self.id.job.run).await;
+        let earlier = queries.earlier_successes(self.id.job).into_iter().map(|(id, job)| job.attempt_id(id));
+        let mut earlier = earlier.filter(|id| queries.has_sealed_log(*id));
         let Some(id) =
             earlier.next().filter(|_| section.guessed_error.is_none_or(|line| lines.contains(&line)))
         else {
             return Ok(None);
         };
-        let success = LogWithOutline::open(self.api, self.queries, id).await?;
+        let success = LogWithOutline::open(self.api, &queries, id).await?;
         let is_same = |other: &StepSpec| {
             self.specs.get(step).is_some_and(|own| {
                 own.action == other.action || !own.name.is_empty() && own.name == other.name
@@ -98,7 +98,7 @@ impl LogWithOutline<'_> {
     /// Returns the failed tests of the attempt's reports, or else those that the failed step's output names.
     pub async fn failed_tests(&self) -> io::Result<FailedTestList> {
         let in_log = match self.failed_section() {
-            Some(section) => self.api.storage.failed_tests(self.stored_as, &self.outline, section).await?,
+            Some(section) => self.storage.failed_tests(self.stored_as, &self.outline, section).await?,
             None => FailedTests::default(),
         };
         let mut list = test_results::failed_tests(self.api, self.queries, self.id, in_log).await;

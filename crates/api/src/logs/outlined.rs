@@ -12,6 +12,7 @@ use crate::services::Api;
 
 pub struct LogWithOutline<'a> {
     pub(super) api: &'a Api,
+    pub(super) storage: replication::ClusterStorage,
     pub(super) queries: &'a Queries,
     pub id: AttemptId,
     pub attempt: &'a Attempt,
@@ -28,18 +29,19 @@ impl<'a> LogWithOutline<'a> {
         // A rerun takes over only sealed logs. An unsealed log must be read under the original job's id.
         let original = queries.reused_from(id.job).filter(|_| !queries.has_sealed_log(id));
         let stored_as = AttemptId { job: original.unwrap_or(id.job), ..id };
-        let outline = match api.storage.log_outline(stored_as).await {
+        let storage = queries.storage_for_log(api, stored_as);
+        let outline = match storage.log_outline(stored_as).await {
             Err(error)
                 if error.kind() == ErrorKind::NotFound
                     && attempt.log_bytes == 0
-                    && !queries.is_log_deleted(id) =>
+                    && queries.log_removal(id).is_none() =>
             {
                 Outline::default()
             }
             outline => outline?,
         };
         let (is_kept, specs) = (queries.is_kept(id), queries.step_specs(id.job));
-        Ok(Self { api, queries, id, attempt, stored_as, is_kept, specs, outline })
+        Ok(Self { api, storage, queries, id, attempt, stored_as, is_kept, specs, outline })
     }
 
     #[must_use]
@@ -92,6 +94,6 @@ impl<'a> LogWithOutline<'a> {
 
     /// Feeds a range of log lines to `collector`.
     pub async fn collect<C: Collector>(&self, range: Range<u64>, collector: C) -> io::Result<C> {
-        self.api.storage.collect_lines(self.stored_as, &self.outline, range, collector).await
+        self.storage.collect_lines(self.stored_as, &self.outline, range, collector).await
     }
 }

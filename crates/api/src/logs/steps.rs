@@ -17,19 +17,21 @@ pub(crate) struct Steps {
     store: Store,
     viewer: TokenId,
     attempt: AttemptId,
-    /// The step names from the workflow file, with expressions not yet evaluated.
-    declared_names: Vec<String>,
+    /// The names at the start of the request. Those of steps that had not begun may have expressions.
+    first_names: Vec<String>,
 }
 
 impl Steps {
-    pub(crate) fn new(store: &Store, viewer: TokenId, attempt: AttemptId) -> Self {
-        let specs = Queries::new(store.state(), Some(viewer)).step_specs(attempt.job);
-        Self {
-            store: store.clone(),
-            viewer,
-            attempt,
-            declared_names: specs.into_iter().map(|step| step.name).collect(),
+    /// Takes the names that `known` has, because the attempt may be in no other snapshot.
+    pub(crate) fn new(store: &Store, known: &Queries, viewer: TokenId, attempt: AttemptId) -> Self {
+        let mut first_names = Vec::from_iter(known.step_specs(attempt.job).into_iter().map(|step| step.name));
+        let results = known.attempt(attempt).into_iter().flat_map(|attempt| attempt.steps.iter());
+        for (name, result) in
+            first_names.iter_mut().zip(results).filter(|(_, result)| !result.name.is_empty())
+        {
+            name.clone_from(&result.name);
         }
+        Self { store: store.clone(), viewer, attempt, first_names }
     }
 
     fn queries(&self) -> Queries {
@@ -50,7 +52,7 @@ impl Steps {
 
     /// Returns the index of the step that `selector` identifies by number or name.
     pub(crate) fn find(&self, selector: &str) -> Result<u16, Problem> {
-        let names: Vec<_> = (0..self.declared_names.len()).map(|index| self.known_name(index)).collect();
+        let names: Vec<_> = (0..self.first_names.len()).map(|index| self.known_name(index)).collect();
         find(&names, selector).map(|index| index as u16).map_err(|why| Problem::invalid("step", why))
     }
 
@@ -66,11 +68,7 @@ impl Steps {
         let queries = self.queries();
         let computed =
             queries.attempt(self.attempt).and_then(|attempt| Some(&attempt.steps.get(index)?.name));
-        computed
-            .filter(|name| !name.is_empty())
-            .or(self.declared_names.get(index))
-            .cloned()
-            .unwrap_or_default()
+        computed.filter(|name| !name.is_empty()).or(self.first_names.get(index)).cloned().unwrap_or_default()
     }
 }
 

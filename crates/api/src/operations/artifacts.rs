@@ -24,8 +24,10 @@ use crate::declaration::{Media, Raw, operation};
 use crate::dto::{ArtifactView, RunArtifactView};
 use crate::page::Page;
 use crate::problem::{Code, Problem};
+use crate::query::Queries;
 use crate::response;
 use crate::response::set_header;
+use crate::services::Api;
 
 pub(super) const NAME: Parameter = any_text(
     "Artifact name given to `actions/upload-artifact`. Omit it for files of `x-troupe.artifacts`.",
@@ -59,8 +61,7 @@ operation! {
 
 async fn list_run_artifacts(call: &Call<'_, ListRunArtifacts>) -> Result<Page<RunArtifactView>, Problem> {
     let run = call.path_run().await?;
-    runs::find_view(call, run).await?;
-    Ok(Page::complete(call.queries().run_artifact_views(run)))
+    Ok(Page::complete(runs::find_run(call, run).await?.run_artifact_views(run)))
 }
 
 operation! {
@@ -118,8 +119,10 @@ fn list_files<'a>(
 ) -> BoxStream<'a, io::Result<ArtifactView>> {
     let each = stream::iter(all).enumerate().map(move |(at, artifact)| async move {
         let read = async {
-            let files =
-                open(call, &artifact).await?.files(if at == 0 { from } else { "" }).take(FILES_PER_PAGE + 1);
+            let files = open(&call.queries(), call.api, &artifact)
+                .await?
+                .files(if at == 0 { from } else { "" })
+                .take(FILES_PER_PAGE + 1);
             files.map_ok(|file| ArtifactView::from_entry(&artifact, file)).try_collect::<Vec<_>>().await
         };
         match deadline {
@@ -130,8 +133,8 @@ fn list_files<'a>(
     each.buffered(MAX_CONCURRENT_READS).map_ok(|files| stream::iter(files).map(Ok)).try_flatten().boxed()
 }
 
-async fn open(call: &Context<'_>, artifact: &ListedArtifact) -> io::Result<Reader> {
-    let opened = Reader::open(Arc::new(call.api.storage.clone()), artifact.contents.clone()).await;
+async fn open(queries: &Queries, api: &Api, artifact: &ListedArtifact) -> io::Result<Reader> {
+    let opened = Reader::open(Arc::new(queries.storage(api)), artifact.contents.clone()).await;
     opened.map_err(|e| io::Error::new(e.kind(), format!("cannot list the artifact {:?}: {e}", artifact.name)))
 }
 
@@ -172,11 +175,15 @@ operation! {
 }
 
 async fn read_artifact_zip(call: &Call<'_, ReadArtifactZip>) -> Result<Raw, Problem> {
-    serve_zip(call, &find_named(call)?).await
+    serve_zip(&call.queries(), call.api, &find_named(call)?).await
 }
 
-pub(super) async fn serve_zip(call: &Context<'_>, artifact: &ListedArtifact) -> Result<Raw, Problem> {
-    let reader = open(call, artifact).await.map_err(Problem::unreadable_output)?;
+pub(super) async fn serve_zip(
+    queries: &Queries,
+    api: &Api,
+    artifact: &ListedArtifact,
+) -> Result<Raw, Problem> {
+    let reader = open(queries, api, artifact).await.map_err(Problem::unreadable_output)?;
     let mut response = attachment(reader.zip().await.map_err(Problem::unreadable_output)?, "application/zip");
     set_header(&mut response, header::CONTENT_DISPOSITION, &disposition(&artifact.name, "zip"));
     Ok(Raw(response))
@@ -228,22 +235,33 @@ operation! {
 }
 
 async fn read_artifact(call: &Call<'_, ReadArtifact>) -> Result<Raw, Problem> {
-    serve_file(call, &find_named(call)?, call.request.path_values.get("path"), call.request.header("range"))
+    let range = call
+        .request
+        .header("range")
+        .map(|bytes| RangeRequest { bytes, if_tag: call.request.header("if-range") });
+    serve_file(&call.queries(), call.api, &find_named(call)?, call.request.path_values.get("path"), range)
         .await
 }
 
+/// The headers `Range` and `If-Range`.
+pub(super) struct RangeRequest<'a> {
+    bytes: &'a str,
+    if_tag: Option<&'a str>,
+}
+
 pub(super) async fn serve_file(
-    call: &Context<'_>,
+    queries: &Queries,
+    api: &Api,
     artifact: &ListedArtifact,
     path: &str,
-    range: Option<&str>,
+    range: Option<RangeRequest<'_>>,
 ) -> Result<Raw, Problem> {
-    let reader = open(call, artifact).await.map_err(Problem::unreadable_output)?;
+    let reader = open(queries, api, artifact).await.map_err(Problem::unreadable_output)?;
     let file = reader.find(path).await.map_err(Problem::unreadable_output)?;
     let file = file.ok_or_else(|| Problem::not_found("artifact file", &path))?;
     let (size, tag) = (file.size, format!("\"{}\"", hex::encode(file.digest)));
-    let is_unchanged = call.request.header("if-range").is_none_or(|known| known == tag);
-    let part = range.filter(|_| is_unchanged).and_then(|text| parse_range(text, size));
+    let range = range.filter(|range| range.if_tag.is_none_or(|known| known == tag));
+    let part = range.and_then(|range| parse_range(range.bytes, size));
     if part.as_ref().is_some_and(Range::is_empty) {
         let why = format!("the range is outside the file ({size} bytes)");
         let mut response = Problem::new(Code::RangeNotSatisfiable, why).into_response();

@@ -1,9 +1,11 @@
 //! Reads the audit log, and adds the records of what changes nothing in the state.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use clock::now;
 use domain::{AuditRecord, LogIndex, RecordAction, RecordRefusedSignIn, Release, Timestamp};
+use replication::AuditKey;
 
 use crate::auth::Caller;
 use crate::call::Call;
@@ -15,7 +17,7 @@ use crate::problem::Problem;
 use crate::request::Request;
 use crate::services::Api;
 
-/// A request that finds nothing returns an empty page after this many archives, with a cursor to go on.
+/// A page ends after this many archives that may have wanted records, with a cursor to go on.
 const MAX_ARCHIVES_PER_PAGE: usize = 4;
 /// Anyone can fail to sign in, and any token can be refused. A node records this many of each in a minute, and only
 /// logs the others.
@@ -47,6 +49,7 @@ operation! {
     handler: list_audit,
 }
 
+#[derive(Clone)]
 struct Filter {
     actor: Option<String>,
     repo: Option<String>,
@@ -56,16 +59,23 @@ struct Filter {
 
 impl Filter {
     fn passes(&self, record: &AuditRecord) -> bool {
+        record.at >= self.since && self.passes_key(record.into())
+    }
+
+    fn passes_key(&self, key: AuditKey<'_>) -> bool {
         let is_of = |pattern: &String| {
-            record.repo.as_ref().is_some_and(|repo| domain::names::matches(pattern, repo.as_str()))
-                || record.prefix.as_deref().is_some_and(|prefix| {
+            key.repo.is_some_and(|repo| domain::names::matches(pattern, repo))
+                || key.prefix.is_some_and(|prefix| {
                     pattern.starts_with(prefix) || domain::names::matches(pattern, prefix)
                 })
         };
-        record.at >= self.since
-            && record.action.starts_with(&self.action)
-            && self.actor.as_ref().is_none_or(|actor| actor.eq_ignore_ascii_case(&record.actor.name))
+        key.action.starts_with(&self.action)
+            && self.actor.as_ref().is_none_or(|actor| actor.eq_ignore_ascii_case(key.actor))
             && self.repo.as_ref().is_none_or(is_of)
+    }
+
+    fn takes_every_key(&self) -> bool {
+        self.actor.is_none() && self.repo.is_none() && self.action.is_empty()
     }
 }
 
@@ -84,8 +94,13 @@ async fn list_audit(call: &Call<'_, ListAudit>) -> Result<Page<AuditView>, Probl
     };
     // Collect one record beyond the limit to find out whether there is a next page.
     let mut found: Vec<_> = queries.audit_before(before).filter_map(view).take(limit + 1).collect();
+    let (own, mut skipped) = (filter.clone(), BTreeSet::new());
+    if found.len() <= limit && !filter.takes_every_key() {
+        skipped = call.api.storage.audit_archives_without(move |key| own.passes_key(key)).await;
+    }
     let archives =
         queries.audit_archives_before(before).take_while(|(_, archive)| archive.until >= filter.since);
+    let archives = archives.filter(|(_, archive)| !skipped.contains(&archive.blob));
     for (number, (last, archive)) in
         Vec::from_iter(archives.take(MAX_ARCHIVES_PER_PAGE + 1)).into_iter().enumerate()
     {

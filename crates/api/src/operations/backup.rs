@@ -77,14 +77,13 @@ async fn take_backup(call: &Call<'_, TakeBackup>) -> Result<Raw, Problem> {
     }
     call.api.store.linearizable().await?;
     let snapshot = CapturedState::from_store(&call.api.store, now());
-    let storage = blobs.then(|| call.api.storage.clone());
     let (sender, chunks) = mpsc::channel(MAX_PENDING_CHUNKS);
     let writer = ChunkWriter { to: sender.clone(), stop: call.api.shutdown.clone() };
     let api = Arc::clone(call.api);
     let span = tracing::Span::current();
     call.api.tasks.spawn_blocking(move || {
         let _entered = span.enter();
-        if let Err(error) = write(&snapshot, storage.as_ref(), writer) {
+        if let Err(error) = write(&snapshot, &api.storage, blobs, writer) {
             tracing::warn!(%error, "a backup failed before it was complete");
             // Tell the client that the backup is incomplete. If the channel is full, the client still notices
             // that the end of the file is missing.
@@ -105,10 +104,17 @@ async fn record_backup(api: &Api) {
     }
 }
 
-fn write(snapshot: &CapturedState, storage: Option<&ClusterStorage>, to: ChunkWriter) -> io::Result<()> {
+fn write(
+    snapshot: &CapturedState,
+    storage: &ClusterStorage,
+    has_blobs: bool,
+    to: ChunkWriter,
+) -> io::Result<()> {
     let mut writer = snapshot.write(BufWriter::with_capacity(CHUNK_BYTES, to))?;
-    if let Some(storage) = storage {
+    if has_blobs {
         archive::pack(snapshot.state(), storage, &mut writer)?;
+    } else if let missing @ [_, ..] = &archive::pack_old_runs(snapshot.state(), storage, &mut writer)?[..] {
+        archive::write_missing(&mut writer, missing)?;
     }
     writer.end()
 }

@@ -31,10 +31,14 @@ operation! {
 
 async fn list_deliveries(call: &Call<'_, ListDeliveries>) -> Result<Page<DeliveryView>, Problem> {
     let page = PageRequest::<DeliveryId>::from_request(call.request)?;
-    let queries = call.queries();
+    let mut queries = call.queries();
     // `Some(None)` for a repository that is not registered, which has no deliveries.
     let repo = call.request.param::<RepoName>("repo")?.map(|name| queries.find_repo(&name).map(|(id, _)| id));
-    let ids = queries.delivery_ids(page.end(), call.request.param("waiting")?.unwrap_or(false));
+    let only_waiting = call.request.param("waiting")?.unwrap_or(false);
+    if queries.has_old_runs() && !only_waiting && repo != Some(None) {
+        queries = queries.with_delivery_page(call.api, repo.flatten(), page).await?;
+    }
+    let ids = queries.delivery_ids(page.end(), only_waiting);
     let mut found = Vec::new();
     for (seen, id) in ids.enumerate() {
         // Collect one delivery beyond the limit to find out whether there is a next page.

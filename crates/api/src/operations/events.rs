@@ -83,7 +83,7 @@ async fn watch_events(call: &Call<'_, WatchEvents>) -> Result<Raw, Problem> {
     };
     // Require the run to exist only for a new stream. A resuming client may still need `run.removed`.
     if let (Some(run), None) = (filter.run, after) {
-        runs::find_view(call, run).await?;
+        runs::find_run(call, run).await?;
     }
     let (start, first) = start_position(&call.api.store, after).await?;
     let events = futures::stream::iter([first]).chain(follow(

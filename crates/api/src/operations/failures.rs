@@ -65,5 +65,6 @@ operation! {
 async fn get_repo_tests(call: &Call<'_, GetRepoTests>) -> Result<RepoTestsView, Problem> {
     let queries = call.queries();
     let repo = queries.resolve_repo(&call.request.path_param("repo")?)?;
-    Ok(test_results::statistics(call.api, &queries, repo).await)
+    let queries = queries.with_newest_runs(call.api, Some(repo), test_results::SEARCHED_RUNS).await;
+    Ok(test_results::statistics(&queries.storage(call.api), &queries, repo).await)
 }

@@ -34,7 +34,11 @@ async fn list_jobs(call: &Call<'_, ListJobs>) -> Result<Page<JobView>, Problem> 
     let page = PageRequest::<JobId>::from_request(call.request)?;
     let filter = call.request.choice("state", &JOB_STATES)?;
     let to_review = call.request.param("to_review")?.unwrap_or(false);
-    call.queries().scan(move |queries| queries.job_page(page, filter, to_review, now())).await
+    let mut queries = call.queries();
+    if queries.has_old_runs() && filter.is_none_or(|name| name == "finished") && !to_review {
+        queries = queries.with_job_page(call.api, page).await?;
+    }
+    queries.scan(move |queries| queries.job_page(page, filter, to_review, now())).await
 }
 
 operation! {
@@ -135,6 +139,16 @@ async fn review(call: &Context<'_>, approve: bool) -> Result<ReviewReply, Proble
     let job = call.path_job()?;
     if !call.can_see(Subject::Run(job.run)).await? {
         return Err(Problem::not_found("job", &job));
+    }
+    // Whoever has pushed the commit must not approve, also if the run of that push has left memory.
+    let queries = call.queries();
+    if let Some(run) = queries.run(job.run).filter(|run| run.outcome.is_none() && queries.has_old_runs())
+        && let Some(repo) = run.repo
+    {
+        queries
+            .with_runs_of_commit(call.api, repo, run.event.status_commit())
+            .await?
+            .check_reviewer(job, approve)?;
     }
     call.commit(Command::from(domain::ReviewJob { job, approve, sender: call.caller.sender() })).await?;
     Ok(ReviewReply { job: job.to_string(), approved: approve })

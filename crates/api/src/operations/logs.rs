@@ -124,22 +124,19 @@ operation! {
 async fn read_log(call: &Call<'_, ReadLog>) -> Result<Raw, Problem> {
     let query = Query::from_request(call.request)?;
     let attempt = call.path_attempt()?;
-    let steps = Steps::new(&call.api.store, call.caller.token, attempt);
+    let steps = Steps::new(&call.api.store, &call.queries(), call.caller.token, attempt);
+    let storage = call.queries().storage_for_log(call.api, attempt);
     let step = call.request.param::<String>("step")?.map(|wanted| steps.find(&wanted)).transpose()?;
     let mut selection = Selection { step, ..query.selection };
     if let Some(lines) = query.tail {
-        match call.api.storage.log_tail(attempt, selection, lines).await {
+        match storage.log_tail(attempt, selection, lines).await {
             // The log may not exist yet. Follow it from the requested offset.
             Err(error) if query.follow && error.kind() == ErrorKind::NotFound => {}
             offset => selection.from = offset.map_err(Problem::unreadable_output)?,
         }
     }
-    let mut frames = call
-        .api
-        .storage
-        .select_log(attempt, selection, query.follow)
-        .await
-        .map_err(Problem::unreadable_output)?;
+    let mut frames =
+        storage.select_log(attempt, selection, query.follow).await.map_err(Problem::unreadable_output)?;
     if query.events {
         let events = Events::new(steps, query.timestamps).stream(frames, query.tail.map(|_| selection.from));
         // An interrupted stream lacks the `end` event, which tells the client to reconnect.

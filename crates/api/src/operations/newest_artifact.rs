@@ -9,6 +9,7 @@ use crate::declaration::parameters::{any_text, flag, text};
 use crate::declaration::{Media, Raw, any_object, operation};
 use crate::dto::names::ATTEMPT_ID;
 use crate::problem::Problem;
+use crate::query::WantedArtifact;
 use crate::response::set_header;
 
 operation! {
@@ -41,15 +42,20 @@ async fn read_newest_artifact(call: &Call<'_, ReadNewestArtifact>) -> Result<Raw
     let (repo, workflow) = (call.path_repo()?, call.request.path_values.get("workflow").to_owned());
     let (name, branch) =
         (call.request.param::<String>("name")?.unwrap_or_default(), call.request.param::<String>("branch")?);
-    let artifact = call
-        .queries()
-        .scan(move |queries| queries.newest_artifact(repo, &workflow, branch.as_deref(), &name))
-        .await??;
+    let wanted = WantedArtifact {
+        repo,
+        workflow,
+        git_ref: call.queries().ref_of_branch(repo, branch.as_deref())?,
+        name,
+    };
+    let (queries, artifact) = call.queries().newest_artifact(call.api, wanted).await?;
     let Raw(mut response) = match call.request.param::<String>("path")? {
-        _ if wants_statement => statements::statement(call, artifact.attempt, &artifact.name).await?,
+        _ if wants_statement => {
+            statements::statement(call, &queries, artifact.attempt, &artifact.name).await?
+        }
         // No ranges: a resumed download could get the rest of a newer file.
-        Some(path) => artifacts::serve_file(call, &artifact, &path, None).await?,
-        None => artifacts::serve_zip(call, &artifact).await?,
+        Some(path) => artifacts::serve_file(&queries, call.api, &artifact, &path, None).await?,
+        None => artifacts::serve_zip(&queries, call.api, &artifact).await?,
     };
     response.headers_mut().remove(header::ACCEPT_RANGES);
     set_header(&mut response, header::CACHE_CONTROL, "no-store");

@@ -75,7 +75,7 @@ operation! {
 async fn compare_runs(call: &Call<'_, CompareRuns>) -> Result<ComparisonView, Problem> {
     let run = call.path_run().await?;
     // The values of variables are not public.
-    call.api.require(call.caller, Right::Read, Subject::Run(run))?;
+    call.queries().require(Right::Read, Subject::Run(run))?;
     let base = match call.request.param("base")? {
         Some(key) => call.api.resolve_run(call.caller, key).await?,
         None => {
@@ -85,10 +85,12 @@ async fn compare_runs(call: &Call<'_, CompareRuns>) -> Result<ComparisonView, Pr
                     "found no earlier run of this workflow and ref; name the run to compare with",
                 )
             };
-            call.queries().scan(move |queries| queries.default_base(run)).await?.ok_or_else(none)?
+            let queries = call.queries().with_previous_run(call.api, run).await;
+            queries.scan(move |queries| queries.default_base(run)).await?.ok_or_else(none)?
         }
     };
-    call.api.require(call.caller, Right::Read, Subject::Run(base))?;
+    let queries = call.queries().with_named(call.api, &[base.into(), run.into()]).await?;
+    queries.require(Right::Read, Subject::Run(base))?;
     let _permit = COMPARISON_PERMITS.acquire().await.map_err(Problem::internal)?;
-    call.queries().compare(&call.api.storage, [base, run]).await
+    queries.compare(&queries.storage(call.api), [base, run]).await
 }

@@ -2,7 +2,8 @@
 
 use std::ops::{Bound, RangeInclusive};
 
-use domain::{Outcome, RepoId, RepoName, Run, RunId};
+use domain::{RepoId, RepoName, RunId, RunKey};
+use history::{RunFilter, RunSearch};
 
 use crate::call::Call;
 use crate::declaration::operation;
@@ -11,7 +12,7 @@ use crate::dto::RunView;
 use crate::dto::names::{EVENTS, REPO_NAME, RUN_OUTCOMES};
 use crate::page::{Page, PageRequest};
 use crate::problem::Problem;
-use crate::query::Queries;
+use crate::query::{Named, Queries};
 use crate::request::Request;
 
 /// Number of runs to scan before yielding to other tasks.
@@ -67,120 +68,73 @@ operation! {
 
 async fn list_runs(call: &Call<'_, ListRuns>) -> Result<Page<RunView>, Problem> {
     let PageRequest { limit, cursor } = PageRequest::<RunId>::from_request(call.request)?;
-    let queries = call.queries();
-    let filter = RunFilter::from_request(&queries, call.request)?;
+    let mut queries = call.queries();
+    // `Some(None)` for a repository that is not registered.
+    let repo = call.request.param::<RepoName>("repo")?.map(|name| queries.find_repo(&name).map(|(id, _)| id));
+    let filter = read_filter(&queries, call.request)?;
     // A list of only the public runs would puzzle somebody who has forgotten their token.
-    if call.caller.is_anonymous() && filter.repo.flatten().is_none() {
+    if call.caller.is_anonymous() && repo.flatten().is_none() {
         return Err(crate::auth::no_token("listRuns"));
     }
-    let id = prefix_param(call.request, "id", 26, "letters and digits", u8::is_ascii_alphanumeric)?;
-    let numbered = id.parse().ok().filter(|key| matches!(key, domain::RunKey::Number(_)));
-    let id = numbered.and_then(|key| queries.find_run(key)).map_or(id, |run| run.to_string());
-    let mut found = Vec::with_capacity(limit + 1);
-    if let Some(ids) = ids_beginning_with(&id).filter(|_| filter.repo != Some(None)) {
-        let end =
-            cursor.filter(|cursor| cursor <= ids.end()).map_or(Bound::Included(*ids.end()), Bound::Excluded);
-        for (seen, (id, run)) in queries.runs_until(filter.repo.flatten(), end).enumerate() {
-            // Collect one run beyond the limit to find out whether there is a next page.
-            if id < *ids.start() || found.len() > limit {
-                break;
-            }
-            if let Some(run) = run.filter(|run| filter.passes(run)) {
-                found.push((id, queries.brief_run_view(id, run)));
-            }
-            // Yield instead of scanning on a blocking thread, so that the scan stops if the client
-            // disconnects.
-            if (seen + 1) % RUNS_PER_TURN == 0 {
-                tokio::task::yield_now().await;
-            }
+    let mut id = prefix_param(call.request, "id", 26, "letters and digits", u8::is_ascii_alphanumeric)?;
+    if let Ok(key @ RunKey::Number(_)) = id.parse() {
+        let named = queries.with_named(call.api, &[Named::Run(key)]).await?;
+        id = named.find_run(key).map_or(id, |run| run.to_string());
+    }
+    let Some(ids) = ids_beginning_with(&id).filter(|_| repo != Some(None)) else {
+        return Ok(Page::complete(Vec::new()));
+    };
+    let last = cursor.map_or(*ids.end(), |cursor| RunId(cursor.0.saturating_sub(1)).min(*ids.end()));
+    // Collect one run beyond the limit to find out whether there is a next page.
+    let search = queries.run_search(repo.flatten(), *ids.start()..=last, filter, limit + 1);
+    let mut found = find(&queries, repo.flatten(), &search, limit + 1).await;
+    if queries.has_old_runs() {
+        queries = queries
+            .reload_with(call.api, vec![search.clone().since(found.get(limit).copied()).into()])
+            .await?;
+        found = find(&queries, repo.flatten(), &search, limit + 1).await;
+    }
+    Ok(Page::take(
+        limit,
+        found.into_iter().filter_map(|id| Some((id, queries.brief_run_view(id, queries.run(id)?)))),
+    ))
+}
+
+/// Returns the newest runs of the snapshot that the search asks for.
+async fn find(queries: &Queries, repo: Option<RepoId>, search: &RunSearch, count: usize) -> Vec<RunId> {
+    let mut found = Vec::with_capacity(count);
+    for (seen, (id, run)) in queries.runs_until(repo, Bound::Included(*search.ids.end())).enumerate() {
+        if id < *search.ids.start() || found.len() == count {
+            break;
+        }
+        found.extend(run.filter(|run| search.filter.passes(run)).map(|_| id));
+        // Yield instead of scanning on a blocking thread, so that the scan stops if the client disconnects.
+        if (seen + 1) % RUNS_PER_TURN == 0 {
+            tokio::task::yield_now().await;
         }
     }
-    Ok(Page::take(limit, found.into_iter()))
+    found
 }
 
-/// The filters of a run list. Empty strings and lists match every run.
-struct RunFilter {
-    /// `Some(None)` for a repository that is not registered.
-    repo: Option<Option<RepoId>>,
-    outcome: Option<&'static str>,
-    event: Option<&'static str>,
-    number: Option<u64>,
-    branch: String,
-    // The remaining fields are in lower case.
-    commit: String,
-    workflow: String,
-    senders: Vec<String>,
-    words: Vec<String>,
-}
-
-impl RunFilter {
-    fn from_request(queries: &Queries, request: &Request) -> Result<Self, Problem> {
-        let text =
-            |name| request.param::<String>(name).map(|text| text.unwrap_or_default().trim().to_owned());
-        let words: Vec<_> = text("search")?.split_whitespace().map(str::to_lowercase).collect();
-        if words.len() > MAX_SEARCH_WORDS {
-            return Err(Problem::invalid(
-                "search",
-                format!("{} words, expected at most {MAX_SEARCH_WORDS}", words.len()),
-            ));
-        }
-        Ok(Self {
-            repo: request.param::<RepoName>("repo")?.map(|name| queries.find_repo(&name).map(|(id, _)| id)),
-            outcome: request.choice("outcome", &RUN_OUTCOMES)?,
-            event: request.choice("event", EVENTS)?,
-            number: request.param("number")?,
-            branch: text("branch")?,
-            commit: prefix_param(request, "commit", 64, "hexadecimal digits", u8::is_ascii_hexdigit)?,
-            workflow: text("workflow")?.to_lowercase(),
-            senders: matching_senders(queries, &text("sender")?.to_lowercase()),
-            words,
-        })
+fn read_filter(queries: &Queries, request: &Request) -> Result<RunFilter, Problem> {
+    let text = |name| request.param::<String>(name).map(|text| text.unwrap_or_default().trim().to_owned());
+    let words: Vec<_> = text("search")?.split_whitespace().map(str::to_lowercase).collect();
+    if words.len() > MAX_SEARCH_WORDS {
+        return Err(Problem::invalid(
+            "search",
+            format!("{} words, expected at most {MAX_SEARCH_WORDS}", words.len()),
+        ));
     }
-
-    fn passes(&self, run: &Run) -> bool {
-        let event = &run.event;
-        self.number.is_none_or(|number| run.number == number)
-            && self.outcome.is_none_or(|name| run.outcome.map_or("open", Outcome::as_str) == name)
-            && self.event.is_none_or(|name| event.kind.as_str() == name)
-            && event.commit.starts_with(&self.commit)
-            && ["", &event.git_ref, short_ref(&event.git_ref), pull_request_branch(run)].contains(&self.branch.as_str())
-            // A program that looks for the last build of a branch must not find somebody's experiment.
-            && !(event.is_trial() && (self.event.is_some() || !self.branch.is_empty()))
-            && (self.senders.is_empty() || self.has_sender(run))
-            && (self.workflow.is_empty() || run.is_of_workflow(&self.workflow))
-            && (self.words.is_empty() || self.has_words(run))
-    }
-
-    fn has_sender(&self, run: &Run) -> bool {
-        let is_wanted = |name: &str| self.senders.contains(&name.to_lowercase());
-        is_wanted(&run.event.sender) || run.rerun_by.as_deref().is_some_and(is_wanted)
-    }
-
-    fn has_words(&self, run: &Run) -> bool {
-        let event = &run.event;
-        let parts: [&str; 6] = [
-            &run.title,
-            &event.title,
-            &run.name,
-            file_name(&run.path),
-            short_ref(&event.git_ref),
-            pull_request_branch(run),
-        ];
-        let text = parts.join(" ").to_lowercase();
-        self.words.iter().all(|word| text.contains(word) || event.commit.starts_with(word))
-    }
-}
-
-fn pull_request_branch(run: &Run) -> &str {
-    run.event.pull_request().map_or("", |pull_request| &pull_request.branch)
-}
-
-fn short_ref(full: &str) -> &str {
-    full.strip_prefix("refs/heads/").or_else(|| full.strip_prefix("refs/tags/")).unwrap_or(full)
-}
-
-fn file_name(path: &str) -> &str {
-    path.rsplit_once('/').map_or(path, |(_, name)| name)
+    Ok(RunFilter {
+        outcome: request.choice("outcome", &RUN_OUTCOMES)?,
+        event: request.choice("event", EVENTS)?,
+        number: request.param("number")?,
+        branch: text("branch")?,
+        commit: prefix_param(request, "commit", 64, "hexadecimal digits", u8::is_ascii_hexdigit)?,
+        workflow: text("workflow")?.to_lowercase(),
+        senders: matching_senders(queries, &text("sender")?.to_lowercase()),
+        words,
+    })
 }
 
 /// Returns the sender values that match a user or token name. Runs record a token by its id, but people

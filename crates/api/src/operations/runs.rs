@@ -41,12 +41,19 @@ async fn get_run(call: &Call<'_, GetRun>) -> Result<RunView, Problem> {
     find_view(call, call.path_run().await?).await
 }
 
-/// Returns the full view of a run. Catches up with the leader before answering 404, because the run may have
+async fn find_view(call: &Context<'_>, id: RunId) -> Result<RunView, Problem> {
+    let mut queries = find_run(call, id).await?;
+    if queries.run(id).is_some_and(|run| run.outcome.is_some()) {
+        queries = queries.with_earlier_runs(call.api, id).await;
+    }
+    queries.run(id).map(|run| queries.full_run_view(id, run)).ok_or_else(|| Problem::not_found("run", &id))
+}
+
+/// Returns a snapshot that has the run. Catches up with the leader before answering 404, because the run may have
 /// been created through another node a moment ago.
-pub(super) async fn find_view(call: &Context<'_>, key: RunId) -> Result<RunView, Problem> {
-    let queries = call.api.queries_catching_up(call.caller, |queries| queries.run(key).is_some()).await?;
-    let run = queries.run(key).ok_or_else(|| Problem::not_found("run", &key))?;
-    Ok(queries.full_run_view(key, run))
+pub(super) async fn find_run(call: &Context<'_>, id: RunId) -> Result<Queries, Problem> {
+    let queries = call.queries_catching_up(|queries| queries.run(id).is_some()).await?;
+    Some(queries).filter(|queries| queries.run(id).is_some()).ok_or_else(|| Problem::not_found("run", &id))
 }
 
 operation! {

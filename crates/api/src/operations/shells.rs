@@ -74,18 +74,18 @@ async fn open_shell(call: &mut Call<'_, OpenShell>) -> Result<Raw, Problem> {
 async fn find_attempt_to_enter(call: &Context<'_>) -> Result<(AttemptId, NodeId), Problem> {
     let id = call.path_job()?;
     let is_running = |queries: &Queries| queries.job(id).is_some_and(|job| job.state == JobState::Running);
-    let queries = call.api.queries_catching_up(call.caller, is_running).await?;
+    let queries = call.queries_catching_up(is_running).await?;
     let job = queries.job(id).ok_or_else(|| Problem::not_found("job", &id))?;
     require_right_to_enter(call, id)?;
     Ok((job.attempt_id(id), job.node))
 }
 
 fn require_right_to_enter(call: &Context<'_>, id: JobId) -> Result<(), Problem> {
-    call.api.require(call.caller, Right::Submit, Subject::Run(id.run))?;
+    call.queries().require(Right::Submit, Subject::Run(id.run))?;
     if let Some(why) = call.api.store.state().why_shell_needs_maintainer(id) {
         let explain =
             |denied: Problem| Problem::new(denied.code, format!("job {id} is {why}: {}", denied.detail));
-        call.api.require(call.caller, Right::Admin, Subject::Run(id.run)).map_err(explain)?;
+        call.queries().require(Right::Admin, Subject::Run(id.run)).map_err(explain)?;
     }
     call.queries().check_shell_right(id)
 }
@@ -185,7 +185,7 @@ async fn find_own_shell(call: &Context<'_>, job: JobId, id: ShellId) -> Result<N
         let mut attempts = queries.job(job).into_iter().flat_map(|_| state.attempts_of(job));
         attempts.find_map(|(attempt, record)| Some((record.node, state.shells.get(&(*attempt, id))?.token)))
     };
-    let queries = call.api.queries_catching_up(call.caller, |queries| find(queries).is_some()).await?;
+    let queries = call.queries_catching_up(|queries| find(queries).is_some()).await?;
     queries.job(job).ok_or_else(|| Problem::not_found("job", &job))?;
     // A client that has stopped reading does not notice that its stream was interrupted.
     require_right_to_enter(call, job)?;

@@ -5,7 +5,7 @@ use std::io;
 use std::time::Duration;
 
 use clock::now;
-use domain::{AttemptId, Subject};
+use domain::{AttemptId, Digest, Subject};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use provenance::IndexEntry;
@@ -45,13 +45,15 @@ async fn wait_for_signing(api: &Api, is_awaited: impl Fn(AttemptId) -> bool) -> 
 /// Searches again if the leader has merged segments meanwhile, because their blobs may be gone.
 async fn search<'a, T>(
     call: &'a Context<'_>,
+    key: Digest,
     find: impl Fn(Index<'a>, Queries) -> BoxFuture<'a, io::Result<T>>,
 ) -> Result<T, Problem> {
+    let current_segments = || call.api.queries(None).statement_segments();
     loop {
-        let segments = call.queries().statement_segments();
+        let segments = current_segments();
         let found =
-            find(Index { source: &call.api.storage, segments: segments.clone() }, call.queries()).await;
-        if found.is_ok() || call.queries().statement_segments().starts_with(&segments) {
+            find(Index::for_key(&call.api.storage, segments.clone(), key).await, call.queries()).await;
+        if found.is_ok() || current_segments().starts_with(&segments) {
             return found.map_err(|error| {
                 Problem::new(Code::OutputUnavailable, format!("cannot read all statements: {error}"))
             });
@@ -113,7 +115,7 @@ async fn find_file(call: &Call<'_, FindFile>) -> Result<Page<FileOriginView>, Pr
     let PageRequest::<String> { limit, cursor } = PageRequest::from_request(call.request)?;
     let after = cursor.as_deref().map(parse_cursor).transpose()?;
     let find = || {
-        search(call, |index, queries| {
+        search(call, digest, |index, queries| {
             let is_wanted = move |one: &IndexEntry| {
                 queries.can_see(Subject::owner(one.repo)) && Some(one.position()) > after
             };
@@ -152,20 +154,28 @@ operation! {
 
 async fn get_statement(call: &Call<'_, GetStatement>) -> Result<Raw, Problem> {
     let attempt = AttemptId { job: call.path_job()?, number: call.request.path_param("number")? };
-    statement(call, attempt, &call.request.param::<String>("name")?.unwrap_or_default()).await
+    let queries = call.queries_catching_up(|queries| has_ended(queries, attempt)).await?;
+    statement(call, &queries, attempt, &call.request.param::<String>("name")?.unwrap_or_default()).await
 }
 
-pub(super) async fn statement(call: &Context<'_>, asked: AttemptId, name: &str) -> Result<Raw, Problem> {
-    let has_ended = |queries: &Queries| queries.attempt(asked).is_some_and(|one| one.outcome.is_some());
-    let queries = call.api.queries_catching_up(call.caller, has_ended).await?;
+fn has_ended(queries: &Queries, id: AttemptId) -> bool {
+    queries.attempt(id).is_some_and(|attempt| attempt.outcome.is_some())
+}
+
+pub(super) async fn statement(
+    call: &Context<'_>,
+    queries: &Queries,
+    asked: AttemptId,
+    name: &str,
+) -> Result<Raw, Problem> {
     let attempt = queries.original_attempt(asked);
-    if has_ended(&queries) && !wait_for_signing(call.api, |id| id == attempt).await {
+    if has_ended(queries, asked) && !wait_for_signing(call.api, |id| id == attempt).await {
         return Err(Problem::new(
             Code::Unavailable,
             "the statement is not signed yet; try again, or see `troupe health`",
         ));
     }
-    let found = search(call, |index, queries| {
+    let found = search(call, provenance::artifact_key(attempt, name), |index, queries| {
         async move { index.find_statement(attempt, name, |one| queries.can_see(Subject::owner(one.repo))).await }.boxed()
     });
     let envelope = found.await?.ok_or_else(|| {

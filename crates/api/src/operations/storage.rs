@@ -62,7 +62,7 @@ async fn get_lost_output(call: &Call<'_, GetLostOutput>) -> Result<LostOutputVie
 operation! {
     /// Forget the logs, artifacts and caches of which no member has a copy
     ///
-    /// Their runs are kept. Data on a lost node is not forgotten until that node is removed.
+    /// Their runs are kept, unless no member has those either. Data on a lost node is not forgotten until that node is removed.
     ForgetLostOutput: DELETE "/v1/storage/lost",
     access: Admin,
     tag: "cluster",

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use domain::{Job, JobForm, JobId, JobSpec, JobState, Outcome, RepoId, Run, Timestamp};
+use domain::{Job, JobId, Outcome, RepoId, Run, Timestamp};
 
 use super::Queries;
 use crate::dto::DeploymentView;
@@ -20,7 +20,9 @@ impl Queries {
         let wanted = environment.map(str::to_lowercase);
         let (mut listed, mut current) = (Vec::new(), BTreeMap::<String, (Timestamp, JobId)>::new());
         for (run_id, run) in self.state.runs_of([repo], Bound::Unbounded) {
-            let jobs = Vec::from_iter(self.jobs_of(run_id).filter(|(id, job)| self.is_deployment(*id, job)));
+            let jobs = Vec::from_iter(
+                self.jobs_of(run_id).filter(|(id, job)| history::is_deployment(&self.state, *id, job)),
+            );
             for (id, job) in jobs.into_iter().rev() {
                 let name = job.environment.as_deref().unwrap_or_default().to_lowercase();
                 if wanted.as_ref().is_some_and(|wanted| *wanted != name) {
@@ -47,19 +49,6 @@ impl Queries {
             page.limit,
             listed.into_iter().map(|(id, job, run)| (id, self.deployment_view(id, job, run, is_current(id)))),
         )
-    }
-
-    /// Leaves out what was skipped or reused, what has not reached its environment yet, and what only uses it.
-    fn is_deployment(&self, id: JobId, job: &Job) -> bool {
-        job.environment.is_some()
-            && job.form == JobForm::Job
-            && !matches!(job.state, JobState::Waiting(_) | JobState::Finished(Outcome::Skipped))
-            && !self.state.reused.contains(&id)
-            && self.state.purpose(id.run).may_get_credentials()
-            && !codec::job_spec::<JobSpec>(&self.state, id)
-                .ok()
-                .flatten()
-                .is_some_and(|spec| *spec.skips_deployment)
     }
 
     fn deployment_view(&self, id: JobId, job: &Job, run: &Run, is_current: bool) -> DeploymentView {

@@ -6,6 +6,7 @@
 
 mod comparisons;
 mod deployments;
+mod old_runs;
 mod origins;
 mod personal;
 mod records;
@@ -17,15 +18,21 @@ mod views;
 use std::sync::Arc;
 
 use clock::now;
-use domain::{ClusterState, Permissions, Right, RunId, Subject, TokenId};
+use domain::{ClusterState, Command, Entry, LogIndex, Permissions, Reply, Right, RunId, Subject, TokenId};
+use forge_api::github::RerunRequest;
+use replication::Overlay;
 use tokio::sync::Semaphore;
 
 use crate::problem::Problem;
+pub use old_runs::Named;
+pub(crate) use origins::WantedArtifact;
 
 /// One snapshot of the replicated state, as one caller sees it. Cheap to clone.
 #[derive(Clone)]
 pub struct Queries {
     state: Arc<ClusterState>,
+    /// Has the same state.
+    overlay: Overlay,
     /// The caller's token. `None` for a request without a token, such as a webhook.
     viewer: Option<TokenId>,
     permissions: Permissions,
@@ -37,7 +44,7 @@ impl Queries {
         // A token that was revoked during its request sees only what is public.
         let of_token = |id| state.permissions(id, now()).unwrap_or_else(|_| Permissions::nothing());
         let permissions = viewer.map_or(Permissions::EVERYTHING, of_token);
-        Self { state, viewer, permissions }
+        Self::with_permissions(state, viewer, permissions)
     }
 
     pub(crate) fn with_permissions(
@@ -45,7 +52,7 @@ impl Queries {
         viewer: Option<TokenId>,
         permissions: Permissions,
     ) -> Self {
-        Self { state, viewer, permissions }
+        Self { overlay: Arc::clone(&state).into(), state, viewer, permissions }
     }
 
     /// Returns whether the caller may see a subject. Every query about a repository's data must ask this.
@@ -56,6 +63,29 @@ impl Queries {
     /// Returns whether the caller's token or roles give a right. That a repository is public gives none.
     pub fn has_right(&self, right: Right, subject: Subject) -> bool {
         self.state.right_for(&self.permissions, subject) >= Some(right)
+    }
+
+    /// Fails with 403 unless the caller has the right for the subject.
+    pub fn require(&self, needed: Right, subject: Subject) -> Result<(), Problem> {
+        self.state
+            .allows(&self.permissions, needed, subject)
+            .map_err(|denial| crate::auth::forbidden(denial, subject))
+    }
+
+    /// Returns what a command of the caller would be answered with, and the state after it. Changes nothing.
+    pub(crate) fn try_command(&self, index: LogIndex, command: Command) -> (Reply, ClusterState) {
+        let mut after = ClusterState::clone(&self.state);
+        let entry = Entry { by: self.viewer.into(), ..Entry::new(after.now, command) };
+        (after.apply(index, &entry).0, after)
+    }
+
+    pub(crate) fn rerun_commands(
+        &self,
+        repo: domain::RepoId,
+        request: RerunRequest,
+        key: &str,
+    ) -> Result<Vec<Command>, forge_sync::NoRerun> {
+        forge_sync::rerun_commands(&self.state, repo, request, key)
     }
 
     /// Returns whether the caller has a right for all repositories whose names begin with `prefix`.

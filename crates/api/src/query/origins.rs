@@ -1,11 +1,24 @@
 //! Queries about where artifacts come from: statements, rebuilds, and the newest artifact of a branch.
 
 use domain::{AttemptId, Blob, JobId, Outcome, RepoId, Run};
+use history::{Condition, Limit, RunFilter, RunSearch};
 use storage::artifacts::catalog::ListedArtifact;
 
 use super::Queries;
 use crate::dto::ProvenanceKeyView;
 use crate::problem::{Code, Problem};
+use crate::services::Api;
+
+/// How many old runs with such an artifact are searched for one that is trusted.
+const MAX_OLD_HOLDERS: usize = 20;
+
+#[derive(Clone)]
+pub(crate) struct WantedArtifact {
+    pub(crate) repo: RepoId,
+    pub(crate) workflow: String,
+    pub(crate) git_ref: String,
+    pub(crate) name: String,
+}
 
 impl Queries {
     /// Newest first.
@@ -44,42 +57,64 @@ impl Queries {
         Ok(self.state.deployment_rights(self.state.check_rebuildable(id)?.0))
     }
 
-    /// Finds an artifact in the newest successful run that has it. Without `branch`, uses the default one. Cost: O(runs
-    /// of the repository).
-    pub(crate) fn newest_artifact(
+    /// Without `branch`, returns the default one.
+    pub(crate) fn ref_of_branch(&self, repo: RepoId, branch: Option<&str>) -> Result<String, Problem> {
+        match branch {
+            Some(full) if full.starts_with("refs/") => Ok(full.to_owned()),
+            Some(branch) => Ok(format!("refs/heads/{branch}")),
+            None => self.triggers(repo).map(|triggers| triggers.git_ref.clone()).ok_or_else(|| {
+                Problem::invalid(
+                    "branch",
+                    "name one, because the default branch is known only after a push to it",
+                )
+            }),
+        }
+    }
+
+    /// Finds an artifact in the newest successful run that has it, and returns it with a snapshot that has this run.
+    pub(crate) async fn newest_artifact(
         &self,
-        repo: RepoId,
-        workflow: &str,
-        branch: Option<&str>,
-        name: &str,
-    ) -> Result<ListedArtifact, Problem> {
-        let git_ref = match branch {
-            Some(full) if full.starts_with("refs/") => full.to_owned(),
-            Some(branch) => format!("refs/heads/{branch}"),
-            None => self
-                .triggers(repo)
-                .ok_or_else(|| {
-                    Problem::invalid(
-                        "branch",
-                        "name one, because the default branch is known only after a push to it",
-                    )
-                })?
-                .git_ref
-                .clone(),
+        api: &Api,
+        wanted: WantedArtifact,
+    ) -> Result<(Self, ListedArtifact), Problem> {
+        let find = async |queries: &Self| {
+            let wanted = wanted.clone();
+            queries.scan(move |queries| queries.find_newest_artifact(&wanted)).await
         };
+        let known = find(self).await?;
+        if !self.has_old_runs() {
+            return Ok((self.clone(), known?));
+        }
+        let workflow = wanted.workflow.to_lowercase();
+        let filter =
+            RunFilter { outcome: Some(Outcome::Succeeded.as_str()), workflow, ..RunFilter::default() };
+        let last_run = RunSearch { filter, ..RunSearch::in_repo(wanted.repo, 1) }
+            .with(Condition::Ref(wanted.git_ref.clone()))
+            .with(Condition::CountsForRef)
+            .since(known.ok().map(|artifact| self.first_run_id(artifact.attempt.job.run)));
+        let holders = RunSearch { limit: Limit::Runs(MAX_OLD_HOLDERS), ..last_run.clone() };
+        let holders = holders.with(Condition::ArtifactNamed(wanted.name.clone()));
+        let queries = self.reload_with(api, vec![last_run.into(), holders.into()]).await?;
+        let artifact = find(&queries).await??;
+        Ok((queries, artifact))
+    }
+
+    /// Cost: O(runs of the repository).
+    fn find_newest_artifact(&self, wanted: &WantedArtifact) -> Result<ListedArtifact, Problem> {
+        let WantedArtifact { repo, workflow, git_ref, name } = wanted;
         let counts = |run: &Run| {
             run.outcome == Some(Outcome::Succeeded)
-                && run.event.git_ref == git_ref
+                && run.event.git_ref == *git_ref
                 && run.event.counts_for_ref()
                 && run.is_of_workflow(workflow)
         };
-        let mut runs = Vec::from_iter(self.runs(Some(repo)).filter(|(_, run)| counts(run)));
+        let mut runs = Vec::from_iter(self.runs(Some(*repo)).filter(|(_, run)| counts(run)));
         // By delivery first, so that a rerun of an old commit does not become the newest.
         runs.sort_by_key(|(_, run)| std::cmp::Reverse((run.delivery, run.number)));
         let mut artifacts = runs.iter().flat_map(|(id, _)| self.run_artifacts(*id));
         let mut first_doubt = None;
         let found = artifacts.find(|one| {
-            let doubt = (one.name == name).then(|| provenance::describe::doubt(&self.state, one.attempt));
+            let doubt = (one.name == *name).then(|| provenance::describe::doubt(&self.state, one.attempt));
             first_doubt = first_doubt.take().or(doubt.clone().flatten());
             doubt == Some(None)
         });

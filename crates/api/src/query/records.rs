@@ -284,7 +284,7 @@ impl Queries {
         Box::new(self.state.runs_of(visible, end).map(move |(id, run)| (id, is_listed(id).then_some(run))))
     }
 
-    pub(crate) fn find_run(&self, key: RunKey) -> Option<RunId> {
+    pub fn find_run(&self, key: RunKey) -> Option<RunId> {
         self.state.find_run(key).filter(|id| self.can_see_run(*id))
     }
 
@@ -398,8 +398,8 @@ impl Queries {
         self.state.logs.contains(&id)
     }
 
-    pub fn is_log_deleted(&self, id: AttemptId) -> bool {
-        self.state.deleted_logs.contains(&id)
+    pub fn log_removal(&self, id: AttemptId) -> Option<domain::LogRemoval> {
+        self.state.deleted_logs.get(&id).copied()
     }
 
     /// Returns the earlier jobs of the same workflow and key that have succeeded, newest first.

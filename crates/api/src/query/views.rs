@@ -75,7 +75,17 @@ impl Queries {
         let Health { blobs, bytes, under_replicated, unavailable, unsealed_logs } =
             storage.health(&self.state);
         let (replicas, bucket) = (storage.replicas(&self.state), storage.uses_bucket(&self.state));
-        StorageView { replicas, bucket, blobs, bytes, under_replicated, unavailable, unsealed_logs }
+        StorageView {
+            replicas,
+            bucket,
+            blobs,
+            bytes,
+            under_replicated,
+            unavailable,
+            unsealed_logs,
+            old_runs: self.state.count_archived_runs(),
+            unindexed_segments: storage.count_unindexed_segments() as u64,
+        }
     }
 
     pub(crate) fn node_storage_view(&self, storage: &ClusterStorage, node: NodeId) -> NodeStorageView {

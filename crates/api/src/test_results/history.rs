@@ -31,8 +31,9 @@ pub(super) async fn add(
     if tests.is_empty() || run.repo.is_none() {
         return;
     }
-    let history = History { api, queries, id: id.job.run, run, key: &job.key };
     let both = async {
+        let queries = &queries.with_runs_to_compare(api, id.job.run, base_ref(run), MAX_COMPARED).await;
+        let history = History { storage: queries.storage(api), queries, id: id.job.run, run, key: &job.key };
         history.mark_flaky(attempt, tests).await;
         history.compare_with_base(is_from_reports, tests).await;
     };
@@ -41,8 +42,14 @@ pub(super) async fn add(
     }
 }
 
+/// Returns the ref that a pull request is to be merged into, or else the default branch.
+fn base_ref(run: &Run) -> &str {
+    let default = run.event.verified.as_ref().map_or("", |verified| &verified.default_ref);
+    if run.event.base_ref.is_empty() { default } else { &run.event.base_ref }
+}
+
 struct History<'a> {
-    api: &'a Api,
+    storage: replication::ClusterStorage,
     queries: &'a Queries,
     id: RunId,
     run: &'a Run,
@@ -70,7 +77,7 @@ impl<'a> History<'a> {
         let others =
             Vec::from_iter(attempts.map(|(_, other)| other).filter(|other| other.fence != failed.fence));
         for other in others {
-            let Ok(verdicts) = Verdicts::read(self.api, other).await else { continue };
+            let Ok(verdicts) = Verdicts::read(&self.storage, other).await else { continue };
             for test in tests.iter_mut() {
                 test.flaky |= verdicts.has_passed(&test.name, failed);
             }
@@ -78,9 +85,7 @@ impl<'a> History<'a> {
     }
 
     async fn compare_with_base(&self, is_from_reports: bool, tests: &mut [FailedTestView]) {
-        let event = &self.run.event;
-        let default = event.verified.as_ref().map_or("", |verified| &verified.default_ref);
-        let base = if event.base_ref.is_empty() { default } else { &event.base_ref };
+        let (event, base) = (&self.run.event, base_ref(self.run));
         let branch = base.trim_start_matches("refs/heads/");
         let is_on_base = |run: &Run| run.event.git_ref == base && run.event.counts_for_ref();
         let is_own_commit = |run: &Run| is_on_base(self.run) && run.event.commit == event.commit;
@@ -98,7 +103,7 @@ impl<'a> History<'a> {
             if !says_something || !judged.insert(&run.event.commit) {
                 continue;
             }
-            let Ok(verdicts) = Verdicts::read(self.api, attempt).await else { return };
+            let Ok(verdicts) = Verdicts::read(&self.storage, attempt).await else { return };
             open.retain_mut(|test| {
                 let Some(has_failed) = verdicts.has_failed(&test.name, is_from_reports) else { return false };
                 let later = test.base.take().and_then(|base| base.failing_since);

@@ -9,6 +9,7 @@ use std::io;
 use diagnosis::FailedTests;
 use domain::{Attempt, AttemptId, EventKind, Outcome, Run, TestResults, TestSummary};
 use futures::TryStreamExt;
+use replication::ClusterStorage;
 use storage::blobs::Source as _;
 
 use crate::dto::FailedTestView;
@@ -17,7 +18,7 @@ use crate::services::Api;
 pub(crate) use statistics::statistics;
 
 /// How many of a repository's latest runs are compared.
-const SEARCHED_RUNS: usize = 500;
+pub(crate) const SEARCHED_RUNS: usize = domain::RUNS_IN_MEMORY;
 const MAX_LISTED_TESTS: usize = 100;
 /// The limits of the lists keep a blob far below this.
 const MAX_RESULTS_BYTES: usize = 16 << 20;
@@ -43,7 +44,7 @@ pub async fn failed_tests(
     let Some(attempt) = queries.attempt(id) else { return FailedTestList::default() };
     let first_in_log = in_log.tests.first().map(|test| test.log_line);
     let reported = attempt.test_summary().filter(|summary| summary.is_from_reports && summary.failed > 0);
-    let results = if reported.is_some() { read(api, attempt).await.ok() } else { None };
+    let results = if reported.is_some() { read(&queries.storage(api), attempt).await.ok() } else { None };
     let (mut tests, has_more, is_from_reports): (Vec<_>, _, _) = match reported.zip(results) {
         Some((summary, results)) => {
             let listed = results.failed.into_iter().take(MAX_LISTED_TESTS);
@@ -58,9 +59,9 @@ pub async fn failed_tests(
     FailedTestList { tests, has_more, are_earlier, log_line }
 }
 
-async fn read(api: &Api, attempt: &Attempt) -> io::Result<TestResults> {
+async fn read(storage: &ClusterStorage, attempt: &Attempt) -> io::Result<TestResults> {
     let blob = attempt.test_results().ok_or(io::ErrorKind::NotFound)?;
-    let pieces: Vec<_> = api.storage.read(blob, 0..blob.size).await?.try_collect().await?;
+    let pieces: Vec<_> = storage.read(blob, 0..blob.size).await?.try_collect().await?;
     Ok(codec::decode(&pieces.concat(), MAX_RESULTS_BYTES)?)
 }
 
@@ -84,9 +85,9 @@ impl<'a> Verdicts<'a> {
         attempt.test_summary().is_some_and(|summary| summary.failed > 0 || summary.flaky > 0)
     }
 
-    async fn read(api: &Api, attempt: &'a Attempt) -> io::Result<Self> {
+    async fn read(storage: &ClusterStorage, attempt: &'a Attempt) -> io::Result<Self> {
         let results =
-            if Self::are_stored(attempt) { read(api, attempt).await? } else { TestResults::default() };
+            if Self::are_stored(attempt) { read(storage, attempt).await? } else { TestResults::default() };
         Ok(Self {
             attempt,
             failed: results.failed.into_iter().map(|test| test.name).collect(),

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use domain::{Attempt, Outcome, RepoId, Run, RunId, TrustLevel};
 use futures::future::join_all;
+use replication::ClusterStorage;
 use tokio::time::{Instant, timeout_at};
 
 use super::{SEARCHED_RUNS, Verdicts, read, same_work};
 use crate::dto::{FlakyTestView, RepoTestsView, SlowTestView, WorkflowTimesView};
 use crate::query::Queries;
-use crate::services::Api;
 
 const MAX_LISTED: usize = 20;
 const MAX_TIMES: usize = 40;
@@ -28,7 +28,7 @@ struct JobAttempt<'a> {
     attempt: &'a Attempt,
 }
 
-pub(crate) async fn statistics(api: &Api, queries: &Queries, repo: RepoId) -> RepoTestsView {
+pub(crate) async fn statistics(storage: &ClusterStorage, queries: &Queries, repo: RepoId) -> RepoTestsView {
     // Outsiders must not be able to put text on the repository's page.
     let counts = |run: &Run| run.event.trust() >= TrustLevel::Branch && !run.event.is_trial();
     let runs = Vec::from_iter(queries.runs(Some(repo)).take(SEARCHED_RUNS).filter(|(_, run)| counts(run)));
@@ -45,7 +45,7 @@ pub(crate) async fn statistics(api: &Api, queries: &Queries, repo: RepoId) -> Re
     }
     let deadline = Instant::now() + TIMEOUT;
     let ((flaky, unread), (slowest, more_unread)) =
-        futures::join!(flaky(api, &attempts, deadline), slowest(api, &attempts, deadline));
+        futures::join!(flaky(storage, &attempts, deadline), slowest(storage, &attempts, deadline));
     RepoTestsView {
         runs: runs.len() as u32,
         flaky,
@@ -56,7 +56,11 @@ pub(crate) async fn statistics(api: &Api, queries: &Queries, repo: RepoId) -> Re
 }
 
 /// Also returns how many results could not be read.
-async fn flaky(api: &Api, newest_first: &[JobAttempt<'_>], deadline: Instant) -> (Vec<FlakyTestView>, usize) {
+async fn flaky(
+    storage: &ClusterStorage,
+    newest_first: &[JobAttempt<'_>],
+    deadline: Instant,
+) -> (Vec<FlakyTestView>, usize) {
     let mut on_commit = BTreeMap::<_, Vec<_>>::new();
     for one in newest_first {
         on_commit.entry((&one.run.path, one.key, same_work(one.run))).or_default().push(*one);
@@ -76,7 +80,8 @@ async fn flaky(api: &Api, newest_first: &[JobAttempt<'_>], deadline: Instant) ->
             continue;
         }
         let all =
-            join_all(group.iter().map(|one| timeout_at(deadline, Verdicts::read(api, one.attempt)))).await;
+            join_all(group.iter().map(|one| timeout_at(deadline, Verdicts::read(storage, one.attempt))))
+                .await;
         let all =
             Vec::from_iter(group.iter().zip(all).filter_map(|(one, read)| Some((one, read.ok()?.ok()?))));
         unread += group.len() - all.len();
@@ -103,7 +108,7 @@ async fn flaky(api: &Api, newest_first: &[JobAttempt<'_>], deadline: Instant) ->
 
 /// Also returns how many results could not be read.
 async fn slowest(
-    api: &Api,
+    storage: &ClusterStorage,
     newest_first: &[JobAttempt<'_>],
     deadline: Instant,
 ) -> (Vec<SlowTestView>, usize) {
@@ -114,7 +119,8 @@ async fn slowest(
         newest_first.iter().filter(has_report).filter(|one| seen.insert((&one.run.path, one.key))),
     );
     let results =
-        join_all(last.iter().take(MAX_READS).map(|one| timeout_at(deadline, read(api, one.attempt)))).await;
+        join_all(last.iter().take(MAX_READS).map(|one| timeout_at(deadline, read(storage, one.attempt))))
+            .await;
     let (mut all, mut unread) = (Vec::new(), last.len());
     for (one, results) in last.iter().zip(results) {
         let Ok(Ok(results)) = results else { continue };

@@ -8,11 +8,13 @@ use containers::kernel::OBSTACLE_ATTRIBUTE;
 use domain::settings::CACHES_REPOSITORY_MIB;
 use domain::{
     AttemptId, ClusterState, Event, Fence, JobId, JobState, JobView, RecordJobSecrets, Release, RepoId,
+    Resource,
 };
 use forge_api::JobToken;
 use forge_sync::{Connector, NoToken};
 use futures::FutureExt;
 use futures::future::ready;
+use history::RunQuery;
 use job_context::identity::Issuer;
 use job_context::job_secrets::JobSecrets;
 use job_context::run_api::{self, RunAnswer, RunRequest};
@@ -134,14 +136,37 @@ impl PeerServices for LocalPeer {
         })
     }
 
-    /// A peer's view has all runs.
-    fn include_run(&self, _: AttemptId, _: String) -> PeerAnswer<'_, ()> {
-        ready(Ok(())).boxed()
+    /// A peer's view is the state, so an old run comes back into that.
+    fn include_run(&self, attempt: AttemptId, run: String) -> PeerAnswer<'_, ()> {
+        Box::pin(async move {
+            let repo_in = |state: &ClusterState, key| state.find_run(key).and_then(|id| state.repo_of(id));
+            let state = self.state();
+            let reader =
+                state.runs.get(&attempt.job.run).filter(|run| run.event.may_use(Resource::OtherArtifacts));
+            let Some((repo, key)) = reader.and_then(|run| run.repo).zip(run.parse().ok()) else {
+                return Ok(());
+            };
+            if repo_in(&state, key).is_some() {
+                return Ok(());
+            }
+            let overlay = self.storage.overlay(vec![RunQuery::Run(key)], clock::now()).await?;
+            match repo_in(&overlay.state, key) {
+                Some(own) if own == repo => Ok(Box::pin(self.storage.restore_run(key)).await?),
+                Some(_) => Ok(()),
+                None => Ok(overlay.complete().map(drop)?),
+            }
+        })
     }
 
     fn read_runs(&self, attempt: AttemptId, request: RunRequest) -> PeerAnswer<'_, RunAnswer> {
-        let pages_url = self.connector.as_ref().map(Connector::base_url).unwrap_or_default();
-        ready(Ok(run_api::answer(&self.state(), attempt.job.run, &request, &pages_url))).boxed()
+        Box::pin(async move {
+            let (mut state, reader) = (self.state(), attempt.job.run);
+            if let Some(query) = run_api::old_runs_needed(&state, reader, &request) {
+                state = self.storage.overlay(vec![query], clock::now()).await?.state;
+            }
+            let pages_url = self.connector.as_ref().map(Connector::base_url).unwrap_or_default();
+            Ok(run_api::answer(&state, reader, &request, &pages_url))
+        })
     }
 
     fn repositories(&self) -> PeerAnswer<'_, BTreeSet<RepoId>> {

@@ -9,7 +9,7 @@ use job_context::identity::IssueError;
 use job_context::job_secrets::JobSecrets;
 use job_context::run_api::{RunAnswer, RunRequest};
 use raft_store::ProposeError;
-use replication::IndexError;
+use replication::{HistoryError, IndexError};
 use serde::{Deserialize, Serialize};
 
 /// The token created for one job, or the reason why creating it failed. `None` if this cluster gets no forge
@@ -71,6 +71,8 @@ pub enum PeerError {
     Identity(#[from] IssueError),
     #[error("cannot write the job's secrets to the audit log: {0}")]
     Audit(IndexError),
+    #[error(transparent)]
+    History(#[from] HistoryError),
 }
 
 pub trait PeerServices: Send + Sync {

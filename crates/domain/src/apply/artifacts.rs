@@ -8,11 +8,9 @@ use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult, invalid, not_found};
 use crate::{
-    ArtifactEntry, ArtifactKey, AttemptId, Authority, ClusterState, Fence, JobId, JobView, NodeId, Outcome,
-    Pack, Refusal, Reply, RepoId, RunId, limits, shared_str,
+    ArtifactEntry, ArtifactKey, AttemptId, Authority, ClusterState, Fence, JobId, JobView, LogIndex, NodeId,
+    Outcome, Pack, Refusal, Reply, RepoId, RunId, limits, shared_str,
 };
-
-const DAY_MILLIS: u64 = 24 * 3600 * 1000;
 
 /// Adds an artifact of an open attempt. Other jobs can download it at once.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,7 +27,7 @@ pub struct PutArtifact {
     pub pack: Box<Pack>,
     /// Whether the upload may replace an artifact with the same name in the run.
     pub overwrite: bool,
-    /// None keeps the artifact as long as its run.
+    /// None for the cluster's `queue.artifact_days`.
     pub retention_days: Option<u32>,
     /// Limit for the stored bytes of all artifacts of the repository.
     pub quota: Option<u64>,
@@ -49,18 +47,20 @@ impl ApplyCommand for PutArtifact {
         }
         self.check_name(state)?;
         self.check_quota(state, replaced)?;
+        let days = self.retention_days.map(u64::from).or(state.default_artifact_days());
         let entry = ArtifactEntry {
             id: context.fence.0,
             upload: self.upload,
             pack: *self.pack,
             created_at: state.now,
-            expires_at: self.retention_days.map(|days| state.now.plus_millis(u64::from(days) * DAY_MILLIS)),
+            expires_at: days.map(|days| state.now.plus_millis(days * limits::DAY_MILLIS)),
         };
         for blob in entry.pack.blobs() {
             state.use_blob(blob, self.node);
         }
         state.remove_artifact(&key);
-        state.count_artifact_bytes(self.attempt.job.run, |sum| sum.saturating_add(entry.pack.stored_bytes()));
+        let repo = state.repo_of(self.attempt.job.run);
+        state.count_artifact_bytes(repo, |sum| sum.saturating_add(entry.pack.stored_bytes()));
         state.artifacts.insert(key, entry);
         Ok(Reply::Done)
     }
@@ -142,10 +142,9 @@ impl ApplyCommand for ExpireArtifacts {
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         let state = &mut *context.state;
         for key in &self.artifacts {
-            let Some(last) = state.artifacts.get(key).copied() else { continue };
-            if last.expires_at.is_some_and(|at| state.has_passed(at, state.now)) {
-                // Also remove the older uploads that this artifact replaced, or they would reappear.
-                state.remove_artifacts(key.0.job.run, |name, id| name == &*key.1 && id <= last.id);
+            let end = state.artifacts.get(key).and_then(|entry| entry.expires_at);
+            if end.is_some_and(|end| state.has_passed(end, state.now)) {
+                state.expire_artifact(key);
             }
         }
         Ok(Reply::Done)
@@ -208,6 +207,12 @@ impl ClusterState {
         }
     }
 
+    /// Also removes the older uploads that this artifact replaced, or they would reappear.
+    pub(crate) fn expire_artifact(&mut self, key: &ArtifactKey) {
+        let Some(last) = self.artifacts.get(key).copied() else { return };
+        self.remove_artifacts(key.0.job.run, |name, id| name == &*key.1 && id <= last.id);
+    }
+
     /// Removes lost attempts' artifacts that have no copy left. These uploads were never acknowledged, so
     /// they must not be reported as lost data.
     pub(super) fn forget_uncopied_uploads(&mut self) {
@@ -227,10 +232,14 @@ impl ClusterState {
             for blob in entry.pack.blobs() {
                 self.share_blob(blob);
             }
-            let others = self.artifact_shares.get(&entry.id).copied().unwrap_or(0);
-            self.artifact_shares.insert(entry.id, others + 1);
+            self.count_artifact_share(entry.id);
             self.artifacts.insert((to, name), entry);
         }
+    }
+
+    pub(super) fn count_artifact_share(&mut self, id: LogIndex) {
+        let others = self.artifact_shares.get(&id).copied().unwrap_or(0);
+        self.artifact_shares.insert(id, others + 1);
     }
 
     fn remove_artifact(&mut self, key: &ArtifactKey) {
@@ -239,16 +248,15 @@ impl ClusterState {
             self.release_blob(blob);
         }
         match self.artifact_shares.remove(&entry.id) {
-            None => {
-                self.count_artifact_bytes(key.0.job.run, |sum| sum.saturating_sub(entry.pack.stored_bytes()))
-            }
+            None => self.count_artifact_bytes(self.repo_of(key.0.job.run), |sum| {
+                sum.saturating_sub(entry.pack.stored_bytes())
+            }),
             Some(1) => {}
             Some(others) => drop(self.artifact_shares.insert(entry.id, others - 1)),
         }
     }
 
-    fn count_artifact_bytes(&mut self, run: RunId, change: impl FnOnce(u64) -> u64) {
-        let repo = self.repo_of(run);
+    pub(super) fn count_artifact_bytes(&mut self, repo: Option<RepoId>, change: impl FnOnce(u64) -> u64) {
         match change(self.artifact_bytes.get(&repo).copied().unwrap_or(0)) {
             0 => self.artifact_bytes.remove(&repo),
             sum => self.artifact_bytes.insert(repo, sum),

@@ -75,15 +75,21 @@ impl JobView {
 }
 
 impl ClusterState {
-    /// Returns a blob for every reference from a log, artifact, cache, audit archive, segment of statements or runner
-    /// image, so blobs can repeat. Cost: O(state).
+    /// Returns a blob for every reference from a log, artifact, cache, audit archive, segment of statements or of old
+    /// runs, or runner image, so blobs can repeat. Cost: O(state).
     pub fn used_blobs(&self) -> impl Iterator<Item = Blob> {
         let logs = self.logs.iter().map(|(_, log)| log.blob);
         let packs = self.artifacts.iter().flat_map(|(_, entry)| entry.pack.blobs());
         let audit = self.audit_archives.iter().map(|(_, archive)| archive.blob);
         let statements = self.statement_segments.iter().map(|(_, segment)| segment.blob);
         let legacy = self.legacy_blobs().map(|(blob, _)| blob);
-        logs.chain(packs).chain(audit).chain(statements).chain(self.image_blobs()).chain(legacy)
+        let history = self.history.iter().flat_map(|(_, segment)| segment.blobs());
+        logs.chain(packs)
+            .chain(audit)
+            .chain(statements)
+            .chain(history)
+            .chain(self.image_blobs())
+            .chain(legacy)
     }
 
     /// Returns the blobs of runner images. Losing one loses nothing, because the image is built again.
@@ -117,14 +123,17 @@ impl ClusterState {
         if !self.replicates_blobs() {
             return;
         }
+        self.hold_blob(blob);
+        self.add_copy(&blob.digest, CopyLocation::Node(node));
+    }
+
+    /// Adds a reference to a blob, without recording a copy.
+    pub(super) fn hold_blob(&mut self, blob: Blob) {
         if self.copies.contains(&blob.digest) {
             self.share_blob(blob);
-            self.add_copy(&blob.digest, CopyLocation::Node(node));
         } else {
-            let places =
-                if self.keeps_no_copies(node) { [].into() } else { [CopyLocation::Node(node)].into() };
-            self.copies
-                .insert(blob.digest, Copies { size: blob.size, places, uses: 1, forgotten: false.into() });
+            let copies = Copies { size: blob.size, places: [].into(), uses: 1, forgotten: false.into() };
+            self.copies.insert(blob.digest, copies);
         }
     }
 

@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult, not_found, wrong_state};
 use crate::{
-    Artifact, Attempt, AttemptId, Authority, ClusterState, JobChange, JobId, Outcome, Refusal, Reply, RepoId,
-    Right, RunId, STEP_SUMMARY, Subject, TEST_RESULTS, shared_list,
+    Artifact, Attempt, AttemptId, Authority, ClusterState, JobChange, JobId, LogRemoval, Outcome, Refusal,
+    Reply, RepoId, Right, RunId, STEP_SUMMARY, Subject, TEST_RESULTS, shared_list,
 };
 
 /// Deletes the runs of [`ClusterState::runs_deleted_with`]. Refused unless they have all finished.
@@ -181,7 +181,7 @@ impl ClusterState {
         }
     }
 
-    fn attempts_of_run(&self, run: RunId) -> impl Iterator<Item = AttemptId> {
+    pub(super) fn attempts_of_run(&self, run: RunId) -> impl Iterator<Item = AttemptId> {
         self.jobs_of(run).flat_map(|(job, _)| self.attempts_of(job)).map(|(id, _)| *id)
     }
 
@@ -203,11 +203,7 @@ impl ClusterState {
     }
 
     fn delete_log(&mut self, id: AttemptId) {
-        self.deleted_logs.insert(id, ());
-        self.open_logs.remove(&id);
-        if let Some(log) = self.logs.remove(&id) {
-            self.release_blob(log.blob);
-        }
+        self.remove_log(id, LogRemoval::Deleted);
         self.remove_files(id, |file| [STEP_SUMMARY, TEST_RESULTS].contains(&file.name.as_str()));
         self.attempts.update(&id, Attempt::remove_excerpts);
         self.forget_tests_in_messages(id.job.run);

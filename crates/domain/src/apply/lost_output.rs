@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult};
-use crate::{AttemptId, Authority, Blob, ClusterState, Reply, Right, Subject};
+use crate::{AttemptId, Authority, Blob, ClusterState, HistoryCounts, Reply, Right, Subject};
 
 /// Logs, artifacts and caches that have no copy left.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -15,6 +15,8 @@ pub struct LostOutput {
     pub artifacts: BTreeSet<(AttemptId, String)>,
     pub caches: u64,
     pub statements: u64,
+    /// What is lost of the runs that have left the state.
+    pub history: HistoryCounts,
 }
 
 impl ClusterState {
@@ -48,6 +50,7 @@ impl ClusterState {
         lost.caches = self.caches.iter().filter(|(_, cache)| !has_blob(cache.blob())).count() as u64;
         let segments = self.statement_segments.iter().filter(|(_, segment)| !has_blob(segment.blob));
         lost.statements = segments.map(|(_, segment)| segment.statements).sum();
+        lost.history = self.count_history(|blob| !has_blob(blob));
         lost
     }
 
@@ -65,7 +68,8 @@ impl ClusterState {
     }
 }
 
-/// Acknowledges the loss of the logs, artifacts and caches that have no copy left. Their runs are kept.
+/// Acknowledges the loss of the logs, artifacts and caches that have no copy left. Their runs are kept, unless
+/// those have no copy either.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ForgetLostOutput;
 
@@ -82,6 +86,9 @@ impl ApplyCommand for ForgetLostOutput {
         let state = &mut *context.state;
         for (id, _) in before.statement_segments.iter().filter(|(_, segment)| before.is_gone(segment.blob)) {
             state.remove_segment(*id);
+        }
+        for (id, _) in before.history.iter().filter(|(_, segment)| before.is_gone(segment.records)) {
+            state.replace_segment(*id, None);
         }
         for ((id, name), last) in before.artifacts.iter() {
             if last.pack.blobs().into_iter().any(|blob| before.is_gone(blob)) {

@@ -69,8 +69,8 @@ impl ClusterState {
         if let Some(influences) = self.influences.get(&from).cloned() {
             self.influences.insert(to, influences);
         }
-        if self.deleted_logs.contains(&from) {
-            self.deleted_logs.insert(to, ());
+        if let Some(why) = self.deleted_logs.get(&from).copied() {
+            self.deleted_logs.insert(to, why);
         }
         if let Some(log) = self.logs.get(&from).copied() {
             self.share_blob(log.blob);

@@ -230,7 +230,12 @@ pub(super) fn finished_never_changes(before: &ClusterState, after: &ClusterState
     }
     for (id, attempt) in before.attempts.iter().filter(|(_, attempt)| attempt.outcome.is_some()) {
         if after.attempts.get(id).is_some_and(|now| {
-            now != attempt && !has_only_lost_output(attempt, now, after.deleted_logs.contains(id))
+            now != attempt
+                && !has_only_lost_output(
+                    attempt,
+                    now,
+                    after.deleted_logs.get(id) == Some(&crate::LogRemoval::Deleted),
+                )
         }) {
             return violation("J-2", format!("attempt {id} had ended {:?}", attempt.outcome));
         }

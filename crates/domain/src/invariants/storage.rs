@@ -30,8 +30,8 @@ pub(super) fn output_belongs_to_attempts(state: &ClusterState) -> Check {
     if let Some(id) = owners.find(|id| !state.attempts.contains(id)) {
         return violation("O-2", format!("the unknown attempt {id} has a log or an artifact"));
     }
-    if let Some((id, ())) =
-        state.deleted_logs.iter().find(|(id, ())| state.logs.contains(id) || state.open_logs.contains(id))
+    if let Some((id, _)) =
+        state.deleted_logs.iter().find(|(id, _)| state.logs.contains(id) || state.open_logs.contains(id))
     {
         return violation("O-2", format!("the log of attempt {id} was deleted, but is back"));
     }
@@ -40,6 +40,10 @@ pub(super) fn output_belongs_to_attempts(state: &ClusterState) -> Check {
         if *shares.entry(entry.id).and_modify(|others| *others += 1).or_insert(0_u32) == 0 {
             *sums.entry(state.repo_of(id.job.run)).or_insert(0_u64) += entry.pack.stored_bytes();
         }
+    }
+    let archived = state.history.iter().flat_map(|(_, segment)| segment.outputs.values());
+    for (repo, bytes) in archived.flat_map(|output| &output.quota_bytes) {
+        *sums.entry(*repo).or_insert(0) += bytes;
     }
     if !state.artifact_shares.iter().eq(shares.iter().filter(|(_, others)| **others > 0)) {
         return violation(
@@ -78,7 +82,7 @@ pub(super) fn open_logs_have_a_follower(state: &ClusterState) -> Check {
     Ok(())
 }
 
-/// O-4: a sealed log is kept as long as its attempt unless a maintainer deletes it, and can be replaced only by a longer log.
+/// O-4: a sealed log is kept as long as its attempt unless it expires or a maintainer deletes it, and can be replaced only by a longer log.
 pub(super) fn sealed_logs_never_shrink(before: &ClusterState, after: &ClusterState) -> Check {
     for (id, was) in before.logs.iter().filter(|(id, _)| after.attempt_with_log(**id).is_some()) {
         if !after.logs.get(id).is_some_and(|now| now == was || now.frame_bytes > was.frame_bytes) {

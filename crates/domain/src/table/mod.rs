@@ -10,7 +10,7 @@ use std::ops::{Bound, RangeBounds};
 use serde::ser::SerializeSeq;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use hashing::record_hash;
+pub(crate) use hashing::record_hash;
 pub(crate) use tree::Tree;
 
 /// A map of records. Cloning is O(1), and clones share nodes.

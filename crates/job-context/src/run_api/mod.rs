@@ -2,6 +2,7 @@
 //! Pure.
 
 mod objects;
+mod old_runs;
 
 use std::ops::Bound;
 
@@ -11,6 +12,7 @@ use serde_json::{Value, json};
 use url::form_urlencoded;
 
 pub use objects::{conclusion, head_branch, workflow_id};
+pub use old_runs::old_runs_needed;
 
 use self::objects::{Objects, job_id};
 use crate::contexts::repository_facts;
@@ -28,6 +30,20 @@ pub struct RunRequest {
     /// The path below that URL, percent-encoded.
     pub path: String,
     pub query: String,
+}
+
+impl RunRequest {
+    fn parameter(&self, name: &str) -> Option<String> {
+        let mut all = form_urlencoded::parse(self.query.as_bytes());
+        all.find(|(known, value)| known == name && !value.is_empty()).map(|(_, value)| value.into_owned())
+    }
+
+    fn page_and_size(&self) -> (usize, usize) {
+        let number = |name| {
+            self.parameter(name).and_then(|text| text.parse::<usize>().ok()).filter(|number| *number > 0)
+        };
+        (number("page").unwrap_or(1), number("per_page").unwrap_or(DEFAULT_PAGE_SIZE).min(MAX_PAGE_SIZE))
+    }
 }
 
 /// The variant order is part of the format of workers' links.
@@ -184,19 +200,14 @@ impl<'a> Reader<'a> {
         paths.find(is_named).filter(|path| !state.is_workflow_disabled(repo, path))
     }
 
-    fn parameter(&self, name: &str) -> Option<String> {
-        let mut all = form_urlencoded::parse(self.request.query.as_bytes());
-        all.find(|(known, value)| known == name && !value.is_empty()).map(|(_, value)| value.into_owned())
-    }
-
     fn list_runs(&self, path: Option<&str>) -> RunAnswer {
         if let Some(name) =
-            ["created", "check_suite_id"].into_iter().find(|name| self.parameter(name).is_some())
+            ["created", "check_suite_id"].into_iter().find(|name| self.request.parameter(name).is_some())
         {
             return RunAnswer::Refused { why: format!("cannot filter Troupe's runs by `{name}`") };
         }
         let [actor, branch, event, status, commit] =
-            ["actor", "branch", "event", "status", "head_sha"].map(|name| self.parameter(name));
+            ["actor", "branch", "event", "status", "head_sha"].map(|name| self.request.parameter(name));
         let runs = self.latest_runs().filter(|(id, run)| {
             let has_status = |wanted: &str| {
                 self.objects.run_status(*id, run) == wanted || run.outcome.map(conclusion) == Some(wanted)
@@ -225,7 +236,7 @@ impl<'a> Reader<'a> {
     }
 
     fn list_artifacts(&self, runs: impl Iterator<Item = RunId>) -> RunAnswer {
-        let (state, wanted) = (self.objects.state, self.parameter("name"));
+        let (state, wanted) = (self.objects.state, self.request.parameter("name"));
         let all = runs.flat_map(|run| {
             state.artifacts_of_run(run).into_iter().map(move |(name, (_, entry))| (run, name, entry))
         });
@@ -236,11 +247,7 @@ impl<'a> Reader<'a> {
     }
 
     fn page<T>(&self, field: &str, all: Vec<T>, describe: impl Fn(T) -> Value) -> RunAnswer {
-        let number = |name| {
-            self.parameter(name).and_then(|text| text.parse::<usize>().ok()).filter(|number| *number > 0)
-        };
-        let size = number("per_page").unwrap_or(DEFAULT_PAGE_SIZE).min(MAX_PAGE_SIZE);
-        let (page, total) = (number("page").unwrap_or(1), all.len());
+        let ((page, size), total) = (self.request.page_and_size(), all.len());
         let entries =
             Vec::from_iter(all.into_iter().skip((page - 1).saturating_mul(size)).take(size).map(describe));
         let next = (page.saturating_mul(size) < total).then(|| {

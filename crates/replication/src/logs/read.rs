@@ -9,7 +9,7 @@ use std::io::{self, ErrorKind};
 use std::time::Duration;
 
 use bytes::Bytes;
-use domain::{AttemptId, CopyLocation};
+use domain::{AttemptId, ClusterState, CopyLocation, LogRemoval};
 use futures::{StreamExt, TryStreamExt, stream};
 use storage::blobs::ByteStream;
 use storage::logs::{Cursor, FrameRef, Outline, OutlineBuilder, SealedReader, Selection};
@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::holders::{Holder, Holders};
 use super::serve::{LogRequest, Mode, encoded_offset, single_chunk};
 use crate::ClusterStorage;
+use crate::old_runs::EndedLog;
 use crate::read::yield_after_each;
 
 /// A node that does not answer within this time is retried after the others.
@@ -161,7 +162,19 @@ impl LogReader {
     }
 
     fn holders(&self) -> Holders {
-        Holders::from_state(&self.storage.parts.replica.state(), self.attempt, self.storage.parts.node)
+        let state = self.storage.parts.replica.state();
+        match self.old_log(&state) {
+            Some(EndedLog { sealed, log_bytes, .. }) => {
+                Holders { order: Vec::from_iter(sealed.map(Holder::Sealed)), is_running: false, log_bytes }
+            }
+            None => Holders::from_state(&state, self.attempt, self.storage.parts.node),
+        }
+    }
+
+    /// Returns None unless the attempt has left the state.
+    fn old_log(&self, state: &ClusterState) -> Option<EndedLog> {
+        let log = self.storage.old_output.as_ref()?.log?;
+        (log.attempt == self.attempt && !state.attempts.contains(&self.attempt)).then_some(log)
     }
 
     fn is_outdated(&self) -> bool {
@@ -318,13 +331,15 @@ impl LogReader {
 
     fn not_found_error(&self) -> io::Error {
         let (attempt, why) = (self.attempt, self.round.failures.join("; "));
-        match why.is_empty() {
-            _ if self.storage.parts.replica.state().deleted_logs.contains(&attempt) => io::Error::new(
-                ErrorKind::NotFound,
-                format!("a maintainer has deleted the log of attempt {attempt}"),
-            ),
-            true => io::Error::new(ErrorKind::NotFound, format!("no node has a log of attempt {attempt}")),
-            false => io::Error::other(format!("cannot read the log of attempt {attempt}: {why}")),
+        let gone = |why: String| io::Error::new(ErrorKind::NotFound, why);
+        let state = self.storage.parts.replica.state();
+        match self.old_log(&state).map_or(state.deleted_logs.get(&attempt).copied(), |log| log.removal) {
+            Some(LogRemoval::Deleted) => {
+                gone(format!("a maintainer has deleted the log of attempt {attempt}"))
+            }
+            Some(LogRemoval::Expired) => gone(format!("the log of attempt {attempt} has expired")),
+            None if why.is_empty() => gone(format!("no node has a log of attempt {attempt}")),
+            None => io::Error::other(format!("cannot read the log of attempt {attempt}: {why}")),
         }
     }
 }

@@ -80,6 +80,7 @@ impl Cluster {
             blobs: Blobs::new(dir.join("blobs")),
             logs: LogStore::new(dir.join("attempts"), 1 << 30),
             log_copies: LogStore::new(dir.join("log-copies"), 1 << 30),
+            indexes: dir.join("index"),
             peers: Arc::clone(&self.shared) as _,
             bucket: None,
             replicas: 2,

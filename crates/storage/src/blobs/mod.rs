@@ -27,6 +27,13 @@ pub struct Blobs {
     directory_lock: Arc<Mutex<()>>,
 }
 
+/// In bytes.
+#[derive(Debug, Clone, Copy)]
+pub struct DiskSpace {
+    pub free: u64,
+    pub total: u64,
+}
+
 impl Blobs {
     #[must_use]
     pub fn new(root: PathBuf) -> Self {
@@ -55,11 +62,17 @@ impl Blobs {
         self.path(digest).with_extension("sums")
     }
 
-    /// Fails with `StorageFull` unless `size` more bytes fit on the disk without using the reserve. Blocking.
-    pub fn check_free_space(&self, size: u64) -> io::Result<()> {
+    /// Measures the disk that holds the blobs. Blocking.
+    pub fn disk_space(&self) -> io::Result<DiskSpace> {
         fs::create_dir_all(&self.root)?;
         let disk = rustix::fs::statvfs(&self.root)?;
-        let free = disk.f_bavail.saturating_mul(disk.f_frsize);
+        let [free, total] = [disk.f_bavail, disk.f_blocks].map(|blocks| blocks.saturating_mul(disk.f_frsize));
+        Ok(DiskSpace { free, total })
+    }
+
+    /// Fails with `StorageFull` unless `size` more bytes fit on the disk without using the reserve. Blocking.
+    pub fn check_free_space(&self, size: u64) -> io::Result<()> {
+        let free = self.disk_space()?.free;
         if free >= self.reserve.saturating_add(size) {
             return Ok(());
         }

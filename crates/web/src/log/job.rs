@@ -57,7 +57,8 @@ impl JobPage<'_> {
         let (status, reason) = self.status_and_reason();
         let scope = RerunScope::Job(shown.job.index);
         let can_rerun = run.outcome.is_some() && queries.jobs_to_rerun(shown.job.run, scope).is_ok();
-        let has_finished_log = job.outcome().is_some() && job.attempts > 0 && !queries.is_log_deleted(shown);
+        let has_finished_log =
+            job.outcome().is_some() && job.attempts > 0 && queries.log_removal(shown).is_none();
         let body = html! {
             p.crumbs.muted {
                 @if let Some(repo) = fragments::repo_name(queries, run) { a href={ "/repos/" (repo) } { (repo) } " / " }

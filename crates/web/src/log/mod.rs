@@ -17,7 +17,7 @@ use api::logs::outlined::LogWithOutline;
 use api::query::Queries;
 use api::test_results::FailedTestList;
 use common::text::shorten;
-use domain::{AttemptId, JobId, JobState};
+use domain::{AttemptId, JobId, JobState, LogRemoval};
 use maud::{Markup, html};
 use tokio::time::timeout;
 
@@ -38,8 +38,7 @@ pub(super) async fn page(visit: &Visit, id: JobId) -> Result<Page, Problem> {
     let has = |queries: &Queries| queries.job(id).is_some_and(|job| number <= Some(job.attempts));
     let queries = &visit.queries_catching_up(has).await?;
     let Some((run, job)) = queries.run(id.run).zip(queries.job(id)) else {
-        let hours = visit.api.retention_hours();
-        return Err(Problem::not_found("job", &format!("{id}; finished runs are kept for {hours} hours")));
+        return Err(Problem::not_found("job", &format!("{id}; {}", visit.api.describe_retention())));
     };
     let shown = AttemptId { job: id, number: number.unwrap_or(job.attempts) };
     let is_queued = job.state == JobState::Queued && shown.number == job.attempts;
@@ -75,8 +74,11 @@ pub(super) async fn page(visit: &Visit, id: JobId) -> Result<Page, Problem> {
     };
     Ok(match timeout(READ_TIMEOUT, Box::pin(read)).await.unwrap_or_else(|late| Err(late.into())) {
         Ok(log) => page.render(log, is_live),
-        Err(_) if queries.is_log_deleted(shown) => {
+        Err(_) if queries.log_removal(shown) == Some(LogRemoval::Deleted) => {
             page.render(empty("A maintainer has deleted this log."), is_live)
+        }
+        Err(_) if queries.log_removal(shown).is_some() => {
+            page.render(empty("This log has expired."), is_live)
         }
         Err(error) if error.kind() == ErrorKind::NotFound => {
             page.render(empty("No node has this log any more."), is_live)

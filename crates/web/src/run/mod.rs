@@ -32,14 +32,13 @@ struct RunPage<'a> {
 }
 
 pub(super) async fn page(visit: &Visit, key: RunKey) -> Result<Page, Problem> {
-    let id = visit.api.resolve_run(&visit.caller, key).await?;
-    let queries = &visit.queries_catching_up(|queries| queries.run(id).is_some()).await?;
-    let missing = || {
-        Problem::not_found(
-            "run",
-            &format!("{id}; finished runs are kept for {} hours", visit.api.retention_hours()),
-        )
-    };
+    let id = visit.resolve_run(key).await?;
+    let mut queries = visit.queries_catching_up(|queries| queries.run(id).is_some()).await?;
+    if queries.run(id).is_some_and(|run| run.outcome.is_some()) {
+        queries = queries.with_earlier_runs(&visit.api, id).await;
+    }
+    let queries = &queries;
+    let missing = || Problem::not_found("run", &format!("{id}; {}", visit.api.describe_retention()));
     let run = queries.run(id).ok_or_else(missing)?;
     let page = RunPage {
         visit,

@@ -99,8 +99,13 @@ impl RunPage<'_> {
     async fn render(&self, files: Vec<&Artifact>) -> io::Result<Markup> {
         let mut texts = Vec::new();
         for file in files {
-            let pieces: Vec<_> =
-                self.visit.api.storage.read(file.blob(), 0..file.size).await?.try_collect().await?;
+            let pieces: Vec<_> = self
+                .queries
+                .storage(&self.visit.api)
+                .read(file.blob(), 0..file.size)
+                .await?
+                .try_collect()
+                .await?;
             texts.push(pieces.concat());
         }
         let render =

@@ -77,6 +77,8 @@ impl Hub {
                 respond(call, sign).await
             }
             Request::IncludeRun(call) => {
+                own_fence(&store.state(), worker.id, call.attempt)?;
+                peer.include_run(call.attempt, call.run.clone()).await.map_err(denied)?;
                 respond(call, async |call| include_run(&store.state(), worker, call.attempt, &call.run)).await
             }
             Request::ReadRuns(call) => {

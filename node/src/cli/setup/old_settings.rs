@@ -17,7 +17,16 @@ pub(super) struct SourceBucket<'a> {
 /// Leaves alone what an administrator has set, and what needs files or credentials that no backup holds.
 pub(super) fn suggest(file: &mut ConfigFile, state: &ClusterState, source: Option<&SourceBucket<'_>>) {
     let defaults = Config::default();
-    let announced = defaults.shared_settings();
+    let mut announced = state.with_default_retention(defaults.shared_settings());
+    // With another time for runs, the default of logs and artifacts is another too.
+    let run_hours = &settings::RETENTION_HOURS.name.into();
+    if let Some(own) = state.settings.get(run_hours).filter(|own| announced.get(run_hours) != Some(*own)) {
+        let mut chosen = defaults.shared_settings();
+        let default = announced[run_hours].clone();
+        chosen.insert(run_hours.clone(), own.clone());
+        announced = state.with_default_retention(chosen);
+        announced.insert(run_hours.clone(), default);
+    }
     let defaults = toml::Table::try_from(defaults).unwrap_or_default();
     for (name, value) in state.settings.iter().filter(|(name, value)| announced.get(*name) != Some(*value)) {
         let is_portable =
@@ -62,7 +71,7 @@ mod tests {
 
     fn restored(old: &Config, own: &str, source: Option<&SourceBucket<'_>>) -> Config {
         let mut state = ClusterState::default();
-        for (name, value) in old.shared_settings() {
+        for (name, value) in state.with_default_retention(old.shared_settings()) {
             state.settings.insert(name, value);
         }
         state.settings.insert("of.another_release".into(), Value::Number(1));

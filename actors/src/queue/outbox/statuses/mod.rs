@@ -7,8 +7,10 @@ mod known_checks;
 mod message;
 
 use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use common::lock;
 use domain::{
     ClusterState, Command, ContactKind, Effect, Fence, JobId, JobStatusSent, RepoId, ReportStatus, RunId,
 };
@@ -16,6 +18,7 @@ use forge::Forge;
 use forge::status::{RetryDecision, State, Status};
 use forge_api::github::KnownCheck;
 use forge_api::{CheckDetails, ForgeClient, ForgeResponse};
+use history::{Condition, RunFilter, RunQuery, RunSearch};
 use metrics::{counter, gauge};
 use ractor::ActorProcessingErr;
 use secrets::Purpose;
@@ -32,6 +35,11 @@ use crate::queue::QueueContext;
 /// Maximum number of obsolete notices removed in one round.
 const MAX_OBSOLETE_PER_ROUND: usize = 64;
 
+/// A commit with more old runs of one event is the head of a branch with a schedule.
+const MAX_OLD_RUNS: usize = 100;
+/// The pause before a status is tried again that waits for this node's index of old runs.
+const INDEX_DELAY: Duration = Duration::from_secs(2);
+
 /// GitHub may refuse an App's new token for five seconds, until all of its servers know it.
 const NEW_TOKEN_DELAYS: [Duration; 3] =
     [Duration::from_secs(1), Duration::from_secs(2), Duration::from_secs(3)];
@@ -41,7 +49,7 @@ pub(super) struct Statuses {
     client: ForgeClient,
     /// The runs whose start is still to be reported. A start leaves no notice in the state.
     started: BTreeSet<RunId>,
-    checks: KnownChecks,
+    checks: Arc<Mutex<KnownChecks>>,
 }
 
 pub(super) enum Receipt {
@@ -58,7 +66,7 @@ pub(super) enum Receipt {
 impl Statuses {
     pub(super) async fn new(queue: QueueContext) -> Result<Self, ActorProcessingErr> {
         let client = queue.connector.client().await?;
-        let checks = KnownChecks::new(&queue.replica.state());
+        let checks = Arc::new(Mutex::new(KnownChecks::new(&queue.replica.state())));
         Ok(Self { queue, client, started: BTreeSet::new(), checks })
     }
 }
@@ -84,7 +92,7 @@ impl MessageKind for Statuses {
     async fn tick(&mut self, state: &ClusterState) {
         gauge!(OUTBOX_NOTICES).set((state.outbox.len() + state.job_outbox.len()) as f64);
         gauge!(OUTBOX_OLDEST).set(age_seconds(state, state.outbox.iter().map(|(_, notice)| notice.at)));
-        self.checks.forget_old(state);
+        lock(&self.checks).forget_old(state);
         remove_obsolete_notices(&self.queue, state).await;
     }
 
@@ -119,12 +127,25 @@ impl MessageKind for Statuses {
             None => state.outbox.get(&queued.key).map(|notice| notice.fence),
             Some(index) => state.job_outbox.get(&JobId { run: queued.key, index }).copied(),
         };
-        let known = message
-            .checks
-            .iter()
-            .map(|check| self.checks.get(state, check.subject, &message.context))
-            .collect();
-        Some(Box::pin(send(self.queue.clone(), self.client.clone(), queued, (message, known), notice)))
+        let search = old_runs_of_commit(state, queued.key);
+        let (queue, client, checks) = (self.queue.clone(), self.client.clone(), Arc::clone(&self.checks));
+        Some(Box::pin(async move {
+            // A failure of this commit still counts after its run has left memory.
+            let state = match queue.storage.overlay(Vec::from_iter(search.clone()), clock::now()).await {
+                Ok(overlay) => overlay.state,
+                Err(error) => {
+                    let receipt = Receipt::Retry { why: error.to_string() };
+                    return SendOutcome { failure: Some(Failure::Receiver(INDEX_DELAY)), receipt };
+                }
+            };
+            let message =
+                search.and_then(|_| message::build(&state, queued.key, queued.detail)).unwrap_or(message);
+            let known = Vec::from_iter(
+                message.checks.iter().map(|check| lock(&checks).get(&state, check.subject, &message.context)),
+            );
+            drop(state);
+            Box::pin(send(queue, client, queued, (message, known), notice)).await
+        }))
     }
 
     fn record(&mut self, run: RunId, receipt: Receipt, pause: Option<Duration>) {
@@ -137,6 +158,14 @@ impl MessageKind for Statuses {
             }
         }
     }
+}
+
+/// Returns the search for the old runs that may share a status with this one. A status is named after its event.
+fn old_runs_of_commit(state: &ClusterState, id: RunId) -> Option<RunQuery> {
+    let run = state.runs.get(&id).filter(|_| !state.history.is_empty())?;
+    let filter = RunFilter { event: Some(run.event.kind.as_str()), ..RunFilter::default() };
+    let search = RunSearch { filter, ..RunSearch::in_repo(run.repo?, MAX_OLD_RUNS) };
+    Some(search.with(Condition::StatusCommit(run.event.status_commit().to_owned())).into())
 }
 
 /// Returns the indices of the run's jobs that have an unsent status.

@@ -1,0 +1,200 @@
+//! Moves finished runs out of the state and back into it, and removes those that are past their time (docs/adr/0068).
+
+use std::collections::{BTreeSet, HashSet};
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::{ApplyCommand, ApplyContext, ApplyResult};
+use crate::{
+    Authority, Blob, ClusterState, CopyLocation, Digest, HistorySegment, LogIndex, OutputKind, Record,
+    Refusal, Reply, RunGroup, RunId,
+};
+
+/// Replaces groups of finished runs by a segment that holds them. Refused if one of them has changed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ArchiveRuns {
+    /// The runs of each group, and its [`RunGroup::fingerprint`].
+    pub groups: Vec<(Vec<RunId>, u64)>,
+    pub segment: Arc<HistorySegment>,
+    /// Where the segment's new blobs are.
+    pub copies: Vec<(Digest, CopyLocation)>,
+}
+
+impl ApplyCommand for ArchiveRuns {
+    fn authority(&self) -> Authority {
+        Authority::Leader
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let state = &mut *context.state;
+        let runs = BTreeSet::from_iter(self.groups.iter().flat_map(|(runs, _)| runs.iter().copied()));
+        let is_unchanged =
+            |(runs, fingerprint): &(Vec<RunId>, u64)| state.run_group(runs).fingerprint() == *fingerprint;
+        if !self.groups.iter().all(is_unchanged) || !state.may_leave(&runs) {
+            return Err(Refusal::AlreadyDone { what: "archiving or changing these runs".to_owned() });
+        }
+        state.replace_segment(context.fence.0, Some(Arc::clone(&self.segment)));
+        self.copies.iter().for_each(|(digest, place)| state.add_copy(digest, *place));
+        runs.into_iter().for_each(|run| drop(state.remove_run(run)));
+        Ok(Reply::Done)
+    }
+}
+
+/// Takes a group out of its segment and puts it back into the state, where commands can refer to it. Refused if the
+/// segment has changed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestoreRuns {
+    pub segment: LogIndex,
+    /// The segment's records, which include the group.
+    pub old_records: Blob,
+    pub group: RunGroup,
+    /// Those of the group's blobs that are in no bundle.
+    pub single: BTreeSet<(OutputKind, Blob)>,
+    /// The other groups. None if there are none.
+    pub new_records: Option<Blob>,
+    /// The bundles that held blobs of the group, without their bytes.
+    pub new_bundles: Vec<(OutputKind, Blob)>,
+    /// Where the new blobs are, including those that were taken out of bundles.
+    pub copies: Vec<(Digest, CopyLocation)>,
+}
+
+impl ApplyCommand for RestoreRuns {
+    /// The node that proposes this has checked the right of whoever needs the runs. No answer changes by it.
+    fn authority(&self) -> Authority {
+        Authority::Member
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let state = &mut *context.state;
+        let old =
+            state.history.get(&self.segment).filter(|segment| segment.records == self.old_records).cloned();
+        let Some(old) = old.filter(|_| !self.group.runs().any(|(id, _)| state.runs.contains(&id))) else {
+            return Err(Refusal::AlreadyDone { what: "changing this segment of old runs".to_owned() });
+        };
+        let runs = state.show_group(self.group.clone());
+        self.group.blob_uses().into_iter().for_each(|(_, blob)| state.hold_blob(blob));
+        state.count_restored_artifacts(&self.group);
+        state.remove_expired_output(&runs, &old, state.now);
+        for run in runs {
+            state.restored_runs.insert(run, state.now);
+        }
+        state.replace_segment(
+            self.segment,
+            self.new_records.map(|records| Arc::new(self.rest_of(&old, records))),
+        );
+        self.copies.iter().for_each(|(digest, place)| state.add_copy(digest, *place));
+        Ok(Reply::Done)
+    }
+}
+
+impl RestoreRuns {
+    fn rest_of(&self, old: &HistorySegment, records: Blob) -> HistorySegment {
+        let runs = old.runs.saturating_sub(self.group.runs().count() as u32);
+        let mut rest = HistorySegment { records, runs, ..old.clone() };
+        for (kind, blob) in self.group.blobs() {
+            let Some(output) = rest.outputs.get_mut(&kind) else { continue };
+            let position = output.single.iter().position(|single| *single == blob);
+            match position.filter(|_| self.single.contains(&(kind, blob))) {
+                Some(position) => drop(output.single.remove(position)),
+                None => output.bundled = output.bundled.saturating_sub(1),
+            }
+        }
+        for (kind, bytes) in self.group.quota_bytes() {
+            let sum =
+                rest.outputs.get_mut(&kind).and_then(|output| output.quota_bytes.get_mut(&self.group.repo()));
+            sum.into_iter().for_each(|sum| *sum = sum.saturating_sub(bytes));
+        }
+        for (kind, bundle) in &self.new_bundles {
+            rest.outputs.entry(*kind).and_modify(|output| output.bundle = Some(*bundle));
+        }
+        rest
+    }
+}
+
+/// Removes whole segments, and single kinds of output from others.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ExpireHistory {
+    pub segments: Vec<LogIndex>,
+    pub outputs: Vec<(LogIndex, OutputKind)>,
+}
+
+impl ExpireHistory {
+    #[must_use]
+    pub fn len(&self) -> usize {
+        self.segments.len() + self.outputs.len()
+    }
+
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+}
+
+impl ApplyCommand for ExpireHistory {
+    /// Only a peer itself knows that its disk is too small.
+    fn authority(&self) -> Authority {
+        Authority::Member
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let state = &mut *context.state;
+        self.segments.iter().for_each(|id| state.replace_segment(*id, None));
+        for (id, kind) in &self.outputs {
+            let Some(mut segment) = state.history.get(id).cloned() else { continue };
+            Arc::make_mut(&mut segment).outputs.remove(kind);
+            state.replace_segment(*id, Some(segment));
+        }
+        Ok(Reply::Done)
+    }
+}
+
+impl ClusterState {
+    /// Returns whether the runs are done with, and no other run belongs to their groups. Cost: O(runs).
+    fn may_leave(&self, runs: &BTreeSet<RunId>) -> bool {
+        let mut links = HashSet::new();
+        for id in runs {
+            match self.runs.get(id).filter(|run| run.outcome.is_some()) {
+                Some(run) => links.extend(self.links_of(*id, run)),
+                None => return false,
+            }
+        }
+        let mut others = self.runs.iter().filter(|(id, _)| !runs.contains(id));
+        self.runs_with_pending_work().is_disjoint(runs)
+            && !others.any(|(id, run)| self.links_of(*id, run).any(|link| links.contains(&link)))
+    }
+
+    /// Adds, replaces or removes a segment, with its references to blobs and its share of the quotas.
+    pub(super) fn replace_segment(&mut self, id: LogIndex, new: Option<Arc<HistorySegment>>) {
+        let quotas = |segment: &HistorySegment| {
+            Vec::from_iter(segment.outputs.values().flat_map(|output| output.quota_bytes.clone()))
+        };
+        let old = match new {
+            Some(new) => {
+                new.blobs().for_each(|blob| self.hold_blob(blob));
+                for (repo, bytes) in quotas(&new) {
+                    self.count_artifact_bytes(repo, |sum| sum.saturating_add(bytes));
+                }
+                self.history.insert(id, new)
+            }
+            None => self.history.remove(&id),
+        };
+        let Some(old) = old else { return };
+        old.blobs().for_each(|blob| self.release_blob(blob));
+        for (repo, bytes) in quotas(&old) {
+            self.count_artifact_bytes(repo, |sum| sum.saturating_sub(bytes));
+        }
+    }
+
+    fn count_restored_artifacts(&mut self, group: &RunGroup) {
+        let mut counted = BTreeSet::new();
+        for record in &group.records {
+            let Record::Upload(_, entry) = record else { continue };
+            if counted.insert(entry.id) {
+                self.count_artifact_bytes(group.repo(), |sum| sum.saturating_add(entry.pack.stored_bytes()));
+            } else {
+                self.count_artifact_share(entry.id);
+            }
+        }
+    }
+}

@@ -1,0 +1,196 @@
+//! How long runs, logs and artifacts are kept, and what is past that time.
+
+use crate::limits::DAY_MILLIS;
+use crate::settings::{ARTIFACT_DAYS, LOG_DAYS, RETENTION_HOURS, Setting, SettingType, Values};
+use crate::{Blob, ClusterState, CopyLocation, Edition, ExpireHistory, NodeId, OutputKind, RunId, Timestamp};
+
+/// Keeps a command small.
+const MAX_EXPIRED: usize = 256;
+
+/// The three settings. In each, 0 stands for the cluster's default.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Retention {
+    pub run_hours: u64,
+    pub log_days: u64,
+    pub artifact_days: u64,
+}
+
+/// The times that hold in a cluster. None if nothing may be deleted, because the voters have not agreed on one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct AgreedRetention {
+    pub run_millis: Option<u64>,
+    pub log_millis: Option<u64>,
+}
+
+impl Retention {
+    /// The number of days that means "as long as the run".
+    pub const WITH_RUN: u64 = 36_500;
+    const BEFORE_0_4: Self =
+        Self { run_hours: 30 * 24, log_days: Self::WITH_RUN, artifact_days: Self::WITH_RUN };
+    const SINCE_0_4: Self = Self { run_hours: 400 * 24, log_days: 90, artifact_days: 90 };
+
+    fn read(value: impl Fn(&Setting<u64>) -> Option<u64>) -> Self {
+        let [run_hours, log_days, artifact_days] =
+            [RETENTION_HOURS, LOG_DAYS, ARTIFACT_DAYS].map(|setting| value(&setting).unwrap_or(0));
+        Self { run_hours, log_days, artifact_days }
+    }
+
+    #[must_use]
+    pub fn to_values(self) -> Values {
+        [
+            RETENTION_HOURS.with(self.run_hours),
+            LOG_DAYS.with(self.log_days),
+            ARTIFACT_DAYS.with(self.artifact_days),
+        ]
+        .into()
+    }
+
+    /// Replaces each 0. Whoever has chosen a time for runs keeps their output that long, too.
+    #[must_use]
+    pub fn with_defaults(self, state: &ClusterState) -> Self {
+        // Going back to an earlier edition must not delete a year of runs.
+        let is_new = state.edition() >= Edition::V0_4 || state.has_default_retention();
+        let default = if is_new && self.run_hours == 0 { Self::SINCE_0_4 } else { Self::BEFORE_0_4 };
+        let choose = |own, default| if own == 0 { default } else { own };
+        Self {
+            run_hours: choose(self.run_hours, default.run_hours),
+            log_days: choose(self.log_days, default.log_days),
+            artifact_days: choose(self.artifact_days, default.artifact_days),
+        }
+    }
+
+    /// Returns the longest time that this node or any other asks for.
+    #[must_use]
+    pub fn longest_in(self, state: &ClusterState) -> Self {
+        let (own, others) =
+            (self.with_defaults(state), Self::read(|setting| Some(state.largest_setting(setting))));
+        Self {
+            run_hours: own.run_hours.max(others.run_hours),
+            log_days: own.log_days.max(others.log_days),
+            artifact_days: own.artifact_days.max(others.artifact_days),
+        }
+    }
+
+    #[must_use]
+    pub fn agreed_in(self, state: &ClusterState) -> AgreedRetention {
+        let longest = self.longest_in(state);
+        let agreed = |setting, count: u64, unit| {
+            state.is_agreed_for_deletion(setting).then(|| count.saturating_mul(unit))
+        };
+        AgreedRetention {
+            run_millis: agreed(&RETENTION_HOURS, longest.run_hours, DAY_MILLIS / 24),
+            log_millis: agreed(&LOG_DAYS, longest.log_days, DAY_MILLIS),
+        }
+    }
+}
+
+impl ClusterState {
+    /// Returns a node's settings as it announces them, with the defaults of this cluster.
+    #[must_use]
+    pub fn with_default_retention(&self, mut values: Values) -> Values {
+        let own = Retention::read(|setting| u64::from_value(values.get(setting.name)?));
+        values.extend(own.with_defaults(self).to_values());
+        values
+    }
+
+    fn adopted_retention(&self) -> Retention {
+        Retention::read(|setting| u64::from_value(self.settings.get(&setting.name.into())?))
+    }
+
+    fn has_default_retention(&self) -> bool {
+        self.adopted_retention() == Retention::SINCE_0_4
+    }
+
+    /// Returns for how many days an artifact is kept that names no time. None keeps it as long as its run.
+    pub(crate) fn default_artifact_days(&self) -> Option<u64> {
+        Some(self.adopted_retention().artifact_days).filter(|days| (1..Retention::WITH_RUN).contains(days))
+    }
+
+    fn is_older(&self, at: Timestamp, millis: Option<u64>, now: Timestamp) -> bool {
+        at.0 > 0 && millis.is_some_and(|millis| self.has_passed(at.plus_millis(millis), now))
+    }
+
+    fn finished_before(&self, millis: Option<u64>, now: Timestamp) -> impl Iterator<Item = RunId> {
+        self.runs
+            .iter()
+            .filter(move |(_, run)| self.is_older(run.finished_at, millis, now))
+            .map(|(id, _)| *id)
+    }
+
+    /// Returns some of the state's runs that are past their time.
+    #[must_use]
+    pub fn expired_runs(&self, keep: AgreedRetention, now: Timestamp) -> Vec<RunId> {
+        self.finished_before(keep.run_millis, now).take(MAX_EXPIRED).collect()
+    }
+
+    #[must_use]
+    pub fn runs_with_expired_logs(&self, keep: AgreedRetention, now: Timestamp) -> Vec<RunId> {
+        self.finished_before(keep.log_millis, now).filter(|id| self.has_logs(*id)).take(MAX_EXPIRED).collect()
+    }
+
+    #[must_use]
+    pub fn expired_artifacts(&self, now: Timestamp) -> Vec<crate::ArtifactKey> {
+        let expired = self
+            .artifacts
+            .iter()
+            .filter(|(_, entry)| entry.expires_at.is_some_and(|at| self.has_passed(at, now)));
+        expired.map(|(key, _)| key.clone()).take(MAX_EXPIRED).collect()
+    }
+
+    /// Returns some of the segments and outputs of old runs that are past their time.
+    #[must_use]
+    pub fn expired_history(&self, keep: AgreedRetention, now: Timestamp) -> ExpireHistory {
+        let mut expired = ExpireHistory::default();
+        for (id, segment) in self.history.iter() {
+            let is_expired = |kind: &&OutputKind| match kind {
+                OutputKind::Logs => self.is_older(segment.finished_at, keep.log_millis, now),
+                OutputKind::Artifacts(end) => end.is_some_and(|end| self.has_passed(end, now)),
+                OutputKind::Files => false,
+            };
+            if self.is_older(segment.finished_at, keep.run_millis, now) {
+                expired.segments.push(*id);
+            } else {
+                expired.outputs.extend(segment.outputs.keys().filter(is_expired).map(|kind| (*id, *kind)));
+            }
+            if expired.len() >= MAX_EXPIRED {
+                break;
+            }
+        }
+        expired
+    }
+
+    /// Returns what must go before its time, so that old runs fit on a node's disk: first the oldest logs and artifacts,
+    /// then the oldest runs. They may take half of the room that they and the free space have together, and always a
+    /// tenth of the disk. Nothing goes early if somebody has chosen the times.
+    #[must_use]
+    pub fn history_beyond_disk(&self, node: NodeId, free_bytes: u64, disk_bytes: u64) -> ExpireHistory {
+        let mut surplus = ExpireHistory::default();
+        if !self.has_default_retention() {
+            return surplus;
+        }
+        let here = |blobs: &mut dyn Iterator<Item = Blob>| -> u64 {
+            let is_here = |blob: &Blob| self.copy_locations(&blob.digest).contains(&CopyLocation::Node(node));
+            blobs.filter(is_here).map(|blob| blob.size).sum()
+        };
+        let stored: u64 = self.history.iter().map(|(_, segment)| here(&mut segment.blobs())).sum();
+        let mut excess = stored.saturating_sub(free_bytes.midpoint(stored).max(disk_bytes / 10));
+        let mut oldest_first = Vec::from_iter(self.history.iter());
+        oldest_first.sort_by_key(|(_, segment)| segment.finished_at);
+        for (id, segment) in &oldest_first {
+            for (kind, output) in segment.outputs.iter().filter(|(kind, _)| **kind != OutputKind::Files) {
+                let bytes = here(&mut output.blobs());
+                if bytes > 0 && excess > 0 && surplus.len() < MAX_EXPIRED {
+                    surplus.outputs.push((**id, *kind));
+                    excess = excess.saturating_sub(bytes);
+                }
+            }
+        }
+        if surplus.is_empty() {
+            for (id, segment) in oldest_first.into_iter().take(MAX_EXPIRED) {
+                surplus.segments.extend((excess > 0).then_some(*id));
+                excess = excess.saturating_sub(here(&mut segment.blobs()));
+            }
+        }
+        surplus
+    }
+}

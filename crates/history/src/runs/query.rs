@@ -1,0 +1,126 @@
+//! The questions that the index of old runs answers. Each answer is a set of whole groups. The caller adds them to a
+//! copy of the state, and then asks that as it would without an index.
+
+use std::ops::RangeInclusive;
+
+use domain::{DeliveryId, JobId, RepoId, RunId, RunKey};
+
+use crate::RunFilter;
+
+#[derive(Debug, Clone)]
+pub enum RunQuery {
+    Run(RunKey),
+    Delivery(DeliveryId),
+    Search(Box<RunSearch>),
+    /// The newest deliveries among `ids`.
+    Deliveries {
+        repos: Repos,
+        ids: RangeInclusive<DeliveryId>,
+        limit: usize,
+    },
+    /// The newest deployments up to `end`, and each environment's last success. `environment` is in lower case.
+    Deployments {
+        repo: RepoId,
+        environment: Option<String>,
+        end: Option<JobId>,
+        limit: usize,
+    },
+    /// Each workflow's last success or failure on a ref, or else its last run there.
+    LastResults {
+        repo: RepoId,
+        git_ref: String,
+    },
+}
+
+#[derive(Debug, Clone)]
+pub enum Repos {
+    All,
+    /// None stands for ad hoc runs.
+    Only(Vec<Option<RepoId>>),
+}
+
+/// Finds the newest runs that meet all conditions.
+#[derive(Debug, Clone)]
+pub struct RunSearch {
+    pub repos: Repos,
+    pub ids: RangeInclusive<RunId>,
+    pub filter: RunFilter,
+    pub conditions: Vec<Condition>,
+    pub limit: Limit,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub enum Limit {
+    /// This many runs, without side runs.
+    Runs(usize),
+    /// Enough runs of any kind to have this many jobs besides those of the first.
+    Jobs(usize),
+}
+
+/// What only Troupe's own searches ask for.
+#[derive(Debug, Clone)]
+pub enum Condition {
+    Path(String),
+    Ref(String),
+    StatusCommit(String),
+    NoTrial,
+    CountsForRef,
+    AnyArtifact,
+    ArtifactNamed(String),
+    ArtifactWithId(u64),
+}
+
+impl RunSearch {
+    #[must_use]
+    pub fn new(repos: Repos, limit: usize) -> Self {
+        let (ids, limit) = (RunId(0)..=RunId(u128::MAX), Limit::Runs(limit));
+        Self { repos, ids, filter: RunFilter::default(), conditions: Vec::new(), limit }
+    }
+
+    #[must_use]
+    pub fn in_repo(repo: RepoId, limit: usize) -> Self {
+        Self::new(Repos::Only(vec![Some(repo)]), limit)
+    }
+
+    #[must_use]
+    pub fn with(mut self, condition: Condition) -> Self {
+        self.conditions.push(condition);
+        self
+    }
+
+    #[must_use]
+    pub fn before(self, id: RunId) -> Self {
+        Self { ids: *self.ids.start()..=RunId(id.0.saturating_sub(1)).min(*self.ids.end()), ..self }
+    }
+
+    /// Leaves out the runs before `id`. Callers pass the last run that they need of those in the state, if it has enough.
+    #[must_use]
+    pub fn since(self, id: Option<RunId>) -> Self {
+        Self { ids: id.unwrap_or(RunId(0)).max(*self.ids.start())..=*self.ids.end(), ..self }
+    }
+}
+
+impl From<RunSearch> for RunQuery {
+    fn from(search: RunSearch) -> Self {
+        Self::Search(Box::new(search))
+    }
+}
+
+impl From<RunId> for RunQuery {
+    fn from(id: RunId) -> Self {
+        Self::Run(RunKey::Id(id))
+    }
+}
+
+impl RunQuery {
+    /// Returns false if no run up to `newest` can be in the answer.
+    #[must_use]
+    pub fn may_find_run_up_to(&self, newest: RunId) -> bool {
+        match self {
+            Self::Run(RunKey::Id(id)) => *id <= newest,
+            Self::Run(RunKey::Number(number)) => Some(*number) <= newest.numeric(),
+            Self::Search(search) => *search.ids.start() <= newest && search.filter.outcome != Some("open"),
+            _ => true,
+        }
+    }
+}

@@ -1,0 +1,238 @@
+//! Answers queries from the index of old runs.
+
+use std::collections::BTreeSet;
+
+use domain::{Digest, JobId, LogIndex, RunId, RunKey};
+use rusqlite::types::Value;
+use rusqlite::{Connection, OptionalExtension as _, params_from_iter};
+
+use super::sql::{Conditions, id_value, job_value, number, repo_value, text};
+use crate::segment::{self, ArchivedGroup};
+use crate::{Condition, Error, Index, Limit, Repos, RunQuery, RunSearch};
+
+/// A shorter beginning fits so many commits that the newest runs are quicker to scan.
+const MIN_INDEXED_COMMIT_DIGITS: usize = 3;
+
+type Rows<T> = rusqlite::Result<Vec<T>>;
+
+/// A run, a delivery or a deployment.
+struct Found {
+    id: Vec<u8>,
+    group: i64,
+    jobs: usize,
+}
+
+impl Index {
+    /// Returns the groups that answer any of the queries, each with the key of its segment.
+    pub fn find_groups(&self, queries: &[RunQuery]) -> Result<Vec<(LogIndex, ArchivedGroup)>, Error> {
+        self.read(|connection| {
+            let mut groups = BTreeSet::new();
+            for query in queries {
+                groups.extend(Searcher(connection).groups(query)?);
+            }
+            let mut select = connection.prepare_cached(
+                "SELECT key, frame FROM groups JOIN sources ON sources.id = source WHERE groups.id = ?",
+            )?;
+            let mut found = Vec::new();
+            for id in groups {
+                let row =
+                    select.query_row([id], |row| Ok((row.get::<_, i64>(0)?, row.get::<_, Vec<u8>>(1)?)));
+                let (key, frame) =
+                    row.optional()?.ok_or_else(|| Error::Damaged("a group is missing".to_owned()))?;
+                // The frame was decoded when it was added.
+                let group =
+                    ArchivedGroup::from_frame(&frame).map_err(|error| Error::Damaged(error.to_string()))?;
+                found.push((key as LogIndex, group));
+            }
+            Ok(found)
+        })
+    }
+
+    /// Returns the bytes of a segment's records. None if the index does not have that segment.
+    pub fn export_segment(&self, digest: &Digest) -> Result<Option<Vec<u8>>, Error> {
+        self.read(|connection| {
+            let mut select = connection.prepare_cached(
+                "SELECT frame FROM groups WHERE source = (SELECT id FROM sources WHERE digest = ?) ORDER BY id",
+            )?;
+            let frames: Vec<Vec<u8>> = select.query_map([digest], |row| row.get(0))?.collect::<Result<_, _>>()?;
+            Ok((!frames.is_empty()).then(|| segment::join(frames)))
+        })
+    }
+}
+
+#[derive(Clone, Copy)]
+struct Searcher<'a>(&'a Connection);
+
+impl Searcher<'_> {
+    fn groups(self, query: &RunQuery) -> Rows<i64> {
+        let groups = |found: Vec<Found>| Vec::from_iter(found.into_iter().map(|one| one.group));
+        match query {
+            RunQuery::Run(RunKey::Id(id)) => {
+                self.column("SELECT grp FROM runs WHERE id = ?", &[id_value(id.0)])
+            }
+            RunQuery::Run(RunKey::Number(id)) => {
+                self.column("SELECT grp FROM runs WHERE github_id = ?", &[number(*id)])
+            }
+            RunQuery::Delivery(id) => {
+                self.column("SELECT grp FROM deliveries WHERE id = ?", &[id_value(id.0)])
+            }
+            RunQuery::Search(search) => self.search(search).map(groups),
+            RunQuery::Deliveries { repos, ids, limit } => {
+                let ids = [ids.start(), ids.end()].map(|id| id_value(id.0));
+                let repos = self.repos("deliveries", repos)?;
+                self.newest("0 FROM deliveries", &repos, ids, &Conditions::default(), *limit).map(groups)
+            }
+            RunQuery::Deployments { repo, environment, end, limit } => {
+                let (repo, mut conditions) = ([repo_value(Some(*repo))], Conditions::default());
+                if let Some(name) = environment {
+                    // The plus keeps SQLite from sorting all deployments of the environment.
+                    conditions.add("+environment_key = ?", [text(name)]);
+                }
+                let ids = [id_value(0), job_value(end.unwrap_or(JobId { run: RunId(u128::MAX), index: 0 }))];
+                let mut found = groups(self.newest("0 FROM deployments", &repo, ids, &conditions, *limit)?);
+                found.extend(self.last_deployments(&repo[0])?);
+                Ok(found)
+            }
+            RunQuery::LastResults { repo, git_ref } => {
+                self.last_results([repo_value(Some(*repo)), text(git_ref)])
+            }
+        }
+    }
+
+    fn column<T: rusqlite::types::FromSql>(self, sql: &str, values: &[Value]) -> Rows<T> {
+        self.0.prepare_cached(sql)?.query_map(params_from_iter(values), |row| row.get(0))?.collect()
+    }
+
+    /// Lists the values of an indexed column by skipping from each to the next. `rows` has the table and a condition.
+    fn distinct(self, column: &str, rows: &str, values: &[Value]) -> Rows<Value> {
+        let next = |sign| format!("SELECT {column} {rows} AND {column} {sign} ? ORDER BY {column} LIMIT 1");
+        // Text sorts before all blobs.
+        let mut all: Vec<Value> = self.column(&next(">="), &[values, &[text("")]].concat())?;
+        while let Some(last) = all.last().cloned()
+            && let Some(value) = self.column(&next(">"), &[values, &[last]].concat())?.pop()
+        {
+            all.push(value);
+        }
+        Ok(all)
+    }
+
+    fn repos(self, table: &str, repos: &Repos) -> Rows<Value> {
+        match repos {
+            Repos::All => self.distinct("repo", &format!("FROM {table} WHERE TRUE"), &[]),
+            Repos::Only(ids) => Ok(ids.iter().copied().map(repo_value).collect()),
+        }
+    }
+
+    /// Merges the newest rows of each repository. `jobs_from` is the column with the number of jobs, and the table.
+    fn newest(
+        self,
+        jobs_from: &str,
+        repos: &[Value],
+        [mut first, last]: [Value; 2],
+        conditions: &Conditions,
+        limit: usize,
+    ) -> Rows<Found> {
+        let mut select = self.0.prepare_cached(&format!(
+            "SELECT id, grp, {jobs_from} WHERE repo = ? AND id >= ? AND id <= ?{} ORDER BY id DESC",
+            conditions.sql
+        ))?;
+        let mut newest = Vec::<Found>::new();
+        for repo in repos {
+            let values = params_from_iter([repo, &first, &last].into_iter().chain(&conditions.values));
+            let rows = select.query_map(values, |row| {
+                Ok(Found { id: row.get(0)?, group: row.get(1)?, jobs: row.get::<_, u16>(2)?.into() })
+            })?;
+            for row in rows.take(limit) {
+                newest.push(row?);
+            }
+            newest.sort_unstable_by(|one, other| other.id.cmp(&one.id));
+            newest.truncate(limit);
+            if let Some(oldest) = newest.last().filter(|_| newest.len() == limit) {
+                first = Value::Blob(oldest.id.clone());
+            }
+        }
+        Ok(newest)
+    }
+
+    fn search(self, search: &RunSearch) -> Rows<Found> {
+        let mut conditions = Conditions::default();
+        let (kind, limit) = match search.limit {
+            Limit::Runs(runs) => ("is_listed", runs),
+            Limit::Jobs(jobs) => ("jobs > 0", jobs + 1),
+        };
+        conditions.add(kind, []);
+        search.filter.add_to(&mut conditions);
+        search.conditions.iter().for_each(|condition| condition.add_to(&mut conditions));
+        let ids = [search.ids.start(), search.ids.end()].map(|id| id_value(id.0));
+        let table = format!("jobs FROM runs INDEXED BY {}", best_index(search));
+        let mut found = self.newest(&table, &self.repos("runs", &search.repos)?, ids, &conditions, limit)?;
+        if let Limit::Jobs(wanted) = search.limit {
+            let mut jobs = 0;
+            let enough = found.iter().skip(1).position(|run| {
+                jobs += run.jobs;
+                jobs >= wanted
+            });
+            found.truncate(enough.map_or(limit, |position| position + 2));
+        }
+        Ok(found)
+    }
+
+    fn last_deployments(self, repo: &Value) -> Rows<i64> {
+        const ROWS: &str = "FROM deployments INDEXED BY deployments_by_end WHERE repo = ?";
+        let last = format!(
+            "SELECT grp {ROWS} AND environment_key = ? AND succeeded_at > 0 ORDER BY succeeded_at DESC, id DESC LIMIT 1"
+        );
+        let mut groups = Vec::new();
+        for environment in self.distinct("environment_key", ROWS, std::slice::from_ref(repo))? {
+            groups.extend(self.column::<i64>(&last, &[repo.clone(), environment])?);
+        }
+        Ok(groups)
+    }
+
+    fn last_results(self, repo_and_ref: [Value; 2]) -> Rows<i64> {
+        const ROWS: &str =
+            "FROM runs INDEXED BY runs_by_ref WHERE counts_for_ref AND repo = ? AND git_ref = ?";
+        let last = |only| {
+            format!("SELECT grp {ROWS} AND path = ? AND is_listed {only} ORDER BY delivery DESC LIMIT 1")
+        };
+        let mut groups = Vec::new();
+        for path in self.distinct("path", ROWS, &repo_and_ref)? {
+            let values = [&repo_and_ref[..], &[path]].concat();
+            let result = self.column::<i64>(&last("AND outcome NOT IN ('cancelled', 'skipped')"), &values)?;
+            groups.extend(if result.is_empty() { self.column(&last(""), &values)? } else { result });
+        }
+        Ok(groups)
+    }
+}
+
+/// SQLite has no statistics here, and would always scan by id to save a sort.
+fn best_index(search: &RunSearch) -> &'static str {
+    let has = |is_it: fn(&Condition) -> bool| search.conditions.iter().any(is_it);
+    if search.filter.number.is_some() {
+        "runs_by_number"
+    } else if has(|condition| matches!(condition, Condition::StatusCommit(_))) {
+        "runs_by_status_commit"
+    } else if search.filter.commit.len() >= MIN_INDEXED_COMMIT_DIGITS {
+        "runs_by_head"
+    } else if has(|condition| matches!(condition, Condition::Path(_))) {
+        "runs_by_path"
+    } else {
+        // SQLite's name for the primary key.
+        "sqlite_autoindex_runs_1"
+    }
+}
+
+impl Condition {
+    fn add_to(&self, conditions: &mut Conditions) {
+        match self {
+            Self::Path(path) => conditions.add("path = ?", [text(path)]),
+            Self::Ref(git_ref) => conditions.add("git_ref = ?", [text(git_ref)]),
+            Self::StatusCommit(commit) => conditions.add("status_commit = ?", [text(commit)]),
+            Self::NoTrial => conditions.add("NOT is_trial", []),
+            Self::CountsForRef => conditions.add("counts_for_ref", []),
+            Self::AnyArtifact => conditions.add("artifacts != ''", []),
+            Self::ArtifactNamed(name) => conditions.add("instr(artifacts, ?)", [text(&format!("/{name}/"))]),
+            Self::ArtifactWithId(id) => conditions.add("instr(artifacts, ?)", [text(&format!("/:{id}/"))]),
+        }
+    }
+}

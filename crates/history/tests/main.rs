@@ -1,0 +1,218 @@
+//! The index answers as a walk over all runs would, and survives damage.
+
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
+
+use std::collections::BTreeSet;
+use std::fs;
+
+use domain::{
+    AcceptDelivery, AssignExpansion, Blob, BootId, Capacity, ClusterState, Command, DeliveryId, Entry, Event,
+    EventKind, ExpandDelivery, Fence, Labels, NewRun, NodeId, NodeRegistration, PutRepo, Release, Reply,
+    RepoId, Resources, RunId, Sealed, Timestamp,
+};
+use history::segment::{self, ArchivedGroup};
+use history::{Contents, Entries, Index, KeyMatch, Repos, RunFilter, RunQuery, RunSearch, Source};
+
+const RUNS: u128 = 120;
+const REFS: [&str; 4] = ["refs/heads/main", "refs/tags/main", "refs/heads/Größe", "refs/pull/7/head"];
+const TITLES: [&str; 5] = ["Fix the ÄRGER", "100% done", "it's a_b", "add cafe", ""];
+const SENDERS: [&str; 3] = ["Ada", "bob", "ÉVA"];
+const PATHS: [&str; 2] = [".github/workflows/CI.yml", ".github/workflows/docs.yml"];
+
+fn pick<T: Copy>(all: &[T], number: u128) -> T {
+    all[number as usize % all.len()]
+}
+
+/// Each run has a delivery of its own, in one of two repositories.
+fn state_with_runs() -> ClusterState {
+    let mut state = ClusterState { release: Release::FOURTH, ..ClusterState::default() };
+    let mut index = 0;
+    let mut apply = |command: Command| {
+        index += 1;
+        let (reply, _) = state.apply(index, &Entry::new(Timestamp(1000), command));
+        assert!(!matches!(reply, Reply::Refused(_)), "{reply:?}");
+        Fence(index)
+    };
+    let node = NodeId(1);
+    apply(Command::RegisterNode(NodeRegistration {
+        node,
+        name: "one".parse().unwrap(),
+        boot: BootId(1),
+        cluster_addr: "h:1".to_owned(),
+        http_addr: "h:2".to_owned(),
+        labels: Labels::default(),
+        capacity: Capacity { resources: Resources { cpu_millis: 1, memory_mib: 1 }, slots: 1 },
+        version: "0.4.0".to_owned(),
+    }));
+    for (id, name) in [(1, "o/a"), (2, "o/b")] {
+        let url = format!("https://example.com/{name}");
+        apply(PutRepo::new(RepoId(id), name.parse().unwrap(), url, Sealed([1].into())).into());
+    }
+    for id in 1..=RUNS {
+        let (delivery, git_ref) = (DeliveryId(id), pick(&REFS, id / 2).to_owned());
+        let (sender, title) = (pick(&SENDERS, id).to_owned(), pick(&TITLES, id).to_owned());
+        let event =
+            Event { sender, title, ..Event::new(pick(&[EventKind::Push, EventKind::Schedule], id / 7)) };
+        let (repo, key, only_path) = (RepoId(1 + id % 2), id.to_string(), String::new());
+        apply(AcceptDelivery { id: delivery, repo, key, digest: [id as u8; 32], event, only_path }.into());
+        let fence = apply(AssignExpansion { delivery, node }.into());
+        let expand = ExpandDelivery {
+            delivery,
+            fence,
+            commit: format!("{:02x}ff{}", id * 2, "0".repeat(36)),
+            git_ref,
+            payload: String::new(),
+            runs: vec![NewRun::failed(RunId(id), pick(&PATHS, id / 3).to_owned(), "invalid".to_owned())],
+            reason: String::new(),
+            triggers: None,
+            numbers_from: None,
+            merge: None.into(),
+            verified: None.into(),
+        };
+        apply(expand.into());
+    }
+    state
+}
+
+fn source(key: u64) -> Source {
+    Source { key, blob: Blob { digest: [key as u8; 32], size: 1 } }
+}
+
+fn segment_of(state: &ClusterState, runs: impl Iterator<Item = u128>) -> Vec<u8> {
+    let group = |id| ArchivedGroup { group: state.run_group(&[RunId(id)]), bundled: Vec::new() };
+    segment::join(runs.map(|id| group(id).to_frame().unwrap()))
+}
+
+/// Segments 1 to 3 each have every third run.
+fn filled(dir: &tempfile::TempDir, state: &ClusterState) -> Index {
+    let index = Index::new(dir.path().join("runs.db"), Contents::Runs);
+    assert!(index.open().unwrap().is_empty());
+    for key in 1..=3 {
+        index.add(source(key), &Entries::Runs(segment_of(state, (key.into()..=RUNS).step_by(3)))).unwrap();
+    }
+    index
+}
+
+fn found(index: &Index, query: impl Into<RunQuery>) -> BTreeSet<RunId> {
+    let groups = index.find_groups(&[query.into()]).unwrap();
+    groups.iter().flat_map(|(_, one)| one.group.runs().map(|(id, _)| id)).collect()
+}
+
+type Change = Box<dyn Fn(&mut RunFilter)>;
+
+/// Returns one change of a filter for each value of each field.
+fn filters() -> Vec<Change> {
+    let mut all: Vec<Change> = vec![Box::new(|_| {})];
+    let mut add = |values: &[&'static str], set: fn(&mut RunFilter, &'static str)| {
+        for value in values.iter().copied() {
+            all.push(Box::new(move |filter| set(filter, value)));
+        }
+    };
+    add(&["failed", "succeeded"], |filter, name| filter.outcome = Some(name));
+    add(&["push", "schedule"], |filter, name| filter.event = Some(name));
+    add(&["7", "999"], |filter, number| filter.number = number.parse().ok());
+    add(&["main", "refs/tags/main", "Größe", "größe", "refs/pull/7/head"], |filter, name| {
+        filter.branch = name.into()
+    });
+    add(&["0", "0e", "0eff0", "ff"], |filter, digits| filter.commit = digits.into());
+    add(&["ci.yml", ".github/workflows/ci.yml", "ci"], |filter, name| filter.workflow = name.into());
+    add(&["ada", "éva", "ad"], |filter, name| filter.senders.push(name.into()));
+    add(&["ärger", "%", "_", "'", "cafe", "0e", "ff", "docs", "größe"], |filter, word| {
+        filter.words.push(word.into())
+    });
+    all
+}
+
+#[test]
+fn search_finds_the_newest_runs_that_pass_its_filter() {
+    let (dir, state, all) = (tempfile::tempdir().unwrap(), state_with_runs(), filters());
+    let (index, mut with_results) = (filled(&dir, &state), 0);
+    for (first, second) in
+        all.iter().enumerate().flat_map(|(at, one)| all[..=at].iter().map(move |other| (one, other)))
+    {
+        let mut filter = RunFilter::default();
+        first(&mut filter);
+        second(&mut filter);
+        for (only, before) in [(None, RUNS + 1), (Some(RepoId(2)), 77)] {
+            let passing = state.runs.iter().rev().filter(|(id, run)| {
+                id.0 < before && only.is_none_or(|only| run.repo == Some(only)) && filter.passes(run)
+            });
+            let wanted = BTreeSet::from_iter(passing.map(|(id, _)| *id).take(5));
+            let search = RunSearch::new(only.map_or(Repos::All, |only| Repos::Only(vec![Some(only)])), 5);
+            let search = RunSearch { filter: filter.clone(), ..search }.before(RunId(before));
+            assert_eq!(found(&index, search), wanted, "{filter:?} in {only:?}");
+            with_results += usize::from(!wanted.is_empty());
+        }
+    }
+    assert!(with_results > 200, "{with_results}");
+}
+
+#[test]
+fn removed_segment_leaves_no_text_in_the_files() {
+    let (dir, state) = (tempfile::tempdir().unwrap(), state_with_runs());
+    let index = filled(&dir, &state);
+    let has_text = || {
+        let mut files = fs::read_dir(dir.path()).unwrap().map(|file| fs::read(file.unwrap().path()).unwrap());
+        files.any(|bytes| bytes.windows(3).any(|part| part == b"ada"))
+    };
+    assert!(has_text());
+    index.remove(&[source(3)]).unwrap();
+    assert!(!has_text());
+    assert_eq!((found(&index, RunId(3)).len(), found(&index, RunId(4)).len()), (0, 1));
+}
+
+#[test]
+fn segment_is_made_again_from_the_index() {
+    let (dir, state) = (tempfile::tempdir().unwrap(), state_with_runs());
+    let index = filled(&dir, &state);
+    assert_eq!(index.export_segment(&[2; 32]).unwrap(), Some(segment_of(&state, (2..=RUNS).step_by(3))));
+    assert_eq!(index.export_segment(&[9; 32]).unwrap(), None);
+}
+
+#[test]
+fn truncated_segment_adds_nothing() {
+    let (dir, state) = (tempfile::tempdir().unwrap(), state_with_runs());
+    let (index, mut bytes) =
+        (Index::new(dir.path().join("runs.db"), Contents::Runs), segment_of(&state, 1..=2));
+    index.open().unwrap();
+    *bytes.last_mut().unwrap() ^= 1;
+    assert!(index.add(source(1), &Entries::Runs(bytes)).is_err());
+    assert!(!index.is_broken() && index.open().unwrap().is_empty() && found(&index, RunId(1)).is_empty());
+}
+
+#[test]
+fn damaged_or_deleted_file_is_replaced_by_an_empty_one() {
+    let (dir, state) = (tempfile::tempdir().unwrap(), state_with_runs());
+    let (path, everything) = (dir.path().join("runs.db"), [RunSearch::new(Repos::All, 500).into()]);
+    let reopened = || Index::new(path.clone(), Contents::Runs);
+    drop(filled(&dir, &state));
+    assert_eq!(reopened().open().unwrap().len(), 3);
+    let good = fs::read(&path).unwrap();
+    // The header, all pages but those that list the tables and the sources, and a part of the file.
+    let junk_from = |start: usize| [&good[..start], &vec![0x55; good.len() - start]].concat();
+    for bad in [junk_from(0), junk_from(3 * 16384), good[..good.len() / 2].to_vec(), Vec::new()] {
+        fs::write(&path, bad).unwrap();
+        let index = reopened();
+        if !index.open().is_ok_and(|sources| sources.is_empty()) {
+            assert!(index.find_groups(&everything).is_err() && index.is_broken());
+        }
+        assert!(index.open().unwrap().is_empty() && !index.is_broken());
+    }
+    let index = filled(&dir, &state);
+    fs::remove_file(&path).unwrap();
+    assert!(index.is_broken() && index.open().unwrap().is_empty());
+}
+
+#[test]
+fn keys_rule_out_only_blobs_that_the_index_has() {
+    let dir = tempfile::tempdir().unwrap();
+    let index = Index::new(dir.path().join("keys.db"), Contents::Keys);
+    index.open().unwrap();
+    for (key, all) in [(1, ["a", "b"]), (2, ["b", "c"])] {
+        index.add(source(key), &Entries::Keys(all.map(Vec::from).into())).unwrap();
+    }
+    let without = |wanted| Vec::from_iter(index.blobs_without(&wanted).unwrap());
+    assert_eq!(without(KeyMatch::Exactly(b"a".into())), [source(2).blob]);
+    assert_eq!(without(KeyMatch::Exactly(b"b".into())), []);
+    assert_eq!(without(KeyMatch::Passing(Box::new(|key| key > b"b".as_slice()))), [source(1).blob]);
+}

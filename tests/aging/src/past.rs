@@ -1,0 +1,285 @@
+//! Applies the commands of many days to a state, as the actors of a cluster would propose them.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::sync::Arc;
+use std::time::Instant;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use domain::limits::DAY_MILLIS;
+use domain::settings::MEMORY_SECONDS;
+use domain::{
+    AcceptDelivery, AssignExpansion, AttemptDetails, AttemptId, AttemptReport, ClusterState, Command,
+    CopyLocation, DecideJob, DeliveryId, Entry, Event, ExpandDelivery, Fence, JobId, JobSpec, JobState,
+    LogIndex, Material, MaterialKind, Materials, NewRun, NodeId, Outcome, Phase, Place, Placement, Progress,
+    Reply, RepoId, ResourceUse, Resources, Retention, RunId, SealLogs, StepResult, Timestamp, Verdict,
+};
+use rand::rngs::StdRng;
+use rand::{RngExt as _, SeedableRng as _};
+use replication::SegmentBuilder;
+use storage::blobs::Blobs;
+
+use crate::logs::Logs;
+use crate::projects::{Payloads, Project};
+
+/// How often the retention of the leader gets its turn.
+const UPKEEP_MILLIS: u64 = DAY_MILLIS / 24;
+const FAILING_JOBS: f64 = 0.02;
+const PULL_REQUESTS: f64 = 0.6;
+
+pub struct Past {
+    state: ClusterState,
+    index: LogIndex,
+    node: NodeId,
+    /// The time at which the past ends.
+    today: Timestamp,
+    memory_millis: u64,
+    millis_per_job: u64,
+    finished_jobs: u64,
+    last_run: RunId,
+    /// The runs of a project's first push and first pull request. Events that will not stay in memory repeat them, which
+    /// saves most of the time.
+    known_runs: BTreeMap<(usize, bool), Vec<NewRun>>,
+    random: StdRng,
+    logs: Logs,
+    blobs: Blobs,
+}
+
+impl Past {
+    pub fn new(state: ClusterState, index: LogIndex, logs: Logs, blobs: Blobs) -> Result<Self> {
+        Ok(Self {
+            node: *state.nodes.first().context("the backup has no node")?.0,
+            today: state.now,
+            memory_millis: state
+                .agreed_setting(&MEMORY_SECONDS)
+                .context("the cluster has agreed on no settings")?
+                * 1000,
+            millis_per_job: 0,
+            finished_jobs: 0,
+            last_run: RunId(0),
+            known_runs: BTreeMap::new(),
+            random: StdRng::seed_from_u64(1),
+            state,
+            index,
+            logs,
+            blobs,
+        })
+    }
+
+    pub fn finish(self) -> (ClusterState, LogIndex) {
+        (self.state, self.index)
+    }
+
+    /// Lets jobs finish one after the other. The second project has half as many events as the first, the third a third.
+    pub fn live(&mut self, projects: &[Project], payloads: &Payloads, jobs: u64, daily: u64) -> Result<()> {
+        self.millis_per_job = DAY_MILLIS / daily;
+        // The last event may have more jobs than are left.
+        self.state.now = Timestamp(self.today.0 - (jobs + 500) * self.millis_per_job);
+        let turns =
+            Vec::from_iter((0..projects.len()).flat_map(|at| std::iter::repeat_n(at, 120 / (at + 1))));
+        let (began, mut upkeep_at, mut reported) = (Instant::now(), self.state.now, 0);
+        while self.finished_jobs < jobs {
+            let at = turns[self.random.random_range(0..turns.len())];
+            let pull_request = self.random.random_bool(PULL_REQUESTS).then_some(1 + self.finished_jobs / 200);
+            let event = payloads.event(projects[at].default_branch(), pull_request, &mut self.random)?;
+            let runs = match self.known_runs.get(&(at, pull_request.is_some())) {
+                Some(runs) if !self.is_recent() => runs.clone(),
+                _ => projects[at].expand(&event),
+            };
+            self.known_runs.entry((at, pull_request.is_some())).or_insert_with(|| runs.clone());
+            let repo = self.state.repos.iter().find(|(_, repo)| repo.name.to_string() == projects[at].name);
+            for run in self.deliver(*repo.context("a repository is missing")?.0, event, runs)? {
+                self.execute(run)?;
+            }
+            if self.state.now >= upkeep_at {
+                self.keep_up()?;
+                upkeep_at = self.state.now.plus_millis(UPKEEP_MILLIS);
+            }
+            if self.finished_jobs >= reported + jobs / 10 {
+                reported = self.finished_jobs;
+                eprintln!("{reported} jobs after {:.0?}", began.elapsed());
+            }
+        }
+        self.keep_up()?;
+        let state = &self.state;
+        let failed = state.runs.iter().filter(|(_, run)| run.jobs == 0).count();
+        eprintln!(
+            "in memory: {} runs ({failed} without jobs), {} jobs, {} blobs; {} old runs in {} segments",
+            state.runs.len(),
+            state.jobs.len(),
+            state.copies.len(),
+            state.count_archived_runs(),
+            state.history.len()
+        );
+        Ok(())
+    }
+
+    /// Returns whether what happens now may still be in memory at the end.
+    fn is_recent(&self) -> bool {
+        self.today.millis_since(self.state.now) < self.memory_millis + 2 * DAY_MILLIS
+    }
+
+    fn apply(&mut self, command: impl Into<Command>) -> Result<Fence> {
+        let entry = Entry::new(self.state.now, command.into());
+        self.index += 1;
+        match self.state.apply(self.index, &entry).0 {
+            Reply::Refused(refusal) => bail!("a command was refused: {refusal}"),
+            Reply::Placed { placed: 0, refused } => bail!("a job was not placed: {refused:?}"),
+            _ => Ok(Fence(self.index)),
+        }
+    }
+
+    fn deliver(&mut self, repo: RepoId, mut event: Event, mut runs: Vec<NewRun>) -> Result<Vec<RunId>> {
+        let (id, verified) =
+            (DeliveryId::from_parts(self.state.now, self.random.random()), event.verified.take());
+        let (commit, git_ref) = (event.commit.clone(), event.git_ref.clone());
+        let (key, digest) = (format!("github:{id}"), self.random.random());
+        self.apply(AcceptDelivery { id, repo, key, digest, event, only_path: String::new() })?;
+        let fence = self.apply(AssignExpansion { delivery: id, node: self.node })?;
+        for run in &mut runs {
+            self.last_run = RunId::from_parts(self.state.now, self.random.random()).after(self.last_run);
+            run.id = self.last_run;
+        }
+        let ids = runs.iter().map(|run| run.id).collect();
+        self.apply(ExpandDelivery {
+            delivery: id,
+            fence,
+            commit,
+            git_ref,
+            payload: String::new(),
+            runs,
+            reason: String::new(),
+            triggers: None,
+            numbers_from: None,
+            merge: None.into(),
+            verified: verified.into(),
+        })?;
+        Ok(ids)
+    }
+
+    /// Skips the jobs that depend on the outputs of others.
+    fn execute(&mut self, run: RunId) -> Result<()> {
+        loop {
+            let is_ready = |state| matches!(state, JobState::Queued | JobState::Deciding);
+            let next =
+                self.state.jobs_of(run).find(|(_, job)| is_ready(job.state)).map(|(id, job)| (id, job.state));
+            match next {
+                Some((job, JobState::Queued)) => self.attempt(job)?,
+                Some((job, _)) => drop(self.apply(DecideJob { job, verdict: Verdict::Skip })?),
+                None => break,
+            }
+        }
+        let open = self.state.jobs_of(run).find(|(_, job)| job.outcome().is_none());
+        ensure!(open.is_none(), "a job does not end: {open:?}");
+        Ok(())
+    }
+
+    fn attempt(&mut self, job: JobId) -> Result<()> {
+        let (attempt, node, began) = (AttemptId { job, number: 1 }, self.node, self.state.now);
+        self.apply(Place { placements: vec![Placement { job, number: 1, node }] })?;
+        let fence = self.state.jobs.get(&job).context("a job is missing")?.fence;
+        let report = |what| Command::Report(AttemptReport { attempt, fence, node, what });
+        self.apply(report(Progress::Started { at: began }))?;
+        self.state.now = began.plus_millis(self.millis_per_job);
+        let outcome =
+            if self.random.random_bool(FAILING_JOBS) { Outcome::Failed } else { Outcome::Succeeded };
+        let steps = self.steps(job, began, outcome)?;
+        let (log, log_bytes) = self.logs.seal(attempt, &steps, self.is_recent())?;
+        let details = Some(Arc::new(self.details(job.run))).into();
+        self.apply(report(Progress::Finished {
+            outcome,
+            reason: String::new(),
+            steps,
+            artifacts: Vec::new(),
+            log_bytes,
+            outputs: Vec::new(),
+            annotations: Vec::new(),
+            details,
+        }))?;
+        self.apply(SealLogs { node, logs: vec![(attempt, Some(log))] })?;
+        self.finished_jobs += 1;
+        Ok(())
+    }
+
+    fn steps(&self, job: JobId, began: Timestamp, outcome: Outcome) -> Result<Vec<StepResult>> {
+        let specs = codec::job_spec::<JobSpec>(&self.state, job)?.context("a job has no steps")?.steps;
+        let (count, millis) = (specs.len() as u64, self.millis_per_job / specs.len().max(1) as u64);
+        let result = |(number, spec): (u64, domain::StepSpec)| {
+            let outcome = if number + 1 == count { outcome } else { Outcome::Succeeded };
+            StepResult {
+                exit_code: Some((outcome == Outcome::Failed).into()),
+                signal: None,
+                name: spec.name.chars().take(80).collect(),
+                outcome: Some(outcome),
+                started_at: began.plus_millis(number * millis),
+                finished_at: began.plus_millis((number + 1) * millis),
+            }
+        };
+        Ok((0..).zip(specs).map(result).collect())
+    }
+
+    fn details(&mut self, run: RunId) -> AttemptDetails {
+        let material = |kind, name: &str, digest: &str| Material {
+            kind,
+            name: name.to_owned(),
+            digest: digest.to_owned(),
+            resolved: format!("http://127.0.0.1:1/{name}"),
+        };
+        let commit = self.state.runs.get(&run).map_or("", |run| &run.event.commit);
+        let materials = Materials::new(vec![
+            material(MaterialKind::Source, "source", commit),
+            material(MaterialKind::Image, "troupe/runner:local", &"6".repeat(64)),
+            material(MaterialKind::Action, "actions/setup@v5", &"5".repeat(40)),
+        ]);
+        let mut below = |limit| self.random.random_range(0..limit);
+        let phases = [Phase::Preparation, Phase::Image, Phase::Container, Phase::Steps, Phase::Results];
+        let phases = phases.map(|phase| (phase, below(5000))).into();
+        let samples = (0..ResourceUse::MAX_SAMPLES)
+            .map(|_| Resources { cpu_millis: below(2000), memory_mib: below(2000) });
+        let used = ResourceUse {
+            samples: samples.collect(),
+            millis: self.millis_per_job,
+            processor_millis: self.millis_per_job / 2,
+            limits: Resources { cpu_millis: 2000, memory_mib: 4096 },
+        };
+        AttemptDetails {
+            phases,
+            materials,
+            resources: Some(Box::new(used)).into(),
+            ..AttemptDetails::default()
+        }
+    }
+
+    fn keep_up(&mut self) -> Result<()> {
+        for day in self.state.runs_to_archive(self.state.now, self.memory_millis) {
+            let mut builder = SegmentBuilder::default();
+            for runs in day {
+                let group = self.state.run_group(&runs);
+                let read =
+                    |(_, blob): (_, domain::Blob)| Ok((blob, fs::read(self.blobs.path(&blob.digest))?));
+                let contents = group.blobs().into_iter().map(read).collect::<Result<_>>()?;
+                builder.add(group, &contents)?;
+                if builder.is_full() {
+                    self.archive(std::mem::take(&mut builder))?;
+                }
+            }
+            self.archive(builder)?;
+        }
+        let expired = self.state.expired_history(Retention::default().agreed_in(&self.state), self.state.now);
+        let segments =
+            expired.outputs.iter().filter_map(|(id, kind)| self.state.history.get(id)?.outputs.get(kind));
+        for bundle in segments.filter_map(|output| output.bundle) {
+            fs::remove_file(self.blobs.path(&bundle.digest))?;
+        }
+        self.apply(expired).map(drop)
+    }
+
+    fn archive(&mut self, builder: SegmentBuilder) -> Result<()> {
+        if let Some(mut files) = builder.store(&self.blobs)? {
+            files.command.copies =
+                files.blobs.iter().map(|blob| (blob.digest, CopyLocation::Node(self.node))).collect();
+            self.apply(files.command)?;
+        }
+        Ok(())
+    }
+}
