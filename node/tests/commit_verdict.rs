@@ -34,3 +34,31 @@ async fn run_that_follows_counts_too() {
     assert_has(&watched.stderr, &["did not succeed: demo#2 second"]);
     project.node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn commands_in_a_checkout_need_no_repository() {
+    let project =
+        Project::start("on: push\njobs: {a: {runs-on: linux, environment: preview, steps: [run: 'true']}}")
+            .await;
+    project.push("a", "").await;
+    let checkout = project.clone_repo();
+    std::fs::write(checkout.join("value"), "a long value").unwrap();
+    for (line, code, words) in [
+        ("secret set KEY --from-file value --ref main", 0, "KEY of demo is stored"),
+        ("secret show key", 0, "main"),
+        ("secret show OTHER", 3, "OTHER"),
+        ("variable set COLOUR red", 0, "COLOUR of demo is stored"),
+        ("variable set demo COLOUR", 2, "VALUE"),
+        ("variable set demo COLOUR blue", 0, "has a new value"),
+        ("variable get COLOUR", 0, "blue"),
+        ("environment set production --approval", 0, "production of demo"),
+        ("environment list", 0, "no rules: preview"),
+        ("workflow show ci.yml", 0, "push"),
+        ("repo view", 0, "team/demo"),
+    ] {
+        let done = project.troupe_in(&checkout, &project.node.token, &Vec::from_iter(line.split(' '))).await;
+        let said = done.text() + &done.stderr;
+        assert!(done.code == code && said.contains(words), "{line}: {} {said}", done.code);
+    }
+    project.node.stop().await;
+}

@@ -104,6 +104,12 @@ fn cause_is_marked_in_the_logs_of_other_tools() {
 }
 
 #[test]
+fn cause_is_marked_in_logs_that_no_rule_was_tuned_on() {
+    let [with_green, without] = score_with_green_logs("untuned");
+    assert!(with_green >= 90 && without >= 85, "{with_green} % and {without} %");
+}
+
+#[test]
 fn nothing_is_marked_if_no_line_stands_out() {
     let log = b"error: tolerated\nchecked a\nmake: *** [all] Error 1";
     assert_eq!(compare(log, b"error: tolerated\nchecked a\nchecked b"), 0);

@@ -52,22 +52,34 @@ pub enum Command {
     /// List the files of artifacts, or with --summary the artifacts.
     List(Args),
     /// Download artifacts; into the current folder unless --download or --zip is given.
-    #[command(mut_arg("download", |folder| folder.visible_alias("dir")))]
-    #[command(mut_arg("summary", |summary| summary.hide(true)))]
-    #[command(mut_arg("force", |force| force.requires(Resettable::Reset)))]
-    #[command(mut_arg("paths", |paths| paths.requires(Resettable::Reset)))]
-    Download(Args),
+    Download(DownloadArgs),
     /// Delete an artifact of a finished run, also in the reruns that have reused it. Asks first on a terminal.
     Remove(deletion::ArtifactArgs),
+}
+
+#[derive(Debug, clap::Args)]
+#[command(mut_arg("download", |folder| folder.visible_alias("dir")))]
+#[command(mut_arg("summary", |summary| summary.hide(true)))]
+#[command(mut_arg("force", |force| force.requires(Resettable::Reset)))]
+#[command(mut_arg("paths", |paths| paths.requires(Resettable::Reset)))]
+pub struct DownloadArgs {
+    #[command(flatten)]
+    args: Args,
+}
+
+pub async fn run_download(
+    client: &Client,
+    DownloadArgs { args }: DownloadArgs,
+    json: bool,
+) -> Result<u8, Failure> {
+    let download = args.download.clone().or_else(|| args.zip.is_none().then(|| ".".into()));
+    run(client, &Args { download, summary: false, ..args }, json).await
 }
 
 pub async fn run_command(client: &Client, command: Command, json: bool) -> Result<u8, Failure> {
     match command {
         Command::List(args) => run(client, &args, json).await,
-        Command::Download(args) => {
-            let download = args.download.clone().or_else(|| args.zip.is_none().then(|| ".".into()));
-            run(client, &Args { download, summary: false, ..args }, json).await
-        }
+        Command::Download(args) => run_download(client, args, json).await,
         Command::Remove(args) => deletion::artifact(client, args, json).await,
     }
 }

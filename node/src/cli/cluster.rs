@@ -20,13 +20,7 @@ pub enum Command {
     /// List all members, as the leader knows them.
     Members,
     /// Remove a member permanently; its id is never used again, its name can be.
-    Remove {
-        /// Name or id of the member.
-        member: String,
-        /// Remove nothing; only say which logs, artifacts and caches would be lost.
-        #[arg(long)]
-        dry_run: bool,
-    },
+    Remove(RemoveArgs),
     /// Make another voter the leader.
     TransferLeader {
         /// Name or id of the new leader; by default the most up-to-date voter.
@@ -63,6 +57,44 @@ pub enum Command {
     },
 }
 
+#[derive(Debug, clap::Args)]
+pub struct RemoveArgs {
+    /// Name or id of the member.
+    member: String,
+    /// Remove nothing; only say which logs, artifacts and caches would be lost.
+    #[arg(long)]
+    dry_run: bool,
+}
+
+pub async fn remove(
+    client: &Client,
+    RemoveArgs { member, dry_run }: RemoveArgs,
+    json: bool,
+) -> Result<u8, Failure> {
+    if dry_run {
+        let answer = client.call(&GetNodeStorage { node: member.clone() }).await?;
+        let words = match storage::describe_sole_copies(&answer.parse()?) {
+            Some(only) => confirm_removal::describe_loss(&member, &only),
+            None => format!("removing {member} would lose no log, artifact or cache"),
+        };
+        return output::print_result(&answer, &words, json).map(|()| 0);
+    }
+    if !json && !confirm_removal::confirm_member(client, &member).await? {
+        return Ok(EXIT_REFUSED);
+    }
+    let answer = client.call(&RemoveMember { member }).await?;
+    let removed = answer.parse()?;
+    let words = format!(
+        "removed {} (id {}); if it is still running, it stops by itself",
+        removed.name, removed.removed
+    );
+    output::print_result(&answer, &words, json)?;
+    if let Some(only) = storage::describe_sole_copies(&removed.storage) {
+        output::notice(&format!("{} had the only copy of {only}", removed.name));
+    }
+    Ok(0)
+}
+
 pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Failure> {
     match command {
         Command::Members => {
@@ -70,30 +102,7 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
             let columns = ["name", "id", "role", "heard", "behind", "address"];
             ListFormat { noun: "members", columns: &columns, row: &row }.print(&list, json)?;
         }
-        Command::Remove { member, dry_run: true } => {
-            let answer = client.call(&GetNodeStorage { node: member.clone() }).await?;
-            let words = match storage::describe_sole_copies(&answer.parse()?) {
-                Some(only) => confirm_removal::describe_loss(&member, &only),
-                None => format!("removing {member} would lose no log, artifact or cache"),
-            };
-            output::print_result(&answer, &words, json)?;
-        }
-        Command::Remove { member, dry_run: false } => {
-            if !json && !confirm_removal::confirm_member(client, &member).await? {
-                return Ok(EXIT_REFUSED);
-            }
-
-            let answer = client.call(&RemoveMember { member }).await?;
-            let removed = answer.parse()?;
-            let words = format!(
-                "removed {} (id {}); if it is still running, it stops by itself",
-                removed.name, removed.removed
-            );
-            output::print_result(&answer, &words, json)?;
-            if let Some(only) = storage::describe_sole_copies(&removed.storage) {
-                output::notice(&format!("{} had the only copy of {only}", removed.name));
-            }
-        }
+        Command::Remove(args) => return remove(client, args, json).await,
         Command::TransferLeader { to } => {
             let answer = client.call_with(&TransferLeader {}, &dto::TransferLeader { to }).await?;
             let leads = answer.parse()?;

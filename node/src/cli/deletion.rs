@@ -5,7 +5,7 @@ use common::text::count;
 use super::failure::EXIT_REFUSED;
 use super::reference::RunName;
 use super::resolve::{self, RUN_HELP, TargetArgs};
-use super::target::Target;
+use super::target::{Target, find_job};
 use super::{Client, Failure, confirm_removal, output, run_view, table};
 use api::Problem;
 use api::operations::deletion::{DeleteArtifact, DeleteLogs, DeleteRun};
@@ -46,7 +46,7 @@ pub async fn run(client: &Client, args: &RunArgs, json: bool) -> Result<u8, Fail
             .into());
         }
         (Target::Job(job), true) => {
-            (Some(job.to_string()), format!("the log of {} in {label}", target.job(&view)?.1.key))
+            (Some(job.to_string()), format!("the logs of {} in {label}", find_job(job, &view)?.key))
         }
         (Target::Run(_), true) => (None, format!("all logs of {label}")),
         (Target::Run(_), false) if view.run_attempts.len() > 1 => (

@@ -17,10 +17,10 @@ pub struct DispatchArgs {
     /// Path of the workflow in the repository, or its file name.
     workflow: String,
     /// Branch, tag or full ref to run it for [default: the repository's default branch].
-    #[arg(long, value_name = "REF")]
+    #[arg(long, visible_alias = "ref", value_name = "REF")]
     git_ref: Option<String>,
     /// Input of the workflow; can be repeated.
-    #[arg(long, value_name = "NAME=VALUE", value_parser = parse_assignment)]
+    #[arg(long, short = 'f', value_name = "NAME=VALUE", value_parser = parse_assignment)]
     input: Vec<(String, String)>,
 }
 

@@ -1,5 +1,7 @@
 //! `troupe environment`: manages a repository's deployment environments and their protection rules.
 
+use std::collections::BTreeSet;
+
 use clap::Subcommand;
 use common::duration;
 use domain::RepoName;
@@ -19,9 +21,10 @@ pub enum Command {
     /// Change the rules that you name, of an environment that exists.
     Edit(SetArgs),
     /// Show an environment's rules and its last deployments.
+    #[command(allow_missing_positional = true)]
     Show {
-        /// Name of the repository.
-        repo: RepoName,
+        #[arg(help = checkout_repo::REPO_HELP)]
+        repo: Option<RepoName>,
         /// Name of the environment.
         name: String,
         #[command(flatten)]
@@ -33,18 +36,20 @@ pub enum Command {
         repo: Option<RepoName>,
     },
     /// Remove an environment and its secrets; if it has rules, its jobs that have not started fail.
+    #[command(allow_missing_positional = true)]
     Remove {
-        /// Name of the repository.
-        repo: RepoName,
+        #[arg(help = checkout_repo::REPO_HELP)]
+        repo: Option<RepoName>,
         /// Name of the environment.
         name: String,
     },
 }
 
 #[derive(Debug, clap::Args)]
+#[command(allow_missing_positional = true)]
 pub struct SetArgs {
-    /// Name of the repository.
-    repo: RepoName,
+    #[arg(help = checkout_repo::REPO_HELP)]
+    repo: Option<RepoName>,
     /// Name of the environment, as jobs refer to it; case does not matter.
     name: String,
     /// Hold its jobs until somebody approves them (troupe job approve).
@@ -79,18 +84,22 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
     match command {
         Command::Set(args) => set(client, args, json).await?,
         Command::Edit(args) => {
-            find(client, &args.repo, &args.name).await?.ok_or_else(|| missing(&args.repo, &args.name))?;
+            let repo = checkout_repo::name_or_default(client, args.repo.as_ref()).await?;
+            find(client, &repo, &args.name).await?.ok_or_else(|| missing(&repo, &args.name))?;
             set(client, args, json).await?;
         }
-        Command::Show { repo, name, limit } => show(client, &repo, &name, limit, json).await?,
+        Command::Show { repo, name, limit } => {
+            show(client, &checkout_repo::name_or_default(client, repo).await?, &name, limit, json).await?
+        }
         Command::List { repo } => {
             let repo = checkout_repo::name_or_default(client, repo).await?;
-            let answer = client.call(&ListEnvironments { repo }).await?;
+            let answer = client.call(&ListEnvironments { repo: repo.clone() }).await?;
             if json {
                 output::print_json(&answer)?;
                 return Ok(0);
             }
             let items = answer.parse()?.items;
+            let unregistered = unregistered(client, repo, &items).await;
             let row = |one: EnvironmentView| {
                 let refs = if one.refs.is_empty() { "any".to_owned() } else { domain::full_refs(&one.refs) };
                 vec![
@@ -102,10 +111,17 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
                 ]
             };
             table::print(&["name", "approval", "refs", "wait", "reviewers"], items.into_iter().map(row))?;
+            if !unregistered.is_empty() {
+                output::notice(&table::one_line(&format!(
+                    "jobs also deploy to these, which have no rules: {}",
+                    unregistered.join(", ")
+                )));
+            }
         }
         Command::Remove { repo, name } => {
+            let repo = checkout_repo::name_or_default(client, repo).await?;
             let answer =
-                client.call(&RemoveEnvironment { repo: repo.to_string(), environment: name.clone() }).await?;
+                client.call(&RemoveEnvironment { repo: repo.clone(), environment: name.clone() }).await?;
             output::print_result(&answer, &format!("the environment {name} of {repo} is removed"), json)?;
         }
     }
@@ -125,34 +141,43 @@ async fn set(client: &Client, args: SetArgs, json: bool) -> Result<(), Failure> 
         any_ref,
         wait,
     } = args;
+    let repo = checkout_repo::name_or_default(client, repo).await?;
     let refs = (any_ref || !refs.is_empty()).then_some(refs);
     let reviewers = (no_reviewer || !reviewers.is_empty()).then_some(reviewers);
     let approval = (approval || no_approval).then_some(approval);
     let body = dto::PutEnvironment { approval, prevent_self_review, refs, wait_seconds: wait, reviewers };
-    let answer = client
-        .call_with(&PutEnvironment { repo: repo.to_string(), environment: name.clone() }, &body)
-        .await?;
-    let all = client.get(&ListEnvironments { repo: repo.to_string() }).await?;
+    let answer =
+        client.call_with(&PutEnvironment { repo: repo.clone(), environment: name.clone() }, &body).await?;
+    let all = client.get(&ListEnvironments { repo: repo.clone() }).await?;
     output::warn(answer.parse()?.warnings);
     let rules = all.items.iter().find(|one| one.name == name).map(describe_rules).unwrap_or_default();
     output::print_result(&answer, &format!("jobs for the environment {name} of {repo} {rules}"), json)?;
     Ok(())
 }
 
-async fn find(client: &Client, repo: &RepoName, name: &str) -> Result<Option<EnvironmentView>, Failure> {
-    let all = client.get(&ListEnvironments { repo: repo.to_string() }).await?.items;
+async fn find(client: &Client, repo: &str, name: &str) -> Result<Option<EnvironmentView>, Failure> {
+    let all = client.get(&ListEnvironments { repo: repo.to_owned() }).await?.items;
     Ok(all.into_iter().find(|one| one.name.to_lowercase() == name.to_lowercase()))
 }
 
-fn missing(repo: &RepoName, name: &str) -> Problem {
+/// Returns the other environments of the newest deployments. A node before release 0.4 lists none.
+async fn unregistered(client: &Client, repo: String, known: &[EnvironmentView]) -> Vec<String> {
+    let request = ListDeployments { repo, limit: None, cursor: None, environment: None };
+    let used = client.get(&request).await.map(|page| page.items).unwrap_or_default();
+    let mut names = BTreeSet::from_iter(used.iter().map(|one| one.environment.to_lowercase()));
+    names.retain(|name| known.iter().all(|one| one.name.to_lowercase() != *name));
+    names.into_iter().collect()
+}
+
+fn missing(repo: &str, name: &str) -> Problem {
     Problem::not_found("environment", &format!("{name:?} in {repo}; add it with `troupe environment set`"))
 }
 
 /// A job may also name an environment that nobody has registered.
-async fn show(client: &Client, repo: &RepoName, name: &str, limit: Limit, json: bool) -> Result<(), Failure> {
+async fn show(client: &Client, repo: &str, name: &str, limit: Limit, json: bool) -> Result<(), Failure> {
     let environment = find(client, repo, name).await?;
     let request = |limit, cursor| ListDeployments {
-        repo: repo.to_string(),
+        repo: repo.to_owned(),
         limit,
         cursor,
         environment: Some(name.to_owned()),

@@ -186,6 +186,20 @@ mod tests {
             "connection edit a",
             "person show a",
             "pool edit a",
+            "repo view",
+            "secret set C",
+            "secret view C",
+            "variable set C d",
+            "environment edit c --approval",
+            "workflow view ci.yml",
+            "notify edit a --webhook https://example.com",
+            "node delete a",
+            "queue ls",
+            "job logs a#1/test",
+            "run list -R a/b -L 5",
+            "run view --log-failed",
+            "run download a#1 --dir b",
+            "dispatch ci.yml --ref main -f a=b",
         ] {
             let parsed = Cli::command().try_get_matches_from(["troupe"].into_iter().chain(line.split(' ')));
             assert!(parsed.is_ok(), "{line}: {}", parsed.unwrap_err());

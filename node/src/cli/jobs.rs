@@ -6,7 +6,7 @@ use super::failure::EXIT_REFUSED;
 use super::pagination::{self, Limit, ListFormat};
 use super::resolve::{self, TargetArgs};
 use super::target::{Target, job_status};
-use super::{Client, Failure, confirm_removal, output, run_view, shell, table, times};
+use super::{Client, Failure, confirm_removal, logs, output, run_view, shell, table, times};
 use api::dto::JobView;
 use api::operations::jobs::{ApproveJob, GetJob, ListJobs, RejectJob};
 
@@ -30,6 +30,8 @@ pub enum Command {
     List(ListArgs),
     /// Show a job, with its time and what it has used.
     Show(TargetArgs),
+    /// Print the output of a job.
+    Logs(Box<logs::Args>),
     /// Approve a job for its environment, so that it can start.
     #[command(mut_arg("target", resolve::required))]
     Approve(TargetArgs),
@@ -44,6 +46,7 @@ pub async fn run(client: &Client, command: &Command, json: bool) -> Result<u8, F
     match command {
         Command::List(args) => list(client, args, json).await,
         Command::Show(target) => show(client, target, json).await.map(|()| 0),
+        Command::Logs(args) => logs::run(client, args, json).await,
         Command::Approve(target) => review(client, target, true, json).await,
         Command::Reject(target) => review(client, target, false, json).await,
         Command::Release(target) => shell::release(client, target, json).await,

@@ -142,7 +142,7 @@ pub async fn run(client: &Client, args: &Args, json: bool) -> Result<u8, Failure
     Ok(code)
 }
 
-async fn print_failed(client: &Client, target: Target, run: &RunView, json: bool) -> Result<u8, Failure> {
+pub async fn print_failed(client: &Client, target: Target, run: &RunView, json: bool) -> Result<u8, Failure> {
     let (failed, mut items) = (failed_jobs::select(target.jobs(run)?), Vec::new());
     for (id, job) in &failed {
         let job = FailedJob::fetch(client, *id, job).await?;

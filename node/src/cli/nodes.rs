@@ -6,7 +6,7 @@ use clap::Subcommand;
 
 use super::failure::EXIT_UNAVAILABLE;
 use super::pagination::ListFormat;
-use super::{Client, Failure, health, output, storage, table, times};
+use super::{Client, Failure, cluster, health, output, storage, table, times};
 use api::dto::{ActorState, ActorView, ClusterView, NodeView, SecretKeyView};
 use api::operations::nodes::{GetCluster, GetNode, ListActors, ListNodes};
 
@@ -27,11 +27,14 @@ pub enum Command {
         /// Name or id of the node.
         node: String,
     },
+    /// Remove a node from the cluster permanently, as `troupe cluster remove` does.
+    Remove(cluster::RemoveArgs),
 }
 
 pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Failure> {
     match command {
         Command::List => list(client, json).await,
+        Command::Remove(args) => cluster::remove(client, args, json).await,
         Command::Actors => list_actors(client, json).await,
         Command::Show { node } => show(client, &node, json).await.map(|()| 0),
     }

@@ -14,6 +14,7 @@ use api::operations::notifications::{
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Add a rule or replace it; prints the secret that signs its webhooks, if one is created.
+    #[command(visible_alias = "edit")]
     Add(Box<AddArgs>),
     /// List rules, with their waiting messages and last errors.
     List {

@@ -11,7 +11,7 @@ use api::{Code, Operation, Problem};
 #[derive(Debug, Clone, Copy, clap::Args)]
 pub struct Limit {
     /// Show at most this many entries.
-    #[arg(long, value_name = "N", default_value_t = Limit::default().limit, value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, short = 'L', value_name = "N", default_value_t = Limit::default().limit, value_parser = clap::value_parser!(u32).range(1..))]
     limit: u32,
 }
 

@@ -19,6 +19,9 @@ pub struct Args {
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
+    /// List the shares and the next jobs; the default.
+    #[command(alias = "show")]
+    List,
     /// Print the policy as TOML, or replace it.
     Policy {
         #[command(subcommand)]
@@ -37,7 +40,7 @@ enum PolicyCommand {
 
 pub async fn run(client: &Client, args: &Args, json: bool) -> Result<u8, Failure> {
     match &args.command {
-        None => show(client, args.limit, json).await?,
+        None | Some(Command::List) => show(client, args.limit, json).await?,
         Some(Command::Policy { command: None }) => print_policy(client, json).await?,
         Some(Command::Policy { command: Some(PolicyCommand::Set { file }) }) => {
             set_policy(client, file, json).await?

@@ -9,7 +9,9 @@ use git::CloneUrl;
 use super::failure::EXIT_REFUSED;
 use super::forge_repos::{self, ConnectionArg};
 use super::pagination::{self, Limit, ListFormat};
-use super::{Client, Failure, confirm_removal, contacts, credential_checks, input, output, table, times};
+use super::{
+    Client, Failure, checkout_repo, confirm_removal, contacts, credential_checks, input, output, table, times,
+};
 use api::Problem;
 use api::dto::{self, PutRepoReply, PutStatuses, RepoView, RootlessDockerName};
 use api::operations::repos::{GetRepo, ListRepos, PutRepo, PutVisibility, RemoveRepo};
@@ -43,8 +45,8 @@ pub enum Command {
     Add(Box<AddArgs>),
     /// Show a repository's settings.
     Show {
-        /// Name of the repository.
-        name: RepoName,
+        #[arg(help = checkout_repo::REPO_HELP)]
+        name: Option<RepoName>,
     },
     /// Try a repository's credentials for fetching and for commit statuses; the exit code is 1 if they fail.
     Check {
@@ -254,10 +256,11 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
                 if body.public { "public: anyone can read its runs, logs and artifacts" } else { "private" };
             output::print_result(&answer, &format!("repository {name} is {result}"), json)?;
         }
-        Command::Show { name } if json => {
-            output::print_json(&client.call(&GetRepo { repo: name.to_string() }).await?)?
+        Command::Show { name } => {
+            let answer =
+                client.call(&GetRepo { repo: checkout_repo::name_or_default(client, name).await? }).await?;
+            if json { output::print_json(&answer)? } else { show(&answer.parse()?)? }
         }
-        Command::Show { name } => show(&client.get(&GetRepo { repo: name.to_string() }).await?)?,
         Command::List { limit } => list(client, limit, json).await?,
         Command::Remove { name, yes } => {
             if !yes && !json && !confirm_removal::confirm_repo(client, &name).await? {

@@ -17,7 +17,7 @@ use super::client::Reply;
 use super::reference::{NEWEST, Reference, RunName};
 use super::resolve::{self, RUN_HELP, TargetArgs};
 use super::target::Target;
-use super::{Client, Failure, deletion, deliveries, output, run_view, watch};
+use super::{Client, Failure, artifacts, deletion, deliveries, logs, output, run_view, watch};
 use api::Operation;
 use api::Problem;
 use api::dto::{CreatedRun, JobView};
@@ -38,6 +38,9 @@ pub enum Command {
         /// Show every attempt and its steps, too.
         #[arg(long)]
         steps: bool,
+        /// Print only why its jobs have failed, as `troupe logs --failed` does.
+        #[arg(long, conflicts_with = "steps")]
+        log_failed: bool,
     },
     /// Watch a run until it ends: live on a terminal, elsewhere one line per change; the exit code is 1 if it
     /// did not succeed. Without a run, watch all runs of the checked-out commit; skipped ones then count as passed.
@@ -88,6 +91,8 @@ pub enum Command {
         #[arg(long, value_name = "TIME", value_parser = parse_keep, requires = "debug")]
         keep: Option<u32>,
     },
+    /// Download a run's artifacts; into the current folder unless --download or --zip is given.
+    Download(artifacts::DownloadArgs),
     /// Delete a finished run with its reruns, or only logs. Asks first on a terminal.
     #[command(mut_arg("target", resolve::required))]
     Delete(deletion::RunArgs),
@@ -120,7 +125,11 @@ async fn report_remaining_jobs(client: &Client, run: RunId) -> Result<(), Failur
 pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Failure> {
     match command {
         Command::List(args) => list(client, &args, json).await,
-        Command::Show { run, steps } => {
+        Command::Show { run, log_failed: true, .. } => {
+            let target = resolve::target(client, &run).await?.0;
+            logs::print_failed(client, target, &run_view::fetch(client, target.run()).await?, json).await
+        }
+        Command::Show { run, steps, .. } => {
             show::show(client, resolve::run(client, &run.run).await?, steps, json).await
         }
         Command::Watch { run: Some(run), .. } => {
@@ -147,6 +156,7 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
             }
             Ok(0)
         }
+        Command::Download(args) => artifacts::run_download(client, args, json).await,
         Command::Delete(args) => deletion::run(client, &args, json).await,
         Command::Pause { run } => {
             control_run(client, &run, |run| PauseRun { run }, "is being paused", json).await.map(|_| 0)

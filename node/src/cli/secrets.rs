@@ -1,11 +1,11 @@
-//! `troupe secret`: sets, limits, lists and removes the secrets of a repository, environment or name prefix.
+//! `troupe secret`: sets, limits, lists, shows and removes the secrets of a repository, environment or name prefix.
 
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
 
-use super::settings_owner::SettingsOwner;
-use super::{Client, Failure, checkout_repo, input, output};
+use super::settings_owner::{OWNER_HELP, SettingsOwner};
+use super::{Client, Failure, checkout_repo, input, output, table};
 use api::dto::{self, SecretLimitsView, SecretNames};
 use api::operations::secrets::{ListSecrets, PutSecret, RemoveSecret};
 
@@ -14,9 +14,10 @@ pub enum Command {
     /// Create or change a secret of a repository; its value is read from the standard input unless
     /// --from-file is given.
     #[command(visible_alias = "edit", alias = "add")]
+    #[command(allow_missing_positional = true)]
     Set {
-        /// Name of the repository, or a prefix such as 'acme/*' for all that match.
-        repo: SettingsOwner,
+        #[arg(help = OWNER_HELP)]
+        repo: Option<SettingsOwner>,
         /// Name of the secret: upper-case letters, digits and _.
         name: String,
         #[command(flatten)]
@@ -29,9 +30,10 @@ pub enum Command {
     },
     /// Limit a secret to some runs, and keep its value; each option replaces its own list.
     #[command(group = clap::ArgGroup::new("limit").required(true).multiple(true).args(["refs", "event", "workflow", "unlimited"]))]
+    #[command(allow_missing_positional = true)]
     Limit {
-        /// Name of the repository, or a prefix such as 'acme/*' for all that match.
-        repo: SettingsOwner,
+        #[arg(help = OWNER_HELP)]
+        repo: Option<SettingsOwner>,
         /// Name of the secret.
         name: String,
         #[command(flatten)]
@@ -41,16 +43,26 @@ pub enum Command {
     },
     /// List the names of a repository's secrets with their limits, then those that it inherits from prefixes.
     List {
-        /// Name of the repository, or a prefix such as 'acme/*' for all that match [default: the repository of the
-        /// current checkout].
+        #[arg(help = OWNER_HELP)]
         repo: Option<SettingsOwner>,
         #[command(flatten)]
         scope: Scope,
     },
+    /// Show a secret's limits, or the prefix that it comes from; its value is never shown.
+    #[command(allow_missing_positional = true)]
+    Show {
+        #[arg(help = OWNER_HELP)]
+        repo: Option<SettingsOwner>,
+        /// Name of the secret.
+        name: String,
+        #[command(flatten)]
+        scope: Scope,
+    },
     /// Remove a secret.
+    #[command(allow_missing_positional = true)]
     Remove {
-        /// Name of the repository, or a prefix such as 'acme/*' for all that match.
-        repo: SettingsOwner,
+        #[arg(help = OWNER_HELP)]
+        repo: Option<SettingsOwner>,
         /// Name of the secret.
         name: String,
         #[command(flatten)]
@@ -80,7 +92,7 @@ impl Limits {
     async fn merge_with_stored(
         self,
         client: &Client,
-        repo: &SettingsOwner,
+        repo: &str,
         name: &str,
         scope: &Scope,
     ) -> Result<Option<SecretLimitsView>, Failure> {
@@ -88,7 +100,7 @@ impl Limits {
             return Ok(None);
         }
         let mut all = client
-            .get(&ListSecrets { repo: repo.to_string(), environment: scope.environment.clone() })
+            .get(&ListSecrets { repo: repo.to_owned(), environment: scope.environment.clone() })
             .await?;
         let known = all.limits.remove(name).filter(|_| !self.unlimited).unwrap_or_default();
         let or = |new: Vec<String>, known| if new.is_empty() { known } else { new };
@@ -112,9 +124,9 @@ pub struct Scope {
 
 impl Scope {
     /// Describes the scope for messages: `REPO` or "the environment NAME of REPO".
-    pub(super) fn describe(&self, repo: &SettingsOwner) -> String {
+    pub(super) fn describe(&self, repo: &str) -> String {
         match &self.environment {
-            None => repo.to_string(),
+            None => repo.to_owned(),
             Some(name) => format!("the environment {name} of {repo}"),
         }
     }
@@ -123,6 +135,7 @@ impl Scope {
 pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Failure> {
     match command {
         Command::Set { repo, name, scope, from_file, limits } => {
+            let repo = checkout_repo::name_or_default(client, repo).await?;
             let value = match from_file {
                 Some(path) => input::read_secret_file(&path)?,
                 None => input::read_secret(std::io::stdin(), Path::new("-"))?,
@@ -144,6 +157,7 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
             )?;
         }
         Command::Limit { repo, name, scope, limits } => {
+            let repo = checkout_repo::name_or_default(client, repo).await?;
             let limits = limits.merge_with_stored(client, &repo, &name, &scope).await?.unwrap_or_default();
             let done = format!("the secret {name} of {} is changed ({limits})", scope.describe(&repo));
             let body = dto::PutSecret { value: None, limits: Some(limits) };
@@ -170,10 +184,15 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
                 output::print(&format!("{name}  (from {prefix})"))?;
             }
         }
+        Command::Show { repo, name, scope } => {
+            let repo = checkout_repo::name_or_default(client, repo).await?;
+            show(&client.get(&ListSecrets { repo, environment: scope.environment }).await?, &name, json)?;
+        }
         Command::Remove { repo, name, scope } => {
+            let repo = checkout_repo::name_or_default(client, repo).await?;
             let answer = client
                 .call(&RemoveSecret {
-                    repo: repo.to_string(),
+                    repo: repo.clone(),
                     secret: name.clone(),
                     environment: scope.environment.clone(),
                 })
@@ -186,6 +205,23 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
         }
     }
     Ok(0)
+}
+
+fn show(all: &SecretNames, name: &str, json: bool) -> Result<(), Failure> {
+    let name = name.to_uppercase();
+    let is_own = all.names.contains(&name);
+    let (limits, from) = (all.limits.get(&name), all.inherited.get(&name).filter(|_| !is_own));
+    if !is_own && from.is_none() {
+        return Err(api::Problem::not_found("secret", &name).into());
+    }
+    if json {
+        return output::print_json(&serde_json::json!({ "name": name, "limits": limits, "from": from }));
+    }
+    let detail = match from {
+        Some(prefix) => ("from", prefix.clone()),
+        None => ("limits", limits.map_or_else(|| "none".to_owned(), ToString::to_string)),
+    };
+    table::print_fields(&[("name", name), detail])
 }
 
 /// Secrets shorter than this get a warning, because they also match ordinary text in logs.
@@ -202,6 +238,6 @@ pub(super) fn warn_if_short(name: &str, value: &str) {
     }
 }
 
-fn put_secret(repo: &SettingsOwner, name: &str, scope: &Scope) -> PutSecret {
-    PutSecret { repo: repo.to_string(), secret: name.to_owned(), environment: scope.environment.clone() }
+fn put_secret(repo: &str, name: &str, scope: &Scope) -> PutSecret {
+    PutSecret { repo: repo.to_owned(), secret: name.to_owned(), environment: scope.environment.clone() }
 }

@@ -5,6 +5,8 @@ use std::str::FromStr;
 
 use domain::{ParseIdError, RepoName};
 
+pub const OWNER_HELP: &str = "Name of the repository, or a prefix such as 'acme/*' for all that match [default: the repository of the current checkout]";
+
 /// A repository's name, or the beginning of names followed by `*`.
 #[derive(Debug, Clone)]
 pub struct SettingsOwner(String);

@@ -3,7 +3,7 @@
 use clap::Subcommand;
 
 use super::secrets::Scope;
-use super::settings_owner::SettingsOwner;
+use super::settings_owner::{OWNER_HELP, SettingsOwner};
 use super::{Client, Failure, checkout_repo, output, table};
 use api::dto::{self};
 use api::operations::variables::{ListVariables, PutVariable, RemoveVariable};
@@ -12,38 +12,40 @@ use api::operations::variables::{ListVariables, PutVariable, RemoveVariable};
 pub enum Command {
     /// Create or change a variable for a repository's workflows; it is not secret.
     #[command(visible_alias = "edit", alias = "add")]
+    #[command(override_usage = "troupe variable set [OPTIONS] [REPO] <NAME> <VALUE>")]
     Set {
-        /// Name of the repository, or a prefix such as 'acme/*' for all that match.
-        repo: SettingsOwner,
+        #[arg(help = OWNER_HELP)]
+        repo: String,
         /// Name of the variable: upper-case letters, digits and _.
         name: String,
         /// Value of the variable.
-        value: String,
+        value: Option<String>,
         #[command(flatten)]
         scope: Scope,
     },
     /// List a repository's variables.
     List {
-        /// Name of the repository, or a prefix such as 'acme/*' for all that match [default: the repository of the
-        /// current checkout].
+        #[arg(help = OWNER_HELP)]
         repo: Option<SettingsOwner>,
         #[command(flatten)]
         scope: Scope,
     },
     /// Print the value of a variable.
     #[command(visible_alias = "get")]
+    #[command(allow_missing_positional = true)]
     Show {
-        /// Name of the repository, or a prefix such as 'acme/*'.
-        repo: SettingsOwner,
+        #[arg(help = OWNER_HELP)]
+        repo: Option<SettingsOwner>,
         /// Name of the variable.
         name: String,
         #[command(flatten)]
         scope: Scope,
     },
     /// Remove a variable.
+    #[command(allow_missing_positional = true)]
     Remove {
-        /// Name of the repository, or a prefix such as 'acme/*' for all that match.
-        repo: SettingsOwner,
+        #[arg(help = OWNER_HELP)]
+        repo: Option<SettingsOwner>,
         /// Name of the variable.
         name: String,
         #[command(flatten)]
@@ -54,8 +56,10 @@ pub enum Command {
 pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Failure> {
     match command {
         Command::Set { repo, name, value, scope } => {
+            let (repo, name, value) = assignment(repo, name, value)?;
+            let repo = checkout_repo::name_or_default(client, repo).await?;
             let operation = PutVariable {
-                repo: repo.to_string(),
+                repo: repo.clone(),
                 variable: name.clone(),
                 environment: scope.environment.clone(),
             };
@@ -85,15 +89,16 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
             }
         }
         Command::Show { repo, name, scope } => {
-            let all =
-                client.get(&ListVariables { repo: repo.to_string(), environment: scope.environment }).await?;
+            let repo = checkout_repo::name_or_default(client, repo).await?;
+            let all = client.get(&ListVariables { repo, environment: scope.environment }).await?;
             let found = all.items.into_iter().find(|one| one.name.eq_ignore_ascii_case(&name));
             let variable = found.ok_or_else(|| api::Problem::not_found("variable", &name))?;
             if json { output::print_json(&variable)? } else { output::print(&variable.value)? }
         }
         Command::Remove { repo, name, scope } => {
+            let repo = checkout_repo::name_or_default(client, repo).await?;
             let operation = RemoveVariable {
-                repo: repo.to_string(),
+                repo: repo.clone(),
                 variable: name.clone(),
                 environment: scope.environment.clone(),
             };
@@ -106,4 +111,25 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
         }
     }
     Ok(0)
+}
+
+/// Returns the owner, the name and the value. clap can leave out only the argument before the last, so the shift is done
+/// here.
+fn assignment(
+    first: String,
+    second: String,
+    third: Option<String>,
+) -> Result<(Option<SettingsOwner>, String, String), api::Problem> {
+    let is_name =
+        first.bytes().all(|byte| byte.is_ascii_uppercase() || byte.is_ascii_digit() || byte == b'_');
+    match third {
+        Some(value) => {
+            Ok((Some(first.parse().map_err(|error| api::Problem::invalid("REPO", error))?), second, value))
+        }
+        None if is_name => Ok((None, first, second)),
+        None => Err(api::Problem::invalid(
+            "VALUE",
+            format!("missing, or {first:?} is not a name of upper-case letters, digits and _"),
+        )),
+    }
 }

@@ -1,4 +1,4 @@
-//! `troupe workflow`: commands for workflow files. Only `list` and `run --cluster` need a cluster.
+//! `troupe workflow`: commands for workflow files. `lint`, `plan` and a local `run` need no cluster.
 
 use std::path::PathBuf;
 
@@ -17,6 +17,8 @@ pub enum Command {
         #[arg(help = checkout_repo::REPO_HELP)]
         repo: Option<RepoName>,
     },
+    /// Show a workflow of the default branch, with its events, schedules and inputs.
+    Show(WorkflowArgs),
     /// Switch a workflow off, for all branches; it starts no runs until you enable it.
     Disable(WorkflowArgs),
     /// Switch a workflow on again.
@@ -55,9 +57,10 @@ pub enum Command {
 }
 
 #[derive(Debug, clap::Args)]
+#[command(allow_missing_positional = true)]
 pub struct WorkflowArgs {
-    /// Name of the repository.
-    repo: RepoName,
+    #[arg(help = checkout_repo::REPO_HELP)]
+    repo: Option<RepoName>,
     /// Path or file name of the workflow, such as deploy.yml.
     workflow: String,
 }
@@ -69,6 +72,7 @@ pub async fn run(
 ) -> Result<u8, Failure> {
     match command {
         Command::List { repo } => list(&client()?, repo, json).await.map(|()| 0),
+        Command::Show(args) => show(&client()?, args, json).await.map(|()| 0),
         Command::Disable(args) => switch(&client()?, args, false, json).await.map(|()| 0),
         Command::Enable(args) => switch(&client()?, args, true, json).await.map(|()| 0),
         Command::Lint { files, needs: true, .. } => lint::list_needs(&files, json),
@@ -80,12 +84,13 @@ pub async fn run(
 
 async fn switch(client: &Client, args: WorkflowArgs, enabled: bool, json: bool) -> Result<(), Failure> {
     let state = if enabled { "enabled" } else { "disabled" };
-    let done = format!("workflow {} of {} is {state}", args.workflow, args.repo);
+    let repo = checkout_repo::name_or_default(client, args.repo).await?;
+    let done = format!("workflow {} of {repo} is {state}", args.workflow);
     let body = RepoSwitch { enabled, workflow: Some(args.workflow) };
-    let answer = client.call_with(&SwitchRepo { repo: args.repo.to_string() }, &body).await?;
+    let answer = client.call_with(&SwitchRepo { repo: repo.clone() }, &body).await?;
     output::print_result(&answer, &done, json)?;
     if !enabled {
-        let all = client.get(&ListWorkflows { repo: args.repo.to_string() }).await?.items;
+        let all = client.get(&ListWorkflows { repo }).await?.items;
         output::warn(shared_status_warnings(&all, &answer.parse()?.workflow.unwrap_or_default()));
     }
     Ok(())
@@ -113,6 +118,22 @@ async fn list(client: &Client, repo: Option<RepoName>, json: bool) -> Result<(),
         output::notice("no workflows; they are read at each push to the default branch");
         return Ok(());
     }
+    print_workflows(&items)
+}
+
+async fn show(
+    client: &Client,
+    WorkflowArgs { repo, workflow: wanted }: WorkflowArgs,
+    json: bool,
+) -> Result<(), Failure> {
+    let repo = checkout_repo::name_or_default(client, repo).await?;
+    let all = client.get(&ListWorkflows { repo }).await?.items;
+    let found = all.into_iter().find(|one| workflow::matches_workflow_path(&one.path, &wanted));
+    let found = found.ok_or_else(|| api::Problem::not_found("workflow", &wanted))?;
+    if json { output::print_json(&found) } else { print_workflows(&[found]) }
+}
+
+fn print_workflows(items: &[WorkflowView]) -> Result<(), Failure> {
     table::print(&["path", "name", "events", "schedules"], items.iter().map(workflow_row))?;
     for workflow in items.iter().filter(|workflow| !workflow.inputs.is_empty()) {
         output::print("")?;

@@ -78,17 +78,21 @@ async fn aged_cluster(args: &Args, jobs: u64, projects: &[Project], payloads: &P
     let mut cluster = Cluster::start_with(&plan).await;
     let first = &cluster.nodes[0];
     for Project { name, .. } in projects {
-        drop(first.cli(&["repo", "add", name, &format!("http://127.0.0.1:1/{name}.git")]).expect_success());
+        drop(first.cli(&["repo", "add", name, &format!("http://127.0.0.1:1/{name}.git"), "--secret", "not in use", "--no-check"]).expect_success());
     }
     let file = cluster.dir.path().join("troupe.backup");
-    drop(first.cli(&["cluster", "backup", text(&file)]).expect_success());
+    let take_backup = async || {
+        drop(first.cli(&["cluster", "backup", text(&file), "--force"]).expect_success());
+        Backup::open(&file).ok().filter(|backup| !backup.state().settings.is_empty())
+    };
+    let backup = patiently("the cluster has agreed on its settings").until(take_backup).await;
     for node in &mut cluster.nodes {
         node.kill();
         fs::remove_dir_all(node.data())?;
     }
 
     let scratch = tempfile::tempdir_in(&args.scratch)?;
-    let (backup, store) = (Backup::open(&file)?, Blobs::new(scratch.path().join("blobs")));
+    let store = Blobs::new(scratch.path().join("blobs"));
     let logs = Logs::new(scratch.path().join("attempts"), store.clone())?;
     let mut past = Past::new(backup.state().clone(), backup.contents().about.index, logs, store.clone())?;
     past.live(projects, payloads, jobs, args.daily)?;

@@ -14,7 +14,7 @@ const MAX_TITLE_CHARS: usize = 40;
 #[derive(Debug, clap::Args)]
 pub struct ListArgs {
     /// List only runs of this repository [default on a terminal: that of the current checkout, if any].
-    #[arg(long)]
+    #[arg(long, short = 'R')]
     repo: Option<String>,
     /// List the runs of all repositories, also in a checkout.
     #[arg(long, conflicts_with = "repo")]
