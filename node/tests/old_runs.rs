@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use fixtures::disk_text::files_with;
+use fixtures::wait::until;
 use reqwest::Method;
 use serde_json::{Value, json};
 
@@ -122,6 +123,12 @@ async fn answers_and_pages_stay_the_same_also_without_the_index_file() {
     assert_same(&before, &everything(&project, &browser, &runs).await);
     assert!(project.node.store().state().runs.is_empty());
     assert_has(&project.troupe(&["logs", "demo#2", "--failed"]).await.text(), &["error: it is red"]);
+    let events =
+        project.node.authorized(Method::GET, &format!("/v1/events?run={}", runs[0])).send().await.unwrap();
+    assert_eq!(events.status(), 200);
+    drop(events);
+    let backup = project.troupe(&["cluster", "backup", "whole", "--blobs", "--json"]).await;
+    assert_eq!(serde_json::from_str::<Value>(&backup.text()).unwrap()["blobs"]["logs"], 6);
     assert_has(&browser.page("/").await, &[&runs[1]]);
     project.node.stop().await;
 }
@@ -215,13 +222,34 @@ async fn deleted_old_run_is_in_no_index_and_in_no_blob_that_is_in_use() {
     assert_eq!(holders("red-7777").await, [true, true]);
     assert_eq!(project.troupe(&["run", "delete", &red]).await.text(), "deleted 1 run\n");
     assert_eq!(node.get(&format!("/v1/runs/{red}")).await.0, 404);
-    assert_eq!((holders("red-7777").await, holders("green-7777").await), ([false, false], [true, true]));
+    let until_gone = async |word| {
+        until("no file has the text", async || (holders(word).await == [false, false]).then_some(())).await
+    };
+    until_gone("red-7777").await;
+    assert_eq!(holders("green-7777").await, [true, true]);
 
     // The last run of a segment takes the segment along.
     assert_eq!(project.troupe(&["run", "delete", &green]).await.code, 0);
-    fixtures::wait::until("the index has dropped the run", async || {
-        (holders("green-7777").await == [false, false]).then_some(())
-    })
-    .await;
+    until_gone("green-7777").await;
+    project.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn failed_tests_outlive_the_log() {
+    let report = r#"<testsuite name="s"><testcase classname="c" name="adds"><failure message="boom"/></testcase></testsuite>"#;
+    let steps = format!("    steps:\n      - run: echo '{report}' >junit.xml; exit 1");
+    let project = Project::start(&format!("on: push\njobs:\n  a:\n    runs-on: linux\n{steps}")).await;
+    let run = project.push("a", "").await;
+    project.node.archive_runs().await;
+    let outputs = vec![(*project.node.store().state().history.first().unwrap().0, domain::OutputKind::Logs)];
+    project
+        .node
+        .store()
+        .propose(domain::ExpireHistory { segments: Vec::new(), outputs }.into())
+        .await
+        .unwrap();
+    assert_has(&project.troupe(&["logs", id(&run)]).await.stderr, &["has expired"]);
+    assert_has(&project.troupe(&["logs", id(&run), "--failed"]).await.text(), &["c > adds", "boom"]);
+    assert_has(&project.page(&format!("/runs/{}", id(&run))).await, &["boom"]);
     project.node.stop().await;
 }

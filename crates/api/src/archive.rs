@@ -26,6 +26,8 @@ const LOG_PREFIX: &str = "logs/";
 const SEALED_SUFFIX: &str = ".sealed";
 const FILE_PREFIX: &str = "files/";
 const MISSING_PART: &str = "missing.json";
+/// Has the number of logs of old runs, which are among the files.
+const OLD_LOGS_PART: &str = "old-logs.json";
 /// Name of an empty part that is written in place of a log or file that could not be opened.
 const GONE_PART: &str = "gone";
 /// After this many failed reads in a row, a set of copy locations is skipped for `RETRY_DELAY`, because each
@@ -62,7 +64,9 @@ impl BackupBlobs {
     pub fn from_contents(contents: &Contents) -> Option<Self> {
         let missing = serde_json::from_slice(contents.text(MISSING_PART)?).ok()?;
         let count = |kind| contents.parts.iter().filter(|part| part.name.starts_with(kind)).count() as u64;
-        Some(Self { logs: count(LOG_PREFIX), files: count(FILE_PREFIX), missing })
+        let old_logs =
+            contents.text(OLD_LOGS_PART).and_then(|text| serde_json::from_slice(text).ok()).unwrap_or(0_u64);
+        Some(Self { logs: count(LOG_PREFIX) + old_logs, files: count(FILE_PREFIX), missing })
     }
 }
 
@@ -108,6 +112,11 @@ pub fn pack<W: Write>(state: &ClusterState, storage: &ClusterStorage, out: &mut 
         packer.add(&file_name(blob), places, storage.read(*blob, 0..blob.size))?;
     }
     let missing: Vec<_> = packer.missing.into_values().collect();
+    let old_logs = state.count_history(|blob| !state.copy_locations(&blob.digest).is_empty()).logs;
+    if old_logs > 0 {
+        out.part(OLD_LOGS_PART)?;
+        write!(out, "{old_logs}")?;
+    }
     write_missing(out, &missing)
 }
 

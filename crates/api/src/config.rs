@@ -121,7 +121,8 @@ pub struct Queue {
     /// Days to keep logs, up to 36500. 0 means 90 days while runs have their default of 400, and otherwise as long as
     /// their run.
     pub log_days: u64,
-    /// Days to keep a new artifact that has no `retention-days`, up to 36500. 0 means the same as in `log_days`.
+    /// Days to keep a new artifact that has no `retention-days`, up to 36500. 0 means 90 days while runs have their
+    /// default of 400, and otherwise as long as its run.
     pub artifact_days: u64,
     /// Seconds after which a finished run leaves the peers' memory for their disks, 1 to 31536000. It leaves after a day
     /// if its repository has 500 newer runs. Go below a day only to try this out.

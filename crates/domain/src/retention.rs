@@ -2,7 +2,9 @@
 
 use crate::limits::DAY_MILLIS;
 use crate::settings::{ARTIFACT_DAYS, LOG_DAYS, RETENTION_HOURS, Setting, SettingType, Values};
-use crate::{Blob, ClusterState, CopyLocation, Edition, ExpireHistory, NodeId, OutputKind, RunId, Timestamp};
+use crate::{
+    Blob, ClusterState, CopyLocation, Edition, ExpireHistory, NodeId, OutputKind, Release, RunId, Timestamp,
+};
 
 /// Keeps a command small.
 const MAX_EXPIRED: usize = 256;
@@ -45,11 +47,18 @@ impl Retention {
         .into()
     }
 
+    /// Returns the time of runs in the edition whose default is the longest.
+    #[must_use]
+    pub fn longest_run_hours(self) -> u64 {
+        if self.run_hours == 0 { Self::SINCE_0_4.run_hours } else { self.run_hours }
+    }
+
     /// Replaces each 0. Whoever has chosen a time for runs keeps their output that long, too.
     #[must_use]
     pub fn with_defaults(self, state: &ClusterState) -> Self {
         // Going back to an earlier edition must not delete a year of runs.
-        let is_new = state.edition() >= Edition::V0_4 || state.has_default_retention();
+        let is_new = state.edition() >= Edition::V0_4
+            || state.adopted_retention().run_hours == Self::SINCE_0_4.run_hours;
         let default = if is_new && self.run_hours == 0 { Self::SINCE_0_4 } else { Self::BEFORE_0_4 };
         let choose = |own, default| if own == 0 { default } else { own };
         Self {
@@ -97,13 +106,11 @@ impl ClusterState {
         Retention::read(|setting| u64::from_value(self.settings.get(&setting.name.into())?))
     }
 
-    fn has_default_retention(&self) -> bool {
-        self.adopted_retention() == Retention::SINCE_0_4
-    }
-
     /// Returns for how many days an artifact is kept that names no time. None keeps it as long as its run.
     pub(crate) fn default_artifact_days(&self) -> Option<u64> {
-        Some(self.adopted_retention().artifact_days).filter(|days| (1..Retention::WITH_RUN).contains(days))
+        // The voters may have adopted it while another peer still runs a release that ignores it.
+        let days = (self.release >= Release::FOURTH).then(|| self.adopted_retention().artifact_days);
+        days.filter(|days| (1..Retention::WITH_RUN).contains(days))
     }
 
     fn is_older(&self, at: Timestamp, millis: Option<u64>, now: Timestamp) -> bool {
@@ -161,11 +168,11 @@ impl ClusterState {
 
     /// Returns what must go before its time, so that old runs fit on a node's disk: first the oldest logs and artifacts,
     /// then the oldest runs. They may take half of the room that they and the free space have together, and always a
-    /// tenth of the disk. Nothing goes early if somebody has chosen the times.
+    /// tenth of the disk. Nothing goes early if somebody has chosen other times, or sooner than it would have before 0.4.
     #[must_use]
     pub fn history_beyond_disk(&self, node: NodeId, free_bytes: u64, disk_bytes: u64) -> ExpireHistory {
         let mut surplus = ExpireHistory::default();
-        if !self.has_default_retention() {
+        if self.adopted_retention() != Retention::SINCE_0_4 {
             return surplus;
         }
         let here = |blobs: &mut dyn Iterator<Item = Blob>| -> u64 {
@@ -175,6 +182,8 @@ impl ClusterState {
         let stored: u64 = self.history.iter().map(|(_, segment)| here(&mut segment.blobs())).sum();
         let mut excess = stored.saturating_sub(free_bytes.midpoint(stored).max(disk_bytes / 10));
         let mut oldest_first = Vec::from_iter(self.history.iter());
+        let least = Some(Retention::BEFORE_0_4.run_hours * DAY_MILLIS / 24);
+        oldest_first.retain(|(_, segment)| self.is_older(segment.finished_at, least, self.now));
         oldest_first.sort_by_key(|(_, segment)| segment.finished_at);
         for (id, segment) in &oldest_first {
             for (kind, output) in segment.outputs.iter().filter(|(kind, _)| **kind != OutputKind::Files) {

@@ -121,19 +121,29 @@ impl ClusterState {
     }
 
     /// Removes the logs and artifacts of runs that have come from `segment`, as far as they have expired meanwhile.
+    /// Artifacts also go if somebody has acknowledged their loss.
     pub fn remove_expired_output(&mut self, runs: &[RunId], segment: &HistorySegment, now: Timestamp) {
         for run in runs {
             if !segment.outputs.contains_key(&OutputKind::Logs) {
                 self.expire_logs(*run);
             }
             let expired = self.uploads(*run).filter(|(_, entry)| {
-                !segment.outputs.contains_key(&OutputKind::of_artifact(entry))
+                let kind = OutputKind::of_artifact(entry);
+                !segment.outputs.contains_key(&kind)
+                    || entry.pack.blobs().into_iter().any(|blob| self.is_forgotten_in(segment, kind, blob))
                     || entry.expires_at.is_some_and(|at| self.has_passed(at, now))
             });
             for key in Vec::from_iter(expired.map(|(key, _)| key.clone())) {
                 self.expire_artifact(&key);
             }
         }
+    }
+
+    /// Returns whether a blob of an old run is lost, and [`crate::ForgetLostOutput`] has acknowledged that.
+    pub(crate) fn is_forgotten_in(&self, segment: &HistorySegment, kind: OutputKind, blob: Blob) -> bool {
+        let Some(output) = segment.outputs.get(&kind) else { return false };
+        let stored = output.bundle.filter(|_| !output.single.contains(&blob)).unwrap_or(blob);
+        self.copies.get(&stored.digest).is_some_and(|copies| *copies.forgotten)
     }
 
     pub(crate) fn links_of(&self, id: RunId, run: &Run) -> impl Iterator<Item = Link> + use<> {

@@ -188,15 +188,20 @@ fn defaults_follow_the_edition_but_never_shrink_by_it() {
         times(&cluster, Retention { run_hours: 8760, ..Retention::default() }),
         [8760, with_run, with_run]
     );
-    adopt(&mut cluster, Retention::default());
+    let short_logs = Retention { log_days: 30, ..Retention::default() };
+    adopt(&mut cluster, short_logs);
     switch(&mut cluster, Edition::V0_3);
-    assert_eq!(times(&cluster, Retention::default()), [9600, 90, 90]);
+    assert_eq!(times(&cluster, short_logs), [9600, 30, 90]);
 }
 
 #[test]
 fn small_disk_costs_logs_before_runs_unless_somebody_chose_the_times() {
     let (mut cluster, _, segment) = with_old_run();
     switch(&mut cluster, Edition::V0_4);
+    adopt(&mut cluster, Retention::default());
+    on_day(&mut cluster, 29);
+    assert!(cluster.state.history_beyond_disk(NODE, 0, 200).is_empty());
+    on_day(&mut cluster, 30);
     adopt(&mut cluster, Retention { log_days: 91, ..Retention::default() });
     assert!(cluster.state.history_beyond_disk(NODE, 0, 200).is_empty());
 
@@ -209,4 +214,19 @@ fn small_disk_costs_logs_before_runs_unless_somebody_chose_the_times() {
     cluster.done(first);
     assert!(cluster.state.history_beyond_disk(NODE, 100, 200).is_empty());
     assert_eq!(cluster.state.history_beyond_disk(NODE, 0, 200).segments, [segment]);
+}
+
+#[test]
+fn log_that_was_forgotten_in_its_bundle_stays_forgotten() {
+    let mut cluster = with_finished_run();
+    let group = cluster.state.run_group(&[RunId(1)]);
+    let mut command = archive(&group);
+    let without_copies = ArchivedOutput { bundle: Some(blob(201)), bundled: 1, ..ArchivedOutput::default() };
+    Arc::make_mut(&mut command.segment).outputs.insert(OutputKind::Logs, without_copies);
+    cluster.done(command);
+    let segment = cluster.index;
+    assert_eq!(cluster.state.lost_output().history.logs, 1);
+    cluster.done(domain::ForgetLostOutput);
+    cluster.done(RestoreRuns { single: [].into(), ..restore(segment, group) });
+    assert_eq!(cluster.state.lost_output(), domain::LostOutput::default());
 }

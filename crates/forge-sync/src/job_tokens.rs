@@ -58,7 +58,7 @@ fn has_ended(state: &ClusterState, label: &str) -> bool {
     let Ok(id) = label.parse::<AttemptId>() else { return false };
     let is_forgotten = || {
         state.runs.first().is_some_and(|(oldest, _)| id.job.run < *oldest)
-            || Some(id.job.run) <= state.newest_archived_run()
+            || Some(id.job.run) <= state.newest_archived_run() && !state.runs.contains(&id.job.run)
     };
     state.attempts.get(&id).map_or_else(is_forgotten, |attempt| attempt.outcome.is_some())
 }

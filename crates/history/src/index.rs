@@ -62,6 +62,8 @@ pub struct Index {
     /// Locked for writing only while the file is replaced.
     connections: RwLock<Option<Connections>>,
     is_damaged: AtomicBool,
+    /// Until a checkpoint, removed rows are in the file or in its write-ahead log.
+    has_removed_rows: AtomicBool,
 }
 
 #[derive(Debug)]
@@ -74,7 +76,13 @@ impl Index {
     /// Touches no file.
     #[must_use]
     pub fn new(path: PathBuf, contents: Contents) -> Self {
-        Self { path, contents, connections: RwLock::default(), is_damaged: AtomicBool::new(false) }
+        Self {
+            path,
+            contents,
+            connections: RwLock::default(),
+            is_damaged: false.into(),
+            has_removed_rows: false.into(),
+        }
     }
 
     #[must_use]
@@ -122,6 +130,8 @@ impl Index {
             return Err(Error::Damaged(format!("it has the version {version}")));
         }
         writer.execute_batch(SETTINGS)?;
+        // The last process may have died before its checkpoint.
+        self.has_removed_rows.store(true, Ordering::Relaxed);
         Ok(writer)
     }
 
@@ -164,18 +174,29 @@ impl Index {
         })
     }
 
-    /// Removes what came from these sources, and overwrites it in the file.
+    /// Removes what came from these sources. [`Self::erase_removed_rows`] then overwrites it in the file.
     pub fn remove(&self, sources: &[Source]) -> Result<(), Error> {
         self.write(|connection| {
+            self.has_removed_rows.store(true, Ordering::Relaxed);
             for source in sources {
                 connection
                     .prepare_cached("DELETE FROM sources WHERE key = ?")?
                     .execute([source.key as i64])?;
             }
-            // Until a checkpoint, the old pages are in the file or in its write-ahead log.
-            if self.contents == Contents::Runs {
-                connection.execute_batch("PRAGMA wal_checkpoint(TRUNCATE)")?;
-            }
+            Ok(())
+        })
+    }
+
+    #[must_use]
+    pub fn has_removed_rows(&self) -> bool {
+        self.has_removed_rows.load(Ordering::Relaxed)
+    }
+
+    /// Does nothing if a reader holds on to an old version for longer than five seconds.
+    pub fn erase_removed_rows(&self) -> Result<(), Error> {
+        self.write(|connection| {
+            let is_busy = connection.query_row("PRAGMA wal_checkpoint(TRUNCATE)", [], |row| row.get(0))?;
+            self.has_removed_rows.store(is_busy, Ordering::Relaxed);
             Ok(())
         })
     }

@@ -157,7 +157,9 @@ fn removed_segment_leaves_no_text_in_the_files() {
     };
     assert!(has_text());
     index.remove(&[source(3)]).unwrap();
-    assert!(!has_text());
+    assert!(index.has_removed_rows());
+    index.erase_removed_rows().unwrap();
+    assert!(!has_text() && !index.has_removed_rows());
     assert_eq!((found(&index, RunId(3)).len(), found(&index, RunId(4)).len()), (0, 1));
 }
 

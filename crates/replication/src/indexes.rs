@@ -150,6 +150,12 @@ impl ClusterStorage {
                 index.progress.send_replace(progress);
                 tried_at = Some(Instant::now());
             }
+            if index.file.has_removed_rows() && index.progress.borrow().failure.is_none() {
+                let file = Arc::clone(&index.file);
+                if let Err(error) = blocking(move || Ok(file.erase_removed_rows()?)).await {
+                    tracing::warn!(index = kind.name(), %error, "cannot overwrite what was removed from an index; trying again");
+                }
+            }
             let _no_reader = timeout(POLL_INTERVAL, index.wake.notified()).await;
         }
     }

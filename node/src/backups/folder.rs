@@ -95,14 +95,13 @@ impl LocalFolder {
         self.delete(rotation::to_free(&stored, lacking))?;
         let out = ReserveGuard { file: file.try_clone()?, folder: self.clone() };
         let mut writer = state.write(BufWriter::with_capacity(BUFFER_BYTES, out))?;
-        // The rest is worth keeping. Health reports the blobs that have no copy.
-        for missing in api::archive::pack_old_runs(state.state(), storage, &mut writer)? {
-            tracing::warn!(
-                segments = missing.files,
-                node = missing.node,
-                why = missing.why,
-                "a backup lacks old runs"
-            );
+        // It would take the place of a whole one. This peer makes a segment without copies again from its index, so
+        // the next try has it.
+        if let Some(missing) = api::archive::pack_old_runs(state.state(), storage, &mut writer)?.first() {
+            return Err(io::Error::other(format!(
+                "cannot read the old runs on {}: {}",
+                missing.node, missing.why
+            )));
         }
         writer.end()?;
         file.sync_all()

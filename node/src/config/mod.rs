@@ -223,6 +223,20 @@ impl Config {
         if ![1, 3, 5, 7].contains(&self.cluster.max_voters) {
             return invalid("cluster.max_voters", &self.cluster.max_voters, "1, 3, 5 or 7");
         }
+        let run_days = self.queue.retention().longest_run_hours().div_ceil(24);
+        for (field, days) in
+            [("queue.log_days", self.queue.log_days), ("queue.artifact_days", self.queue.artifact_days)]
+        {
+            if days > run_days && days != domain::Retention::WITH_RUN {
+                return invalid(
+                    field,
+                    &days,
+                    &format!(
+                        "at most {run_days}, because nothing outlives its run; raise queue.retention_hours"
+                    ),
+                );
+            }
+        }
         if self.raft.election_ms < 3 * self.raft.heartbeat_ms {
             return invalid("raft.election_ms", &self.raft.election_ms, "at least 3 times raft.heartbeat_ms");
         }

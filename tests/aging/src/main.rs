@@ -78,7 +78,19 @@ async fn aged_cluster(args: &Args, jobs: u64, projects: &[Project], payloads: &P
     let mut cluster = Cluster::start_with(&plan).await;
     let first = &cluster.nodes[0];
     for Project { name, .. } in projects {
-        drop(first.cli(&["repo", "add", name, &format!("http://127.0.0.1:1/{name}.git"), "--secret", "not in use", "--no-check"]).expect_success());
+        drop(
+            first
+                .cli(&[
+                    "repo",
+                    "add",
+                    name,
+                    &format!("http://127.0.0.1:1/{name}.git"),
+                    "--secret",
+                    "not in use",
+                    "--no-check",
+                ])
+                .expect_success(),
+        );
     }
     let file = cluster.dir.path().join("troupe.backup");
     let take_backup = async || {

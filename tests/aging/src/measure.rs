@@ -50,7 +50,7 @@ pub async fn measure(cluster: &mut Cluster, repo: &str) -> Result<Figures> {
     let node = &cluster.nodes[0];
     let mut figures = vec![
         ("memory of a peer, MiB".to_owned(), mean(cluster, memory_mib)?),
-        ("idle processor time of a peer, ms per second".to_owned(), idle),
+        ("processor time of an idle peer that verifies its copies, ms per second".to_owned(), idle),
         ("start until it answers from its index, ms".to_owned(), median(starts)),
         ("index of a peer, MiB".to_owned(), folder_mib(&node.data().join("index"))),
         ("blobs, one copy of each, MiB".to_owned(), folder_mib(&node.data().join("blobs"))),

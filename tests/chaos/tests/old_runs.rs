@@ -153,7 +153,9 @@ async fn deleted_text_leaves_all_disks() {
     let _ = node.cli(&["run", "delete", &leaking]).expect_success();
     let before = golden::look(node, &requests_about(&others)).await;
 
-    let _ = node.cli(&["repo", "add", "demo", "http://127.0.0.1:1/demo.git", "--secret", "not in use", "--no-check"]).expect_success();
+    let _ = node
+        .cli(&["repo", "add", "demo", "http://127.0.0.1:1/demo.git", "--secret", "not in use", "--no-check"])
+        .expect_success();
     let write = async |_| {
         let request =
             || node.request(Method::PUT, "/v1/repos/demo/variables/FILLER").json(&json!({ "value": "" }));

@@ -3,7 +3,7 @@
 use std::io::{self, ErrorKind};
 use std::ops::Range;
 
-use domain::{Attempt, AttemptId, Outcome, StepSpec};
+use domain::{Attempt, AttemptId, LogRemoval, Outcome, StepSpec};
 pub use replication::logs::Collector;
 use storage::logs::{Outline, Section};
 
@@ -25,6 +25,28 @@ pub struct LogWithOutline<'a> {
 
 impl<'a> LogWithOutline<'a> {
     pub async fn open(api: &'a Api, queries: &'a Queries, id: AttemptId) -> io::Result<Self> {
+        Self::open_or_empty(api, queries, id, false).await
+    }
+
+    /// Takes an expired log for an empty one if a report has failed tests, because those stay with the run.
+    pub async fn open_for_failure(api: &'a Api, queries: &'a Queries, id: AttemptId) -> io::Result<Self> {
+        let summary = queries.attempt(id).and_then(Attempt::test_summary);
+        let has_tests = summary.is_some_and(|summary| summary.is_from_reports && summary.failed > 0);
+        Self::open_or_empty(
+            api,
+            queries,
+            id,
+            has_tests && queries.log_removal(id) == Some(LogRemoval::Expired),
+        )
+        .await
+    }
+
+    async fn open_or_empty(
+        api: &'a Api,
+        queries: &'a Queries,
+        id: AttemptId,
+        may_be_gone: bool,
+    ) -> io::Result<Self> {
         let attempt = queries.attempt(id).ok_or(ErrorKind::NotFound)?;
         // A rerun takes over only sealed logs. An unsealed log must be read under the original job's id.
         let original = queries.reused_from(id.job).filter(|_| !queries.has_sealed_log(id));
@@ -33,8 +55,7 @@ impl<'a> LogWithOutline<'a> {
         let outline = match storage.log_outline(stored_as).await {
             Err(error)
                 if error.kind() == ErrorKind::NotFound
-                    && attempt.log_bytes == 0
-                    && queries.log_removal(id).is_none() =>
+                    && (may_be_gone || attempt.log_bytes == 0 && queries.log_removal(id).is_none()) =>
             {
                 Outline::default()
             }

@@ -82,7 +82,9 @@ async fn watch_events(call: &Call<'_, WatchEvents>) -> Result<Raw, Problem> {
         filter => filter?,
     };
     // Require the run to exist only for a new stream. A resuming client may still need `run.removed`.
-    if let (Some(run), None) = (filter.run, after) {
+    if let (Some(run), None) = (filter.run, after)
+        && call.queries().with_named(call.api, &[run.into()]).await?.run(run).is_none()
+    {
         runs::find_run(call, run).await?;
     }
     let (start, first) = start_position(&call.api.store, after).await?;

@@ -28,15 +28,17 @@ operation! {
 
 async fn get_failure(call: &Call<'_, GetFailure>) -> Result<FailureView, Problem> {
     let (attempt, queries) = (call.path_attempt()?, call.queries());
-    let read = async { explain(&LogWithOutline::open(call.api, &queries, attempt).await?).await };
+    let read = async { explain(&LogWithOutline::open_for_failure(call.api, &queries, attempt).await?).await };
     read.await.map_err(Problem::unreadable_output)
 }
 
 async fn explain(log: &LogWithOutline<'_>) -> io::Result<FailureView> {
     let (step, list) = (log.failed_step(), log.failed_tests().await?);
     let cause = log.cause_among(&list).await;
-    let output =
-        log.collect(cause.map(|cause| cause.lines(OUTPUT_LINES)).unwrap_or_default(), Vec::new()).await?;
+    let output = match cause {
+        Some(cause) => log.collect(cause.lines(OUTPUT_LINES), Vec::new()).await?,
+        None => Vec::new(),
+    };
     Ok(FailureView {
         step: step.map(|step| step as u16 + 1),
         step_name: step.and_then(|step| log.step_name(step)).map(str::to_owned),

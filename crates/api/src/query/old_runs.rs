@@ -204,8 +204,7 @@ impl Queries {
     ) -> Result<Self, Problem> {
         let search =
             RunSearch::in_repo(repo, MAX_RUNS_OF_COMMIT).with(Condition::StatusCommit(commit.to_owned()));
-        // Runs that are lost for good must not keep everybody from approving.
-        Ok(self.with_overlay(api.storage.overlay(vec![search.into()], now()).await?))
+        self.reload_with(api, vec![search.into()]).await
     }
 
     /// Returns a new snapshot with each workflow's last result on a branch. An empty `branch` means the default one.

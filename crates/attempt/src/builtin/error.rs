@@ -172,7 +172,7 @@ pub(crate) enum DownloadError {
     #[error("give either name or artifact-ids, not both")]
     NameAndIds,
     #[error(
-        "{input}: this run has no artifact {wanted:?}; it has: {} (use `needs` to wait for the job that uploads it)",
+        "{input}: this run has no artifact {wanted:?}; it has: {} (use `needs` to wait for the job that uploads it; if it has expired since an earlier attempt, rerun all jobs)",
         if available.is_empty() { "none".to_owned() } else { available.join(", ") }
     )]
     NoArtifact { input: &'static str, wanted: String, available: Vec<String> },

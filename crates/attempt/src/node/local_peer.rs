@@ -162,7 +162,7 @@ impl PeerServices for LocalPeer {
         Box::pin(async move {
             let (mut state, reader) = (self.state(), attempt.job.run);
             if let Some(query) = run_api::old_runs_needed(&state, reader, &request) {
-                state = self.storage.overlay(vec![query], clock::now()).await?.state;
+                state = self.storage.overlay(vec![query], clock::now()).await?.complete()?.state;
             }
             let pages_url = self.connector.as_ref().map(Connector::base_url).unwrap_or_default();
             Ok(run_api::answer(&state, reader, &request, &pages_url))

@@ -76,6 +76,11 @@ impl ApplyCommand for RestoreRuns {
         self.group.blob_uses().into_iter().for_each(|(_, blob)| state.hold_blob(blob));
         state.count_restored_artifacts(&self.group);
         state.remove_expired_output(&runs, &old, state.now);
+        for (kind, blob) in self.group.blobs() {
+            if state.is_forgotten_in(&old, kind, blob) {
+                state.copies.update(&blob.digest, |copies| *copies.forgotten = copies.places.is_empty());
+            }
+        }
         for run in runs {
             state.restored_runs.insert(run, state.now);
         }

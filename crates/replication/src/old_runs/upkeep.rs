@@ -8,12 +8,20 @@ use std::time::Duration;
 use domain::{Blob, ClusterState};
 use history::Entries;
 use metrics::counter;
+use storage::blobs::Blobs;
 use storage::traced::blocking;
 
 use crate::metrics::EARLY_REMOVALS;
 use crate::{ClusterStorage, IndexKind, lock};
 
 const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Measures the blobs that the state has released, and that the reaper has yet to remove. Blocking.
+fn unused_bytes(state: &ClusterState, blobs: &Blobs) -> io::Result<u64> {
+    let unused =
+        blobs.older_than(Duration::ZERO)?.into_iter().filter(|digest| !state.copies.contains(digest));
+    Ok(unused.filter_map(|digest| blobs.path(&digest).metadata().ok()).map(|file| file.len()).sum())
+}
 
 impl ClusterStorage {
     pub(crate) async fn maintain_old_runs(&self) -> Infallible {
@@ -35,8 +43,14 @@ impl ClusterStorage {
         let find_surplus = || {
             let storage = self.clone();
             blocking(move || {
-                let (state, space) = (storage.parts.replica.state(), storage.parts.blobs.disk_space()?);
-                Ok(state.history_beyond_disk(storage.parts.node, space.free, space.total))
+                let (state, blobs) = (storage.parts.replica.state(), &storage.parts.blobs);
+                let space = blobs.disk_space()?;
+                let surplus = |free| state.history_beyond_disk(storage.parts.node, free, space.total);
+                let mut found = surplus(space.free);
+                if !found.is_empty() {
+                    found = surplus(space.free + unused_bytes(&state, blobs)?);
+                }
+                Ok(found)
             })
         };
         if self.parts.replica.state().history.is_empty() || find_surplus().await?.is_empty() {

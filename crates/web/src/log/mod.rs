@@ -103,7 +103,10 @@ pub(crate) struct Excerpt {
 pub(crate) async fn excerpt(visit: &Visit, attempt: AttemptId) -> Excerpt {
     let queries = visit.queries();
     let read = async {
-        let log = Log::open(visit, &queries, attempt).await.ok()?;
+        let log = Log {
+            visit,
+            outlined: LogWithOutline::open_for_failure(&visit.api, &queries, attempt).await.ok()?,
+        };
         let (page, tests) = (format!("/jobs/{}{}", attempt.job, log.url()), log.failed_tests().await.ok()?);
         let lines = match log.cause_among(&tests).await {
             Some(cause) => {

@@ -132,7 +132,13 @@ impl MessageKind for Statuses {
         Some(Box::pin(async move {
             // A failure of this commit still counts after its run has left memory.
             let state = match queue.storage.overlay(Vec::from_iter(search.clone()), clock::now()).await {
-                Ok(overlay) => overlay.state,
+                Ok(overlay) => {
+                    // One segment that cannot be read must not stop the statuses of all repositories.
+                    if let Err(error) = overlay.clone().complete() {
+                        tracing::warn!(run = %queued.key, %error, "sending a status that may overlook an old failure of its commit");
+                    }
+                    overlay.state
+                }
                 Err(error) => {
                     let receipt = Receipt::Retry { why: error.to_string() };
                     return SendOutcome { failure: Some(Failure::Receiver(INDEX_DELAY)), receipt };
