@@ -228,6 +228,8 @@ async fn deleted_old_run_is_in_no_index_and_in_no_blob_that_is_in_use() {
     until_gone("red-7777").await;
     assert_eq!(holders("green-7777").await, [true, true]);
 
+    assert_has(&project.page(&format!("/runs/{green}/delete")).await, &["It has deployed to", "staging"]);
+
     // The last run of a segment takes the segment along.
     assert_eq!(project.troupe(&["run", "delete", &green]).await.code, 0);
     until_gone("green-7777").await;

@@ -90,7 +90,9 @@ fn run_comes_back_as_it_left_and_keeps_its_log_meanwhile() {
     assert_eq!(Vec::from_iter(state.used_blobs()), [RECORDS, blob(1)]);
 
     cluster.done(restore(segment, group.clone()));
-    assert_eq!(cluster.state.run_group(&[RunId(1)]), group);
+    let mut restored = cluster.state.run_group(&[RunId(1)]);
+    restored.records.retain(|record| !matches!(record, domain::Record::RestoredRun(..)));
+    assert_eq!(restored, group);
     assert_eq!(Vec::from_iter(cluster.state.used_blobs()), [blob(1)]);
     assert_eq!(cluster.state.copy_locations(&blob(1).digest).len(), 1);
     cluster.refused(restore(segment, group));

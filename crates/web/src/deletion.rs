@@ -1,8 +1,10 @@
 //! The pages on which a maintainer deletes a run, logs or an artifact.
 
+use std::collections::BTreeSet;
+
 use api::operations::deletion::{DeleteArtifact, DeleteLogs, DeleteRun};
 use api::{Answer, Problem};
-use domain::{JobId, Right, RunId, Subject};
+use domain::{JobId, Outcome, Right, RunId, Subject};
 use maud::{Markup, html};
 
 use crate::forms::{Fields, FormPage, Submit};
@@ -50,8 +52,15 @@ pub(super) fn dialog(visit: &Visit, id: RunId) -> Result<Page, Problem> {
                 .into_iter()
                 .filter(|run| *run != id && !queries.is_side_run(*run));
             let others = html! { @for run in others { li { (run_link(&queries, run)) } } };
+            let jobs = queries.runs_deleted_with(id).into_iter().flat_map(|run| queries.jobs_of(run));
+            let deployed = jobs.filter(|(_, job)| job.outcome() == Some(Outcome::Succeeded));
+            let environments =
+                BTreeSet::from_iter(deployed.filter_map(|(_, job)| job.environment.as_deref()));
             let body = html! {
                 p { "The run is deleted with its logs and artifacts." }
+                @for name in environments {
+                    p { "It has deployed to " strong { (name) } ". That environment's history loses this deployment, even if it is the current one." }
+                }
                 @if !others.0.is_empty() { p { "So are its other attempts:" } ul { (others) } }
                 label.check { input type="checkbox" name="only_logs"; "Delete only this run's logs" }
             };

@@ -71,7 +71,9 @@ pub fn unfinished_work(file: &File) -> Vec<Violation> {
         let what = format!("contains {}: do it now, or open an issue", m.as_str());
         Violation::new(&file.path, line_of(&file.text, m.start()), what)
     };
-    pattern.find_iter(&file.text).map(violation).collect()
+    // The Test Anything Protocol marks expected failures with such a word.
+    let is_tool_output = file.path.starts_with("crates/diagnosis/tests/logs/") && !file.path.ends_with(".md");
+    pattern.find_iter(&file.text).filter(|_| !is_tool_output).map(violation).collect()
 }
 
 #[cfg(test)]

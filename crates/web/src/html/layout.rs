@@ -102,7 +102,8 @@ impl Banner {
                     a href="/cluster#findings" { "All findings" }
                 }
             } @else if !sees_cluster {
-                p #health.well.(self.status.class()) { span.muted { (self.summary) } }
+                // Voters concern only operators.
+                p #health.well.(self.status.class()) { span.muted { @if self.status == Status::Succeeded { "The cluster is well" } @else { (self.summary) } } }
             } @else {
                 p #health.well.(self.status.class()) { a href="/cluster#findings" { (self.summary) } }
             }
