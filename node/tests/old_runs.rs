@@ -56,7 +56,7 @@ async fn text(project: &Project, path: &str) -> String {
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-/// Returns the API's answers as they are, and the pages without their digits, because they say how long ago things were.
+/// Returns the API's answers as they are, and the pages without their times and digits, because they say how long ago things were.
 async fn everything(project: &Project, browser: &Browser<'_>, runs: &[String]) -> BTreeMap<String, String> {
     let lists = "runs runs?limit=1 runs?repo=demo&outcome=failed runs?search=green runs?sender=RED runs?branch=main \
         runs?workflow=ci.yml&event=push runs?repo=demo&number=2 jobs jobs?limit=2 deliveries deliveries?repo=demo \
@@ -93,7 +93,8 @@ async fn everything(project: &Project, browser: &Browser<'_>, runs: &[String]) -
     }
     for path in pages {
         let page = browser.page(&format!("/{path}")).await;
-        all.insert(path, page.replace(|sign: char| sign.is_ascii_digit(), ""));
+        let parts = page.split("<time").map(|part| part.split_once("</time>").map_or(part, |(_, rest)| rest));
+        all.insert(path, String::from_iter(parts).replace(|sign: char| sign.is_ascii_digit(), ""));
     }
     all
 }

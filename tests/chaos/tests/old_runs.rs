@@ -139,7 +139,7 @@ async fn deleted_text_leaves_all_disks() {
     let cluster =
         Cluster::start_with(&Plan { raft: ", log_segment_mib = 1".to_owned(), ..with_short_memory() }).await;
     let node = &cluster.nodes[0];
-    let script = "leak=$((1111 * 7))-leak; echo $leak | tee out; echo ::warning::$leak";
+    let script = format!("echo {LEAK} | tee out");
     let leaking = node.submit(&json!({ "script": script, "artifacts": ["out"] })).await;
     let others = finished_runs(&cluster, 0, 2).await;
     until_old(&cluster, 3).await;
