@@ -30,7 +30,6 @@ pub(crate) const TABLES: &str = "
     CREATE INDEX runs_by_head ON runs (repo, head);
     CREATE INDEX runs_by_status_commit ON runs (repo, status_commit);
     CREATE INDEX runs_by_path ON runs (repo, path, id, git_ref);
-    CREATE INDEX runs_with_words ON runs (repo, id, words_key, head, is_listed, jobs, grp);
     CREATE INDEX runs_by_ref ON runs (repo, git_ref, path, delivery) WHERE counts_for_ref;
 
     CREATE TABLE deliveries (

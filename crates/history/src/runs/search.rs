@@ -216,9 +216,6 @@ fn best_index(search: &RunSearch) -> &'static str {
         "runs_by_head"
     } else if has(|condition| matches!(condition, Condition::Path(_))) {
         "runs_by_path"
-    } else if !search.filter.words.is_empty() {
-        // It has the same order as the table, and half of its bytes.
-        "runs_with_words"
     } else {
         // SQLite's name for the primary key.
         "sqlite_autoindex_runs_1"
