@@ -1,0 +1,88 @@
+#!/usr/bin/env bash
+# Builds a program for another system, on Linux for x86-64. Prints the path of the result.
+#
+#   scripts/cross-build.sh PLATFORM PACKAGE PROGRAM [OPTION OF CARGO]...
+#
+# PLATFORM is linux-x64, linux-arm64, windows-x64, macos-arm64, macos-x64 or freebsd-x64. The profile is `portable`.
+# Installs the linkers that are missing. If rustup cannot add the standard library of the target, it is compiled
+# from its source, which comes from conda-forge.
+#
+# Environment:
+#   TROUPE_BUILD_CACHE   folder of the cache (default: troupe in XDG_CACHE_HOME, or in ~/.cache)
+#   TROUPE_CROSS_COMMAND `check` only looks for errors, and prints nothing (default: build)
+set -euo pipefail
+
+ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
+readonly ROOT PROGRAM=cross-build
+cd "$ROOT"
+# shellcheck source=scripts/lib/common.sh
+source scripts/lib/common.sh
+
+readonly CACHE=${TROUPE_BUILD_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/troupe}
+readonly COMMAND=${TROUPE_CROSS_COMMAND:-build}
+CARGO=(cargo "$COMMAND") OPTIONS=() ENDING=''
+
+install_commands() {
+    local packages
+    mapfile -t packages < <(missing_packages "$@")
+    install_packages "${packages[@]}"
+}
+
+# Zig links for macOS and FreeBSD without their SDKs.
+use_zig() {
+    install_python_packages zig scripts/lib/cross-requirements.txt
+    PATH=$VENV/bin:$PATH
+    CARGO=(cargo-zigbuild "$COMMAND")
+}
+
+choose_target() {
+    case $1 in
+    linux-x64) TARGET=x86_64-unknown-linux-gnu ;;
+    linux-arm64)
+        TARGET=aarch64-unknown-linux-gnu
+        on_path aarch64-linux-gnu-gcc || install_packages gcc-aarch64-linux-gnu libc6-dev-arm64-cross
+        export CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER=aarch64-linux-gnu-gcc
+        ;;
+    windows-x64)
+        TARGET=x86_64-pc-windows-gnu ENDING=.exe
+        install_commands x86_64-w64-mingw32-gcc:gcc-mingw-w64-x86-64-win32
+        ;;
+    macos-arm64) TARGET=aarch64-apple-darwin && use_zig ;;
+    macos-x64) TARGET=x86_64-apple-darwin && use_zig ;;
+    freebsd-x64) TARGET=x86_64-unknown-freebsd && use_zig ;;
+    *) die "unknown platform '$1'" "to do: choose one of those that the start of $0 lists" ;;
+    esac
+    # A static program runs on every distribution.
+    [[ $1 != linux-* ]] || export RUSTFLAGS="${RUSTFLAGS:-} -C target-feature=+crt-static"
+}
+
+# Cargo looks for the source inside the toolchain, so this uses a copy of the toolchain.
+build_standard_library() {
+    local version toolchain
+    version=$(rustc --version | cut -d ' ' -f 2)
+    toolchain=$CACHE/rust-with-source-$version
+    mkdir -p "$CACHE"
+    {
+        flock 9
+        if [[ ! -e $toolchain/lib/rustlib/src ]]; then
+            rm -rf "$toolchain"
+            micromamba create -q -y -p "$toolchain/source" -c conda-forge --no-deps "rust-src=$version" ||
+                die "cannot get the standard library for $TARGET" "to do: rustup target add $TARGET"
+            cp -a "$(rustc --print sysroot)"/{bin,lib} "$toolchain/"
+            ln -s "$toolchain/source/lib/rustlib/src" "$toolchain/lib/rustlib/src"
+        fi
+    } 9>"$toolchain.lock"
+    export PATH=$toolchain/bin:$PATH RUSTC_BOOTSTRAP=1
+    OPTIONS+=("-Zbuild-std=std,panic_abort")
+}
+
+[[ $# -ge 3 ]] || die "expected PLATFORM PACKAGE PROGRAM"
+{
+    find_rust
+    choose_target "$1"
+    if [[ ! -d $(rustc --print target-libdir --target "$TARGET") ]]; then
+        timeout 120 rustup target add "$TARGET" >/dev/null 2>&1 || build_standard_library
+    fi
+    "${CARGO[@]}" --locked --profile portable --target "$TARGET" "${OPTIONS[@]}" -p "$2" --bin "$3" "${@:4}"
+} >&2
+[[ $COMMAND != build ]] || realpath "${CARGO_TARGET_DIR:-target}/$TARGET/portable/$3$ENDING"
