@@ -13,6 +13,8 @@ pub enum Obstacle {
     MissingKey(KeyId),
     /// The firewall rules for jobs cannot be set, for this reason.
     Firewall(String),
+    /// The node's driver cannot list its machines. Holds its error. Since release 0.4.
+    Driver(String),
 }
 
 impl fmt::Display for Obstacle {
@@ -23,6 +25,7 @@ impl fmt::Display for Obstacle {
                 write!(f, "its secrets.key_file lacks the key {key}, which seals the cluster's secrets")
             }
             Self::Firewall(why) => write!(f, "it cannot set the firewall rules for jobs: {why}"),
+            Self::Driver(why) => f.write_str(why),
         }
     }
 }
@@ -34,6 +37,9 @@ impl Obstacle {
         match self {
             Self::DiskFull => "free space or inodes on the disk of its data directory, and on Docker's",
             Self::MissingKey(_) => "give it the key file of the other nodes; it needs no restart",
+            Self::Driver(_) => {
+                "check that its machine is on and can be reached; `troupe driver test` on the node tries it"
+            }
             Self::Firewall(_) => {
                 "install iptables on its machine, or set runner.reachable = [\"*\"] to let jobs reach everything"
             }

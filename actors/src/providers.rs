@@ -1,19 +1,17 @@
 //! Calls the commands and webhooks that create, list and delete machines (docs/operations/pools.md).
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::File;
-use std::io::{self, Read as _, Seek as _};
+use std::io;
 use std::path::{Path, PathBuf};
-use std::process::{ExitStatus, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
 use domain::{ClusterId, NodeName, PoolSettings};
+use machines::{Program, ProgramError};
 use serde_json::{Value, json};
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(300);
 const MAX_ANSWER_BYTES: usize = 1 << 20;
-const MAX_QUOTED_CHARS: usize = 300;
 
 #[derive(Debug, Clone)]
 pub enum Provider {
@@ -41,10 +39,8 @@ pub enum ProviderError {
 /// Why one call has failed. The provider's output may repeat a join token, so this error stays in the module.
 #[derive(Debug, thiserror::Error)]
 enum CallFailure {
-    #[error("{program}: {error}")]
-    Command { program: String, error: io::Error },
-    #[error("{} ({status})", stderr.trim())]
-    Exit { status: ExitStatus, stderr: String },
+    #[error(transparent)]
+    Command(#[from] ProgramError),
     #[error("cannot read {}: {error}", file.display())]
     Secret { file: PathBuf, error: io::Error },
     #[error(transparent)]
@@ -123,16 +119,13 @@ impl PoolProvider {
         fields["cluster"] = self.cluster.map(|id| id.to_string().to_lowercase()).into();
         fields["pool"] = self.pool.name().as_str().into();
         let answer = match provider {
-            Provider::Command { program, arguments } => run(program, arguments, action, &fields)
-                .await
-                .unwrap_or_else(|error| Err(CallFailure::Command { program: program.clone(), error })),
+            Provider::Command { program, arguments } => run(program, arguments, action, &fields).await,
             Provider::Webhook { url, secret_file } => post(url, secret_file, &fields).await,
         };
         answer.map_err(|failure| {
             let why = failure.to_string();
             let why = fields["join"].as_str().map_or(why.clone(), |token| why.replace(token, "***"));
-            let end = why.char_indices().nth_back(MAX_QUOTED_CHARS).map_or(&*why, |(at, _)| &why[at..]);
-            ProviderError::Failed { action, quote: common::text::one_line(end.trim()) }
+            ProviderError::Failed { action, quote: Program::quote(&why) }
         })
     }
 }
@@ -142,40 +135,11 @@ async fn run(
     arguments: &[String],
     action: &str,
     fields: &Value,
-) -> io::Result<Result<String, CallFailure>> {
-    // Files, because a pipe would stay open for as long as a process runs that the command has started.
-    let (output, errors) = (tempfile::tempfile()?, tempfile::tempfile()?);
-    let mut command = tokio::process::Command::new(program);
-    // This node's own settings must not reach a worker.
-    command
-        .env_clear()
-        .envs(std::env::vars_os().filter(|(name, _)| !name.as_encoded_bytes().starts_with(b"TROUPE_")));
-    for (name, value) in fields.as_object().into_iter().flatten() {
-        command.env(
-            format!("TROUPE_{}", name.to_uppercase()),
-            value.as_str().map_or(value.to_string(), str::to_owned),
-        );
-    }
-    command
-        .args(arguments)
-        .arg(action)
-        .stdin(Stdio::null())
-        .stdout(output.try_clone()?)
-        .stderr(errors.try_clone()?);
-    let mut group = git::ProcessGroup(command.process_group(0).spawn()?);
-    let status = tokio::time::timeout(CALL_TIMEOUT, group.0.wait()).await??;
-    Ok(if status.success() {
-        Ok(read(output)?)
-    } else {
-        Err(CallFailure::Exit { status, stderr: read(errors)? })
-    })
-}
-
-fn read(mut file: File) -> io::Result<String> {
-    let mut bytes = Vec::new();
-    file.rewind()?;
-    file.take(MAX_ANSWER_BYTES as u64).read_to_end(&mut bytes)?;
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
+) -> Result<String, CallFailure> {
+    let text = |value: &Value| value.as_str().map_or(value.to_string(), str::to_owned);
+    let fields = fields.as_object().into_iter().flatten().map(|(name, value)| (name.as_str(), text(value)));
+    let program = Program { path: program.to_owned(), arguments: arguments.to_vec() };
+    Ok(program.call(action, &Vec::from_iter(fields), CALL_TIMEOUT).await?)
 }
 
 async fn post(url: &str, secret_file: &Path, fields: &Value) -> Result<String, CallFailure> {

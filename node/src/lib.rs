@@ -7,6 +7,7 @@ mod backups;
 pub mod cli;
 pub mod config;
 mod disk_fitness;
+pub mod driver;
 mod headroom;
 mod http;
 mod logging;

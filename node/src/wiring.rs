@@ -14,11 +14,14 @@ use actors::supervisor::Policy;
 use actors::{bulk, gateway, queue, runner};
 use attempt::PublishedActions;
 use attempt::nodejs::Runtimes;
-use attempt::{self, ContainerWork, LocalPeer, PeerServices};
+use attempt::{self, ContainerWork, DriverOptions, LocalPeer, PeerServices};
 use containers::eviction::{Budget, DiskSpace};
 use containers::kernel::{KernelObstacle, OBSTACLE_ATTRIBUTE};
 use containers::{ContainerEngine, DockerEngine, DockerOptions, FakeEngine, Reachable};
-use domain::{BootId, Capacity, NodeId, NodeName, NodeProperties, NodeRegistration, Resources};
+use domain::{
+    BootId, Capacity, DRIVER_ATTRIBUTE, FRESH_MACHINES, NodeId, NodeName, NodeProperties, NodeRegistration,
+    REUSED_MACHINES, Resources,
+};
 use expansion::isolation::Isolation;
 use expansion::published::ActionRules;
 use forge_api::ForgeClient;
@@ -42,6 +45,7 @@ use workers::{LocalServices, Uplink};
 
 use crate::config::{self, Config};
 use crate::disk_fitness::{self, InitInstaller};
+use crate::driver;
 use api::health::obstacles;
 
 /// Timeout for one git command. Long enough to fetch a large repository.
@@ -65,6 +69,8 @@ pub enum Error {
     Disk { path: std::path::PathBuf, source: std::io::Error },
     #[error("{0} (see runner.executor)")]
     Executor(#[from] containers::Error),
+    #[error("{0} (see driver.command)")]
+    Driver(#[from] driver::Error),
     #[error("{0} (see github_app.key_file)")]
     AppKey(#[from] secrets::SigningKeyError),
     #[error("cannot set up the client for the GitHub App: {0}")]
@@ -109,7 +115,7 @@ pub(crate) struct RunningActors {
     pub(crate) sources: WorkflowSources,
     pub(crate) work: ContainerWork,
     pub(crate) outputs: WorkerLinks,
-    /// A background task that keeps the jobs' firewall rules in place. The caller must spawn it.
+    /// A background task that keeps the jobs' firewall rules in place, and watches the driver. The caller must spawn it.
     pub(crate) guard: BoxFuture<'static, ()>,
 }
 
@@ -138,7 +144,10 @@ pub(crate) async fn start(
     };
     let storage = cluster_storage(config, node, &replica, peers, &data)?;
     let init = InitInstaller::try_now(&data).map_err(|source| Error::Init { path: data.clone(), source })?;
+    let driver = config.driver.is_set().then(|| driver::install(&config.driver, &data)).transpose()?;
     let executor: Arc<dyn ContainerEngine> = match config.runner.executor {
+        // A node with a driver needs no Docker. This engine stays empty.
+        _ if driver.is_some() => Arc::new(FakeEngine::new(init.path())),
         config::Executor::Docker => {
             Arc::new(DockerEngine::connect_with(node, init.path(), docker_options(config, &data))?)
         }
@@ -146,7 +155,9 @@ pub(crate) async fn start(
     };
     let guarded = (config.node.slots > 0).then(|| Arc::clone(&executor));
     let (fitness, guard) = obstacles::watch(fitness, guarded);
-    let traits = node_traits(&config.node, &attempts)?;
+    let (fitness, driver_check) = driver::watch(fitness, driver.clone());
+    let guard = futures::future::join(guard, driver_check).map(drop);
+    let traits = node_traits(config, &attempts)?;
     let images = runner_images(config, &traits, &executor, &storage);
     let peer: Arc<dyn PeerServices> = match &access {
         ClusterAccess::Peer(peer) => Arc::new(local_peer(config, &storage, &peer.notify)?),
@@ -159,6 +170,9 @@ pub(crate) async fn start(
         mirrors.clone(),
         peer,
     );
+    let reuses_machines = config.driver.reuses_machines;
+    let driver = driver.map(|driver| DriverOptions { driver, reuses_machines });
+    let work = driver.into_iter().fold(work, ContainerWork::with_driver);
     let work = images.into_iter().fold(work, ContainerWork::with_runner_images);
     let published = published_actions(&config.actions, &data, program);
     let work = work.with_published_actions(published.clone());
@@ -428,13 +442,20 @@ fn disk_budget(config: &Config) -> Budget {
     }
 }
 
-fn node_traits(node: &config::Node, attempts: &Path) -> Result<NodeProperties, Error> {
+fn node_traits(Config { node, driver, .. }: &Config, attempts: &Path) -> Result<NodeProperties, Error> {
     let mut traits = node.traits();
     if traits.disk_mib == 0 {
         // The attempts directory may be on a separate disk. If it does not exist yet, use the data directory.
         let disk = DiskSpace::measure(attempts).or_else(|_| DiskSpace::measure(&node.data_dir));
         let total_mib = disk.map_err(|source| Error::Disk { path: attempts.to_owned(), source })?.total >> 20;
         traits.disk_mib = u32::try_from(total_mib / 4 * 3).unwrap_or(u32::MAX);
+    }
+    if driver.is_set() {
+        let machines = if driver.reuses_machines { REUSED_MACHINES } else { FRESH_MACHINES };
+        traits.attributes.insert(DRIVER_ATTRIBUTE.to_owned(), machines.to_owned());
+        // Jobs do not run on this node's kernel.
+        traits.attributes.retain(|name, _| name != "kernel" || node.attributes.contains_key(name));
+        return Ok(traits);
     }
     let obstacle = KernelObstacle::detect().map(|obstacle| obstacle.as_attribute().to_owned());
     traits.attributes.extend(obstacle.map(|value| (OBSTACLE_ATTRIBUTE.to_owned(), value)));

@@ -13,6 +13,7 @@ use runner_image::RunnerImages;
 use storage::traced::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 
+use crate::agent_executor::{AgentExecutor, DriverOptions};
 use crate::container_executor::ContainerExecutor;
 use crate::disk::directories;
 use crate::disk::guard::DiskGuard;
@@ -30,7 +31,7 @@ use crate::shells::registry::ShellRegistry;
 use crate::shells::{InputResult, ShellEvent, ShellInput};
 use crate::work::{AttemptResult, Survivor, SurvivorsError, Task, Work};
 
-/// Runs attempts in containers. Cheap to clone.
+/// Runs attempts in containers, or on a driver's machines. Cheap to clone.
 #[derive(Clone)]
 pub struct ContainerWork {
     node: Arc<NodeServices>,
@@ -84,6 +85,12 @@ impl ContainerWork {
         {
             tracing::warn!(%error, "cannot remove this node's networks");
         }
+    }
+
+    /// Runs jobs on the machines of a driver instead. Call before the value is cloned.
+    #[must_use]
+    pub fn with_driver(self, options: DriverOptions) -> Self {
+        Self { executor: Arc::new(AgentExecutor::new(Arc::clone(&self.node), options)), ..self }
     }
 
     /// Lets jobs use actions of other repositories. Only the first call has an effect.

@@ -45,10 +45,10 @@ impl AttemptError {
 impl From<containers::Error> for AttemptError {
     fn from(error: containers::Error) -> Self {
         use containers::Error::{
-            Gone, ImageGone, ImageMissing, Machine, NoLease, NotAllowed, Refused, Unreachable,
+            Driver, Gone, ImageGone, ImageMissing, Machine, NoLease, NotAllowed, Refused, Unreachable,
         };
         match error {
-            Unreachable(_) | NoLease | Machine { .. } | Gone(_) | ImageGone(_) => {
+            Unreachable(_) | Driver(_) | NoLease | Machine { .. } | Gone(_) | ImageGone(_) => {
                 Self::Node(error.to_string())
             }
             ImageMissing { .. } | NotAllowed { .. } | Refused { .. } => Self::Job(error.to_string()),

@@ -43,6 +43,7 @@ async fn take_up(root: &Path, directories: &AttemptDirectory) -> std::result::Re
     let spec: JobSpec = codec::decode(&file("spec").expect("a file"), 1 << 20).expect("a specification");
     let events = plan::max_events(&spec);
     let given = steps::SequencerInput {
+        system: Default::default(),
         spec: spec.into(),
         path: "ci.yml".to_owned(),
         workspace: "/workspace".to_owned(),

@@ -6,6 +6,7 @@
 //! | `running` | one attempt from its start to its result |
 //! | `executor` | what an attempt needs of its machine |
 //! | `container_executor` | machines that are containers, with their mounts, services, snapshots and warm containers |
+//! | `agent_executor` | the machines of a driver, on which an agent runs the steps |
 //! | `builtin`, `published` | built-in actions, and actions of other repositories |
 //! | `steps` | decides the next step, and writes the log |
 //! | `setup` | what a snapshot of a set-up was built from, and whether it fits a job |
@@ -16,6 +17,7 @@
 //! | [`work`], [`report`] | the interface to the runner, and reports to the cluster |
 //! | `error` | why an attempt cannot go on, and whose fault that is |
 
+mod agent_executor;
 mod builtin;
 mod container_executor;
 mod container_work;
@@ -36,6 +38,7 @@ pub mod shells;
 mod steps;
 pub mod work;
 
+pub use agent_executor::DriverOptions;
 pub use container_work::ContainerWork;
 pub use node::devices::DeviceKind;
 pub use node::local_peer::{LocalPeer, SecretSource};

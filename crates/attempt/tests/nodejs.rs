@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use attempt::nodejs::{Libc, Options, Runtimes};
+use attempt::nodejs::{Build, Options, Runtimes};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use sha2::{Digest, Sha256};
@@ -136,8 +136,8 @@ async fn the_directory_of_the_administrator_wins() -> Result {
         setup.write(name, name.as_bytes())?;
     }
     let runtimes = Runtimes::new(Options { directory: setup.path("provided"), ..setup.options() });
-    assert_eq!(runtimes.node(24, Libc::Glibc).await?, setup.path("provided/node24"));
-    assert_eq!(runtimes.node(20, Libc::Musl).await?, setup.path("provided/node20-musl"));
+    assert_eq!(runtimes.node(24, Build::Glibc).await?, setup.path("provided/node24"));
+    assert_eq!(runtimes.node(20, Build::Musl).await?, setup.path("provided/node20-musl"));
     assert_eq!(*setup.asked.lock().unwrap(), [""; 0]);
     Ok(())
 }
@@ -146,7 +146,7 @@ async fn the_directory_of_the_administrator_wins() -> Result {
 async fn a_download_has_the_program_and_its_license_for_every_user() -> Result {
     let setup = Setup::new()?;
     setup.official()?;
-    let found = setup.runtimes().node(24, Libc::Glibc).await?;
+    let found = setup.runtimes().node(24, Build::Glibc).await?;
     assert_eq!(program(&found)?, format!("node-v24.1.0-linux-{PROCESSOR}"));
     assert_eq!(names(&found)?, ["LICENSE", "bin"]);
     assert_eq!(names(&found.join("bin"))?, ["node"]);
@@ -160,16 +160,16 @@ async fn a_download_has_the_program_and_its_license_for_every_user() -> Result {
 async fn callers_at_the_same_time_share_one_download_or_its_failure() -> Result {
     let setup = Setup::new()?;
     let runtimes = setup.runtimes();
-    let (first, second) = tokio::join!(runtimes.node(24, Libc::Glibc), runtimes.node(24, Libc::Glibc));
+    let (first, second) = tokio::join!(runtimes.node(24, Build::Glibc), runtimes.node(24, Build::Glibc));
     assert_eq!(first.unwrap_err().to_string(), second.unwrap_err().to_string());
     assert_eq!(setup.asked.lock().unwrap().len(), 1);
 
     setup.official()?;
-    let mut gives_up = Box::pin(runtimes.node(24, Libc::Glibc));
-    let mut waits = Box::pin(runtimes.node(24, Libc::Glibc));
+    let mut gives_up = Box::pin(runtimes.node(24, Build::Glibc));
+    let mut waits = Box::pin(runtimes.node(24, Build::Glibc));
     assert!(futures::poll!(&mut gives_up).is_pending() && futures::poll!(&mut waits).is_pending());
     drop(gives_up);
-    let (first, second) = tokio::join!(waits, runtimes.node(24, Libc::Glibc));
+    let (first, second) = tokio::join!(waits, runtimes.node(24, Build::Glibc));
     assert_eq!(first?, second?);
     assert_eq!(setup.downloads(), 1);
     Ok(())
@@ -182,9 +182,9 @@ async fn a_restarted_node_uses_only_complete_downloads() -> Result {
     // As a node leaves it that was killed while it unpacked.
     setup.write("cache/node24/LICENSE", b"M")?;
     setup.write("cache/node24/bin/.tmp1", b"nod")?;
-    let found = setup.runtimes().node(24, Libc::Glibc).await?;
+    let found = setup.runtimes().node(24, Build::Glibc).await?;
     assert_eq!(program(&found)?, format!("node-v24.1.0-linux-{PROCESSOR}"));
-    assert_eq!(setup.runtimes().node(24, Libc::Glibc).await?, found);
+    assert_eq!(setup.runtimes().node(24, Build::Glibc).await?, found);
     assert_eq!(setup.downloads(), 1);
     Ok(())
 }
@@ -195,7 +195,7 @@ async fn a_damaged_download_is_refused_and_tried_again() -> Result {
     let path = setup.official()?;
     let (runtimes, whole) = (setup.runtimes(), fs::read(setup.path(&path))?);
     let expect = async |words: &str| -> Result {
-        let error = runtimes.node(24, Libc::Glibc).await.unwrap_err().to_string();
+        let error = runtimes.node(24, Build::Glibc).await.unwrap_err().to_string();
         let url = format!("cannot download Node.js 24 from {}/official/latest-v24.x/node-v24.1.0", setup.url);
         let advice = "set `actions.node_directory` to a directory that has node24/bin/node";
         assert!(error.starts_with(&url) && error.contains(words) && error.ends_with(advice), "{error}");
@@ -214,14 +214,14 @@ async fn a_damaged_download_is_refused_and_tried_again() -> Result {
 
     setup.official()?;
     fs::remove_file(setup.path(&format!("{path}.length")))?;
-    runtimes.node(24, Libc::Glibc).await?;
+    runtimes.node(24, Build::Glibc).await?;
     Ok(())
 }
 
 #[tokio::test]
 async fn an_error_says_what_is_missing() -> Result {
     let setup = Setup::new()?;
-    let error = async |options| Runtimes::new(options).node(24, Libc::Glibc).await.unwrap_err().to_string();
+    let error = async |options| Runtimes::new(options).node(24, Build::Glibc).await.unwrap_err().to_string();
 
     let absent = error(setup.options()).await;
     assert!(absent.contains("/official/latest-v24.x/SHASUMS256.txt: ") && absent.contains("404"), "{absent}");
@@ -243,7 +243,7 @@ async fn images_with_musl_get_the_official_version_or_else_the_newest_that_was_b
     let (platform, runtimes) = (format!("linux-{PROCESSOR}-musl"), setup.runtimes());
     setup.official()?;
     setup.release("musl/v24.1.0", "v24.1.0", &platform)?;
-    let same = runtimes.node(24, Libc::Musl).await?;
+    let same = runtimes.node(24, Build::Musl).await?;
     assert_eq!(same, setup.path("cache/node24-musl"));
     assert_eq!(program(&same)?, format!("node-v24.1.0-{platform}"));
 
@@ -252,6 +252,6 @@ async fn images_with_musl_get_the_official_version_or_else_the_newest_that_was_b
     setup.release("musl/v20.8.0", "v20.8.0", &platform)?;
     let index = format!("version\tdate\tfiles\nv20.9.0\t-\tlinux-armv6l\nv20.8.0\t-\theaders,{platform}\n");
     setup.write("served/musl/index.tab", index.as_bytes())?;
-    assert_eq!(program(&runtimes.node(20, Libc::Musl).await?)?, format!("node-v20.8.0-{platform}"));
+    assert_eq!(program(&runtimes.node(20, Build::Musl).await?)?, format!("node-v20.8.0-{platform}"));
     Ok(())
 }

@@ -7,6 +7,7 @@ pub mod duration;
 pub mod pattern;
 pub mod retry_after;
 pub mod size;
+pub mod system;
 pub mod text;
 
 pub use backoff::Backoff;

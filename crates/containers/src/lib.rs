@@ -180,6 +180,9 @@ pub enum Error {
         /// The engine's own error text.
         why: String,
     },
+    /// The driver of a node without containers has failed, or has lost a machine. Holds the whole message.
+    #[error("{0}")]
+    Driver(String),
     #[error("container {0} no longer exists")]
     Gone(String),
     /// The job asks for something that Troupe does not allow or cannot parse.

@@ -63,7 +63,13 @@ impl ClusterState {
     /// Keeps a new job from the pools that are closed to it. Keeps a fork's job in the pools for forks, if there are any,
     /// because its workflow file cannot be trusted to ask for them.
     pub(crate) fn limit_pools(&self, run: RunId, mut job: Job) -> Job {
-        let Some(run) = self.runs.get(&run).filter(|_| !self.pools.is_empty()) else { return job };
+        let Some(run) = self.runs.get(&run) else { return job };
+        if self.release >= Release::FOURTH && run.event.trust() == TrustLevel::Fork {
+            *Arc::make_mut(&mut job.kind).is_of_fork = true;
+        }
+        if self.pools.is_empty() {
+            return job;
+        }
         if self.pools.iter().any(|(_, pool)| pool.settings.takes_forks())
             && run.event.trust() == TrustLevel::Fork
         {

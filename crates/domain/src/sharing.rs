@@ -103,6 +103,7 @@ mod tests {
             needs: Arc::new([]),
             sizing: Default::default(),
             closed_pools: None.into(),
+            is_of_fork: false.into(),
         };
         Job { state: JobState::Queued, ..Job::new(kind) }
     }

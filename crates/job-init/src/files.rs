@@ -1,24 +1,13 @@
 //! The command files through which a step sets outputs, variables and other state, such as `GITHUB_OUTPUT`.
 
-use std::fs::{self, File, OpenOptions, Permissions};
+use std::fs::{self, File};
 use std::io::{self, Read};
-use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use job_init::wire::{COMMAND_FILES, FrameKind, MAX_CHUNK, MAX_FILE};
 
 use crate::spool::Spool;
-
-/// Keeps `open` from blocking if the job has replaced a file with a FIFO. The value is the same on all
-/// supported architectures.
-const O_NONBLOCK: i32 = 0o4000;
-
-/// Opens the FIFO that tells the node to read the spool. None if the node has not created it.
-pub fn open_wakeup_fifo(control: &Path) -> Option<File> {
-    let path = control.join("bell");
-    path.exists()
-        .then(|| OpenOptions::new().read(true).write(true).custom_flags(O_NONBLOCK).open(path).ok())?
-}
+use crate::sys;
 
 /// The command files of one order.
 pub struct StepFiles {
@@ -33,7 +22,7 @@ impl StepFiles {
         for (name, _) in COMMAND_FILES {
             let path = directory.join(name);
             File::create(&path)?;
-            fs::set_permissions(&path, Permissions::from_mode(0o666))?;
+            sys::set_mode(&path, 0o666)?;
         }
         Ok(Self { directory })
     }
@@ -57,7 +46,7 @@ impl StepFiles {
                 None => bad |= 1 << file,
             }
         }
-        // Anything that cannot be removed is removed with the container.
+        // Anything that cannot be removed is removed with the job.
         let _kept = fs::remove_dir_all(&self.directory);
         Ok(bad)
     }
@@ -66,7 +55,7 @@ impl StepFiles {
 /// Reads one command file. A missing file counts as empty. Returns `None` if the file is too large,
 /// unreadable or not a regular file.
 fn read(path: &Path) -> Option<Vec<u8>> {
-    let file = match OpenOptions::new().read(true).custom_flags(O_NONBLOCK).open(path) {
+    let file = match sys::open_without_waiting(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Some(Vec::new()),
         opened => opened.ok()?,
     };

@@ -8,7 +8,6 @@ use std::path::Path;
 use std::process::{Command, ExitStatus};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
-use std::time::Duration;
 
 use job_init::permit;
 
@@ -40,14 +39,14 @@ pub fn run(control: &Path, mut argv: impl Iterator<Item = OsString>) -> io::Resu
             return Ok(if error.kind() == io::ErrorKind::NotFound { NOT_FOUND } else { NOT_EXECUTABLE });
         }
     };
-    let group = child.id();
+    let group = sys::ProcessGroup(child.id());
     let (ended, end) = mpsc::channel::<io::Result<ExitStatus>>();
     thread::spawn(move || ended.send(child.wait()));
     loop {
         // If the permit cannot be read, the previous one still applies.
         let left = lease.left().unwrap_or(PERMIT_CHECK_INTERVAL);
         if left.is_zero() {
-            sys::signal_group(group, sys::KILL);
+            group.kill();
             return Ok(permit::EXPIRED_EXIT_CODE);
         }
         match end.recv_timeout(left.min(PERMIT_CHECK_INTERVAL)) {
@@ -60,13 +59,5 @@ pub fn run(control: &Path, mut argv: impl Iterator<Item = OsString>) -> io::Resu
                 return Err(io::Error::other("the thread that waits for the command has ended"));
             }
         }
-    }
-}
-
-impl Lease {
-    /// Remaining time of the permit. None if it is unknown.
-    fn left(&self) -> Option<Duration> {
-        let until = self.read()?.until_ms;
-        Some(Duration::from_millis(until.saturating_sub(sys::since_boot_ms()?)))
     }
 }

@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use job_init::permit::{self, Permit};
 
-use crate::state::{self, SharedState};
-use crate::sys;
+use crate::state::SharedState;
+use crate::sys::{self, ProcessGroup};
 
 /// Maximum time between two checks of the permit. Sleeps do not count time in suspend, so one long sleep
 /// could outlast the permit.
@@ -45,17 +45,22 @@ impl Lease {
         *last = now.or(*last);
         *last
     }
+
+    /// Remaining time of the permit. None if it is unknown.
+    pub fn left(&self) -> Option<Duration> {
+        Some(Duration::from_millis(self.read()?.until_ms.saturating_sub(sys::since_boot_ms())))
+    }
 }
 
 /// Starts a thread that ends the job when its permit expires. Exits at once if the permit has already
 /// expired.
-pub fn watch(shared: Arc<SharedState>) {
-    if let Some(left) = remaining_or_exit(&shared, permit::EXPIRED_BEFORE_START_EXIT_CODE) {
+pub fn watch(lease: Arc<Lease>, shared: Arc<SharedState>) {
+    if let Some(left) = remaining_or_exit(&lease, &shared, permit::EXPIRED_BEFORE_START_EXIT_CODE) {
         thread::spawn(move || {
             let mut left = left;
             loop {
                 thread::park_timeout(left.min(PERMIT_CHECK_INTERVAL));
-                match remaining_or_exit(&shared, permit::EXPIRED_EXIT_CODE) {
+                match remaining_or_exit(&lease, &shared, permit::EXPIRED_EXIT_CODE) {
                     Some(still) => left = still,
                     None => return,
                 }
@@ -65,11 +70,20 @@ pub fn watch(shared: Arc<SharedState>) {
 }
 
 /// Returns the permit's remaining time, or exits with `code` if it has expired. Returns `None` if the permit
-/// or the clock is unavailable.
-fn remaining_or_exit(shared: &SharedState, code: i32) -> Option<Duration> {
-    let left = Duration::from_millis(shared.permit()?.until_ms.saturating_sub(sys::since_boot_ms()?));
+/// cannot be read.
+fn remaining_or_exit(lease: &Lease, shared: &SharedState, code: i32) -> Option<Duration> {
+    let left = lease.left()?;
     if left.is_zero() {
-        state::kill_steps_and_exit(shared, code);
+        kill_steps_and_exit(shared, code);
     }
     Some(left)
+}
+
+/// Kills the running steps and exits at once, because the node may no longer run the attempt. Keeps the state
+/// locked, so that no further process can start.
+#[expect(clippy::disallowed_methods, reason = "main waits for a step or writes, and neither may go on")]
+pub fn kill_steps_and_exit(shared: &SharedState, code: i32) -> ! {
+    let state = shared.lock();
+    state.groups.values().for_each(ProcessGroup::kill);
+    std::process::exit(code)
 }

@@ -1,9 +1,13 @@
 //! The protocol between the node and the first process of a container: see [`wire`], [`permit`], [`shell`],
-//! [`trace`], [`usage`] and [`docker_wire`]. Also recognises errors that are the machine's fault: [`disk`], and labels
-//! sockets: [`selinux`].
+//! [`trace`], [`usage`] and [`docker_wire`]. The same program is the agent on other machines, which a node reaches over a
+//! [`link`], with the [`message`]s of [`agent_wire`]. Also recognises errors that are the machine's fault: [`disk`], and
+//! labels sockets: [`selinux`].
 
+pub mod agent_wire;
 pub mod disk;
 pub mod docker_wire;
+pub mod link;
+pub mod message;
 pub mod permit;
 pub mod selinux;
 pub mod shell;

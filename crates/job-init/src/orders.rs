@@ -1,13 +1,14 @@
 //! Runs the node's orders one after the other, within their limits.
 
 use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::io;
 use std::path::PathBuf;
+use std::process::Command;
 use std::sync::Arc;
 
 use job_init::wire::{FrameKind, Order, Outcome, Plan, Run, Work};
 
-use crate::compilers::downloads::Downloads;
 use crate::detached::DetachedProcess;
 use crate::files::StepFiles;
 use crate::process::ProcessExit;
@@ -20,9 +21,19 @@ pub struct Job {
     pub control: PathBuf,
     pub spool: Arc<Spool>,
     pub shared: Arc<SharedState>,
-    /// What the init adds to the container's variables for each step.
-    pub variables: Vec<(&'static str, String)>,
-    pub downloads: Downloads,
+    /// What each step gets in addition to this process's variables.
+    pub variables: Vec<(String, String)>,
+    /// None in an agent.
+    pub container: Option<Arc<dyn ContainerFeatures>>,
+}
+
+/// What only steps in a container get.
+pub trait ContainerFeatures: Send + Sync {
+    /// Prepares for a step. Returns the words that go before its program.
+    fn prepare_step(&self, run: &Run) -> io::Result<Vec<OsString>>;
+
+    /// Lets the compilers that a script runs use the build cache.
+    fn connect_compilers(&self, command: &mut Command);
 }
 
 /// The current deadline and whether the job is stopping.

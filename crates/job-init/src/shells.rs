@@ -1,56 +1,67 @@
 //! Runs somebody's shell beside the steps, and copies its input and output. Nothing of it enters the spool.
 
-use std::fs::{File, OpenOptions};
 use std::io::{self, ErrorKind, Read, Write};
-use std::os::fd::OwnedFd;
-use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
-use std::sync::Arc;
+use std::sync::mpsc::{self, Receiver, SyncSender};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
+use std::time::{Duration, Instant};
 
 use job_init::shell::{self, HEADER_BYTES, MAX_CHUNK, Reply, Request, Size};
 use job_init::wire::{MAX_ORDER, Run};
 
 use crate::orders::Job;
-use crate::process;
-use crate::sys;
-use crate::sys::terminal::{self, READABLE, WRITABLE};
+use crate::sys::{Session, SessionStreams};
+use crate::{launch, process};
 
 /// How often to look whether the program has ended. Its children may keep its output open.
-const CHECK_INTERVAL_MS: i32 = 20;
-/// A program that was hung up is killed after this many checks.
-const CHECKS_UNTIL_KILL: u32 = 100;
+const CHECK_INTERVAL: Duration = Duration::from_millis(20);
+/// A program that was hung up is killed after this time.
+const HANG_UP_GRACE: Duration = Duration::from_secs(2);
+/// How long to wait in all for output after the program has ended, if its children keep the output open.
+const LAST_OUTPUT_TIMEOUT: Duration = Duration::from_millis(500);
 /// Enough to empty the largest pipe. Children that go on writing cannot keep the shell open.
-const MAX_READS_AFTER_EXIT: u32 = 64;
+const MAX_BYTES_AFTER_EXIT: usize = 64 * MAX_CHUNK;
 
-/// Serves the shell with this number in a thread. A failure never affects the steps.
-pub fn open(job: &Arc<Job>, number: u32) {
-    let own = Arc::clone(job);
-    let report = move |error| eprintln!("troupe-init: cannot serve shell {number}: {error}");
-    // The job may have used up its processes. The node then gets no answer, and says so.
-    if let Err(error) = thread::Builder::new().spawn(move || serve(&own, number).map_err(report)) {
-        report(error);
-    }
+enum Event {
+    Output(Reply),
+    OutputEnded,
+    Resize(Size),
 }
 
-fn serve(job: &Job, number: u32) -> io::Result<()> {
-    let [requests, replies] = shell::fifo_names(number).map(|name| job.control.join(name));
-    let mut requests = terminal::open_fifo(&requests, OpenOptions::new().read(true))?;
-    let mut replies = terminal::open_fifo(&replies, OpenOptions::new().write(true))?;
+/// None once the program's input is closed.
+type ProgramInput = Arc<Mutex<Option<Box<dyn Write + Send>>>>;
+
+/// Serves one shell to its end. `is_hung_up` says whether the node has stopped reading the replies.
+pub fn serve(
+    job: &Job,
+    mut requests: impl Read + Send + 'static,
+    mut replies: impl Write,
+    is_hung_up: impl Fn() -> bool,
+) -> io::Result<()> {
     let Request::Start { run, terminal } = read_request(&mut requests)? else {
         return Err(io::Error::other("the first request starts no program"));
     };
-    let mut program = match Program::start(job, &run, terminal) {
-        Ok(program) => program,
+    let (mut session, streams) = match start(job, &run, terminal) {
+        Ok(started) => started,
         Err(why) => return replies.write_all(&Reply::Failed(why).encode()),
     };
-    let ended =
-        replies.write_all(&Reply::Started.encode()).and_then(|()| program.copy(&mut requests, &mut replies));
-    let last = match ended {
+    let SessionStreams { input, output, errors } = streams;
+    // This function keeps the input open, so that the program cannot take half of it for all of it.
+    let input = Arc::new(Mutex::new(Some(input)));
+    let (sender, events) = mpsc::sync_channel(1);
+    let output_count = 1 + usize::from(errors.is_some());
+    let connect = || {
+        copy_output(output, Reply::Stdout, sender.clone())?;
+        errors.map(|errors| copy_output(errors, Reply::Stderr, sender.clone())).transpose()?;
+        copy_input(requests, Arc::clone(&input), terminal.is_some(), sender.clone())?;
+        replies.write_all(&Reply::Started.encode())?;
+        follow(&mut session, &events, output_count, &mut replies, is_hung_up)
+    };
+    let last = match connect() {
         Ok(code) => Reply::Exited(code),
         Err(error) => {
-            program.hang_up()?;
+            hang_up(&mut session, &events, &input)?;
             Reply::Failed(error.to_string())
         }
     };
@@ -59,7 +70,7 @@ fn serve(job: &Job, number: u32) -> io::Result<()> {
     Ok(())
 }
 
-fn read_request(requests: &mut File) -> io::Result<Request> {
+fn read_request(requests: &mut impl Read) -> io::Result<Request> {
     let mut header = [0; HEADER_BYTES];
     requests.read_exact(&mut header)?;
     let (kind, length) = shell::parse_header(header, MAX_ORDER).map_err(io::Error::other)?;
@@ -68,158 +79,118 @@ fn read_request(requests: &mut File) -> io::Result<Request> {
     Request::decode(kind, body).map_err(io::Error::other)
 }
 
-struct Program {
-    child: Child,
-    terminal: Option<File>,
-    /// Each is None once it is closed.
-    stdin: Option<File>,
-    stdout: Option<File>,
-    stderr: Option<File>,
-    /// Input that the program has not taken yet.
-    pending: Vec<u8>,
+/// The error is a message for the user.
+fn start(job: &Job, run: &Run, size: Option<Size>) -> Result<(Session, SessionStreams), String> {
+    let path = process::search_path(run, &job.variables);
+    let program = run.argv.first().map_or(launch::default_shell(&path), String::as_str);
+    // The step may have failed because its directory is missing.
+    let workspace = Path::new(&job.plan.workspace);
+    let folder = Some(workspace.join(&run.cwd)).filter(|folder| folder.is_dir());
+    let folder = folder.unwrap_or_else(|| workspace.to_owned());
+    let started = launch::program_command(program, &path).and_then(|mut command| {
+        command.args(run.argv.iter().skip(1)).current_dir(&folder);
+        process::set_environment(&mut command, run, path, &job.variables);
+        Session::spawn(command, size)
+    });
+    started.map_err(|error| job.describe_spawn_error(run, program, &folder, &error))
 }
 
-impl Program {
-    /// The error is a message for the user.
-    fn start(job: &Job, run: &Run, size: Option<Size>) -> Result<Self, String> {
-        let path = process::search_path(run);
-        let mut command =
-            Command::new(run.argv.first().map_or(process::default_shell(&path), String::as_str));
-        process::set_environment(command.args(run.argv.iter().skip(1)), run, path, &job.variables);
-        // The step may have failed because its directory is missing.
-        let workspace = Path::new(&job.plan.workspace);
-        let folder = Some(workspace.join(&run.cwd)).filter(|folder| folder.is_dir());
-        let folder = folder.unwrap_or_else(|| workspace.to_owned());
-        terminal::lead_session(command.current_dir(&folder), size.is_some());
-        let own_end =
-            connect(&mut command, size).map_err(|error| format!("cannot open a terminal: {error}"))?;
-        let child =
-            command.spawn().map_err(|error| process::describe_spawn_error(run, &command, &folder, &error))?;
-        let mut program =
-            Self { child, terminal: own_end, stdin: None, stdout: None, stderr: None, pending: Vec::new() };
-        if let Err(error) = program.take_streams() {
-            let _ended = program.hang_up();
-            return Err(format!("cannot connect to the program: {error}"));
-        }
-        Ok(program)
-    }
-
-    fn take_streams(&mut self) -> io::Result<()> {
-        fn file(pipe: Option<impl Into<OwnedFd>>) -> Option<File> {
-            pipe.map(|pipe| File::from(pipe.into()))
-        }
-        let copy = || self.terminal.as_ref().map(File::try_clone).transpose();
-        self.stdin = file(self.child.stdin.take()).or(copy()?);
-        self.stdout = file(self.child.stdout.take()).or(copy()?);
-        self.stderr = file(self.child.stderr.take());
-        // A program that does not read must not block its own output.
-        self.stdin.as_ref().map_or(Ok(()), |stdin| terminal::set_nonblocking(stdin, true))
-    }
-
-    /// Copies input and output until the program ends. Returns its exit code.
-    fn copy(&mut self, requests: &mut File, replies: &mut File) -> io::Result<u8> {
-        let status = loop {
-            let is_full = !self.pending.is_empty();
-            let files = [
-                (Some(&*replies), 0),
-                (Some(&*requests).filter(|_| !is_full), READABLE),
-                (self.stdin.as_ref().filter(|_| is_full), WRITABLE),
-                (self.stdout.as_ref(), READABLE),
-                (self.stderr.as_ref(), READABLE),
-            ];
-            let [is_hung_up, has_request, takes_input, ..] = terminal::wait(files, CHECK_INTERVAL_MS)?;
-            if is_hung_up {
-                return Err(ErrorKind::BrokenPipe.into());
-            }
-            if has_request {
-                self.handle(read_request(requests)?)?;
-            }
-            if takes_input {
-                self.write_input();
-            }
-            self.copy_output(replies)?;
-            if let Some(status) = self.child.try_wait()? {
-                break status;
-            }
-        };
-        for _ in 0..MAX_READS_AFTER_EXIT {
-            if !self.copy_output(replies)? {
-                break;
-            }
-        }
-        Ok(status.code().unwrap_or_else(|| 128 + status.signal().unwrap_or_default()) as u8)
-    }
-
-    fn handle(&mut self, request: Request) -> io::Result<()> {
-        match (request, &self.terminal) {
-            (Request::Input(bytes), _) if self.stdin.is_some() => self.pending = bytes,
-            (Request::EndInput, None) => self.stdin = None,
-            (Request::Resize(size), Some(own_end)) => terminal::resize(own_end, size)?,
-            _ => {}
-        }
-        Ok(())
-    }
-
-    fn write_input(&mut self) {
-        match self.stdin.as_mut().map(|stdin| stdin.write(&self.pending)) {
-            Some(Ok(count)) => drop(self.pending.drain(..count)),
-            Some(Err(error)) if is_temporary(&error) => {}
-            // The program has closed its input, as `head` does.
-            _ => (self.stdin, self.pending) = (None, Vec::new()),
-        }
-    }
-
-    /// Copies one chunk of each output that has one, without waiting. Returns whether there was any.
-    fn copy_output(&mut self, replies: &mut File) -> io::Result<bool> {
-        let ready = terminal::wait([(self.stdout.as_ref(), READABLE), (self.stderr.as_ref(), READABLE)], 0)?;
-        let outputs =
-            [(&mut self.stdout, Reply::Stdout as fn(Vec<u8>) -> Reply), (&mut self.stderr, Reply::Stderr)];
-        for ((output, reply), _) in outputs.into_iter().zip(ready).filter(|(_, is_ready)| *is_ready) {
-            let mut chunk = [0; MAX_CHUNK];
-            match output.as_mut().map(|file| file.read(&mut chunk)) {
-                Some(Ok(count @ 1..)) => replies.write_all(&reply(chunk[..count].to_vec()).encode())?,
-                Some(Err(error)) if is_temporary(&error) => {}
+fn copy_output(
+    mut from: Box<dyn Read + Send>,
+    reply: fn(Vec<u8>) -> Reply,
+    events: SyncSender<Event>,
+) -> io::Result<()> {
+    let copy = move || {
+        let mut chunk = vec![0; MAX_CHUNK];
+        loop {
+            match from.read(&mut chunk) {
+                Ok(count @ 1..) => events.send(Event::Output(reply(chunk[..count].to_vec())))?,
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 // A terminal reports its end as an error.
-                _ => *output = None,
+                _ => return events.send(Event::OutputEnded),
             }
         }
-        Ok(ready.contains(&true))
-    }
+    };
+    thread::Builder::new().spawn(copy).map(drop)
+}
 
-    /// Ends the program as the loss of a terminal would, and kills it if it ignores that.
-    fn hang_up(self) -> io::Result<()> {
-        let Self { mut child, terminal: own_end, stdin, stdout, stderr, .. } = self;
-        // The group's id is valid only until its leader is reaped.
-        if child.try_wait()?.is_some() {
+fn copy_input(
+    mut requests: impl Read + Send + 'static,
+    input: ProgramInput,
+    is_terminal: bool,
+    events: SyncSender<Event>,
+) -> io::Result<()> {
+    let copy = move || {
+        while let Ok(request) = read_request(&mut requests) {
+            let lock = || input.lock().unwrap_or_else(PoisonError::into_inner);
+            match request {
+                // A write fails if the program has closed its input, as `head` does.
+                Request::Input(bytes) => drop(lock().take_if(|to| to.write_all(&bytes).is_err())),
+                Request::EndInput if !is_terminal => *lock() = None,
+                Request::Resize(size) => drop(events.send(Event::Resize(size))),
+                _ => {}
+            }
+        }
+    };
+    thread::Builder::new().spawn(copy).map(drop)
+}
+
+/// Passes output on until the program ends. Returns its exit code.
+fn follow(
+    session: &mut Session,
+    events: &Receiver<Event>,
+    mut open_outputs: usize,
+    replies: &mut impl Write,
+    is_hung_up: impl Fn() -> bool,
+) -> io::Result<u8> {
+    let code = loop {
+        if is_hung_up() {
+            return Err(ErrorKind::BrokenPipe.into());
+        }
+        match events.recv_timeout(CHECK_INTERVAL) {
+            Ok(Event::Output(reply)) => replies.write_all(&reply.encode())?,
+            Ok(Event::OutputEnded) => open_outputs -= 1,
+            Ok(Event::Resize(size)) => session.resize(size)?,
+            Err(_) => {}
+        }
+        if let Some(code) = session.exit_code()? {
+            break code;
+        }
+    };
+    let mut waited = Duration::ZERO;
+    let mut bytes = 0;
+    while open_outputs > 0 && bytes < MAX_BYTES_AFTER_EXIT && waited < LAST_OUTPUT_TIMEOUT {
+        let began = Instant::now();
+        let event = events.recv_timeout(LAST_OUTPUT_TIMEOUT - waited);
+        waited += began.elapsed();
+        match event {
+            Ok(Event::Output(reply)) => {
+                let message = reply.encode();
+                bytes += message.len();
+                replies.write_all(&message)?;
+            }
+            Ok(Event::OutputEnded) => open_outputs -= 1,
+            Ok(Event::Resize(_)) | Err(_) => {}
+        }
+    }
+    Ok(code)
+}
+
+/// Ends the program as the loss of a terminal would, and kills it if it ignores that.
+fn hang_up(session: &mut Session, events: &Receiver<Event>, input: &ProgramInput) -> io::Result<()> {
+    if session.exit_code()?.is_some() {
+        return Ok(());
+    }
+    session.hang_up();
+    // The lock is taken only while the program does not read.
+    drop(input.try_lock().map(|mut input| input.take()));
+    let began = Instant::now();
+    while began.elapsed() < HANG_UP_GRACE {
+        // The output is still read: a program that prints something while it cleans up must not be held up.
+        drop(events.recv_timeout(CHECK_INTERVAL));
+        if session.exit_code()?.is_some() {
             return Ok(());
         }
-        // Signal first, so that the program cannot take half of its input for all of it.
-        sys::signal_group(child.id(), sys::HUP);
-        // Pipes stay open: SIGPIPE would kill a program that prints something while it cleans up.
-        let _pipes = own_end.is_none().then_some((stdout, stderr));
-        drop((own_end, stdin));
-        for _ in 0..CHECKS_UNTIL_KILL {
-            terminal::wait([], CHECK_INTERVAL_MS)?;
-            if child.try_wait()?.is_some() {
-                return Ok(());
-            }
-        }
-        sys::signal_group(child.id(), sys::KILL);
-        child.wait().map(drop)
     }
-}
-
-/// Gives the command pipes, or a terminal of this size. Returns the terminal's other end.
-fn connect(command: &mut Command, size: Option<Size>) -> io::Result<Option<File>> {
-    let Some(size) = size else {
-        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        return Ok(None);
-    };
-    let (own_end, other_end) = terminal::open(size)?;
-    command.stdin(other_end.try_clone()?).stdout(other_end.try_clone()?).stderr(other_end);
-    Ok(Some(own_end))
-}
-
-fn is_temporary(error: &io::Error) -> bool {
-    matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted)
+    session.kill()
 }

@@ -3,10 +3,15 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Read, Seek, Write};
-use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use job_init::wire::{Frame, FrameKind, MAX_CHUNK};
+
+use crate::sys;
+
+/// A time of the node in milliseconds since 1970, and this machine's time since boot at that moment. Only an agent sets it.
+static NODE_TIME: OnceLock<(u64, u64)> = OnceLock::new();
 
 /// Limits the buffered output of one detached order, which stays on disk until the order is joined.
 const MAX_HELD_BYTES: u64 = 64 << 20;
@@ -33,12 +38,23 @@ struct Inner {
     held: BTreeMap<u32, (File, u64)>,
     /// Error code of a failed write. The spool may end with a partial frame, so nothing more may be written.
     failed: Option<i32>,
+    /// Counts the writes, so that a reader can wait for the next.
+    writes: u64,
+    written: Arc<Condvar>,
 }
 
 impl Spool {
     /// `file` must be open for appending, `wakeup` must be non-blocking.
     pub fn new(file: File, wakeup: Option<File>) -> Self {
-        Self(Mutex::new(Inner { file, wakeup, open: None, held: BTreeMap::new(), failed: None }))
+        Self(Mutex::new(Inner {
+            file,
+            wakeup,
+            open: None,
+            held: BTreeMap::new(),
+            failed: None,
+            writes: 0,
+            written: Arc::default(),
+        }))
     }
 
     /// Appends a frame other than output.
@@ -102,6 +118,20 @@ impl Spool {
         inner.write(|file| held.rewind().and_then(|()| io::copy(&mut held, file)).map(drop))
     }
 
+    /// Makes all further writes fail, so that the spool does not report a killed step as failed.
+    pub fn seal(&self) {
+        // This wakes the readers.
+        drop(self.lock().write(|_| Err(io::ErrorKind::Interrupted.into())));
+    }
+
+    /// Returns the number of writes, as soon as it differs from `known` or the time has passed.
+    pub fn wait_for_write(&self, known: u64, timeout: Duration) -> u64 {
+        let inner = self.lock();
+        let written = Arc::clone(&inner.written);
+        let waited = written.wait_timeout_while(inner, timeout, |inner| inner.writes == known);
+        waited.unwrap_or_else(PoisonError::into_inner).0.writes
+    }
+
     fn lock(&self) -> MutexGuard<'_, Inner> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -123,6 +153,8 @@ impl Spool {
 
 impl Inner {
     fn write(&mut self, write: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<()> {
+        self.writes += 1;
+        self.written.notify_all();
         if let Some(code) = self.failed {
             return Err(io::Error::from_raw_os_error(code));
         }
@@ -132,6 +164,17 @@ impl Inner {
     }
 }
 
+/// Makes the times of frames follow the node's clock. A board or a new virtual machine may not know the time.
+pub fn follow_clock(node_ms: u64) {
+    NODE_TIME.get_or_init(|| (node_ms, sys::since_boot_ms()));
+}
+
 pub fn now_ms() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
+    let of_node =
+        |(node_ms, at): &(u64, u64)| node_ms.saturating_add(sys::since_boot_ms().saturating_sub(*at));
+    NODE_TIME.get().map_or_else(|| millis_since_1970(SystemTime::now()), of_node)
+}
+
+pub fn millis_since_1970(time: SystemTime) -> u64 {
+    time.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
 }

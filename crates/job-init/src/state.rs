@@ -2,23 +2,20 @@
 //! limits, which do not count paused time.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::File;
-use std::io::{BufRead, BufReader};
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use job_init::permit::Permit;
-
-use crate::lease::Lease;
-use crate::sys;
+use crate::sys::ProcessGroup;
 
 #[derive(Debug, Default)]
 pub struct State {
     pub cancelled: bool,
     /// The last order that the node has announced.
     pub announced: u32,
-    /// Leaders of the process groups of running orders, until they are reaped.
-    pub groups: BTreeSet<u32>,
+    /// The processes of running orders, until the first of each is reaped.
+    pub groups: BTreeMap<u32, ProcessGroup>,
+    /// No process may start, because an agent has paused or killed the job.
+    pub is_held: bool,
     /// Detached orders that have not ended.
     pub detached: BTreeSet<u32>,
     /// Detached orders whose process must be stopped.
@@ -47,27 +44,20 @@ impl Deadline {
 }
 
 /// The shared state, and a condition variable for its changes.
-#[derive(Debug)]
 pub struct SharedState {
     state: Mutex<State>,
     wakeup: Condvar,
-    lease: Option<Lease>,
+    paused: Box<dyn Fn() -> Duration + Send + Sync>,
 }
 
 impl SharedState {
-    /// Creates the initial state. `lease` gives access to the permit file.
-    pub fn new(lease: Option<Lease>) -> Self {
-        Self { state: Mutex::default(), wakeup: Condvar::new(), lease }
+    /// `paused` returns the total time for which the job was paused. It is asked whenever a limit is checked.
+    pub fn new(paused: impl Fn() -> Duration + Send + Sync + 'static) -> Self {
+        Self { state: Mutex::default(), wakeup: Condvar::new(), paused: Box::new(paused) }
     }
 
-    /// Returns the total paused time. Reads the permit on every call, so that a resumed job sees the new
-    /// value at once.
     fn paused(&self) -> Duration {
-        Duration::from_millis(self.permit().map_or(0, |permit| permit.paused_ms))
-    }
-
-    pub fn permit(&self) -> Option<Permit> {
-        self.lease.as_ref().and_then(Lease::read)
+        (self.paused)()
     }
 
     /// Returns a deadline `ms` milliseconds from now, or `None` if `ms` is 0.
@@ -90,6 +80,11 @@ impl SharedState {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Waits until a process may start.
+    pub fn lock_unless_held(&self) -> MutexGuard<'_, State> {
+        self.wakeup.wait_while(self.lock(), |state| state.is_held).unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Changes the state and wakes all waiting threads.
     pub fn change(&self, change: impl FnOnce(&mut State)) {
         change(&mut self.lock());
@@ -108,37 +103,6 @@ impl SharedState {
                 Some(left) => self.wakeup.wait_timeout(state, left).unwrap_or_else(PoisonError::into_inner).0,
                 None => self.wakeup.wait(state).unwrap_or_else(PoisonError::into_inner),
             };
-        }
-    }
-}
-
-/// Kills the running steps and exits at once, because the node may no longer run the attempt. Keeps the state
-/// locked, so that no further process can start.
-#[expect(clippy::disallowed_methods, reason = "main waits for a step or writes, and neither may go on")]
-pub fn kill_steps_and_exit(shared: &SharedState, code: i32) -> ! {
-    let state = shared.lock();
-    for group in &state.groups {
-        sys::signal_group(*group, sys::KILL);
-    }
-    std::process::exit(code)
-}
-
-/// Applies the node's commands from the control FIFO. Invalid lines are ignored, because there is no way to
-/// report them.
-pub fn read_control_fifo(control: File, shared: &SharedState, open_shell: impl Fn(u32)) {
-    for line in BufReader::new(control).split(b'\n') {
-        let Ok(line) = line else { return };
-        let line = String::from_utf8_lossy(&line);
-        let mut words = line.split(' ');
-        match (words.next(), words.next().map(str::parse::<u32>), words.next().map(str::parse)) {
-            (Some("cancel"), None, None) => shared.change(|s| s.cancelled = true),
-            (Some("kill"), None, None) => kill_steps_and_exit(shared, 128 + sys::KILL),
-            (Some("order"), Some(Ok(order)), None) => shared.change(|s| s.announced = s.announced.max(order)),
-            (Some("shell"), Some(Ok(number)), None) => open_shell(number),
-            (Some("host"), Some(Ok(order)), Some(Ok(code))) => {
-                shared.change(|s| s.host = Some((order, code)))
-            }
-            _ => {}
         }
     }
 }

@@ -373,7 +373,7 @@ fn tagged(out: &mut Vec<u8>, tag: u8, bytes: &[u8]) {
     out.extend(bytes);
 }
 
-fn put(out: &mut Vec<u8>, bytes: &[u8]) {
+pub(crate) fn put(out: &mut Vec<u8>, bytes: &[u8]) {
     out.extend((bytes.len() as u32).to_le_bytes());
     out.extend(bytes);
 }
@@ -383,11 +383,12 @@ fn put_option(out: &mut Vec<u8>, value: Option<i32>) {
     out.extend(value.unwrap_or(0).to_le_bytes());
 }
 
-fn text(bytes: &[u8]) -> Result<String, Error> {
+pub(crate) fn text(bytes: &[u8]) -> Result<String, Error> {
     String::from_utf8(bytes.to_vec()).map_err(|_| Error::Malformed("text is not UTF-8"))
 }
 
-struct Reader<'a>(&'a [u8]);
+/// The rest of a message that is being decoded.
+pub struct Reader<'a>(pub(crate) &'a [u8]);
 
 impl<'a> Reader<'a> {
     fn take(&mut self, n: usize) -> Result<&'a [u8], Error> {
@@ -395,7 +396,7 @@ impl<'a> Reader<'a> {
         self.0 = tail;
         Ok(head)
     }
-    fn array<const N: usize>(&mut self) -> Result<[u8; N], Error> {
+    pub(crate) fn array<const N: usize>(&mut self) -> Result<[u8; N], Error> {
         self.take(N)?.try_into().map_err(|_| Error::Malformed("unexpected end of file"))
     }
     fn u8(&mut self) -> Result<u8, Error> {
@@ -410,14 +411,14 @@ impl<'a> Reader<'a> {
     fn u64(&mut self) -> Result<u64, Error> {
         self.array().map(u64::from_le_bytes)
     }
-    fn bytes(&mut self) -> Result<&'a [u8], Error> {
+    pub(crate) fn bytes(&mut self) -> Result<&'a [u8], Error> {
         let n = self.u32()? as usize;
         self.take(n)
     }
     fn rest(&mut self) -> &'a [u8] {
         std::mem::take(&mut self.0)
     }
-    fn end(&self) -> Result<(), Error> {
+    pub(crate) fn end(&self) -> Result<(), Error> {
         if self.0.is_empty() { Ok(()) } else { Err(Error::Malformed("bytes after the end")) }
     }
     fn option(&mut self) -> Result<Option<i32>, Error> {
@@ -450,7 +451,8 @@ impl<'a> Reader<'a> {
 }
 
 /// Computes the IEEE CRC-32. Implemented here, because the init may not depend on any crate.
-fn crc32(bytes: &[u8]) -> u32 {
+#[must_use]
+pub fn crc32(bytes: &[u8]) -> u32 {
     // Slicing-by-16, because all job output passes through here.
     static TABLES: [[u32; 256]; 16] = {
         let mut tables = [[0; 256]; 16];

@@ -205,8 +205,13 @@ fn problem_matcher_outlives_its_file_and_a_kill() -> Result {
     let shared =
         storage::artifacts::SharedDirectory { on_node: workspace.path().to_owned(), in_job: "/w".into() };
     let secrets = vec![("PASSWORD".to_owned(), "hunter2".to_owned())];
-    let listening =
-        FilterSettings { secrets, directories: vec![shared], release: domain::Release::THIRD, debug: false };
+    let listening = FilterSettings {
+        secrets,
+        directories: vec![shared],
+        remote: None,
+        release: domain::Release::THIRD,
+        debug: false,
+    };
     let mut events = Vec::new();
     for frames in [vec![started(), out("::add-matcher::m.json\n")], vec![out("E it is hun"), out("ter2\n")]] {
         let mut copier =

@@ -379,6 +379,7 @@ impl World {
     /// step fails.
     fn course(&self, spec: &JobSpec, bytes: &[u8]) {
         let mut course = StepSequencer::new(SequencerInput {
+            system: Default::default(),
             spec: Arc::new(spec.clone()),
             path: "ci.yml".to_owned(),
             workspace: "/w".to_owned(),

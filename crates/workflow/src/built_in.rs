@@ -12,7 +12,7 @@ use crate::expression::Value;
 /// inputs that it accepts but ignores.
 #[must_use]
 pub fn input_names(what: BuiltinAction) -> (&'static str, &'static str) {
-    let of_caches = "upload-chunk-size enablecrossosarchive save-always";
+    let of_caches = "upload-chunk-size save-always";
     match what {
         BuiltinAction::Checkout => (
             "repository ref token ssh-key ssh-known-hosts ssh-user persist-credentials path clean sparse-checkout \
@@ -20,9 +20,9 @@ pub fn input_names(what: BuiltinAction) -> (&'static str, &'static str) {
             "ssh-strict set-safe-directory github-server-url show-progress filter",
         ),
         BuiltinAction::Cache | BuiltinAction::CacheRestore => {
-            ("key path restore-keys lookup-only fail-on-cache-miss", of_caches)
+            ("key path restore-keys lookup-only fail-on-cache-miss enablecrossosarchive", of_caches)
         }
-        BuiltinAction::CacheSave => ("key path", of_caches),
+        BuiltinAction::CacheSave => ("key path enablecrossosarchive", of_caches),
         // `compression-level` is ignored: Troupe compresses each block if that makes the block smaller.
         BuiltinAction::UploadArtifact => (
             "name path if-no-files-found retention-days overwrite include-hidden-files archive",

@@ -26,6 +26,7 @@ fn start(lines: &str, m: &serde_json::Value) -> StepSequencer {
     assert_eq!(run.error, None);
     let contexts = [("matrix", json!({ "m": m })), ("secrets", json!({ "KEY": "s3cr3t" }))];
     StepSequencer::new(SequencerInput {
+        system: Default::default(),
         spec: Arc::new(job_spec(&run, &run.jobs[1])),
         path: "ci.yml".to_owned(),
         workspace: "/w".to_owned(),

@@ -288,6 +288,7 @@ fn script(script: &str, condition: &str) -> StepSpec {
 fn ran(steps: Vec<StepSpec>, went: impl Fn(&str, &StepWork) -> OrderResult) -> (Vec<String>, JobResult) {
     let github = Value::object([("ref", Value::text("refs/heads/main"))]);
     let mut course = StepSequencer::new(SequencerInput {
+        system: Default::default(),
         spec: Arc::new(JobSpec { expressions: true, steps, ..JobSpec::default() }),
         path: "ci.yml".to_owned(),
         workspace: "/w".to_owned(),
@@ -397,6 +398,7 @@ fn container_of_an_action_gets_its_arguments_and_variables() {
     let mut spec = steps_of("[{uses: acme/tools/scan@main, with: {level: a b}}]", &world(&[]));
     spec.expressions = true;
     let mut course = StepSequencer::new(SequencerInput {
+        system: Default::default(),
         spec: Arc::new(spec),
         path: "ci.yml".to_owned(),
         workspace: "/w".to_owned(),

@@ -22,6 +22,7 @@ fn describe(keys: &str, steps: &str) -> String {
     let run = run_of(&text, &event(EventKind::Push, "refs/heads/main"), &tree);
     assert_eq!(run.error, None, "{text}");
     let input = SequencerInput {
+        system: Default::default(),
         spec: job_spec(&run, &run.jobs[0]).into(),
         path: String::new(),
         workspace: String::new(),

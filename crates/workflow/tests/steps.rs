@@ -70,6 +70,7 @@ fn course(spec: JobSpec) -> Told {
         ("matrix", r#"{"os":"linux"}"#),
     ];
     let given = SequencerInput {
+        system: Default::default(),
         spec: Arc::new(spec),
         path: "ci.yml".to_owned(),
         workspace: "/w".to_owned(),

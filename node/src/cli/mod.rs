@@ -27,6 +27,7 @@ mod deletion;
 mod deliveries;
 mod dispatches;
 mod drain;
+mod driver;
 mod editions;
 mod environments;
 mod event_stream;
@@ -178,6 +179,10 @@ enum Command {
         ticket: raft_store::JoinTicket,
         #[command(flatten)]
         args: setup::Args,
+        /// Run the jobs on a driver's machines instead of containers: `-- ssh USER@HOST` for a Mac, Windows or another
+        /// host, or `-- qemu`, `-- tart` or `-- jail` with their options.
+        #[arg(last = true, value_name = "DRIVER")]
+        driver: Vec<String>,
     },
     /// Run a node until SIGTERM or SIGINT, or list and show nodes.
     #[command(args_conflicts_with_subcommands = true)]
@@ -195,6 +200,9 @@ enum Command {
     /// Print a node's configuration, or the reference of all settings.
     #[command(subcommand)]
     Config(config::Command),
+    /// Try the driver that gives a node's jobs their machines.
+    #[command(subcommand)]
+    Driver(driver::Command),
     /// Create the cluster's certificate authority and issue certificates.
     #[command(subcommand)]
     Ca(ca::Command),
@@ -414,7 +422,10 @@ async fn run(cli: Cli) -> Result<u8, Failure> {
             return nodes::run(&client()?, command, cli.json).await;
         }
         Command::Init { args, restore } => Box::pin(setup::init(&args, &restore, cli.json)).await?,
-        Command::Join { ticket, args } => Box::pin(setup::join(&args, &ticket, cli.json)).await?,
+        Command::Join { ticket, args, driver } => {
+            Box::pin(setup::join(&args, &driver, &ticket, cli.json)).await?
+        }
+        Command::Driver(command) => Box::pin(driver::run(&command, cli.json)).await?,
         Command::Config(command) => config::run(&command, cli.json)?,
         Command::Ca(command) => ca::run(&command, cli.json)?,
         Command::Completions { shell } => {

@@ -27,6 +27,7 @@ pub(super) fn find(
     let all = own.iter().map(|(name, value)| (name, value.clone()));
     let all = all.chain([("github", github), ("runner", runner), ("vars", facts.vars())]);
     Some(Setup::find(SequencerInput {
+        system: Default::default(),
         spec: Arc::new(spec),
         path: run.path.clone(),
         workspace: String::new(),

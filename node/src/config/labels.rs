@@ -6,7 +6,12 @@ const LISTS: &str = include_str!("../../../config/labels.toml");
 
 /// Returns this machine's architecture, with the name that container images use.
 pub(crate) fn architecture() -> &'static str {
-    match std::env::consts::ARCH {
+    image_architecture(std::env::consts::ARCH)
+}
+
+/// Converts Rust's name of an architecture to the one that container images use.
+pub(crate) fn image_architecture(name: &str) -> &str {
+    match name {
         "x86_64" => "amd64",
         "aarch64" => "arm64",
         other => other,
@@ -15,8 +20,19 @@ pub(crate) fn architecture() -> &'static str {
 
 /// `architecture` is a value of the attribute `arch`.
 pub(crate) fn github_labels(architecture: &str) -> Vec<String> {
-    let lists: BTreeMap<String, Vec<String>> = toml::from_str(LISTS).expect("a test parses the lists");
+    let lists = lists();
     lists.get(&architecture.to_ascii_lowercase()).unwrap_or(&lists["other"]).clone()
+}
+
+/// Returns the labels for a driver's machines. The arguments are values of the attributes `os` and `arch`.
+pub(crate) fn machine_labels(system: &str, architecture: &str) -> Vec<String> {
+    lists()
+        .remove(&format!("{system}-{architecture}"))
+        .unwrap_or_else(|| vec!["self-hosted".to_owned(), system.to_owned()])
+}
+
+fn lists() -> BTreeMap<String, Vec<String>> {
+    toml::from_str(LISTS).expect("a test parses the lists")
 }
 
 /// A local run on Arm also offers `ubuntu-latest` and its like, because no other machine could take their jobs.

@@ -2,6 +2,7 @@
 //! validated before the node starts.
 
 mod backup;
+mod driver;
 mod image;
 pub(crate) mod labels;
 mod mail;
@@ -26,6 +27,7 @@ use serde::{Deserialize, Serialize};
 
 pub use api::config::{Http, Queue};
 pub use backup::Backup;
+pub use driver::Driver;
 pub use image::Image;
 pub use mail::Mail;
 pub use network::Network;
@@ -62,6 +64,8 @@ pub struct Config {
     pub leases: Leases,
     /// How jobs are run.
     pub runner: Runner,
+    /// Runs jobs on Windows, macOS, FreeBSD or virtual machines in place of containers.
+    pub driver: Driver,
     /// The runner images, which the cluster builds for jobs that name no image. Use the same on all nodes.
     pub image: Image,
     /// Actions from other repositories, and the Node.js runtime for them.

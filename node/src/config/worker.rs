@@ -1,6 +1,6 @@
 //! The settings that a worker takes over from its peer at each start, so that a new machine needs only a token.
 
-use domain::{DEFAULT_POOL, PoolSettings};
+use domain::{DEFAULT_POOL, FORKS_LABEL, PoolSettings};
 use figment::Figment;
 use figment::providers::Serialized;
 use toml::Table;
@@ -82,11 +82,16 @@ impl Config {
         config.storage.bucket.clear();
         if let Some(PoolSettings { labels, capacity, properties, .. }) = &welcome.offer {
             let node = &mut config.node;
+            node.taints = properties.taints.iter().cloned().collect();
+            // A pool's settings describe Linux with containers. Only the node knows what its driver's machines are.
+            if config.driver.is_set() {
+                node.labels.extend(labels.iter().filter(|label| *label == FORKS_LABEL).map(str::to_owned));
+                return Ok(config);
+            }
             (node.slots, node.cpu_millis, node.memory_mib) =
                 (capacity.slots, capacity.resources.cpu_millis, capacity.resources.memory_mib);
             node.disk_mib = properties.disk_mib;
             node.labels = labels.iter().map(str::to_owned).collect();
-            node.taints = properties.taints.iter().cloned().collect();
             node.attributes.extend(
                 properties.attributes.iter().map(|(name, value)| (name.clone(), Scalar(value.clone()))),
             );

@@ -30,13 +30,14 @@ use verdict::{Facts, Finding};
 type Check = fn(&Facts) -> Vec<Finding>;
 
 /// All health checks by name. The names appear in the API and in metric labels.
-const CHECKS: [(&str, Check); 30] = [
+const CHECKS: [(&str, Check); 31] = [
     ("quorum", node_checks::quorum),
     ("state", node_checks::state),
     ("nodes", node_checks::nodes),
     ("disk", node_checks::disk),
     ("keys", node_checks::keys),
     ("firewall", node_checks::firewall),
+    ("driver", node_checks::driver),
     ("kernel", node_checks::kernel),
     ("actors", node_checks::actors),
     ("quarantine", node_checks::quarantine),

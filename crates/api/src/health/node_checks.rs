@@ -125,6 +125,10 @@ pub(super) fn firewall(facts: &Facts) -> Vec<Finding> {
     obstacles(facts, |obstacle| matches!(obstacle, Obstacle::Firewall(_)))
 }
 
+pub(super) fn driver(facts: &Facts) -> Vec<Finding> {
+    obstacles(facts, |obstacle| matches!(obstacle, Obstacle::Driver(_)))
+}
+
 pub(super) fn kernel(facts: &Facts) -> Vec<Finding> {
     let findings = facts.state.nodes.iter().filter(|(_, node)| !node.lost).filter_map(|(id, node)| {
         let obstacle =

@@ -4,10 +4,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use common::system::System;
 use domain::{BuiltinAction, CacheEntry, JobView, Material, MaterialKind, RepoId};
 use job_context::contexts;
 use serde::{Deserialize, Serialize};
-use storage::caches::{CacheAccess, Paths, key};
+use storage::caches::{self, CacheAccess, Paths, key};
 
 use super::context::{RawInputs, StepContext};
 use super::error::CacheError;
@@ -46,18 +47,22 @@ pub(super) async fn restore(ctx: &StepContext, with: &RawInputs) -> Result<Built
 /// Runs `actions/cache/save`.
 pub(super) async fn save(ctx: &StepContext, with: &RawInputs) -> BuiltinOutput {
     let inputs = check_inputs(ctx, BuiltinAction::CacheSave, with).await;
-    save_or_warn(ctx, inputs.get("key"), inputs.get("path")).await
+    save_or_warn(ctx, inputs.get("key"), inputs.get("path"), with).await
 }
 
 /// Saves the cache at the end of the job.
-pub(super) async fn post(ctx: &StepContext, _: &RawInputs, state: &str) -> Result<BuiltinOutput, CacheError> {
+pub(super) async fn post(
+    ctx: &StepContext,
+    with: &RawInputs,
+    state: &str,
+) -> Result<BuiltinOutput, CacheError> {
     let PendingCacheSave { key, path } = serde_json::from_str(state)?;
-    Ok(save_or_warn(ctx, &key, &path).await)
+    Ok(save_or_warn(ctx, &key, &path, with).await)
 }
 
 /// Saves a cache. A failure is logged as a warning and does not fail the step.
-async fn save_or_warn(ctx: &StepContext, key: &str, path: &str) -> BuiltinOutput {
-    if let Err(why) = save_cache(ctx, key.trim(), path).await {
+async fn save_or_warn(ctx: &StepContext, key: &str, path: &str, with: &RawInputs) -> BuiltinOutput {
+    if let Err(why) = save_cache(ctx, key.trim(), path, with).await {
         ctx.output.warn(&format!("the cache was not saved: {why}")).await;
     }
     BuiltinOutput::default()
@@ -65,6 +70,12 @@ async fn save_or_warn(ctx: &StepContext, key: &str, path: &str) -> BuiltinOutput
 
 fn input<'a>(with: &'a RawInputs, name: &str) -> &'a str {
     with.iter().find(|(known, _)| known.eq_ignore_ascii_case(name)).map_or("", |(_, value)| value)
+}
+
+fn parse_paths(workspace: &Workspace, text: &str, with: &RawInputs) -> Result<Paths, caches::Error> {
+    let paths = Paths::parse_on(workspace.system, text, &workspace.path)?;
+    let is_for_all = input(with, "enableCrossOsArchive").trim().eq_ignore_ascii_case("true");
+    Ok(if workspace.system == System::Windows && !is_for_all { paths.only_for_windows() } else { paths })
 }
 
 /// Returns the cache that a step with these inputs would restore.
@@ -75,7 +86,7 @@ pub(crate) fn best_match<'a>(
     with: &RawInputs,
 ) -> Option<&'a CacheEntry> {
     let keys = key::parse_keys(input(with, "key").trim(), input(with, "restore-keys").trim()).ok()?;
-    let paths = Paths::parse(workspace.translate_paths(input(with, "path")).trim(), &workspace.path).ok()?;
+    let paths = parse_paths(workspace, workspace.translate_paths(input(with, "path")).trim(), with).ok()?;
     access.find(state, paths.version(), &keys).map(|(entry, _)| entry)
 }
 
@@ -89,7 +100,7 @@ async fn find_and_restore(ctx: &StepContext, with: &RawInputs) -> Result<(Builti
     let inputs = check_inputs(ctx, BuiltinAction::Cache, with).await;
     let (lookup_only, fail_on_miss) = (inputs.is_true("lookup-only"), inputs.is_true("fail-on-cache-miss"));
     let keys = key::parse_keys(inputs.get("key"), inputs.get("restore-keys"))?;
-    let paths = match Paths::parse(inputs.get("path"), &ctx.workspace.path) {
+    let paths = match parse_paths(&ctx.workspace, inputs.get("path"), with) {
         Ok(paths) => Some(paths),
         Err(error) if inputs.get("path").is_empty() => return Err(error.into()),
         // The path may be valid on GitHub, and a job works without its cache, so only warn.
@@ -168,9 +179,9 @@ async fn restore_files(
 }
 
 /// Packs the files that match `path` and adds the cache to the cluster's index.
-async fn save_cache(ctx: &StepContext, key: &str, path: &str) -> Result<(), CacheError> {
+async fn save_cache(ctx: &StepContext, key: &str, path: &str, with: &RawInputs) -> Result<(), CacheError> {
     key::check(key)?;
-    let paths = Arc::new(Paths::parse(path, &ctx.workspace.path)?);
+    let paths = Arc::new(parse_paths(&ctx.workspace, path, with)?);
     let (access, version) = (access(ctx)?, paths.version());
     if !may_save(ctx, &access).await {
         return Ok(());

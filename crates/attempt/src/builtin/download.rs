@@ -57,7 +57,10 @@ pub(super) async fn run(
         (files, bytes) = (files + totals.0, bytes + totals.1);
     }
     ctx.output.write_line(&format!("{} artifacts, {files} files, {bytes} bytes", chosen.len())).await;
-    let outputs = BTreeMap::from([("download-path".to_owned(), to.to_string_lossy().into_owned())]);
+    let outputs = BTreeMap::from([(
+        "download-path".to_owned(),
+        ctx.workspace.system.native_path(&to.to_string_lossy()),
+    )]);
     Ok(BuiltinOutput { outputs, ..BuiltinOutput::default() })
 }
 

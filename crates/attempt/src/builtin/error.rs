@@ -194,6 +194,9 @@ pub(crate) enum DownloadError {
 pub(crate) enum ContainerStepError {
     #[error("this node runs jobs as plain processes, so it cannot run container steps")]
     NoContainers,
+    /// Holds the name of the machine's system.
+    #[error("this step needs a node with Docker, but the job runs directly on a machine with {0}")]
+    OtherMachine(&'static str),
     #[error("the job has too many steps")]
     TooManySteps,
     #[error("cannot build the image of {dockerfile}: {source}")]

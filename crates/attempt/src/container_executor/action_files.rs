@@ -12,7 +12,7 @@ use super::machine::ContainerMachine;
 use crate::disk::directories::AttemptDirectory;
 use crate::executor::Machine;
 use crate::executor::files::FilesError;
-use crate::nodejs::Libc;
+use crate::nodejs::Build;
 
 /// Only images of Alpine Linux have this file.
 const ALPINE_MARKER: &str = "/etc/alpine-release";
@@ -47,7 +47,7 @@ pub(super) async fn missing_runtime(
     machine: &ContainerMachine,
     image: &str,
     version: u16,
-) -> Result<Option<Libc>, FilesError> {
+) -> Result<Option<Build>, FilesError> {
     if tokio::fs::symlink_metadata(machine.directories.runtimes.join(runtime_name(version))).await.is_ok() {
         return Ok(None);
     }
@@ -75,13 +75,13 @@ pub(super) async fn add_runtime(
     placed.await.map_err(|error| FilesError::file("make", place.display(), error))
 }
 
-pub(super) async fn detect_libc(machine: &ContainerMachine, image: &str) -> Result<Libc, containers::Error> {
-    let Some(sidecars) = machine.executor.engine.sidecars() else { return Ok(Libc::Glibc) };
+pub(super) async fn detect_libc(machine: &ContainerMachine, image: &str) -> Result<Build, containers::Error> {
+    let Some(sidecars) = machine.executor.engine.sidecars() else { return Ok(Build::Glibc) };
     let musl = format!("/lib/ld-musl-{}.so.1", std::env::consts::ARCH);
     let has = |path| sidecars.image_has(image, path);
     // Check several files, because a glibc image may also have musl installed, and vice versa.
     let is_musl = has(ALPINE_MARKER).await? || has(&musl).await? && !has(GLIBC_LOADER).await?;
-    Ok(if is_musl { Libc::Musl } else { Libc::Glibc })
+    Ok(if is_musl { Build::Musl } else { Build::Glibc })
 }
 
 /// Copies a tree that no job can change, with hard links where the file system allows them. Blocking.

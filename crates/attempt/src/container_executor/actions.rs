@@ -6,7 +6,6 @@ use containers::Mount;
 use containers::sidecar::Volume;
 use domain::Resource;
 use job_context::contexts::TOOL_CACHE;
-use tokio::time::Instant;
 
 use super::action_files;
 use super::images::ImageSource;
@@ -14,9 +13,7 @@ use super::machine::ContainerMachine;
 use crate::disk::directories::{ACTIONS_MOUNT, AttemptDirectory, CONTROL_MOUNT, RUNTIMES_MOUNT};
 use crate::error::AttemptError;
 use crate::published::error::ActionError;
-use crate::published::provider::{
-    ActionNeeds, ActionProvider, FETCH_RETRY_DELAY, FETCH_TIMEOUT, NEW_NODE, OLD_NODE,
-};
+use crate::published::provider::{ActionNeeds, ActionProvider, old_node_notice, retry_fetch};
 use crate::running::attempt::RunningAttempt;
 
 /// Returns the volume for tools that actions install. Returns `None` if the job has no JavaScript action, may
@@ -86,16 +83,12 @@ pub(super) async fn fetch(
     let mut lines = Vec::new();
     mounts.extend(has_mounts.then(|| Mount::read_only(runtimes.clone(), RUNTIMES_MOUNT)));
     for version in needed.node {
-        let libc = running
+        let build = running
             .retry_engine(|| image.with_repull(|| action_files::detect_libc(machine, image.name)))
             .await?;
         let (runtime, why_old) =
-            retry_fetch(|| async { Ok(provider.node_runtime(version, libc).await?) }).await?;
-        lines.extend(
-            why_old.map(|why| {
-                format!("actions run with Node.js {OLD_NODE}, where GitHub uses {NEW_NODE}: {why}")
-            }),
-        );
+            retry_fetch(|| async { Ok(provider.node_runtime(version, build).await?) }).await?;
+        lines.extend(why_old.map(old_node_notice));
         let name = action_files::runtime_name(version);
         if has_mounts {
             create_directory(&runtimes.join(&name)).await?;
@@ -105,23 +98,6 @@ pub(super) async fn fetch(
         }
     }
     Ok((mounts, lines))
-}
-
-/// Retries a fetch that fails by the node's fault. Gives up after a minute, so that another node can try.
-async fn retry_fetch<T, F>(work: impl Fn() -> F) -> Result<T, AttemptError>
-where
-    F: Future<Output = Result<T, AttemptError>>,
-{
-    let until = Instant::now() + FETCH_TIMEOUT;
-    loop {
-        match work().await {
-            Err(AttemptError::Node(why)) if Instant::now() < until => {
-                tracing::warn!(why, "an attempt waits for what its actions need");
-            }
-            ended => return ended,
-        }
-        tokio::time::sleep(FETCH_RETRY_DELAY).await;
-    }
 }
 
 async fn create_directory(directory: &Path) -> Result<(), AttemptError> {

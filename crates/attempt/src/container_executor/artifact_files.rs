@@ -35,6 +35,8 @@ pub(super) fn layout(machine: &ContainerMachine, workspace: &Workspace) -> Layou
         temp,
         event: event.in_job,
         home: None,
+        system: workspace.system,
+        is_remote: false,
     }
 }
 
@@ -64,7 +66,7 @@ pub(super) async fn open(
     let write_guard = step.write_guard.clone();
     Ok(Box::new(move || {
         let stage = container_files.map(|container_files| {
-            let take: FetchArchive = Box::new(move |path| {
+            let take: FetchArchive = Box::new(move |path, _| {
                 // Hold the guard, so that the next step waits until the staging directory is removed.
                 let _write_guard = &write_guard;
                 Ok(container_files

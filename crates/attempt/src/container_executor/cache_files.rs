@@ -8,7 +8,7 @@ use std::sync::Arc;
 use domain::{Blob, CacheEntry};
 use storage::blobs::BlobWriter;
 use storage::caches::archive::Archive;
-use storage::caches::{self, ArchiveSummary, Destinations, Paths, Root};
+use storage::caches::{self, ArchiveSummary, Destinations, Paths, Root, WorkspacePlace};
 use storage::traced::blocking;
 
 use super::container_files::ContainerFiles;
@@ -46,7 +46,8 @@ pub(super) async fn restore(
     let size = entry.size;
     let unpack = move |container: &mut dyn io::Write| {
         let _write_guard = write_guard;
-        let places = Destinations { workspace: &workspace, owner, home: &home, container };
+        let workspace = WorkspacePlace::Local { directory: &workspace, owner };
+        let places = Destinations { workspace, home: &home, container };
         caches::unpack(archive, size, &paths, limits, places).map(drop).map_err(io::Error::other)
     };
     match container_files {

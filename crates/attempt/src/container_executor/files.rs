@@ -6,7 +6,7 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use domain::{ActionSource, Blob, CacheEntry};
+use domain::{ActionSource, Blob, CacheEntry, Timestamp};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use git::ActionRepository;
@@ -21,11 +21,11 @@ use super::machine::ContainerMachine;
 use super::{action_files, artifact_files, cache_files, checkout_files, snapshot_files};
 use crate::builtin::context::StepContext;
 use crate::disk::hashes::{self, HashError};
-use crate::executor::files::{CheckoutPlan, FileOpener, FileOwner, FilesError, MachineFiles};
+use crate::executor::files::{
+    CheckoutPlan, FileOpener, FileOwner, FilesError, MAX_EDITED_BYTES, MachineFiles,
+};
 use crate::inputs::workspace::Workspace;
-use crate::nodejs::Libc;
-
-const MAX_EDITED_BYTES: u64 = 1 << 20;
+use crate::nodejs::Build;
 
 impl MachineFiles for ContainerMachine {
     fn hash(
@@ -41,7 +41,7 @@ impl MachineFiles for ContainerMachine {
         hashes::read_workspace_file(&self.directories.workspace, workspace.path.as_ref(), path, limit)
     }
 
-    fn edit(&self, path: &Path, change: &dyn Fn(&mut String)) -> io::Result<()> {
+    fn edit(&self, _: &Workspace, path: &Path, change: &dyn Fn(&mut String)) -> io::Result<()> {
         let root = safe_fs::open_root(&self.directories.workspace)?;
         // Opening a named pipe must not wait.
         let file = File::from(safe_fs::open_beneath(root.as_fd(), path, OFlags::RDWR | OFlags::NONBLOCK)?);
@@ -120,6 +120,10 @@ impl MachineFiles for ContainerMachine {
         JobFileSystem::open(artifact_files::layout(self, workspace), None)
     }
 
+    fn open_new_reports(&self, workspace: &Workspace, _: Timestamp) -> Result<JobFileSystem, FilesError> {
+        Ok(self.open_after_job(workspace)?)
+    }
+
     fn resolve_folder<'a>(
         &'a self,
         step: &'a StepContext,
@@ -149,7 +153,7 @@ impl MachineFiles for ContainerMachine {
         &'a self,
         image: &'a str,
         version: u16,
-    ) -> BoxFuture<'a, Result<Option<Libc>, FilesError>> {
+    ) -> BoxFuture<'a, Result<Option<Build>, FilesError>> {
         action_files::missing_runtime(self, image, version).boxed()
     }
 

@@ -1,6 +1,7 @@
 //! The containers of one attempt, as its machine. The node and the init talk through files in a shared directory.
 
 use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -10,6 +11,7 @@ use domain::{AttemptId, Fence, Outcome};
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt, StreamExt};
+use job_context::contexts::Platform;
 use job_context::contexts::environment::WORKSPACE;
 use job_init::permit::Permit;
 use job_init::shell;
@@ -42,6 +44,9 @@ use crate::inputs::containers::JobContainers;
 use crate::node::services::EXECUTOR_RETRY_DELAY;
 use crate::running::attempt::RunningAttempt;
 use crate::steps::results::ContainerStepOutput;
+
+/// The loopback port at which a job reaches the node's services. It is above Linux's ephemeral port range.
+const SERVICES_PORT: u16 = 61_087;
 
 pub(super) struct ContainerMachine {
     pub(super) executor: Arc<ContainerExecutor>,
@@ -117,7 +122,12 @@ impl Machine for ContainerMachine {
             shared(&directories.step_home(), GITHUB_HOME),
             shared(&directories.actions, &actions),
         ];
+        let platform = Platform::OF_CONTAINERS;
         JobLayout {
+            system: platform.system,
+            architecture: platform.architecture.to_owned(),
+            tool_cache: platform.tool_cache.to_owned(),
+            remote: None,
             workspace,
             event,
             temp,
@@ -129,6 +139,16 @@ impl Machine for ContainerMachine {
 
     fn is_isolated(&self) -> bool {
         self.executor.engine.sidecars().is_some()
+    }
+
+    /// Jobs that run as plain processes share this machine's network, so each gets a random address.
+    fn services_address(&self) -> SocketAddr {
+        let host = if self.is_isolated() {
+            Ipv4Addr::LOCALHOST
+        } else {
+            Ipv4Addr::new(127, rand::random_range(1..255), rand::random(), rand::random())
+        };
+        (host, SERVICES_PORT).into()
     }
 
     fn job_context(&self, containers: &JobContainers, slot: u16) -> Option<Value> {

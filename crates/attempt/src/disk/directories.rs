@@ -46,6 +46,7 @@ const ROOTLESS_ENGINE_FILE: &str = "rootless";
 /// The file from which steps read the event's payload.
 const EVENT_FILE: &str = "event.json";
 pub(crate) const PLAN_FILE: &str = "plan";
+pub(crate) const MACHINE_FILE: &str = "machine";
 const TEMP_DIRECTORY: &str = "temp";
 const WAKEUP_FIFO: &str = "bell";
 const FENCE_FILE: &str = "fence";
@@ -180,6 +181,15 @@ impl AttemptDirectory {
             fs::set_permissions(&fifo, Permissions::from_mode(0o666))?;
         }
         Ok(())
+    }
+
+    /// Creates the directories for copies of the files on a driver's machine. Removes what an earlier try left. Blocking.
+    pub(crate) fn create_copies(&self) -> io::Result<()> {
+        remove_file(&self.root.join(MACHINE_FILE))?;
+        self.job_directories().into_iter().try_for_each(|directory| {
+            safe_fs::remove_tree(directory)?;
+            fs::create_dir(directory)
+        })
     }
 
     /// Empties the directories that the job can write to, except for the spool. Call after its containers are gone.
@@ -400,6 +410,7 @@ pub(crate) fn clear(root: &Path, fence: Fence, trash: &Trash) -> io::Result<()> 
         VARIABLES,
         TOKEN,
         RENEWED_TOKENS,
+        MACHINE_FILE,
         LogStore::REPLAY_LOG_FILE,
         MaterialLog::FILE,
     ] {

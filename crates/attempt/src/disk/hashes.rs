@@ -11,6 +11,7 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use common::system::System;
 use globset::{GlobBuilder, GlobMatcher};
 use rustix::fs::{FileType, OFlags};
 use sha2::{Digest, Sha256};
@@ -20,7 +21,8 @@ use tokio_util::sync::CancellationToken;
 use super::symlinks;
 
 /// Limits for one `hashFiles` call. The time limit is the same as on GitHub.
-const LIMITS: HashLimits = HashLimits { files: 100_000, bytes: 64 << 30, time: Duration::from_secs(120) };
+pub(crate) const LIMITS: HashLimits =
+    HashLimits { files: 100_000, bytes: 64 << 30, time: Duration::from_secs(120) };
 /// Passed as the first pattern, this option makes `hashFiles` follow symlinks to directories.
 const FOLLOW_LINKS_OPTION: &str = "--follow-symbolic-links";
 /// Maximum number of directory symlinks to follow in one path.
@@ -48,10 +50,45 @@ pub(crate) enum HashError {
 }
 
 #[derive(Debug, Clone, Copy)]
-struct HashLimits {
-    files: usize,
-    bytes: u64,
+pub(crate) struct HashLimits {
+    pub(crate) files: usize,
+    pub(crate) bytes: u64,
     time: Duration,
+}
+
+impl HashLimits {
+    /// Fails if a computation that began at this time must end.
+    pub(crate) fn check(self, began: Instant, stop: &CancellationToken) -> Result<(), HashError> {
+        match () {
+            () if stop.is_cancelled() => Err(HashError::Cancelled),
+            () if began.elapsed() >= self.time => Err(HashError::TimedOut(self.time)),
+            () => Ok(()),
+        }
+    }
+}
+
+/// The arguments of one `hashFiles` call.
+pub(crate) struct HashPatterns {
+    /// Whether links to directories are followed.
+    pub(crate) follows_links: bool,
+    patterns: Vec<Pattern>,
+}
+
+impl HashPatterns {
+    pub(crate) fn parse(arguments: &[String], path_in_job: &Path, system: System) -> Result<Self, HashError> {
+        let follows_links =
+            arguments.first().is_some_and(|first| first.eq_ignore_ascii_case(FOLLOW_LINKS_OPTION));
+        let patterns = parse_patterns(&arguments[usize::from(follows_links)..], path_in_job, system)?;
+        Ok(Self { follows_links, patterns })
+    }
+
+    /// `path` is relative to the workspace.
+    pub(crate) fn selects(&self, path: &Path) -> bool {
+        self.patterns
+            .iter()
+            .rfind(|pattern| pattern.glob.is_match(path))
+            .is_some_and(|pattern| !pattern.is_exclusion)
+    }
 }
 
 /// Hashes files of a workspace, which the job sees at `path_in_job`. Blocking.
@@ -79,13 +116,9 @@ pub(crate) fn read_workspace_file(
 
 /// Returns which paths a `hashFiles` call selects. Returns None if it may follow links to directories, or is invalid.
 pub(crate) fn selection(patterns: &[String], path_in_job: &Path) -> Option<impl Fn(&Path) -> bool + use<>> {
-    let follows = patterns.first().is_some_and(|first| first.eq_ignore_ascii_case(FOLLOW_LINKS_OPTION));
-    let patterns = parse_patterns(patterns, path_in_job).ok().filter(|_| !follows)?;
-    Some(move |path: &Path| is_selected(&patterns, path))
-}
-
-fn is_selected(patterns: &[Pattern], path: &Path) -> bool {
-    patterns.iter().rfind(|pattern| pattern.glob.is_match(path)).is_some_and(|pattern| !pattern.is_exclusion)
+    let patterns =
+        HashPatterns::parse(patterns, path_in_job, System::Linux).ok().filter(|all| !all.follows_links)?;
+    Some(move |path: &Path| patterns.selects(path))
 }
 
 struct Pattern {
@@ -102,20 +135,13 @@ fn hash_within_limits(
     limits: HashLimits,
     stop: &CancellationToken,
 ) -> Result<String, HashError> {
-    let (follows, patterns) = match patterns.split_first() {
-        Some((first, rest)) if first.eq_ignore_ascii_case(FOLLOW_LINKS_OPTION) => (true, rest),
-        _ => (false, patterns),
-    };
-    let patterns = parse_patterns(patterns, path_in_job)?;
+    let patterns = HashPatterns::parse(patterns, path_in_job, System::Linux)?;
+    let follows = patterns.follows_links;
     let since = Instant::now();
-    let check_limits = || match () {
-        () if stop.is_cancelled() => Err(HashError::Cancelled),
-        () if since.elapsed() >= limits.time => Err(HashError::TimedOut(limits.time)),
-        () => Ok(()),
-    };
+    let check_limits = || limits.check(since, stop);
     let failed = |action, path: &Path, source| HashError::File { action, path: path.to_owned(), source };
     let root = safe_fs::open_root(workspace).map_err(|e| failed("open", Path::new("the workspace"), e))?;
-    let is_wanted = |path: &Path| is_selected(&patterns, path);
+    let is_wanted = |path: &Path| patterns.selects(path);
     // `files` holds each match's visible path and real path. `left` holds the directories still to search,
     // each with the symlinks followed to reach it.
     let (mut files, mut left) = (Vec::new(), vec![(PathBuf::new(), PathBuf::new(), LinkChain::new())]);
@@ -204,7 +230,11 @@ fn open_regular_file(root: BorrowedFd<'_>, path: &Path) -> io::Result<File> {
 
 /// Parses patterns, one per line. `!` excludes, `#` starts a comment. An absolute pattern matches only below
 /// `path_in_job`.
-fn parse_patterns(patterns: &[String], path_in_job: &Path) -> Result<Vec<Pattern>, HashError> {
+fn parse_patterns(
+    patterns: &[String],
+    path_in_job: &Path,
+    system: System,
+) -> Result<Vec<Pattern>, HashError> {
     let (mut all, mut budget) = (Vec::new(), PatternBudget::default());
     for line in patterns.iter().flat_map(|text| text.lines()).map(str::trim) {
         if line.is_empty() || line.starts_with('#') {
@@ -220,7 +250,10 @@ fn parse_patterns(patterns: &[String], path_in_job: &Path) -> Result<Vec<Pattern
         let glob = glob.trim_start_matches("./").trim_end_matches('/');
         // A pattern that names a directory includes everything in it.
         for glob in [glob.to_owned(), format!("{glob}/**")] {
-            let built = GlobBuilder::new(&glob).literal_separator(true).build();
+            let built = GlobBuilder::new(&glob)
+                .literal_separator(true)
+                .case_insensitive(system == System::Windows)
+                .build();
             let glob = built
                 .map_err(|source| HashError::InvalidPattern { pattern: line.to_owned(), source })?
                 .compile_matcher();

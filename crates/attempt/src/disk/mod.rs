@@ -8,12 +8,14 @@
 //! - `staging/`, used during a checkout
 //! - `actions/` and `runtimes/`, for published actions
 //! - `engine/`, for the job's Docker engine
+//! - `machine`, with what the agent of a driver's machine has said about it
 //! - `toolkit/`, for the job's cache and artifact services
 //!
 //! Only `log` remains after the attempt. The directories go to the trash, which is emptied in the background.
 
 mod blame;
 pub(crate) mod checked_out;
+pub(crate) mod checkouts;
 pub(crate) mod directories;
 pub(crate) mod guard;
 pub(crate) mod hashes;

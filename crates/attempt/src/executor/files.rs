@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use domain::{ActionSource, Blob, CacheEntry, RepoId};
+use domain::{ActionSource, Blob, CacheEntry, RepoId, Timestamp};
 use futures::future::BoxFuture;
 use git::{ActionRepository, LargeFiles, Sparse, Submodules};
 use storage::artifacts::{self, JobFileSystem, Reader};
@@ -13,9 +13,14 @@ use tokio_util::sync::CancellationToken;
 
 use super::MachineError;
 use crate::builtin::context::StepContext;
+use crate::disk::directories::AttemptDirectory;
 use crate::disk::hashes::HashError;
 use crate::inputs::workspace::Workspace;
-use crate::nodejs::Libc;
+use crate::nodejs::Build;
+
+pub(crate) const MAX_EDITED_BYTES: u64 = 1 << 20;
+/// For all test reports of a job together.
+pub(crate) const REPORT_LIMITS: artifacts::Limits = artifacts::Limits { files: 10_000, bytes: 256 << 20 };
 
 pub(crate) trait MachineFiles: Send + Sync {
     /// Computes `hashFiles`. Blocking.
@@ -28,7 +33,7 @@ pub(crate) trait MachineFiles: Send + Sync {
     /// Reads a file of the workspace. Returns None unless it is a regular file of at most `limit` bytes. Blocking.
     fn read(&self, workspace: &Workspace, path: &Path, limit: u64) -> Option<Vec<u8>>;
     /// Changes a small text file of the workspace in place. Follows no link. Blocking.
-    fn edit(&self, path: &Path, change: &dyn Fn(&mut String)) -> io::Result<()>;
+    fn edit(&self, workspace: &Workspace, path: &Path, change: &dyn Fn(&mut String)) -> io::Result<()>;
     /// Writes a file into the job's temporary directory, which only its owner can read. Returns its path in the job.
     fn write_private(
         &self,
@@ -69,6 +74,9 @@ pub(crate) trait MachineFiles: Send + Sync {
     ) -> BoxFuture<'a, Result<FileOpener, FilesError>>;
     /// Opens the workspace and the temporary directory of a job that has ended. Blocking.
     fn open_after_job(&self, workspace: &Workspace) -> Result<JobFileSystem, artifacts::Error>;
+    /// Like [`Self::open_after_job`], but may show only the XML files that the job has written since this time. Blocking.
+    fn open_new_reports(&self, workspace: &Workspace, since: Timestamp) -> Result<JobFileSystem, FilesError>;
+
     /// Returns the absolute path of a folder that a step names, which may be relative or begin with `~`.
     fn resolve_folder<'a>(
         &'a self,
@@ -88,12 +96,12 @@ pub(crate) trait MachineFiles: Send + Sync {
         repository: &'a ActionRepository,
         source: &'a ActionSource,
     ) -> BoxFuture<'a, Result<(), git::Error>>;
-    /// Returns the C library for which a job from this image needs Node.js, or None if the machine has this version already.
+    /// Returns the build of Node.js that a job from this image needs, or None if the machine has this version already.
     fn missing_runtime<'a>(
         &'a self,
         image: &'a str,
         version: u16,
-    ) -> BoxFuture<'a, Result<Option<Libc>, FilesError>>;
+    ) -> BoxFuture<'a, Result<Option<Build>, FilesError>>;
     /// Gives the running job the Node.js in this directory of the node.
     fn add_runtime(&self, version: u16, runtime: PathBuf) -> BoxFuture<'_, Result<(), FilesError>>;
 
@@ -129,6 +137,34 @@ pub(crate) struct CheckoutPlan {
     pub(crate) removes_untracked: bool,
 }
 
+impl CheckoutPlan {
+    /// Returns a checkout into the attempt's directory that shares no objects, and replaces everything at its path.
+    pub(crate) fn into_checkout(self, step: &StepContext, directories: &AttemptDirectory) -> git::Checkout {
+        git::Checkout {
+            spare: None,
+            objects_seen_at: None,
+            over: None,
+            owner: None,
+            mirror: self.mirror,
+            origin: self.origin,
+            config: self.config,
+            // One directory per order: an aborted step leaves its directory behind until the attempt ends.
+            staging: directories.staging.join(step.order.to_string()),
+            workspace: directories.workspace.clone(),
+            path: self.path,
+            git_ref: self.git_ref,
+            commit: self.commit,
+            depth: self.depth,
+            tags: self.tags,
+            sparse: self.sparse,
+            submodules: self.submodules,
+            large_files: self.large_files,
+            timeout: step.node.options.git_timeout,
+            writing: Some(step.write_guard.clone()),
+        }
+    }
+}
+
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum FilesError {
     #[error(transparent)]
@@ -147,6 +183,8 @@ pub(crate) enum FilesError {
     Passwd(io::Error),
     #[error("this node runs jobs as plain processes: only paths in the workspace can be cached")]
     OutsideWorkspace,
+    #[error("cannot run JavaScript actions, because the job's machine has no {0}; install Node.js there")]
+    NoNodejs(&'static str),
 }
 
 impl FilesError {

@@ -11,15 +11,18 @@
 pub(crate) mod files;
 
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use common::system::System;
 pub(crate) use containers::{Error as MachineError, Exit};
 use domain::{AttemptId, Fence, JobId, Outcome, RepoId};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use job_init::wire::Order;
 use storage::artifacts::SharedDirectory;
+use storage::logs::RemoteFiles;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -34,7 +37,7 @@ use crate::error::AttemptError;
 use crate::inputs::containers::JobContainers;
 use crate::running::attempt::RunningAttempt;
 use crate::steps::results::ContainerStepOutput;
-use crate::work::Survivor;
+use crate::work::{Survivor, Task};
 use files::MachineFiles;
 
 /// Gives attempts their machines, and looks after what it keeps between them.
@@ -62,11 +65,19 @@ pub(crate) trait Executor: Send + Sync {
 
 /// Where one attempt runs.
 pub(crate) trait Machine: Send + Sync {
+    /// Comes before every other call but [`Self::destroy`]. Creates the machine, if its layout cannot be known without it.
+    fn open<'a>(&'a self, _: &'a Task) -> BoxFuture<'a, Result<(), AttemptError>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+
     /// Returns where the job will find its files. `github_folder` is the `NAME` in `/home/runner/work/NAME/NAME`, for a
     /// job that expects its workspace there.
     fn layout(&self, github_folder: Option<&str>) -> JobLayout;
     /// Returns whether the job starts from an image, and has a file system and a network of its own.
     fn is_isolated(&self) -> bool;
+    /// Chooses the address at which the job will reach the cache and artifact services.
+    fn services_address(&self) -> SocketAddr;
+
     /// Returns the `job` context without `status`, or None if the machine cannot run containers.
     fn job_context(&self, containers: &JobContainers, slot: u16) -> Option<Value>;
 
@@ -139,9 +150,13 @@ pub(crate) trait PreparedMachine: Send {
         Self: 'r;
 }
 
-/// Absolute paths, as the job sees them.
+/// What a job's machine is, and where the job finds its files. Paths are absolute, and in their portable form.
 #[derive(Debug, Clone)]
 pub(crate) struct JobLayout {
+    pub(crate) system: System,
+    /// As Rust names it.
+    pub(crate) architecture: String,
+    pub(crate) tool_cache: String,
     pub(crate) workspace: String,
     /// The file with the event's payload.
     pub(crate) event: String,
@@ -152,6 +167,8 @@ pub(crate) struct JobLayout {
     pub(crate) runtimes: String,
     /// The directories in which the node can read the problem matchers that the job names.
     pub(crate) readable: Vec<SharedDirectory>,
+    /// None if the machine shares these directories with the node.
+    pub(crate) remote: Option<Arc<dyn RemoteFiles>>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

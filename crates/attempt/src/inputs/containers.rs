@@ -288,7 +288,7 @@ mod tests {
     fn a_job_and_its_services_are_read_whole_or_refused_by_name() -> Result<(), InputsError> {
         const SIZE: JobSize =
             JobSize { limits: JOB, reserved_cpu_millis: 1000, is_unsized: false, has_memory_option: false };
-        let workspace = Workspace { path: "/w".to_owned(), github_folder: None };
+        let workspace = Workspace { system: Default::default(), path: "/w".to_owned(), github_folder: None };
         let own = Container {
             volumes: vec!["data:/data".to_owned()],
             credentials: ("me".to_owned(), "secret".to_owned()),

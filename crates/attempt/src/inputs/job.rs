@@ -9,7 +9,7 @@ use domain::{
     MaterialKind, Release, Repo, RepoId, Resource, RunPurpose, Shadow, Variables,
 };
 use job_context::contexts::identity_claims;
-use job_context::contexts::{self, JobFacts, environment};
+use job_context::contexts::{self, JobFacts, Platform, environment};
 use job_context::job_secrets::SecretError;
 use job_init::wire::COMPILER_CACHES_VARIABLE;
 use job_services::Access;
@@ -129,7 +129,13 @@ impl JobInputs {
 
         let github_folder = github_folder(run, repo.as_ref().map(|(_, repo)| repo));
         let layout = machine.layout(github_folder.as_deref());
-        let workspace = Workspace { path: layout.workspace.clone(), github_folder };
+        // A machine of a driver has only one path for the workspace, and none of the features of containers.
+        let is_remote = layout.remote.is_some();
+        let github_folder = github_folder.filter(|_| !is_remote);
+        let workspace = Workspace { path: layout.workspace.clone(), system: layout.system, github_folder };
+        let [native_workspace, event_path, temp, tool_cache] =
+            [&layout.workspace, &layout.event, &layout.temp, &layout.tool_cache]
+                .map(|path| layout.system.native_path(path));
         let capacity = state.nodes().get(&node.options.node).map(|node| node.capacity).unwrap_or_default();
         let size =
             JobSize::on_node(job, capacity, std::thread::available_parallelism().map_or(1, usize::from));
@@ -166,9 +172,14 @@ impl JobInputs {
             attempt,
             repo: repo.as_ref().map(|(_, repo)| repo),
             node: node.options.name.as_str(),
-            workspace: &workspace.path,
-            event_path: &layout.event,
-            temp: &layout.temp,
+            platform: Platform {
+                system: layout.system,
+                architecture: &layout.architecture,
+                tool_cache: &tool_cache,
+            },
+            workspace: &native_workspace,
+            event_path: &event_path,
+            temp: &temp,
             debug: keep.is_some() || is_debug_enabled(&secrets),
         };
         let (fixed_variables, contexts) = if spec.expressions {
@@ -225,14 +236,17 @@ impl JobInputs {
         let notices = state.influences_on(own_attempt).iter().map(|one| influence_notice(one, &run.event));
         inputs.restriction_notices.extend(notices);
         let volumes = repo.as_ref().map(|(id, _)| (*id, state.volumes_for(own_attempt, node.options.node)));
-        let docker = repo.as_ref().filter(|_| !is_builder).map(|(_, repo)| repo.docker_access(&run.event));
+        let docker = repo
+            .as_ref()
+            .filter(|_| !is_builder && !is_remote)
+            .map(|(_, repo)| repo.docker_access(&run.event));
         let has_engine = docker == Some(DockerAccess::Rootful);
         let is_denied = matches!(docker, Some(DockerAccess::Denied(_)));
         if docker.is_some() && !is_denied {
             remove_socket_volume(&mut container);
         }
         let edition = repo.as_ref().map_or(state.edition(), |(_, repo)| repo.edition());
-        inputs.network = JobNetwork::new(edition, &services, &layout.temp);
+        inputs.network = JobNetwork::new(edition, &services, &temp);
         inputs.restriction_notices.extend(inputs.network.warning());
         for (name, value) in inputs.network.variables() {
             inputs.env.entry(name).or_insert(value);
@@ -267,6 +281,7 @@ impl JobInputs {
             inputs.contexts.extend(context.map(|context| ("job".to_owned(), context)));
         }
         inputs.image = match container.image.is_empty() {
+            true if is_remote => String::new(),
             true => node.image_for_job(&state, repo.as_ref().map(|(_, repo)| repo), &job.labels),
             false => container.image,
         };
@@ -277,7 +292,7 @@ impl JobInputs {
             inputs.has_toolkit = true;
             inputs.env.extend(access.variables(own_attempt, &caches));
             let compilers = compiler_caches::choose(&state, own_attempt.job)
-                .filter(|_| caches.mode().restores() && *spec.setup_steps != Some(0));
+                .filter(|_| !is_remote && caches.mode().restores() && *spec.setup_steps != Some(0));
             inputs.env.extend(compilers.map(|names| (COMPILER_CACHES_VARIABLE.to_owned(), names)));
             inputs.add_identity(node, &state, own_attempt, &access);
             // Register the token for masking, under a name that no repository secret can have.
@@ -351,7 +366,8 @@ impl JobInputs {
         steps::SequencerInput {
             spec: Arc::clone(&self.spec),
             path: self.workflow_path.to_string(),
-            workspace: self.workspace.path.clone(),
+            system: self.layout.system,
+            workspace: self.workspace.native_path(),
             actions: self.layout.actions.clone(),
             node: format!("{}/node", self.layout.runtimes),
             contexts: self.contexts.clone(),
@@ -373,7 +389,14 @@ impl JobInputs {
             self.secrets.iter().map(named).chain(renewed).collect()
         };
         let directories = self.layout.readable.clone();
-        self.spec.expressions.then(|| FilterSettings { secrets: secrets(), debug, directories, release })
+        let remote = self.layout.remote.clone();
+        self.spec.expressions.then(|| FilterSettings {
+            secrets: secrets(),
+            debug,
+            directories,
+            remote,
+            release,
+        })
     }
 
     /// Returns the job's registry credentials for an image, if any. The name may begin with `docker://`.

@@ -1,5 +1,6 @@
 //! Where a job sees its workspace.
 
+use common::system::System;
 use domain::{Repo, Run};
 use job_context::contexts::environment::WORKSPACE;
 use job_context::contexts::urls;
@@ -7,8 +8,9 @@ use job_context::contexts::urls;
 /// A job finds its workspace at [`WORKSPACE`], and perhaps also at the path that GitHub's runners use.
 #[derive(Debug, Clone)]
 pub(crate) struct Workspace {
-    /// The value of `GITHUB_WORKSPACE`.
+    /// The value of `GITHUB_WORKSPACE`, in its portable form.
     pub(crate) path: String,
+    pub(crate) system: System,
     /// The `NAME` in `/home/runner/work/NAME/NAME`, if the workspace is there too.
     pub(crate) github_folder: Option<String>,
 }
@@ -19,12 +21,20 @@ pub(super) fn github_folder(run: &Run, repo: Option<&Repo>) -> Option<String> {
 }
 
 impl Workspace {
-    /// Replaces the prefix [`WORKSPACE`] with [`Self::path`] in each line of a list of paths or globs.
+    pub(crate) fn native_path(&self) -> String {
+        self.system.native_path(&self.path)
+    }
+
+    /// Converts each line of a list of paths or globs to the portable form, and replaces the prefix [`WORKSPACE`] with
+    /// [`Self::path`].
     pub(crate) fn translate_paths(&self, paths: &str) -> String {
         let translate = |line: &str| {
             let (sign, path) = line.trim().strip_prefix('!').map_or(("", line.trim()), |path| ("!", path));
             match path.strip_prefix(WORKSPACE).filter(|rest| rest.is_empty() || rest.starts_with('/')) {
                 Some(rest) if self.github_folder.is_some() => format!("{sign}{}{rest}", self.path),
+                _ if self.system == System::Windows => {
+                    format!("{sign}{}", self.system.portable_path(path.trim()))
+                }
                 _ => line.to_owned(),
             }
         };
@@ -46,7 +56,11 @@ mod tests {
 
     #[test]
     fn old_paths_are_respelled_and_odd_names_are_made_plain() {
-        let workspace = Workspace { path: "/w/a/a".to_owned(), github_folder: Some("a".to_owned()) };
+        let workspace = Workspace {
+            system: Default::default(),
+            path: "/w/a/a".to_owned(),
+            github_folder: Some("a".to_owned()),
+        };
         let paths = "/workspace\n !/workspace/b\n/workspaces\nworkspace/c";
         assert_eq!(workspace.translate_paths(paths), "/w/a/a\n!/w/a/a/b\n/workspaces\nworkspace/c");
         assert_eq!(["team/my.app", "team/..", "a:b"].map(folder_name), ["my.app", "repository", "a-b"]);

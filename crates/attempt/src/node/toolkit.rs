@@ -5,7 +5,7 @@
 
 use std::fs::{self, Permissions};
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -27,8 +27,6 @@ use crate::disk::stored;
 use crate::executor::Machine;
 use crate::inputs::permissions::JobPermissions;
 
-/// The loopback port at which a job reaches the services. It is above Linux's ephemeral port range.
-const PORT: u16 = 61_087;
 const ACCESS_FILE: &str = "access.json";
 
 /// Starts the attempt's cache and artifact services. Returns `None` if an earlier release started the
@@ -44,7 +42,7 @@ pub(crate) fn start(
     let access = match stored_access(&directories)? {
         Some(access) => access,
         None if machine.has_started() => return Ok(None),
-        None => create_access(&directories, choose_address(machine))?,
+        None => create_access(&directories, machine.services_address())?,
     };
     let limits = limits(node);
     let (storage, directory) = (node.storage.clone(), directories.toolkit.clone());
@@ -104,17 +102,6 @@ async fn identity_token(
     permissions.check_identity(&state, attempt.job, &*node.peer).map_err(IdentityError::Refused)?;
     let token = node.peer.identity_token(attempt, fence, audience).await;
     token.map_err(|error| IdentityError::Unavailable(error.to_string()))
-}
-
-/// Chooses the services' loopback address. Jobs that run as plain processes share the machine's network, so
-/// each gets a random address.
-fn choose_address(machine: &dyn Machine) -> SocketAddr {
-    let host = if machine.is_isolated() {
-        Ipv4Addr::LOCALHOST
-    } else {
-        Ipv4Addr::new(127, rand::random_range(1..255), rand::random(), rand::random())
-    };
-    (host, PORT).into()
 }
 
 /// Creates and stores the services' address and token. The files are not synced, because a machine crash also

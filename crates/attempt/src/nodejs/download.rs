@@ -11,8 +11,8 @@ use sha2::{Digest, Sha256};
 use storage::traced::blocking;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 
-use super::unpack::unpack;
-use super::{Error, Libc, Options, Runtime, lists};
+use super::unpack::{install_windows_program, unpack};
+use super::{Build, Error, Options, Runtime, lists};
 
 /// Maximum size of an archive, in bytes. Releases have about 60 MB.
 const MAX_ARCHIVE_BYTES: u64 = 200 * 1000 * 1000;
@@ -37,12 +37,12 @@ impl<'a> Download<'a> {
     /// # Errors
     /// Fails if no download URL is set for this runtime, or if this machine's certificates cannot be read.
     pub(super) fn new(options: &'a Options, runtime: Runtime) -> Result<Self, Error> {
-        let url = match runtime.libc {
-            Libc::Glibc => &options.url,
-            Libc::Musl => &options.musl_url,
+        let url = match runtime.build {
+            Build::Glibc | Build::Foreign(_) => &options.url,
+            Build::Musl => &options.musl_url,
         };
         if url.is_empty() {
-            return Err(Error::NoUrl { major: runtime.major, name: runtime.to_string() });
+            return Err(Error::NoUrl { major: runtime.major, name: runtime.program() });
         }
         let http =
             egress::http::for_downloads().timeout(options.timeout).connect_timeout(CONNECT_TIMEOUT).build();
@@ -55,37 +55,51 @@ impl<'a> Download<'a> {
         let archive = self.find_newest_archive().await?;
         let file = self.download_archive(&archive).await?;
         let to = into.to_owned();
-        blocking(move || unpack(file, &to)).await.map_err(|error| {
-            self.failed(&archive.url, format_args!("cannot unpack it into {}: {error}", into.display()))
-        })
+        let is_plain = self.runtime.build == Build::WINDOWS;
+        blocking(move || if is_plain { install_windows_program(file, &to) } else { unpack(file, &to) })
+            .await
+            .map_err(|error| {
+                self.failed(&archive.url, format_args!("cannot unpack it into {}: {error}", into.display()))
+            })
     }
 
     async fn find_newest_archive(&self) -> Result<Archive, Error> {
-        let Runtime { major, libc } = self.runtime;
+        let Runtime { major, build } = self.runtime;
         let official = format!("{}/latest-v{major}.x", self.options.url.trim_end_matches('/'));
-        let official = self.archive_in(&official, Libc::Glibc).await;
-        if libc == Libc::Glibc {
-            return official;
+        if build != Build::Musl {
+            return self.archive_in(&official, build).await;
         }
+        let official = self.archive_in(&official, Build::Glibc).await;
         // Prefer the version that glibc images get, if it has a musl build.
         let server = self.options.musl_url.trim_end_matches('/');
         if let Ok(Archive { version, .. }) = official
-            && let Ok(same) = self.archive_in(&format!("{server}/{version}"), libc).await
+            && let Ok(same) = self.archive_in(&format!("{server}/{version}"), build).await
         {
             return Ok(same);
         }
-        let (index, platform) = (format!("{server}/index.tab"), lists::platform(libc));
+        let (index, platform) = (format!("{server}/index.tab"), lists::platform(build));
         let versions = self.fetch_list(&index).await?;
         let version = lists::newest_version(&versions, major, &platform)
             .ok_or_else(|| self.failed(&index, format_args!("it lists no v{major} for {platform}")))?;
-        self.archive_in(&format!("{server}/{version}"), libc).await
+        self.archive_in(&format!("{server}/{version}"), build).await
     }
 
     /// Finds this platform's archive in a release directory on the server.
-    async fn archive_in(&self, directory: &str, libc: Libc) -> Result<Archive, Error> {
-        let (major, platform) = (self.runtime.major, lists::platform(libc));
+    async fn archive_in(&self, directory: &str, build: Build) -> Result<Archive, Error> {
+        let (major, platform) = (self.runtime.major, lists::platform(build));
         let url = format!("{directory}/SHASUMS256.txt");
         let list = self.fetch_list(&url).await?;
+        if build == Build::WINDOWS {
+            // The program for Windows is also offered as a plain file.
+            let name = format!("{platform}/node.exe");
+            let sha256 = lists::find_file(&list, &name);
+            let sha256 = sha256.ok_or_else(|| self.failed(&url, format_args!("it lists no {name}")))?;
+            return Ok(Archive {
+                url: format!("{directory}/{name}"),
+                version: String::new(),
+                sha256: sha256.to_owned(),
+            });
+        }
         let (version, sha256) = lists::find_archive(&list, major, &platform).ok_or_else(|| {
             self.failed(&url, format_args!("it lists no node-v{major}.*-{platform}.tar.gz"))
         })?;
@@ -145,7 +159,7 @@ impl<'a> Download<'a> {
 }
 
 fn failed(runtime: Runtime, url: &str, why: impl Display) -> Error {
-    let (name, why) = (runtime.to_string(), why.to_string());
+    let (name, why) = (runtime.program(), why.to_string());
     Error::Download { major: runtime.major, name, url: without_password(url), why }
 }
 

@@ -2,16 +2,19 @@
 
 use std::env::consts::ARCH;
 
-use super::Libc;
+use super::Build;
 
-/// Returns this machine's platform as it appears in archive names, such as `linux-x64`.
-pub(super) fn platform(libc: Libc) -> String {
+/// Returns a build's platform as it appears in archive names, such as `linux-x64`.
+pub(super) fn platform(build: Build) -> String {
+    if let Build::Foreign(platform) = build {
+        return platform.to_owned();
+    }
     let processor = match ARCH {
         "x86_64" => "x64",
         "aarch64" => "arm64",
         other => other,
     };
-    let suffix = if libc == Libc::Musl { "-musl" } else { "" };
+    let suffix = if build == Build::Musl { "-musl" } else { "" };
     format!("linux-{processor}{suffix}")
 }
 
@@ -24,6 +27,11 @@ pub(super) fn find_archive<'a>(list: &'a str, major: u16, platform: &str) -> Opt
         let version = name.strip_prefix("node-")?.strip_suffix(&end)?;
         version.starts_with(&start).then_some((version, sha256))
     })
+}
+
+/// Returns the SHA-256 that a `SHASUMS256.txt` lists for a file.
+pub(super) fn find_file<'a>(list: &'a str, name: &str) -> Option<&'a str> {
+    list.lines().find_map(|line| line.strip_suffix(name)?.strip_suffix("  "))
 }
 
 /// Finds the latest release of `major` for `platform` in an `index.tab`, which lists releases newest first.

@@ -16,11 +16,24 @@ use futures::future::{BoxFuture, Shared, WeakShared};
 
 use download::Download;
 
-/// The C library that a Node.js build is linked against. It must match the job's image.
+/// What a build of Node.js is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Libc {
+pub enum Build {
+    /// Linux on this node's architecture. The C library must match the job's image.
     Glibc,
     Musl,
+    /// Another platform, as the files of a release name it, such as `darwin-arm64`.
+    Foreign(&'static str),
+}
+
+impl Build {
+    pub const WINDOWS: Self = Self::Foreign("win-x64");
+
+    /// Returns the path of the program in a runtime's directory.
+    #[must_use]
+    pub fn program(self) -> &'static str {
+        if self == Self::WINDOWS { "bin/node.exe" } else { "bin/node" }
+    }
 }
 
 #[derive(Debug, Clone, Default)]
@@ -50,20 +63,30 @@ pub enum Error {
 }
 
 fn advice(name: &str) -> String {
-    format!("set `actions.node_directory` to a directory that has {name}/bin/node")
+    format!("set `actions.node_directory` to a directory that has {name}")
 }
 
-/// A Node.js major version and C library. Displays as its directory name, such as `node24-musl`.
+/// A Node.js major version and build. Displays as its directory name, such as `node24-musl`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct Runtime {
     major: u16,
-    libc: Libc,
+    build: Build,
 }
 
 impl fmt::Display for Runtime {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let suffix = if self.libc == Libc::Musl { "-musl" } else { "" };
-        write!(f, "node{}{suffix}", self.major)
+        match self.build {
+            Build::Glibc => write!(f, "node{}", self.major),
+            Build::Musl => write!(f, "node{}-musl", self.major),
+            Build::Foreign(platform) => write!(f, "node{}-{platform}", self.major),
+        }
+    }
+}
+
+impl Runtime {
+    /// Returns the program's path in `actions.node_directory`.
+    fn program(self) -> String {
+        format!("{self}/{}", self.build.program())
     }
 }
 
@@ -86,13 +109,13 @@ impl Runtimes {
     ///
     /// # Errors
     /// Fails if the version is not installed and cannot be downloaded. The next call tries again.
-    pub async fn node(&self, major: u16, libc: Libc) -> Result<PathBuf, Error> {
-        self.search(Runtime { major, libc }).await
+    pub async fn node(&self, major: u16, build: Build) -> Result<PathBuf, Error> {
+        self.search(Runtime { major, build }).await
     }
 
     /// Whether the administrator's directory has this version.
-    pub async fn is_provided(&self, major: u16, libc: Libc) -> bool {
-        provided_directory(&self.options, Runtime { major, libc }).await.is_some()
+    pub async fn is_provided(&self, major: u16, build: Build) -> bool {
+        provided_directory(&self.options, Runtime { major, build }).await.is_some()
     }
 
     fn search(&self, runtime: Runtime) -> Shared<Search> {
@@ -108,7 +131,7 @@ impl Runtimes {
 
 async fn provided_directory(options: &Options, runtime: Runtime) -> Option<PathBuf> {
     let directory = options.directory.join(runtime.to_string());
-    (!options.directory.as_os_str().is_empty() && has_node(&directory).await).then_some(directory)
+    (!options.directory.as_os_str().is_empty() && has_node(&directory, runtime).await).then_some(directory)
 }
 
 async fn find_or_download(options: Options, runtime: Runtime) -> Result<PathBuf, Error> {
@@ -116,12 +139,12 @@ async fn find_or_download(options: Options, runtime: Runtime) -> Result<PathBuf,
         return Ok(provided);
     }
     let cached = options.cache.join(runtime.to_string());
-    if !has_node(&cached).await {
+    if !has_node(&cached, runtime).await {
         Download::new(&options, runtime)?.run(&cached).await?;
     }
     Ok(cached)
 }
 
-async fn has_node(directory: &Path) -> bool {
-    tokio::fs::metadata(directory.join("bin/node")).await.is_ok_and(|found| found.is_file())
+async fn has_node(directory: &Path, runtime: Runtime) -> bool {
+    tokio::fs::metadata(directory.join(runtime.build.program())).await.is_ok_and(|found| found.is_file())
 }

@@ -44,6 +44,13 @@ pub(super) fn unpack(archive: impl Read, into: &Path) -> io::Result<()> {
     Ok(())
 }
 
+/// Blocking.
+pub(super) fn install_windows_program(program: impl Read, into: &Path) -> io::Result<()> {
+    fs::create_dir_all(into.join("bin"))?;
+    write(program, into)?.persist(into.join(super::Build::WINDOWS.program()))?;
+    Ok(())
+}
+
 /// Writes and syncs a temporary file, so that the file is complete after a rename even if power is lost.
 fn write(mut from: impl Read, directory: &Path) -> io::Result<NamedTempFile> {
     let mut file = NamedTempFile::new_in(directory)?;

@@ -39,9 +39,8 @@ impl ActionError {
 impl From<ActionError> for AttemptError {
     fn from(error: ActionError) -> Self {
         match error {
-            ActionError::Fetch { source: git::Error::NoSuchCommit { .. }, .. } => {
-                Self::Job(error.to_string())
-            }
+            ActionError::Fetch { source: git::Error::NoSuchCommit { .. }, .. }
+            | ActionError::Files(FilesError::NoNodejs(_)) => Self::Job(error.to_string()),
             _ => Self::Node(error.to_string()),
         }
     }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use domain::{Action, ActionSource, Event, Material, MaterialKind, RepoName, Runtime, StepSpec};
 use expansion::published;
 use git::{ActionRepository, CloneUrl};
+use tokio::time::Instant;
 
 use super::error::ActionError;
 use crate::error::AttemptError;
@@ -15,7 +16,7 @@ use crate::executor::Machine;
 use crate::inputs::workspace::Workspace;
 use crate::node::options::PublishedActions;
 use crate::node::services::NodeServices;
-use crate::nodejs::Libc;
+use crate::nodejs::Build;
 use crate::running::attempt::RunningAttempt;
 
 pub(crate) const FETCH_TIMEOUT: Duration = Duration::from_secs(60);
@@ -141,20 +142,27 @@ impl ActionProvider {
 
     /// Makes an action's files and Node.js runtime available on the running machine.
     pub(crate) async fn add(&self, action: &Action) -> Result<(), ActionError> {
-        let files = self.machine.files();
         let mut needed = ActionNeeds::default();
         needed.add(action);
+        self.add_needed(&needed).await.map(drop)
+    }
+
+    /// Like [`Self::add`], for several actions. Returns lines for the log.
+    pub(crate) async fn add_needed(&self, needed: &ActionNeeds) -> Result<Vec<String>, ActionError> {
+        let files = self.machine.files();
+        let mut lines = Vec::new();
         for source in &needed.sources {
             let repository = self.repository(source)?;
             files.add_action(&repository, source).await.map_err(|error| ActionError::fetch(source, error))?;
         }
-        for version in needed.node {
-            if let Some(libc) = files.missing_runtime(&self.image, version).await? {
-                let (runtime, _) = self.node_runtime(version, libc).await?;
+        for &version in &needed.node {
+            if let Some(build) = files.missing_runtime(&self.image, version).await? {
+                let (runtime, why_old) = self.node_runtime(version, build).await?;
+                lines.extend(why_old.map(old_node_notice));
                 files.add_runtime(version, runtime).await?;
             }
         }
-        Ok(())
+        Ok(lines)
     }
 
     /// Returns the runtime directory for actions that declare `version`. If that runtime is older than the
@@ -162,25 +170,46 @@ impl ActionProvider {
     pub(crate) async fn node_runtime(
         &self,
         version: u16,
-        libc: Libc,
+        build: Build,
     ) -> Result<(PathBuf, Option<ActionError>), ActionError> {
         let runtimes = &self.published.runtimes;
         let mut why_old = None;
         if version == OLD_NODE && !self.keeps_old_node {
             // If the administrator provides only the old version, do not try a download: it could be slow to
             // fail.
-            if runtimes.is_provided(OLD_NODE, libc).await && !runtimes.is_provided(NEW_NODE, libc).await {
+            if runtimes.is_provided(OLD_NODE, build).await && !runtimes.is_provided(NEW_NODE, build).await {
                 why_old = Some(ActionError::OnlyOldNode);
             } else {
-                match runtimes.node(NEW_NODE, libc).await {
+                match runtimes.node(NEW_NODE, build).await {
                     Ok(runtime) => return Ok((runtime, None)),
                     Err(error) => why_old = Some(error.into()),
                 }
             }
         }
-        match runtimes.node(version, libc).await {
+        match runtimes.node(version, build).await {
             Ok(runtime) => Ok((runtime, why_old)),
             Err(error) => Err(why_old.unwrap_or(error.into())),
         }
+    }
+}
+
+pub(crate) fn old_node_notice(why: ActionError) -> String {
+    format!("actions run with Node.js {OLD_NODE}, where GitHub uses {NEW_NODE}: {why}")
+}
+
+/// Retries a fetch that fails by the node's fault. Gives up after a minute, so that another node can try.
+pub(crate) async fn retry_fetch<T, F>(work: impl Fn() -> F) -> Result<T, AttemptError>
+where
+    F: Future<Output = Result<T, AttemptError>>,
+{
+    let until = Instant::now() + FETCH_TIMEOUT;
+    loop {
+        match work().await {
+            Err(AttemptError::Node(why)) if Instant::now() < until => {
+                tracing::warn!(why, "an attempt waits for what its actions need");
+            }
+            ended => return ended,
+        }
+        tokio::time::sleep(FETCH_RETRY_DELAY).await;
     }
 }

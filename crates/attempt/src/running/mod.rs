@@ -40,6 +40,12 @@ use shells::AttemptShells;
 /// Runs an attempt, and serves caches and artifacts to it meanwhile. Ad hoc jobs get neither service.
 pub(crate) async fn run(node: Arc<NodeServices>, machine: Arc<dyn Machine>, task: Task) -> AttemptResult {
     let (attempt, fence, kill) = (task.attempt, task.fence, task.kill.clone());
+    if let Err(error) = machine.open(&task).await {
+        if task.adopted {
+            machine.destroy().await;
+        }
+        return AttemptResult::new(error.outcome(), error.to_string());
+    }
     let caches = contexts::cache_access(&node.replica.view(), attempt.job);
     let mut server = None;
     if let Some(caches) = caches {

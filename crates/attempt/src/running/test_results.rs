@@ -9,16 +9,15 @@ use std::time::UNIX_EPOCH;
 use diagnosis::junit::{Mask, read_junit};
 use domain::{Artifact, AttemptId, Blob, JobSpec, Outcome, StepResult, TEST_RESULTS, TestResults, Timestamp};
 use git::{Listing, TrackedKind};
-use storage::artifacts::{Error, Limits, Selection, find_reports};
+use storage::artifacts::{Error, Selection, find_reports};
 use storage::traced::{blocking, spawn_blocking};
 
 use super::attempt::RunningAttempt;
 use super::test_tally::Tally;
+use crate::executor::files::{FilesError, REPORT_LIMITS as LIMITS};
 use crate::inputs::listing::list_commit;
 use crate::node::services::NodeServices;
 
-/// For all reports of a job together.
-const LIMITS: Limits = Limits { files: 10_000, bytes: 256 << 20 };
 const MAX_REPORT_MIB: u64 = 64;
 const MAX_WARNINGS: usize = 5;
 /// The kernel takes the times of files from a clock that is up to one tick behind.
@@ -30,6 +29,8 @@ enum ReportsError {
     TooLarge,
     #[error(transparent)]
     Files(#[from] Error),
+    #[error(transparent)]
+    Machine(#[from] FilesError),
     #[error(transparent)]
     Log(#[from] storage::logs::Error),
     #[error(transparent)]
@@ -61,11 +62,10 @@ async fn read_selected(
         return Ok(Default::default());
     }
     let read = running.log.with_mask(move |mask| {
-        let view = machine.files().open_after_job(&workspace)?;
         let reports = if is_named {
-            Selection::from_patterns(view, &paths, LIMITS)
+            Selection::from_patterns(machine.files().open_after_job(&workspace)?, &paths, LIMITS)
         } else {
-            Selection::from_paths(view, paths, LIMITS)
+            Selection::from_paths(machine.files().open_new_reports(&workspace, start)?, paths, LIMITS)
         }?;
         let (tally, mut warnings) = tally(&reports, is_named, mask);
         // A job that has failed may not have come as far as its tests.
@@ -75,8 +75,8 @@ async fn read_selected(
         Ok((tally, warnings))
     });
     read.await?.map_err(|error| match error {
-        Error::LimitExceeded { .. } => ReportsError::TooLarge,
-        other => other.into(),
+        ReportsError::Files(Error::LimitExceeded { .. }) => ReportsError::TooLarge,
+        other => other,
     })
 }
 
@@ -84,7 +84,9 @@ async fn read_selected(
 async fn search(running: &RunningAttempt, start: Timestamp) -> Result<Vec<String>, ReportsError> {
     let machine = Arc::clone(&running.machine);
     let workspace = running.inputs.workspace.clone();
-    let found = spawn_blocking(move || find_reports(&machine.files().open_after_job(&workspace)?, start));
+    let found = spawn_blocking(move || {
+        Ok::<_, ReportsError>(find_reports(&machine.files().open_new_reports(&workspace, start)?, start)?)
+    });
     let mut paths = found.await??;
     // Without a listing, as for an ad hoc job, nothing is checked in.
     if !paths.is_empty()

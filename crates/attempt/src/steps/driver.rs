@@ -183,7 +183,7 @@ impl StepDriver {
 
     /// Returns the step that a shell stands in for, and how to run its program there.
     pub(crate) fn shell_place(&self, program: &ShellProgram) -> (u16, wire::Run) {
-        self.shell_places.place(program, self.end.is_some())
+        self.shell_places.place(program, self.end.is_some(), self.sequencer.system())
     }
 
     /// Returns the times of the first and the last frame.

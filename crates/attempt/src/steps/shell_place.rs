@@ -1,5 +1,6 @@
 //! Decides which step's directory and variables a shell gets. Pure.
 
+use common::system::System;
 use domain::{Outcome, ShellProgram};
 use job_init::wire::{self, COMMAND_FILES};
 use workflow::steps::{StepOrder, StepWork};
@@ -36,7 +37,7 @@ impl ShellPlaces {
 
     /// Returns the step that is running, or the one that failed if the job `has_ended`, and how to run the program
     /// there.
-    pub(super) fn place(&self, program: &ShellProgram, has_ended: bool) -> (u16, wire::Run) {
+    pub(super) fn place(&self, program: &ShellProgram, has_ended: bool, system: System) -> (u16, wire::Run) {
         let order = self.latest.as_ref().filter(|_| !has_ended).or(self.decisive.as_ref());
         let mut run = wire::Run { argv: program.command.clone(), ..wire::Run::default() };
         (run.cwd, run.env, run.path) = match order.map(|order| order.what.clone()) {
@@ -46,7 +47,8 @@ impl ShellPlaces {
             None => Default::default(),
         };
         // A step's commands can be repeated, but set nothing for later steps.
-        run.env.extend(COMMAND_FILES.map(|(_, variable)| (variable.to_owned(), "/dev/null".to_owned())));
+        let nowhere = if system == System::Windows { "NUL" } else { "/dev/null" };
+        run.env.extend(COMMAND_FILES.map(|(_, variable)| (variable.to_owned(), nowhere.to_owned())));
         let kind = program.terminal.iter().map(|terminal| &terminal.kind).filter(|kind| !kind.is_empty());
         run.env.extend(kind.map(|kind| ("TERM".to_owned(), kind.clone())));
         (order.map_or(0, |order| order.step), run)
@@ -81,10 +83,10 @@ mod tests {
                 what,
             };
             places.order_given(&order, is_succeeding);
-            assert_eq!(places.place(&ShellProgram::default(), false).1.cwd, cwd);
+            assert_eq!(places.place(&ShellProgram::default(), false, System::Linux).1.cwd, cwd);
             places.order_ended(outcome);
         }
-        let (step, run) = places.place(&ShellProgram::default(), true);
+        let (step, run) = places.place(&ShellProgram::default(), true, System::Linux);
         assert_eq!((step, run.cwd.as_str()), (1, "fails"));
     }
 }

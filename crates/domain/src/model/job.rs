@@ -119,6 +119,8 @@ split_record! {
     shared closed_pools: SinceFormat<3, Option<Arc<[String]>>>,
     /// From when the job counts as waiting, whenever it is queued. 0 if it counts from `queued_at`.
     own waits_since: SinceFormat<4, Timestamp>,
+    /// Whether the job has the trust level of a fork, and so stays off machines that are used again.
+    shared is_of_fork: SinceFormat<4, bool>,
 }
 
 impl JobDefinition {

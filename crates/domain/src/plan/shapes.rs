@@ -13,7 +13,7 @@ use crate::{JobDefinition, Labels, Requirements};
 const MAX_UNUSED_SHAPES: usize = 256;
 
 pub(super) type ShapeId = usize;
-type ShapeKey = (u32, u32, bool, Labels, Option<Arc<Requirements>>, Option<Arc<[String]>>);
+type ShapeKey = (u32, u32, bool, Labels, Option<Arc<Requirements>>, Option<Arc<[String]>>, bool);
 
 /// Jobs with the same key fit on the same nodes.
 pub(super) fn shape_key(job: &JobDefinition) -> ShapeKey {
@@ -24,6 +24,7 @@ pub(super) fn shape_key(job: &JobDefinition) -> ShapeKey {
         job.labels.clone(),
         job.requirements.0.clone(),
         job.closed_pools.0.clone(),
+        *job.is_of_fork,
     )
 }
 

@@ -178,6 +178,8 @@ impl<'a> WaitExplainer<'a> {
         let closest = of_pools.fold(closest, Ord::max);
         Some(match closest {
             Mismatch::Lost => WaitReason::NoNode,
+            Mismatch::CommonLabels => WaitReason::CommonLabels,
+            Mismatch::ReusedMachine => WaitReason::ReusedMachines,
             Mismatch::Label(_) if repo.is_some() && self.state.no_member_has_labels(&job.labels) => {
                 WaitReason::MissingLabels { wanted: job.labels.clone() }
             }

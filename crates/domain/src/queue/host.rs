@@ -3,21 +3,29 @@
 use std::fmt;
 use std::sync::{Arc, LazyLock};
 
-use super::{Amount, Expression, Shortage};
+use super::{Amount, DRIVER_ATTRIBUTE, Expression, REUSED_MACHINES, Shortage};
 use crate::{
-    Capacity, ClusterState, JobDefinition, JobId, Labels, Node, NodeId, NodeName, NodeProperties,
-    PoolSettings, Release, Resources, Unavailability,
+    Capacity, ClusterState, FORKS_LABEL, JobDefinition, JobId, Labels, Node, NodeId, NodeName,
+    NodeProperties, PoolSettings, Release, Resources, Unavailability,
 };
+
+/// Labels that nodes with containers have too. A job that asks for no other may need a container, and a new node with a
+/// driver must not take it away from them.
+const COMMON_LABELS: [&str; 3] = ["self-hosted", "linux", "x64"];
 
 /// Why a node cannot take a job. The later the variant, the closer the node is to taking it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Mismatch<'a> {
     Lost,
     Label(&'a str),
+    /// The node runs no containers, and the job asks for none but [`COMMON_LABELS`].
+    CommonLabels,
     Expression(&'a Expression),
     Taint(&'a str),
     /// The node's pool does not serve the job's repository, or is not trusted enough.
     Pool(&'a str),
+    /// The job is a fork's, and the node uses its machine again.
+    ReusedMachine,
     /// The node would lack this resource even if it were idle.
     TooSmall(Shortage<'a>),
     Draining,
@@ -32,10 +40,10 @@ impl Mismatch<'_> {
     pub fn code(self) -> &'static str {
         match self {
             Self::Lost => "lost",
-            Self::Label(_) => "label",
+            Self::CommonLabels | Self::Label(_) => "label",
             Self::Expression(_) => "expression",
             Self::Taint(_) => "taint",
-            Self::Pool(_) => "pool",
+            Self::Pool(_) | Self::ReusedMachine => "pool",
             Self::TooSmall(_) => "too_small",
             Self::Draining => "draining",
             Self::Full(_) => "full",
@@ -49,6 +57,10 @@ impl fmt::Display for Mismatch<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Lost => f.write_str("it is lost"),
+            Self::CommonLabels => {
+                f.write_str("it has a driver, and the job asks for none of its other labels")
+            }
+            Self::ReusedMachine => f.write_str("it uses its machine again, and its pool is not for forks"),
             Self::Label(label) => write!(f, "it has no label {label:?}"),
             Self::Expression(expression) => write!(f, "it does not match `{expression}`"),
             Self::Taint(taint) => write!(f, "the job does not tolerate its taint {taint:?}"),
@@ -155,11 +167,22 @@ impl NodeProfile {
         let (more, pool) = (job.requirements(), &self.traits.pool);
         let taint = || self.traits.taints.difference(&more.tolerate).next().map(String::as_str);
         let shortage = || self.total.shortage(wanted).filter(|it| *it != Shortage::Slots);
+        let machines =
+            self.traits.attributes.get(DRIVER_ATTRIBUTE).filter(|_| self.release >= Release::FOURTH);
+        let is_common = |label: &str| COMMON_LABELS.iter().any(|common| common.eq_ignore_ascii_case(label));
+        let refuses_forks = || {
+            machines.is_some_and(|kind| kind == REUSED_MACHINES)
+                && self.labels.iter().all(|label| label != FORKS_LABEL)
+        };
         (self.lost.then_some(Mismatch::Lost))
             .or_else(|| self.labels.missing(&job.labels, self.release).next().map(Mismatch::Label))
+            .or_else(|| {
+                (machines.is_some() && job.labels.iter().all(is_common)).then_some(Mismatch::CommonLabels)
+            })
             .or_else(|| more.require.as_ref().filter(|it| !self.matches(it)).map(Mismatch::Expression))
             .or_else(|| taint().map(Mismatch::Taint))
             .or_else(|| job.closed_pools.as_ref()?.contains(pool).then_some(Mismatch::Pool(pool)))
+            .or_else(|| (*job.is_of_fork && refuses_forks()).then_some(Mismatch::ReusedMachine))
             .or_else(|| shortage().map(Mismatch::TooSmall))
             .or(self.drains.then_some(Mismatch::Draining))
             // Release 0.1 reports a node with zero slots as full, not as too small.

@@ -13,6 +13,12 @@ use crate::limits::{MAX_CONTENTS, MAX_NAME_BYTES, MAX_NODE_PROPERTIES};
 /// The pool of nodes that do not configure a pool.
 pub const DEFAULT_POOL: &str = "default";
 
+/// The attribute of nodes whose jobs run on the machines of a driver, with [`FRESH_MACHINES`] or [`REUSED_MACHINES`] as its
+/// value.
+pub const DRIVER_ATTRIBUTE: &str = "driver-machines";
+pub const FRESH_MACHINES: &str = "fresh";
+pub const REUSED_MACHINES: &str = "reused";
+
 /// Attributes that Troupe sets for every node. A node cannot announce them itself.
 const DERIVED_ATTRIBUTES: [&str; 5] = ["name", "pool", "cpus", "memory_mib", "disk_mib"];
 

@@ -11,6 +11,10 @@ pub enum WaitReason {
     NoNode,
     /// No node suits the job, but a new worker of this pool would. `obstacle` says why none may come.
     NoWorker { pool: String, obstacle: Option<PoolObstacle> },
+    /// The job asks for no special label, and all nodes with its labels have drivers.
+    CommonLabels,
+    /// The job is a fork's, and all matching nodes use their machines again.
+    ReusedMachines,
     /// No live node has all the labels.
     NoLabels { wanted: Labels },
     /// Not even a lost node has all the labels, so this job of a workflow will fail.
@@ -62,10 +66,10 @@ impl WaitReason {
     pub fn code(&self) -> &'static str {
         match self {
             Self::NoNode | Self::NoWorker { .. } => "no_node",
-            Self::NoLabels { .. } | Self::MissingLabels { .. } => "label",
+            Self::CommonLabels | Self::NoLabels { .. } | Self::MissingLabels { .. } => "label",
             Self::NoMatch { .. } => "expression",
             Self::Tainted { .. } => "taint",
-            Self::ClosedPool { .. } => "pool",
+            Self::ClosedPool { .. } | Self::ReusedMachines => "pool",
             Self::TooLarge { .. } | Self::Lacking { .. } => "too_large",
             Self::Draining => "draining",
             Self::Limit { .. } => "limit",
@@ -84,6 +88,14 @@ impl fmt::Display for WaitReason {
                 let but = obstacle.as_ref().map(|why| format!(", but {why}")).unwrap_or_default();
                 write!(f, "it waits for a new worker of the pool {pool}{but}; see `troupe pool show {pool}`")
             }
+            Self::CommonLabels => f.write_str(
+                "only nodes with a driver have its labels, and they need one besides self-hosted, linux and x64, \
+                 such as the node's name",
+            ),
+            Self::ReusedMachines => f.write_str(
+                "it is a fork's job, and all matching nodes use their machines again; give forks fresh machines, \
+                 or a pool with `troupe pool set NAME --forks`",
+            ),
             Self::NoLabels { wanted } => {
                 let labels = wanted.iter().collect::<Vec<_>>().join(", ");
                 write!(f, "no live node has the labels {labels} (node.labels in its configuration)")

@@ -139,6 +139,7 @@ mod tests {
             attempt,
             repo: None,
             node: "n1",
+            platform: contexts::Platform::OF_CONTAINERS,
             workspace: WORKSPACE,
             event_path: "/troupe/event.json",
             temp: "/troupe/temp",

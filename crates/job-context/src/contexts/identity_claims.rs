@@ -110,6 +110,7 @@ pub(crate) fn build(
         attempt,
         repo: Some(repo),
         node,
+        platform: super::Platform::OF_CONTAINERS,
         workspace,
         event_path,
         temp,

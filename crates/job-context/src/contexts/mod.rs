@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use common::system::{System, github_architecture};
 use domain::{
     AttemptId, CacheMode, ClusterState, FirstRun, JobId, JobView, Repo, RepoId, Run, RunId, Variables,
 };
@@ -26,6 +27,20 @@ pub use error::ContextError;
 /// Directory where setup actions look for installed tools. An image may contain it.
 pub const TOOL_CACHE: &str = "/opt/hostedtoolcache";
 
+/// What a job's machine is.
+#[derive(Debug, Clone, Copy)]
+pub struct Platform<'a> {
+    pub system: System,
+    /// As Rust names it.
+    pub architecture: &'a str,
+    pub tool_cache: &'a str,
+}
+
+impl Platform<'static> {
+    pub const OF_CONTAINERS: Self =
+        Self { system: System::Linux, architecture: std::env::consts::ARCH, tool_cache: TOOL_CACHE };
+}
+
 /// The facts about a job's run, node and container that its contexts are built from.
 #[derive(Clone, Copy)]
 pub struct JobFacts<'a> {
@@ -40,6 +55,7 @@ pub struct JobFacts<'a> {
     pub repo: Option<&'a Repo>,
     /// The node's name.
     pub node: &'a str,
+    pub platform: Platform<'a>,
     /// The workspace's path inside the container.
     pub workspace: &'a str,
     /// Path of the file with the event's payload, inside the container.
@@ -284,14 +300,14 @@ pub fn github(facts: &JobFacts<'_>) -> Object {
 
 pub fn runner(facts: &JobFacts<'_>) -> Object {
     let mut runner = Object::default();
-    let parent = facts.workspace.rsplit_once('/').map_or("", |(parent, _)| parent);
+    let parent = facts.workspace.rsplit_once(['/', '\\']).map_or("", |(parent, _)| parent);
     for (name, value) in [
-        ("arch", arch()),
+        ("arch", github_architecture(facts.platform.architecture)),
         ("environment", "self-hosted"),
         ("name", facts.node),
-        ("os", "Linux"),
+        ("os", facts.platform.system.name()),
         ("temp", facts.temp),
-        ("tool_cache", TOOL_CACHE),
+        ("tool_cache", facts.platform.tool_cache),
         ("workspace", if parent.is_empty() { "/" } else { parent }),
     ] {
         runner.insert(name, Value::text(value));
@@ -300,16 +316,6 @@ pub fn runner(facts: &JobFacts<'_>) -> Object {
         runner.insert("debug", Value::text("1"));
     }
     runner
-}
-
-/// Returns the machine's architecture as GitHub spells it in `runner.arch`.
-fn arch() -> &'static str {
-    match std::env::consts::ARCH {
-        "x86_64" => "X64",
-        "aarch64" => "ARM64",
-        "arm" => "ARM",
-        other => other,
-    }
 }
 
 #[cfg(test)]

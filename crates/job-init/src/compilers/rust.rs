@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::step::{Step, digest};
-use crate::process::find_program;
+use crate::launch::find_program;
 
 /// The init acts as the wrapper if it is started through a link with this name.
 pub const WRAPPER_NAME: &str = "rustc-wrapper";

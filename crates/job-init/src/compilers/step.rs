@@ -10,7 +10,7 @@ use std::process::Command;
 
 use job_init::wire::COMPILER_CACHES_VARIABLE;
 
-use crate::process::find_program;
+use crate::launch::find_program;
 
 pub(super) const MODE_VARIABLE: &str = "ACTIONS_CACHE_MODE";
 /// Bounds the time that each step spends on listing a workspace.

@@ -3,6 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
+use common::system::System;
 use globset::{GlobBuilder, GlobSet, GlobSetBuilder};
 
 use super::Error;
@@ -77,13 +78,21 @@ impl Rule {
 impl Globs {
     /// Parses relative patterns. The flag says whether a pattern includes or excludes.
     pub(crate) fn new<'a>(patterns: impl IntoIterator<Item = (bool, &'a str)>) -> Result<Self, Error> {
-        Self::with_base_directories(
-            patterns.into_iter().map(|(includes, pattern)| (includes, Path::new(""), pattern)),
-        )
+        Self::on_system(System::Linux, patterns)
     }
 
-    /// Like [`Self::new`], but each pattern is relative to a literal directory.
+    /// Like [`Self::new`], but ignores case on Windows.
+    pub(crate) fn on_system<'a>(
+        system: System,
+        patterns: impl IntoIterator<Item = (bool, &'a str)>,
+    ) -> Result<Self, Error> {
+        let patterns = patterns.into_iter().map(|(includes, pattern)| (includes, Path::new(""), pattern));
+        Self::with_base_directories(system, patterns)
+    }
+
+    /// Like [`Self::on_system`], but each pattern is relative to a literal directory.
     pub(super) fn with_base_directories<'a>(
+        system: System,
         patterns: impl IntoIterator<Item = (bool, &'a Path, &'a str)>,
     ) -> Result<Self, Error> {
         let (mut budget, mut accepted) = (PatternBudget::default(), Vec::new());
@@ -102,7 +111,7 @@ impl Globs {
                 .chain(literal_prefix(pattern))
                 .collect();
             let depth = if pattern.contains("**") { usize::MAX } else { base.join(pattern).iter().count() };
-            Ok(Rule { includes, set: compile_glob_set(base, pattern)?, head, depth })
+            Ok(Rule { includes, set: compile_glob_set(base, pattern, system)?, head, depth })
         });
         let rules: Vec<_> = rules.collect::<Result<_, Error>>()?;
         let mut heads: Vec<_> =
@@ -153,7 +162,7 @@ pub(super) fn literal_prefix(pattern: &str) -> Vec<String> {
     parts.take_while(|part| !part.contains(['*', '?', '[', '{', '\\'])).map(str::to_owned).collect()
 }
 
-fn compile_glob_set(base: &Path, pattern: &str) -> Result<GlobSet, Error> {
+fn compile_glob_set(base: &Path, pattern: &str, system: System) -> Result<GlobSet, Error> {
     let bad =
         |error: globset::Error| Error::BadPattern { pattern: pattern.to_owned(), why: error.to_string() };
     let parts: Vec<_> = pattern.split('/').filter(|part| !matches!(*part, "" | ".")).collect();
@@ -165,7 +174,9 @@ fn compile_glob_set(base: &Path, pattern: &str) -> Result<GlobSet, Error> {
     };
     let mut set = GlobSetBuilder::new();
     for glob in both {
-        set.add(GlobBuilder::new(&glob).literal_separator(true).build().map_err(bad)?);
+        let mut builder = GlobBuilder::new(&glob);
+        builder.literal_separator(true).case_insensitive(system == System::Windows);
+        set.add(builder.build().map_err(bad)?);
     }
     set.build().map_err(bad)
 }

@@ -37,7 +37,7 @@ pub(super) enum Target {
 
 impl JobFileSystem {
     pub fn open(layout: Layout, stage: Option<StagingDirectory>) -> Result<Self, Error> {
-        let shared = [&layout.workspace, &layout.temp].into_iter().map(|one| {
+        let shared = [&layout.workspace, &layout.temp].into_iter().filter(|_| !layout.is_remote).map(|one| {
             let root = safe_fs::open_root(&one.on_node).map_err(|e| io_error(&one.in_job, "open", e))?;
             Ok((one.in_job.clone(), root))
         });

@@ -2,6 +2,8 @@
 
 use std::path::{Component, Path, PathBuf};
 
+use common::system::System;
+
 use super::Error;
 
 /// Directories of a container that belong to the kernel or to the node.
@@ -14,7 +16,7 @@ pub struct SharedDirectory {
     pub in_job: PathBuf,
 }
 
-/// The locations of a job's files. All paths are absolute.
+/// The locations of a job's files. All paths are absolute, and in their portable form.
 #[derive(Debug, Clone)]
 pub struct Layout {
     pub workspace: SharedDirectory,
@@ -25,6 +27,9 @@ pub struct Layout {
     pub event: PathBuf,
     /// The home directory in the job's container. None if the job has no container.
     pub home: Option<PathBuf>,
+    pub system: System,
+    /// Whether the job runs on another machine. The node then has none of its files, not even the workspace.
+    pub is_remote: bool,
 }
 
 impl Layout {
@@ -43,6 +48,10 @@ impl Layout {
     /// Returns the shared directory that contains an absolute path, and the path relative to that directory.
     #[must_use]
     pub fn shared<'a>(&self, path: &'a Path) -> Option<(&SharedDirectory, &'a Path)> {
+        self.job_directory(path).filter(|_| !self.is_remote)
+    }
+
+    fn job_directory<'a>(&self, path: &'a Path) -> Option<(&SharedDirectory, &'a Path)> {
         [&self.workspace, &self.temp]
             .into_iter()
             .find_map(|one| Some((one, path.strip_prefix(&one.in_job).ok()?)))
@@ -79,14 +88,16 @@ impl Layout {
         if path.is_relative() && !path.starts_with("~") {
             return Some((&self.workspace.in_job, line));
         }
-        let (shared, rest) = self.shared(path)?;
+        let (shared, rest) = self.job_directory(path)?;
         Some((&shared.in_job, rest.to_str()?))
     }
 
     /// Returns whether files at an absolute path may be copied out of the container.
     pub(super) fn is_container_path(&self, path: &Path) -> bool {
         let is_plain = path.parent().is_some() && path.components().all(|part| part != Component::ParentDir);
-        let is_of_job = path == self.event || !SYSTEM_DIRECTORIES.iter().any(|other| path.starts_with(other));
+        let is_of_job = path == self.event
+            || self.job_directory(path).is_some()
+            || !SYSTEM_DIRECTORIES.iter().any(|other| path.starts_with(other));
         is_plain && is_of_job && self.shared(path).is_none()
     }
 }

@@ -34,9 +34,9 @@ pub use manifest::Entry;
 pub use pack::ProgressCallback;
 pub use pattern::NamePattern;
 pub use read::{Contents, Reader, StreamSplitter};
-pub use reports::find_reports;
+pub use reports::{find_reports, is_searched_for_reports};
 pub use selection::Selection;
-pub use staging::{FetchArchive, StagingDirectory};
+pub use staging::{FetchArchive, PathFilter, StagingDirectory};
 pub use to_zip::{read_zip_entry_header, stream_zip};
 pub use upload_record::{FILE as UPLOAD_RECORD_FILE, record_uploads, recorded_uploads};
 
@@ -161,7 +161,10 @@ mod tests {
         fs::create_dir_all(dir.join("t")).unwrap();
         let shared = |name, in_job: &str| SharedDirectory { on_node: dir.join(name), in_job: in_job.into() };
         let (workspace, temp) = (shared("w", "/workspace"), shared("t", "/troupe/temp"));
-        JobFileSystem::open(Layout { workspace, temp, event: "/troupe/event.json".into(), home: None }, None)
+        let event = "/troupe/event.json".into();
+        let layout =
+            Layout { workspace, temp, event, home: None, system: Default::default(), is_remote: false };
+        JobFileSystem::open(layout, None)
     }
 
     fn select(dir: &Path, pattern: &str, limits: Limits) -> Result<Selection, Error> {

@@ -58,8 +58,8 @@ pub fn select(
     limits: Limits,
 ) -> Result<Selection, Error> {
     let split = |(includes, line)| view.layout.split(line).map(|(base, rest)| (includes, base, rest));
-    let globs =
-        Globs::with_base_directories(pattern_lines(paths).map(split).collect::<Result<Vec<_>, _>>()?)?;
+    let patterns = pattern_lines(paths).map(split).collect::<Result<Vec<_>, _>>()?;
+    let globs = Globs::with_base_directories(view.layout.system, patterns)?;
     if globs.search_roots().is_empty() {
         return Err(Error::BadPath { path: paths.chars().take(200).collect(), why: "no path is named" });
     }

@@ -42,15 +42,18 @@ pub fn find_reports(view: &JobFileSystem, start: Timestamp) -> Result<Vec<String
     let (mut paths, mut entries) = (Vec::new(), 0);
     safe_fs::walk(root.as_fd(), |entry| {
         entries += 1;
-        let is_xml = entry.kind == FileType::RegularFile
-            && entry.path.extension().is_some_and(|end| end.eq_ignore_ascii_case("xml"));
+        let is_xml = entry.kind == FileType::RegularFile && is_searched_for_reports(entry.path, false);
         if is_xml
             && entries <= MAX_ENTRIES
             && is_new_report(view, &workspace.join(entry.path), start).unwrap_or(false)
         {
             paths.extend(entry.path.to_str().map(str::to_owned));
         }
-        Ok::<_, Error>(entry.kind == FileType::Directory && entries < MAX_ENTRIES && is_searched(entry.path))
+        Ok::<_, Error>(
+            entry.kind == FileType::Directory
+                && entries < MAX_ENTRIES
+                && is_searched_for_reports(entry.path, true),
+        )
     })?;
     Ok(paths)
 }
@@ -76,8 +79,14 @@ impl Selection {
     }
 }
 
-fn is_searched(directory: &Path) -> bool {
-    directory.iter().count() < MAX_DEPTH && !SKIPPED_DIRECTORIES.iter().any(|name| directory.ends_with(name))
+/// Returns whether [`find_reports`] looks at a file, or into a directory, with this path in the workspace.
+#[must_use]
+pub fn is_searched_for_reports(path: &Path, is_directory: bool) -> bool {
+    if is_directory {
+        path.iter().count() < MAX_DEPTH && !SKIPPED_DIRECTORIES.iter().any(|name| path.ends_with(name))
+    } else {
+        path.extension().is_some_and(|end| end.eq_ignore_ascii_case("xml"))
+    }
 }
 
 /// An older report comes from a cache, and is about another commit.

@@ -46,6 +46,7 @@ impl Selection {
     ) -> Result<Self, Error> {
         let workspace = view.layout.workspace.in_job.clone();
         let globs = Globs::with_base_directories(
+            view.layout.system,
             patterns.iter().map(|pattern| (true, workspace.as_path(), pattern.as_str())),
         )?;
         let ((found, mut left_out), mut files) = (search(&mut view, &globs, Skip::Git, limits)?, Vec::new());

@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::io::{self, BufWriter, Read, Write};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
+use std::time::{Duration, UNIX_EPOCH};
 
 use rustix::fs::{AtFlags, Mode, OFlags, fchmod, linkat, mkdirat, openat, statat, symlinkat};
 use tar::EntryType;
@@ -14,8 +15,11 @@ use crate::caches::CHUNK_BYTES;
 use crate::caches::unpack::open_parent_directory;
 
 /// A callback that returns a tar archive of an absolute path in the container, or None if the path does not
-/// exist.
-pub type FetchArchive = Box<dyn Fn(&Path) -> io::Result<Option<Box<dyn Read>>>>;
+/// exist. It may leave out what the filter rejects.
+pub type FetchArchive = Box<dyn Fn(&Path, PathFilter<'_>) -> io::Result<Option<Box<dyn Read>>>>;
+
+/// Says whether a path is wanted. The second argument is true for directories and symlinks, and false for files.
+pub type PathFilter<'a> = &'a dyn Fn(&Path, bool) -> bool;
 
 /// A temporary directory that holds copies of container files under their container paths. Removed on drop.
 pub struct StagingDirectory {
@@ -41,9 +45,8 @@ impl StagingDirectory {
         self.root.as_fd()
     }
 
-    /// Copies the wanted files at and below `path` from the container. The second argument of `wanted` is
-    /// true for directories and symlinks, and false for files.
-    pub(super) fn copy(&mut self, path: &Path, wanted: &dyn Fn(&Path, bool) -> bool) -> Result<(), Error> {
+    /// Copies the wanted files at and below `path` from the container.
+    pub(super) fn copy(&mut self, path: &Path, wanted: PathFilter<'_>) -> Result<(), Error> {
         for hard_link in self.copy_archive(path, wanted)? {
             self.copy_archive(&hard_link, wanted)?;
         }
@@ -52,13 +55,9 @@ impl StagingDirectory {
 
     /// Copies the wanted entries of one archive. Returns the hard links whose targets were not copied, which
     /// the caller must fetch separately.
-    fn copy_archive(
-        &mut self,
-        top: &Path,
-        wanted: &dyn Fn(&Path, bool) -> bool,
-    ) -> Result<Vec<PathBuf>, Error> {
+    fn copy_archive(&mut self, top: &Path, wanted: PathFilter<'_>) -> Result<Vec<PathBuf>, Error> {
         let failed = |source| io_error(top, "copy the container's", source);
-        let Some(tar) = (self.fetch)(top).map_err(failed)? else { return Ok(Vec::new()) };
+        let Some(tar) = (self.fetch)(top, wanted).map_err(failed)? else { return Ok(Vec::new()) };
         // The container engine's entry names start with the last component of the requested path.
         let absolute = |name: &Path| top.iter().chain(name.iter().skip(1)).collect::<PathBuf>();
         let (mut tar, mut missing) = (tar::Archive::new(tar), Vec::new());
@@ -116,7 +115,11 @@ fn write(
             fchmod(&file, Mode::from(entry.header().mode()? & 0o777) | Mode::RUSR)?;
             let mut file = BufWriter::with_capacity(CHUNK_BYTES.min(entry.size() as usize), file);
             io::copy(entry, &mut file)?;
-            file.flush()
+            file.flush()?;
+            // The time of a test report tells which step has written it.
+            let modified = entry.header().mtime().ok().map(Duration::from_secs);
+            let modified = modified.and_then(|time| UNIX_EPOCH.checked_add(time));
+            modified.map_or(Ok(()), |time| file.get_ref().set_modified(time))
         }
         _ => Ok(()),
     }

@@ -155,7 +155,10 @@ impl<W: Write + Send + 'static> Archive<W> {
                 }
                 EntryType::Symlink => {
                     let target = entry.link_name().map_err(failed())?.unwrap_or_default().into_owned();
-                    self.add_link(&name, EntryType::Symlink, &target)?;
+                    match root != Root::Workspace || link_stays_inside(&path, &target) {
+                        true => self.add_link(&name, EntryType::Symlink, &target)?,
+                        false => self.summary.leave_out(&path, "it is a link out of the workspace"),
+                    }
                 }
                 EntryType::Link => {
                     let target = entry.link_name().map_err(failed())?.unwrap_or_default().into_owned();

@@ -16,7 +16,7 @@ use std::io;
 
 pub use archive::{ArchiveSummary, Limits};
 pub use paths::{Paths, Root};
-pub use unpack::{Destinations, UnpackSummary, unpack};
+pub use unpack::{Destinations, UnpackSummary, WorkspacePlace, unpack};
 
 #[cfg(test)]
 mod tests;

@@ -3,6 +3,7 @@
 
 use std::path::Path;
 
+use common::system::System;
 use sha2::{Digest, Sha256};
 
 use super::Error;
@@ -50,6 +51,11 @@ impl Paths {
     /// # Errors
     /// [`Error::BadPath`] if the list is empty or too long, or names a path that cannot be cached.
     pub fn parse(text: &str, workspace: &str) -> Result<Self, Error> {
+        Self::parse_on(System::Linux, text, workspace)
+    }
+
+    /// Like [`Self::parse`], but ignores case on Windows.
+    pub fn parse_on(system: System, text: &str, workspace: &str) -> Result<Self, Error> {
         if text.len() > MAX_BYTES {
             return Err(Error::BadPath { path: excerpt(text), why: "the list has more than 16384 bytes" });
         }
@@ -63,10 +69,18 @@ impl Paths {
         if !found.iter().flatten().any(|(includes, _)| *includes) {
             return Err(Error::BadPath { path: excerpt(text), why: "no path is given" });
         }
-        let [workspace, home, container] = found.map(Globs::new);
+        let [workspace, home, container] = found.map(|patterns| Globs::on_system(system, patterns));
         let globs =
             [workspace.map_err(Error::from)?, home.map_err(Error::from)?, container.map_err(Error::from)?];
         Ok(Self { lines: kept, globs })
+    }
+
+    /// Gives the cache a version that no other system's caches have, as GitHub does without `enableCrossOsArchive`.
+    #[must_use]
+    pub fn only_for_windows(mut self) -> Self {
+        // No pattern has a line break.
+        self.lines.push("\nwindows".to_owned());
+        self
     }
 
     /// Returns a digest of the paths and the archive format. A cache is restored only if its version matches.

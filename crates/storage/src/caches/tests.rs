@@ -25,7 +25,8 @@ fn restore(
     into: &Path,
 ) -> std::result::Result<(UnpackSummary, Vec<u8>), Error> {
     let mut container = Vec::new();
-    let places = Destinations { workspace: into, owner: None, home: "/home/me", container: &mut container };
+    let workspace = super::WorkspacePlace::Local { directory: into, owner: None };
+    let places = Destinations { workspace, home: "/home/me", container: &mut container };
     let done = unpack(archive, archive.len() as u64, &Paths::parse(text, "/workspace")?, limits, places)?;
     Ok((done, container))
 }

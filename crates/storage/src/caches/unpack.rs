@@ -32,12 +32,18 @@ pub struct UnpackSummary {
     pub bytes: u64,
 }
 
+/// Where the files of the workspace go.
+#[derive(Debug, Clone, Copy)]
+pub enum WorkspacePlace<'a> {
+    /// A directory of this machine. Without an owner's user and group id, the files belong to this process's user.
+    Local { directory: &'a Path, owner: Option<(u32, u32)> },
+    /// An absolute path in the archive for the container.
+    Remote(&'a str),
+}
+
 #[derive(Debug)]
 pub struct Destinations<'a, W: Write> {
-    /// The workspace on this machine.
-    pub workspace: &'a Path,
-    /// User and group id for the restored files. If None, the files belong to this process's user.
-    pub owner: Option<(u32, u32)>,
+    pub workspace: WorkspacePlace<'a>,
     /// The home directory in the container, as an absolute path.
     pub home: &'a str,
     /// Receives a tar archive of the files for the container, with paths relative to the container's root.
@@ -96,7 +102,12 @@ fn unpack_tar<W: Write>(
     to: Destinations<'_, W>,
 ) -> Result<UnpackSummary, Error> {
     let failed = || io_error("read the archive");
-    let workspace = safe_fs::open_root(to.workspace).map_err(io_error("open the workspace"))?;
+    let (local, remote_workspace) = match to.workspace {
+        WorkspacePlace::Local { directory, owner } => {
+            (Some((safe_fs::open_root(directory).map_err(io_error("open the workspace"))?, owner)), "")
+        }
+        WorkspacePlace::Remote(path) => (None, path),
+    };
     // Limits the total size including the headers between the entries.
     let bounded = tar.take(limits.bytes.saturating_add(limits.entries.saturating_mul(4096)));
     let allowed = Cell::new(MAX_HEADER_BYTES);
@@ -120,16 +131,19 @@ fn unpack_tar<W: Write>(
             return Err(Error::LimitExceeded { what: "the number of bytes", limit: limits.bytes });
         }
         let io = |source| Error::Io { action: format!("restore {}", path.display()), source };
-        match root {
-            Root::Workspace => {
-                let bad_link = restore(workspace.as_fd(), &path, &mut entry, to.owner).map_err(io)?;
+        match (root, &local) {
+            (Root::Workspace, Some((workspace, owner))) => {
+                let bad_link = restore(workspace.as_fd(), &path, &mut entry, *owner).map_err(io)?;
                 if let Some(why) = bad_link {
                     return Err(bad(why));
                 }
             }
-            Root::Home | Root::Container => {
+            _ => {
                 let target = container_link_target(root, &entry, to.home).map_err(bad)?;
-                let name = container_path(root, &path, to.home);
+                let name = match root {
+                    Root::Workspace => Path::new(remote_workspace.trim_start_matches('/')).join(&path),
+                    _ => container_path(root, &path, to.home),
+                };
                 let mut header = entry.header().clone();
                 match target {
                     None => container.append_data(&mut header, name, &mut entry).map_err(io)?,

@@ -68,13 +68,15 @@ fn stream_index(stream: Stream) -> usize {
 }
 
 impl Filter {
-    pub(super) fn new(FilterSettings { secrets, debug, directories, release }: &FilterSettings) -> Self {
+    pub(super) fn new(
+        FilterSettings { secrets, debug, directories, remote, release }: &FilterSettings,
+    ) -> Self {
         let (mask, left_out) = Mask::from_secrets(secrets);
         let unmasked = (!left_out.is_empty()).then(|| {
             let (names, limit) = (left_out.join(", "), mask::MAX_BYTES);
             format!("the secrets take more than {limit} bytes in all encodings that are masked: make {names} shorter")
         });
-        let problems = ProblemScanner::new(directories.clone());
+        let problems = ProblemScanner::new(directories.clone(), remote.clone());
         Self { mask, debug: *debug, release: *release, problems, unmasked, ..Self::default() }
     }
 

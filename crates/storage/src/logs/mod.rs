@@ -36,6 +36,7 @@ pub use files::LogFile;
 pub use frame::{Content, Frame, FrameRef, MAX_FRAME_BYTES, Stream};
 pub use lines::{Line, LineSplitter, LineStart};
 pub use outline::{Outline, OutlineBuilder, Section};
+pub use problem_matchers::RemoteFiles;
 pub use reader::{Page, follow, read};
 pub use replay_log::Event;
 pub use replica::CopyWriter;
@@ -88,6 +89,7 @@ pub struct FilterSettings {
     pub debug: bool,
     /// The directories from which problem matcher files may be read. The first is the workspace.
     pub directories: Vec<crate::artifacts::SharedDirectory>,
+    pub remote: Option<Arc<dyn RemoteFiles>>,
     /// The release that every node in the cluster supports. It limits what may be written to the replay log.
     pub release: domain::Release,
 }

@@ -5,8 +5,10 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use common::system::System;
 use domain::{Annotation, AnnotationLevel};
 use rustix::fs::OFlags;
 use workflow::steps::commands::Command;
@@ -40,8 +42,17 @@ pub(super) enum ChangeError {
     Matcher(#[from] MatcherError),
 }
 
+/// The files of a job on another machine. The shared directories then hold only what the node has sent there.
+pub trait RemoteFiles: std::fmt::Debug + Send + Sync {
+    fn system(&self) -> System;
+
+    /// Reads a regular file of at most `limit` bytes, by its portable path. Blocking.
+    fn read(&self, path: &Path, limit: u64) -> io::Result<Vec<u8>>;
+}
+
 #[derive(Debug, Default)]
 pub(super) struct ProblemScanner {
+    remote: Option<Arc<dyn RemoteFiles>>,
     /// The directories shared with the job. The first is the workspace.
     directories: Vec<SharedDirectory>,
     /// The active matchers, one set for stdout and one for stderr.
@@ -57,8 +68,8 @@ pub(super) fn warning(message: String) -> Annotation {
 }
 
 impl ProblemScanner {
-    pub(super) fn new(directories: Vec<SharedDirectory>) -> Self {
-        Self { directories, ..Self::default() }
+    pub(super) fn new(directories: Vec<SharedDirectory>, remote: Option<Arc<dyn RemoteFiles>>) -> Self {
+        Self { directories, remote, ..Self::default() }
     }
 
     /// Executes `add-matcher`. Returns an equivalent command that embeds the file's contents.
@@ -144,6 +155,10 @@ impl ProblemScanner {
 
     fn read(&self, file: &str) -> Result<String, ChangeError> {
         let (directory, path) = self.locate(file).ok_or(ChangeError::Outside)?;
+        if let Some(remote) = &self.remote {
+            let bytes = remote.read(&directory.in_job.join(path), MAX_FILE_BYTES)?;
+            return Ok(io::read_to_string(&bytes[..])?);
+        }
         // Use `NONBLOCK`, so that opening a FIFO does not wait for a writer.
         let file = File::from(open(directory, &path, OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOCTTY)?);
         let about = file.metadata()?;
@@ -162,7 +177,8 @@ impl ProblemScanner {
     }
 
     fn locate(&self, file: &str) -> Option<(&SharedDirectory, PathBuf)> {
-        let path = safe_fs::normalized(&self.directories.first()?.in_job.join(file));
+        let system = self.remote.as_ref().map_or(System::Linux, |remote| remote.system());
+        let path = safe_fs::normalized(&self.directories.first()?.in_job.join(system.portable_path(file)));
         self.directories.iter().find_map(|one| Some((one, path.strip_prefix(&one.in_job).ok()?.to_owned())))
     }
 }

@@ -103,10 +103,10 @@ impl Hub {
     }
 
     async fn heartbeat(&self, worker: &LinkedWorker, call: Heartbeat) -> LeaseAnswer {
+        let line = |why: String| common::text::one_line(&common::text::shorten(&why, MAX_OBSTACLE_CHARS));
         let shorten = |obstacle| match obstacle {
-            Obstacle::Firewall(why) => {
-                Obstacle::Firewall(common::text::one_line(&common::text::shorten(&why, MAX_OBSTACLE_CHARS)))
-            }
+            Obstacle::Firewall(why) => Obstacle::Firewall(line(why)),
+            Obstacle::Driver(why) => Obstacle::Driver(line(why)),
             other => other,
         };
         *lock(&worker.obstacles) = call.obstacles.into_iter().take(MAX_OBSTACLES).map(shorten).collect();

@@ -1,7 +1,9 @@
 //! The contexts and environment variables for the expressions of the current step.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
+use common::system::System;
 use domain::{ActionSource, Variables};
 
 use super::StepSequencer;
@@ -36,6 +38,18 @@ impl StepSequencer {
             }
         }
         env
+    }
+
+    /// On Windows, a later variable also replaces one whose name differs only in case.
+    pub(super) fn env_context(&self, env: &[(String, String)]) -> Value {
+        if self.input.system != System::Windows {
+            return to_object(env);
+        }
+        let mut seen = HashSet::new();
+        let latest = env.iter().rev().filter(|(name, _)| seen.insert(name.to_uppercase()));
+        let mut latest = Vec::from_iter(latest.cloned());
+        latest.reverse();
+        to_object(&latest)
     }
 
     pub(super) fn pre_job_evaluator(&self) -> Evaluator<'static> {
@@ -95,7 +109,7 @@ impl StepSequencer {
             all.insert(name, value);
         }
         all.insert("job", Value::object([("status", Value::text(status))]));
-        all.insert("env", to_object(env));
+        all.insert("env", self.env_context(env));
         if let Some(level) = self.levels.last() {
             all.insert("steps", level.context());
         }

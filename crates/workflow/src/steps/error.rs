@@ -65,7 +65,7 @@ pub(super) enum StepError {
     NestedTooDeep { path: String, limit: usize },
     #[error(
         "unknown shell {shell:?}. Allowed: bash, sh, python, pwsh, or a command with {{0}} in place of the \
-         script file"
+         script file; on Windows also cmd and powershell"
     )]
     UnknownShell { shell: String },
     #[error("unclosed quote in {command:?}")]

@@ -28,7 +28,7 @@ enum LineProblem {
 pub(super) fn parse_pairs(bytes: &[u8]) -> Result<Vec<(String, String)>, LineError> {
     let text = String::from_utf8_lossy(bytes);
     let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
-    // A carriage return is part of the value. GitHub's runner removes it only on Windows.
+    // A carriage return is part of the value. Only files of Windows have lost theirs.
     let mut lines = text.split('\n').enumerate();
     let mut found = Vec::new();
     while let Some((at, line)) = lines.next() {
@@ -64,6 +64,18 @@ pub(super) fn parse_pairs(bytes: &[u8]) -> Result<Vec<(String, String)>, LineErr
         found.push((name.to_owned(), value));
     }
     Ok(found)
+}
+
+/// Converts a file of Windows to UTF-8 with line feeds. Windows PowerShell writes UTF-16 with a byte order mark.
+pub(super) fn from_windows(bytes: &[u8]) -> Vec<u8> {
+    let text = match bytes.strip_prefix(&[0xFF, 0xFE]) {
+        Some(rest) => {
+            let units = rest.as_chunks().0.iter().map(|unit| u16::from_le_bytes(*unit));
+            String::from_utf16_lossy(&Vec::from_iter(units))
+        }
+        None => String::from_utf8_lossy(bytes).into_owned(),
+    };
+    text.replace("\r\n", "\n").into_bytes()
 }
 
 /// Parses the contents of `GITHUB_PATH`: one directory per line.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use common::system::System;
 use domain::{Action, ActionSource, BuiltinAction, DeferredAction, JobSpec, Variables};
 use serde::{Deserialize, Serialize};
 
@@ -13,6 +14,8 @@ use crate::expression::Value;
 #[derive(Debug, Clone)]
 pub struct SequencerInput {
     pub spec: Arc<JobSpec>,
+    /// The system of the job's machine. The paths below may have its form, or the portable one.
+    pub system: System,
     /// The workflow file's path, for error messages.
     pub path: String,
     /// The workspace's path inside the container.
@@ -75,7 +78,8 @@ pub enum Mode {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum StepWork {
     Run {
-        /// Program and arguments, with `{0}` for the script's file. Empty for the default shell.
+        /// Program and arguments, with `{0}` for the script's file. Empty for the default shell. On Windows, a
+        /// script has one argument: the rest of the command line, which must not be quoted again.
         argv: Vec<String>,
         script: String,
         /// The working directory, relative to the workspace.

@@ -66,6 +66,12 @@ pub(super) struct StepEffects {
 }
 
 impl EnvironmentFiles {
+    pub(super) fn convert_from_windows(&mut self) {
+        for file in [&mut self.output, &mut self.env, &mut self.path, &mut self.summary, &mut self.state] {
+            *file = files::from_windows(file);
+        }
+    }
+
     /// Parses the files and adds their contents to `found`, which holds the effects of workflow commands. An
     /// invalid file does not affect the other files.
     pub(super) fn parse_into(&self, mut found: StepEffects) -> StepEffects {

@@ -116,7 +116,7 @@ impl StepSequencer {
                     }
                 });
                 StepWork::Run {
-                    script: shell::wrap_script(&argv, text),
+                    script: shell::wrap_script(&argv, text, self.input.system),
                     argv,
                     cwd: e.text("working-directory", working_directory)?,
                     env: self.with_runner_env(env, &self.current_step_name()),
@@ -179,7 +179,8 @@ impl StepSequencer {
 
     fn argv(&self, shell: &str) -> Result<Vec<String>, StepError> {
         // With `container:`, the default shell is sh, even if the image has bash.
-        shell::argv(if shell.trim().is_empty() && self.has_own_container() { "sh" } else { shell })
+        let shell = if shell.trim().is_empty() && self.has_own_container() { "sh" } else { shell };
+        shell::argv(shell, self.input.system)
     }
 }
 

@@ -214,8 +214,9 @@ impl StepSequencer {
         own: &Variables,
         files: &dyn Environment,
     ) -> Result<(Object, Variables), FieldError> {
-        let seen =
-            |env: &Variables| contexts.with([("env", to_object(&[self.env.clone(), env.clone()].concat()))]);
+        let seen = |env: &Variables| {
+            contexts.with([("env", self.env_context(&[self.env.clone(), env.clone()].concat()))])
+        };
         let own = self.evaluator_with(&seen(around), files).variables("env", own)?;
         let all = [around.clone(), own].concat();
         Ok((seen(&all), all))
@@ -268,7 +269,7 @@ impl StepSequencer {
             None => self.input.workspace.clone(),
             Some(source) => format!("{}/{}", self.input.actions, source.directory()),
         };
-        if path.is_empty() { root } else { format!("{root}/{path}") }
+        self.input.system.native_path(&if path.is_empty() { root } else { format!("{root}/{path}") })
     }
 
     /// Builds the work for one stage of a JavaScript or container action.
@@ -301,9 +302,10 @@ impl StepSequencer {
             Runtime::Node { version } => {
                 server_url::override_if_needed(&mut env, source.as_ref());
                 env.extend(with.into_iter().map(|(name, value)| (input_variable(&name), value)));
+                let node = format!("{}{version}/bin/node", self.input.node);
                 let file = format!("{}/{program}", self.action_directory(source.as_ref(), path));
                 Ok(StepWork::Run {
-                    argv: vec![format!("{}{version}/bin/node", self.input.node), file],
+                    argv: [&node, &file].map(|path| self.input.system.native_path(path)).into(),
                     script: String::new(),
                     cwd: String::new(),
                     env,

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use common::system::System;
 use common::text::{one_line, shorten};
 use domain::{Annotation, Outcome, Variables};
 
@@ -120,6 +121,11 @@ impl StepSequencer {
         }
         sequencer.pre_hooks = programs::collect_pre_hooks(&sequencer.input.spec.steps);
         sequencer
+    }
+
+    #[must_use]
+    pub fn system(&self) -> System {
+        self.input.system
     }
 
     /// Makes the job end with its set-up, and without post-job hooks.
@@ -314,6 +320,9 @@ impl StepSequencer {
     /// Collects a step's effects from its commands, files and result. Drops them if they exceed
     /// the job's budget.
     fn collect_effects(&mut self, open: &mut ActiveOrder, over: &mut OrderResult) -> StepEffects {
+        if self.input.system == System::Windows {
+            over.written.convert_from_windows();
+        }
         let mut found = over.written.parse_into(std::mem::take(&mut open.commands));
         if let Some(name) = open.disabled_command {
             found.errors.push(format!(

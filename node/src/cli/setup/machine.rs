@@ -12,7 +12,7 @@ pub(super) fn name() -> Option<NodeName> {
     node_name(&rustix::system::uname().nodename().to_string_lossy())
 }
 
-fn node_name(host: &str) -> Option<NodeName> {
+pub(super) fn node_name(host: &str) -> Option<NodeName> {
     let name =
         host.split('.').next()?.to_ascii_lowercase().replace(|c: char| !c.is_ascii_alphanumeric(), "-");
     format!("{name:.63}").trim_matches('-').parse().ok()

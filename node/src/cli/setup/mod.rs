@@ -8,6 +8,7 @@ mod https;
 mod machine;
 mod old_settings;
 mod start;
+mod with_driver;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -46,7 +47,7 @@ const KEY_FILES: [(&str, &str); 5] = [
     ("secrets.key_file", "secrets.key"),
 ];
 
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Clone, clap::Args)]
 pub struct Args {
     /// Name of the node, unique in the cluster [default: the host name].
     #[arg(long)]
@@ -66,6 +67,9 @@ pub struct Args {
     foreground: bool,
     #[arg(from_global)]
     ca_cert: Option<std::ffi::OsString>,
+    /// The driver and its arguments. Only `join` has one.
+    #[arg(skip)]
+    driver: Vec<String>,
 }
 
 impl Args {
@@ -90,6 +94,11 @@ impl Args {
             config.node.name,
             self.config_path().display()
         ));
+        if !self.driver.is_empty() && self.driver != config.driver.command {
+            output::warn([
+                "the driver is ignored for a node that exists; change driver.command in that file",
+            ]);
+        }
         if self.https.is_some() && !config.http.is_tls() {
             output::warn([
                 "--https is ignored for a node that exists; set a certificate in the section [http] of that file",
@@ -157,11 +166,15 @@ impl Args {
                 https::configure(&mut file, given.as_deref(), &host, &dir)?;
             }
         }
-        file.suggest("node.labels", labels::github_labels(labels::architecture()));
-        file.suggest(
-            "node.data_dir",
-            if dir == Path::new(PACKAGE_DIR) { "/var/lib/troupe".to_owned() } else { within("data") },
-        );
+        if self.driver.is_empty() {
+            file.suggest("node.labels", labels::github_labels(labels::architecture()));
+        } else {
+            with_driver::configure(&mut file, &self.driver, &dir);
+        }
+        let packaged = (dir == Path::new(PACKAGE_DIR)).then(|| PathBuf::from("/var/lib/troupe"));
+        let data_dir =
+            packaged.or_else(|| with_driver::packaged_data_dir(&dir)).unwrap_or_else(|| dir.join("data"));
+        file.suggest("node.data_dir", data_dir.display().to_string());
         KEY_FILES.into_iter().for_each(|(name, path)| file.suggest(name, within(path)));
         file.set("cluster.manages_keys", true);
         file.set("node.role", if is_worker { "worker" } else { "peer" });
@@ -232,7 +245,10 @@ pub async fn init(args: &Args, restore: &RestoreArgs, json: bool) -> Result<(), 
     .await
 }
 
-pub async fn join(args: &Args, ticket: &JoinTicket, json: bool) -> Result<(), Failure> {
+/// `driver` is empty for a node whose jobs run in containers.
+pub async fn join(args: &Args, driver: &[String], ticket: &JoinTicket, json: bool) -> Result<(), Failure> {
+    let args =
+        &if driver.is_empty() { args.clone() } else { with_driver::with_defaults(args, driver, ticket)? };
     let existing = args.existing_config()?;
     let mut settings = Settings::Own;
     if let Some(config) = &existing {
@@ -265,7 +281,11 @@ pub async fn join(args: &Args, ticket: &JoinTicket, json: bool) -> Result<(), Fa
                     args.ensure_no_keys(Some(&config))?;
                 }
             }
-            let config = args.write_config(&ticket.addrs, ticket.is_for_workers, settings).await?;
+            let mut config = args.write_config(&ticket.addrs, ticket.is_for_workers, settings).await?;
+            // Before the token is used up.
+            if config.driver.is_set() {
+                config = Box::pin(with_driver::test_and_describe(&args.config_path(), &config)).await?;
+            }
             join::join(&config, ticket, Some(&|keys| store_keys(args, &config, keys))).await?;
             // Otherwise a later `init` would take the joined cluster's keys for its own.
             let _ = std::fs::remove_file(args.dir.join(UNFINISHED_INIT));

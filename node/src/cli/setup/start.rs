@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tokio::process::Command;
 
+use super::with_driver::PACKAGE_DRIVERS_DIR;
 use super::{Args, PACKAGE_DIR};
 use crate::cli::{Client, Failure, output, serve};
 use crate::config::{Config, Role};
@@ -34,14 +35,11 @@ pub(super) async fn start(
         wait_until_ready(config, args.ca_cert(config)?.as_deref()).await?;
         when_ready().await
     };
-    let has_service = Path::new("/run/systemd/system").exists()
-        && Path::new("/usr/lib/systemd/system/troupe.service").exists();
-    if has_service && !args.foreground && args.dir == Path::new(PACKAGE_DIR) {
-        if !Command::new("systemctl").args(["enable", "--quiet", "--now", "troupe"]).status().await?.success()
-        {
+    if let Some(unit) = service_unit(&args.dir).filter(|_| !args.foreground) {
+        if !Command::new("systemctl").args(["enable", "--quiet", "--now", &unit]).status().await?.success() {
             return Err(Problem::new(
                 Code::Unavailable,
-                "cannot start the service; see `journalctl -u troupe`",
+                format!("cannot start the service; see `journalctl -u {unit}`"),
             )
             .into());
         }
@@ -59,6 +57,18 @@ pub(super) async fn start(
         ended = serve::run(Some(&path), None) => ended,
         never = report => never,
     }
+}
+
+/// Returns the unit of the package that runs the node in this directory, if systemd has it.
+fn service_unit(dir: &Path) -> Option<String> {
+    let (file, unit) = match dir.strip_prefix(PACKAGE_DRIVERS_DIR) {
+        Ok(name) => ("troupe@.service", format!("troupe@{}", name.display())),
+        Err(_) if dir == Path::new(PACKAGE_DIR) => ("troupe.service", "troupe".to_owned()),
+        Err(_) => return None,
+    };
+    let has_unit =
+        Path::new("/run/systemd/system").exists() && Path::new("/usr/lib/systemd/system").join(file).exists();
+    has_unit.then_some(unit)
 }
 
 pub(in crate::cli) fn local_url(Config { http, .. }: &Config) -> String {

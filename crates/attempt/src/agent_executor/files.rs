@@ -1,0 +1,252 @@
+//! The files of a job on another machine. The node decides by their names which of them it wants.
+
+use std::fs::File;
+use std::io;
+use std::os::fd::AsFd;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
+
+use domain::{ActionSource, Blob, CacheEntry, Timestamp};
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use git::ActionRepository;
+use machines::{FileKind, RemoteFile};
+use rustix::fs::OFlags;
+use storage::artifacts::{
+    self, FetchArchive, JobFileSystem, Layout, Reader, SharedDirectory, StagingDirectory,
+    is_searched_for_reports, write_file,
+};
+use storage::caches::{ArchiveSummary, Paths};
+use tokio_util::sync::CancellationToken;
+
+use super::machine::AgentMachine;
+use super::{action_files, cache_files, checkout_files, hashes, start};
+use crate::builtin::context::StepContext;
+use crate::disk::hashes::HashError;
+use crate::executor::files::{
+    CheckoutPlan, FileOpener, FileOwner, FilesError, MAX_EDITED_BYTES, MachineFiles, REPORT_LIMITS,
+};
+use crate::inputs::workspace::Workspace;
+use crate::nodejs::Build;
+
+/// Allows for the delay with which the machine's clock was read.
+const CLOCK_SLACK_MS: u64 = 2000;
+
+impl AgentMachine {
+    fn file_layout(&self, workspace: &Workspace) -> Layout {
+        let agent = self.agent();
+        let directory =
+            |on_node: &Path, in_job: &str| SharedDirectory { on_node: on_node.into(), in_job: in_job.into() };
+        Layout {
+            workspace: directory(&self.directories.workspace, &workspace.path),
+            temp: directory(&self.directories.temp, &agent.path("temp")),
+            event: agent.path(start::EVENT_FILE).into(),
+            home: Some(PathBuf::from(&agent.facts.stated.home)),
+            system: agent.facts.system,
+            is_remote: true,
+        }
+    }
+
+    /// The result holds `guard` until it has removed its copies of the files.
+    fn opener(
+        &self,
+        workspace: &Workspace,
+        stop: CancellationToken,
+        guard: impl Send + 'static,
+    ) -> FileOpener {
+        let node = Arc::clone(&self.executor.node);
+        let layout = self.file_layout(workspace);
+        let files = self.agent().files(stop);
+        let directory = self.directories.staging.join("artifact");
+        Box::new(move || {
+            let fetch: FetchArchive = Box::new(move |top, is_wanted| {
+                let _guard = &guard;
+                let leads_on = |file: &RemoteFile| matches!(file.kind, FileKind::Directory | FileKind::Link);
+                let clock = files.clone();
+                // Rounded up, so that a test report does not seem older than its step.
+                let time_of = move |file: &RemoteFile| clock.node_time_ms(file).div_ceil(1000);
+                files.read_archive(top, &|file| is_wanted(&file.path, leads_on(file)), time_of)
+            });
+            let stage = StagingDirectory::new(directory, fetch, node.artifact_limits(), node.blobs.clone())?;
+            JobFileSystem::open(layout, Some(stage))
+        })
+    }
+
+    /// Copies the XML files that the job has written to `to`. Blocking.
+    fn copy_reports(&self, workspace: &Path, since: Timestamp, to: &Path) -> io::Result<()> {
+        let files = self.agent().files(CancellationToken::new());
+        let relative = |file: &RemoteFile| file.path.strip_prefix(workspace).unwrap_or(&file.path).to_owned();
+        let is_new = |file: &RemoteFile| files.node_time_ms(file).saturating_add(CLOCK_SLACK_MS) >= since.0;
+        let mut found = files.find(workspace, false, &|file| match file.kind {
+            FileKind::Directory => is_searched_for_reports(&relative(file), true),
+            FileKind::File => is_searched_for_reports(&relative(file), false) && is_new(file),
+            FileKind::Link | FileKind::Other => false,
+        })?;
+        // What a checkout or a build has just written may be any XML. The limits keep the latest files.
+        found.retain(|file| file.kind == FileKind::File);
+        found.sort_by_key(|file| std::cmp::Reverse(file.modified_ms));
+        found.truncate(REPORT_LIMITS.files as usize);
+        let mut room = REPORT_LIMITS.bytes;
+        found.retain(|file| room.checked_sub(file.size).map(|left| room = left).is_some());
+        std::fs::create_dir_all(to)?;
+        let root = safe_fs::open_root(to)?;
+        files.read_each(&Vec::from_iter(found.iter().map(|file| file.path.as_path())), |index, _, from| {
+            let file = &found[index];
+            let mut from = io::BufReader::new(io::Read::take(from, file.size));
+            write_file(root.as_fd(), &relative(file), 0o644, None, &mut from)?;
+            let copy = File::from(safe_fs::open_beneath(root.as_fd(), &relative(file), OFlags::RDONLY)?);
+            let time = UNIX_EPOCH.checked_add(Duration::from_millis(files.node_time_ms(file)));
+            time.map_or(Ok(()), |time| copy.set_modified(time))
+        })
+    }
+}
+
+impl MachineFiles for AgentMachine {
+    fn hash(
+        &self,
+        workspace: &Workspace,
+        patterns: &[String],
+        stop: &CancellationToken,
+    ) -> Result<String, HashError> {
+        hashes::hash_files(Arc::clone(&self.agent().connection), workspace, patterns, stop.clone())
+    }
+
+    fn read(&self, workspace: &Workspace, path: &Path, limit: u64) -> Option<Vec<u8>> {
+        self.agent().files(CancellationToken::new()).read(&Path::new(&workspace.path).join(path), limit).ok()
+    }
+
+    fn edit(&self, workspace: &Workspace, path: &Path, change: &dyn Fn(&mut String)) -> io::Result<()> {
+        let files = self.agent().files(CancellationToken::new());
+        let path = Path::new(&workspace.path).join(path);
+        let file = files
+            .inspect(&path)?
+            .filter(|file| file.kind == FileKind::File)
+            .ok_or(io::ErrorKind::InvalidData)?;
+        let old = io::read_to_string(&files.read(&path, MAX_EDITED_BYTES)?[..])?;
+        let mut new = old.clone();
+        change(&mut new);
+        if new == old {
+            return Ok(());
+        }
+        files.write(|sender| sender.send_file(&path, file.mode, new.len() as u64, new.as_bytes())).map(drop)
+    }
+
+    /// The machine has only one user for the job.
+    fn write_private(&self, name: String, text: String, _: FileOwner) -> BoxFuture<'_, io::Result<String>> {
+        let agent = self.agent();
+        let path = agent.path(&format!("temp/{name}"));
+        let system = agent.facts.system;
+        Box::pin(agent.with_files(move |files| {
+            files.write(|sender| {
+                sender.send_file(Path::new(&path), 0o600, text.len() as u64, text.as_bytes())
+            })?;
+            Ok(system.native_path(&path))
+        }))
+    }
+
+    fn check_out<'a>(
+        &'a self,
+        step: &'a StepContext,
+        plan: CheckoutPlan,
+    ) -> BoxFuture<'a, Result<(), FilesError>> {
+        checkout_files::write(self, step, plan).boxed()
+    }
+
+    fn restore_cache<'a>(
+        &'a self,
+        step: &'a StepContext,
+        entry: &'a CacheEntry,
+        paths: Arc<Paths>,
+        _: bool,
+    ) -> BoxFuture<'a, Result<(), FilesError>> {
+        cache_files::restore(self.agent(), step, entry, paths).boxed()
+    }
+
+    fn pack_cache<'a>(
+        &'a self,
+        step: &'a StepContext,
+        paths: Arc<Paths>,
+    ) -> BoxFuture<'a, Result<(Blob, ArchiveSummary), FilesError>> {
+        cache_files::pack(self.agent(), step, paths).boxed()
+    }
+
+    fn expect_cache<'a>(&'a self, _: &'a StepContext, _: Blob, _: Arc<Paths>) -> BoxFuture<'a, ()> {
+        std::future::ready(()).boxed()
+    }
+
+    fn open_for_step<'a>(
+        &'a self,
+        step: &'a StepContext,
+        _: &'a str,
+        stop: CancellationToken,
+    ) -> BoxFuture<'a, Result<FileOpener, FilesError>> {
+        std::future::ready(Ok(self.opener(&step.workspace, stop, step.write_guard.clone()))).boxed()
+    }
+
+    fn open_after_job(&self, workspace: &Workspace) -> Result<JobFileSystem, artifacts::Error> {
+        self.opener(workspace, CancellationToken::new(), ())()
+    }
+
+    fn open_new_reports(&self, workspace: &Workspace, since: Timestamp) -> Result<JobFileSystem, FilesError> {
+        let on_node = self.directories.staging.join("reports");
+        if !on_node.exists() {
+            self.copy_reports(Path::new(&workspace.path), since, &on_node)?;
+        }
+        let workspace_copy = SharedDirectory { on_node, in_job: PathBuf::from(&workspace.path) };
+        let layout = Layout { workspace: workspace_copy, is_remote: false, ..self.file_layout(workspace) };
+        Ok(JobFileSystem::open(layout, None)?)
+    }
+
+    fn resolve_folder<'a>(
+        &'a self,
+        step: &'a StepContext,
+        path: &'a str,
+    ) -> BoxFuture<'a, Result<PathBuf, FilesError>> {
+        Box::pin(async move { Ok(self.file_layout(&step.workspace).destination(path)?) })
+    }
+
+    fn write_artifact<'a>(
+        &'a self,
+        step: &'a StepContext,
+        artifact: Reader,
+        folder: PathBuf,
+    ) -> BoxFuture<'a, Result<(), FilesError>> {
+        let write_guard = step.write_guard.clone();
+        let written = self.agent().with_files(move |files| {
+            let _write_guard = write_guard;
+            files.write(|sender| {
+                // The sender fails once the step has ended.
+                artifact.extract(&CancellationToken::new(), |file, bytes| {
+                    sender.send_file(&folder.join(&file.path), file.mode, file.size, bytes)
+                })
+            })
+        });
+        Box::pin(async move { Ok(written.await.map(drop)?) })
+    }
+
+    fn add_action<'a>(
+        &'a self,
+        repository: &'a ActionRepository,
+        source: &'a ActionSource,
+    ) -> BoxFuture<'a, Result<(), git::Error>> {
+        action_files::add_action(self, repository, source).boxed()
+    }
+
+    fn missing_runtime<'a>(
+        &'a self,
+        _: &'a str,
+        version: u16,
+    ) -> BoxFuture<'a, Result<Option<Build>, FilesError>> {
+        action_files::missing_runtime(self.agent(), version).boxed()
+    }
+
+    fn add_runtime(&self, version: u16, runtime: PathBuf) -> BoxFuture<'_, Result<(), FilesError>> {
+        action_files::add_runtime(self.agent(), version, runtime).boxed()
+    }
+
+    /// No set-up is reused on these machines, so nothing asks for this.
+    fn restore_setup<'a>(&'a self, _: &'a StepContext) -> BoxFuture<'a, io::Result<()>> {
+        std::future::ready(Err(io::ErrorKind::Unsupported.into())).boxed()
+    }
+}

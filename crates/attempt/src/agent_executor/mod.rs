@@ -1,0 +1,137 @@
+//! The executor whose machines come from a driver, and share no files with the node (docs/adr/0069). An agent runs the steps
+//! there. The attempt's directory on the node has copies of what was sent: checkouts and actions.
+
+mod action_files;
+mod cache_files;
+mod checkout_files;
+mod files;
+mod hashes;
+mod machine;
+mod names;
+mod start;
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
+
+use common::lock;
+use domain::{AttemptId, Fence, JobId, RepoId};
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use machines::Driver;
+use tokio::sync::Notify;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use crate::executor::{Executor, Machine, MachineError};
+use crate::node::services::{EXECUTOR_RETRY_DELAY, NodeServices};
+use crate::work::Survivor;
+use machine::AgentMachine;
+
+#[derive(Debug, Clone)]
+pub struct DriverOptions {
+    pub driver: Driver,
+    /// Whether a job may find what earlier jobs have left on its machine.
+    pub reuses_machines: bool,
+}
+
+pub(crate) struct AgentExecutor {
+    node: Arc<NodeServices>,
+    options: DriverOptions,
+    /// The machines that this process has used and not deleted yet.
+    held: Mutex<HashMap<(AttemptId, Fence), HeldMachine>>,
+    deleted: Notify,
+}
+
+struct HeldMachine {
+    slot: u16,
+    /// From this time on its job surely runs no more, even if the machine cannot be deleted.
+    harmless_from: Instant,
+}
+
+impl AgentExecutor {
+    pub(crate) fn new(node: Arc<NodeServices>, options: DriverOptions) -> Self {
+        Self { node, options, held: Mutex::default(), deleted: Notify::new() }
+    }
+
+    fn machine_name(&self, attempt: AttemptId, fence: Fence) -> String {
+        names::format(self.node.options.node, attempt, fence)
+    }
+
+    /// Waits until the slot's last machine is deleted. The runner frees a slot earlier, but a host may have room for only one
+    /// machine in each.
+    async fn take_slot(&self, attempt: AttemptId, fence: Fence, slot: u16) {
+        loop {
+            let deleted = self.deleted.notified();
+            {
+                let mut held = lock(&self.held);
+                if held.iter().all(|(key, other)| other.slot != slot || *key == (attempt, fence)) {
+                    held.entry((attempt, fence))
+                        .or_insert(HeldMachine { slot, harmless_from: Instant::now() });
+                    return;
+                }
+            }
+            deleted.await;
+        }
+    }
+
+    fn note_permit(&self, attempt: AttemptId, fence: Fence, harmless_from: Instant) {
+        lock(&self.held).entry((attempt, fence)).and_modify(|held| held.harmless_from = harmless_from);
+    }
+
+    /// Gives up once the job's permit has run out. The node's next sweep then finds the machine by `list`.
+    async fn delete(&self, attempt: AttemptId, fence: Fence) {
+        let key = (attempt, fence);
+        while let Err(error) = self.options.driver.delete(&self.machine_name(attempt, fence)).await {
+            tracing::warn!(%attempt, %error, "cannot delete the machine of an attempt yet");
+            if lock(&self.held).get(&key).is_none_or(|held| held.harmless_from <= Instant::now()) {
+                break;
+            }
+            tokio::time::sleep(EXECUTOR_RETRY_DELAY).await;
+        }
+        lock(&self.held).remove(&key);
+        self.deleted.notify_waiters();
+    }
+}
+
+/// The executor keeps no images, networks or volumes, and prepares nothing.
+impl Executor for AgentExecutor {
+    fn machine(self: Arc<Self>, attempt: AttemptId, fence: Fence) -> Arc<dyn Machine> {
+        Arc::new(AgentMachine::new(self, attempt, fence))
+    }
+
+    fn list(&self) -> BoxFuture<'_, Result<Vec<Survivor>, MachineError>> {
+        Box::pin(async move {
+            let all =
+                self.options.driver.list().await.map_err(|error| MachineError::Driver(error.to_string()))?;
+            let own = all.iter().filter_map(|name| names::parse(self.node.options.node, name));
+            Ok(own.map(|(attempt, fence)| Survivor { attempt, fence, slot: None }).collect())
+        })
+    }
+
+    fn images(&self) -> BoxFuture<'_, Result<Vec<String>, MachineError>> {
+        std::future::ready(Ok(Vec::new())).boxed()
+    }
+
+    fn forget_slots(&self, _: u16) -> BoxFuture<'_, Result<(), MachineError>> {
+        std::future::ready(Ok(())).boxed()
+    }
+
+    fn forget_repositories<'a>(
+        &'a self,
+        _: &'a (dyn Fn(RepoId) -> bool + Sync),
+    ) -> BoxFuture<'a, Result<(), MachineError>> {
+        std::future::ready(Ok(())).boxed()
+    }
+
+    fn keep_within_budget(&self) -> BoxFuture<'_, ()> {
+        std::future::pending().boxed()
+    }
+
+    fn prepared_slots(&self, _: JobId) -> Vec<u16> {
+        Vec::new()
+    }
+
+    fn keep_prepared(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
+        stop.cancelled_owned().boxed()
+    }
+}

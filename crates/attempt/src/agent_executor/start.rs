@@ -1,0 +1,246 @@
+//! Creates the machine of an attempt, prepares it and starts its job, or finds it again after a restart of this node.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::Path;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use common::system::{System, github_architecture};
+use common::{duration, size, text};
+use domain::{FORKS_LABEL, Phase, TrustLevel};
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use job_init::agent_wire::MAX_AGENT_MESSAGE;
+use job_init::message::{self, Bytes};
+use job_init::wire::TOOLKIT_SOCKET;
+use machines::{Change, Connection, ConnectionOptions, Facts, Instruction, MachineSize, Notice, path_bytes};
+use storage::traced::blocking;
+use tokio::sync::{Notify, mpsc};
+use tokio::time::Instant;
+use workflow::contexts::payload_text;
+
+use super::machine::{Agent, AgentMachine};
+use crate::disk::directories::MACHINE_FILE;
+use crate::error::AttemptError;
+use crate::executor::{MachineNotice, MachineState, PreparedMachine};
+use crate::inputs::plan;
+use crate::inputs::size::JobSize;
+use crate::node::toolkit;
+use crate::published::provider::{ActionNeeds, ActionProvider, retry_fetch};
+use crate::running::attempt::{RunningAttempt, container_lease};
+use crate::work::Task;
+
+pub(super) const EVENT_FILE: &str = "event.json";
+
+pub(super) async fn open(machine: &AgentMachine, task: &Task) -> Result<(), AttemptError> {
+    let file = machine.directories.root.join(MACHINE_FILE);
+    let stored =
+        blocking(move || Facts::check(message::receive(&mut File::open(file)?, MAX_AGENT_MESSAGE)?)).await;
+    let agent = match stored.ok().filter(|_| task.adopted) {
+        // The job may be running, so it must be followed even if it is cancelled.
+        Some(facts) => {
+            machine.executor.take_slot(task.attempt, task.fence, task.slot).await;
+            connect(machine, task, Some(facts)).await?
+        }
+        None => tokio::select! {
+            created = create(machine, task) => created?,
+            () = task.kill.cancelled() => return Err(AttemptError::Killed),
+            () = task.cancel.cancelled() => return Err(AttemptError::Cancelled),
+        },
+    };
+    machine.agent.get_or_init(|| agent);
+    Ok(())
+}
+
+/// Returns the job's size. Fails for a fork's job that the planner should have kept away, as one of an earlier release.
+fn check_job(machine: &AgentMachine) -> Result<MachineSize, AttemptError> {
+    let node = &machine.executor.node;
+    let state = node.replica.view();
+    let id = machine.attempt.job;
+    let unknown = || AttemptError::Node(format!("job {id} is not in this node's state"));
+    let own = state.nodes().get(&node.options.node).ok_or_else(unknown)?;
+    let is_of_fork = state.runs().get(&id.run).ok_or_else(unknown)?.event.trust() == TrustLevel::Fork;
+    if is_of_fork
+        && machine.executor.options.reuses_machines
+        && own.labels.iter().all(|label| label != FORKS_LABEL)
+    {
+        return Err(AttemptError::Job("a fork's job cannot run on a machine that is used again".to_owned()));
+    }
+    let limits =
+        JobSize::on_node(state.jobs().get(&id).ok_or_else(unknown)?, own.capacity, usize::MAX).limits;
+    Ok(MachineSize { cpu_millis: limits.cpu_millis, memory_mib: limits.memory_mib })
+}
+
+async fn create(machine: &AgentMachine, task: &Task) -> Result<Agent, AttemptError> {
+    let AgentMachine { executor, attempt, fence, directories, .. } = machine;
+    let size = check_job(machine)?;
+    let cannot_prepare = |error| AttemptError::cannot_prepare(&directories.root, &error);
+    executor.take_slot(*attempt, *fence, task.slot).await;
+    let began = Instant::now();
+    let own = directories.clone();
+    let Task { attempt, fence, .. } = *task;
+    // A restarted node then deletes the machine, even if the driver does not list it yet.
+    blocking(move || {
+        own.create_root().and_then(|()| own.write_fence(attempt, fence)).and_then(|()| own.create_copies())
+    })
+    .await
+    .map_err(cannot_prepare)?;
+    let created = executor.options.driver.create(&executor.machine_name(attempt, fence), size).await;
+    created.map_err(|error| AttemptError::Node(error.to_string()))?;
+    let agent = connect(machine, task, None).await?;
+    let mut stored = Vec::new();
+    message::send(&mut stored, &agent.facts.stated).map_err(cannot_prepare)?;
+    tokio::fs::write(directories.root.join(MACHINE_FILE), stored).await.map_err(cannot_prepare)?;
+    Ok(Agent { creation_time: Some(began.elapsed()), ..agent })
+}
+
+/// Waits for the agent only if its facts are not `known`.
+async fn connect(machine: &AgentMachine, task: &Task, known: Option<Facts>) -> Result<Agent, AttemptError> {
+    let unreachable = |error| AttemptError::Node(format!("cannot connect to the job's machine: {error}"));
+    let lease = container_lease(task);
+    let spool_has_grown = Arc::new(Notify::new());
+    let grown = Arc::clone(&spool_has_grown);
+    let (notes, notices) = mpsc::unbounded_channel();
+    let notify = move |notice| {
+        let line = match notice {
+            Notice::SpoolHasGrown => return grown.notify_one(),
+            Notice::Interrupted(why) => {
+                format!("the stream to the job's machine is broken, and the job goes on: {why}")
+            }
+            Notice::Resumed => "the stream to the job's machine is back".to_owned(),
+        };
+        // Nobody reads these once the job has ended.
+        drop(notes.send(MachineNotice::Note(line)));
+    };
+    let connection = Connection::start(ConnectionOptions {
+        driver: machine.executor.options.driver.clone(),
+        machine: machine.executor.machine_name(task.attempt, task.fence),
+        spool: machine.directories.spool.clone(),
+        services: toolkit::socket_directory(&machine.directories).join(TOOLKIT_SOCKET),
+        permit: Box::new(move || {
+            lease.end().map_or(Duration::ZERO, |end| end.saturating_duration_since(Instant::now()))
+        }),
+        notify: Box::new(notify),
+    });
+    let connection = Arc::new(connection.map_err(unreachable)?);
+    let facts = match known {
+        Some(facts) => facts,
+        None => connection.greeting().await.map_err(unreachable)?.0,
+    };
+    Ok(Agent { facts, connection, creation_time: None, spool_has_grown, notices: Mutex::new(Some(notices)) })
+}
+
+pub(super) async fn adopt(machine: &AgentMachine) -> Result<Option<MachineState>, AttemptError> {
+    match machine.agent().connection.greeting().await {
+        Ok((_, status)) if status.is_paused => Ok(Some(MachineState::Paused)),
+        Ok((_, status)) => Ok(status.has_started.then_some(MachineState::Running)),
+        // The copy of the spool may be complete. Otherwise the wait for the job's end reports the loss.
+        Err(_) if machine.directories.init_has_started() => Ok(Some(MachineState::Running)),
+        Err(error) => Err(AttemptError::Node(error.to_string())),
+    }
+}
+
+pub(super) struct PreparedAgent<'m>(&'m AgentMachine);
+
+pub(super) async fn prepare<'m>(
+    machine: &'m AgentMachine,
+    running: &mut RunningAttempt,
+) -> Result<PreparedAgent<'m>, AttemptError> {
+    let agent = machine.agent();
+    running.log.write_message(0, &describe(agent)).await;
+    let containers = &running.inputs.containers;
+    let keys = [("container", !containers.is_on_host), ("services", containers.has_services())];
+    if let Some((key, _)) = keys.into_iter().find(|(_, is_used)| *is_used) {
+        return Err(AttemptError::Job(format!(
+            "`{key}` needs a node with Docker, but this job runs directly on a machine with {}; remove the key, or choose \
+             other labels in `runs-on`",
+            agent.facts.system.name()
+        )));
+    }
+    let deadline = Instant::now() + running.time_limit();
+    let sent = send_first_files(machine, running);
+    running.with_deadline(deadline, "preparing the machine", sent).await?;
+    running.stopwatch.lap(Phase::Preparation);
+
+    let needed = ActionNeeds::from_steps(&running.inputs.spec.steps);
+    let provider = ActionProvider::new(running);
+    let fetched = retry_fetch(|| async { Ok(provider.add_needed(&needed).await?) });
+    let mut lines = running.with_deadline(deadline, "fetching actions", fetched).await?;
+    if agent.facts.system == System::FreeBsd && !needed.node.is_empty() {
+        lines.push("actions run with the machine's Node.js, whatever version they ask for".to_owned());
+    }
+    running.stopwatch.lap(if needed == ActionNeeds::default() { Phase::Preparation } else { Phase::Actions });
+    for line in lines {
+        running.log.write_message(0, &line).await;
+    }
+    Ok(PreparedAgent(machine))
+}
+
+fn describe(Agent { facts, creation_time, .. }: &Agent) -> String {
+    let ready =
+        creation_time.map(|time| format!(", ready after {}", duration::format(time.as_millis() as u64)));
+    format!(
+        "this job runs without a container on {} {}, with {} and {} of memory{}",
+        facts.system.name(),
+        github_architecture(&facts.stated.architecture),
+        text::count(facts.stated.cpus as usize, "CPU"),
+        size::format(facts.stated.memory_mib.saturating_mul(1 << 20)),
+        ready.unwrap_or_default()
+    )
+}
+
+/// Sends the event and the node's CAs, and creates the workspace.
+async fn send_first_files(machine: &AgentMachine, running: &RunningAttempt) -> Result<(), AttemptError> {
+    let agent = machine.agent();
+    let directories = machine.directories.clone();
+    let network = running.inputs.network.clone();
+    let event = Arc::clone(&running.inputs.event);
+    let workspace = path_bytes(running.inputs.workspace.path.as_ref());
+    let [temp, event_file] = ["temp", EVENT_FILE].map(|name| agent.path(name));
+    let sent = agent.with_files(move |files| {
+        network.write_files(&directories.temp, &directories.staging)?;
+        files.send_tree(
+            &directories.temp,
+            Path::new(&temp),
+            &[],
+            &[Change::Directory { path: workspace }],
+        )?;
+        let payload =
+            Some(payload_text(&event)).filter(|text| !text.is_empty()).unwrap_or_else(|| "{}".into());
+        files.write(|sender| {
+            sender.send_file(Path::new(&event_file), 0o644, payload.len() as u64, payload.as_bytes())
+        })
+    });
+    sent.await
+        .map(drop)
+        .map_err(|error| AttemptError::Node(format!("cannot prepare the job's machine: {error}")))
+}
+
+impl PreparedMachine for PreparedAgent<'_> {
+    fn start<'r>(
+        self: Box<Self>,
+        running: &'r mut RunningAttempt,
+        _: Duration,
+    ) -> BoxFuture<'r, Result<(), AttemptError>>
+    where
+        Self: 'r,
+    {
+        async move {
+            let RunningAttempt { node, inputs, directories, .. } = running;
+            let spool = directories.spool.clone();
+            // The file tells a restarted node that the steps may have begun.
+            let created: io::Result<_> =
+                blocking(move || fs::OpenOptions::new().append(true).create(true).open(spool)).await;
+            created.map_err(|error| AttemptError::cannot_prepare(&directories.root, &error))?;
+            let plan = plan::init_plan(&inputs.spec, inputs.workspace.native_path(), node.options.grace);
+            self.0.agent().connection.instruct(Instruction::Start {
+                plan: Bytes(plan.encode()),
+                variables: inputs.env.clone().into_iter().collect(),
+                now_ms: SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64,
+            });
+            Ok(())
+        }
+        .boxed()
+    }
+}

@@ -1,0 +1,60 @@
+//! Remembers which commit of which mirror is checked out at a path of the workspace, for `clean: false`.
+
+use std::os::fd::AsFd;
+use std::path::{Path, PathBuf};
+
+use rustix::fs::OFlags;
+use sha2::{Digest, Sha256};
+use storage::traced::blocking;
+
+use super::directories::AttemptDirectory;
+use crate::executor::files::{CheckoutPlan, FilesError};
+
+pub(crate) struct CheckoutRecord {
+    file: PathBuf,
+    /// What the file says after the planned checkout.
+    entry: String,
+}
+
+impl CheckoutRecord {
+    pub(crate) fn new(directories: &AttemptDirectory, plan: &CheckoutPlan) -> Self {
+        Self {
+            file: directories.staging.join(format!("checkout-{}", hex::encode(Sha256::digest(&plan.path)))),
+            entry: format!("{} {}", plan.commit, plan.mirror.to_string_lossy()),
+        }
+    }
+
+    /// Returns the commit that is checked out at the plan's path, if the untracked files beside it are to stay. They are
+    /// not if that is of another repository.
+    pub(crate) async fn commit_to_replace(
+        &self,
+        directories: &AttemptDirectory,
+        plan: &CheckoutPlan,
+    ) -> Result<Option<String>, FilesError> {
+        if plan.removes_untracked {
+            return Ok(None);
+        }
+        let workspace = directories.workspace.clone();
+        let git = Path::new(&plan.path).join(".git");
+        let holds_checkout = blocking(move || {
+            let root = safe_fs::open_root(&workspace)?;
+            // An invalid path is refused later by the checkout itself.
+            Ok(safe_fs::open_beneath(root.as_fd(), &git, OFlags::PATH).is_ok())
+        });
+        if !holds_checkout.await.map_err(|error| FilesError::file("open", "the workspace", error))? {
+            return Ok(None);
+        }
+        let earlier = tokio::fs::read_to_string(&self.file).await.unwrap_or_default();
+        Ok(match earlier.split_once(' ') {
+            Some((commit, from)) if from == plan.mirror.to_string_lossy() => Some(commit.to_owned()),
+            // Compare without the extension, because one repository can have a second mirror with its full history.
+            Some((_, from)) if Path::new(from).with_extension("") != plan.mirror.with_extension("") => None,
+            _ => Some(plan.commit.clone()),
+        })
+    }
+
+    pub(crate) async fn write(self) -> Result<(), FilesError> {
+        let written = tokio::fs::write(&self.file, self.entry).await;
+        written.map_err(|error| FilesError::file("write", self.file.display(), error))
+    }
+}

@@ -1,0 +1,65 @@
+//! Creates and deletes machines. The supervisor of each leaves no process or file behind when the server ends.
+
+use std::io::{self, BufRead, BufReader};
+use std::process::{Command, Stdio};
+
+use super::directories::{self, AgentDirectory};
+use super::job_processes::StepProcesses;
+use super::{chunks, server};
+use crate::sys::{self, JobProcesses};
+
+pub const SUBCOMMAND: &str = "supervise";
+/// What the server prints once it listens. Any other line says why it cannot.
+pub const READY: &str = "ready";
+
+/// `last_command` runs if the machine ends by itself. It can switch a virtual machine off.
+pub fn create(root: &AgentDirectory, name: &str, last_command: &[&str]) -> io::Result<()> {
+    delete(root, name)?;
+    let directory = root.add(name)?;
+    let (answer, to_answer) = io::pipe()?;
+    let mut command = own_command(root, &[SUBCOMMAND, name], last_command)?;
+    // These describe a login that ends in a moment.
+    for variable in ["SSH_AUTH_SOCK", "SSH_CLIENT", "SSH_CONNECTION", "SSH_ORIGINAL_COMMAND", "SSH_TTY"] {
+        command.env_remove(variable);
+    }
+    sys::spawn_detached(command.stdin(Stdio::null()).stdout(to_answer.try_clone()?).stderr(to_answer), name)?;
+    drop(command);
+    let mut line = String::new();
+    BufReader::new(answer).read_line(&mut line)?;
+    if line.trim_end() == READY {
+        return Ok(());
+    }
+    directories::remove_machine(&directory)?;
+    Err(io::Error::other(format!("cannot start the server: {}", line.trim_end())))
+}
+
+fn own_command(root: &AgentDirectory, words: &[&str], last_command: &[&str]) -> io::Result<Command> {
+    let mut command = Command::new(std::env::current_exe()?);
+    // Windows cannot remove a directory in which a process works.
+    command.arg("agent").args(words).args(last_command).current_dir(&root.0);
+    Ok(command)
+}
+
+pub fn run(root: &AgentDirectory, name: &str, last_command: &[&str]) -> io::Result<()> {
+    let processes = StepProcesses { all: JobProcesses::claim(name)?, supervisor: None };
+    let own_id = std::process::id().to_string();
+    let mut server = own_command(root, &[server::SUBCOMMAND, name, &own_id], last_command)?;
+    let waited = sys::run_and_reap_orphans(&mut server);
+    let killed = processes.kill();
+    // The server has said why it has failed to start, or else this ends the wait of `create`.
+    let _unheard = io::Write::write_all(&mut io::stdout(), b"it has ended\n");
+    if let Some((program, arguments)) = last_command.split_first() {
+        drop(Command::new(program).args(arguments).stdout(Stdio::null()).stderr(Stdio::null()).status());
+    }
+    waited.and(killed)?;
+    root.find(name)?.map_or(Ok(()), |directory| directories::remove_machine(&directory))
+}
+
+/// No error if there is no such machine.
+pub fn delete(root: &AgentDirectory, name: &str) -> io::Result<()> {
+    let Some(directory) = root.find(name)? else { return Ok(()) };
+    StepProcesses { all: JobProcesses::open(name), supervisor: None }.kill()?;
+    directories::remove_machine(&directory)?;
+    chunks::ChunkStore::new(root).evict();
+    Ok(())
+}

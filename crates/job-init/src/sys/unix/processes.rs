@@ -1,0 +1,177 @@
+//! Finds all processes of a job on a machine without containers.
+//!
+//! A process belongs to the job if it has the job's mark among its variables, as on GitHub's runners, or if its parent
+//! belongs to it. On Linux and FreeBSD the job's first process adopts orphans, so none can get away. On macOS, an orphan
+//! that has cleared its variables does.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::process::{Child, Command, Stdio};
+
+use super::session::lead_session;
+use super::{check, libc};
+use crate::sys::ProcessAction;
+
+const MARK_VARIABLE: &str = "RUNNER_TRACKING_ID";
+
+/// A process that has not ended.
+#[derive(Debug, PartialEq, Eq)]
+struct Process {
+    id: u32,
+    parent: u32,
+    has_mark: bool,
+}
+
+pub struct JobProcesses {
+    mark: String,
+}
+
+impl JobProcesses {
+    pub fn open(machine: &str) -> Self {
+        Self { mark: format!("{MARK_VARIABLE}={machine}") }
+    }
+
+    /// Call in the process that [`spawn_detached`] has started, before it starts others.
+    pub fn claim(machine: &str) -> io::Result<Self> {
+        // Emulators lack this call. The mark then finds what it finds on macOS.
+        // SAFETY: the call takes only numbers.
+        #[cfg(target_os = "linux")]
+        unsafe {
+            libc::prctl(libc::PR_SET_CHILD_SUBREAPER, 1_u64, 0_u64, 0_u64, 0_u64)
+        };
+        // SAFETY: this request takes no data.
+        #[cfg(target_os = "freebsd")]
+        check(unsafe {
+            libc::procctl(
+                libc::P_PID,
+                std::process::id().into(),
+                libc::PROC_REAP_ACQUIRE,
+                std::ptr::null_mut(),
+            )
+        })?;
+        Ok(Self::open(machine))
+    }
+
+    pub fn list(&self) -> io::Result<BTreeSet<u32>> {
+        let all = all_processes(&self.mark)?;
+        let mut found = BTreeSet::from_iter(all.iter().filter(|one| one.has_mark).map(|one| one.id));
+        loop {
+            let is_new_child = |one: &&Process| found.contains(&one.parent) && !found.contains(&one.id);
+            let children = Vec::from_iter(all.iter().filter(is_new_child).map(|one| one.id));
+            if children.is_empty() {
+                return Ok(found);
+            }
+            found.extend(children);
+        }
+    }
+
+    /// No error if a process has ended meanwhile.
+    pub fn apply(&self, action: ProcessAction, processes: &BTreeSet<u32>) {
+        let (signal, name) = match action {
+            ProcessAction::Suspend => (libc::SIGSTOP, "-STOP"),
+            ProcessAction::Resume => (libc::SIGCONT, "-CONT"),
+            ProcessAction::Kill => (libc::SIGKILL, "-KILL"),
+        };
+        let is_forbidden = |id: &&u32| {
+            // SAFETY: kill touches no memory of ours.
+            let sent = check(unsafe { libc::kill(**id as i32, signal) });
+            sent.is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied)
+        };
+        let of_root = Vec::from_iter(processes.iter().filter(is_forbidden).map(u32::to_string));
+        if !of_root.is_empty() {
+            // The job has used sudo, so this process may too. What stays shows in the next list.
+            let mut sudo = Command::new("sudo");
+            sudo.args(["-n", "kill", name]).args(of_root).stdin(Stdio::null()).stderr(Stdio::null());
+            drop(sudo.status());
+        }
+    }
+}
+
+#[cfg(target_os = "linux")]
+fn all_processes(mark: &str) -> io::Result<Vec<Process>> {
+    let read = |entry: std::fs::DirEntry| {
+        let id = entry.file_name().to_str()?.parse().ok()?;
+        let status = std::fs::read(entry.path().join("stat")).ok()?;
+        // The name before these fields may contain anything.
+        let status = String::from_utf8_lossy(&status);
+        let fields = Vec::from_iter(status.rsplit_once(") ")?.1.split(' '));
+        // A process whose first thread has ended looks like a zombie, but may have other threads.
+        let has_ended = matches!(*fields.first()?, "Z" | "X") && *fields.get(17)? == "1";
+        let variables = std::fs::read(entry.path().join("environ")).unwrap_or_default();
+        let has_mark = variables.split(|byte| *byte == 0).any(|variable| variable == mark.as_bytes());
+        (!has_ended).then_some(Process { id, parent: fields.get(1)?.parse().ok()?, has_mark })
+    };
+    Ok(std::fs::read_dir("/proc")?.flatten().filter_map(read).collect())
+}
+
+#[cfg(not(target_os = "linux"))]
+fn all_processes(mark: &str) -> io::Result<Vec<Process>> {
+    let with_variables = if cfg!(target_os = "macos") { "-E" } else { "-e" };
+    let mut ps = Command::new("/bin/ps");
+    ps.args([
+        "-a",
+        "-x",
+        "-ww",
+        with_variables,
+        "-o",
+        "pid=",
+        "-o",
+        "ppid=",
+        "-o",
+        "state=",
+        "-o",
+        "command=",
+    ]);
+    let ps = ps.stdin(Stdio::null()).stdout(Stdio::piped()).spawn()?;
+    let own_id = ps.id();
+    let output = ps.wait_with_output()?;
+    if !output.status.success() {
+        return Err(io::Error::other(format!("ps failed: {}", output.status)));
+    }
+    let lines = String::from_utf8_lossy(&output.stdout);
+    Ok(lines.lines().filter_map(|line| parse_ps_line(line, mark)).filter(|one| one.id != own_id).collect())
+}
+
+#[cfg(any(test, not(target_os = "linux")))]
+fn parse_ps_line(line: &str, mark: &str) -> Option<Process> {
+    let mut words = line.split_whitespace();
+    let id = words.next()?.parse().ok()?;
+    let parent = words.next()?.parse().ok()?;
+    let has_ended = words.next()?.starts_with('Z');
+    (!has_ended).then(|| Process { id, parent, has_mark: words.any(|word| word == mark) })
+}
+
+/// Starts the first process of a machine, so that it outlives the login that starts it.
+pub fn spawn_detached(command: &mut Command, machine: &str) -> io::Result<Child> {
+    lead_session(command, false);
+    command.env(MARK_VARIABLE, machine).spawn()
+}
+
+/// Runs a command to its end.
+pub fn run_and_reap_orphans(command: &mut Command) -> io::Result<()> {
+    let child = command.spawn()?;
+    loop {
+        // SAFETY: the call accepts a null pointer for the status.
+        match check(unsafe { libc::waitpid(-1, std::ptr::null_mut(), 0) }) {
+            Ok(id) if id as u32 == child.id() => return Ok(()),
+            Err(error) if error.kind() != io::ErrorKind::Interrupted => return Err(error),
+            _ => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn line_of_ps_has_the_mark_as_a_whole_word() {
+        let parse = |line| parse_ps_line(line, "ID=a");
+        assert_eq!(
+            parse("  12     1 Ss   sleep 9 X=1 ID=a"),
+            Some(Process { id: 12, parent: 1, has_mark: true })
+        );
+        assert_eq!(parse("12 1 S sleep 9 ID=ab"), Some(Process { id: 12, parent: 1, has_mark: false }));
+        assert_eq!(parse("12 1 Z+ <defunct>"), None);
+    }
+}

@@ -1,0 +1,177 @@
+//! Runs the program of a shell in a job object of its own, with pipes or with a pseudoconsole.
+
+use std::collections::BTreeMap;
+use std::ffi::{OsStr, OsString};
+use std::io;
+use std::os::windows::io::{AsRawHandle, FromRawHandle, OwnedHandle};
+use std::os::windows::process::CommandExt;
+use std::process::{Command, Stdio};
+use std::ptr::{null, null_mut};
+
+use job_init::shell::Size;
+use windows_sys::Win32::Foundation::WAIT_OBJECT_0;
+use windows_sys::Win32::System::Console::{
+    COORD, ClosePseudoConsole, CreatePseudoConsole, HPCON, ResizePseudoConsole,
+};
+use windows_sys::Win32::System::Threading::{
+    CREATE_NO_WINDOW, CREATE_UNICODE_ENVIRONMENT, CreateProcessW, DeleteProcThreadAttributeList,
+    EXTENDED_STARTUPINFO_PRESENT, GetExitCodeProcess, InitializeProcThreadAttributeList,
+    PROC_THREAD_ATTRIBUTE_PSEUDOCONSOLE, PROCESS_INFORMATION, STARTF_USESTDHANDLES, STARTUPINFOEXW,
+    UpdateProcThreadAttribute, WaitForSingleObject,
+};
+
+use super::processes::JobObject;
+use super::{check, console, wide};
+use crate::sys::SessionStreams;
+
+pub struct Session {
+    process: OwnedHandle,
+    job: JobObject,
+    terminal: Option<Pseudoconsole>,
+}
+
+struct Pseudoconsole(HPCON);
+
+impl Drop for Pseudoconsole {
+    fn drop(&mut self) {
+        let handle = self.0;
+        // The call waits until the console's last output is read, which the caller may be the one to do.
+        // SAFETY: the handle is open, and nothing uses it afterwards.
+        std::thread::spawn(move || unsafe { ClosePseudoConsole(handle) });
+    }
+}
+
+fn coordinates(size: Size) -> COORD {
+    let side = |length: u16| i16::try_from(length).unwrap_or(i16::MAX).max(1);
+    COORD { X: side(size.columns), Y: side(size.rows) }
+}
+
+fn check_result(result: i32) -> io::Result<()> {
+    if result < 0 { Err(io::Error::from_raw_os_error(result)) } else { Ok(()) }
+}
+
+impl Session {
+    pub fn spawn(mut command: Command, size: Option<Size>) -> io::Result<(Self, SessionStreams)> {
+        let job = JobObject::create(None)?;
+        let (process, terminal, streams) = match size {
+            None => {
+                command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+                let mut child = command.creation_flags(CREATE_NO_WINDOW).spawn()?;
+                let streams = SessionStreams::of_child(&mut child)?;
+                (OwnedHandle::from(child), None, streams)
+            }
+            Some(size) => {
+                let (keys, input) = io::pipe()?;
+                let (output, screen) = io::pipe()?;
+                let mut handle = 0;
+                // SAFETY: the call makes its own copies of the pipes' handles.
+                check_result(unsafe {
+                    CreatePseudoConsole(
+                        coordinates(size),
+                        keys.as_raw_handle(),
+                        screen.as_raw_handle(),
+                        0,
+                        &mut handle,
+                    )
+                })?;
+                let terminal = Pseudoconsole(handle);
+                let streams =
+                    SessionStreams { input: Box::new(input), output: Box::new(output), errors: None };
+                (spawn_in(&terminal, &command)?, Some(terminal), streams)
+            }
+        };
+        // This fails if the program has ended already.
+        drop(job.add(process.as_raw_handle()));
+        Ok((Self { process, job, terminal }, streams))
+    }
+
+    /// Returns the exit code, or 255 for a larger one. None while the program runs.
+    pub fn exit_code(&mut self) -> io::Result<Option<u8>> {
+        let mut code = 0;
+        // SAFETY: the handle and `code` live through the calls.
+        unsafe {
+            if WaitForSingleObject(self.process.as_raw_handle(), 0) != WAIT_OBJECT_0 {
+                return Ok(None);
+            }
+            check(GetExitCodeProcess(self.process.as_raw_handle(), &mut code))?;
+        }
+        Ok(Some(u8::try_from(code).unwrap_or(u8::MAX)))
+    }
+
+    pub fn resize(&self, size: Size) -> io::Result<()> {
+        let Some(terminal) = &self.terminal else { return Ok(()) };
+        // SAFETY: the handle is open.
+        check_result(unsafe { ResizePseudoConsole(terminal.0, coordinates(size)) })
+    }
+
+    /// Closes the console. Windows has no way to tell a program without one, so that is ended at once.
+    pub fn hang_up(&mut self) {
+        if self.terminal.take().is_none() {
+            self.job.terminate();
+        }
+    }
+
+    pub fn kill(&mut self) -> io::Result<()> {
+        self.job.terminate();
+        Ok(())
+    }
+}
+
+/// Returns this process's variables with those of the command, sorted and each followed by a zero.
+fn environment_block(command: &Command) -> Vec<u16> {
+    let own = command.get_envs().filter_map(|(name, value)| Some((name.to_owned(), value?.to_owned())));
+    let mut all = BTreeMap::new();
+    for (name, value) in std::env::vars_os().chain(own) {
+        all.insert(name.to_ascii_uppercase(), [name, OsString::from("="), value].join(OsStr::new("")));
+    }
+    all.into_values().flat_map(wide).chain([0]).collect()
+}
+
+/// Stable Rust cannot give a command the attribute that names its pseudoconsole.
+fn spawn_in(terminal: &Pseudoconsole, command: &Command) -> io::Result<OwnedHandle> {
+    let words = std::iter::once(command.get_program()).chain(command.get_args());
+    let mut line = wide(console::command_line(words.map(|word| word.to_string_lossy().into_owned())));
+    let variables = environment_block(command);
+    let directory = command.get_current_dir().map(wide);
+    let mut startup = STARTUPINFOEXW::default();
+    startup.StartupInfo.cb = size_of::<STARTUPINFOEXW>() as u32;
+    // With no handles of its own, the program takes those of its console instead of this process's.
+    startup.StartupInfo.dwFlags = STARTF_USESTDHANDLES;
+    let mut started = PROCESS_INFORMATION::default();
+    // SAFETY: the first call only reports the size of the list, for which `list` then has room. The texts end with zeros.
+    // All of them live until the list is deleted. The two handles are new.
+    unsafe {
+        let mut size = 0;
+        InitializeProcThreadAttributeList(null_mut(), 1, 0, &mut size);
+        let mut list = vec![0_usize; size.div_ceil(size_of::<usize>())];
+        startup.lpAttributeList = list.as_mut_ptr().cast();
+        check(InitializeProcThreadAttributeList(startup.lpAttributeList, 1, 0, &mut size))?;
+        let spawned = check(UpdateProcThreadAttribute(
+            startup.lpAttributeList,
+            0,
+            PROC_THREAD_ATTRIBUTE_PSEUDOCONSOLE as usize,
+            terminal.0 as *const _,
+            size_of::<HPCON>(),
+            null_mut(),
+            null(),
+        ))
+        .and_then(|()| {
+            check(CreateProcessW(
+                null(),
+                line.as_mut_ptr(),
+                null(),
+                null(),
+                0,
+                EXTENDED_STARTUPINFO_PRESENT | CREATE_UNICODE_ENVIRONMENT,
+                variables.as_ptr().cast(),
+                directory.as_ref().map_or(null(), Vec::as_ptr),
+                (&raw const startup).cast(),
+                &mut started,
+            ))
+        });
+        DeleteProcThreadAttributeList(startup.lpAttributeList);
+        spawned?;
+        drop(OwnedHandle::from_raw_handle(started.hThread));
+        Ok(OwnedHandle::from_raw_handle(started.hProcess))
+    }
+}
