@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Builds the local base images without an image registry.
 #
-#   scripts/base-image.sh [busybox|debian|debian13|runner|runner-small|engine|registry]...      (default: busybox)
+#   scripts/base-image.sh [busybox|debian|debian13|runner|runner-small|sshd|engine|registry]...      (default: busybox)
 #
 # Each is tagged troupe/NAME:local.
 #
@@ -11,6 +11,7 @@
 #                 In a job of Troupe it is Docker Hub's debian:trixie
 #   runner        the image of config/runner-image on debian13, with all tools; takes minutes
 #   runner-small  the same without compilers, languages, browsers and servers
+#   sshd          runner-small with an sshd, for tests of the agent
 #   engine        busybox with this machine's own Docker engine, for `runner.engine_image`
 #   registry      busybox with Debian's docker-registry, for tests that push images
 #
@@ -331,6 +332,18 @@ make_runner() {
     fi
 }
 
+make_sshd() {
+    build_runner troupe/runner-small:local few
+    mkdir "$WORK/sshd"
+    # Without PAM, sshd refuses a user whose password is locked.
+    printf '%s\n' 'FROM troupe/runner-small:local' 'USER root' \
+        'RUN apt-get update && apt-get install -y --no-install-recommends openssh-server && apt-get clean' \
+        'RUN mkdir -p /run/sshd && usermod --password "*" runner' >"$WORK/sshd/Dockerfile"
+    DOCKER_BUILDKIT=0 quietly docker build --force-rm --network host --build-arg={http,https,no}_proxy \
+        --tag troupe/sshd:local "$WORK/sshd" || unreachable "cannot install sshd"
+    say_built troupe/sshd:local
+}
+
 # --- main ---------------------------------------------------------------------------------------------------
 
 main() {
@@ -344,7 +357,7 @@ main() {
         case $kind in
             runner) make_runner ;;
             runner-small) build_runner troupe/runner-small:local few ;;
-            busybox | debian | debian13 | engine | registry)
+            busybox | debian | debian13 | sshd | engine | registry)
                 if [[ -z ${REBUILD:-} ]] && have_image "troupe/$kind:local"; then
                     say "troupe/$kind:local exists"
                 else
@@ -353,7 +366,7 @@ main() {
                 ;;
             *)
                 die "unknown image '$kind'" \
-                    "to do: choose busybox, debian, debian13, runner, runner-small, engine or registry"
+                    "to do: choose busybox, debian, debian13, runner, runner-small, sshd, engine or registry"
                 ;;
         esac
     done

@@ -93,7 +93,7 @@ build_released() {
     [[ $RELEASED_STATUS -eq 0 || $RELEASED_STATUS -eq 3 ]]
 }
 
-bring_docker_up() { scripts/dev/docker-up.sh && scripts/base-image.sh busybox engine registry runner-small; }
+bring_docker_up() { scripts/dev/docker-up.sh && scripts/base-image.sh busybox engine registry runner-small sshd; }
 
 # The tests of domain run as those of tests/domain, where they compile faster.
 run() { cargo nextest run --workspace --exclude domain --profile ci "$@"; }

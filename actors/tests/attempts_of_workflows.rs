@@ -75,11 +75,7 @@ test -f $GITHUB_EVENT_PATH && test -d $RUNNER_TEMP && echo facts"##;
 
 async fn told(kind: Kind, number: u64) {
     let rig = Rig::new(kind, number, &telling());
-    let workspace = if matches!(kind, Kind::Containers) {
-        "/workspace".to_owned()
-    } else {
-        rig.file("workspace").display().to_string()
-    };
+    let workspace = rig.workspace(kind);
     let finished = rig.finish().await;
     let text = rig.output().await;
     assert_eq!(finished.outcome, Outcome::Succeeded, "{finished:?}\n{text}");

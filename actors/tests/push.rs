@@ -65,6 +65,7 @@ struct Node {
     copy: Arc<OneCopy>,
     shelf: ClusterStorage,
     handle: Handle,
+    _host: support::agent::AgentHost,
 }
 
 async fn start(dir: &Path, docker: bool) -> Node {
@@ -94,12 +95,13 @@ async fn start_on(
     };
     let shelf = support::storage_alone(node, Arc::clone(&copy) as _, dir);
     let mirrors = Mirrors::new(dir.join("mirrors"), Duration::from_secs(20));
+    let plan = NodePlan::new(node, 1);
     let options = Options {
         default_image: String::new(),
         devices: BTreeMap::new(),
         git_timeout: Duration::from_secs(20),
         public_url: String::new(),
-        ..NodePlan::new(node, 1).options(dir)
+        ..plan.options(dir)
     };
     let reaper = runner::reaper::Options::default();
     let runtimes = Runtimes::new(attempt::nodejs::Options {
@@ -129,7 +131,7 @@ async fn start_on(
     };
     let handle = root::start(ActorDependencies {
         replica: Arc::clone(&copy) as _,
-        work: Arc::new(work),
+        work: Arc::new(plan.host.take_over(work, dir)),
         sources: WorkflowSources::new(mirrors, published.rules, Default::default()),
         wire: None,
         bulk: None,
@@ -152,7 +154,7 @@ async fn start_on(
     })
     .await
     .unwrap();
-    Node { node, copy, shelf, handle }
+    Node { node, copy, shelf, handle, _host: plan.host }
 }
 
 fn register(node: &Node, server: &GitServer) {

@@ -44,6 +44,8 @@ quote() {
 # --- SSH ----------------------------------------------------------------------------------------------------
 
 HOST='' KEY='' HOST_KEY='' SSH_OPTIONS=()
+# Goes before ssh, if the host is in another network namespace.
+ENTER=()
 
 # Takes an option of SSH or the host, and sets TAKEN to the number of its words. Arguments: the rest of the command line
 # shellcheck disable=SC2034  # The drivers read TAKEN.
@@ -88,7 +90,7 @@ login_as_administrator() {
 }
 
 # Gives a line to the host's login shell.
-on_host() { ssh "${LOGIN[@]}" -T -- "$HOST" "$1"; }
+on_host() { "${ENTER[@]}" ssh "${LOGIN[@]}" -T -- "$HOST" "$1"; }
 
 # Runs a script with sh, whatever the login shell is. Arguments: SCRIPT [ARGUMENT]...
 script_on_host() { on_host "$(quote sh -ec "${1//$'\n'/ }" sh "${@:2}")"; }
@@ -154,9 +156,11 @@ detect_platform() {
     Darwin) system=macos ;;
     FreeBSD) system=freebsd ;;
     *)
-        answer=$(in_machine 'cmd /c set PROCESSOR_ARCHITECTURE' </dev/null) ||
-            die "cannot tell the machine's system: neither uname nor cmd has answered"
-        [[ $answer == *PROCESSOR_ARCHITECTURE=* ]] || die "cannot tell the machine's system from: $answer"
+        answer=$(in_machine 'cmd /c set PROCESSOR_ARCHITECTURE' </dev/null) || true
+        if [[ $answer != *PROCESSOR_ARCHITECTURE=* ]]; then
+            [[ ! $system =~ ^(MINGW|MSYS|CYGWIN) ]] || die "set DefaultShell of the machine's sshd to cmd or PowerShell"
+            die "${system:+there is no agent for }${system:-cannot tell the system: neither uname nor cmd has answered}"
+        fi
         # Windows on Arm runs this agent too.
         system=windows architecture=x86_64
         ;;
@@ -186,24 +190,27 @@ agent_line() {
 }
 
 copy_agent() {
-    local new=$AGENT.$$ remote
+    local new=$AGENT.$$ remote said
     if [[ $PLATFORM != windows-* ]]; then
         in_machine "$(quote sh -ec "mkdir -p $DIRECTORY; cat >$new; chmod 755 $new; mv $new $AGENT")" <"$AGENT_FILE"
         return
     fi
     # The shells of Windows cannot take a file as their input. sftp writes C:/a as /C:/a.
     remote=$([[ $DIRECTORY == ?:/* ]] && printf /)$DIRECTORY
-    printf '%s\n' "-mkdir $remote" "put \"$AGENT_FILE\" $remote/${new##*/}" \
+    said=$(printf '%s\n' "-mkdir $remote" "put \"$AGENT_FILE\" $remote/${new##*/}" \
         "-rename $remote/${new##*/} $remote/${AGENT##*/}" "-rm $remote/${new##*/}" |
-        sftp "${LOGIN[@]}" -o BatchMode=no -q -b - -- "$HOST" >/dev/null 2>&1
+        "${ENTER[@]}" sftp "${LOGIN[@]}" -o BatchMode=no -q -b - -- "$HOST" 2>&1 >/dev/null) || { say "$said" && false; }
 }
 
 # Starts the agent of a new machine, with the PATH that the user has at a terminal. Arguments: [LAST COMMAND]...
 start_agent() {
     local line
     line=$(agent_line create "$TROUPE_MACHINE" "$@")
+    # The sh of FreeBSD has no -l.
     # shellcheck disable=SC2016  # The machine expands it.
-    [[ $PLATFORM == windows-* ]] || line=$(quote sh -c \
-        'case ${SHELL:-} in */bash | */zsh) shell=$SHELL ;; *) shell=sh ;; esac; exec "$shell" -lc "cd \"$PWD\" && $1"' sh "$line")
+    local login='line="cd \"$PWD\" && $1"; case ${SHELL:-} in */bash | */zsh) exec "$SHELL" -lc "$line" ;; esac;'
+    # shellcheck disable=SC2016
+    login+=' for file in /etc/profile "$HOME/.profile"; do if [ -r "$file" ]; then . "$file"; fi; done; eval "$line"'
+    [[ $PLATFORM == windows-* ]] || line=$(quote sh -c "$login" sh "$line")
     in_machine "$line" </dev/null >&2
 }

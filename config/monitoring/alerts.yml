@@ -247,7 +247,7 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} takes no work because of its disk, its keys or its firewall"
+          summary: "{{ $labels.instance }} takes no work because of its disk, its keys, its firewall or its driver"
           description: See why with `troupe health`.
 
       - alert: TroupeCaExpiring

@@ -27,7 +27,8 @@ const SHIPPED: [ShippedDriver; 4] = [
     ShippedDriver { name: "ssh", reuses_machines: true, script: include_str!("../../config/drivers/ssh") },
     ShippedDriver { name: "qemu", reuses_machines: false, script: include_str!("../../config/drivers/qemu") },
     ShippedDriver { name: "tart", reuses_machines: false, script: include_str!("../../config/drivers/tart") },
-    ShippedDriver { name: "jail", reuses_machines: false, script: include_str!("../../config/drivers/jail") },
+    // A jail is fresh, but shares the addresses of its host with all others.
+    ShippedDriver { name: "jail", reuses_machines: true, script: include_str!("../../config/drivers/jail") },
 ];
 
 pub(crate) fn shipped(name: &str) -> Option<&'static ShippedDriver> {

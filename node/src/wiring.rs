@@ -19,8 +19,8 @@ use containers::eviction::{Budget, DiskSpace};
 use containers::kernel::{KernelObstacle, OBSTACLE_ATTRIBUTE};
 use containers::{ContainerEngine, DockerEngine, DockerOptions, FakeEngine, Reachable};
 use domain::{
-    BootId, Capacity, DRIVER_ATTRIBUTE, FRESH_MACHINES, NodeId, NodeName, NodeProperties, NodeRegistration,
-    REUSED_MACHINES, Resources,
+    ALL_JOBS_ATTRIBUTE, BootId, Capacity, DRIVER_ATTRIBUTE, FRESH_MACHINES, NodeId, NodeName, NodeProperties,
+    NodeRegistration, REUSED_MACHINES, Resources,
 };
 use expansion::isolation::Isolation;
 use expansion::published::ActionRules;
@@ -453,6 +453,9 @@ fn node_traits(Config { node, driver, .. }: &Config, attempts: &Path) -> Result<
     if driver.is_set() {
         let machines = if driver.reuses_machines { REUSED_MACHINES } else { FRESH_MACHINES };
         traits.attributes.insert(DRIVER_ATTRIBUTE.to_owned(), machines.to_owned());
+        if driver.takes_all_jobs {
+            traits.attributes.insert(ALL_JOBS_ATTRIBUTE.to_owned(), true.to_string());
+        }
         // Jobs do not run on this node's kernel.
         traits.attributes.retain(|name, _| name != "kernel" || node.attributes.contains_key(name));
         return Ok(traits);

@@ -131,7 +131,7 @@ jobs:
     assert_eq!(json[2]["places"][0]["line"], 7);
     let plan = troupe(&["plan"]).stdout;
     assert!(
-        plan.lines().any(|line| line.starts_with("b ") && line.ends_with("nodes run only Linux")),
+        plan.lines().any(|line| line.starts_with("b ") && line.ends_with("needs a machine with Windows")),
         "{plan}"
     );
 }

@@ -63,7 +63,12 @@ impl Machine {
 
     /// Returns what the command prints once its node is ready.
     pub async fn start(&mut self, words: &str) -> Value {
-        let node = self.node.insert(self.command(&format!("{words} HERE --json")).spawn().unwrap());
+        self.start_with(&format!("{words} HERE --json")).await
+    }
+
+    /// Like [`Self::start`], with all words of the command.
+    pub async fn start_with(&mut self, words: &str) -> Value {
+        let node = self.node.insert(self.command(words).spawn().unwrap());
         let line = BufReader::new(node.stdout.take().unwrap()).lines().next_line().await.unwrap();
         serde_json::from_str(&line.expect("the node has ended")).unwrap()
     }

@@ -72,7 +72,7 @@ async fn repository_is_planned_runs_in_shadow_and_moves() {
     let plan = world.troupe("migrate acme").await;
     let lines = [
         "enter the secret KEY",
-        "its jobs for macOS must stay",
+        "add a machine with macOS for macos-14",
         "plain.yml: runs here",
         "variable COMPANY",
         "variable production/HOST",

@@ -133,8 +133,7 @@ jobs:
 ";
 
 /// Runs a workflow with two jobs that must succeed, and returns their logs.
-async fn two_jobs(sources: &PrivateGit, change: impl FnOnce(&mut Config)) -> [String; 2] {
-    let node = start(sources, change).await;
+async fn two_jobs(node: Alone, sources: &PrivateGit) -> [String; 2] {
     let (run, first) = node.pushed(&sources.repo()).await;
     let path = format!("/v1/attempts/{}.1/1/log", run["id"].as_str().unwrap());
     let second = node.authorized(Method::GET, &path).send().await.unwrap().text().await.unwrap();
@@ -153,8 +152,9 @@ async fn toolkit_saves_caches_and_shares_artifacts_with_built_in_actions() {
     let (sources, dir) = (PrivateGit::start(SERVICES, "", "").unwrap(), runtimes(&program));
     sources.commit("main.mjs", &format!("import {};", json!(script))).unwrap();
     sources.commit("action.yml", "runs: {using: node20, main: main.mjs}").unwrap();
-    let [_, second] =
-        two_jobs(&sources, |config| config.actions.node_directory = dir.path().to_owned()).await;
+    let node = start(&sources, |config| config.actions.node_directory = dir.path().to_owned()).await;
+    node.host.iter().for_each(|host| host.copy(&installed).unwrap());
+    let [_, second] = two_jobs(node, &sources).await;
     assert!(second.contains("hello\nhello\n9437184"), "{second}");
 }
 
@@ -170,13 +170,14 @@ async fn compile_twice(compile: &str) -> [String; 2] {
     );
     // The path of the socket is longer than a socket's address.
     let long = tempfile::Builder::new().prefix(&"long".repeat(30)).tempdir().unwrap();
-    let logs = two_jobs(&PrivateGit::start(&workflow, "", "").unwrap(), |config| {
+    let sources = PrivateGit::start(&workflow, "", "").unwrap();
+    let node = start(&sources, |config| {
         std::fs::create_dir(&config.node.data_dir).unwrap();
         symlink(&config.node.data_dir, long.path().join("data")).unwrap();
         config.node.data_dir = long.path().join("data");
     })
     .await;
-    logs.map(|log| log.split_whitespace().collect::<Vec<_>>().join(" "))
+    two_jobs(node, &sources).await.map(|log| log.split_whitespace().collect::<Vec<_>>().join(" "))
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -37,6 +37,13 @@ list_skips() {
         tests/chaos/tests/workers.rs::job_ends_with_the_log_so_far_if_no_peer_has_room
     skip_unless can_run_sshd "permission to chroot, which sshd needs as root" \
         crates/git/tests/checkouts.rs::ssh_checkout_needs_the_right_key_and_an_unchanged_host_key \
+        node/tests/agent_jobs.rs::job_on_a_host_has_checkout_actions_caches_and_artifacts \
+        node/tests/agent_jobs.rs::cancelled_job_leaves_no_process_or_file_on_its_host \
+        node/tests/agent_jobs.rs::host_refuses_containers_and_gets_no_job_of_a_fork \
+        node/tests/agent_jobs.rs::one_command_adds_a_host_whose_key_stays_pinned \
+        tests/chaos/tests/drivers.rs::job_on_a_machine_loses_no_line_with_its_stream_its_node_or_the_leader \
+        tests/chaos/tests/drivers.rs::agent_ends_the_job_of_a_dead_node_by_itself \
+        tests/chaos/tests/drivers.rs::job_of_a_killed_agent_runs_again \
         node/tests/tokens.rs::step_pushes_a_tag_with_an_ssh_key \
         node/tests/workers.rs::worker_fetches_over_ssh_without_the_key
     skip_unless can_mount "permission to mount a disk" \

@@ -29,6 +29,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use crate::support::agent::AgentHost;
 use crate::support::{OneCopy, PATIENCE, Shelves};
 
 pub const REPO: RepoId = RepoId(7);
@@ -56,6 +57,7 @@ pub struct NodePlan {
     pub artifacts_quota: Option<u64>,
     pub grace: Duration,
     pub secrets: Option<SecretSource>,
+    pub host: AgentHost,
 }
 
 impl NodePlan {
@@ -71,7 +73,13 @@ impl NodePlan {
             capacity: Capacity { resources: Resources { cpu_millis: 9000, memory_mib: 9000 }, slots: 9 },
             version: env!("CARGO_PKG_VERSION").to_owned(),
         };
-        Self { registration, artifacts_quota: None, grace: Duration::from_millis(300), secrets: None }
+        Self {
+            registration,
+            artifacts_quota: None,
+            grace: Duration::from_millis(300),
+            secrets: None,
+            host: AgentHost::start_if_asked(),
+        }
     }
 
     /// The node's configuration has one device, of the kind `null`.
@@ -111,7 +119,8 @@ impl NodePlan {
         if let Some(secrets) = &self.secrets {
             peer.secrets = Arc::clone(secrets);
         }
-        ContainerWork::new(self.options(dir), storage, executor, mirrors, Arc::new(peer))
+        let work = ContainerWork::new(self.options(dir), storage, executor, mirrors, Arc::new(peer));
+        self.host.take_over(work, dir)
     }
 }
 

@@ -1,5 +1,6 @@
 //! Shared by tests: a replicated state with a single copy in memory, and work without containers.
 
+pub mod agent;
 pub mod cluster;
 pub mod peers;
 pub mod rig;

@@ -11,6 +11,7 @@ use domain::{
     AnnounceTraits, AttemptId, BootId, Capacity, Command, Event, Fence, JobSpec, NewJob, NewRun, NodeId,
     NodeProperties, NodeRegistration, Outcome, Requirements, Resources, RunId, SpecBytes, StepSpec,
 };
+use fixtures::SshHost;
 use futures::StreamExt;
 use job_context::job_secrets::JobSecrets;
 use storage::logs::{Content, Frame, follow};
@@ -167,7 +168,19 @@ impl Rig {
     }
 
     pub fn file(&self, below: &str) -> PathBuf {
-        self.logs.attempt_dir(self.attempt).join(below)
+        match self.plan.host.0.as_ref().zip(below.strip_prefix("workspace/")) {
+            Some((host, name)) => host.view_of(&self.workspace(Kind::Processes)).unwrap().join(name),
+            None => self.logs.attempt_dir(self.attempt).join(below),
+        }
+    }
+
+    /// Returns the path at which the job sees its workspace.
+    pub fn workspace(&self, kind: Kind) -> String {
+        match kind {
+            _ if self.plan.host.0.is_some() => format!("{}/1/work/workspace/workspace", SshHost::DIRECTORY),
+            Kind::Containers => "/workspace".to_owned(),
+            Kind::Processes => self.file("workspace").display().to_string(),
+        }
     }
 
     /// How long the attempt may still run according to its permit.

@@ -94,11 +94,11 @@ pub use protections::lifted_protections;
 pub use purpose::{RerunOptions, RunPurpose};
 pub use query::JobCounts;
 pub use queue::{
-    Allowance, Amount, DEFAULT_POOL, DRIVER_ATTRIBUTE, Explanation, Expression, ExpressionError,
-    FRESH_MACHINES, JobCount, LimitKind, Limits, Machine, Machines, Meter, Mismatch, MissingLabels,
-    NodeContents, NodeProperties, Policy, PolicyError, PoolObstacle, PropertyError, REUSED_MACHINES,
-    ReachedLimit, RefusedJobs, RepoGroup, Requirements, Scope, ScopeUsage, ShareHistory, Shortage, Strategy,
-    Tally, Turn, WaitExplainer, WaitReason, check_identifier,
+    ALL_JOBS_ATTRIBUTE, Allowance, Amount, DEFAULT_POOL, DRIVER_ATTRIBUTE, Explanation, Expression,
+    ExpressionError, FRESH_MACHINES, JobCount, LimitKind, Limits, Machine, Machines, Meter, Mismatch,
+    MissingLabels, NodeContents, NodeProperties, Policy, PolicyError, PoolObstacle, PropertyError,
+    REUSED_MACHINES, ReachedLimit, RefusedJobs, RepoGroup, Requirements, Scope, ScopeUsage, ShareHistory,
+    Shortage, Strategy, Tally, Turn, WaitExplainer, WaitReason, check_identifier,
 };
 pub use record::Record;
 pub use release::Release;

@@ -11,6 +11,7 @@ pub mod message;
 pub mod permit;
 pub mod selinux;
 pub mod shell;
+#[cfg(unix)]
 pub mod trace;
 pub mod usage;
 pub mod wire;

@@ -7,15 +7,19 @@
 use std::collections::{HashMap, VecDeque};
 use std::io::{self, BufReader, BufWriter, ErrorKind, Read, Write};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, mpsc};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
-const WINDOW_BYTES: usize = 1 << 20;
+/// How far a writer may be ahead of its reader.
+pub const WINDOW_BYTES: usize = 1 << 20;
 const MAX_DATA_BYTES: usize = 64 * 1024;
-const MAX_CHANNELS: usize = 512;
+const MAX_CHANNELS: usize = 256;
 /// Only a side that grants windows without reading lets this much pile up.
-const MAX_QUEUED_BYTES: usize = 256 << 20;
+const MAX_QUEUED_BYTES: usize = 160 << 20;
+/// What a queued frame takes besides its bytes.
+const FRAME_OVERHEAD_BYTES: usize = 64;
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 const OPEN: u8 = 0;
 const DATA: u8 = 1;
@@ -80,7 +84,11 @@ pub struct ChannelHandle(Arc<OpenChannel>);
 struct OpenChannel {
     link: Link,
     number: u32,
+    check: OnceLock<WaitCheck>,
 }
+
+/// Ends a wait by failing. It must not use the link.
+pub type WaitCheck = Arc<dyn Fn() -> io::Result<()> + Send + Sync>;
 
 impl Link {
     /// Also returns the channels that the other side opens. `end_stream` must end a read or write that is waiting.
@@ -167,14 +175,17 @@ impl Link {
     }
 
     fn channel(&self, number: u32) -> Channel {
-        let handle = ChannelHandle(Arc::new(OpenChannel { link: self.clone(), number }));
+        let handle =
+            ChannelHandle(Arc::new(OpenChannel { link: self.clone(), number, check: OnceLock::new() }));
         Channel { reader: ChannelReader(handle.clone()), writer: ChannelWriter(handle) }
     }
 
     /// Never waits. Call without the lock.
     fn send(&self, kind: u8, channel: u32, length: usize, data: &[u8]) {
         let frame = [&[kind][..], &channel.to_le_bytes(), &(length as u32).to_le_bytes(), data].concat();
-        if self.0.queued_bytes.fetch_add(frame.capacity(), Ordering::Relaxed) > MAX_QUEUED_BYTES {
+        if self.0.queued_bytes.fetch_add(frame.len() + FRAME_OVERHEAD_BYTES, Ordering::Relaxed)
+            > MAX_QUEUED_BYTES
+        {
             self.close(&violation("it does not read what it asks for"));
         }
         // The queue is gone only after the stream is.
@@ -188,7 +199,7 @@ impl Link {
                 if frame.is_empty() {
                     return Ok(());
                 }
-                self.0.queued_bytes.fetch_sub(frame.capacity(), Ordering::Relaxed);
+                self.0.queued_bytes.fetch_sub(frame.len() + FRAME_OVERHEAD_BYTES, Ordering::Relaxed);
                 to.write_all(&frame)?;
             }
             to.flush()?;
@@ -270,7 +281,7 @@ impl State {
 impl ChannelHandle {
     /// Ends both directions, also for a reader or writer that is waiting.
     pub fn close(&self) {
-        let OpenChannel { link, number } = &*self.0;
+        let OpenChannel { link, number, .. } = &*self.0;
         if let Some(channel) = link.lock().channels.get_mut(number) {
             channel.has_ended = true;
             channel.is_refused = true;
@@ -293,6 +304,7 @@ impl ChannelHandle {
 
     /// Calls `attempt` after each change of the channel, until it has a result or the link is closed.
     fn wait<T>(&self, mut attempt: impl FnMut(&mut ChannelState) -> Option<T>) -> io::Result<T> {
+        let began = Instant::now();
         let mut state = self.0.link.lock();
         loop {
             let channel = state.channels.get_mut(&self.0.number).ok_or(ErrorKind::NotConnected)?;
@@ -301,7 +313,10 @@ impl ChannelHandle {
             }
             let changed = Arc::clone(&channel.changed);
             state.check()?;
-            state = changed.wait(state).unwrap_or_else(PoisonError::into_inner);
+            if began.elapsed() >= CHECK_INTERVAL {
+                self.0.check.get().map_or(Ok(()), |check| check())?;
+            }
+            state = changed.wait_timeout(state, CHECK_INTERVAL).unwrap_or_else(PoisonError::into_inner).0;
         }
     }
 }
@@ -313,6 +328,13 @@ impl Drop for OpenChannel {
 }
 
 impl Channel {
+    /// Makes reads and writes call `check` while they wait for long.
+    #[must_use]
+    pub fn with_check(self, check: WaitCheck) -> Self {
+        self.reader.0.0.check.get_or_init(|| check);
+        self
+    }
+
     #[must_use]
     pub fn handle(&self) -> ChannelHandle {
         self.reader.0.clone()

@@ -2,6 +2,7 @@
 //! [container](container), or as the [agent] on another machine.
 
 mod agent;
+mod backlog;
 #[cfg(target_os = "linux")]
 mod compilers;
 #[cfg(target_os = "linux")]

@@ -100,6 +100,7 @@ impl Job {
         // Forget the group before reaping its leader, because the id may be reused afterwards.
         self.shared.change(|s| s.groups.retain(|order, _| *order != number));
         let status = child.wait()?;
+        self.spool.admit_last_output();
         let drained = |s: &State| s.drained.get(&number) == Some(&2);
         self.shared.wait(self.shared.deadline_after(self.plan.drain_ms.max(1)), drained);
         let outcome = match (ended, cancelled) {

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Read, Seek, Write};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use job_init::wire::{Frame, FrameKind, MAX_CHUNK};
 
+use crate::backlog::Backlog;
 use crate::sys;
 
 /// A time of the node in milliseconds since 1970, and this machine's time since boot at that moment. Only an agent sets it.
@@ -24,12 +25,14 @@ pub struct OrderId {
     pub step: u16,
 }
 
-#[derive(Debug)]
-pub struct Spool(Mutex<Inner>);
+pub struct Spool {
+    inner: Mutex<Inner>,
+    /// An agent writes here instead of a file.
+    backlog: Option<Backlog>,
+}
 
-#[derive(Debug)]
 struct Inner {
-    file: File,
+    file: Box<dyn Write + Send>,
     /// A FIFO that tells the node to read the spool. The node may not be there to read it.
     wakeup: Option<File>,
     /// The current order. Output of other orders is dropped, unless they are in `held`.
@@ -38,23 +41,22 @@ struct Inner {
     held: BTreeMap<u32, (File, u64)>,
     /// Error code of a failed write. The spool may end with a partial frame, so nothing more may be written.
     failed: Option<i32>,
-    /// Counts the writes, so that a reader can wait for the next.
-    writes: u64,
-    written: Arc<Condvar>,
 }
 
 impl Spool {
     /// `file` must be open for appending, `wakeup` must be non-blocking.
-    pub fn new(file: File, wakeup: Option<File>) -> Self {
-        Self(Mutex::new(Inner {
-            file,
-            wakeup,
-            open: None,
-            held: BTreeMap::new(),
-            failed: None,
-            writes: 0,
-            written: Arc::default(),
-        }))
+    pub fn new(file: impl Write + Send + 'static, wakeup: Option<File>) -> Self {
+        let inner = Inner { file: Box::new(file), wakeup, open: None, held: BTreeMap::new(), failed: None };
+        Self { inner: Mutex::new(inner), backlog: None }
+    }
+
+    pub fn with_backlog(backlog: &Backlog) -> Self {
+        Self { backlog: Some(backlog.clone()), ..Self::new(backlog.clone(), None) }
+    }
+
+    /// Call when a step's process has ended.
+    pub fn admit_last_output(&self) {
+        self.backlog.iter().for_each(Backlog::admit_last_output);
     }
 
     /// Appends a frame other than output.
@@ -118,22 +120,8 @@ impl Spool {
         inner.write(|file| held.rewind().and_then(|()| io::copy(&mut held, file)).map(drop))
     }
 
-    /// Makes all further writes fail, so that the spool does not report a killed step as failed.
-    pub fn seal(&self) {
-        // This wakes the readers.
-        drop(self.lock().write(|_| Err(io::ErrorKind::Interrupted.into())));
-    }
-
-    /// Returns the number of writes, as soon as it differs from `known` or the time has passed.
-    pub fn wait_for_write(&self, known: u64, timeout: Duration) -> u64 {
-        let inner = self.lock();
-        let written = Arc::clone(&inner.written);
-        let waited = written.wait_timeout_while(inner, timeout, |inner| inner.writes == known);
-        waited.unwrap_or_else(PoisonError::into_inner).0.writes
-    }
-
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Copies a pipe to the spool until end of file. Keeps reading after the order has ended, so that no
@@ -152,9 +140,7 @@ impl Spool {
 }
 
 impl Inner {
-    fn write(&mut self, write: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<()> {
-        self.writes += 1;
-        self.written.notify_all();
+    fn write(&mut self, write: impl FnOnce(&mut dyn Write) -> io::Result<()>) -> io::Result<()> {
         if let Some(code) = self.failed {
             return Err(io::Error::from_raw_os_error(code));
         }

@@ -4,4 +4,5 @@
 
 mod golden;
 mod guard;
+mod link;
 mod run;

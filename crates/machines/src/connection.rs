@@ -31,6 +31,9 @@ const GREETING_TIMEOUT: Duration = Duration::from_secs(60);
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(8);
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 const RECONNECT_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
+/// An agent that was told to kill its job is given up after this time or this much output. An honest one needs less of both.
+const KILL_TIMEOUT: Duration = Duration::from_secs(30);
+const MAX_BYTES_AFTER_KILL: usize = 32 << 20;
 /// Each takes two threads.
 const MAX_SERVICE_CONNECTIONS: usize = 128;
 
@@ -55,12 +58,11 @@ pub enum Notice {
     Resumed,
 }
 
-/// In each case, the job's steps no longer run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum JobEnd {
-    /// The whole spool is copied.
+    /// The whole spool is copied, and the steps no longer run.
     Exited { exit_code: i32, error: String },
-    /// The machine is gone, or could not be reached until its permit had run out.
+    /// The machine is gone, cannot be reached, or does not obey. It must be deleted.
     Lost(String),
 }
 
@@ -83,6 +85,8 @@ struct State {
     /// The latest instruction of each kind, with rising numbers.
     instructions: Vec<(u64, Instruction)>,
     permitted_until: Instant,
+    killed_at: Option<Instant>,
+    bytes_after_kill: usize,
     /// Why there will be no further link.
     closed: Option<String>,
 }
@@ -110,8 +114,15 @@ impl Connection {
     pub fn start(options: ConnectionOptions) -> io::Result<Self> {
         // An earlier process of this node may have given a permit, but none that ends later than this one would.
         let permitted_until = Instant::now() + (options.permit)().min(MAX_PERMIT);
-        let state =
-            State { link: None, greeting: None, instructions: Vec::new(), permitted_until, closed: None };
+        let state = State {
+            link: None,
+            greeting: None,
+            instructions: Vec::new(),
+            permitted_until,
+            killed_at: None,
+            bytes_after_kill: 0,
+            closed: None,
+        };
         let shared = Arc::new(Shared {
             options,
             state: Mutex::new(state),
@@ -154,6 +165,9 @@ impl Connection {
     /// Never waits. The instruction reaches the agent over the first link that holds.
     pub fn instruct(&self, instruction: Instruction) {
         let mut state = lock(&self.0.state);
+        if instruction == Instruction::Kill {
+            state.killed_at.get_or_insert_with(Instant::now);
+        }
         let number = state.instructions.last().map_or(1, |(last, _)| last + 1);
         state
             .instructions
@@ -171,7 +185,8 @@ impl Connection {
     /// Ends the link, and all waits for one. Returns the time from which the job surely runs no more.
     pub fn close(&self) -> Instant {
         self.0.close("the node has closed the connection".to_owned());
-        let has_ended = self.0.end.borrow().is_some();
+        let has_ended =
+            matches!(&*self.0.end.borrow(), Some(JobEnd::Exited { error, .. }) if error.is_empty());
         if has_ended { Instant::now() } else { lock(&self.0.state).permitted_until + PERMIT_MARGIN }
     }
 
@@ -218,7 +233,7 @@ impl State {
     }
 }
 
-pub(crate) fn request(link: &Link, request: &Request) -> io::Result<Channel> {
+fn request(link: &Link, request: &Request) -> io::Result<Channel> {
     let mut channel = link.open()?;
     message::send(&mut channel.writer, request)?;
     Ok(channel)
@@ -248,6 +263,23 @@ impl Shared {
         self.end.send_if_modified(|known| known.is_none() && known.replace(end).is_none());
     }
 
+    fn give_up(&self, why: String) {
+        self.close(why.clone());
+        self.set_end(JobEnd::Lost(why));
+    }
+
+    /// `new_bytes` counts the output since the last call.
+    fn enforce_kill(&self, new_bytes: usize) {
+        let mut state = lock(&self.state);
+        let Some(since) = state.killed_at else { return };
+        state.bytes_after_kill += new_bytes;
+        let is_ignored = since.elapsed() > KILL_TIMEOUT || state.bytes_after_kill > MAX_BYTES_AFTER_KILL;
+        drop(state);
+        if is_ignored && self.end.borrow().is_none() {
+            self.give_up("its agent has not confirmed the end of the job".to_owned());
+        }
+    }
+
     fn keep_linked(self: &Arc<Self>) {
         let mut delay = None;
         let mut is_interrupted = false;
@@ -275,8 +307,7 @@ impl Shared {
                     false => "its machine is gone: it was switched off or restarted, or its agent was killed"
                         .to_owned(),
                 };
-                self.close(why.clone());
-                return self.set_end(JobEnd::Lost(why));
+                return self.give_up(why);
             }
             if !std::mem::replace(&mut is_interrupted, true) {
                 tracing::warn!(machine = self.options.machine, %error, "cannot reach the agent of a machine; retrying");
@@ -302,6 +333,7 @@ impl Shared {
         drop(link.spawn(move |link| own.grant_permits(link, channels)));
         let mut is_linked = false;
         while !self.is_closed_within(CHECK_INTERVAL) {
+            self.enforce_kill(0);
             if !is_linked && lock(&self.state).link.is_some() {
                 is_linked = true;
                 when_linked();
@@ -381,6 +413,7 @@ impl Shared {
                         io::Error::other(format!("cannot write {}: {error}", path.display()))
                     })?;
                     (self.options.notify)(Notice::SpoolHasGrown);
+                    self.enforce_kill(bytes.0.len());
                 }
                 SpoolPart::Ended { exit_code, error } => {
                     self.set_end(JobEnd::Exited { exit_code, error: crate::Program::quote(&error) });

@@ -1,6 +1,6 @@
 //! Calls the program that creates, connects, lists and deletes machines (docs/operations/drivers.md).
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
@@ -46,10 +46,11 @@ impl Driver {
         Err(DriverError { action: "setup", source })
     }
 
-    /// Returns once the machine's agent runs.
-    pub async fn create(&self, machine: &str, size: MachineSize) -> Result<(), DriverError> {
+    /// Returns once the machine's agent runs. What the driver writes to `scratch` counts as the job's use of the disk.
+    pub async fn create(&self, machine: &str, size: MachineSize, scratch: &Path) -> Result<(), DriverError> {
         let mut fields = self.fields(Some(machine));
         fields.extend([
+            ("scratch", scratch.display().to_string()),
             ("cpu_millis", size.cpu_millis.to_string()),
             ("memory_mib", size.memory_mib.to_string()),
         ]);

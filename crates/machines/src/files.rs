@@ -7,12 +7,13 @@ use std::io::{self, BufWriter, ErrorKind, Read, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use job_init::agent_wire::{Change, FileEntry, FileKind, Found, MAX_AGENT_MESSAGE, Request, Written};
-use job_init::link::{ChannelReader, ChannelWriter, Link};
+use job_init::link::{Channel, ChannelReader, ChannelWriter, Link, WaitCheck};
 use job_init::message;
 
-use crate::connection::{Connection, request};
+use crate::connection::Connection;
 use crate::{Program, path_bytes};
 
 /// The paths or chunks in one request.
@@ -28,7 +29,7 @@ const BUFFER_BYTES: usize = 64 * 1024;
 #[derive(Clone)]
 pub struct Files {
     connection: Arc<Connection>,
-    check: Arc<dyn Fn() -> io::Result<()> + Send + Sync>,
+    check: WaitCheck,
 }
 
 #[derive(Debug, Clone)]
@@ -125,6 +126,15 @@ impl Files {
         Self { connection, check: Arc::new(check) }
     }
 
+    /// For work that nobody can cancel. Operations fail once this time has passed.
+    pub fn with_time_limit(connection: Arc<Connection>, limit: Duration) -> Self {
+        let began = Instant::now();
+        Self::new(
+            connection,
+            move || if began.elapsed() < limit { Ok(()) } else { Err(ErrorKind::TimedOut.into()) },
+        )
+    }
+
     /// Adds [`Connection::clock_offset_ms`] to a file's time.
     #[must_use]
     pub fn node_time_ms(&self, file: &RemoteFile) -> u64 {
@@ -133,6 +143,11 @@ impl Files {
 
     fn checked<R>(&self, from: R) -> CheckedReader<'_, R> {
         CheckedReader { from, files: self }
+    }
+
+    pub(crate) fn request(&self, link: &Link, request: &Request) -> io::Result<Channel> {
+        let mut channel = link.open()?.with_check(Arc::clone(&self.check));
+        message::send(&mut channel.writer, request).map(|()| channel)
     }
 
     pub(crate) fn with_link<T>(&self, mut operation: impl FnMut(&Link) -> io::Result<T>) -> io::Result<T> {
@@ -149,7 +164,7 @@ impl Files {
     /// Does not follow a link at the end of the path. None if the path is missing.
     pub fn inspect(&self, path: &Path) -> io::Result<Option<RemoteFile>> {
         self.with_link(|link| {
-            let mut channel = request(link, &Request::Inspect { paths: vec![path_bytes(path)] })?;
+            let mut channel = self.request(link, &Request::Inspect { paths: vec![path_bytes(path)] })?;
             match receive(&mut channel.reader)? {
                 Found::Entry { entry } => RemoteFile::new(path.to_owned(), &entry).map(Some),
                 _ => Ok(None),
@@ -203,7 +218,7 @@ impl Files {
         mut visit: impl FnMut(RemoteFile) -> io::Result<()>,
     ) -> io::Result<()> {
         let paths = directories.iter().map(|path| path_bytes(path)).collect();
-        let mut channel = request(link, &Request::List { directories: paths })?;
+        let mut channel = self.request(link, &Request::List { directories: paths })?;
         for directory in directories {
             while let Found::Entry { entry } = receive(&mut channel.reader)? {
                 (self.check)()?;
@@ -252,7 +267,7 @@ impl Files {
         link: &Link,
         send: &mut dyn FnMut(&mut ChangeSender<'_>) -> io::Result<()>,
     ) -> io::Result<WriteSummary> {
-        let mut channel = request(link, &Request::Write)?;
+        let mut channel = self.request(link, &Request::Write)?;
         let handle = channel.handle();
         let mut sender =
             ChangeSender { to: BufWriter::with_capacity(BUFFER_BYTES, channel.writer), files: self };
@@ -300,7 +315,7 @@ impl Contents<'_> {
         let paths =
             Vec::from_iter(self.paths[self.index..self.batch_end].iter().map(|path| path_bytes(path)));
         let (source, size) = self.files.with_link(|link| {
-            let mut from = request(link, &Request::Read { paths: paths.clone() })?.reader;
+            let mut from = self.files.request(link, &Request::Read { paths: paths.clone() })?.reader;
             let size = receive_size(&mut from)?;
             io::copy(&mut from.by_ref().take(self.offset.min(size)), &mut io::sink())?;
             Ok(((link.clone(), from), size))

@@ -17,6 +17,11 @@ use crate::{Connection, ConnectionOptions, Driver, DriverError, Facts, Files, Jo
 
 const CHECK_TIMEOUT: Duration = Duration::from_secs(180);
 const TEXT: &str = "read-by-a-step";
+/// These steps leave a process behind that keeps writing, for a bounded time.
+const UNIX_WRITER: &str = "for _ in $(seq 600); do echo >>file; sleep 0.1; done >/dev/null 2>&1 &";
+const WINDOWS_WRITER: &str =
+    "Start-Process cmd '/c for /l %n in (1,1,1000000) do @echo x>>file' -NoNewWindow";
+const WATCH_TIME: Duration = Duration::from_millis(500);
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -29,8 +34,10 @@ pub enum Error {
 /// Calls `passed` with the name of each check that has passed. Deletes its machine in any case.
 pub async fn run(driver: &Driver, passed: &(dyn Fn(&str) + Sync)) -> Result<Facts, Error> {
     let machine = format!("troupe-test-{:016x}", rand::random::<u64>());
+    let scratch = tempfile::tempdir_in(&driver.state)
+        .map_err(|source| Error::Check { check: "create a machine", source })?;
     let checked = async {
-        driver.create(&machine, MachineSize::default()).await?;
+        driver.create(&machine, MachineSize::default(), scratch.path()).await?;
         passed("create a machine");
         check_machine(driver, &machine, passed).await
     };
@@ -90,10 +97,10 @@ async fn check_machine(
         now_ms,
     });
     check("run a step in the default shell", passed, async {
-        first.order(1, "cat file; exit 3", 0);
-        let (outcome, exit_code, output) = first.result(1).await?;
+        first.order(1, if is_windows { "cat file; exit 3" } else { "whoami; cat file; exit 3" }, 0);
+        let (outcome, output) = first.result(1).await?;
         expect(
-            exit_code == Some(3) && output.contains(TEXT),
+            outcome == Outcome::Failed && output.contains(TEXT),
             format!("it ended as {outcome:?} with {output:?}"),
         )
     })
@@ -101,7 +108,7 @@ async fn check_machine(
     let endless = if is_windows { "Start-Sleep 600" } else { "sleep 600" };
     check("end a step at its time limit", passed, async {
         first.order(2, endless, 500);
-        let (outcome, _, output) = first.result(2).await?;
+        let (outcome, output) = first.result(2).await?;
         expect(outcome == Outcome::TimedOut, format!("it ended as {outcome:?} with {output:?}"))
     })
     .await?;
@@ -113,13 +120,20 @@ async fn check_machine(
     })
     .await?;
     check("end the job when its permit runs out", passed, async {
-        second.order(3, endless, 0);
+        second.order(3, if is_windows { WINDOWS_WRITER } else { UNIX_WRITER }, 0);
+        second.result(3).await?;
         second.has_permit.store(false, Ordering::Relaxed);
         match second.connection.ended().await {
-            JobEnd::Exited { exit_code, error } => expect(
-                exit_code == EXPIRED_EXIT_CODE && error.is_empty(),
-                format!("code {exit_code}: {error}"),
-            ),
+            JobEnd::Exited { exit_code, error } => {
+                expect(
+                    exit_code == EXPIRED_EXIT_CODE && error.is_empty(),
+                    format!("code {exit_code}: {error}"),
+                )?;
+                expect(
+                    !second.is_growing(&format!("{workspace}/file")).await,
+                    "a background process still runs",
+                )
+            }
             // A virtual machine switches itself off.
             JobEnd::Lost(_) => Ok(()),
         }
@@ -157,14 +171,26 @@ impl TestJob {
         Ok(Self { connection, facts, has_permit, changed, directory })
     }
 
+    /// A machine that does not answer any more has switched itself off.
+    async fn is_growing(&self, file: &str) -> bool {
+        let size = async || {
+            let files = Files::with_time_limit(Arc::clone(&self.connection), 10 * WATCH_TIME);
+            let file = Path::new(file).to_owned();
+            Some(tokio::task::spawn_blocking(move || files.inspect(&file)).await.ok()?.ok()??.size)
+        };
+        let Some(before) = size().await else { return false };
+        tokio::time::sleep(WATCH_TIME).await;
+        size().await.is_some_and(|after| after > before)
+    }
+
     fn order(&self, number: u32, script: &str, timeout_ms: u64) {
         let work = Work::Run(Run { script: script.into(), ..Run::default() });
         let order = Order { step: 0, stopping: false, timeout_ms, work };
         self.connection.instruct(Instruction::Order { number, order: Bytes(order.encode()) });
     }
 
-    /// Waits for the end of an order. Returns its outcome and exit code, and all output up to there.
-    async fn result(&self, number: u32) -> io::Result<(Outcome, Option<i32>, String)> {
+    /// Waits for the end of an order. Returns its outcome, and all output up to there.
+    async fn result(&self, number: u32) -> io::Result<(Outcome, String)> {
         loop {
             let spool = tokio::fs::read(self.directory.path().join("spool")).await.unwrap_or_default();
             let mut rest = &spool[..];
@@ -172,12 +198,8 @@ impl TestJob {
             while let Some((frame, length)) = Frame::decode(rest).map_err(io::Error::other)? {
                 match frame.kind {
                     FrameKind::Stdout(bytes) | FrameKind::Stderr(bytes) => output.extend(bytes),
-                    FrameKind::OrderOver { order, outcome, exit_code, .. } if order == number => {
-                        return Ok((
-                            outcome,
-                            exit_code,
-                            common::text::shorten(&String::from_utf8_lossy(&output), 500),
-                        ));
+                    FrameKind::OrderOver { order, outcome, .. } if order == number => {
+                        return Ok((outcome, common::text::shorten(&String::from_utf8_lossy(&output), 500)));
                     }
                     _ => {}
                 }

@@ -14,7 +14,6 @@ use job_init::link::Link;
 use job_init::message;
 use sha2::{Digest, Sha256};
 
-use crate::connection::request;
 use crate::files::{BATCH_LENGTH, ChangeSender, Files, WriteSummary};
 use crate::path_bytes;
 
@@ -40,7 +39,12 @@ struct TreeEntry {
 enum Content {
     Directory,
     Link(PathBuf),
-    File { mode: u32, chunks: Vec<ChunkId> },
+    /// It may hold a token, so it must not stay among the machine's chunks.
+    GitConfig(Vec<u8>),
+    File {
+        mode: u32,
+        chunks: Vec<ChunkId>,
+    },
 }
 
 /// Returns the relative paths below a directory that no job can write to, parents first. Empty if it is missing.
@@ -64,6 +68,8 @@ fn describe(path: &Path, kind: fs::FileType) -> io::Result<Content> {
         return Ok(Content::Directory);
     } else if kind.is_symlink() {
         return fs::read_link(path).map(Content::Link);
+    } else if path.ends_with("config") && path.iter().any(|part| part == ".git") {
+        return fs::read(path).map(Content::GitConfig);
     }
     let file = File::open(path)?;
     let found = file.metadata()?;
@@ -105,11 +111,11 @@ impl Files {
     fn send_entries(&self, tree: &[TreeEntry], before: &[Change], after: &[Change]) -> io::Result<SentTree> {
         let chunks = Vec::from_iter(tree.iter().flat_map(|entry| match &entry.content {
             Content::File { chunks, .. } => &chunks[..],
-            Content::Directory | Content::Link(_) => &[],
+            Content::Directory | Content::Link(_) | Content::GitConfig(_) => &[],
         }));
         let total_bytes = chunks.iter().map(|id| u64::from(id.size)).sum();
         self.with_link(|link| {
-            let mut missing = find_missing(link, &chunks)?;
+            let mut missing = find_missing(self, link, &chunks)?;
             let sent_bytes = missing.iter().map(|id| u64::from(id.size)).sum();
             let written = self.write_over(link, &mut |sender| {
                 before.iter().try_for_each(|change| sender.send(change))?;
@@ -121,11 +127,11 @@ impl Files {
     }
 }
 
-fn find_missing<'a>(link: &Link, chunks: &[&'a ChunkId]) -> io::Result<HashSet<&'a ChunkId>> {
+fn find_missing<'a>(files: &Files, link: &Link, chunks: &[&'a ChunkId]) -> io::Result<HashSet<&'a ChunkId>> {
     let mut missing = HashSet::new();
     for batch in chunks.chunks(BATCH_LENGTH) {
         let mut channel =
-            request(link, &Request::FindChunks { chunks: batch.iter().copied().cloned().collect() })?;
+            files.request(link, &Request::FindChunks { chunks: batch.iter().copied().cloned().collect() })?;
         let has: Vec<bool> = message::receive(&mut channel.reader, MAX_AGENT_MESSAGE)?;
         missing.extend(
             batch.iter().enumerate().filter(|(at, _)| has.get(*at) != Some(&true)).map(|(_, id)| *id),
@@ -143,6 +149,7 @@ fn send_entry(
     match content {
         Content::Directory => sender.send(&Change::Directory { path }),
         Content::Link(target) => sender.send(&Change::Link { path, target: path_bytes(target) }),
+        Content::GitConfig(text) => sender.send_file(to, 0o644, text.len() as u64, &text[..]),
         Content::File { mode, chunks } => {
             let mut offset = 0;
             for id in chunks {

@@ -96,7 +96,7 @@ fn published_actions_have_prerequisites() {
 }
 
 #[test]
-fn jobs_have_prerequisites_unless_they_are_for_other_systems() {
+fn jobs_have_prerequisites_on_every_system() {
     let text = "on: push
 permissions: {id-token: write}
 jobs:
@@ -112,7 +112,9 @@ jobs:
 ";
     let wanted = [
         Docker,
+        ForgeToken,
         IdentityToken,
+        Secret("WINDOWS".to_owned()),
         Variable("ON".to_owned()),
         Environment("live".to_owned()),
         Label("big-arm".to_owned()),

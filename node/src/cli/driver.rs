@@ -40,10 +40,10 @@ pub async fn run(Command::Test { config }: &Command, json: bool) -> Result<(), F
 }
 
 pub(super) async fn set_up_and_test(config: &Config) -> Result<Facts, Failure> {
-    let unavailable = |error: &dyn std::error::Error| Problem::new(Code::Unavailable, error.to_string());
+    let problem = |error: &dyn std::error::Error| Problem::new(Code::Invalid, error.to_string());
     let installed = crate::driver::install(&config.driver, &config.node.data_dir);
-    let driver = installed.map_err(|error| Problem::new(Code::Invalid, error.to_string()))?;
-    tokio::task::block_in_place(|| driver.set_up()).map_err(|error| unavailable(&error))?;
+    let driver = installed.map_err(|error| problem(&error))?;
+    tokio::task::block_in_place(|| driver.set_up()).map_err(|error| problem(&error))?;
     let tested = self_test::run(&driver, &|check| output::notice(&format!("passed: {check}"))).await;
-    Ok(tested.map_err(|error| unavailable(&error))?)
+    Ok(tested.map_err(|error| problem(&error))?)
 }

@@ -139,8 +139,8 @@ fn describe(prerequisite: &Prerequisite) -> Description<'_> {
             kind: "system",
             name: Some(system.name()),
             title: "other operating systems",
-            remedy: "nodes run only Linux; list these jobs' labels under missing_labels.skip in the queue's policy, or \
-                     they wait for 24 hours",
+            remedy: "add such a machine with `troupe join TOKEN -- ssh USER@HOST`, or list these jobs' labels under \
+                     missing_labels.skip in the queue's policy; otherwise they wait for 24 hours",
         },
         Prerequisite::GitHub(feature) => Description {
             kind: "github",

@@ -116,7 +116,7 @@ fn describe_outcome(jobs: &[NewJob], needs: &[Vec<usize>], index: usize, model: 
     let condition = own.and_then(|job| job.condition.as_ref()).map(|condition| condition.written.clone());
     let condition = condition.unwrap_or_default();
     if let Some(system) = OtherSystem::from_labels(job.labels.iter()) {
-        return format!("needs {}, but nodes run only Linux", system.name());
+        return format!("needs a machine with {}", system.name());
     }
     match (job.form, job.condition) {
         (JobForm::Undecided, _) if condition == "success()" => {

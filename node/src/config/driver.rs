@@ -14,6 +14,9 @@ pub struct Driver {
     /// Whether a job may find what earlier jobs have left on its machine. Such a node takes the jobs of forks only in a
     /// pool with `--forks`. Set it to false if the driver makes a fresh machine for each job.
     pub reuses_machines: bool,
+    /// Whether the node also takes jobs that ask for no label besides self-hosted, linux and x64. Such a job may need a
+    /// container, and then fails here.
+    pub takes_all_jobs: bool,
     /// Directory with the agents for other systems, such as `troupe-agent-macos-arm64`. The agent for this node's own
     /// system is built in.
     pub agents: PathBuf,
@@ -21,7 +24,12 @@ pub struct Driver {
 
 impl Default for Driver {
     fn default() -> Self {
-        Self { command: Vec::new(), reuses_machines: true, agents: PathBuf::from("/usr/lib/troupe/agents") }
+        Self {
+            command: Vec::new(),
+            reuses_machines: true,
+            takes_all_jobs: false,
+            agents: PathBuf::from("/usr/lib/troupe/agents"),
+        }
     }
 }
 

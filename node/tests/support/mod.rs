@@ -1,6 +1,7 @@
 //! Starts nodes in this process, each on its own addresses, for tests of the API.
 
 use domain::ClusterState;
+use fixtures::SshHost;
 use fixtures::wait::{Wait, saw, until};
 use hmac::{Hmac, KeyInit, Mac};
 use node::config::{Config, Role};
@@ -43,6 +44,8 @@ pub struct Alone {
     config: Config,
     worker: Option<Worker>,
     pub token: String,
+    /// The machine of all jobs, if they run through the agent.
+    pub host: Option<SshHost>,
     dir: tempfile::TempDir,
 }
 
@@ -138,10 +141,20 @@ impl Alone {
         // The start waits for the release, which is checked every second heartbeat.
         config.raft.heartbeat_ms = 50;
         change(&mut config);
+        let host = if config.node.slots > 0 { SshHost::for_all_jobs().unwrap() } else { None };
+        if let Some(host) = &host {
+            config.driver.command = host.driver_command();
+            config.driver.takes_all_jobs = true;
+            // Some tests have jobs of forks.
+            config.driver.reuses_machines = false;
+        }
+        if config.driver.is_set() {
+            node::driver::install(&config.driver, &config.node.data_dir).unwrap().set_up().unwrap();
+        }
         let server = Server::start_with(&config, TROUPE.as_ref()).await.unwrap();
         // The server may close an idle connection just when the next request is sent, so do not keep any.
         let http = reqwest::Client::builder().pool_max_idle_per_host(0).build().unwrap();
-        Self { http, server, config, worker: None, token: String::new(), dir }
+        Self { http, server, config, worker: None, token: String::new(), host, dir }
     }
 
     /// Options with which a bench connects to the cluster port, with a certificate of its own.

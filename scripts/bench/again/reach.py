@@ -42,7 +42,7 @@ def plan(troupe: str, file: Path) -> dict[str, dict[str, Any]]:
         command = [troupe, "--json", "workflow", "plan", str(file), "--event", "-"]
         done = subprocess.run(command, input=json.dumps(event), capture_output=True, text=True, check=False)
         for job in json.loads(done.stdout).get("jobs", []):
-            if job["setup"] and "only Linux" not in job["plan"]:
+            if job["setup"] and "needs a machine" not in job["plan"]:
                 setups.setdefault(re.split(r"[^\w-]", job["key"])[0], job["setup"])
     return setups
 

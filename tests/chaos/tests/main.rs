@@ -15,6 +15,7 @@ mod copies;
 mod damage;
 mod deliveries;
 mod drain;
+mod drivers;
 mod engine;
 mod event_stream;
 mod failover;

@@ -19,7 +19,7 @@ const KEPT: &str = "steps take more than 32 MiB";
 /// Runs a job whose every step succeeds and writes these files. It must fail with these words.
 fn fails(name: &str, spec: JobSpec, written: impl Fn(u32) -> EnvironmentFiles, words: &str) {
     let given = SequencerInput {
-system: Default::default(),
+        system: Default::default(),
         spec: Arc::new(JobSpec { expressions: true, ..spec }),
         path: "w.yml".to_owned(),
         workspace: "/w".to_owned(),

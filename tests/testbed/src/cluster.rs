@@ -95,6 +95,9 @@ impl Cluster {
             Some(answer.json::<Value>().await.ok()?["token"].as_str()?.to_owned())
         })
         .await;
+        if !self.plan.driver.is_empty() {
+            troupe(&["driver", "test", "--config", text(&self.nodes[number].config_file())]);
+        }
         self.nodes[number].join(&token);
         self.update_processes();
     }

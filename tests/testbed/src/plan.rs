@@ -41,6 +41,8 @@ pub struct Plan {
     pub labels: &'static str,
     /// `docker`, or `fake` for tests that need no containers. `fake` works without a Docker engine.
     pub executor: &'static str,
+    /// The workers' `driver.command`.
+    pub driver: Vec<String>,
     /// 0 by default, because most tests find the containers of attempts by their labels.
     pub warm_containers: u16,
     /// The nodes' binary. None for the binary of this build.
@@ -92,6 +94,7 @@ impl Plan {
             slots: 2,
             labels: "",
             executor: "docker",
+            driver: Vec::new(),
             warm_containers: 0,
             binary: None,
             node: ", cpu_millis = 4000, memory_mib = 2048".to_owned(),
@@ -225,6 +228,9 @@ impl Plan {
         ];
         if self.has_secrets_key && !self.is_worker(number) {
             sections.push(("secrets", format!("key_file = '{}'", text(&dir.join("secrets.key")))));
+        }
+        if self.is_worker(number) && !self.driver.is_empty() {
+            sections.push(("driver", format!("command = {:?}", self.driver)));
         }
         let lines = sections.iter().map(|(name, settings)| format!("{name} = {{ {settings} }}\n"));
         String::from_iter(lines) + &self.more

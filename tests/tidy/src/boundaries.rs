@@ -85,7 +85,7 @@ const CONFINED: &[Confined] = &[
     Confined {
         krate: "crates/attempt",
         pattern: r"\bMount\b|\.\s*(sidecars|preparing)\s*\(|\bdirectories\s*\.\s*(workspace|control|temp|staging|actions|runtimes|engine)\b",
-        places: &["container_executor/", "disk/", "golden.rs"],
+        places: &["agent_executor/", "container_executor/", "disk/", "golden.rs"],
         why: "a machine may share no files with the node; use `Machine` and `MachineFiles`",
     },
 ];

@@ -102,13 +102,14 @@ pub(crate) fn judge(
                 "{}let the other side trust this cluster's identity tokens",
                 if to.issues_identity_tokens { "" } else { "set http.public_url, and " }
             ))),
+            Prerequisite::System(_) if cause.split(", ").all(|label| to.has_label(label)) => None,
             Prerequisite::System(system) => {
-                let remedy = if to.skips_labels() {
+                let otherwise = if to.skips_labels() {
                     ""
                 } else {
-                    "; skip them here with missing_labels in `troupe queue policy`"
+                    ", or skip its jobs with missing_labels in `troupe queue policy`"
                 };
-                Some((format!("its jobs for {} must stay{remedy}", system.name()), Readiness::Stays))
+                Some(needs(format!("add a machine with {} for {cause}{otherwise}", system.name())))
             }
             Prerequisite::GitHub(GitHubFeature::DependencyGraph) if to.is_on_github => None,
             Prerequisite::GitHub(feature) => {

@@ -11,7 +11,7 @@ use domain::{ActionSource, Blob, CacheEntry, Timestamp};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use git::ActionRepository;
-use machines::{FileKind, RemoteFile};
+use machines::{FileKind, Files, RemoteFile};
 use rustix::fs::OFlags;
 use storage::artifacts::{
     self, FetchArchive, JobFileSystem, Layout, Reader, SharedDirectory, StagingDirectory,
@@ -49,15 +49,9 @@ impl AgentMachine {
     }
 
     /// The result holds `guard` until it has removed its copies of the files.
-    fn opener(
-        &self,
-        workspace: &Workspace,
-        stop: CancellationToken,
-        guard: impl Send + 'static,
-    ) -> FileOpener {
+    fn opener(&self, workspace: &Workspace, files: Files, guard: impl Send + 'static) -> FileOpener {
         let node = Arc::clone(&self.executor.node);
         let layout = self.file_layout(workspace);
-        let files = self.agent().files(stop);
         let directory = self.directories.staging.join("artifact");
         Box::new(move || {
             let fetch: FetchArchive = Box::new(move |top, is_wanted| {
@@ -75,7 +69,7 @@ impl AgentMachine {
 
     /// Copies the XML files that the job has written to `to`. Blocking.
     fn copy_reports(&self, workspace: &Path, since: Timestamp, to: &Path) -> io::Result<()> {
-        let files = self.agent().files(CancellationToken::new());
+        let files = self.agent().files_outside_steps();
         let relative = |file: &RemoteFile| file.path.strip_prefix(workspace).unwrap_or(&file.path).to_owned();
         let is_new = |file: &RemoteFile| files.node_time_ms(file).saturating_add(CLOCK_SLACK_MS) >= since.0;
         let mut found = files.find(workspace, false, &|file| match file.kind {
@@ -113,11 +107,11 @@ impl MachineFiles for AgentMachine {
     }
 
     fn read(&self, workspace: &Workspace, path: &Path, limit: u64) -> Option<Vec<u8>> {
-        self.agent().files(CancellationToken::new()).read(&Path::new(&workspace.path).join(path), limit).ok()
+        self.agent().files_outside_steps().read(&Path::new(&workspace.path).join(path), limit).ok()
     }
 
     fn edit(&self, workspace: &Workspace, path: &Path, change: &dyn Fn(&mut String)) -> io::Result<()> {
-        let files = self.agent().files(CancellationToken::new());
+        let files = self.agent().files_outside_steps();
         let path = Path::new(&workspace.path).join(path);
         let file = files
             .inspect(&path)?
@@ -181,11 +175,16 @@ impl MachineFiles for AgentMachine {
         _: &'a str,
         stop: CancellationToken,
     ) -> BoxFuture<'a, Result<FileOpener, FilesError>> {
-        std::future::ready(Ok(self.opener(&step.workspace, stop, step.write_guard.clone()))).boxed()
+        std::future::ready(Ok(self.opener(
+            &step.workspace,
+            self.agent().files(stop),
+            step.write_guard.clone(),
+        )))
+        .boxed()
     }
 
     fn open_after_job(&self, workspace: &Workspace) -> Result<JobFileSystem, artifacts::Error> {
-        self.opener(workspace, CancellationToken::new(), ())()
+        self.opener(workspace, self.agent().files_outside_steps(), ())()
     }
 
     fn open_new_reports(&self, workspace: &Workspace, since: Timestamp) -> Result<JobFileSystem, FilesError> {

@@ -42,6 +42,8 @@ use crate::work::Task;
 
 /// The log waits for a problem matcher's file, so a broken link may hold it up only for this long.
 const MATCHER_TIMEOUT: Duration = Duration::from_secs(20);
+/// For work on files that belongs to no step, and so has no other limit.
+const FILES_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
 pub(super) struct AgentMachine {
     pub(super) executor: Arc<AgentExecutor>,
@@ -73,6 +75,10 @@ impl Agent {
         let check =
             move || if stop.is_cancelled() { Err(io::Error::other("the step has ended")) } else { Ok(()) };
         Files::new(Arc::clone(&self.connection), check)
+    }
+
+    pub(super) fn files_outside_steps(&self) -> Files {
+        Files::with_time_limit(Arc::clone(&self.connection), FILES_TIMEOUT)
     }
 
     /// Runs blocking work with the machine's files. The work fails soon after the future is dropped.
@@ -253,6 +259,9 @@ impl Machine for AgentMachine {
             match self.agent().connection.ended().await {
                 JobEnd::Exited { exit_code, error } => {
                     let error = Some(error).filter(|error| !error.is_empty());
+                    if let Some(error) = &error {
+                        tracing::warn!(attempt = %self.attempt, error, "the agent of a job reports an error");
+                    }
                     Ok(Exit { code: exit_code.into(), oom_killed: false, error })
                 }
                 JobEnd::Lost(why) => Err(MachineError::Driver(why)),
@@ -311,10 +320,6 @@ impl RemoteFiles for MatcherFiles {
     }
 
     fn read(&self, path: &Path, limit: u64) -> io::Result<Vec<u8>> {
-        let began = std::time::Instant::now();
-        let check = move || {
-            if began.elapsed() < MATCHER_TIMEOUT { Ok(()) } else { Err(io::ErrorKind::TimedOut.into()) }
-        };
-        Files::new(Arc::clone(&self.connection), check).read(path, limit)
+        Files::with_time_limit(Arc::clone(&self.connection), MATCHER_TIMEOUT).read(path, limit)
     }
 }

@@ -8,6 +8,7 @@ mod files;
 mod hashes;
 mod machine;
 mod names;
+mod record;
 mod start;
 
 use std::collections::HashMap;

@@ -1,6 +1,6 @@
 //! Creates the machine of an attempt, prepares it and starts its job, or finds it again after a restart of this node.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
@@ -11,8 +11,7 @@ use common::{duration, size, text};
 use domain::{FORKS_LABEL, Phase, TrustLevel};
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use job_init::agent_wire::MAX_AGENT_MESSAGE;
-use job_init::message::{self, Bytes};
+use job_init::message::Bytes;
 use job_init::wire::TOOLKIT_SOCKET;
 use machines::{Change, Connection, ConnectionOptions, Facts, Instruction, MachineSize, Notice, path_bytes};
 use storage::traced::blocking;
@@ -21,6 +20,7 @@ use tokio::time::Instant;
 use workflow::contexts::payload_text;
 
 use super::machine::{Agent, AgentMachine};
+use super::record::{self, MachineRecord};
 use crate::disk::directories::MACHINE_FILE;
 use crate::error::AttemptError;
 use crate::executor::{MachineNotice, MachineState, PreparedMachine};
@@ -35,13 +35,17 @@ pub(super) const EVENT_FILE: &str = "event.json";
 
 pub(super) async fn open(machine: &AgentMachine, task: &Task) -> Result<(), AttemptError> {
     let file = machine.directories.root.join(MACHINE_FILE);
-    let stored =
-        blocking(move || Facts::check(message::receive(&mut File::open(file)?, MAX_AGENT_MESSAGE)?)).await;
-    let agent = match stored.ok().filter(|_| task.adopted) {
+    let agent = match blocking(move || record::read(&file)).await.ok().filter(|_| task.adopted) {
         // The job may be running, so it must be followed even if it is cancelled.
-        Some(facts) => {
+        Some(MachineRecord { facts, is_of_this_boot }) => {
             machine.executor.take_slot(task.attempt, task.fence, task.slot).await;
-            connect(machine, task, Some(facts)).await?
+            let agent = connect(machine, task, Some(facts)).await?;
+            if !is_of_this_boot {
+                // The deletion then knows how long the job may still run.
+                machine.agent.get_or_init(|| agent);
+                return Err(AttemptError::Node("the computer of its node has restarted".to_owned()));
+            }
+            agent
         }
         None => tokio::select! {
             created = create(machine, task) => created?,
@@ -86,12 +90,16 @@ async fn create(machine: &AgentMachine, task: &Task) -> Result<Agent, AttemptErr
     })
     .await
     .map_err(cannot_prepare)?;
-    let created = executor.options.driver.create(&executor.machine_name(attempt, fence), size).await;
+    let created = executor
+        .options
+        .driver
+        .create(&executor.machine_name(attempt, fence), size, &directories.engine)
+        .await;
     created.map_err(|error| AttemptError::Node(error.to_string()))?;
     let agent = connect(machine, task, None).await?;
-    let mut stored = Vec::new();
-    message::send(&mut stored, &agent.facts.stated).map_err(cannot_prepare)?;
-    tokio::fs::write(directories.root.join(MACHINE_FILE), stored).await.map_err(cannot_prepare)?;
+    let file = directories.root.join(MACHINE_FILE);
+    let facts = agent.facts.clone();
+    blocking(move || record::write(&file, facts)).await.map_err(cannot_prepare)?;
     Ok(Agent { creation_time: Some(began.elapsed()), ..agent })
 }
 
@@ -148,7 +156,11 @@ pub(super) async fn prepare<'m>(
     running: &mut RunningAttempt,
 ) -> Result<PreparedAgent<'m>, AttemptError> {
     let agent = machine.agent();
-    running.log.write_message(0, &describe(agent)).await;
+    // Programs read the log of an ad hoc job as the output of a command.
+    if running.inputs.repo.is_some() {
+        running.log.write_message(0, &describe(agent)).await;
+        running.log.write_message(0, &running.inputs.describe_token()).await;
+    }
     let containers = &running.inputs.containers;
     let keys = [("container", !containers.is_on_host), ("services", containers.has_services())];
     if let Some((key, _)) = keys.into_iter().find(|(_, is_used)| *is_used) {
@@ -181,7 +193,7 @@ fn describe(Agent { facts, creation_time, .. }: &Agent) -> String {
     let ready =
         creation_time.map(|time| format!(", ready after {}", duration::format(time.as_millis() as u64)));
     format!(
-        "this job runs without a container on {} {}, with {} and {} of memory{}",
+        "machine: {} {} without a container, with {} and {} of memory{}",
         facts.system.name(),
         github_architecture(&facts.stated.architecture),
         text::count(facts.stated.cpus as usize, "CPU"),

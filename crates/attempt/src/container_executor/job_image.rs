@@ -94,7 +94,7 @@ pub(super) async fn describe(
         format!("image: {}", image_name(&inputs.image)),
         format!("user: {user}"),
         format!("size: {}", describe_size(inputs)),
-        format!("token: {}", if inputs.has_forge_token() { "github.token is set" } else { "none" }),
+        inputs.describe_token(),
         format!("Docker: {docker}"),
     ];
     // The names of an image and a user can be computed from secrets.

@@ -7,7 +7,7 @@
 //! - `workspace/`, `permit`, `event.json`, `temp/` and `log`
 //! - `staging/`, used during a checkout
 //! - `actions/` and `runtimes/`, for published actions
-//! - `engine/`, for the job's Docker engine
+//! - `engine/`, for the job's Docker engine, or for the disk of its virtual machine
 //! - `machine`, with what the agent of a driver's machine has said about it
 //! - `toolkit/`, for the job's cache and artifact services
 //!

@@ -399,6 +399,11 @@ impl JobInputs {
         })
     }
 
+    /// Returns a line for the start of the log.
+    pub(crate) fn describe_token(&self) -> String {
+        format!("token: {}", if self.has_forge_token() { "github.token is set" } else { "none" })
+    }
+
     /// Returns the job's registry credentials for an image, if any. The name may begin with `docker://`.
     pub(crate) fn credentials_for(&self, image: &str) -> Option<(String, String)> {
         let image = image_name(image);

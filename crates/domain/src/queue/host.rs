@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::{Arc, LazyLock};
 
-use super::{Amount, DRIVER_ATTRIBUTE, Expression, REUSED_MACHINES, Shortage};
+use super::{ALL_JOBS_ATTRIBUTE, Amount, DRIVER_ATTRIBUTE, Expression, REUSED_MACHINES, Shortage};
 use crate::{
     Capacity, ClusterState, FORKS_LABEL, JobDefinition, JobId, Labels, Node, NodeId, NodeName,
     NodeProperties, PoolSettings, Release, Resources, Unavailability,
@@ -11,7 +11,7 @@ use crate::{
 
 /// Labels that nodes with containers have too. A job that asks for no other may need a container, and a new node with a
 /// driver must not take it away from them.
-const COMMON_LABELS: [&str; 3] = ["self-hosted", "linux", "x64"];
+const COMMON_LABELS: [&str; 4] = ["self-hosted", "linux", "x64", FORKS_LABEL];
 
 /// Why a node cannot take a job. The later the variant, the closer the node is to taking it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -170,6 +170,8 @@ impl NodeProfile {
         let machines =
             self.traits.attributes.get(DRIVER_ATTRIBUTE).filter(|_| self.release >= Release::FOURTH);
         let is_common = |label: &str| COMMON_LABELS.iter().any(|common| common.eq_ignore_ascii_case(label));
+        let needs_special_label =
+            || machines.is_some() && !self.traits.attributes.contains_key(ALL_JOBS_ATTRIBUTE);
         let refuses_forks = || {
             machines.is_some_and(|kind| kind == REUSED_MACHINES)
                 && self.labels.iter().all(|label| label != FORKS_LABEL)
@@ -177,7 +179,7 @@ impl NodeProfile {
         (self.lost.then_some(Mismatch::Lost))
             .or_else(|| self.labels.missing(&job.labels, self.release).next().map(Mismatch::Label))
             .or_else(|| {
-                (machines.is_some() && job.labels.iter().all(is_common)).then_some(Mismatch::CommonLabels)
+                (needs_special_label() && job.labels.iter().all(is_common)).then_some(Mismatch::CommonLabels)
             })
             .or_else(|| more.require.as_ref().filter(|it| !self.matches(it)).map(Mismatch::Expression))
             .or_else(|| taint().map(Mismatch::Taint))

@@ -36,7 +36,8 @@ pub use order::Turn;
 pub use policy::{Allowance, Limits, Policy, RepoGroup, Scope, Strategy};
 pub(crate) use pool_offer::{PoolOffer, Prospect};
 pub use properties::{
-    DEFAULT_POOL, DRIVER_ATTRIBUTE, FRESH_MACHINES, NodeContents, NodeProperties, REUSED_MACHINES,
+    ALL_JOBS_ATTRIBUTE, DEFAULT_POOL, DRIVER_ATTRIBUTE, FRESH_MACHINES, NodeContents, NodeProperties,
+    REUSED_MACHINES,
 };
 pub use reason::{PoolObstacle, WaitReason};
 pub(crate) use requirements::NO_REQUIREMENTS;

@@ -18,6 +18,8 @@ pub const DEFAULT_POOL: &str = "default";
 pub const DRIVER_ATTRIBUTE: &str = "driver-machines";
 pub const FRESH_MACHINES: &str = "fresh";
 pub const REUSED_MACHINES: &str = "reused";
+/// The attribute of nodes with a driver that also take the jobs which ask for no special label.
+pub const ALL_JOBS_ATTRIBUTE: &str = "driver-takes-all-jobs";
 
 /// Attributes that Troupe sets for every node. A node cannot announce them itself.
 const DERIVED_ATTRIBUTES: [&str; 5] = ["name", "pool", "cpus", "memory_mib", "disk_mib"];

@@ -89,8 +89,8 @@ impl fmt::Display for WaitReason {
                 write!(f, "it waits for a new worker of the pool {pool}{but}; see `troupe pool show {pool}`")
             }
             Self::CommonLabels => f.write_str(
-                "only nodes with a driver have its labels, and they need one besides self-hosted, linux and x64, \
-                 such as the node's name",
+                "only nodes with a driver have its labels; ask for one besides self-hosted, linux and x64, such as the \
+                 node's name, or set driver.takes_all_jobs on the node",
             ),
             Self::ReusedMachines => f.write_str(
                 "it is a fork's job, and all matching nodes use their machines again; give forks fresh machines, \

@@ -58,6 +58,8 @@ impl ChunkStore {
         let new = path.with_extension(std::process::id().to_string());
         let written = fs::write(&new, &bytes).or_else(|_| {
             path.parent().map(fs::create_dir_all).transpose()?;
+            // The chunks are source code.
+            crate::sys::set_mode(&self.0, 0o700)?;
             fs::write(&new, &bytes)
         });
         let renamed = written.and_then(|()| fs::rename(&new, &path));

@@ -61,6 +61,8 @@ impl AgentDirectory {
 }
 
 pub fn remove_machine(directory: &Path) -> io::Result<()> {
+    #[cfg(unix)]
+    super::mounts::unmount_below(directory)?;
     for entry in fs::read_dir(directory).into_iter().flatten() {
         let path = entry?.path();
         if !path.ends_with(NAME_FILE) {

@@ -1,7 +1,7 @@
 //! The job of an agent: applies the node's instructions, and sends it the spool.
 
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::fs;
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread;
@@ -9,19 +9,21 @@ use std::time::{Duration, Instant};
 
 use job_init::agent_wire::{Instruction, MAX_NODE_MESSAGE, SpoolPart};
 use job_init::disk;
-use job_init::link::{ChannelHandle, ChannelReader, ChannelWriter};
+use job_init::link::{ChannelHandle, ChannelReader, ChannelWriter, WINDOW_BYTES};
 use job_init::message::{self, Bytes};
 use job_init::shell::Reply;
 use job_init::wire::{MAX_BODY, Order, Plan};
 
 use super::job_processes::StepProcesses;
+use crate::backlog::Backlog;
 use crate::orders::Job;
 use crate::shells;
 use crate::spool::{self, Spool};
 use crate::state::SharedState;
 use crate::sys::ProcessGroup;
 
-const SPOOL_FILE: &str = "spool";
+/// The node stores each part before it reads the next, so it has all that was sent before this many bytes.
+const UNCONFIRMED_BYTES: u64 = (WINDOW_BYTES + 2 * MAX_BODY) as u64;
 const KILLED_EXIT_CODE: i32 = 137;
 const ERROR_EXIT_CODE: i32 = 2;
 /// How often a thread that waits for output looks whether the node still wants it.
@@ -36,7 +38,7 @@ struct Pauses {
 
 pub struct AgentJob {
     control: PathBuf,
-    spool: Arc<Spool>,
+    backlog: Backlog,
     shared: Arc<SharedState>,
     processes: StepProcesses,
     steps: OnceLock<Arc<Job>>,
@@ -53,7 +55,6 @@ impl AgentJob {
     pub fn new(directory: &Path, processes: StepProcesses) -> io::Result<Self> {
         let control = directory.join("control");
         fs::create_dir(&control)?;
-        let file = OpenOptions::new().append(true).create_new(true).open(control.join(SPOOL_FILE))?;
         let pauses = Arc::<Mutex<Pauses>>::default();
         let measured = Arc::clone(&pauses);
         let paused = move || {
@@ -62,7 +63,7 @@ impl AgentJob {
         };
         Ok(Self {
             control,
-            spool: Arc::new(Spool::new(file, None)),
+            backlog: Backlog::default(),
             shared: Arc::new(SharedState::new(paused)),
             processes,
             steps: OnceLock::new(),
@@ -128,7 +129,7 @@ impl AgentJob {
         let steps = Arc::new(Job {
             plan: Plan::decode(plan).map_err(io::Error::other)?,
             control: self.control.clone(),
-            spool: Arc::clone(&self.spool),
+            spool: Arc::new(Spool::with_backlog(&self.backlog)),
             shared: Arc::clone(&self.shared),
             variables,
             container: None,
@@ -172,7 +173,7 @@ impl AgentJob {
         if end.is_some() {
             return;
         }
-        self.spool.seal();
+        self.backlog.close();
         self.shared.change(|s| {
             s.is_held = true;
             s.groups.values().for_each(ProcessGroup::kill);
@@ -181,21 +182,27 @@ impl AgentJob {
         *end = Some(SpoolPart::Ended { exit_code, error });
     }
 
-    pub fn send_spool(&self, offset: u64, mut to: ChannelWriter, channel: &ChannelHandle) -> io::Result<()> {
-        let mut file = File::open(self.control.join(SPOOL_FILE))?;
-        file.seek(SeekFrom::Start(offset))?;
-        let mut buffer = vec![0; MAX_BODY];
-        let mut writes = self.spool.wait_for_write(u64::MAX, Duration::ZERO);
+    pub fn send_spool(
+        &self,
+        mut offset: u64,
+        mut to: ChannelWriter,
+        channel: &ChannelHandle,
+    ) -> io::Result<()> {
         while !channel.is_refused() {
-            // Taken before the reads, so that they see all that came before the end.
+            // Taken before the read, so that it sees all that came before the end.
             let end = lock(&self.end).clone();
-            while let count @ 1.. = file.read(&mut buffer)? {
-                message::send(&mut to, &SpoolPart::Data { bytes: Bytes(buffer[..count].to_vec()) })?;
+            match (self.backlog.read(offset, MAX_BODY, SPOOL_CHECK_INTERVAL), end) {
+                (Some(bytes), _) if !bytes.is_empty() => {
+                    offset += bytes.len() as u64;
+                    message::send(&mut to, &SpoolPart::Data { bytes: Bytes(bytes) })?;
+                    self.backlog.forget_before(offset.saturating_sub(UNCONFIRMED_BYTES));
+                }
+                (_, Some(end)) => return message::send(&mut to, &end),
+                (None, None) => {
+                    self.end(KILLED_EXIT_CODE, "the node has lost a part of the output".to_owned())
+                }
+                (Some(_), None) => {}
             }
-            if let Some(end) = end {
-                return message::send(&mut to, &end);
-            }
-            writes = self.spool.wait_for_write(writes, SPOOL_CHECK_INTERVAL);
         }
         Ok(())
     }

@@ -9,6 +9,8 @@ mod chunks;
 mod directories;
 mod job;
 mod job_processes;
+#[cfg(unix)]
+mod mounts;
 #[cfg_attr(unix, path = "paths_unix.rs")]
 #[cfg_attr(windows, path = "paths_windows.rs")]
 mod paths;

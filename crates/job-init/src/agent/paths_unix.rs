@@ -25,3 +25,7 @@ pub fn mode(found: &Metadata) -> u32 {
 pub fn create_link(path: &Path, target: &Bytes) -> io::Result<bool> {
     std::os::unix::fs::symlink(from_portable(target)?, path).map(|()| true)
 }
+
+pub fn link_target(link: &Path) -> Bytes {
+    to_portable(&std::fs::read_link(link).unwrap_or_default())
+}

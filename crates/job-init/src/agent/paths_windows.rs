@@ -64,3 +64,16 @@ pub fn create_link(path: &Path, target: &Bytes) -> io::Result<bool> {
     }
     fs::write(path, &target.0).map(|()| false)
 }
+
+/// Makes a target on the same drive relative. That of a junction is always absolute, and a cache would leave it out.
+pub fn link_target(link: &Path) -> Bytes {
+    let target = to_portable(&fs::read_link(link).unwrap_or_default());
+    let directory = to_portable(link.parent().unwrap_or(link));
+    let [to, from] = [&target, &directory].map(|path| Vec::from_iter(path.0.split(|byte| *byte == b'/')));
+    let shared = to.iter().zip(&from).take_while(|(a, b)| a.eq_ignore_ascii_case(b)).count();
+    // The first two parts are the root and the drive.
+    if shared < 2 {
+        return target;
+    }
+    Bytes([&[&b"."[..]], &vec![&b".."[..]; from.len() - shared][..], &to[shared..]].concat().join(&b'/'))
+}

@@ -78,7 +78,7 @@ fn describe(path: &Path, name: Bytes, found: &Metadata) -> Found {
     };
     if entry.kind == FileKind::Link {
         entry.followed_kind = fs::metadata(path).map_or(FileKind::Other, |target| kind_of(&target));
-        entry.link_target = paths::to_portable(&fs::read_link(path).unwrap_or_default());
+        entry.link_target = paths::link_target(path);
     }
     Found::Entry { entry }
 }

@@ -11,6 +11,15 @@ use crate::sys::{self, JobProcesses};
 pub const SUBCOMMAND: &str = "supervise";
 /// What the server prints once it listens. Any other line says why it cannot.
 pub const READY: &str = "ready";
+/// These describe a login that ends in a moment. The last is from the sshd of Windows, and would make a job's ssh hang.
+const LOGIN_VARIABLES: [&str; 6] = [
+    "SSH_AUTH_SOCK",
+    "SSH_CLIENT",
+    "SSH_CONNECTION",
+    "SSH_ORIGINAL_COMMAND",
+    "SSH_TTY",
+    "c28fc6f98a2c44abbbd89d6a3037d0d9_POSIX_FD_STATE",
+];
 
 /// `last_command` runs if the machine ends by itself. It can switch a virtual machine off.
 pub fn create(root: &AgentDirectory, name: &str, last_command: &[&str]) -> io::Result<()> {
@@ -18,12 +27,10 @@ pub fn create(root: &AgentDirectory, name: &str, last_command: &[&str]) -> io::R
     let directory = root.add(name)?;
     let (answer, to_answer) = io::pipe()?;
     let mut command = own_command(root, &[SUBCOMMAND, name], last_command)?;
-    // These describe a login that ends in a moment.
-    for variable in ["SSH_AUTH_SOCK", "SSH_CLIENT", "SSH_CONNECTION", "SSH_ORIGINAL_COMMAND", "SSH_TTY"] {
+    for variable in LOGIN_VARIABLES {
         command.env_remove(variable);
     }
-    sys::spawn_detached(command.stdin(Stdio::null()).stdout(to_answer.try_clone()?).stderr(to_answer), name)?;
-    drop(command);
+    sys::spawn_detached(command, name, to_answer)?;
     let mut line = String::new();
     BufReader::new(answer).read_line(&mut line)?;
     if line.trim_end() == READY {
@@ -43,6 +50,10 @@ fn own_command(root: &AgentDirectory, words: &[&str], last_command: &[&str]) -> 
 pub fn run(root: &AgentDirectory, name: &str, last_command: &[&str]) -> io::Result<()> {
     let processes = StepProcesses { all: JobProcesses::claim(name)?, supervisor: None };
     let own_id = std::process::id().to_string();
+    if cfg!(target_os = "macos") {
+        // A Mac without a terminal would fall asleep during the job.
+        drop(Command::new("/usr/bin/caffeinate").args(["-i", "-w", &own_id]).spawn());
+    }
     let mut server = own_command(root, &[server::SUBCOMMAND, name, &own_id], last_command)?;
     let waited = sys::run_and_reap_orphans(&mut server);
     let killed = processes.kill();

@@ -32,7 +32,7 @@ impl Prerequisite {
     }
 }
 
-/// An operating system that no node runs.
+/// An operating system whose jobs need a node with a driver.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum OtherSystem {
     MacOs,

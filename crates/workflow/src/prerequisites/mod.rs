@@ -31,7 +31,6 @@ pub struct Usage {
 }
 
 /// Returns the prerequisites of a workflow file, in file order. The workflows that it calls have their own.
-/// Of a job that runs only on other systems, it returns only that.
 #[must_use]
 pub fn find(bytes: &[u8], files: &dyn Files) -> Vec<Usage> {
     let (Some((workflow, template)), _) = read_all(bytes) else { return Vec::new() };
@@ -45,9 +44,7 @@ pub fn find(bytes: &[u8], files: &dyn Files) -> Vec<Usage> {
         match &job.work {
             Work::Steps(work) => {
                 let label_sets = label_sets(job, work);
-                if !add_labels(&mut finder, work, &label_sets) {
-                    continue;
-                }
+                add_labels(&mut finder, work, &label_sets);
                 finder.scan_job(&workflow, work, None, &label_sets.concat());
                 if let Some(name) = work.environment.as_ref().map(|environment| &environment.name)
                     && let Some(literal) = name.value.literal().filter(|literal| !literal.is_empty())
@@ -91,10 +88,7 @@ pub(crate) fn warn_of_github_features(
     finder.scan_template(workflow.env.as_ref());
     for job in &workflow.jobs {
         let Work::Steps(work) = &job.work else { continue };
-        let labels = literal_labels(work);
-        if OtherSystem::from_labels(labels.iter().map(String::as_str)).is_none() {
-            finder.scan_job(workflow, work, origin.source, &labels);
-        }
+        finder.scan_job(workflow, work, origin.source, &literal_labels(work));
     }
     for Usage { prerequisite, at, cause } in finder.finish() {
         if let Prerequisite::GitHub(feature) = prerequisite {
@@ -118,22 +112,19 @@ fn literal_labels(work: &Steps) -> Vec<String> {
     labels.filter_map(|label| label.value.literal().cloned()).collect()
 }
 
-/// Adds a job's labels and systems. Returns true if a job of its matrix can run on Linux.
-fn add_labels(finder: &mut Finder<'_>, work: &Steps, label_sets: &[Vec<String>]) -> bool {
+/// Adds a job's labels and systems.
+fn add_labels(finder: &mut Finder<'_>, work: &Steps, label_sets: &[Vec<String>]) {
     let first = work.runs_on.as_ref().and_then(|runs_on| runs_on.labels.first());
-    let Some(at) = first.map(|label| label.at) else { return true };
-    let mut runs_on_linux = false;
+    let Some(at) = first.map(|label| label.at) else { return };
     for labels in label_sets {
         if let Some(system) = OtherSystem::from_labels(labels.iter().map(String::as_str)) {
             finder.add(Prerequisite::System(system), at, &labels.join(", "));
             continue;
         }
-        runs_on_linux = true;
         for label in labels {
             finder.add(Prerequisite::Label(label.to_ascii_lowercase()), at, "runs-on");
         }
     }
-    runs_on_linux
 }
 
 fn declared_secrets(workflow: &Workflow) -> impl Iterator<Item = &str> {

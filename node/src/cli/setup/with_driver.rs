@@ -16,7 +16,7 @@ use crate::config::{Config, labels};
 
 /// Has a directory for each node, which the unit `troupe@NAME` runs.
 pub(super) const PACKAGE_DRIVERS_DIR: &str = "/etc/troupe/drivers";
-/// Below the ports that the kernel and the driver for QEMU hand out.
+/// Below the ports that the kernel hands out.
 const PORTS: std::ops::Range<u16> = 17_000..20_000;
 
 /// Gives the node a name and a directory of its own, unless the command does.

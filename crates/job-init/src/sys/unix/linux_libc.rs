@@ -59,6 +59,7 @@ pub struct siginfo_t {
 unsafe extern "C" {
     pub fn clock_gettime(clock: i32, time: *mut timespec) -> i32;
     pub fn getrlimit(resource: i32, limits: *mut rlimit) -> i32;
+    pub fn getsid(pid: i32) -> i32;
     pub fn grantpt(fd: i32) -> i32;
     pub fn ioctl(fd: i32, request: u64, ...) -> i32;
     pub fn kill(pid: i32, signal: i32) -> i32;

@@ -1,12 +1,12 @@
 //! Finds all processes of a job on a machine without containers.
 //!
-//! A process belongs to the job if it has the job's mark among its variables, as on GitHub's runners, or if its parent
-//! belongs to it. On Linux and FreeBSD the job's first process adopts orphans, so none can get away. On macOS, an orphan
-//! that has cleared its variables does.
+//! A process belongs to the job if it has the job's mark among its variables, as on GitHub's runners, or if its parent or the
+//! leader of its session belongs to it. On Linux and FreeBSD the job's first process adopts orphans, so none can get away. On
+//! macOS, an orphan in a session of its own does if it has cleared its variables, or is one of Apple's programs, which hide them.
 
 use std::collections::BTreeSet;
 use std::io;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 use super::session::lead_session;
 use super::{check, libc};
@@ -56,7 +56,11 @@ impl JobProcesses {
         let all = all_processes(&self.mark)?;
         let mut found = BTreeSet::from_iter(all.iter().filter(|one| one.has_mark).map(|one| one.id));
         loop {
-            let is_new_child = |one: &&Process| found.contains(&one.parent) && !found.contains(&one.id);
+            // SAFETY: the call takes only a number.
+            let session = |one: &Process| unsafe { libc::getsid(one.id as i32) } as u32;
+            let is_new_child = |one: &&Process| {
+                !found.contains(&one.id) && (found.contains(&one.parent) || found.contains(&session(one)))
+            };
             let children = Vec::from_iter(all.iter().filter(is_new_child).map(|one| one.id));
             if children.is_empty() {
                 return Ok(found);
@@ -142,9 +146,10 @@ fn parse_ps_line(line: &str, mark: &str) -> Option<Process> {
 }
 
 /// Starts the first process of a machine, so that it outlives the login that starts it.
-pub fn spawn_detached(command: &mut Command, machine: &str) -> io::Result<Child> {
-    lead_session(command, false);
-    command.env(MARK_VARIABLE, machine).spawn()
+pub fn spawn_detached(mut command: Command, machine: &str, output: io::PipeWriter) -> io::Result<()> {
+    lead_session(&mut command, false);
+    command.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output);
+    command.env(MARK_VARIABLE, machine).spawn().map(drop)
 }
 
 /// Runs a command to its end.

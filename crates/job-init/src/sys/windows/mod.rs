@@ -3,6 +3,7 @@
 pub mod console;
 mod processes;
 mod session;
+mod spawn;
 
 use std::fs::File;
 use std::io::{self, Write};

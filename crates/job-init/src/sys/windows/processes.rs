@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::os::windows::io::{AsRawHandle, FromRawHandle, OwnedHandle};
 use std::os::windows::process::CommandExt;
-use std::process::{Child, Command};
+use std::process::Command;
 use std::ptr::{null, null_mut};
 
 use windows_sys::Win32::Foundation::{HANDLE, HANDLE_FLAG_INHERIT, SetHandleInformation};
@@ -19,6 +19,7 @@ use windows_sys::Win32::System::Threading::{
     PROCESS_TERMINATE, TerminateProcess,
 };
 
+use super::spawn::{Streams, spawn};
 use super::{check, wide};
 use crate::sys::ProcessAction;
 
@@ -136,18 +137,15 @@ impl JobProcesses {
 }
 
 /// Starts the first process of a machine, so that it outlives the login that starts it.
-pub fn spawn_detached(command: &mut Command, _machine: &str) -> io::Result<Child> {
-    // A child gets every inheritable handle, and sshd waits until nobody has its pipes.
-    for handle in [io::stdin().as_raw_handle(), io::stdout().as_raw_handle(), io::stderr().as_raw_handle()] {
-        // SAFETY: the call checks the handle.
-        unsafe { SetHandleInformation(handle, HANDLE_FLAG_INHERIT, 0) };
-    }
+pub fn spawn_detached(command: Command, _machine: &str, output: io::PipeWriter) -> io::Result<()> {
+    // SAFETY: the handle lives through the call.
+    check(unsafe { SetHandleInformation(output.as_raw_handle(), HANDLE_FLAG_INHERIT, HANDLE_FLAG_INHERIT) })?;
+    // sshd gives a login several handles of its pipes, and waits until nobody has one. `Command` would pass them all on.
+    let start = |flags| spawn(&command, Streams::Output(output.as_raw_handle()), flags).map(drop);
     // sshd ends a login's job object with the login, but lets processes leave it. Others may forbid that.
-    match command.creation_flags(DETACHED_PROCESS | CREATE_BREAKAWAY_FROM_JOB).spawn() {
-        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-            command.creation_flags(DETACHED_PROCESS).spawn()
-        }
-        spawned => spawned,
+    match start(DETACHED_PROCESS | CREATE_BREAKAWAY_FROM_JOB) {
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => start(DETACHED_PROCESS),
+        started => started,
     }
 }
 

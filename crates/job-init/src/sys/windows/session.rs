@@ -1,27 +1,20 @@
 //! Runs the program of a shell in a job object of its own, with pipes or with a pseudoconsole.
 
-use std::collections::BTreeMap;
-use std::ffi::{OsStr, OsString};
 use std::io;
-use std::os::windows::io::{AsRawHandle, FromRawHandle, OwnedHandle};
+use std::os::windows::io::{AsRawHandle, OwnedHandle};
 use std::os::windows::process::CommandExt;
 use std::process::{Command, Stdio};
-use std::ptr::{null, null_mut};
 
 use job_init::shell::Size;
 use windows_sys::Win32::Foundation::WAIT_OBJECT_0;
 use windows_sys::Win32::System::Console::{
     COORD, ClosePseudoConsole, CreatePseudoConsole, HPCON, ResizePseudoConsole,
 };
-use windows_sys::Win32::System::Threading::{
-    CREATE_NO_WINDOW, CREATE_UNICODE_ENVIRONMENT, CreateProcessW, DeleteProcThreadAttributeList,
-    EXTENDED_STARTUPINFO_PRESENT, GetExitCodeProcess, InitializeProcThreadAttributeList,
-    PROC_THREAD_ATTRIBUTE_PSEUDOCONSOLE, PROCESS_INFORMATION, STARTF_USESTDHANDLES, STARTUPINFOEXW,
-    UpdateProcThreadAttribute, WaitForSingleObject,
-};
+use windows_sys::Win32::System::Threading::{CREATE_NO_WINDOW, GetExitCodeProcess, WaitForSingleObject};
 
+use super::check;
 use super::processes::JobObject;
-use super::{check, console, wide};
+use super::spawn::{Streams, spawn};
 use crate::sys::SessionStreams;
 
 pub struct Session {
@@ -77,7 +70,7 @@ impl Session {
                 let terminal = Pseudoconsole(handle);
                 let streams =
                     SessionStreams { input: Box::new(input), output: Box::new(output), errors: None };
-                (spawn_in(&terminal, &command)?, Some(terminal), streams)
+                (spawn(&command, Streams::Pseudoconsole(terminal.0), 0)?, Some(terminal), streams)
             }
         };
         // This fails if the program has ended already.
@@ -114,64 +107,5 @@ impl Session {
     pub fn kill(&mut self) -> io::Result<()> {
         self.job.terminate();
         Ok(())
-    }
-}
-
-/// Returns this process's variables with those of the command, sorted and each followed by a zero.
-fn environment_block(command: &Command) -> Vec<u16> {
-    let own = command.get_envs().filter_map(|(name, value)| Some((name.to_owned(), value?.to_owned())));
-    let mut all = BTreeMap::new();
-    for (name, value) in std::env::vars_os().chain(own) {
-        all.insert(name.to_ascii_uppercase(), [name, OsString::from("="), value].join(OsStr::new("")));
-    }
-    all.into_values().flat_map(wide).chain([0]).collect()
-}
-
-/// Stable Rust cannot give a command the attribute that names its pseudoconsole.
-fn spawn_in(terminal: &Pseudoconsole, command: &Command) -> io::Result<OwnedHandle> {
-    let words = std::iter::once(command.get_program()).chain(command.get_args());
-    let mut line = wide(console::command_line(words.map(|word| word.to_string_lossy().into_owned())));
-    let variables = environment_block(command);
-    let directory = command.get_current_dir().map(wide);
-    let mut startup = STARTUPINFOEXW::default();
-    startup.StartupInfo.cb = size_of::<STARTUPINFOEXW>() as u32;
-    // With no handles of its own, the program takes those of its console instead of this process's.
-    startup.StartupInfo.dwFlags = STARTF_USESTDHANDLES;
-    let mut started = PROCESS_INFORMATION::default();
-    // SAFETY: the first call only reports the size of the list, for which `list` then has room. The texts end with zeros.
-    // All of them live until the list is deleted. The two handles are new.
-    unsafe {
-        let mut size = 0;
-        InitializeProcThreadAttributeList(null_mut(), 1, 0, &mut size);
-        let mut list = vec![0_usize; size.div_ceil(size_of::<usize>())];
-        startup.lpAttributeList = list.as_mut_ptr().cast();
-        check(InitializeProcThreadAttributeList(startup.lpAttributeList, 1, 0, &mut size))?;
-        let spawned = check(UpdateProcThreadAttribute(
-            startup.lpAttributeList,
-            0,
-            PROC_THREAD_ATTRIBUTE_PSEUDOCONSOLE as usize,
-            terminal.0 as *const _,
-            size_of::<HPCON>(),
-            null_mut(),
-            null(),
-        ))
-        .and_then(|()| {
-            check(CreateProcessW(
-                null(),
-                line.as_mut_ptr(),
-                null(),
-                null(),
-                0,
-                EXTENDED_STARTUPINFO_PRESENT | CREATE_UNICODE_ENVIRONMENT,
-                variables.as_ptr().cast(),
-                directory.as_ref().map_or(null(), Vec::as_ptr),
-                (&raw const startup).cast(),
-                &mut started,
-            ))
-        });
-        DeleteProcThreadAttributeList(startup.lpAttributeList);
-        spawned?;
-        drop(OwnedHandle::from_raw_handle(started.hThread));
-        Ok(OwnedHandle::from_raw_handle(started.hProcess))
     }
 }

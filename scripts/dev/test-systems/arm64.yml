@@ -1,0 +1,17 @@
+on: workflow_dispatch
+jobs:
+  board:
+    runs-on: [self-hosted, linux, ARM64]
+    steps:
+      - uses: actions/checkout@v4
+      - run: echo $(uname -m) ${{ runner.arch }} ${{ hashFiles('**/*.yml') }} >facts
+      - uses: actions/upload-artifact@v4
+        with: { name: facts, path: facts }
+  container:
+    needs: board
+    runs-on: ubuntu-latest
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/download-artifact@v4
+        with: { name: facts }
+      - run: grep -x "aarch64 ARM64 ${{ hashFiles('**/*.yml') }}" facts
