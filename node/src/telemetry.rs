@@ -51,7 +51,7 @@ pub fn start_metrics() -> Result<PrometheusHandle, Error> {
         .map_err(already_set_up)?;
     describe();
     zero_counters();
-    gauge!(BUILD_INFO, "version" => env!("CARGO_PKG_VERSION"), "commit" => env!("TROUPE_COMMIT")).set(1.0);
+    gauge!(BUILD_INFO, "version" => env!("CARGO_PKG_VERSION"), "commit" => client::COMMIT).set(1.0);
     Ok(handle)
 }
 

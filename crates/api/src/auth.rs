@@ -8,12 +8,12 @@ use clock::now;
 use domain::{ClusterState, Denial, Permissions, PersonId, Right, Subject, TokenId};
 use forge_sync::Renewal;
 use raft_store::Bearer;
-use sha2::{Digest, Sha256};
 use warp::http::Method;
 
 use super::problem::{Code, Problem};
 use super::request::Request;
 use crate::services::Api;
+pub use api_model::tokens::{hash, new_secret};
 
 /// No token has this id, so it has no permissions.
 const NO_TOKEN: TokenId = TokenId(0);
@@ -50,17 +50,6 @@ impl Caller {
             .as_ref()
             .map_or_else(|| domain::Sender::Token(self.token).to_string(), |(_, name)| name.to_string())
     }
-}
-
-/// Returns the SHA-256 digest of a secret. The cluster stores only this digest.
-#[must_use]
-pub fn hash(secret: &str) -> [u8; 32] {
-    Sha256::digest(secret.as_bytes()).into()
-}
-
-#[must_use]
-pub fn new_secret() -> String {
-    format!("troupe_{}", hex::encode(rand::random::<[u8; 32]>()))
 }
 
 fn unauthorized(what: &str, why: &str) -> Problem {

@@ -8,14 +8,11 @@ use domain::{
 };
 
 use crate::auth::Caller;
-use crate::problem::{Code, Problem, expect_done};
+use crate::problem::{Code, OrProblem as _, Problem, expect_done};
 use crate::query::Queries;
 use crate::request::Request;
 use crate::services::Api;
-
-/// With this header and value, a request is refused if it would lift a protection.
-pub const KEEP_HEADER: &str = "troupe-keep";
-pub const KEEP_PROTECTIONS: &str = "protections";
+use api_model::{KEEP_HEADER, KEEP_PROTECTIONS};
 
 pub(crate) struct Context<'a> {
     pub(crate) api: &'a Arc<Api>,
@@ -79,7 +76,7 @@ impl Context<'_> {
             return Ok(());
         }
         // Another node may just have added the protection.
-        self.api.store.linearizable().await?;
+        self.api.store.linearizable().await.or_problem()?;
         let current = self.api.store.view().current();
         let before = Queries::new(Arc::clone(&current.state), Some(self.caller.token));
         let lifted =
@@ -94,7 +91,7 @@ impl Context<'_> {
 
     /// Proposes a command without waiting for this node to apply it.
     pub(crate) async fn propose(&self, command: Command) -> Result<Reply, Problem> {
-        Ok(self.api.store.on_behalf_of(&self.caller.bearer).propose(command).await?.reply)
+        Ok(self.api.store.on_behalf_of(&self.caller.bearer).propose(command).await.or_problem()?.reply)
     }
 
     pub(crate) fn path_repo(&self) -> Result<RepoId, Problem> {

@@ -7,7 +7,7 @@ use raft_store::{Bearer, Store};
 use crate::auth;
 use crate::dto::{CreatedToken, NewToken};
 use crate::operations::tokens::check;
-use crate::problem::{Code, Problem, expect_done};
+use crate::problem::{Code, OrProblem as _, Problem, expect_done};
 
 /// Returns the secret only once the token and its audit record are committed, and this node accepts the token.
 ///
@@ -32,11 +32,11 @@ pub async fn create(store: &Store, node: NodeId, input: NewToken) -> Result<Crea
         grant: None.into(),
     };
     if store.state().release >= Release::FOURTH {
-        expect_done(store.propose(CreateLocalToken { node, token }.into()).await?.reply)?;
+        expect_done(store.propose(CreateLocalToken { node, token }.into()).await.or_problem()?.reply)?;
     } else {
         create_during_upgrade(store, node, token, &secret).await?;
     }
-    store.linearizable().await?;
+    store.linearizable().await.or_problem()?;
     Ok(CreatedToken { id: id.to_string(), token: secret, warnings: Vec::new() })
 }
 
@@ -67,10 +67,12 @@ async fn create_during_upgrade(
     }
     let target =
         format!("{} {} right={} local on {}", token.id, token.name, token.right.as_str(), name(node));
-    expect_done(store.propose(token.into()).await?.reply)?;
+    expect_done(store.propose(token.into()).await.or_problem()?.reply)?;
     if state.release >= Release::THIRD {
         let record = RecordAction { action: "token.create".to_owned(), target, repo: None, refusal: None };
-        expect_done(store.on_behalf_of(&Bearer::new(secret)).propose(record.into()).await?.reply)?;
+        expect_done(
+            store.on_behalf_of(&Bearer::new(secret)).propose(record.into()).await.or_problem()?.reply,
+        )?;
     }
     Ok(())
 }

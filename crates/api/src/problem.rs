@@ -1,183 +1,8 @@
-//! The API's errors, sent as `application/problem+json`. Each error code has one HTTP status and one CLI exit
-//! code.
+//! Turns the errors of a node's parts into those of the API.
 
-use domain::{Refusal, Reply};
+pub use api_model::{Code, Problem};
+use domain::Reply;
 use raft_store::{MembersError, ProposeError};
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
-use warp::http::{HeaderValue, StatusCode, header};
-use warp::reply::Response;
-
-/// Machine-readable error code.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum Code {
-    /// A field, a parameter or the body is invalid.
-    Invalid,
-    /// The token is missing, unknown or expired, or the signature is missing or wrong.
-    Unauthorized,
-    /// The token or signature is valid but does not allow this.
-    Forbidden,
-    /// The requested object does not exist.
-    NotFound,
-    /// The API has no such path.
-    NoRoute,
-    /// The path exists but does not support this method.
-    MethodNotAllowed,
-    /// The body was not received in time.
-    RequestTimeout,
-    /// The current state does not allow the change, or a key or name is already taken.
-    Conflict,
-    /// The change would lift a protection, and the request has `Troupe-Keep: protections`. Nothing was changed.
-    LiftsProtection,
-    /// The body or the command is too large.
-    TooLarge,
-    /// The body is compressed, which is not supported.
-    UnsupportedEncoding,
-    /// The requested range is outside of the file.
-    RangeNotSatisfiable,
-    /// The queue is full. Try again later.
-    QueueFull,
-    /// There is no leader or no quorum, or the node is overloaded or not ready. Nothing was changed; try
-    /// again later.
-    Unavailable,
-    /// The leader was lost during the request, so the change may or may not have been made. Repeat the
-    /// request with the same idempotency key.
-    OutcomeUnknown,
-    /// The disk of this node or of the leader is nearly full. Nothing was changed.
-    NoSpace,
-    /// No copy of the log or artifact can be reached.
-    OutputUnavailable,
-    /// An internal error, caused by a bug in Troupe.
-    Internal,
-}
-
-impl Code {
-    #[must_use]
-    pub fn status(self) -> StatusCode {
-        match self {
-            Self::Invalid => StatusCode::BAD_REQUEST,
-            Self::Unauthorized => StatusCode::UNAUTHORIZED,
-            Self::Forbidden => StatusCode::FORBIDDEN,
-            Self::NotFound | Self::NoRoute => StatusCode::NOT_FOUND,
-            Self::MethodNotAllowed => StatusCode::METHOD_NOT_ALLOWED,
-            Self::RequestTimeout => StatusCode::REQUEST_TIMEOUT,
-            Self::Conflict | Self::LiftsProtection => StatusCode::CONFLICT,
-            Self::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
-            Self::UnsupportedEncoding => StatusCode::UNSUPPORTED_MEDIA_TYPE,
-            Self::RangeNotSatisfiable => StatusCode::RANGE_NOT_SATISFIABLE,
-            Self::QueueFull => StatusCode::TOO_MANY_REQUESTS,
-            Self::Unavailable | Self::OutcomeUnknown | Self::OutputUnavailable => {
-                StatusCode::SERVICE_UNAVAILABLE
-            }
-            Self::NoSpace => StatusCode::INSUFFICIENT_STORAGE,
-            Self::Internal => StatusCode::INTERNAL_SERVER_ERROR,
-        }
-    }
-
-    /// Returns the code's name in JSON, such as `not_found`.
-    pub(crate) fn name(self) -> String {
-        serde_json::to_value(self).ok().and_then(|name| Some(name.as_str()?.to_owned())).unwrap_or_default()
-    }
-
-    /// Returns the CLI's exit code for this error (docs/reference/cli.md).
-    #[must_use]
-    pub fn exit_code(self) -> u8 {
-        match self {
-            Self::Invalid
-            | Self::NoRoute
-            | Self::MethodNotAllowed
-            | Self::TooLarge
-            | Self::RangeNotSatisfiable
-            | Self::UnsupportedEncoding => 2,
-            Self::NotFound => 3,
-            Self::Unauthorized | Self::Forbidden | Self::Conflict | Self::LiftsProtection => 4,
-            Self::RequestTimeout
-            | Self::QueueFull
-            | Self::Unavailable
-            | Self::OutcomeUnknown
-            | Self::NoSpace
-            | Self::OutputUnavailable => 5,
-            Self::Internal => 6,
-        }
-    }
-
-    /// Returns the `Retry-After` value in seconds, or `None` if the error has no such header.
-    pub(crate) fn retry_after(self) -> Option<&'static str> {
-        match self {
-            Self::QueueFull | Self::Unavailable | Self::OutcomeUnknown | Self::OutputUnavailable => Some("2"),
-            // Wait longer, because someone has to free disk space first.
-            Self::NoSpace => Some("60"),
-            _ => None,
-        }
-    }
-}
-
-/// An error response: `application/problem+json`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema, thiserror::Error)]
-#[error("{detail}")]
-pub struct Problem {
-    /// HTTP status, repeated from the response.
-    #[schemars(range(min = 400, max = 599))]
-    pub status: u16,
-    /// Machine-readable error code.
-    pub code: Code,
-    /// Human-readable explanation.
-    pub detail: String,
-    /// Name of the invalid field or parameter, if there is one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub field: Option<String>,
-}
-
-impl Problem {
-    #[must_use]
-    pub fn new(code: Code, detail: impl Into<String>) -> Self {
-        Self { status: code.status().as_u16(), code, detail: detail.into(), field: None }
-    }
-
-    #[must_use]
-    pub fn invalid(field: &str, why: impl std::fmt::Display) -> Self {
-        Self { field: Some(field.to_owned()), ..Self::new(Code::Invalid, format!("{field}: {why}")) }
-    }
-
-    #[must_use]
-    pub fn not_found(what: &str, id: &dyn std::fmt::Display) -> Self {
-        Self::new(Code::NotFound, format!("no {what} {id}"))
-    }
-
-    pub fn internal(error: impl std::fmt::Display) -> Self {
-        Self::new(Code::Internal, error.to_string())
-    }
-
-    /// Converts an error from reading a log or artifact: 404 if the data is gone, otherwise 503.
-    pub(crate) fn unreadable_output(error: std::io::Error) -> Self {
-        let is_gone = error.kind() == std::io::ErrorKind::NotFound;
-        Self::new(if is_gone { Code::NotFound } else { Code::OutputUnavailable }, error.to_string())
-    }
-
-    pub(crate) fn unexpected_reply(reply: Reply) -> Self {
-        match reply {
-            Reply::Refused(refusal) => refusal.into(),
-            other => Self::internal(format!("unexpected reply from the state machine: {other:?}")),
-        }
-    }
-
-    #[must_use]
-    pub fn into_response(self) -> Response {
-        let body = serde_json::to_vec(&self).unwrap_or_default();
-        let mut response = Response::new(body.into());
-        *response.status_mut() = self.code.status();
-        let headers = response.headers_mut();
-        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/problem+json"));
-        if let Some(seconds) = self.code.retry_after() {
-            headers.insert(header::RETRY_AFTER, HeaderValue::from_static(seconds));
-        }
-        if self.code == Code::Unauthorized {
-            headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer realm=\"troupe\""));
-        }
-        response
-    }
-}
 
 pub(crate) fn expect_done(reply: Reply) -> Result<(), Problem> {
     match reply {
@@ -186,90 +11,82 @@ pub(crate) fn expect_done(reply: Reply) -> Result<(), Problem> {
     }
 }
 
-impl From<replication::HistoryError> for Problem {
-    fn from(error: replication::HistoryError) -> Self {
-        Self::new(Code::Unavailable, error.to_string())
+/// An error of another crate that the API reports. `From` cannot do this, because `api-model` knows none of them.
+pub trait IntoProblem {
+    fn into_problem(self) -> Problem;
+}
+
+pub trait OrProblem<T> {
+    fn or_problem(self) -> Result<T, Problem>;
+}
+
+impl<T, E: IntoProblem> OrProblem<T> for Result<T, E> {
+    fn or_problem(self) -> Result<T, Problem> {
+        self.map_err(E::into_problem)
     }
 }
 
-impl From<Refusal> for Problem {
-    fn from(refusal: Refusal) -> Self {
-        let detail = refusal.to_string();
-        match refusal {
-            Refusal::NotFound { .. } => Self::new(Code::NotFound, detail),
-            Refusal::QueueFull { .. } | Refusal::TooManyOpen { .. } => Self::new(Code::QueueFull, detail),
-            Refusal::Invalid { field, .. } => Self { field: Some(field), ..Self::new(Code::Invalid, detail) },
-            Refusal::StaleFence { .. }
-            | Refusal::WrongState { .. }
-            | Refusal::NotRebuildable { .. }
-            | Refusal::NodeUnfit { .. }
-            | Refusal::KeyConflict { .. }
-            | Refusal::NameTaken { .. }
-            | Refusal::AlreadyDone { .. }
-            | Refusal::NumbersTaken { .. } => Self::new(Code::Conflict, detail),
-        }
+impl IntoProblem for replication::HistoryError {
+    fn into_problem(self) -> Problem {
+        Problem::new(Code::Unavailable, self.to_string())
     }
 }
 
-impl From<ProposeError> for Problem {
-    fn from(error: ProposeError) -> Self {
-        let code = match error {
-            ProposeError::Unavailable | ProposeError::Stopped | ProposeError::NotYet { .. } => {
-                Code::Unavailable
-            }
-            ProposeError::Unknown => Code::OutcomeUnknown,
-            ProposeError::TooLarge { .. } => Code::TooLarge,
-            ProposeError::NoSpace => Code::NoSpace,
-            ProposeError::Denied { .. } => Code::Forbidden,
+impl IntoProblem for ProposeError {
+    fn into_problem(self) -> Problem {
+        let code = match self {
+            Self::Unavailable | Self::Stopped | Self::NotYet { .. } => Code::Unavailable,
+            Self::Unknown => Code::OutcomeUnknown,
+            Self::TooLarge { .. } => Code::TooLarge,
+            Self::NoSpace => Code::NoSpace,
+            Self::Denied { .. } => Code::Forbidden,
         };
-        Self::new(code, error.to_string())
+        Problem::new(code, self.to_string())
     }
 }
 
-impl From<MembersError> for Problem {
-    fn from(error: MembersError) -> Self {
-        let code = match error {
-            MembersError::Unavailable => Code::Unavailable,
-            MembersError::Unknown => Code::OutcomeUnknown,
-            MembersError::NotFound { .. } => Code::NotFound,
-            MembersError::Refused { .. } => Code::Conflict,
+impl IntoProblem for MembersError {
+    fn into_problem(self) -> Problem {
+        let code = match self {
+            Self::Unavailable => Code::Unavailable,
+            Self::Unknown => Code::OutcomeUnknown,
+            Self::NotFound { .. } => Code::NotFound,
+            Self::Refused { .. } => Code::Conflict,
         };
-        Self::new(code, error.to_string())
+        Problem::new(code, self.to_string())
     }
 }
 
-impl From<notify::Error> for Problem {
-    fn from(error: notify::Error) -> Self {
-        match error {
-            notify::Error::Invalid { field, why } => Self::invalid(field, why),
-            notify::Error::NoKey(error) => Self::new(Code::Conflict, error.to_string()),
+impl IntoProblem for notify::Error {
+    fn into_problem(self) -> Problem {
+        match self {
+            Self::Invalid { field, why } => Problem::invalid(field, why),
+            Self::NoKey(error) => Problem::new(Code::Conflict, error.to_string()),
         }
     }
 }
 
-impl From<forge_sync::Error> for Problem {
-    fn from(error: forge_sync::Error) -> Self {
-        match error {
-            forge_sync::Error::Server(error) => error.into(),
-            forge_sync::Error::Refused(refusal) => refusal.into(),
-            forge_sync::Error::Propose(error) => error.into(),
-            forge_sync::Error::Git(_) | forge_sync::Error::TooManyRefs(_) => {
-                Self::new(Code::Conflict, error.to_string())
-            }
-            forge_sync::Error::Node(why) => Self::new(Code::Conflict, why),
+impl IntoProblem for forge_sync::Error {
+    fn into_problem(self) -> Problem {
+        match self {
+            Self::Server(error) => error.into_problem(),
+            Self::Refused(refusal) => refusal.into(),
+            Self::Propose(error) => error.into_problem(),
+            Self::Git(_) | Self::TooManyRefs(_) => Problem::new(Code::Conflict, self.to_string()),
+            Self::Node(why) => Problem::new(Code::Conflict, why),
         }
     }
 }
 
-impl From<forge_api::Error> for Problem {
-    fn from(error: forge_api::Error) -> Self {
+impl IntoProblem for forge_api::Error {
+    fn into_problem(self) -> Problem {
         use forge_api::Error::{Forbidden, Invalid, NotFound, RateLimited, Rejected, Unavailable};
         // A forge's 401 or 403 is not about the caller's token for Troupe.
-        let code = match error {
+        let code = match self {
             Rejected(_) | Forbidden(_) | Invalid(_) => Code::Conflict,
             NotFound(_) => Code::NotFound,
             RateLimited(_) | Unavailable(_) => Code::Unavailable,
         };
-        Self::new(code, error.to_string())
+        Problem::new(code, self.to_string())
     }
 }

@@ -1,14 +1,13 @@
 //! Helpers for JSON, streamed and server-sent event responses.
 
+pub(crate) use crate::declaration::PLAIN_TEXT;
 use futures::stream::BoxStream;
 use serde::Serialize;
 use warp::Reply as _;
 use warp::http::{HeaderName, HeaderValue, StatusCode, header};
 use warp::reply::Response;
 
-use crate::problem::Problem;
-
-pub(crate) const PLAIN_TEXT: &str = "text/plain; charset=utf-8";
+use crate::problem::{Code, Problem};
 
 pub type Answer = Result<Response, Problem>;
 
@@ -48,5 +47,21 @@ where
 pub(crate) fn event_stream(events: BoxStream<'static, Result<String, std::convert::Infallible>>) -> Response {
     let mut response = stream(events, "text/event-stream");
     set_header(&mut response, header::CACHE_CONTROL, "no-cache");
+    response
+}
+
+#[must_use]
+pub fn problem(problem: Problem) -> Response {
+    let body = serde_json::to_vec(&problem).unwrap_or_default();
+    let mut response = Response::new(body.into());
+    *response.status_mut() = problem.code.status();
+    let headers = response.headers_mut();
+    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/problem+json"));
+    if let Some(seconds) = problem.code.retry_after() {
+        headers.insert(header::RETRY_AFTER, HeaderValue::from_static(seconds));
+    }
+    if problem.code == Code::Unauthorized {
+        headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer realm=\"troupe\""));
+    }
     response
 }

@@ -8,7 +8,8 @@ use warp::reply::Response;
 
 use crate::auth::{self, Caller};
 use crate::context::Context;
-use crate::declaration::{Access, Declaration, TokenHandler};
+use crate::declaration::Declaration;
+use crate::endpoint::{Handler, TokenHandler};
 use crate::operations::audit;
 use crate::problem::{Code, Problem};
 use crate::query::Named;
@@ -33,12 +34,12 @@ pub async fn route(api: &Arc<Api>, mut request: Request) -> Answer {
             return Ok(method_not_allowed(&request.method, &allowed.join(", ")));
         }
     };
-    match operation.access {
-        Access::Anyone(handler) | Access::Signature(handler) => {
+    match operation.handler {
+        Handler::Open(handler) => {
             request.check_query(&operation.query_names())?;
             handler(api, &mut request).await
         }
-        Access::Token(right, handler) => {
+        Handler::Token(right, handler) => {
             let is_anonymous = operation.is_public
                 && request.header("authorization").is_none()
                 && api.queries(None).has_public_repos();
@@ -105,7 +106,7 @@ fn disable_proxy_buffering(mut response: Response) -> Response {
 
 fn method_not_allowed(method: &Method, allowed: &str) -> Response {
     let detail = format!("this path does not support {method}, only {allowed}");
-    let mut response = Problem::new(Code::MethodNotAllowed, detail).into_response();
+    let mut response = crate::response::problem(Problem::new(Code::MethodNotAllowed, detail));
     set_header(&mut response, header::ALLOW, allowed);
     response
 }

@@ -5,12 +5,13 @@ use std::sync::LazyLock;
 
 use warp::http::Method;
 
-use crate::declaration::{Declaration, Operation as _, parameters};
+use crate::declaration::{Operation as _, parameters};
+use crate::endpoint::Endpoint;
 use crate::operations::{self, repos};
 use crate::request::PathValues;
 
 /// An operation with the segments of its path template.
-type Template = (&'static Declaration, Vec<&'static str>);
+type Template = (&'static Endpoint, Vec<&'static str>);
 
 /// The templates by their [`group_name`], so that a request is compared with only a few.
 static PATHS: LazyLock<HashMap<&str, Vec<Template>>> = LazyLock::new(|| {
@@ -49,7 +50,7 @@ pub(crate) fn find(
     method: &Method,
     segments: &[String],
     is_repo: impl Fn(&str) -> bool,
-) -> Result<(&'static Declaration, PathValues), RoutingError> {
+) -> Result<(&'static Endpoint, PathValues), RoutingError> {
     let group = PATHS.get(group_name(segments.iter().map(String::as_str))).ok_or(RoutingError::Path)?;
     let matching = group.iter().filter_map(|(operation, parts)| {
         let (fixed, path_values) = match_path(parts, segments)?;

@@ -16,7 +16,7 @@ use tokio_util::task::TaskTracker;
 use crate::auth::Caller;
 use crate::config;
 use crate::dto::WhyView;
-use crate::problem::{Code, Problem};
+use crate::problem::{Code, OrProblem as _, Problem};
 use crate::query::{Named, Queries};
 
 const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -83,7 +83,7 @@ impl Api {
         if is_present(&queries) {
             return Ok(queries);
         }
-        self.store.linearizable().await?;
+        self.store.linearizable().await.or_problem()?;
         Ok(self.queries(Some(caller)))
     }
 
@@ -176,7 +176,7 @@ impl Api {
         caller: &Caller,
         command: Command,
     ) -> Result<Reply, Problem> {
-        let committed = self.store.on_behalf_of(&caller.bearer).propose(command).await?;
+        let committed = self.store.on_behalf_of(&caller.bearer).propose(command).await.or_problem()?;
         let mut applied = self.store.applied();
         let seen = applied.wait_for(|index| *index >= committed.index);
         if tokio::time::timeout(APPLY_TIMEOUT, seen).await.is_err() {
@@ -199,7 +199,7 @@ impl Api {
     {
         let is_in_state = || self.store.state().runs.contains(&run);
         if !is_in_state() {
-            self.storage.restore_run(RunKey::Id(run)).await?;
+            self.storage.restore_run(RunKey::Id(run)).await.or_problem()?;
         }
         let answer = propose().await;
         let was_turned_down = match &answer {
@@ -209,7 +209,7 @@ impl Api {
         if !was_turned_down || self.store.linearizable().await.is_err() || is_in_state() {
             return answer;
         }
-        self.storage.restore_run(RunKey::Id(run)).await?;
+        self.storage.restore_run(RunKey::Id(run)).await.or_problem()?;
         if is_in_state() { propose().await } else { answer }
     }
 

@@ -7,7 +7,6 @@ mod first_process;
 mod footprint;
 pub mod init_binary;
 pub mod kernel;
-pub mod options;
 pub mod prepared;
 mod reachable;
 pub mod runner_images;
@@ -24,6 +23,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+pub use container_options::{RUNNER_IMAGE_PREFIX, options};
 pub use docker::{DockerEngine, DockerOptions, OwnFolders, Registry};
 pub use fake::FakeEngine;
 pub use first_process::FirstProcess;
@@ -195,6 +195,12 @@ pub enum Error {
         /// The engine's own error text.
         why: String,
     },
+}
+
+impl From<container_options::NotAllowed> for Error {
+    fn from(container_options::NotAllowed { action, why }: container_options::NotAllowed) -> Self {
+        Self::NotAllowed { action, why }
+    }
 }
 
 pub trait ContainerEngine: Send + Sync + 'static {

@@ -5,6 +5,7 @@ use std::fmt;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use domain::names;
+use git_url::InvalidCloneUrl;
 use url::Url;
 
 use crate::relay::RelayAccess;
@@ -51,64 +52,10 @@ const TOKEN_USER: &str = "x-access-token";
 /// The user name that Bitbucket requires with a token.
 const BITBUCKET_TOKEN_USER: &str = "x-token-auth";
 
-/// Why a clone URL is refused. Never shows the URL's credentials.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum InvalidCloneUrl {
-    #[error("not a URL: {why} (expected https://, http://, ssh:// or git://)")]
-    NotAUrl { why: String },
-    /// The scheme is not allowed. Other schemes could make git run commands or read local files.
-    #[error("the scheme {found:?} is not allowed; use https, http, ssh or git")]
-    Scheme { found: String },
-    /// A missing host, or a host or path that git could take for an option.
-    #[error("its {part} {why}")]
-    Part { part: &'static str, why: &'static str },
-    /// A submodule's `./` or `../` URL leaves the server, or gives no valid URL.
-    #[error("{start:?} is not valid relative to {base}")]
-    Relative { start: String, base: String },
-}
-
 impl CloneUrl {
-    /// Parses a user-supplied URL. Also accepts `user@host:path` as short for `ssh://user@host/path`.
-    ///
-    /// # Errors
-    /// [`InvalidCloneUrl`] for every scheme but the four allowed, for `ext::` and other remote helpers, for
-    /// a leading `-` anywhere git could see one, and for control characters.
+    /// Parses a user-supplied URL, as [`git_url::parse`] does.
     pub fn parse(text: &str) -> Result<Self, InvalidCloneUrl> {
-        if text.len() > 2048 {
-            return Err(InvalidCloneUrl::Part { part: "length", why: "is over 2048 characters" });
-        }
-        if text.chars().any(|c| c.is_control() || c.is_whitespace()) {
-            return Err(InvalidCloneUrl::Part { part: "text", why: "contains spaces or control characters" });
-        }
-        if let Some((helper, _)) = text.split_once("::")
-            && !helper.contains(['/', '['])
-        {
-            return Err(InvalidCloneUrl::Scheme { found: format!("{}::", shorten(helper)) });
-        }
-        if text.starts_with('-') {
-            return Err(InvalidCloneUrl::Part { part: "text", why: "begins with -" });
-        }
-        let url = match expand_short_ssh(text) {
-            Some(long) => Url::parse(&long),
-            None => Url::parse(text),
-        }
-        .map_err(|e| InvalidCloneUrl::NotAUrl { why: e.to_string() })?;
-        if !matches!(url.scheme(), "https" | "http" | "ssh" | "git") {
-            return Err(InvalidCloneUrl::Scheme { found: shorten(url.scheme()) });
-        }
-        let host = url.host_str().unwrap_or_default();
-        if host.is_empty() {
-            return Err(InvalidCloneUrl::Part { part: "host", why: "is missing" });
-        }
-        if host.starts_with('-') || url.username().starts_with('-') {
-            return Err(InvalidCloneUrl::Part { part: "host or user", why: "begins with -" });
-        }
-        if url.path().trim_start_matches('/').starts_with('-') {
-            return Err(InvalidCloneUrl::Part { part: "path", why: "begins with -" });
-        }
-        if url.query().is_some() || url.fragment().is_some() {
-            return Err(InvalidCloneUrl::Part { part: "query", why: "is not allowed" });
-        }
+        let url = git_url::parse(text)?;
         let credentials = basic_credentials(&url);
         let mut parsed = Self { url, credentials };
         parsed.url = Url::parse(&parsed.redacted())
@@ -161,14 +108,7 @@ impl CloneUrl {
     /// Returns the URL without credentials, which is safe for git's command line and for messages.
     #[must_use]
     pub fn redacted(&self) -> String {
-        let mut url = self.url.clone();
-        // An ssh user is part of the address, not a secret.
-        let keep_user = matches!(url.scheme(), "ssh" | "git");
-        let _ = url.set_password(None);
-        if !keep_user {
-            let _ = url.set_username("");
-        }
-        url.into()
+        git_url::redacted(&self.url)
     }
 
     pub(super) fn url(&self) -> &Url {
@@ -267,8 +207,7 @@ impl CloneUrl {
     /// Returns the repository's name on its server: the URL path in lower case, without `.git`.
     #[must_use]
     pub fn repository(&self) -> String {
-        let path = self.url.path().trim_matches('/').to_lowercase();
-        path.strip_suffix(".git").map_or_else(|| path.clone(), str::to_owned)
+        git_url::repository(&self.url)
     }
 
     /// Whether one of these [patterns](names) matches [`CloneUrl::repository`].
@@ -289,20 +228,10 @@ impl CloneUrl {
 
 /// Extracts and percent-decodes the user and password of an HTTP(S) URL.
 fn basic_credentials(url: &Url) -> Credentials {
-    let is_http = matches!(url.scheme(), "https" | "http");
-    if !is_http || url.username().is_empty() && url.password().is_none() {
+    if !git_url::has_credentials(url) {
         return Credentials::Nobody;
     }
     Credentials::Basic(percent_decode(url.username()), percent_decode(url.password().unwrap_or_default()))
-}
-
-/// Expands git's short SSH form `user@host:path` to an `ssh://` URL. Returns None for any other text.
-fn expand_short_ssh(text: &str) -> Option<String> {
-    if text.contains("://") {
-        return None;
-    }
-    let (address, path) = text.split_once(':')?;
-    (address.contains('@') && !address.contains('/')).then(|| format!("ssh://{address}/{path}"))
 }
 
 pub(super) fn percent_decode(text: &str) -> String {
@@ -323,10 +252,6 @@ pub(super) fn percent_decode(text: &str) -> String {
         }
     }
     String::from_utf8_lossy(&out).into_owned()
-}
-
-fn shorten(text: &str) -> String {
-    text.chars().take(40).collect()
 }
 
 impl fmt::Display for CloneUrl {

@@ -3,13 +3,10 @@
 
 pub mod compaction;
 pub mod describe;
-pub mod differences;
-pub mod envelope;
 pub mod files;
 pub mod index;
-mod members;
 mod segment;
 pub mod signer;
-pub mod statement;
 
+pub use artifact_formats::{envelope, statement};
 pub use segment::{IndexEntry, Summary, artifact_key};

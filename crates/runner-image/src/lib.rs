@@ -13,10 +13,8 @@ mod schedule;
 mod settings;
 mod transfer;
 
+pub use containers::RUNNER_IMAGE_PREFIX as NAME_PREFIX;
 pub use error::Error;
 pub use images::{ImageServices, RunnerImages};
 pub use recipe::ImageTag;
 pub use settings::{DEFAULT_NAME, Settings};
-
-/// What precedes a runner image's name wherever an image is named, as in `troupe:ubuntu-latest`.
-pub const NAME_PREFIX: &str = "troupe:";

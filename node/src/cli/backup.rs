@@ -5,9 +5,10 @@
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
+use client::host::BackupArgs;
 use futures::TryStreamExt;
 use raft_store::backup::{Backup, BackupError, Contents};
 use reqwest::Response;
@@ -15,32 +16,17 @@ use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 use tokio_util::io::{StreamReader, SyncIoBridge};
 
-use super::client::ApiRequest;
-use super::{Client, Failure, lost_output, output, table};
+use super::{Client, Failure, NodeFailure, lost_output, output, table};
 use api::archive::{BackupBlobs, list_output};
 use api::dto::LostOutputView;
 use api::operations::backup::TakeBackup;
+use client::api_client::ApiRequest;
 
 /// Exit code when some logs or files are missing from the backup.
 const EXIT_INCOMPLETE: u8 = 1;
 
-#[derive(Debug, clap::Args)]
-pub struct Args {
-    /// File to write or to verify; `-` writes to the standard output.
-    file: PathBuf,
-    /// Include the logs, artifacts and caches of all nodes.
-    #[arg(long)]
-    blobs: bool,
-    /// Overwrite an existing file.
-    #[arg(long)]
-    force: bool,
-    /// Verify the file and report what is missing from it, instead of writing a backup. Needs no cluster.
-    #[arg(long, conflicts_with_all = ["blobs", "force"])]
-    verify: bool,
-}
-
 /// Writes or verifies a backup and returns the exit code. A failed download leaves an existing file intact.
-pub async fn run(client: &Client, args: &Args, json: bool) -> Result<u8, Failure> {
+pub async fn run(client: &Client, args: &BackupArgs, json: bool) -> Result<u8, Failure> {
     let path = &args.file;
     if args.verify {
         return verify(path, json);
@@ -80,7 +66,7 @@ pub async fn run(client: &Client, args: &Args, json: bool) -> Result<u8, Failure
 
 /// Reads a backup file as a restore would, and checks each blob against its digest.
 fn verify(path: &Path, json: bool) -> Result<u8, Failure> {
-    let failed = |source| Failure::VerifyBackup { path: path.to_owned(), source };
+    let failed = |source| NodeFailure::VerifyBackup { path: path.to_owned(), source };
     let backup = Backup::open(path).map_err(failed)?;
     let survivors = list_output(&backup).map_err(|error| failed(BackupError::Read(error)))?;
     let lost = LostOutputView::new(&survivors.lost(backup.state()), usize::MAX);

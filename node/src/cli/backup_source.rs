@@ -5,30 +5,32 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use domain::{BackupFile, BackupFolder};
-use raft_store::backup::{Backup, BackupError};
+use raft_store::backup::{self, BackupError};
 use tokio_util::io::StreamReader;
 
-use super::{Failure, output};
+use super::{Failure, NodeFailure, output};
 use crate::backups::{BackupBucket, is_backup_name, list_folder};
 use api::{Code, Problem};
+pub use client::host::BucketOptions;
 
-#[derive(Debug, clap::Args)]
-#[group(skip)]
-pub struct BucketOptions {
-    /// Option for the bucket, such as region=eu-central-1, in addition to backup.bucket_options and the provider's
-    /// environment variables; can be repeated.
-    #[arg(long = "bucket-option", value_name = "KEY=VALUE", value_parser = parse_option)]
-    given: Vec<(String, String)>,
+/// A backup that is to be restored. The checks of the data directory fail as a command does.
+pub struct Backup(backup::Backup);
+
+impl Backup {
+    pub fn check_empty(data: &Path) -> Result<(), Failure> {
+        Ok(backup::Backup::check_empty(data).map_err(NodeFailure::from)?)
+    }
+
+    pub fn claim(data: &Path) -> Result<domain::NodeId, Failure> {
+        Ok(backup::Backup::claim(data).map_err(NodeFailure::from)?)
+    }
 }
 
-fn parse_option(text: &str) -> Result<(String, String), &'static str> {
-    text.split_once('=').map(|(key, value)| (key.to_owned(), value.to_owned())).ok_or("expected KEY=VALUE")
-}
+impl std::ops::Deref for Backup {
+    type Target = backup::Backup;
 
-impl BucketOptions {
-    pub fn added_to(&self, mut configured: BTreeMap<String, String>) -> BTreeMap<String, String> {
-        configured.extend(self.given.iter().cloned());
-        configured
+    fn deref(&self) -> &Self::Target {
+        &self.0
     }
 }
 
@@ -90,14 +92,19 @@ impl Source {
 
     async fn open_path(&self, path: &Path) -> Result<Backup, Failure> {
         let opened = match self {
-            Self::File(_) | Self::Folder(_) => Backup::open(path),
+            Self::File(_) | Self::Folder(_) => backup::Backup::open(path),
             Self::Bucket { bucket, .. } => {
                 let name = path.file_name().unwrap_or_default().to_string_lossy();
                 // The backup keeps the file open, so it stays readable after its name is gone.
-                download(bucket, &name).await.map_err(BackupError::Read).and_then(|file| Backup::open(&file))
+                download(bucket, &name)
+                    .await
+                    .map_err(BackupError::Read)
+                    .and_then(|file| backup::Backup::open(&file))
             }
         };
-        opened.map_err(|source| Failure::RestoreBackup { path: path.to_owned(), source })
+        opened
+            .map(Backup)
+            .map_err(|source| NodeFailure::RestoreBackup { path: path.to_owned(), source }.into())
     }
 }
 

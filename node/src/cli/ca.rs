@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 
-use super::{Failure, output};
+use super::{Failure, NodeFailure, output};
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -40,11 +40,11 @@ fn parse_peer_name(text: &str) -> Result<transport::PeerName, transport::Invalid
 pub fn run(command: &Command, json: bool) -> Result<(), Failure> {
     let (cert, key) = match command {
         Command::Init { dir } => {
-            transport::ca::init(dir)?;
+            transport::ca::init(dir).map_err(NodeFailure::from)?;
             (dir.join("ca.pem"), dir.join("ca-key.pem"))
         }
         Command::Issue { name, ca, out, days } => {
-            let files = transport::ca::issue(ca, out, name, *days)?;
+            let files = transport::ca::issue(ca, out, name, *days).map_err(NodeFailure::from)?;
             (files.cert, files.key)
         }
     };

@@ -9,37 +9,19 @@ use crate::admin_socket;
 use crate::config::{Config, Role};
 use api::dto::{CreatedToken, NewToken, TokenRight};
 use api::{Code, Problem};
+use client::host::LocalPeerArgs;
 
-/// Ends the hints for somebody who has no valid token.
-pub const HINT: &str = "if nobody has an admin token, run as root on any peer: troupe login --local";
-
-#[derive(Debug, clap::Args)]
-#[group(skip)]
-pub struct Args {
-    /// Get a new token from the peer on this machine, as root, without having one.
-    #[arg(long)]
-    pub local: bool,
-    /// Configuration file of that peer.
-    #[arg(long, value_name = "FILE", default_value = "/etc/troupe/troupe.toml", requires = "local")]
-    config: PathBuf,
-    /// Folder of that peer, as given to `troupe init --dir`.
-    #[arg(long, requires = "local", conflicts_with = "config")]
-    dir: Option<PathBuf>,
-}
-
-impl Args {
-    pub fn load_config(&self) -> Result<Config, Failure> {
-        let path = &self.dir.as_ref().map_or_else(|| self.config.clone(), |dir| dir.join("troupe.toml"));
-        match std::fs::File::open(path) {
-            Ok(_) => Ok(Config::load(Some(path))?),
-            Err(error) if error.kind() == ErrorKind::PermissionDenied => Err(needs_root(path)),
-            Err(error) => {
-                let why = format!(
-                    "cannot read {}: {error}\nrun this on a peer, and name its configuration with --config, or its folder with --dir",
-                    path.display()
-                );
-                Err(Problem::new(Code::Invalid, why).into())
-            }
+pub fn load_config(args: &LocalPeerArgs) -> Result<Config, Failure> {
+    let path = &args.dir.as_ref().map_or_else(|| args.config.clone(), |dir| dir.join("troupe.toml"));
+    match std::fs::File::open(path) {
+        Ok(_) => Ok(Config::load(Some(path))?),
+        Err(error) if error.kind() == ErrorKind::PermissionDenied => Err(needs_root(path)),
+        Err(error) => {
+            let why = format!(
+                "cannot read {}: {error}\nrun this on a peer, and name its configuration with --config, or its folder with --dir",
+                path.display()
+            );
+            Err(Problem::new(Code::Invalid, why).into())
         }
     }
 }

@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::failure::EXIT_REFUSED;
 use super::left_machines::LeftMachines;
-use super::{Failure, join, lost_output, output, restore, table, times};
+use super::{Failure, NodeFailure, join, lost_output, output, restore, table, times};
 use crate::config::Config;
 use crate::server::{self, Error};
 use api::dto::LostOutputView;
@@ -23,7 +23,7 @@ pub async fn run(path: &Path, yes: bool, json: bool) -> Result<u8, Failure> {
     // Check that the directory exists first. Locking would create it and so hide a mistyped path.
     std::fs::metadata(data).map_err(|source| Error::DataDir { path: data.clone(), source })?;
     let _lock = server::lock_data_dir(data)?;
-    let recovery = Recovery::open(data).await?;
+    let recovery = Recovery::open(data).await.map_err(NodeFailure::from)?;
     let (node, found) = (recovery.node(), recovery.stored_cluster().clone());
     let (state, mut survivors) = (recovery.state(), AvailableOutput::default());
     survivors.add_disk(&state, data).map_err(|source| Error::DataDir { path: data.clone(), source })?;
@@ -44,7 +44,7 @@ pub async fn run(path: &Path, yes: bool, json: bool) -> Result<u8, Failure> {
     restore::check_retention(&state, &config)?;
     let address =
         NodeAddress { name: config.node.name.clone(), cluster_addr: join::advertised_address(&config)? };
-    let cluster = recovery.recover(address, api::now()).await?;
+    let cluster = recovery.recover(address, api::now()).await.map_err(NodeFailure::from)?;
     show(&found, node, Some(cluster), &lost, &machines, json)?;
     if !json {
         output::notice(&format!(

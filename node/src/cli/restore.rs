@@ -4,43 +4,26 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use client::host::RestoreArgs;
 use domain::settings::{LOG_DAYS, RETENTION_HOURS, Value};
 use domain::{ClusterState, Digest, NodeId};
 use job_context::job_secrets::stored_secrets;
-use raft_store::backup::{Backup, BackupError, RestoreSummary};
+use raft_store::backup::{BackupError, RestoreSummary};
 use raft_store::{NodeAddress, TOKEN_FILE};
 use secrets::Vault;
 use serde_json::json;
 
 use super::backup::{to_fields, to_json};
-use super::backup_source::{BucketOptions, Source};
+use super::backup_source::{Backup, Source};
 use super::left_machines::LeftMachines;
-use super::{Failure, join, lost_output, output, reseed, table};
+use super::{Failure, NodeFailure, join, lost_output, output, reseed, table};
 use crate::config::Config;
 use crate::server::{self, Error};
 use api::archive::{BackupBlobs, list_output, unpack};
 use api::dto::LostOutputView;
 
-#[derive(Debug, clap::Args)]
-pub struct Args {
-    /// Backup file, or its URL in a bucket; for the newest scheduled backup, their folder or backup.bucket.
-    file: PathBuf,
-    /// Configuration file of the node.
-    #[arg(long, value_name = "FILE")]
-    config: PathBuf,
-    /// Write nothing; only say which logs, artifacts and caches would be lost.
-    #[arg(long)]
-    dry_run: bool,
-    /// Replace the stopped node in the data directory: set its state aside, and keep its logs, artifacts and
-    /// caches.
-    #[arg(long)]
-    replace: bool,
-    #[command(flatten)]
-    bucket: BucketOptions,
-}
-
 /// Creates a new cluster from a backup. Rejects a truncated or corrupt backup before writing anything.
-pub async fn run(args: &Args, json: bool) -> Result<u8, Failure> {
+pub async fn run(args: &RestoreArgs, json: bool) -> Result<u8, Failure> {
     let config = Config::load(Some(&args.config))?;
     config.network.adopt()?;
     let source = Source::parse(&args.file, &args.bucket.added_to(config.backup.options()))?;
@@ -109,7 +92,7 @@ impl RestorePlan {
             NodeAddress { name: config.node.name.clone(), cluster_addr: join::advertised_address(config)? };
         let state = backup.state();
         check_retention(state, config)?;
-        let mut survivors = list_output(&backup).map_err(|error| Failure::RestoreBackup {
+        let mut survivors = list_output(&backup).map_err(|error| NodeFailure::RestoreBackup {
             path: path.clone(),
             source: BackupError::Read(error),
         })?;
@@ -145,7 +128,11 @@ impl RestorePlan {
         let files = unpack(&self.backup, &self.complete, data)
             .map_err(|source| Error::DataDir { path: data.to_owned(), source })?;
         let has = |digest: &Digest| files.contains(digest);
-        let summary = self.backup.restore(data, node, self.address.clone(), api::now(), has).await?;
+        let summary = self
+            .backup
+            .restore(data, node, self.address.clone(), api::now(), has)
+            .await
+            .map_err(NodeFailure::from)?;
         Ok(RestoredNode { node, summary })
     }
 

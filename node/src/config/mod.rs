@@ -4,7 +4,6 @@
 mod backup;
 mod driver;
 mod image;
-pub(crate) mod labels;
 mod mail;
 mod network;
 mod pools;
@@ -19,6 +18,7 @@ mod worker;
 
 use std::path::{Path, PathBuf};
 
+pub(crate) use client::labels;
 use containers::Reachable;
 use figment::Figment;
 use figment::providers::{Env, Format, Serialized};
@@ -99,6 +99,8 @@ pub struct Config {
 /// An error in loading or validating the configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
+    #[error(transparent)]
+    Network(#[from] egress::NetworkError),
     /// The file cannot be read. Checked explicitly, because figment would silently fall back to the defaults.
     #[error("cannot read the configuration {}: {source}", path.display())]
     File { path: PathBuf, source: std::io::Error },

@@ -22,9 +22,10 @@ pub struct Network {
 
 impl Network {
     /// Makes all outgoing calls of this process follow the settings.
-    pub fn adopt(&self) -> Result<(), egress::NetworkError> {
+    pub fn adopt(&self) -> Result<(), super::Error> {
         let Self { proxy, no_proxy, ca_file } = self.clone();
         let settings = NetworkSettings { proxy, no_proxy, ca_file };
-        egress::Network::new(&settings, &|name| std::env::var(name).ok()).map(egress::Network::adopt)
+        egress::Network::new(&settings, &|name| std::env::var(name).ok())?.adopt();
+        Ok(())
     }
 }

@@ -77,7 +77,7 @@ impl Forwarder {
             std::future::ready(Ok::<_, Infallible>(match &verdict {
                 Ok(()) if path == b"/healthz" => "ok\n".into_response(),
                 Ok(()) => warp::reply::json(&api::dto::Ready { ready: true }).into_response(),
-                Err(why) => Problem::new(Code::Unavailable, why.clone()).into_response(),
+                Err(why) => api::response::problem(Problem::new(Code::Unavailable, why.clone())),
             }))
         });
         let client = TokioIo::new(tokio::io::join(reader, writer));

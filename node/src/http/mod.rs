@@ -93,7 +93,7 @@ impl Routes {
         metrics::counter!(crate::telemetry::HTTP_REFUSED).increment(1);
         let why = "too many requests are open (http.max_connections, http.max_connections_per_address); \
                    try again later";
-        let mut response = Problem::new(api::Code::Unavailable, why).into_response();
+        let mut response = api::response::problem(Problem::new(api::Code::Unavailable, why));
         add_headers(&self.api, &request_id::take_or_generate(headers), response.headers_mut());
         response
     }
@@ -113,10 +113,10 @@ async fn route(api: &Arc<Api>, request: Result<Request, Problem>) -> Response {
                 Err(problem) if wants_page && problem.code == api::Code::NoRoute => {
                     below_prefix(web::not_found()).await
                 }
-                answer => answer.unwrap_or_else(Problem::into_response),
+                answer => answer.unwrap_or_else(api::response::problem),
             }
         }
-        Err(problem) => problem.into_response(),
+        Err(problem) => api::response::problem(problem),
     }
 }
 

@@ -43,7 +43,7 @@ fn errors_have_the_status_and_the_exit_code_that_they_had() {
             code.exit_code()
         ));
     }
-    let removed = Failure::Server(Error::Removed { node: NodeId(1), name: "one".to_owned() });
+    let removed = Failure::from(Error::Removed { node: NodeId(1), name: "one".to_owned() });
     facts.offer(format!("a node that was removed: exit code {}", removed.exit_code()));
     baseline::hold("errors.txt", &facts);
 }

@@ -77,6 +77,12 @@ struct Confined {
 
 const CONFINED: &[Confined] = &[
     Confined {
+        krate: "crates/client",
+        pattern: r"\b(unix|windows|rustix|crossterm_winapi)\s*::",
+        places: &["system/"],
+        why: "the command line builds for Unix and Windows; add a function to both modules of `system`",
+    },
+    Confined {
         krate: "crates/attempt",
         pattern: r"\bClusterState\b|\.\s*state\s*\(\s*\)",
         places: &["node/local_peer.rs", "node/replica.rs"],

@@ -11,7 +11,7 @@ use forge_sync::Server;
 use git::Source;
 use sha2::{Digest, Sha256};
 
-use crate::problem::{Code, Problem};
+use crate::problem::{Code, IntoProblem as _, OrProblem as _, Problem};
 use crate::services::Api;
 
 /// Clients give up after 45 seconds. The fetch goes on without them.
@@ -39,7 +39,7 @@ impl Facts {
         repo: &ForgeRepo,
     ) -> Result<Self, Problem> {
         let mut facts = Self::default();
-        if let Some(commit) = forge.branch_head(repo, &repo.default_branch).await? {
+        if let Some(commit) = forge.branch_head(repo, &repo.default_branch).await.or_problem()? {
             facts.workflows = survey(api, server, repo, commit).await?;
         }
         facts.values = facts.unless_refused(forge.actions_values(repo).await)?;
@@ -51,7 +51,7 @@ impl Facts {
         }
         facts.environments = facts.unless_refused(forge.environments(repo).await)?;
         if facts.environments.iter().flatten().any(|one| one.refs == RefRule::ProtectedBranches) {
-            let protected = forge.refs(repo).await?.into_iter().filter(|one| one.is_protected);
+            let protected = forge.refs(repo).await.or_problem()?.into_iter().filter(|one| one.is_protected);
             facts.protected_branches = protected.map(|one| one.git_ref).collect();
         }
         let paths = Vec::from_iter(facts.workflows.iter().map(|workflow| workflow.path.clone()));
@@ -67,7 +67,7 @@ impl Facts {
     ) -> Result<Option<T>, Problem> {
         match read {
             Ok(found) => Ok(Some(found)),
-            Err(error @ (Unavailable(_) | RateLimited(_))) => Err(error.into()),
+            Err(error @ (Unavailable(_) | RateLimited(_))) => Err(error.into_problem()),
             Err(refusal) => {
                 self.warnings
                     .push(format!("{refusal}; `troupe connection check` says what the connection lacks"));
@@ -90,7 +90,8 @@ async fn survey(
         )
     };
     let id = api.store.state().linked_repo(&server.name, repo.id).unwrap_or_else(stand_in);
-    let source = Source { repo: id, url: server.clone_url(repo).await?, git_ref: String::new(), commit };
+    let source =
+        Source { repo: id, url: server.clone_url(repo).await.or_problem()?, git_ref: String::new(), commit };
     let sources = api.sources.clone();
     let task = api.tasks.spawn(
         api.shutdown

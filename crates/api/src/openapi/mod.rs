@@ -9,6 +9,7 @@ use serde_json::{Map, Value, json};
 use crate::declaration::parameters::{self, Parameter, Values};
 use crate::declaration::{Access, Declaration, Media, SchemaFn, Success, schema};
 use crate::dto::TokenRight;
+use crate::endpoint::Endpoint;
 use crate::problem::{Code, Problem};
 use schemas::{SCHEMA_PREFIX, Schemas};
 
@@ -49,10 +50,11 @@ const SIGNATURES: [(&str, &str, &str); 7] = [
     ),
 ];
 
-pub(crate) fn document(operations: &[&Declaration]) -> Value {
+pub(crate) fn document(operations: &[&Endpoint]) -> Value {
     let mut schemas = Schemas::new();
     let codes = code_descriptions();
-    let failures = operations.iter().copied().flat_map(failures).map(|(_, code_names)| code_names);
+    let failures =
+        operations.iter().flat_map(|operation| failures(operation)).map(|(_, code_names)| code_names);
     let responses: BTreeMap<_, _> =
         failures.map(|code_names| (code_names.join("-or-"), error_response(&code_names, &codes))).collect();
     let paths = paths(operations, &mut schemas);
@@ -93,7 +95,7 @@ pub(crate) fn document(operations: &[&Declaration]) -> Value {
     })
 }
 
-fn paths(operations: &[&Declaration], schemas: &mut Schemas) -> BTreeMap<&'static str, Map<String, Value>> {
+fn paths(operations: &[&Endpoint], schemas: &mut Schemas) -> BTreeMap<&'static str, Map<String, Value>> {
     // Every error response refers to this schema.
     schemas.answer(schema::<Problem>);
     let mut paths = BTreeMap::new();
@@ -264,9 +266,9 @@ fn error_response(code_names: &[String], codes: &BTreeMap<String, (Code, String)
 fn security(access: Access) -> Value {
     match access {
         // OpenAPI 3.1 allows role names for any security scheme, so list the required right.
-        Access::Token(right, _) => json!([{ "token": [TokenRight::from(right)] }]),
-        Access::Signature(_) => SIGNATURES.iter().map(|(name, ..)| json!({ *name: [] })).collect(),
-        Access::Anyone(_) => json!([]),
+        Access::Token(right) => json!([{ "token": [TokenRight::from(right)] }]),
+        Access::Signature => SIGNATURES.iter().map(|(name, ..)| json!({ *name: [] })).collect(),
+        Access::Anyone => json!([]),
     }
 }
 

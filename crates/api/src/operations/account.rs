@@ -5,57 +5,28 @@ use domain::{CreateOwnToken as Create, TokenId};
 use super::tokens;
 use crate::auth;
 use crate::call::Call;
-use crate::declaration::operation;
 use crate::dto::{CreatedToken, MeView, NewOwnToken, NewToken, TokenRevoked, TokenView};
+use crate::endpoint::endpoint;
 use crate::page::Page;
 use crate::problem::{Code, Problem};
+pub use api_model::operations::account::{CreateOwnToken, GetMe, ListOwnTokens, RevokeOwnToken};
 
 /// Default lifetime of a person's token: 90 days.
 const DEFAULT_SECONDS: u64 = 90 * 24 * 3600;
 
-operation! {
-    /// Get the caller's token and person
-    GetMe: GET "/v1/me",
-    access: Read,
-    limited_tokens: true,
-    tag: "people",
-    answer: MeView { 200 => "The caller." },
-    handler: get_me,
-}
+endpoint!(GetMe => get_me);
 
 async fn get_me(call: &Call<'_, GetMe>) -> Result<MeView, Problem> {
     call.queries().me_view().ok_or_else(|| Problem::new(Code::Unauthorized, "the token was revoked"))
 }
 
-operation! {
-    /// List the caller's own tokens and signed-in browsers
-    ListOwnTokens: GET "/v1/me/tokens",
-    access: Read,
-    limited_tokens: true,
-    tag: "people",
-    answer: Page<TokenView> { 200 => "All of them; `next` is null." },
-    errors: [Forbidden],
-    handler: list_own_tokens,
-}
+endpoint!(ListOwnTokens => list_own_tokens);
 
 async fn list_own_tokens(call: &Call<'_, ListOwnTokens>) -> Result<Page<TokenView>, Problem> {
     Ok(Page::complete(call.queries().own_token_views(call.person()?)))
 }
 
-operation! {
-    /// Create a token for the caller's person
-    ///
-    /// The token never allows more than the person's roles, and ends when the person loses access. Unless the
-    /// request comes from a signed-in browser, the new token cannot allow more or last longer than the caller's.
-    CreateOwnToken: POST "/v1/me/tokens",
-    access: Read,
-    limited_tokens: true,
-    tag: "people",
-    body: NewOwnToken,
-    answer: CreatedToken { 201 => "The token was created. Its secret is shown only in this answer." },
-    errors: [Forbidden, Conflict],
-    handler: create_own_token,
-}
+endpoint!(CreateOwnToken => create_own_token);
 
 async fn create_own_token(call: &mut Call<'_, CreateOwnToken>) -> Result<CreatedToken, Problem> {
     let person = call.person()?;
@@ -88,16 +59,7 @@ async fn create_own_token(call: &mut Call<'_, CreateOwnToken>) -> Result<Created
     Ok(created)
 }
 
-operation! {
-    /// Revoke one of the caller's own tokens, or sign a browser out
-    RevokeOwnToken: DELETE "/v1/me/tokens/{token}" { token: String },
-    access: Read,
-    limited_tokens: true,
-    tag: "people",
-    answer: TokenRevoked { 200 => "The token no longer gives access." },
-    errors: [Forbidden, NotFound],
-    handler: revoke_own_token,
-}
+endpoint!(RevokeOwnToken => revoke_own_token);
 
 async fn revoke_own_token(call: &Call<'_, RevokeOwnToken>) -> Result<TokenRevoked, Problem> {
     call.person()?;

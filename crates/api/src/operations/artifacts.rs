@@ -19,24 +19,16 @@ use warp::reply::Response;
 use super::runs;
 use crate::call::Call;
 use crate::context::Context;
-use crate::declaration::parameters::{Parameter, any_text, cursor, one_of, text};
-use crate::declaration::{Media, Raw, operation};
+use crate::conversions;
 use crate::dto::{ArtifactView, RunArtifactView};
+use crate::endpoint::{RawResponse, endpoint};
 use crate::page::Page;
 use crate::problem::{Code, Problem};
 use crate::query::Queries;
 use crate::response;
 use crate::response::set_header;
 use crate::services::Api;
-
-pub(super) const NAME: Parameter = any_text(
-    "Artifact name given to `actions/upload-artifact`. Omit it for files of `x-troupe.artifacts`.",
-    "build",
-);
-const ATTACHMENT: Parameter = one_of("Always `attachment`.", &["attachment"]).named("Content-Disposition");
-const SANDBOX: Parameter = one_of("Always `sandbox`.", &["sandbox"]).named("Content-Security-Policy");
-const ETAG: Parameter =
-    any_text("SHA-256 digest of the whole file, in quotes.", "\"2d711642\"").named("ETag");
+pub use api_model::operations::artifacts::{ListArtifacts, ListRunArtifacts, ReadArtifact, ReadArtifactZip};
 
 /// Large enough for release 0.1 clients, which expect 1,000 files and all step summaries in a single page.
 const FILES_PER_PAGE: usize = 2000;
@@ -45,40 +37,14 @@ const VIEW_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of artifact manifests that one request reads concurrently.
 const MAX_CONCURRENT_READS: usize = 8;
 
-operation! {
-    /// List the artifacts of a run
-    ListRunArtifacts: GET "/v1/runs/{run}/artifacts" { run: String },
-    access: Read,
-    limited_tokens: true,
-    public: true,
-    tag: "jobs",
-    answer: Page<RunArtifactView> {
-        200 => "Those of each job's last attempt, and of each name the last upload; `next` is null.",
-    },
-    errors: [NotFound, Unavailable],
-    handler: list_run_artifacts,
-}
+endpoint!(ListRunArtifacts => list_run_artifacts);
 
 async fn list_run_artifacts(call: &Call<'_, ListRunArtifacts>) -> Result<Page<RunArtifactView>, Problem> {
     let run = call.path_run().await?;
     Ok(Page::complete(runs::find_run(call, run).await?.run_artifact_views(run)))
 }
 
-operation! {
-    /// List the files that an attempt kept
-    ListArtifacts: GET "/v1/attempts/{job}/{number}/artifacts" { job: String, number: u16 },
-    access: Read,
-    limited_tokens: true,
-    public: true,
-    tag: "jobs",
-    query: {
-        name: String = Parameter { description: "List only the files of the artifact with this name.", ..NAME },
-        cursor: String = cursor("^.*/.*$", "build/report.txt"),
-    },
-    answer: Page<ArtifactView> { 200 => "Up to 2,000 files." },
-    errors: [NotFound, OutputUnavailable],
-    handler: list_artifacts,
-}
+endpoint!(ListArtifacts => list_artifacts);
 
 async fn list_artifacts(call: &Call<'_, ListArtifacts>) -> Result<Page<ArtifactView>, Problem> {
     let (name, cursor) = (call.request.param::<String>("name")?, call.request.param::<String>("cursor")?);
@@ -123,7 +89,7 @@ fn list_files<'a>(
                 .await?
                 .files(if at == 0 { from } else { "" })
                 .take(FILES_PER_PAGE + 1);
-            files.map_ok(|file| ArtifactView::from_entry(&artifact, file)).try_collect::<Vec<_>>().await
+            files.map_ok(|file| conversions::artifact_view(&artifact, file)).try_collect::<Vec<_>>().await
         };
         match deadline {
             Some(deadline) => timeout_at(deadline, read).await?,
@@ -152,29 +118,9 @@ fn no_artifact(name: &str) -> Problem {
     }
 }
 
-operation! {
-    /// Download an artifact as one zip
-    ReadArtifactZip: GET "/v1/attempts/{job}/{number}/artifacts.zip" { job: String, number: u16 },
-    access: Read,
-    limited_tokens: true,
-    public: true,
-    tag: "jobs",
-    query: { name: String = NAME },
-    answer: Raw as [Media::Zip] {
-        200 => "The files with their modes, not compressed, in the order of their list." with [
-            text(
-                "An attachment that is named after the artifact.",
-                "^attachment; ",
-                "attachment; filename=\"a.zip\"",
-            ).named("Content-Disposition"),
-            SANDBOX,
-        ],
-    },
-    errors: [NotFound, OutputUnavailable],
-    handler: read_artifact_zip,
-}
+endpoint!(ReadArtifactZip => read_artifact_zip);
 
-async fn read_artifact_zip(call: &Call<'_, ReadArtifactZip>) -> Result<Raw, Problem> {
+async fn read_artifact_zip(call: &Call<'_, ReadArtifactZip>) -> Result<RawResponse, Problem> {
     serve_zip(&call.queries(), call.api, &find_named(call)?).await
 }
 
@@ -182,11 +128,11 @@ pub(super) async fn serve_zip(
     queries: &Queries,
     api: &Api,
     artifact: &ListedArtifact,
-) -> Result<Raw, Problem> {
+) -> Result<RawResponse, Problem> {
     let reader = open(queries, api, artifact).await.map_err(Problem::unreadable_output)?;
     let mut response = attachment(reader.zip().await.map_err(Problem::unreadable_output)?, "application/zip");
     set_header(&mut response, header::CONTENT_DISPOSITION, &disposition(&artifact.name, "zip"));
-    Ok(Raw(response))
+    Ok(RawResponse(response))
 }
 
 /// Builds the `Content-Disposition` of a file that is named after an artifact.
@@ -202,39 +148,9 @@ pub(super) fn disposition(name: &str, extension: &str) -> String {
     disposition
 }
 
-operation! {
-    /// Download a file that an attempt kept, from whichever node has it
-    ReadArtifact: GET "/v1/attempts/{job}/{number}/artifacts/{path}" { job: String, number: u16, path: String },
-    access: Read,
-    limited_tokens: true,
-    public: true,
-    tag: "jobs",
-    query: { name: String = NAME },
-    headers: [
-        any_text(
-            "One range of bytes. With anything else, the answer is the whole file.",
-            "bytes=0-1023",
-        ).named("Range"),
-        Parameter { name: "If-Range", description: "Use `Range` only if the file has this `ETag`.", ..ETAG },
-    ],
-    answer: Raw as [Media::Bytes] {
-        200 => "The file, always as an attachment, so that a browser never renders what a job wrote." with [ATTACHMENT, SANDBOX, ETAG],
-        206 => "The requested range of the file." with [
-            ATTACHMENT,
-            SANDBOX,
-            ETAG,
-            text(
-                "First and last byte, and the size of the file.",
-                "^bytes ",
-                "bytes 0-1023/4096",
-            ).named("Content-Range"),
-        ],
-    },
-    errors: [NotFound, RangeNotSatisfiable, OutputUnavailable],
-    handler: read_artifact,
-}
+endpoint!(ReadArtifact => read_artifact);
 
-async fn read_artifact(call: &Call<'_, ReadArtifact>) -> Result<Raw, Problem> {
+async fn read_artifact(call: &Call<'_, ReadArtifact>) -> Result<RawResponse, Problem> {
     let range = call
         .request
         .header("range")
@@ -255,7 +171,7 @@ pub(super) async fn serve_file(
     artifact: &ListedArtifact,
     path: &str,
     range: Option<RangeRequest<'_>>,
-) -> Result<Raw, Problem> {
+) -> Result<RawResponse, Problem> {
     let reader = open(queries, api, artifact).await.map_err(Problem::unreadable_output)?;
     let file = reader.find(path).await.map_err(Problem::unreadable_output)?;
     let file = file.ok_or_else(|| Problem::not_found("artifact file", &path))?;
@@ -264,9 +180,9 @@ pub(super) async fn serve_file(
     let part = range.and_then(|range| parse_range(range.bytes, size));
     if part.as_ref().is_some_and(Range::is_empty) {
         let why = format!("the range is outside the file ({size} bytes)");
-        let mut response = Problem::new(Code::RangeNotSatisfiable, why).into_response();
+        let mut response = crate::response::problem(Problem::new(Code::RangeNotSatisfiable, why));
         set_header(&mut response, header::CONTENT_RANGE, &format!("bytes */{size}"));
-        return Ok(Raw(response));
+        return Ok(RawResponse(response));
     }
     let Range { start, end } = part.clone().unwrap_or(0..size);
     let bytes = reader.read(&file, start..end).await.map_err(Problem::unreadable_output)?;
@@ -278,7 +194,7 @@ pub(super) async fn serve_file(
         *response.status_mut() = StatusCode::PARTIAL_CONTENT;
         set_header(&mut response, header::CONTENT_RANGE, &format!("bytes {start}-{}/{size}", end - 1));
     }
-    Ok(Raw(response))
+    Ok(RawResponse(response))
 }
 
 /// Parses a `Range` header. Returns `None` unless it holds exactly one valid byte range; HTTP allows a server

@@ -9,13 +9,14 @@ use replication::AuditKey;
 
 use crate::auth::Caller;
 use crate::call::Call;
-use crate::declaration::parameters::{LIMIT, Parameter, Values, any_text, cursor};
-use crate::declaration::{Declaration, operation};
+use crate::declaration::Declaration;
 use crate::dto::AuditView;
+use crate::endpoint::endpoint;
 use crate::page::{Page, PageRequest};
-use crate::problem::Problem;
+use crate::problem::{OrProblem as _, Problem};
 use crate::request::Request;
 use crate::services::Api;
+pub use api_model::operations::audit::ListAudit;
 
 /// A page ends after this many archives that may have wanted records, with a cursor to go on.
 const MAX_ARCHIVES_PER_PAGE: usize = 4;
@@ -23,31 +24,7 @@ const MAX_ARCHIVES_PER_PAGE: usize = 4;
 /// logs the others.
 const MAX_REFUSALS_PER_MINUTE: u64 = 120;
 
-const SINCE: Parameter = Parameter::new(
-    "Only records from this time on, in milliseconds since 1970.",
-    Values::Integer { min: 0, max: u64::MAX, default: None },
-);
-
-operation! {
-    /// List audit records, newest first
-    ///
-    /// Each change, sign-in and backup has one record. A page may have fewer records than `limit`, or none, although
-    /// more follow: go on until `next` is null.
-    ListAudit: GET "/v1/audit",
-    access: Admin,
-    tag: "people",
-    query: {
-        limit: usize = LIMIT,
-        cursor: String = cursor("^[0-9]{1,19}$", "1024"),
-        actor: String = any_text("Only records of this person, or of `token:NAME`. Case does not matter.", "ada"),
-        repo: String = any_text("Only records of this repository, or of a prefix followed by `*`.", "team/app"),
-        action: String = any_text("Only actions that begin with this text.", "secret."),
-        since: u64 = SINCE,
-    },
-    answer: Page<AuditView> { 200 => "One page of records." },
-    errors: [OutputUnavailable],
-    handler: list_audit,
-}
+endpoint!(ListAudit => list_audit);
 
 #[derive(Clone)]
 struct Filter {
@@ -87,7 +64,7 @@ async fn list_audit(call: &Call<'_, ListAudit>) -> Result<Page<AuditView>, Probl
         action: call.request.param("action")?.unwrap_or_default(),
         since: Timestamp(call.request.param("since")?.unwrap_or(0)),
     };
-    call.api.store.linearizable().await?;
+    call.api.store.linearizable().await.or_problem()?;
     let (queries, before) = (call.queries(), cursor.unwrap_or(LogIndex::MAX));
     let view = |(index, record): (LogIndex, &AuditRecord)| {
         (index < before && filter.passes(record)).then(|| (index, AuditView::from_record(index, record)))
@@ -162,7 +139,7 @@ pub(crate) async fn record_denial(
 /// Records what the caller did without changing the state. Does nothing until all nodes have release 0.3.
 pub(crate) async fn record(api: &Api, caller: &Caller, command: RecordAction) -> Result<(), Problem> {
     if api.store.state().release >= Release::THIRD {
-        api.store.on_behalf_of(&caller.bearer).propose(command.into()).await?;
+        api.store.on_behalf_of(&caller.bearer).propose(command.into()).await.or_problem()?;
     }
     Ok(())
 }

@@ -16,50 +16,28 @@ use tokio_util::sync::CancellationToken;
 use warp::http::header;
 
 use crate::call::Call;
-use crate::declaration::parameters::flag;
-use crate::declaration::{Media, Raw, operation};
 use crate::dto::BackupFolderView;
+use crate::endpoint::{RawResponse, endpoint};
 use crate::page::Page;
-use crate::problem::{Code, Problem};
+use crate::problem::{Code, OrProblem as _, Problem};
 use crate::response::set_header;
 use crate::services::Api;
 use crate::{archive, response};
+pub use api_model::operations::backup::{ListBackups, TakeBackup};
 
 /// Maximum number of chunks buffered for the client. This bounds the memory that a backup uses.
 const MAX_PENDING_CHUNKS: usize = 8;
 const CHUNK_BYTES: usize = 256 * 1024;
 
-operation! {
-    /// List the scheduled backups
-    ///
-    /// Shows what each peer and the leader have last reported of their disks and of the bucket.
-    ListBackups: GET "/v1/cluster/backups",
-    access: Admin,
-    tag: "cluster",
-    answer: Page<BackupFolderView> { 200 => "Each place that has backups or a failure; `next` is null." },
-    handler: list_backups,
-}
+endpoint!(ListBackups => list_backups);
 
 async fn list_backups(call: &Call<'_, ListBackups>) -> Result<Page<BackupFolderView>, Problem> {
     Ok(Page::complete(BackupFolderView::all(&call.api.store.state())))
 }
 
-operation! {
-    /// Back up the cluster for `troupe cluster restore`
-    ///
-    /// The backup has the cluster state at one log entry, including every change that was acknowledged before
-    /// the request. It contains sealed secrets and hashes of tokens. It ends with a checksum: an incomplete
-    /// backup cannot be restored.
-    TakeBackup: GET "/v1/cluster/backup",
-    access: Admin,
-    tag: "cluster",
-    query: { blobs: bool = flag("True to include the logs, artifacts and caches of all nodes.") },
-    answer: Raw as [Media::Bytes] { 200 => "The backup as a stream." },
-    errors: [Unavailable],
-    handler: take_backup,
-}
+endpoint!(TakeBackup => take_backup);
 
-async fn take_backup(call: &Call<'_, TakeBackup>) -> Result<Raw, Problem> {
+async fn take_backup(call: &Call<'_, TakeBackup>) -> Result<RawResponse, Problem> {
     let blobs = call.request.param::<bool>("blobs")?.unwrap_or(false);
     let target = if blobs { "with blobs" } else { "" }.to_owned();
     match super::audit::record(
@@ -75,7 +53,7 @@ async fn take_backup(call: &Call<'_, TakeBackup>) -> Result<Raw, Problem> {
         // A full disk must not prevent a backup, which is then needed most.
         _ => {}
     }
-    call.api.store.linearizable().await?;
+    call.api.store.linearizable().await.or_problem()?;
     let snapshot = CapturedState::from_store(&call.api.store, now());
     let (sender, chunks) = mpsc::channel(MAX_PENDING_CHUNKS);
     let writer = ChunkWriter { to: sender.clone(), stop: call.api.shutdown.clone() };
@@ -94,7 +72,7 @@ async fn take_backup(call: &Call<'_, TakeBackup>) -> Result<Raw, Problem> {
     });
     let mut response = response::stream(ReceiverStream::new(chunks).boxed(), "application/octet-stream");
     set_header(&mut response, header::CONTENT_DISPOSITION, "attachment");
-    Ok(Raw(response))
+    Ok(RawResponse(response))
 }
 
 /// Records the time of the backup for `troupe health`. The backup is valid even if this fails.

@@ -3,20 +3,12 @@
 use domain::{CacheId, Command};
 
 use crate::call::Call;
-use crate::declaration::operation;
-use crate::declaration::parameters::{LIMIT, Parameter, any_text, cursor};
 use crate::dto::{CacheCursor, CacheView, CachesRemoved};
+use crate::endpoint::endpoint;
 use crate::page::{Page, PageRequest};
-use crate::problem::Problem;
+use crate::problem::{OrProblem as _, Problem};
 use crate::request::Request;
-
-const CACHE_KEY: Parameter =
-    any_text("Select caches whose key begins with this text. Default: all.", "cargo-");
-const CACHE_SCOPE: Parameter = any_text("Select caches of this full ref. Default: all.", "refs/heads/main");
-const CACHE_CURSOR: Parameter = cursor(
-    "^[0-9a-f]{64}:[^:]*:.*$",
-    "0000000000000000000000000000000000000000000000000000000000000000:refs/heads/main:cargo-1",
-);
+pub use api_model::operations::caches::{ListCaches, RemoveCaches};
 
 /// Selects caches by scope and key prefix. An empty field matches all caches.
 struct CacheFilter {
@@ -36,22 +28,7 @@ impl CacheFilter {
     }
 }
 
-operation! {
-    /// List the caches of a repository's jobs
-    ListCaches: GET "/v1/repos/{repo}/caches" { repo: String },
-    access: Read,
-    limited_tokens: true,
-    tag: "repositories",
-    query: {
-        limit: usize = LIMIT,
-        cursor: String = CACHE_CURSOR,
-        key: String = CACHE_KEY,
-        scope: String = CACHE_SCOPE,
-    },
-    answer: Page<CacheView> { 200 => "One page of caches, by scope and key." },
-    errors: [Forbidden, NotFound],
-    handler: list_caches,
-}
+endpoint!(ListCaches => list_caches);
 
 async fn list_caches(call: &Call<'_, ListCaches>) -> Result<Page<CacheView>, Problem> {
     let (page, selection) =
@@ -66,23 +43,13 @@ async fn list_caches(call: &Call<'_, ListCaches>) -> Result<Page<CacheView>, Pro
     Ok(Page::take(page.limit, entries))
 }
 
-operation! {
-    /// Remove caches of a repository's jobs
-    RemoveCaches: DELETE "/v1/repos/{repo}/caches" { repo: String },
-    access: Admin,
-    limited_tokens: true,
-    tag: "repositories",
-    query: { key: String = CACHE_KEY, scope: String = CACHE_SCOPE },
-    answer: CachesRemoved { 200 => "The caches were removed." },
-    errors: [NotFound],
-    handler: remove_caches,
-}
+endpoint!(RemoveCaches => remove_caches);
 
 /// Removes the chosen caches from the cluster state. Nodes delete the bytes later, when nothing needs them.
 async fn remove_caches(call: &Call<'_, RemoveCaches>) -> Result<CachesRemoved, Problem> {
     let selection = CacheFilter::from_request(call.request)?;
     // Apply everything committed first, so that the count includes caches just stored through another node.
-    call.api.store.linearizable().await?;
+    call.api.store.linearizable().await.or_problem()?;
     let repo = call.path_repo()?;
     let removed = call.queries().caches(repo).filter(|(id, _)| selection.matches(id)).count();
     let command =

@@ -10,41 +10,23 @@ use secrets::Purpose;
 
 use super::registration::{check_token, parse_base_url};
 use crate::call::Call;
-use crate::declaration::operation;
-use crate::declaration::parameters::any_text;
+use crate::conversions;
 use crate::dto::{self, ConnectionCheckView, ConnectionRemoved, ConnectionView, PutConnectionReply};
+use crate::endpoint::endpoint;
 use crate::page::Page;
-use crate::problem::{Code, Problem};
+use crate::problem::{Code, OrProblem as _, Problem};
 use crate::services::Api;
+pub use api_model::operations::connections::{
+    CheckConnection, ListConnections, PutConnection, RemoveConnection,
+};
 
-operation! {
-    /// List the connections to forges and identity providers, without their secrets
-    ListConnections: GET "/v1/connections",
-    access: Read,
-    tag: "connections",
-    answer: Page<ConnectionView> { 200 => "All connections; `next` is null." },
-    handler: list_connections,
-}
+endpoint!(ListConnections => list_connections);
 
 async fn list_connections(call: &Call<'_, ListConnections>) -> Result<Page<ConnectionView>, Problem> {
     Ok(Page::complete(call.queries().connection_views()))
 }
 
-operation! {
-    /// Connect a forge or an identity provider, or change the connection
-    ///
-    /// The credentials are tried first. If the server refuses them, nothing is stored.
-    PutConnection: PUT "/v1/connections/{connection}" { connection: String },
-    access: Admin,
-    tag: "connections",
-    body: dto::PutConnection,
-    answer: PutConnectionReply {
-        201 => "The connection was added.",
-        200 if |put| put.existed => "The connection existed and was changed.",
-    },
-    errors: [NotFound, Conflict],
-    handler: put_connection,
-}
+endpoint!(PutConnection => put_connection);
 
 async fn put_connection(call: &mut Call<'_, PutConnection>) -> Result<PutConnectionReply, Problem> {
     let name: Arc<str> = call.request.path_values.get("connection").into();
@@ -52,19 +34,19 @@ async fn put_connection(call: &mut Call<'_, PutConnection>) -> Result<PutConnect
     let input = call.body().await?;
     let (api, connector) = (&**call.api, &call.api.connector);
     api.check_can_seal()?;
-    api.store.linearizable().await?;
+    api.store.linearizable().await.or_problem()?;
     super::repos::wait_for_agreed_release(call).await;
     let before = call.queries().connection(&name).cloned();
     let mut settings = merge_settings(&input, before.as_ref().map(|before| &*before.settings))?;
     // Lost secrets can be replaced, so do not fail if the old ones cannot be opened.
     let mut secrets = connector.server(&name).await.map(|server| server.secrets).unwrap_or_default();
     // Fail now if the node has no key. The next step may create an application in the forge.
-    connector.seal_json(Purpose::Connection(&name), &secrets)?;
+    connector.seal_json(Purpose::Connection(&name), &secrets).or_problem()?;
     complete_credentials(api, &name, input, &mut settings, &mut secrets).await?;
-    settings.secrets = connector.seal_json(Purpose::Connection(&name), &secrets)?;
-    let server = connector.server_with(&name, Arc::new(settings.clone()), secrets).await?;
-    settings.app_url = server.check().await?.unwrap_or_default();
-    server.provider().check().await?;
+    settings.secrets = connector.seal_json(Purpose::Connection(&name), &secrets).or_problem()?;
+    let server = connector.server_with(&name, Arc::new(settings.clone()), secrets).await.or_problem()?;
+    settings.app_url = server.check().await.or_problem()?.unwrap_or_default();
+    server.provider().check().await.or_problem()?;
     let mut warnings = Vec::from_iter(public_url_warning(api));
     warnings.extend(server.organization_problems().await);
     warnings.extend(call.queries().lockout_warning(&name, &settings));
@@ -158,7 +140,7 @@ async fn complete_credentials(
     settings: &mut ConnectionSettings,
     secrets: &mut ConnectionSecrets,
 ) -> Result<(), Problem> {
-    let client = api.connector.client().await?;
+    let client = api.connector.client().await.or_problem()?;
     let forge = Forge::from_connection(settings.kind);
     let is_app = forge.is_some_and(Forge::connects_as_app);
     let has_token = forge.is_some() && !is_app;
@@ -166,7 +148,7 @@ async fn complete_credentials(
         if !is_app {
             return Err(Problem::invalid("manifest_code", "only GitHub has manifests"));
         }
-        let app = github::convert_manifest(&client, &settings.api_url, code).await?;
+        let app = github::convert_manifest(&client, &settings.api_url, code).await.or_problem()?;
         (settings.client_id, secrets.client_secret) = (app.client_id, app.client_secret);
         (secrets.private_key, secrets.webhook_secret) = (app.private_key, app.webhook_secret);
     }
@@ -200,7 +182,7 @@ async fn complete_credentials(
     if let Some(forge) = forge.filter(|_| can_create_application) {
         let forge = ForgeApi { client: &client, forge, api_url: &settings.api_url, token: &secrets.token };
         // Try the token first, so that a wrong one is not blamed on the application.
-        forge.account().await?;
+        forge.account().await.or_problem()?;
         let callback = api.connector.callback_url(name);
         (settings.client_id, secrets.client_secret) =
             forge.create_oauth_application("Troupe", &callback).await.map_err(|error| {
@@ -244,17 +226,7 @@ pub fn manifest_form(
     })
 }
 
-operation! {
-    /// Remove a connection with its people, their tokens and their roles
-    ///
-    /// Its repositories stay registered, but can no longer be fetched with its credentials.
-    RemoveConnection: DELETE "/v1/connections/{connection}" { connection: String },
-    access: Admin,
-    tag: "connections",
-    answer: ConnectionRemoved { 200 => "The connection was removed." },
-    errors: [NotFound],
-    handler: remove_connection,
-}
+endpoint!(RemoveConnection => remove_connection);
 
 async fn remove_connection(call: &Call<'_, RemoveConnection>) -> Result<ConnectionRemoved, Problem> {
     let name = call.request.path_values.get("connection");
@@ -262,24 +234,13 @@ async fn remove_connection(call: &Call<'_, RemoveConnection>) -> Result<Connecti
     Ok(ConnectionRemoved { removed: name.to_owned() })
 }
 
-operation! {
-    /// Try each permission of a connection, and each direction in which it talks to its forge
-    ///
-    /// Changes nothing in the forge, except for a job's token that it creates and revokes.
-    CheckConnection: POST "/v1/connections/{connection}/check" { connection: String },
-    access: Admin,
-    tag: "connections",
-    query: { repo: String = any_text("Try this repository. Default: one of each organisation.", "acme/web") },
-    answer: Page<ConnectionCheckView> { 200 => "The results, even if checks have failed; `next` is null." },
-    errors: [NotFound, Conflict],
-    handler: check_connection,
-}
+endpoint!(CheckConnection => check_connection);
 
 async fn check_connection(call: &Call<'_, CheckConnection>) -> Result<Page<ConnectionCheckView>, Problem> {
-    call.api.store.linearizable().await?;
-    let server = call.api.connector.server(call.request.path_values.get("connection")).await?;
+    call.api.store.linearizable().await.or_problem()?;
+    let server = call.api.connector.server(call.request.path_values.get("connection")).await.or_problem()?;
     let repo: Option<domain::RepoName> = call.request.param("repo")?;
     let results =
         Box::pin(server.check_all(&call.api.mirrors, repo.as_ref().map(domain::RepoName::as_str))).await;
-    Ok(Page::complete(results.into_iter().map(ConnectionCheckView::from).collect()))
+    Ok(Page::complete(results.into_iter().map(conversions::connection_check_view).collect()))
 }

@@ -9,28 +9,18 @@ use job_context::contexts::urls::name_at_forge;
 use secrets::Purpose;
 
 use crate::call::Call;
-use crate::declaration::operation;
 use crate::dto::CredentialCheck;
-use crate::problem::Problem;
+use crate::endpoint::endpoint;
+use crate::problem::{OrProblem as _, Problem};
 use crate::services::Api;
+pub use api_model::operations::credential_checks::CheckCredentials;
 
 const FETCH_TIMEOUT: Duration = Duration::from_secs(15);
 
-operation! {
-    /// Try a repository's credentials for fetching and for commit statuses
-    ///
-    /// Fetches nothing and sets no status. Errors also show in the repository's `contacts`.
-    CheckCredentials: POST "/v1/credential-checks/{repo}" { repo: String },
-    access: Admin,
-    limited_tokens: true,
-    tag: "repositories",
-    answer: CredentialCheck { 200 => "The result, even if a server refused." },
-    errors: [NotFound],
-    handler: check_credentials,
-}
+endpoint!(CheckCredentials => check_credentials);
 
 async fn check_credentials(call: &Call<'_, CheckCredentials>) -> Result<CredentialCheck, Problem> {
-    call.api.store.linearizable().await?;
+    call.api.store.linearizable().await.or_problem()?;
     let (id, queries) = (call.path_repo()?, call.queries());
     let repo = queries.repo(id).ok_or_else(|| Problem::not_found("repository", &id))?;
     let fetch = async {

@@ -3,31 +3,16 @@
 use domain::{DeliveryId, RepoName, Subject};
 
 use crate::call::Call;
-use crate::declaration::operation;
-use crate::declaration::parameters::{LIMIT, RUN_CURSOR, flag, text};
-use crate::dto::names::REPO_NAME;
 use crate::dto::{DeliveryCancelled, DeliveryView};
+use crate::endpoint::endpoint;
 use crate::page::{Page, PageRequest};
 use crate::problem::Problem;
+pub use api_model::operations::deliveries::{CancelDelivery, GetDelivery, ListDeliveries};
 
 /// Number of deliveries to scan before yielding to other tasks.
 const DELIVERIES_PER_TURN: usize = 4096;
 
-operation! {
-    /// List deliveries, newest first
-    ListDeliveries: GET "/v1/deliveries",
-    access: Read,
-    limited_tokens: true,
-    tag: "repositories",
-    query: {
-        repo: String = text("Only deliveries of this repository.", REPO_NAME, "team/app"),
-        waiting: bool = flag("True for only the deliveries that are not expanded yet."),
-        limit: usize = LIMIT,
-        cursor: String = RUN_CURSOR,
-    },
-    answer: Page<DeliveryView> { 200 => "One page of deliveries." },
-    handler: list_deliveries,
-}
+endpoint!(ListDeliveries => list_deliveries);
 
 async fn list_deliveries(call: &Call<'_, ListDeliveries>) -> Result<Page<DeliveryView>, Problem> {
     let page = PageRequest::<DeliveryId>::from_request(call.request)?;
@@ -54,16 +39,7 @@ async fn list_deliveries(call: &Call<'_, ListDeliveries>) -> Result<Page<Deliver
     Ok(Page::take(page.limit, found.into_iter()))
 }
 
-operation! {
-    /// Get the state of a delivery and the runs it led to
-    GetDelivery: GET "/v1/deliveries/{delivery}" { delivery: String },
-    access: Read,
-    limited_tokens: true,
-    tag: "repositories",
-    answer: DeliveryView { 200 => "The delivery." },
-    errors: [NotFound],
-    handler: get_delivery,
-}
+endpoint!(GetDelivery => get_delivery);
 
 async fn get_delivery(call: &Call<'_, GetDelivery>) -> Result<DeliveryView, Problem> {
     let id: DeliveryId = call.request.path_param("delivery")?;
@@ -72,20 +48,7 @@ async fn get_delivery(call: &Call<'_, GetDelivery>) -> Result<DeliveryView, Prob
     Ok(queries.delivery_view(id, found))
 }
 
-operation! {
-    /// Cancel a delivery that is not expanded yet
-    ///
-    /// The delivery becomes `expanded` without runs, and its `reason` says who cancelled it. A delivery that
-    /// has already ended without runs is unchanged. If the delivery has runs, the answer is a conflict:
-    /// cancel the runs instead.
-    CancelDelivery: POST "/v1/deliveries/{delivery}/cancel" { delivery: String },
-    access: Submit,
-    limited_tokens: true,
-    tag: "repositories",
-    answer: DeliveryCancelled { 200 => "The delivery starts no runs." },
-    errors: [NotFound, Conflict],
-    handler: cancel_delivery,
-}
+endpoint!(CancelDelivery => cancel_delivery);
 
 async fn cancel_delivery(call: &Call<'_, CancelDelivery>) -> Result<DeliveryCancelled, Problem> {
     let delivery: DeliveryId = call.request.path_param("delivery")?;

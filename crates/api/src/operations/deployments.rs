@@ -3,27 +3,13 @@
 use domain::JobId;
 
 use crate::call::Call;
-use crate::declaration::operation;
-use crate::declaration::parameters::{JOB_CURSOR, LIMIT, any_text};
 use crate::dto::DeploymentView;
+use crate::endpoint::endpoint;
 use crate::page::{Page, PageRequest};
 use crate::problem::Problem;
+pub use api_model::operations::deployments::ListDeployments;
 
-operation! {
-    /// List the jobs of a repository that have an environment, newest first
-    ListDeployments: GET "/v1/deployments/{repo}" { repo: String },
-    access: Read,
-    limited_tokens: true,
-    tag: "repositories",
-    query: {
-        limit: usize = LIMIT,
-        cursor: String = JOB_CURSOR,
-        environment: String = any_text("Return only jobs of this environment. Ignores case.", "production"),
-    },
-    answer: Page<DeploymentView> { 200 => "One page of deployments." },
-    errors: [NotFound],
-    handler: list_deployments,
-}
+endpoint!(ListDeployments => list_deployments);
 
 async fn list_deployments(call: &Call<'_, ListDeployments>) -> Result<Page<DeploymentView>, Problem> {
     let page = PageRequest::<JobId>::from_request(call.request)?;

@@ -14,30 +14,16 @@ use sha2::{Digest, Sha256};
 
 use crate::call::Call;
 use crate::context::Context;
-use crate::declaration::operation;
-use crate::declaration::parameters::IDEMPOTENCY_KEY;
 use crate::dto;
-use crate::dto::{DeliveryReceipt, Input, MAX_EVENT_BYTES, MAX_WORKFLOW_BYTES, RepositoryEvent};
+use crate::dto::{DeliveryReceipt, Input, MAX_EVENT_BYTES, MAX_WORKFLOW_BYTES};
+use crate::endpoint::endpoint;
 use crate::problem::Problem;
+pub use api_model::operations::dispatches::{Dispatch, StartTrial, TellRepository};
 
 const EXPANSION_WAIT: Duration = Duration::from_secs(5);
 const MAX_TITLE_CHARS: usize = 200;
 
-operation! {
-    /// Run a workflow by hand
-    ///
-    /// Waits up to five seconds until the workflow is read, so that a wrong name or input is refused. If reading takes
-    /// longer, only the delivery says so.
-    Dispatch: POST "/v1/repos/{repo}/dispatch" { repo: String },
-    access: Dispatch,
-    limited_tokens: true,
-    tag: "repositories",
-    headers: [IDEMPOTENCY_KEY],
-    body: dto::Dispatch,
-    answer: DeliveryReceipt { 202 => "The delivery was committed by a quorum. `getDelivery` shows its progress." },
-    errors: [NotFound, Conflict, QueueFull],
-    handler: dispatch,
-}
+endpoint!(Dispatch => dispatch);
 
 async fn dispatch(call: &mut Call<'_, Dispatch>) -> Result<DeliveryReceipt, Problem> {
     let name: RepoName = call.request.path_param("repo")?;
@@ -115,20 +101,7 @@ async fn check_inputs(call: &Context<'_>, id: DeliveryId) -> Result<(), Problem>
     }
 }
 
-operation! {
-    /// Run a workflow on a working tree, without a commit on the forge
-    ///
-    /// The workflow runs whatever its `on` says. It reads caches and snapshots, and saves none. It sends no statuses
-    /// and no notifications, and starts no other workflow. The answer waits as that of `dispatch` does.
-    StartTrial: POST "/v1/repos/{repo}/trials" { repo: String },
-    access: Submit,
-    limited_tokens: true,
-    tag: "repositories",
-    body: dto::Trial,
-    answer: DeliveryReceipt { 202 => "The delivery was committed by a quorum. `getDelivery` shows its progress." },
-    errors: [NotFound, Conflict, QueueFull],
-    handler: start_trial,
-}
+endpoint!(StartTrial => start_trial);
 
 async fn start_trial(call: &mut Call<'_, StartTrial>) -> Result<DeliveryReceipt, Problem> {
     let repo = call.path_repo()?;
@@ -161,21 +134,7 @@ async fn start_trial(call: &mut Call<'_, StartTrial>) -> Result<DeliveryReceipt,
     }
 }
 
-operation! {
-    /// Send an event from another system to a repository's workflows
-    ///
-    /// Starts the workflows on the default branch whose `repository_dispatch` trigger accepts this event
-    /// type. They read the type as `github.event.action` and the data as `github.event.client_payload`.
-    TellRepository: POST "/v1/repos/{repo}/events" { repo: String },
-    access: Dispatch,
-    limited_tokens: true,
-    tag: "repositories",
-    headers: [IDEMPOTENCY_KEY],
-    body: RepositoryEvent,
-    answer: DeliveryReceipt { 202 => "The delivery was committed by a quorum. `getDelivery` shows its progress." },
-    errors: [NotFound, Conflict, QueueFull],
-    handler: tell_repository,
-}
+endpoint!(TellRepository => tell_repository);
 
 async fn tell_repository(call: &mut Call<'_, TellRepository>) -> Result<DeliveryReceipt, Problem> {
     let name: RepoName = call.request.path_param("repo")?;

@@ -3,35 +3,18 @@
 use domain::{Edition, Release, names};
 
 use crate::call::Call;
-use crate::declaration::operation;
 use crate::dto::{self, EditionChangesView, EditionSwitchView, EditionsView};
-use crate::problem::{Code, Problem};
+use crate::endpoint::endpoint;
+use crate::problem::{Code, OrProblem as _, Problem};
+pub use api_model::operations::editions::{GetEditions, SwitchEdition};
 
-operation! {
-    /// Get the cluster's edition, and the repositories that have an older one
-    GetEditions: GET "/v1/edition",
-    access: Read,
-    tag: "cluster",
-    answer: EditionsView { 200 => "The editions." },
-    handler: get_editions,
-}
+endpoint!(GetEditions => get_editions);
 
 async fn get_editions(call: &Call<'_, GetEditions>) -> Result<EditionsView, Problem> {
     call.queries().scan(|queries| queries.editions_view()).await
 }
 
-operation! {
-    /// Switch the cluster or some repositories to another edition
-    ///
-    /// A repository gets the defaults of all editions after its own. Going back keeps its stored settings.
-    SwitchEdition: POST "/v1/edition",
-    access: Admin,
-    tag: "cluster",
-    body: dto::SwitchEdition,
-    answer: EditionSwitchView { 200 => "What has changed, or would change." },
-    errors: [NotFound, Conflict],
-    handler: switch_edition,
-}
+endpoint!(SwitchEdition => switch_edition);
 
 async fn switch_edition(call: &mut Call<'_, SwitchEdition>) -> Result<EditionSwitchView, Problem> {
     let input: dto::SwitchEdition = call.body().await?;
@@ -41,7 +24,7 @@ async fn switch_edition(call: &mut Call<'_, SwitchEdition>) -> Result<EditionSwi
     if to < Edition::V0_3 {
         return Err(Problem::invalid("to", "nothing goes back to 0.2, because that would lift protections"));
     }
-    call.api.store.linearizable().await?;
+    call.api.store.linearizable().await.or_problem()?;
     let queries = call.queries();
     if queries.release() < Release::FOURTH {
         let why = "editions can be switched once every node runs release 0.4; see `troupe nodes`";

@@ -3,22 +3,14 @@
 use domain::{Command, JobId, Outcome};
 
 use crate::call::Call;
-use crate::declaration::operation;
 use crate::dto;
 use crate::dto::{EnvironmentRemoved, EnvironmentView, PutEnvironmentReply};
+use crate::endpoint::endpoint;
 use crate::page::Page;
-use crate::problem::Problem;
+use crate::problem::{OrProblem as _, Problem};
+pub use api_model::operations::environments::{ListEnvironments, PutEnvironment, RemoveEnvironment};
 
-operation! {
-    /// List a repository's environments by name
-    ListEnvironments: GET "/v1/repos/{repo}/environments" { repo: String },
-    access: Read,
-    limited_tokens: true,
-    tag: "repositories",
-    answer: Page<EnvironmentView> { 200 => "All environments; `next` is null." },
-    errors: [Forbidden, NotFound],
-    handler: list_environments,
-}
+endpoint!(ListEnvironments => list_environments);
 
 async fn list_environments(call: &Call<'_, ListEnvironments>) -> Result<Page<EnvironmentView>, Problem> {
     let repo = call.path_repo()?;
@@ -27,20 +19,7 @@ async fn list_environments(call: &Call<'_, ListEnvironments>) -> Result<Page<Env
     Ok(Page::complete(items))
 }
 
-operation! {
-    /// Register or change an environment of a repository
-    PutEnvironment: PUT "/v1/repos/{repo}/environments/{environment}" { repo: String, environment: String },
-    access: Admin,
-    limited_tokens: true,
-    tag: "repositories",
-    body: dto::PutEnvironment,
-    answer: PutEnvironmentReply {
-        201 => "The environment was registered.",
-        200 if |put| put.existed => "The environment existed and was changed.",
-    },
-    errors: [NotFound, Conflict],
-    handler: put_environment,
-}
+endpoint!(PutEnvironment => put_environment);
 
 async fn put_environment(call: &mut Call<'_, PutEnvironment>) -> Result<PutEnvironmentReply, Problem> {
     let repo = call.path_repo()?;
@@ -49,7 +28,7 @@ async fn put_environment(call: &mut Call<'_, PutEnvironment>) -> Result<PutEnvir
         call.body().await?;
     if approval.is_none() {
         // The stored `approval` is kept, so read its latest value: another node may just have turned it on.
-        call.api.store.linearizable().await?;
+        call.api.store.linearizable().await.or_problem()?;
     }
     let queries = call.queries();
     let stored = queries.environment(repo, &name);
@@ -87,18 +66,7 @@ async fn put_environment(call: &mut Call<'_, PutEnvironment>) -> Result<PutEnvir
     Ok(PutEnvironmentReply { name, existed, warnings })
 }
 
-operation! {
-    /// Remove an environment and its secrets
-    ///
-    /// If it has rules, its jobs that have not started fail.
-    RemoveEnvironment: DELETE "/v1/repos/{repo}/environments/{environment}" { repo: String, environment: String },
-    access: Admin,
-    limited_tokens: true,
-    tag: "repositories",
-    answer: EnvironmentRemoved { 200 => "The environment was removed." },
-    errors: [NotFound],
-    handler: remove_environment,
-}
+endpoint!(RemoveEnvironment => remove_environment);
 
 async fn remove_environment(call: &Call<'_, RemoveEnvironment>) -> Result<EnvironmentRemoved, Problem> {
     let repo = call.path_repo()?;

@@ -15,59 +15,23 @@ use tokio::time::{Instant, timeout_at};
 use super::runs;
 use crate::call::Call;
 use crate::context::Context;
-use crate::declaration::parameters::{NODE, Parameter, RUN, Values, text};
-use crate::declaration::{Media, Raw, operation, schema};
 use crate::dto::EventView;
-use crate::dto::names::{EVENT_ID, EVENT_TYPES, REPO_NAME, RUN_KEY};
-use crate::problem::{Code, Problem};
+use crate::dto::names::EVENT_TYPES;
+use crate::endpoint::{RawResponse, endpoint};
+use crate::problem::{Code, OrProblem as _, Problem};
 use crate::query::Queries;
 use crate::request::choose;
 use crate::response;
-
-const ID: Values = Values::Text { pattern: EVENT_ID, example: "1207-0" };
+pub use api_model::operations::events::WatchEvents;
 
 /// Maximum number of changes that are read and sent together.
 const BATCH_SIZE: usize = 128;
 /// After this long without an event, the stream sends its current position as a keep-alive.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
 
-operation! {
-    /// Watch all changes of runs, jobs and nodes
-    ///
-    /// Streams server-sent events. Each event is named after its type, and its data is an `EventView`. IDs
-    /// and order are the same on all nodes, so a client can resume on any node. If the node no longer has the
-    /// events that a client needs, it sends `gap`, regardless of the filters. A frame with only an id reports
-    /// the current position. The stream ends when the token expires or is revoked, and when the node stops.
-    WatchEvents: GET "/v1/events",
-    access: Read,
-    limited_tokens: true,
-    tag: "events",
-    query: {
-        types: String = text(
-            "Send only these types, separated by commas. `run`, `job` and `node` mean all their types.",
-            "^[a-z_.*, ]+$",
-            "run.finished,node",
-        ),
-        repo: String = text("Send only events of this repository's runs and jobs.", REPO_NAME, "team/app"),
-        run: String = text("Send only events of this run and its jobs.", RUN_KEY, RUN),
-        node: String = Parameter::new(
-            "Send only events of the node with this name or id, and of its jobs.",
-            NODE,
-        ),
-        after: String = Parameter::new(
-            "Start after this event; `0-0` for all that the node has. Default: start now.",
-            ID,
-        ),
-    },
-    headers: [
-        Parameter::new("The last id received. Takes precedence over `after`.", ID).named("Last-Event-ID"),
-    ],
-    answer: Raw as [Media::Events(schema::<EventView>)] { 200 => "The events." },
-    errors: [NotFound, Unavailable],
-    handler: watch_events,
-}
+endpoint!(WatchEvents => watch_events);
 
-async fn watch_events(call: &Call<'_, WatchEvents>) -> Result<Raw, Problem> {
+async fn watch_events(call: &Call<'_, WatchEvents>) -> Result<RawResponse, Problem> {
     // A browser reconnects with its first URL, so the header takes precedence over the parameter.
     let resumed =
         call.request.header("last-event-id").filter(|id| !id.is_empty()).map(str::parse::<ChangeId>);
@@ -76,7 +40,7 @@ async fn watch_events(call: &Call<'_, WatchEvents>) -> Result<Raw, Problem> {
     let filter = match EventFilter::from_request(call).await {
         // The run, repository or node in the filter may be too new for this node. Catch up and retry.
         Err(problem) if problem.code == Code::NotFound => {
-            call.api.store.linearizable().await?;
+            call.api.store.linearizable().await.or_problem()?;
             EventFilter::from_request(call).await?
         }
         filter => filter?,
@@ -95,14 +59,14 @@ async fn watch_events(call: &Call<'_, WatchEvents>) -> Result<Raw, Problem> {
         start,
     ));
     let events = events.take_until(call.api.stream_interrupted(call.caller)).map(Ok::<_, Infallible>);
-    Ok(Raw(response::event_stream(events.boxed())))
+    Ok(RawResponse(response::event_stream(events.boxed())))
 }
 
 /// Returns the position where the stream starts, and its first frame.
 async fn start_position(store: &Store, after: Option<ChangeId>) -> Result<(ChangeId, String), Problem> {
     let start = after.unwrap_or_else(|| store.last_change());
     let applied = store.view().current().index;
-    if start.index > applied && start.index > store.linearizable().await? {
+    if start.index > applied && start.index > store.linearizable().await.or_problem()? {
         // The id is beyond the end of the log, so it is from another cluster or from before a restore.
         let last = store.last_change();
         return Ok((last, frame(&EventView::gap(last, now()))));

@@ -3,28 +3,16 @@
 use std::io;
 
 use crate::call::Call;
-use crate::declaration::operation;
 use crate::dto::{FailureView, LineView, RepoTestsView};
+use crate::endpoint::endpoint;
 use crate::logs::outlined::LogWithOutline;
 use crate::problem::Problem;
 use crate::test_results;
+pub use api_model::operations::failures::{GetFailure, GetRepoTests};
 
 const OUTPUT_LINES: u64 = 30;
 
-operation! {
-    /// Find out why an attempt has failed
-    ///
-    /// Reads its test reports, and the log of the step that failed. A test runner's verdict ranks above a compiler's error, and that above
-    /// a line that only looks like one. What the step also printed when it last succeeded does not count.
-    GetFailure: GET "/v1/attempts/{job}/{number}/failure" { job: String, number: u16 },
-    access: Read,
-    limited_tokens: true,
-    public: true,
-    tag: "jobs",
-    answer: FailureView { 200 => "The step, its failed tests, and the lines that explain the failure." },
-    errors: [NotFound, OutputUnavailable],
-    handler: get_failure,
-}
+endpoint!(GetFailure => get_failure);
 
 async fn get_failure(call: &Call<'_, GetFailure>) -> Result<FailureView, Problem> {
     let (attempt, queries) = (call.path_attempt()?, call.queries());
@@ -52,17 +40,7 @@ async fn explain(log: &LogWithOutline<'_>) -> io::Result<FailureView> {
     })
 }
 
-operation! {
-    /// Get the flakiest and slowest tests of a repository, and the times of its workflows
-    GetRepoTests: GET "/v1/tests/{repo}" { repo: String },
-    access: Read,
-    limited_tokens: true,
-    public: true,
-    tag: "repositories",
-    answer: RepoTestsView { 200 => "What the repository's last 500 runs show." },
-    errors: [NotFound],
-    handler: get_repo_tests,
-}
+endpoint!(GetRepoTests => get_repo_tests);
 
 async fn get_repo_tests(call: &Call<'_, GetRepoTests>) -> Result<RepoTestsView, Problem> {
     let queries = call.queries();

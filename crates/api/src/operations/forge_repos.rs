@@ -8,10 +8,11 @@ use forge_sync::Server;
 
 use crate::call::Call;
 use crate::context::Context;
-use crate::declaration::operation;
 use crate::dto::{ForgeRepoView, RepoDisabled, RepoEnabled};
+use crate::endpoint::endpoint;
 use crate::page::Page;
-use crate::problem::{Code, Problem};
+use crate::problem::{Code, IntoProblem as _, OrProblem as _, Problem};
+pub use api_model::operations::forge_repos::{DisableRepo, EnableRepo, ListForgeRepos};
 
 /// Who asks about a forge's repositories.
 enum Asker {
@@ -40,30 +41,22 @@ async fn open(call: &Context<'_>) -> Result<(Server, Asker), Problem> {
             format!("you have no connection to a forge named {name:.40?}"),
         ));
     }
-    Ok((call.api.connector.server(name).await?, asker))
+    Ok((call.api.connector.server(name).await.or_problem()?, asker))
 }
 
-operation! {
-    /// List the repositories of a forge that the caller can enable
-    ///
-    /// For a person, these are the repositories that they administer in the connection's organisations. An
-    /// administrator of the cluster gets all repositories of these organisations.
-    ListForgeRepos: GET "/v1/connections/{connection}/repos" { connection: String },
-    access: Admin,
-    limited_tokens: true,
-    tag: "connections",
-    answer: Page<ForgeRepoView> { 200 => "All of them, by name; `next` is null." },
-    errors: [NotFound, Conflict],
-    handler: list_forge_repos,
-}
+endpoint!(ListForgeRepos => list_forge_repos);
 
 async fn list_forge_repos(call: &Call<'_, ListForgeRepos>) -> Result<Page<ForgeRepoView>, Problem> {
     let (server, asker) = open(call).await?;
     let mut repos = match asker {
         Asker::Administrator => repos_of_organizations(&server).await?,
-        Asker::Person(person) => {
-            server.repos_of(person).await?.into_iter().filter(|repo| may_enable(&server, repo)).collect()
-        }
+        Asker::Person(person) => server
+            .repos_of(person)
+            .await
+            .or_problem()?
+            .into_iter()
+            .filter(|repo| may_enable(&server, repo))
+            .collect(),
     };
     repos.sort_by_cached_key(|repo| repo.full_name.to_lowercase());
     let queries = call.queries();
@@ -89,29 +82,13 @@ async fn repos_of_organizations(server: &Server) -> Result<Vec<ForgeRepo>, Probl
     for organization in organizations {
         match server.organization_repos(organization).await {
             Err(error @ forge_sync::Error::Server(forge_api::Error::NotFound(_))) => missing = Some(error),
-            found => repos.extend(found?),
+            found => repos.extend(found.or_problem()?),
         }
     }
-    missing.filter(|_| repos.is_empty()).map_or(Ok(repos), |error| Err(error.into()))
+    missing.filter(|_| repos.is_empty()).map_or(Ok(repos), |error| Err(error.into_problem()))
 }
 
-operation! {
-    /// Enable a repository of a forge
-    ///
-    /// Registers the repository under its name in the forge, creates its webhook and reads its workflows. The caller
-    /// must administer it in the forge, or administer the cluster. For a repository that is enabled already, this
-    /// creates the webhook again.
-    EnableRepo: PUT "/v1/connections/{connection}/repos/{repo}" { connection: String, repo: String },
-    access: Admin,
-    limited_tokens: true,
-    tag: "connections",
-    answer: RepoEnabled {
-        201 => "The repository was enabled.",
-        200 if |put| put.existed => "The repository was registered before. It keeps its settings.",
-    },
-    errors: [NotFound, Conflict],
-    handler: enable_repo,
-}
+endpoint!(EnableRepo => enable_repo);
 
 async fn enable_repo(call: &Call<'_, EnableRepo>) -> Result<RepoEnabled, Problem> {
     let (server, repo) = open_repo(call).await?;
@@ -130,7 +107,7 @@ pub(super) async fn open_repo(call: &Context<'_>) -> Result<(Server, ForgeRepo),
     let name: RepoName = call.request.path_param("repo")?;
     let (server, asker) = open(call).await?;
     let seen = match asker {
-        Asker::Person(person) => Some(server.repo_as_seen_by(person, name.as_str()).await?),
+        Asker::Person(person) => Some(server.repo_as_seen_by(person, name.as_str()).await.or_problem()?),
         Asker::Administrator => None,
     };
     if seen.as_ref().is_some_and(|repo| !may_enable(&server, repo)) {
@@ -145,12 +122,12 @@ pub(super) async fn open_repo(call: &Context<'_>) -> Result<(Server, ForgeRepo),
         forge_sync::Error::Server(forge_api::Error::NotFound(why)) if seen.is_some() => {
             Problem::new(Code::Conflict, format!("the connection {} cannot see {name}: {why}", server.name))
         }
-        other => other.into(),
+        other => other.into_problem(),
     })?;
     if seen.is_some_and(|seen| seen.id != repo.id) {
         return Err(Problem::new(Code::Conflict, "the repository was renamed a moment ago; try again"));
     }
-    call.api.store.linearizable().await?;
+    call.api.store.linearizable().await.or_problem()?;
     Ok((server, repo))
 }
 
@@ -163,7 +140,7 @@ pub(super) async fn enable(
 ) -> Result<RepoEnabled, Problem> {
     let is_enabled = || call.api.store.state().linked_repo(&server.name, repo.id).is_some();
     let was_enabled = is_enabled();
-    let (command, mut warnings) = server.enable_command(repo, shadow).await?;
+    let (command, mut warnings) = server.enable_command(repo, shadow).await.or_problem()?;
     let (id, existed) = match call.propose_and_apply(command.into()).await {
         Ok(Reply::Repo { id, existed }) => (id, existed),
         Ok(other) => return Err(Problem::unexpected_reply(other)),
@@ -189,19 +166,7 @@ pub(super) async fn enable(
     Ok(RepoEnabled { name: repo.full_name.clone(), existed, warnings })
 }
 
-operation! {
-    /// Disable a repository of a forge
-    ///
-    /// Removes its webhook, and lets it start no runs. It keeps its runs, secrets and all other settings. No rule enables
-    /// it again.
-    DisableRepo: DELETE "/v1/connections/{connection}/repos/{repo}" { connection: String, repo: String },
-    access: Admin,
-    limited_tokens: true,
-    tag: "connections",
-    answer: RepoDisabled { 200 => "The repository was disabled." },
-    errors: [NotFound, Conflict],
-    handler: disable_repo,
-}
+endpoint!(DisableRepo => disable_repo);
 
 async fn disable_repo(call: &Call<'_, DisableRepo>) -> Result<RepoDisabled, Problem> {
     let (repo, values) = (call.path_repo()?, &call.request.path_values);

@@ -5,31 +5,15 @@ use forge::{Forge, Webhook};
 use forge_api::github::{self, RerunRequest, RerunTarget};
 
 use super::hooks;
-use crate::declaration::parameters::text;
-use crate::declaration::{Media, Raw, any_object, operation};
 use crate::dto::DeliveryReceipt;
-use crate::problem::{Code, Problem};
+use crate::endpoint::endpoint;
+use crate::problem::{Code, OrProblem as _, Problem};
 use crate::query::{Named, Queries};
 use crate::request::Request;
 use crate::services::Api;
+pub use api_model::operations::github_hooks::ReceiveAppWebhook;
 
-operation! {
-    /// Receive a webhook of a GitHub App
-    ///
-    /// Works like `receiveWebhook`, for every repository that is enabled through the connection. The signature is
-    /// keyed with the App's webhook secret. A request to run a check again reruns its run or job.
-    ReceiveAppWebhook: POST "/v1/connections/{connection}/webhook" { connection: String },
-    access: Signature,
-    tag: "connections",
-    headers: [text("Type of the event.", "^[ -~]+$", "push").named("X-GitHub-Event")],
-    body: Raw as [Media::Json(any_object)],
-    answer: DeliveryReceipt {
-        202 => "The delivery was committed by a quorum.",
-        200 if |webhook| webhook.delivery.is_none() => "No delivery follows; `reason` says why.",
-    },
-    errors: [Unauthorized, QueueFull, Conflict],
-    handler: receive_app_webhook,
-}
+endpoint!(ReceiveAppWebhook => receive_app_webhook, without_token);
 
 async fn receive_app_webhook(api: &Api, request: &mut Request) -> Result<DeliveryReceipt, Problem> {
     let name = request.path_values.get("connection").to_owned();
@@ -47,7 +31,7 @@ async fn receive_app_webhook(api: &Api, request: &mut Request) -> Result<Deliver
     let find = || api.queries(None).linked_repo(&name, forge_id?);
     if forge_id.is_some() && find().is_none() {
         // The repository may have been enabled through another node a moment ago.
-        api.store.linearizable().await?;
+        api.store.linearizable().await.or_problem()?;
     }
     let reason = match (find(), rerun.filter(|rerun| rerun.is_for_app(&client_id))) {
         (Some(repo), None) => return hooks::accept_all(api, forge, repo, reported).await,
@@ -104,7 +88,7 @@ async fn runs_of_request(api: &Api, repo: RepoId, target: &RerunTarget) -> Resul
 }
 
 async fn start_rerun(api: &Api, command: Command) -> Result<RunId, Problem> {
-    let propose = || async { Ok(api.store.propose(command.clone()).await?.reply) };
+    let propose = || async { Ok(api.store.propose(command.clone()).await.or_problem()?.reply) };
     // Runs leave the state only since the release that has this command.
     let reply = match &command {
         Command::StartRerun(rerun) => Box::pin(api.with_run_in_state(rerun.of, propose)).await?,

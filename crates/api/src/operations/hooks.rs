@@ -9,18 +9,12 @@ use secrets::Purpose;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use warp::http::HeaderMap;
 
-use crate::declaration::parameters::{Parameter, text};
-use crate::declaration::{Media, Raw, any_object, operation};
 use crate::dto::DeliveryReceipt;
-use crate::problem::{Code, Problem};
+use crate::endpoint::endpoint;
+use crate::problem::{Code, OrProblem as _, Problem};
 use crate::request::Request;
 use crate::services::Api;
-
-const DELIVERY_ID: &str = "ID that the forge gave the webhook. Webhooks with the same id are accepted once.";
-
-const fn forge_header(name: &'static str, description: &'static str, example: &'static str) -> Parameter {
-    text(description, "^[ -~]+$", example).named(name)
-}
+pub use api_model::operations::hooks::ReceiveWebhook;
 
 /// Counts webhooks by forge and outcome.
 pub const WEBHOOKS: &str = "troupe_webhooks_total";
@@ -44,52 +38,7 @@ pub(super) fn count_webhook(forge: &'static str, outcome: &'static str) {
     metrics::counter!(WEBHOOKS, "forge" => forge, "outcome" => outcome).increment(1);
 }
 
-operation! {
-    /// Receive a webhook from a forge
-    ///
-    /// Accepts webhooks from GitHub, GitLab, Gitea, Forgejo, Gogs and Bitbucket, and from any sender that
-    /// follows Standard Webhooks. The signature is an HMAC with SHA-256 over the raw bytes of the body, keyed
-    /// with the repository's webhook secret; GitLab may send the secret itself instead. A body that was
-    /// already accepted within the last 24 hours is answered with the earlier delivery, even if its id is
-    /// different. There are two exceptions: a push that starts at the commit where the previous push to its
-    /// ref ended counts as new, and Standard Webhooks are recognized by their signed id. A push to several
-    /// refs becomes one delivery for each ref.
-    ReceiveWebhook: POST "/v1/hooks/{repo}" { repo: String },
-    access: Signature,
-    tag: "repositories",
-    headers: [
-        forge_header("X-GitHub-Event", "Type of the event in GitHub's terms.", "push"),
-        forge_header("X-GitHub-Delivery", DELIVERY_ID, "72d3162e-cc78-11e3-81ab-4c9367dc0958"),
-        forge_header("X-Gitea-Event", "Type of the event in Gitea's terms.", "push"),
-        forge_header("X-Gitea-Delivery", DELIVERY_ID, "72d3162e-cc78-11e3-81ab-4c9367dc0958"),
-        forge_header("X-Forgejo-Event", "Type of the event in Forgejo's terms.", "push"),
-        forge_header("X-Forgejo-Delivery", DELIVERY_ID, "72d3162e-cc78-11e3-81ab-4c9367dc0958"),
-        forge_header("X-Gogs-Event", "Type of the event in Gogs' terms.", "push"),
-        forge_header("X-Gogs-Delivery", DELIVERY_ID, "72d3162e-cc78-11e3-81ab-4c9367dc0958"),
-        forge_header("X-Gitlab-Event", "Type of the event in GitLab's terms.", "Push Hook"),
-        forge_header("Idempotency-Key", DELIVERY_ID, "72d3162e-cc78-11e3-81ab-4c9367dc0958"),
-        forge_header("X-Event-Key", "Type of the event in Bitbucket's terms.", "repo:push"),
-        forge_header("X-Request-UUID", DELIVERY_ID, "72d3162e-cc78-11e3-81ab-4c9367dc0958"),
-        forge_header("X-Request-Id", DELIVERY_ID, "72d3162e-cc78-11e3-81ab-4c9367dc0958"),
-        forge_header(
-            "webhook-id",
-            "ID of the message, as defined by Standard Webhooks.",
-            "msg_2Lu1mVXeVqmqmGD4",
-        ),
-        forge_header(
-            "webhook-timestamp",
-            "Time of the signature in seconds since 1970, as defined by Standard Webhooks.",
-            "1767225600",
-        ),
-    ],
-    body: Raw as [Media::Json(any_object), Media::Form],
-    answer: DeliveryReceipt {
-        202 => "The delivery was committed by a quorum. `getDelivery` shows its progress.",
-        200 if |webhook| webhook.delivery.is_none() => "No run follows; `reason` says why.",
-    },
-    errors: [Unauthorized, Forbidden, QueueFull],
-    handler: receive_webhook,
-}
+endpoint!(ReceiveWebhook => receive_webhook, without_token);
 
 async fn receive_webhook(api: &Api, request: &mut Request) -> Result<DeliveryReceipt, Problem> {
     let name: RepoName = request.path_param("repo")?;
@@ -170,7 +119,7 @@ pub(super) async fn accept_all(
     repo: RepoId,
     reported: Deliveries,
 ) -> Result<DeliveryReceipt, Problem> {
-    let admission = api.connector.admit(repo, reported).await?;
+    let admission = api.connector.admit(repo, reported).await.or_problem()?;
     let (commands, reason) = (admission.commands(), admission.reason);
     if commands.is_empty() {
         count_webhook(forge, "no_run");
@@ -223,7 +172,8 @@ async fn accept(api: &Api, forge: &'static str, command: Command) -> Result<(Str
         Command::AcceptDelivery(accept) => accept.key.clone(),
         _ => String::new(),
     };
-    let committed = api.store.propose(command).await.inspect_err(|_| count_webhook(forge, "unavailable"))?;
+    let committed =
+        api.store.propose(command).await.inspect_err(|_| count_webhook(forge, "unavailable")).or_problem()?;
     match committed.reply {
         Reply::Delivery { id, duplicate } => {
             count_webhook(forge, if duplicate { "duplicate" } else { "accepted" });

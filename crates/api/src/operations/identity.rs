@@ -6,11 +6,15 @@ use clock::now;
 use job_context::contexts::identity_claims;
 
 use crate::call::Call;
-use crate::declaration::{Operation as _, operation};
+use crate::declaration::Operation as _;
 use crate::dto::{IdentityView, KeySet, OpenIdConfiguration, RotateKey};
+use crate::endpoint::endpoint;
 use crate::problem::{Code, Problem};
 use crate::request::Request;
 use crate::services::Api;
+pub use api_model::operations::identity::{
+    GetIdentity, GetKeySet, GetOpenIdConfiguration, RotateIdentityKey,
+};
 
 /// Long enough for those who cache the keys to fetch them again.
 const DEFAULT_DELAY_SECONDS: u32 = 3600;
@@ -22,15 +26,7 @@ fn issuer(api: &Api) -> Result<String, Problem> {
     api.issuer.url(&api.store.state()).map_err(refused)
 }
 
-operation! {
-    /// Get the discovery document for the jobs' identity tokens
-    GetOpenIdConfiguration: GET "/.well-known/openid-configuration",
-    access: Anyone,
-    tag: "cluster",
-    answer: OpenIdConfiguration { 200 => "The document." },
-    errors: [NotFound],
-    handler: get_configuration,
-}
+endpoint!(GetOpenIdConfiguration => get_configuration, without_token);
 
 async fn get_configuration(api: &Api, _: &mut Request) -> Result<OpenIdConfiguration, Problem> {
     let (issuer, only) = (issuer(api)?, |value: &str| vec![value.to_owned()]);
@@ -45,14 +41,7 @@ async fn get_configuration(api: &Api, _: &mut Request) -> Result<OpenIdConfigura
     })
 }
 
-operation! {
-    /// Get the keys that verify the jobs' identity tokens
-    GetKeySet: GET "/.well-known/jwks",
-    access: Anyone,
-    tag: "cluster",
-    answer: KeySet { 200 => "The keys that may have signed a valid token, and the next one." },
-    handler: get_key_set,
-}
+endpoint!(GetKeySet => get_key_set, without_token);
 
 async fn get_key_set(api: &Api, _: &mut Request) -> Result<KeySet, Problem> {
     // Another node may just have signed with a new key. Without a leader, the known keys are better than none.
@@ -62,32 +51,13 @@ async fn get_key_set(api: &Api, _: &mut Request) -> Result<KeySet, Problem> {
     })
 }
 
-operation! {
-    /// Get the issuer of the jobs' identity tokens, and when its keys sign
-    GetIdentity: GET "/v1/identity",
-    access: Read,
-    tag: "cluster",
-    answer: IdentityView { 200 => "The issuer." },
-    errors: [NotFound],
-    handler: get_identity,
-}
+endpoint!(GetIdentity => get_identity);
 
 async fn get_identity(call: &Call<'_, GetIdentity>) -> Result<IdentityView, Problem> {
     Ok(IdentityView::from_state(&call.api.store.state(), issuer(call.api)?, now()))
 }
 
-operation! {
-    /// Rotate the key that signs identity tokens
-    ///
-    /// The new key is published at once, and signs after the delay. The old one stays published for 15 minutes after that.
-    RotateIdentityKey: POST "/v1/identity/keys",
-    access: Admin,
-    tag: "cluster",
-    body: RotateKey,
-    answer: IdentityView { 200 => "The key was committed by a quorum." },
-    errors: [NotFound, Conflict],
-    handler: rotate_key,
-}
+endpoint!(RotateIdentityKey => rotate_key);
 
 async fn rotate_key(call: &mut Call<'_, RotateIdentityKey>) -> Result<IdentityView, Problem> {
     let (RotateKey { delay_seconds, revoke }, issuer) = (call.body().await?, issuer(call.api)?);

@@ -7,28 +7,14 @@ use futures::future::join_all;
 use super::artifacts;
 use crate::call::Call;
 use crate::context::Context;
-use crate::declaration::operation;
-use crate::declaration::parameters::{JOB_CURSOR, LIMIT, flag, one_of};
 use crate::dto::names::JOB_STATES;
 use crate::dto::{AttemptView, JobView, ReviewReply};
+use crate::endpoint::endpoint;
 use crate::page::{Page, PageRequest};
 use crate::problem::Problem;
+pub use api_model::operations::jobs::{ApproveJob, GetAttempt, GetJob, ListAttempts, ListJobs, RejectJob};
 
-operation! {
-    /// List jobs, newest first
-    ListJobs: GET "/v1/jobs",
-    access: Read,
-    limited_tokens: true,
-    tag: "jobs",
-    query: {
-        limit: usize = LIMIT,
-        cursor: String = JOB_CURSOR,
-        state: String = one_of("Return only jobs in this state.", &JOB_STATES),
-        to_review: bool = flag("True to return only jobs that wait for a review which the caller may give."),
-    },
-    answer: Page<JobView> { 200 => "One page of jobs." },
-    handler: list_jobs,
-}
+endpoint!(ListJobs => list_jobs);
 
 async fn list_jobs(call: &Call<'_, ListJobs>) -> Result<Page<JobView>, Problem> {
     let page = PageRequest::<JobId>::from_request(call.request)?;
@@ -41,17 +27,7 @@ async fn list_jobs(call: &Call<'_, ListJobs>) -> Result<Page<JobView>, Problem> 
     queries.scan(move |queries| queries.job_page(page, filter, to_review, now())).await
 }
 
-operation! {
-    /// Get a job
-    GetJob: GET "/v1/jobs/{job}" { job: String },
-    access: Read,
-    limited_tokens: true,
-    public: true,
-    tag: "jobs",
-    answer: JobView { 200 => "The job." },
-    errors: [NotFound],
-    handler: get_job,
-}
+endpoint!(GetJob => get_job);
 
 async fn get_job(call: &Call<'_, GetJob>) -> Result<JobView, Problem> {
     let id = call.path_job()?;
@@ -60,17 +36,7 @@ async fn get_job(call: &Call<'_, GetJob>) -> Result<JobView, Problem> {
     Ok(queries.job_view_builder(now())(id, job))
 }
 
-operation! {
-    /// List the attempts of a job, first to last
-    ListAttempts: GET "/v1/jobs/{job}/attempts" { job: String },
-    access: Read,
-    limited_tokens: true,
-    public: true,
-    tag: "jobs",
-    answer: Page<AttemptView> { 200 => "All attempts; `next` is null." },
-    errors: [NotFound],
-    handler: list_attempts,
-}
+endpoint!(ListAttempts => list_attempts);
 
 async fn list_attempts(call: &Call<'_, ListAttempts>) -> Result<Page<AttemptView>, Problem> {
     let job = call.path_job()?;
@@ -82,17 +48,7 @@ async fn list_attempts(call: &Call<'_, ListAttempts>) -> Result<Page<AttemptView
     Ok(Page::complete(join_all(views).await))
 }
 
-operation! {
-    /// Get an attempt with its steps, outcome and artifacts
-    GetAttempt: GET "/v1/attempts/{job}/{number}" { job: String, number: u16 },
-    access: Read,
-    limited_tokens: true,
-    public: true,
-    tag: "jobs",
-    answer: AttemptView { 200 => "The attempt." },
-    errors: [NotFound],
-    handler: get_attempt,
-}
+endpoint!(GetAttempt => get_attempt);
 
 async fn get_attempt(call: &Call<'_, GetAttempt>) -> Result<AttemptView, Problem> {
     let (id, queries) = (call.path_attempt()?, call.queries());
@@ -105,31 +61,13 @@ async fn view(call: &Context<'_>, id: AttemptId, attempt: &Attempt) -> AttemptVi
     AttemptView { artifacts, artifacts_incomplete, ..call.queries().attempt_view(id, attempt) }
 }
 
-operation! {
-    /// Approve a job that waits for a review of its environment
-    ApproveJob: POST "/v1/jobs/{job}/approve" { job: String },
-    access: Submit,
-    limited_tokens: true,
-    tag: "jobs",
-    answer: ReviewReply { 202 => "The approval was committed by a quorum." },
-    errors: [NotFound, Conflict],
-    handler: approve_job,
-}
+endpoint!(ApproveJob => approve_job);
 
 async fn approve_job(call: &Call<'_, ApproveJob>) -> Result<ReviewReply, Problem> {
     review(call, true).await
 }
 
-operation! {
-    /// Reject a job that waits for a review of its environment; it ends as failed
-    RejectJob: POST "/v1/jobs/{job}/reject" { job: String },
-    access: Submit,
-    limited_tokens: true,
-    tag: "jobs",
-    answer: ReviewReply { 202 => "The rejection was committed by a quorum." },
-    errors: [NotFound, Conflict],
-    handler: reject_job,
-}
+endpoint!(RejectJob => reject_job);
 
 async fn reject_job(call: &Call<'_, RejectJob>) -> Result<ReviewReply, Problem> {
     review(call, false).await

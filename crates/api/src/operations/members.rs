@@ -6,45 +6,22 @@ use raft_store::Member;
 use super::storage;
 use crate::call::Call;
 use crate::context::Context;
-use crate::declaration::operation;
+use crate::conversions;
 use crate::dto;
 use crate::dto::{MemberRemoved, MemberView, NewLeader};
+use crate::endpoint::endpoint;
 use crate::page::Page;
-use crate::problem::Problem;
+use crate::problem::{OrProblem as _, Problem};
+pub use api_model::operations::members::{ListMembers, RemoveMember, TransferLeader};
 
-operation! {
-    /// List the members of the cluster
-    ///
-    /// The list comes from the leader. If there is no leader, the answering node lists the members that it
-    /// knows. No member then has the role `leader`, and `behind` is null.
-    ListMembers: GET "/v1/cluster/members",
-    access: Read,
-    tag: "cluster",
-    about_health: true,
-    answer: Page<MemberView> { 200 => "All members; `next` is null." },
-    handler: list_members,
-}
+endpoint!(ListMembers => list_members);
 
 async fn list_members(call: &Call<'_, ListMembers>) -> Result<Page<MemberView>, Problem> {
-    let items = call.api.store.members().await.iter().map(MemberView::from_member).collect();
+    let items = call.api.store.members().await.iter().map(conversions::member_view).collect();
     Ok(Page::complete(items))
 }
 
-operation! {
-    /// Remove a member or a worker permanently
-    ///
-    /// The member's id is never used again; its name is free at once. Its running jobs are retried on other
-    /// nodes. If the node is running, it stops. The request is refused if no safe majority would be left.
-    RemoveMember: DELETE "/v1/cluster/members/{member}" { member: String },
-    access: Admin,
-    operators: true,
-    tag: "cluster",
-    answer: MemberRemoved {
-        202 => "The member is removed. If it votes, another member replaces it as a voter first.",
-    },
-    errors: [NotFound, Conflict],
-    handler: remove_member,
-}
+endpoint!(RemoveMember => remove_member);
 
 async fn remove_member(call: &Call<'_, RemoveMember>) -> Result<MemberRemoved, Problem> {
     let (text, state) = (call.request.path_values.get("member"), call.api.store.state());
@@ -56,21 +33,11 @@ async fn remove_member(call: &Call<'_, RemoveMember>) -> Result<MemberRemoved, P
     }
     let member = find_member(call, text).await?;
     let storage = storage::at_risk(call, member.id).await?;
-    call.api.store.on_behalf_of(&call.caller.bearer).remove_member(member.id).await?;
+    call.api.store.on_behalf_of(&call.caller.bearer).remove_member(member.id).await.or_problem()?;
     Ok(MemberRemoved { removed: member.id.to_string(), name: member.name, storage })
 }
 
-operation! {
-    /// Make another voter the leader
-    TransferLeader: POST "/v1/cluster/transfer-leader",
-    access: Admin,
-    operators: true,
-    tag: "cluster",
-    body: dto::TransferLeader,
-    answer: NewLeader { 200 => "The member that leads now." },
-    errors: [NotFound, Conflict],
-    handler: transfer_leader,
-}
+endpoint!(TransferLeader => transfer_leader);
 
 async fn transfer_leader(call: &mut Call<'_, TransferLeader>) -> Result<NewLeader, Problem> {
     let dto::TransferLeader { to } = call.body().await?;
@@ -93,7 +60,7 @@ async fn transfer_leader(call: &mut Call<'_, TransferLeader>) -> Result<NewLeade
     if let Err(error) = super::audit::record(call.api, call.caller, record).await {
         tracing::warn!(%error, "cannot write a transfer of the leadership to the audit log");
     }
-    let leader = leader?;
+    let leader = leader.or_problem()?;
     let members = call.api.store.members().await;
     let name = members.into_iter().find(|member| member.id == leader).map(|member| member.name);
     Ok(NewLeader { leader: leader.to_string(), name: name.unwrap_or_default() })

@@ -8,27 +8,16 @@ use workflow::prerequisites::Prerequisite;
 use super::forge_repos::{enable, open_repo};
 use crate::call::Call;
 use crate::context::Context;
-use crate::declaration::operation;
-use crate::dto::{self, MigrationState, MigrationView};
+use crate::dto::{MigrationState, MigrationView};
+use crate::endpoint::endpoint;
 use crate::migration::comparison;
 use crate::migration::copies::{Copier, Copy};
 use crate::migration::facts::Facts;
 use crate::migration::readiness::{self, Destination};
-use crate::problem::{Code, Problem};
+use crate::problem::{Code, OrProblem as _, Problem};
+pub use api_model::operations::migrations::{GetMigration, PutMigration};
 
-operation! {
-    /// Show what it takes to move a repository here, and how its runs in shadow compare with the forge's own
-    ///
-    /// Changes nothing. The caller must be able to enable the repository. While a large repository is being fetched,
-    /// the answer is 503.
-    GetMigration: GET "/v1/connections/{connection}/migrations/{repo}" { connection: String, repo: String },
-    access: Admin,
-    limited_tokens: true,
-    tag: "connections",
-    answer: MigrationView { 200 => "The plan." },
-    errors: [NotFound, Conflict],
-    handler: get_migration,
-}
+endpoint!(GetMigration => get_migration);
 
 async fn get_migration(call: &Call<'_, GetMigration>) -> Result<MigrationView, Problem> {
     let mut migration = Box::pin(Migration::open(call)).await?;
@@ -36,20 +25,7 @@ async fn get_migration(call: &Call<'_, GetMigration>) -> Result<MigrationView, P
     migration.into_view(copies).await
 }
 
-operation! {
-    /// Move a repository here, or run it in shadow
-    ///
-    /// Enables it, and copies the variables, environments and run numbers that the cluster lacks. It leaves the shadow
-    /// only once the rules of its environments are copied. Can be repeated.
-    PutMigration: PUT "/v1/connections/{connection}/migrations/{repo}" { connection: String, repo: String },
-    access: Admin,
-    limited_tokens: true,
-    tag: "connections",
-    body: dto::PutMigration,
-    answer: MigrationView { 200 => "What was copied, and what is left to do." },
-    errors: [NotFound, Conflict],
-    handler: put_migration,
-}
+endpoint!(PutMigration => put_migration);
 
 async fn put_migration(call: &mut Call<'_, PutMigration>) -> Result<MigrationView, Problem> {
     let wanted = call.body().await?;
@@ -75,8 +51,8 @@ impl<'a, 'b> Migration<'a, 'b> {
         if call.queries().release() < Release::FOURTH {
             return Err(Problem::new(Code::Conflict, "cannot migrate until all nodes run release 0.4"));
         }
-        let token = server.token_for(&repo.full_name).await?;
-        let facts = Facts::read(call.api, &server, server.api(&token)?, &repo).await?;
+        let token = server.token_for(&repo.full_name).await.or_problem()?;
+        let facts = Facts::read(call.api, &server, server.api(&token).or_problem()?, &repo).await?;
         Ok(Self { call, server, repo, facts })
     }
 
@@ -164,8 +140,8 @@ impl<'a, 'b> Migration<'a, 'b> {
         let (state, id) = (self.call.api.store.state(), self.id());
         let mut compared = Vec::new();
         if let Some(id) = id.filter(|id| comparison::shadow_runs(&state, *id).next().is_some()) {
-            let token = self.server.token_for(&self.repo.full_name).await?;
-            let of_forge = self.server.api(&token)?.recent_runs(&self.repo).await;
+            let token = self.server.token_for(&self.repo.full_name).await.or_problem()?;
+            let of_forge = self.server.api(&token).or_problem()?.recent_runs(&self.repo).await;
             compared =
                 comparison::compare(&state, id, &self.facts.unless_refused(of_forge)?.unwrap_or_default());
         }

@@ -10,30 +10,15 @@ use secrets::{NOTIFICATION_RULES_SCOPE, Purpose};
 
 use crate::call::Call;
 use crate::context::Context;
-use crate::declaration::operation;
-use crate::declaration::parameters::{Parameter, text};
 use crate::dto::{NotifyOn, PutRule, PutRuleReply, RuleRemoved, RuleTestResult, RuleView};
+use crate::endpoint::endpoint;
 use crate::page::Page;
-use crate::problem::Problem;
+use crate::problem::{OrProblem as _, Problem};
+pub use api_model::operations::notifications::{
+    ListNotificationRules, PutNotificationRule, RemoveNotificationRule, TestNotificationRule,
+};
 
-const REPO: Parameter = text(
-    "Select the rules that belong to this repository, which its maintainers manage. They send webhooks only to \
-     public addresses. Default: the rules of the cluster.",
-    crate::dto::names::REPO_NAME,
-    "team/app",
-);
-
-operation! {
-    /// List notification rules by name, without secrets
-    ListNotificationRules: GET "/v1/notifications",
-    access: Admin,
-    limited_tokens: true,
-    tag: "events",
-    query: { repo: String = REPO },
-    answer: Page<RuleView> { 200 => "All rules." },
-    errors: [NotFound],
-    handler: list_notification_rules,
-}
+endpoint!(ListNotificationRules => list_notification_rules);
 
 async fn list_notification_rules(call: &Call<'_, ListNotificationRules>) -> Result<Page<RuleView>, Problem> {
     Ok(Page::complete(call.queries().rule_views(owner(call)?)))
@@ -61,26 +46,12 @@ fn stored_name(call: &Context<'_>) -> Result<Arc<str>, Problem> {
 /// first, because another node may just have stored the rule.
 async fn find_rule(call: &Context<'_>) -> Result<(Arc<str>, Option<NotificationTarget>), Problem> {
     let name = stored_name(call)?;
-    call.api.store.linearizable().await?;
+    call.api.store.linearizable().await.or_problem()?;
     let target = call.queries().rule(&name).map(|rule| rule.target.clone());
     Ok((name, target))
 }
 
-operation! {
-    /// Add or replace a notification rule
-    PutNotificationRule: PUT "/v1/notifications/{name}" { name: String },
-    access: Admin,
-    limited_tokens: true,
-    tag: "events",
-    query: { repo: String = REPO },
-    body: PutRule,
-    answer: PutRuleReply {
-        201 => "The rule was added.",
-        200 if |put| put.existed => "The rule was replaced. Its pending messages go to the new receiver.",
-    },
-    errors: [NotFound, Conflict],
-    handler: put_notification_rule,
-}
+endpoint!(PutNotificationRule => put_notification_rule);
 
 async fn put_notification_rule(call: &mut Call<'_, PutNotificationRule>) -> Result<PutRuleReply, Problem> {
     let (name, before) = find_rule(call).await?;
@@ -132,11 +103,13 @@ fn build_target(
         (None, Some(_), _) => {
             Err(Problem::invalid("secret", "only webhooks are signed; leave it out for mail"))
         }
-        (None, None, to) => Ok((settings.mail_target(to)?, None)),
-        (Some(url), Some(secret), []) => Ok((settings.webhook_target(name, url, secret, format)?, None)),
+        (None, None, to) => Ok((settings.mail_target(to).or_problem()?, None)),
+        (Some(url), Some(secret), []) => {
+            Ok((settings.webhook_target(name, url, secret, format).or_problem()?, None))
+        }
         (Some(url), None, []) => {
             let created = notify::new_secret();
-            Ok(match (settings.webhook_target(name, url, &created, format)?, before) {
+            Ok(match (settings.webhook_target(name, url, &created, format).or_problem()?, before) {
                 // Keep the old secret if the server is unchanged. Otherwise the receiver would refuse all
                 // messages after any edit of the rule. Replace the secret only if it can no longer be
                 // decrypted.
@@ -159,36 +132,14 @@ fn build_target(
     }
 }
 
-operation! {
-    /// Remove a notification rule and its pending messages
-    RemoveNotificationRule: DELETE "/v1/notifications/{name}" { name: String },
-    access: Admin,
-    limited_tokens: true,
-    tag: "events",
-    query: { repo: String = REPO },
-    answer: RuleRemoved { 200 => "The rule was removed." },
-    errors: [NotFound],
-    handler: remove_notification_rule,
-}
+endpoint!(RemoveNotificationRule => remove_notification_rule);
 
 async fn remove_notification_rule(call: &Call<'_, RemoveNotificationRule>) -> Result<RuleRemoved, Problem> {
     call.commit(RemoveRule { name: stored_name(call)? }.into()).await?;
     Ok(RuleRemoved { removed: call.request.path_values.get("name").to_owned() })
 }
 
-operation! {
-    /// Send a test message
-    ///
-    /// The answering node sends the message once, and waits up to 15 seconds for the receiver.
-    TestNotificationRule: POST "/v1/notifications/{name}/test" { name: String },
-    access: Admin,
-    limited_tokens: true,
-    tag: "events",
-    query: { repo: String = REPO },
-    answer: RuleTestResult { 200 => "The result, also if the receiver did not accept the message." },
-    errors: [NotFound],
-    handler: test_notification_rule,
-}
+endpoint!(TestNotificationRule => test_notification_rule);
 
 async fn test_notification_rule(call: &Call<'_, TestNotificationRule>) -> Result<RuleTestResult, Problem> {
     let (name, target) = find_rule(call).await?;

@@ -7,42 +7,20 @@ use domain::{Grant, PersonId, Principal};
 
 use crate::call::Call;
 use crate::context::Context;
-use crate::declaration::operation;
-use crate::declaration::parameters::{LIMIT, RUN_CURSOR, any_text};
 use crate::dto::{self, PersonRemoved, PersonView, PutRoleReply, RoleName, RoleRemoved, RoleView};
+use crate::endpoint::endpoint;
 use crate::page::{Page, PageRequest};
-use crate::problem::Problem;
+use crate::problem::{OrProblem as _, Problem};
+pub use api_model::operations::people::{ListPeople, ListRoles, PutRole, RemovePerson, RemoveRole};
 
-operation! {
-    /// List the people who have signed in
-    ListPeople: GET "/v1/people",
-    access: Admin,
-    tag: "people",
-    query: {
-        limit: usize = LIMIT,
-        cursor: String = RUN_CURSOR,
-        search: String = any_text("Only people whose name contains this text. Case does not matter.", "ada"),
-    },
-    answer: Page<PersonView> { 200 => "One page of people, in the order of their ids." },
-    handler: list_people,
-}
+endpoint!(ListPeople => list_people);
 
 async fn list_people(call: &Call<'_, ListPeople>) -> Result<Page<PersonView>, Problem> {
     let search: String = call.request.param("search")?.unwrap_or_default();
     Ok(call.queries().people_page(PageRequest::<PersonId>::from_request(call.request)?, search.trim()))
 }
 
-operation! {
-    /// Remove a person with their tokens, sessions and roles
-    ///
-    /// The person can sign in again as long as the forge or identity provider admits them.
-    RemovePerson: DELETE "/v1/people/{who}" { who: String },
-    access: Admin,
-    tag: "people",
-    answer: PersonRemoved { 200 => "The person was removed." },
-    errors: [NotFound],
-    handler: remove_person,
-}
+endpoint!(RemovePerson => remove_person);
 
 async fn remove_person(call: &Call<'_, RemovePerson>) -> Result<PersonRemoved, Problem> {
     let (Principal::Person(person), removed) = path_principal(call).await? else {
@@ -55,7 +33,7 @@ async fn remove_person(call: &Call<'_, RemovePerson>) -> Result<PersonRemoved, P
 /// Returns the principal in the path, with its full name. The person may have signed in through another node a
 /// moment ago.
 async fn path_principal(call: &Context<'_>) -> Result<(Principal, String), Problem> {
-    call.api.store.linearizable().await?;
+    call.api.store.linearizable().await.or_problem()?;
     let queries = call.queries();
     let principal = queries.resolve_principal("who", call.request.path_values.get("who"))?;
     let name = queries.principal_name(&principal);
@@ -67,31 +45,13 @@ fn path_role(call: &Context<'_>) -> Result<RoleName, Problem> {
         .map_err(|_| Problem::invalid("role", format!("expected one of {}", dto::ROLES.join(", "))))
 }
 
-operation! {
-    /// List the roles that administrators have given
-    ///
-    /// The roles that come from a forge are not listed.
-    ListRoles: GET "/v1/roles",
-    access: Admin,
-    tag: "people",
-    answer: Page<RoleView> { 200 => "All roles; `next` is null." },
-    handler: list_roles,
-}
+endpoint!(ListRoles => list_roles);
 
 async fn list_roles(call: &Call<'_, ListRoles>) -> Result<Page<RoleView>, Problem> {
     Ok(Page::complete(call.queries().role_views()))
 }
 
-operation! {
-    /// Give a role to a person or group, or replace its repositories
-    PutRole: PUT "/v1/roles/{role}/{who}" { role: String, who: String },
-    access: Admin,
-    tag: "people",
-    body: dto::PutRole,
-    answer: PutRoleReply { 200 => "The role applies from now on." },
-    errors: [NotFound],
-    handler: put_role,
-}
+endpoint!(PutRole => put_role);
 
 async fn put_role(call: &mut Call<'_, PutRole>) -> Result<PutRoleReply, Problem> {
     let dto::PutRole { repos, ad_hoc } = call.body().await?;
@@ -104,15 +64,7 @@ async fn put_role(call: &mut Call<'_, PutRole>) -> Result<PutRoleReply, Problem>
     Ok(PutRoleReply { who, warnings })
 }
 
-operation! {
-    /// Take a role from a person or group
-    RemoveRole: DELETE "/v1/roles/{role}/{who}" { role: String, who: String },
-    access: Admin,
-    tag: "people",
-    answer: RoleRemoved { 200 => "The role was taken away." },
-    errors: [NotFound],
-    handler: remove_role,
-}
+endpoint!(RemoveRole => remove_role);
 
 async fn remove_role(call: &Call<'_, RemoveRole>) -> Result<RoleRemoved, Problem> {
     let (role, (principal, who)) = (path_role(call)?, path_principal(call).await?);

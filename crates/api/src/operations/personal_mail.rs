@@ -4,36 +4,18 @@ use domain::ChooseMail;
 
 use crate::call::Call;
 use crate::context::Context;
-use crate::declaration::operation;
 use crate::dto::{MailChoices, OwnMailView};
-use crate::problem::Problem;
+use crate::endpoint::endpoint;
+use crate::problem::{OrProblem as _, Problem};
+pub use api_model::operations::personal_mail::{ChooseOwnMail, GetOwnMail};
 
-operation! {
-    /// Get which mail the caller gets about their own runs and reviews
-    GetOwnMail: GET "/v1/me/mail",
-    access: Read,
-    limited_tokens: true,
-    tag: "people",
-    answer: OwnMailView { 200 => "The caller's choices, or the defaults." },
-    errors: [Forbidden],
-    handler: get_own_mail,
-}
+endpoint!(GetOwnMail => get_own_mail);
 
 async fn get_own_mail(call: &Call<'_, GetOwnMail>) -> Result<OwnMailView, Problem> {
     view(call)
 }
 
-operation! {
-    /// Choose which mail the caller gets
-    ChooseOwnMail: PUT "/v1/me/mail",
-    access: Read,
-    limited_tokens: true,
-    tag: "people",
-    body: MailChoices,
-    answer: OwnMailView { 200 => "The choices were stored." },
-    errors: [Forbidden, Conflict],
-    handler: choose_own_mail,
-}
+endpoint!(ChooseOwnMail => choose_own_mail);
 
 async fn choose_own_mail(call: &mut Call<'_, ChooseOwnMail>) -> Result<OwnMailView, Problem> {
     call.person()?;
@@ -41,7 +23,7 @@ async fn choose_own_mail(call: &mut Call<'_, ChooseOwnMail>) -> Result<OwnMailVi
     let address = match address.as_deref().map(str::trim) {
         None => None,
         Some("") => Some(String::new()),
-        Some(text) => Some(notify::bare_address("address", text)?),
+        Some(text) => Some(notify::bare_address("address", text).or_problem()?),
     };
     call.commit(ChooseMail { address, on_failure, on_approval }.into()).await?;
     view(call)

@@ -6,36 +6,19 @@ use std::sync::Arc;
 use domain::{Machine, Policy, PutPolicy};
 
 use crate::call::Call;
-use crate::declaration::operation;
 use crate::dto::{PutPolicyReply, QueuePolicy};
+use crate::endpoint::endpoint;
 use crate::problem::Problem;
 use crate::query::Queries;
+pub use api_model::operations::policy::{GetQueuePolicy, PutQueuePolicy};
 
-operation! {
-    /// Get the queue's policy
-    GetQueuePolicy: GET "/v1/queue/policy",
-    access: Read,
-    tag: "queue",
-    answer: QueuePolicy { 200 => "The policy, in the form that PUT takes." },
-    handler: get_queue_policy,
-}
+endpoint!(GetQueuePolicy => get_queue_policy);
 
 async fn get_queue_policy(call: &Call<'_, GetQueuePolicy>) -> Result<QueuePolicy, Problem> {
     Ok(call.queries().policy_view())
 }
 
-operation! {
-    /// Replace the queue's policy
-    ///
-    /// Lowering a limit does not stop running jobs. New jobs wait until enough jobs have ended.
-    PutQueuePolicy: PUT "/v1/queue/policy",
-    access: Admin,
-    operators: true,
-    tag: "queue",
-    body: QueuePolicy,
-    answer: PutPolicyReply { 200 => "The policy was committed by a quorum." },
-    handler: put_queue_policy,
-}
+endpoint!(PutQueuePolicy => put_queue_policy);
 
 async fn put_queue_policy(call: &mut Call<'_, PutQueuePolicy>) -> Result<PutPolicyReply, Problem> {
     let body = call.unparsed_body().await?;

@@ -2,41 +2,24 @@
 
 use warp::reply::Response;
 
-use crate::declaration::{Media, Raw, operation};
+use crate::endpoint::{RawResponse, endpoint};
 use crate::problem::{Code, Problem};
 use crate::request::Request;
 use crate::response::PLAIN_TEXT;
 use crate::services::Api;
 use crate::{dto, response};
+pub use api_model::operations::probes::{Health, Ready};
 
 /// Begins the answer of a node that is a working member, but cannot run jobs.
 pub const TAKES_NO_WORK: &str = "this node takes no work";
 
-operation! {
-    /// Check that the process is alive
-    Health: GET "/healthz",
-    access: Anyone,
-    tag: "cluster",
-    answer: Raw as [Media::Text(PLAIN_TEXT)] { 200 => "The process is alive." },
-    handler: health,
+endpoint!(Health => health, without_token);
+
+async fn health(_: &Api, _: &mut Request) -> Result<RawResponse, Problem> {
+    Ok(RawResponse(response::with_content_type(Response::new("ok\n".into()), PLAIN_TEXT)))
 }
 
-async fn health(_: &Api, _: &mut Request) -> Result<Raw, Problem> {
-    Ok(Raw(response::with_content_type(Response::new("ok\n".into()), PLAIN_TEXT)))
-}
-
-operation! {
-    /// Check that the node is ready
-    Ready: GET "/readyz",
-    access: Anyone,
-    tag: "cluster",
-    answer: dto::Ready {
-        200 => "The node belongs to a cluster and knows a leader, its log is complete, its actors are \
-                running, and it can work.",
-    },
-    errors: [Unavailable],
-    handler: ready,
-}
+endpoint!(Ready => ready, without_token);
 
 async fn ready(api: &Api, _: &mut Request) -> Result<dto::Ready, Problem> {
     if let Some(why) = api.store.quarantine() {

@@ -7,24 +7,14 @@ use raft_store::ProposeError;
 use super::runs::new_run;
 use crate::call::Call;
 use crate::context::Context;
-use crate::declaration::operation;
-use crate::declaration::parameters::{LIMIT, Parameter, text};
-use crate::dto::names::REPO_NAME;
-use crate::dto::{PlanView, QueueView, Submit, WhyView};
+use crate::dto::{PlanView, QueueView, WhyView};
+use crate::endpoint::endpoint;
 use crate::page::PageRequest;
-use crate::problem::{Code, Problem};
+use crate::problem::{Code, IntoProblem as _, OrProblem as _, Problem};
 use crate::query::Queries;
+pub use api_model::operations::queue::{ExplainJob, GetQueue, PlanJob};
 
-operation! {
-    /// Get the shares, the limits and the next jobs of the queue
-    GetQueue: GET "/v1/queue",
-    access: Read,
-    limited_tokens: true,
-    tag: "queue",
-    query: { limit: usize = Parameter { description: "Maximum number of jobs.", ..LIMIT } },
-    answer: QueueView { 200 => "The queue." },
-    handler: get_queue,
-}
+endpoint!(GetQueue => get_queue);
 
 async fn get_queue(call: &Call<'_, GetQueue>) -> Result<QueueView, Problem> {
     let limit = PageRequest::<JobId>::from_request(call.request)?.limit;
@@ -32,45 +22,19 @@ async fn get_queue(call: &Call<'_, GetQueue>) -> Result<QueueView, Problem> {
     call.queries().scan(move |queries| queries.queue_view(now(), absences, limit)).await
 }
 
-operation! {
-    /// Explain what a job waits for
-    ExplainJob: GET "/v1/jobs/{job}/why" { job: String },
-    access: Read,
-    limited_tokens: true,
-    tag: "queue",
-    answer: WhyView { 200 => "The explanation, for a job in any state." },
-    errors: [NotFound, Unavailable],
-    handler: explain_job,
-}
+endpoint!(ExplainJob => explain_job);
 
 async fn explain_job(call: &Call<'_, ExplainJob>) -> Result<WhyView, Problem> {
     let id = call.path_job()?;
     // Catch up with the leader: the job may have been submitted through another node a moment ago.
     if call.queries().job(id).is_none() {
-        call.api.store.linearizable().await?;
+        call.api.store.linearizable().await.or_problem()?;
     }
     let why = call.api.explain_job(&call.queries(), id).await?;
     why.ok_or_else(|| Problem::not_found("job", &id))
 }
 
-operation! {
-    /// Explain what would happen to a job, without submitting it
-    PlanJob: POST "/v1/queue/plan",
-    access: Read,
-    limited_tokens: true,
-    tag: "queue",
-    query: {
-        repo: String = text(
-            "Use the share, limits and labels of this repository instead of those of ad hoc jobs.",
-            REPO_NAME,
-            "team/app",
-        ),
-    },
-    body: Submit,
-    answer: PlanView { 200 => "The plan, also if the job would wait or be refused." },
-    errors: [Forbidden, NotFound],
-    handler: plan_job,
-}
+endpoint!(PlanJob => plan_job);
 
 async fn plan_job(call: &mut Call<'_, PlanJob>) -> Result<PlanView, Problem> {
     let job = new_run(call.body().await?)?.jobs.remove(0);
@@ -92,7 +56,9 @@ fn check_accepted(
     job: &NewJob,
 ) -> Result<(), Problem> {
     if job.requirements.is_some() && queries.release() < Release::SECOND {
-        return Err(ProposeError::NotYet { needed: Release::SECOND, release: queries.release() }.into());
+        return Err(
+            ProposeError::NotYet { needed: Release::SECOND, release: queries.release() }.into_problem()
+        );
     }
     call.api.admit_new_jobs()?;
     queries.check_open_limits(repo, 1)

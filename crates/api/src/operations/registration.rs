@@ -9,7 +9,7 @@ use git::CloneUrl;
 use secrets::Purpose;
 
 use crate::dto::{PutRepo, PutStatuses, STATUS_FORGES};
-use crate::problem::Problem;
+use crate::problem::{OrProblem as _, Problem};
 use crate::services::Api;
 
 const MAX_TOKEN_BYTES: usize = 4096;
@@ -155,7 +155,7 @@ fn merge_trust(known: TrustSettings, input: &PutRepo, url: &CloneUrl) -> Result<
 /// Encrypts a secret. Fails if this node has no key, or a key that the other nodes lack.
 pub(super) fn seal(api: &Api, repo: &str, purpose: Purpose<'_>, text: &str) -> Result<Sealed, Problem> {
     api.check_can_seal()?;
-    Ok(api.connector.seal(repo, purpose, text)?)
+    api.connector.seal(repo, purpose, text).or_problem()
 }
 
 type Seal<'a> = &'a dyn Fn(Purpose<'_>, &str) -> Result<Sealed, Problem>;

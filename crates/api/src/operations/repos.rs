@@ -8,27 +8,21 @@ use domain::{Command, Labels, Node, Release, Reply, RepoId, RepoName, ValueScope
 use super::registration;
 use crate::call::Call;
 use crate::context::Context;
-use crate::declaration::operation;
-use crate::declaration::parameters::{LIMIT, REPO_CURSOR};
+use crate::conversions;
 use crate::dto;
 use crate::dto::names::check_labels;
 use crate::dto::{PutRepoReply, RepoRemoved, RepoSwitch, RepoView, Visibility, WorkflowView};
+use crate::endpoint::endpoint;
 use crate::page::{Page, PageRequest};
-use crate::problem::{Code, Problem};
+use crate::problem::{Code, OrProblem as _, Problem};
+pub use api_model::operations::repos::{
+    GetRepo, ListRepos, ListWorkflows, PutRepo, PutVisibility, RemoveRepo, SwitchRepo,
+};
 
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 const FIRST_POLL_TIMEOUT: Duration = Duration::from_secs(15);
 
-operation! {
-    /// List repositories by name, without secrets and credentials
-    ListRepos: GET "/v1/repos",
-    access: Read,
-    limited_tokens: true,
-    tag: "repositories",
-    query: { limit: usize = LIMIT, cursor: String = REPO_CURSOR },
-    answer: Page<RepoView> { 200 => "One page of repositories." },
-    handler: list_repos,
-}
+endpoint!(ListRepos => list_repos);
 
 async fn list_repos(call: &Call<'_, ListRepos>) -> Result<Page<RepoView>, Problem> {
     let input = PageRequest::<RepoName>::from_request(call.request)?;
@@ -40,36 +34,13 @@ async fn list_repos(call: &Call<'_, ListRepos>) -> Result<Page<RepoView>, Proble
     Ok(Page::take(input.limit, entries))
 }
 
-operation! {
-    /// Get a repository, without its secrets and credentials
-    GetRepo: GET "/v1/repos/{repo}" { repo: String },
-    access: Read,
-    limited_tokens: true,
-    public: true,
-    tag: "repositories",
-    answer: RepoView { 200 => "The repository." },
-    errors: [NotFound],
-    handler: get_repo,
-}
+endpoint!(GetRepo => get_repo);
 
 async fn get_repo(call: &Call<'_, GetRepo>) -> Result<RepoView, Problem> {
     call.queries().repo_view(&call.request.path_param("repo")?)
 }
 
-operation! {
-    /// List the workflows of the default branch
-    ///
-    /// The list is updated on each push to the default branch. If a repository named `NAME/workflows` is
-    /// registered, this path refers to that repository instead, unless `NAME` is written with `%2F`.
-    ListWorkflows: GET "/v1/repos/{repo}/workflows" { repo: String },
-    access: Read,
-    limited_tokens: true,
-    public: true,
-    tag: "repositories",
-    answer: Page<WorkflowView> { 200 => "All workflows, with their schedules and inputs." },
-    errors: [NotFound],
-    handler: list_workflows,
-}
+endpoint!(ListWorkflows => list_workflows);
 
 async fn list_workflows(call: &Call<'_, ListWorkflows>) -> Result<Page<WorkflowView>, Problem> {
     let repo = call.path_repo()?;
@@ -77,24 +48,12 @@ async fn list_workflows(call: &Call<'_, ListWorkflows>) -> Result<Page<WorkflowV
     let triggers = queries.triggers(repo).cloned().unwrap_or_default();
     let view = |one: &domain::WorkflowSummary| {
         let is_disabled = queries.disabled_workflows(repo).any(|path| path == one.path);
-        WorkflowView::from_summary(one, &triggers.schedules, is_disabled, now())
+        conversions::workflow_view(one, &triggers.schedules, is_disabled, now())
     };
     Ok(Page::complete(triggers.workflows.iter().map(view).collect()))
 }
 
-operation! {
-    /// Register or change a repository
-    PutRepo: PUT "/v1/repos/{repo}" { repo: String },
-    access: Admin,
-    tag: "repositories",
-    body: dto::PutRepo,
-    answer: PutRepoReply {
-        201 => "The repository was registered.",
-        200 if |put| put.existed => "The repository existed and was changed.",
-    },
-    errors: [Conflict],
-    handler: put_repo,
-}
+endpoint!(PutRepo => put_repo);
 
 async fn put_repo(call: &mut Call<'_, PutRepo>) -> Result<PutRepoReply, Problem> {
     let name: RepoName = call.request.path_param("repo")?;
@@ -103,7 +62,7 @@ async fn put_repo(call: &mut Call<'_, PutRepo>) -> Result<PutRepoReply, Problem>
         .map_err(|why| Problem::invalid("labels", why))?;
     // Catch up first, so that omitted fields keep their latest values. The command is refused if the
     // repository changes between this read and the commit.
-    call.api.store.linearizable().await?;
+    call.api.store.linearizable().await.or_problem()?;
     wait_for_agreed_release(call).await;
     let (old_id, before) = call.queries().find_repo(&name).map(|(id, repo)| (id, repo.clone())).unzip();
     if input.renamed && before.is_none() {
@@ -203,15 +162,7 @@ fn secret_names(call: &Context<'_>, name: &RepoName) -> Vec<String> {
     all
 }
 
-operation! {
-    /// Remove a repository; its runs are kept
-    RemoveRepo: DELETE "/v1/repos/{repo}" { repo: String },
-    access: Admin,
-    tag: "repositories",
-    answer: RepoRemoved { 200 => "The repository was removed." },
-    errors: [NotFound],
-    handler: remove_repo,
-}
+endpoint!(RemoveRepo => remove_repo);
 
 async fn remove_repo(call: &Call<'_, RemoveRepo>) -> Result<RepoRemoved, Problem> {
     let name: RepoName = call.request.path_param("repo")?;
@@ -227,20 +178,7 @@ async fn remove_repo(call: &Call<'_, RemoveRepo>) -> Result<RepoRemoved, Problem
     Ok(RepoRemoved { removed: name.to_string() })
 }
 
-operation! {
-    /// Let anyone read a repository's runs, logs and artifacts, or stop that
-    ///
-    /// A repository that was enabled through a connection must be public in its forge. Only an administrator of the
-    /// cluster can publish any other.
-    PutVisibility: PUT "/v1/visibility/{repo}" { repo: String },
-    access: Admin,
-    limited_tokens: true,
-    tag: "repositories",
-    body: Visibility,
-    answer: Visibility { 200 => "The setting applies from now on." },
-    errors: [NotFound, Conflict],
-    handler: put_visibility,
-}
+endpoint!(PutVisibility => put_visibility);
 
 async fn put_visibility(call: &mut Call<'_, PutVisibility>) -> Result<Visibility, Problem> {
     let repo = call.path_repo()?;
@@ -249,19 +187,7 @@ async fn put_visibility(call: &mut Call<'_, PutVisibility>) -> Result<Visibility
     Ok(visibility)
 }
 
-operation! {
-    /// Switch a repository, or one of its workflows, off or on
-    ///
-    /// What is off starts no runs, and keeps all that it has. Runs that have begun go on.
-    SwitchRepo: PUT "/v1/switches/{repo}" { repo: String },
-    access: Admin,
-    limited_tokens: true,
-    tag: "repositories",
-    body: RepoSwitch,
-    answer: RepoSwitch { 200 => "The setting applies from now on." },
-    errors: [NotFound, Conflict],
-    handler: switch_repo,
-}
+endpoint!(SwitchRepo => switch_repo);
 
 async fn switch_repo(call: &mut Call<'_, SwitchRepo>) -> Result<RepoSwitch, Problem> {
     let repo = call.path_repo()?;

@@ -14,28 +14,21 @@ use warp::Reply as _;
 
 use crate::call::Call;
 use crate::context::Context;
-use crate::declaration::parameters::{IDEMPOTENCY_KEY, JOB, Parameter, Values, flag, one_of, text};
-use crate::declaration::{Media, Raw, operation};
-use crate::dto::names::{JOB_ID, RERUN_JOBS, check_labels};
+use crate::dto::names::{RERUN_JOBS, check_labels};
 use crate::dto::{
     ApproveReply, CancelReply, CreatedRun, MAX_CPU_MILLIS, MAX_IMAGE_BYTES, MAX_MEMORY_MIB, MAX_NAME_BYTES,
     MAX_PRIORITY, MAX_TIMEOUT_SECONDS, MIN_CPU_MILLIS, MIN_MEMORY_MIB, PauseReply, ResumeReply, RunView,
     Submit,
 };
+use crate::endpoint::{RawResponse, endpoint};
 use crate::problem::{Code, Problem};
 use crate::query::Queries;
+use api_model::operations::runs::RERUN_SETUP;
+pub use api_model::operations::runs::{
+    ApproveRun, CancelRun, GetRun, PauseRun, RerunRun, ResumeRun, SubmitRun, WatchRun,
+};
 
-operation! {
-    /// Get a run with its jobs
-    GetRun: GET "/v1/runs/{run}" { run: String },
-    access: Read,
-    limited_tokens: true,
-    public: true,
-    tag: "runs",
-    answer: RunView { 200 => "The run." },
-    errors: [NotFound, Unavailable],
-    handler: get_run,
-}
+endpoint!(GetRun => get_run);
 
 async fn get_run(call: &Call<'_, GetRun>) -> Result<RunView, Problem> {
     find_view(call, call.path_run().await?).await
@@ -56,21 +49,7 @@ pub(super) async fn find_run(call: &Context<'_>, id: RunId) -> Result<Queries, P
     Some(queries).filter(|queries| queries.run(id).is_some()).ok_or_else(|| Problem::not_found("run", &id))
 }
 
-operation! {
-    /// Submit an ad hoc job as a run of its own
-    SubmitRun: POST "/v1/runs",
-    access: Submit,
-    limited_tokens: true,
-    tag: "runs",
-    headers: [IDEMPOTENCY_KEY],
-    body: Submit,
-    answer: CreatedRun {
-        201 => "The run was committed by a quorum.",
-        200 if |run| run.duplicate => "The key was used before; this is the run created then.",
-    },
-    errors: [Conflict, QueueFull],
-    handler: submit_run,
-}
+endpoint!(SubmitRun => submit_run);
 
 async fn submit_run(call: &mut Call<'_, SubmitRun>) -> Result<CreatedRun, Problem> {
     let body = call.unparsed_body().await?;
@@ -185,21 +164,7 @@ fn check_submit(input: &Submit) -> Result<(), Problem> {
     check_labels(&input.labels).map_err(|why| Problem::invalid("labels", why))
 }
 
-operation! {
-    /// Cancel a run
-    ///
-    /// Jobs that have not started finish at once; running jobs are told to stop. Jobs whose `if` is true for
-    /// a cancelled run (`always()`, `cancelled()`) still run, so that they can clean up. Without `force`, the
-    /// run ends when the last of these jobs has ended.
-    CancelRun: POST "/v1/runs/{run}/cancel" { run: String },
-    access: Submit,
-    limited_tokens: true,
-    tag: "runs",
-    query: { force: bool = flag("True to end all jobs, including those with `if: always()`.") },
-    answer: CancelReply { 202 => "The request was committed by a quorum." },
-    errors: [NotFound, Conflict],
-    handler: cancel_run,
-}
+endpoint!(CancelRun => cancel_run);
 
 async fn cancel_run(call: &Call<'_, CancelRun>) -> Result<CancelReply, Problem> {
     let run = call.path_run().await?;
@@ -208,20 +173,7 @@ async fn cancel_run(call: &Call<'_, CancelRun>) -> Result<CancelReply, Problem> 
     Ok(CancelReply { cancelling: run.to_string() })
 }
 
-operation! {
-    /// Pause a run
-    ///
-    /// Jobs that have not started are held. Running containers are paused as soon as their nodes have applied
-    /// the request, and each job's `paused_at` records that time. Paused jobs keep their slots, and the pause
-    /// does not count towards time limits. A paused run can be cancelled like any other.
-    PauseRun: POST "/v1/runs/{run}/pause" { run: String },
-    access: Submit,
-    limited_tokens: true,
-    tag: "runs",
-    answer: PauseReply { 202 => "The request was committed by a quorum." },
-    errors: [NotFound, Conflict],
-    handler: pause_run,
-}
+endpoint!(PauseRun => pause_run);
 
 async fn pause_run(call: &Call<'_, PauseRun>) -> Result<PauseReply, Problem> {
     let run = call.path_run().await?;
@@ -229,16 +181,7 @@ async fn pause_run(call: &Call<'_, PauseRun>) -> Result<PauseReply, Problem> {
     Ok(PauseReply { pausing: run.to_string() })
 }
 
-operation! {
-    /// Resume a paused run
-    ResumeRun: POST "/v1/runs/{run}/resume" { run: String },
-    access: Submit,
-    limited_tokens: true,
-    tag: "runs",
-    answer: ResumeReply { 202 => "The request was committed by a quorum." },
-    errors: [NotFound, Conflict],
-    handler: resume_run,
-}
+endpoint!(ResumeRun => resume_run);
 
 async fn resume_run(call: &Call<'_, ResumeRun>) -> Result<ResumeReply, Problem> {
     let run = call.path_run().await?;
@@ -246,19 +189,7 @@ async fn resume_run(call: &Call<'_, ResumeRun>) -> Result<ResumeReply, Problem> 
     Ok(ResumeReply { resuming: run.to_string() })
 }
 
-operation! {
-    /// Approve a run from a fork
-    ///
-    /// A run for commits from someone who may not push waits for this approval, unless its repository has
-    /// `approve_forks` set to false.
-    ApproveRun: POST "/v1/runs/{run}/approve" { run: String },
-    access: Submit,
-    limited_tokens: true,
-    tag: "runs",
-    answer: ApproveReply { 202 => "The approval was committed by a quorum." },
-    errors: [NotFound, Conflict],
-    handler: approve_run,
-}
+endpoint!(ApproveRun => approve_run);
 
 async fn approve_run(call: &Call<'_, ApproveRun>) -> Result<ApproveReply, Problem> {
     let run = call.path_run().await?;
@@ -266,41 +197,7 @@ async fn approve_run(call: &Call<'_, ApproveRun>) -> Result<ApproveReply, Proble
     Ok(ApproveReply { approving: run.to_string() })
 }
 
-const RERUN_SETUP: [&str; 1] = ["fresh"];
-const KEEP_SECONDS: Parameter = Parameter::new(
-    "How long a failed job is kept. Only with `debug`.",
-    Values::Integer {
-        min: 1,
-        max: limits::MAX_KEEP_SECONDS as u64,
-        default: Some(limits::DEFAULT_KEEP_SECONDS as u64),
-    },
-);
-
-operation! {
-    /// Rerun a finished run as a new one
-    ///
-    /// With `jobs=failed` or `job`, only the chosen jobs and the jobs that depend on them run again. The new
-    /// run reuses the outcomes, outputs and artifacts of the other jobs. If the run was run again before, those
-    /// come from its newest rerun, which must have finished.
-    RerunRun: POST "/v1/runs/{run}/rerun" { run: String },
-    access: Submit,
-    limited_tokens: true,
-    tag: "runs",
-    query: {
-        jobs: String = one_of("Which jobs to run again. Default: `all`.", &RERUN_JOBS),
-        job: String = text("ID of one job of the run to run again. Not with `jobs`.", JOB_ID, JOB),
-        setup: String = one_of("With `fresh`, the jobs ignore snapshots and run their set-up.", &RERUN_SETUP),
-        debug: bool = flag("True to set `runner.debug`, and to keep each job that fails for a shell."),
-        keep_seconds: u32 = KEEP_SECONDS,
-    },
-    headers: [IDEMPOTENCY_KEY],
-    answer: CreatedRun {
-        201 => "The new run was committed by a quorum.",
-        200 if |run| run.duplicate => "The key was used before; this is the run created then.",
-    },
-    errors: [NotFound, Conflict, QueueFull],
-    handler: rerun_run,
-}
+endpoint!(RerunRun => rerun_run);
 
 async fn rerun_run(call: &Call<'_, RerunRun>) -> Result<CreatedRun, Problem> {
     let of = call.path_run().await?;
@@ -335,24 +232,9 @@ fn rerun_scope(call: &Context<'_>, of: RunId) -> Result<Option<RerunScope>, Prob
     }
 }
 
-operation! {
-    /// Watch a run until it ends
-    ///
-    /// Streams events named `run`: one at the start, and one after each change. Each contains the whole run
-    /// as `getRun` returns it, but without annotations. Event ids are Raft log indexes. The stream ends after
-    /// the event that has an outcome. It is interrupted when the token expires or is revoked and when the
-    /// node stops. After reconnecting, the first event has the complete current state.
-    WatchRun: GET "/v1/runs/{run}/events" { run: String },
-    access: Read,
-    limited_tokens: true,
-    public: true,
-    tag: "runs",
-    answer: Raw as [Media::Text("text/event-stream")] { 200 => "The events." },
-    errors: [NotFound, Unavailable],
-    handler: watch_run,
-}
+endpoint!(WatchRun => watch_run);
 
-async fn watch_run(call: &Call<'_, WatchRun>) -> Result<Raw, Problem> {
+async fn watch_run(call: &Call<'_, WatchRun>) -> Result<RawResponse, Problem> {
     let key = call.path_run().await?;
     let mut last = RunView { annotations: Vec::new(), ..find_view(call, key).await? };
     let (sender, receiver) = mpsc::channel::<Result<warp::sse::Event, Infallible>>(16);
@@ -392,5 +274,5 @@ async fn watch_run(call: &Call<'_, WatchRun>) -> Result<Raw, Problem> {
         }
     });
     let events = warp::sse::keep_alive().stream(ReceiverStream::new(receiver));
-    Ok(Raw(warp::sse::reply(events).into_response()))
+    Ok(RawResponse(warp::sse::reply(events).into_response()))
 }

@@ -8,53 +8,24 @@ use job_context::job_secrets::with_binding;
 
 use super::registration;
 use crate::call::Call;
-use crate::declaration::operation;
-use crate::declaration::parameters::{Parameter, any_text};
 use crate::dto;
 use crate::dto::{MAX_SECRET_BYTES, PutSecretReply, SecretLimitsView, SecretNames, SecretRemoved};
+use crate::endpoint::endpoint;
 use crate::problem::{Code, Problem};
 use crate::query::Queries;
 use crate::request::Request;
-
-const ENVIRONMENT: Parameter = any_text(
-    "Select the secrets of this environment, which only its jobs get. Default: those of the repository.",
-    "production",
-);
+pub use api_model::operations::secrets::{ListSecrets, PutSecret, RemoveSecret};
 
 /// Maximum length of a secret or variable name.
 const MAX_NAME_BYTES: usize = 255;
 
-operation! {
-    /// List the names of a repository's secrets
-    ListSecrets: GET "/v1/repos/{repo}/secrets" { repo: String },
-    access: Admin,
-    limited_tokens: true,
-    tag: "repositories",
-    query: { environment: String = ENVIRONMENT },
-    answer: SecretNames { 200 => "The names. Values are never shown." },
-    errors: [NotFound],
-    handler: list_secrets,
-}
+endpoint!(ListSecrets => list_secrets);
 
 async fn list_secrets(call: &Call<'_, ListSecrets>) -> Result<SecretNames, Problem> {
     call.queries().secrets_view(&call.value_scope()?)
 }
 
-operation! {
-    /// Store an encrypted secret for a repository's jobs
-    PutSecret: PUT "/v1/repos/{repo}/secrets/{secret}" { repo: String, secret: String },
-    access: Admin,
-    limited_tokens: true,
-    tag: "repositories",
-    query: { environment: String = ENVIRONMENT },
-    body: dto::PutSecret,
-    answer: PutSecretReply {
-        201 => "The secret was stored.",
-        200 if |put| put.existed => "The secret existed and was replaced.",
-    },
-    errors: [NotFound, Conflict],
-    handler: put_secret,
-}
+endpoint!(PutSecret => put_secret);
 
 async fn put_secret(call: &mut Call<'_, PutSecret>) -> Result<PutSecretReply, Problem> {
     let name = setting_name(call.request, "secret")?;
@@ -89,17 +60,7 @@ async fn put_secret(call: &mut Call<'_, PutSecret>) -> Result<PutSecretReply, Pr
     Ok(PutSecretReply { name, existed, warnings })
 }
 
-operation! {
-    /// Remove a secret
-    RemoveSecret: DELETE "/v1/repos/{repo}/secrets/{secret}" { repo: String, secret: String },
-    access: Admin,
-    limited_tokens: true,
-    tag: "repositories",
-    query: { environment: String = ENVIRONMENT },
-    answer: SecretRemoved { 200 => "The secret was removed." },
-    errors: [NotFound],
-    handler: remove_secret,
-}
+endpoint!(RemoveSecret => remove_secret);
 
 async fn remove_secret(call: &Call<'_, RemoveSecret>) -> Result<SecretRemoved, Problem> {
     let scope = call.value_scope()?;

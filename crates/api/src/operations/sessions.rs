@@ -10,10 +10,11 @@ use domain::{CloseSession, Digest, OpenSession, Session, Timestamp};
 use crate::auth;
 use crate::auth::Caller;
 use crate::call::Call;
-use crate::declaration::operation;
 use crate::dto::SignInLink;
-use crate::problem::{Code, Problem, expect_done};
+use crate::endpoint::endpoint;
+use crate::problem::{Code, OrProblem as _, Problem, expect_done};
 use crate::services::Api;
+pub use api_model::operations::sessions::CreateSignInLink;
 
 /// How long a sign-in link from the API stays valid: one hour.
 const LINK_LIFETIME_MILLIS: u64 = 3600 * 1000;
@@ -34,7 +35,7 @@ pub async fn find(api: &Api, code: &str, address: Option<IpAddr>) -> Result<Opti
     let key = auth::hash(code);
     // Another node may have created the session a moment ago.
     if !api.store.state().sessions.contains(&key) {
-        api.store.linearizable().await?;
+        api.store.linearizable().await.or_problem()?;
     }
     let state = api.store.state();
     let session = state.sessions.get(&key).filter(|session| session.is_valid(&state, now())).cloned();
@@ -74,15 +75,7 @@ pub async fn close(api: &Api, caller: &Caller, key: Digest) -> Result<(), Proble
     expect_done(api.propose_and_apply(caller, CloseSession { key }.into()).await?)
 }
 
-operation! {
-    /// Create a one-time link that signs a browser in with this token
-    CreateSignInLink: POST "/v1/sign-in-links",
-    access: Read,
-    limited_tokens: true,
-    tag: "tokens",
-    answer: SignInLink { 201 => "The link works once, within an hour." },
-    handler: create_sign_in_link,
-}
+endpoint!(CreateSignInLink => create_sign_in_link);
 
 async fn create_sign_in_link(call: &Call<'_, CreateSignInLink>) -> Result<SignInLink, Problem> {
     link(call.api, call.caller, now().plus_millis(LINK_LIFETIME_MILLIS), None).await

@@ -14,13 +14,12 @@ use tokio::sync::mpsc;
 
 use crate::call::Call;
 use crate::context::Context;
-use crate::declaration::{Media, Raw, operation, schema};
-use crate::dto::{
-    self, NewShell, ReleaseReply, ShellEventView, ShellInput, ShellInputReply, ShellInputResult,
-};
+use crate::dto::{self, ReleaseReply, ShellEventView, ShellInput, ShellInputReply, ShellInputResult};
+use crate::endpoint::{RawResponse, endpoint};
 use crate::problem::{Code, Problem};
 use crate::query::Queries;
 use crate::response;
+pub use api_model::operations::shells::{OpenShell, ReleaseJob, WriteToShell};
 
 /// A job counts as running while its services start, and takes no shell until its steps do.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(30);
@@ -29,24 +28,9 @@ const KEEP_ALIVE: Duration = Duration::from_secs(15);
 const NODE_LOST: &str = "lost the connection to the job's node";
 const INTERRUPTED: &str = "your access has changed, or this node is stopping or has no leader";
 
-operation! {
-    /// Open a shell in a running job
-    ///
-    /// Runs a program in the job's container, with the directory and variables of the step that runs, or of the one
-    /// that failed if the job is kept. Closing the connection hangs the program up. A job for an environment, or with
-    /// a secret that only some runs get, needs the right `admin` for its repository. The shell is written to the
-    /// audit log first. From then on the job saves no caches or snapshots.
-    OpenShell: POST "/v1/jobs/{job}/shells" { job: String },
-    access: Submit,
-    limited_tokens: true,
-    tag: "jobs",
-    body: NewShell,
-    answer: Raw as [Media::Events(schema::<ShellEventView>)] { 200 => "The program has started. Its events follow." },
-    errors: [NotFound, Conflict],
-    handler: open_shell,
-}
+endpoint!(OpenShell => open_shell);
 
-async fn open_shell(call: &mut Call<'_, OpenShell>) -> Result<Raw, Problem> {
+async fn open_shell(call: &mut Call<'_, OpenShell>) -> Result<RawResponse, Problem> {
     let (attempt, node) = find_attempt_to_enter(call).await?;
     let (id, program) = (ShellId::from_parts(now(), rand::random()), call.body().await?.into());
     let interrupted = call.api.stream_interrupted(call.caller);
@@ -67,7 +51,7 @@ async fn open_shell(call: &mut Call<'_, OpenShell>) -> Result<Raw, Problem> {
     let first = ShellEventView::Opened { shell: id.to_string(), step, kept_until };
     let (sender, receiver) = mpsc::channel(1);
     call.api.tasks.spawn(forward(events, interrupted, sender));
-    Ok(Raw(response::event_stream(event_stream(first, receiver))))
+    Ok(RawResponse(response::event_stream(event_stream(first, receiver))))
 }
 
 /// Returns the job's current attempt and its node, if the caller has the right to enter it.
@@ -141,19 +125,7 @@ fn event_stream(
     texts.map(Ok).boxed()
 }
 
-operation! {
-    /// Send input to a shell
-    ///
-    /// Any node takes it, but only with the token that opened the shell. Send one request at a time.
-    WriteToShell: POST "/v1/jobs/{job}/shells/{shell}/input" { job: String, shell: String },
-    access: Submit,
-    limited_tokens: true,
-    tag: "jobs",
-    body: ShellInput,
-    answer: ShellInputReply { 200 => "The job's node has answered." },
-    errors: [NotFound],
-    handler: write_to_shell,
-}
+endpoint!(WriteToShell => write_to_shell);
 
 async fn write_to_shell(call: &mut Call<'_, WriteToShell>) -> Result<ShellInputReply, Problem> {
     let (job, id) = (call.path_job()?, call.request.path_param("shell")?);
@@ -196,18 +168,7 @@ async fn find_own_shell(call: &Context<'_>, job: JobId, id: ShellId) -> Result<N
     Ok(node)
 }
 
-operation! {
-    /// Release a kept job
-    ///
-    /// Its shells end, and it finishes with the outcome of its steps.
-    ReleaseJob: POST "/v1/jobs/{job}/release" { job: String },
-    access: Submit,
-    limited_tokens: true,
-    tag: "jobs",
-    answer: ReleaseReply { 202 => "The request was committed by a quorum." },
-    errors: [NotFound, Conflict],
-    handler: release_job,
-}
+endpoint!(ReleaseJob => release_job);
 
 async fn release_job(call: &Call<'_, ReleaseJob>) -> Result<ReleaseReply, Problem> {
     let job = call.path_job()?;
@@ -217,3 +178,6 @@ async fn release_job(call: &Call<'_, ReleaseJob>) -> Result<ReleaseReply, Proble
     call.commit(domain::ReleaseJob { job }.into()).await?;
     Ok(ReleaseReply { releasing: job.to_string() })
 }
+
+// Clients fill an input up to the limit of the API, so a shell must take that much.
+const _: () = assert!(crate::dto::MAX_SHELL_INPUT_BYTES == actors::shells::MAX_INPUT_BYTES);

@@ -10,9 +10,10 @@ use sign_in::Challenge;
 
 use super::{audit, sessions};
 use crate::auth;
-use crate::problem::{Code, Problem, expect_done};
+use crate::problem::{Code, IntoProblem as _, OrProblem as _, Problem, expect_done};
 use crate::request::Request;
 use crate::services::Api;
+pub use api_model::tokens::login_code;
 
 /// The first half of a sign-in.
 pub struct Redirect {
@@ -23,8 +24,8 @@ pub struct Redirect {
 }
 
 pub async fn begin(api: &Api, connection: &str) -> Result<Redirect, Problem> {
-    let (server, challenge) = (api.connector.server(connection).await?, Challenge::random());
-    let url = server.provider().authorize_url(&challenge).await?;
+    let (server, challenge) = (api.connector.server(connection).await.or_problem()?, Challenge::random());
+    let url = server.provider().authorize_url(&challenge).await.or_problem()?;
     let json = serde_json::to_vec(&(connection, challenge)).map_err(Problem::internal)?;
     Ok(Redirect { url, challenge: URL_SAFE_NO_PAD.encode(json) })
 }
@@ -74,8 +75,8 @@ pub async fn finish(
         .await;
         return Err(problem);
     }
-    expect_done(api.store.propose(command.into()).await?.reply)?;
-    api.store.linearizable().await?;
+    expect_done(api.store.propose(command.into()).await.or_problem()?.reply)?;
+    api.store.linearizable().await.or_problem()?;
     let caller = api.authenticate_secret(&secret, request.address, "sign-in").await?;
     sessions::open(api, &caller, None, None).await
 }
@@ -98,12 +99,12 @@ async fn verify(
         ));
     };
     api.check_can_seal()?;
-    let server = api.connector.server(connection).await?;
+    let server = api.connector.server(connection).await.or_problem()?;
     server.sign_in(&challenge, &request.query, hash, request.address).await.map_err(|error| match error {
         forge_sync::Error::Server(forge_api::Error::Rejected(why) | forge_api::Error::Forbidden(why)) => {
             Problem::new(Code::Forbidden, why)
         }
-        other => other.into(),
+        other => other.into_problem(),
     })
 }
 
@@ -114,16 +115,4 @@ pub async fn record_refusal(api: &Api, connection: Arc<str>, address: Option<IpA
         RecordRefusedSignIn { connection, name: String::new(), address, refusal: problem.detail.clone() },
     )
     .await;
-}
-
-/// Returns the code that `troupe login` shows for the hash of its new token. Typing it on the page proves that the
-/// person sits at that terminal, and has not just followed a link.
-#[must_use]
-pub fn login_code(token_hash: &Digest) -> String {
-    // Without vowels, so that the code spells no word and has no O or I that look like digits.
-    const LETTERS: &[u8] = b"BCDFGHJKLMNPQRSTVWXZ";
-    let digest = auth::hash(&format!("login {}", hex::encode(token_hash)));
-    let letters: String =
-        digest[..8].iter().map(|byte| char::from(LETTERS[usize::from(*byte) % LETTERS.len()])).collect();
-    format!("{}-{}", &letters[..4], &letters[4..])
 }

@@ -12,18 +12,21 @@ use provenance::IndexEntry;
 use provenance::index::Index;
 use warp::http::{StatusCode, header};
 
-use super::artifacts::{NAME, disposition};
+use super::artifacts::disposition;
 use crate::call::Call;
 use crate::context::Context;
-use crate::declaration::parameters::{LIMIT, cursor};
-use crate::declaration::{Media, Raw, any_object, operation};
+use crate::conversions;
 use crate::dto::{FileOriginView, ProvenanceKeyView, parse_sha256};
+use crate::endpoint::{RawResponse, endpoint};
 use crate::page::{Page, PageRequest};
 use crate::problem::{Code, Problem};
 use crate::query::Queries;
 use crate::request::Request;
 use crate::response::{self, set_header};
 use crate::services::Api;
+pub use api_model::operations::statements::{
+    FindFile, GetStatement, ListProvenanceKeys, RotateProvenanceKey,
+};
 
 /// How long a request waits for the statements of jobs that have just ended.
 const SIGNING_TIMEOUT: Duration = Duration::from_secs(5);
@@ -61,14 +64,7 @@ async fn search<'a, T>(
     }
 }
 
-operation! {
-    /// List the keys that verify statements about artifacts
-    ListProvenanceKeys: GET "/v1/provenance/keys",
-    access: Anyone,
-    tag: "cluster",
-    answer: Page<ProvenanceKeyView> { 200 => "All keys, newest first. The first artifact creates one." },
-    handler: list_keys,
-}
+endpoint!(ListProvenanceKeys => list_keys, without_token);
 
 async fn list_keys(api: &Api, _: &mut Request) -> Result<Page<ProvenanceKeyView>, Problem> {
     if api.queries(None).provenance_keys().is_empty() {
@@ -77,17 +73,7 @@ async fn list_keys(api: &Api, _: &mut Request) -> Result<Page<ProvenanceKeyView>
     Ok(Page::complete(api.queries(None).provenance_keys()))
 }
 
-operation! {
-    /// Rotate the key that signs statements about artifacts
-    ///
-    /// The new key signs at once. Earlier statements keep their signatures.
-    RotateProvenanceKey: POST "/v1/provenance/keys",
-    access: Admin,
-    tag: "cluster",
-    answer: ProvenanceKeyView { 200 => "The key was committed by a quorum." },
-    errors: [Conflict],
-    handler: rotate_key,
-}
+endpoint!(RotateProvenanceKey => rotate_key);
 
 async fn rotate_key(call: &Call<'_, RotateProvenanceKey>) -> Result<ProvenanceKeyView, Problem> {
     call.api.check_can_seal()?;
@@ -97,17 +83,7 @@ async fn rotate_key(call: &Call<'_, RotateProvenanceKey>) -> Result<ProvenanceKe
     call.commit(domain::RotateProvenanceKey(key).into()).await.map(|()| view)
 }
 
-operation! {
-    /// Find the artifacts that have a file
-    FindFile: GET "/v1/provenance/files/{sha256}" { sha256: String },
-    access: Read,
-    limited_tokens: true,
-    tag: "jobs",
-    query: { limit: usize = LIMIT, cursor: String = cursor("^.*:.*$", "01J9ZC3V5W6X7Y8Z9A0B1C2D3E.0/1:dist") },
-    answer: Page<FileOriginView> { 200 => "Newest first, including those whose runs are past retention." },
-    errors: [OutputUnavailable],
-    handler: find_file,
-}
+endpoint!(FindFile => find_file);
 
 async fn find_file(call: &Call<'_, FindFile>) -> Result<Page<FileOriginView>, Problem> {
     let digest = parse_sha256(call.request.path_values.get("sha256"));
@@ -127,7 +103,7 @@ async fn find_file(call: &Call<'_, FindFile>) -> Result<Page<FileOriginView>, Pr
         wait_for_signing(call.api, |id| unsigned.binary_search(&id).is_ok()).await;
         found = find().await?;
     }
-    let views = found.into_iter().map(|(entry, summary)| FileOriginView::new(entry, summary));
+    let views = found.into_iter().map(|(entry, summary)| conversions::file_origin_view(entry, summary));
     Ok(Page::take(limit, views.map(|view| (format!("{}:{}", view.attempt, view.artifact), view))))
 }
 
@@ -137,22 +113,9 @@ fn parse_cursor(text: &str) -> Result<(Reverse<AttemptId>, &str), Problem> {
     position.ok_or_else(|| Problem::invalid("cursor", "expected the value of `next` in the previous page"))
 }
 
-operation! {
-    /// Get the signed statement about an artifact
-    ///
-    /// It is there once the job has ended, and stays when the run is removed.
-    GetStatement: GET "/v1/attempts/{job}/{number}/provenance" { job: String, number: u16 },
-    access: Read,
-    limited_tokens: true,
-    public: true,
-    tag: "jobs",
-    query: { name: String = NAME },
-    answer: Raw as [Media::Json(any_object)] { 200 => "A DSSE envelope with an in-toto statement of SLSA provenance." },
-    errors: [NotFound, Unavailable, OutputUnavailable],
-    handler: get_statement,
-}
+endpoint!(GetStatement => get_statement);
 
-async fn get_statement(call: &Call<'_, GetStatement>) -> Result<Raw, Problem> {
+async fn get_statement(call: &Call<'_, GetStatement>) -> Result<RawResponse, Problem> {
     let attempt = AttemptId { job: call.path_job()?, number: call.request.path_param("number")? };
     let queries = call.queries_catching_up(|queries| has_ended(queries, attempt)).await?;
     statement(call, &queries, attempt, &call.request.param::<String>("name")?.unwrap_or_default()).await
@@ -167,7 +130,7 @@ pub(super) async fn statement(
     queries: &Queries,
     asked: AttemptId,
     name: &str,
-) -> Result<Raw, Problem> {
+) -> Result<RawResponse, Problem> {
     let attempt = queries.original_attempt(asked);
     if has_ended(queries, asked) && !wait_for_signing(call.api, |id| id == attempt).await {
         return Err(Problem::new(
@@ -187,5 +150,5 @@ pub(super) async fn statement(
     })?;
     let mut response = response::json(StatusCode::OK, &envelope)?;
     set_header(&mut response, header::CONTENT_DISPOSITION, &disposition(name, "intoto.jsonl"));
-    Ok(Raw(response))
+    Ok(RawResponse(response))
 }

@@ -9,42 +9,23 @@ use raft_store::{JoinTicket, Role};
 use crate::auth;
 use crate::call::Call;
 use crate::context::Context;
-use crate::declaration::operation;
 use crate::dto::{CreatedToken, NewToken, TokenRevoked, TokenRight, TokenView};
+use crate::endpoint::endpoint;
 use crate::page::Page;
 use crate::problem::Problem;
+pub use api_model::operations::tokens::{CreateToken, ListTokens, RevokeToken};
 
 /// Default lifetime of a join token.
 const JOIN_TOKEN_SECONDS: u64 = 3600;
 const REUSABLE_TOKEN_SECONDS: u64 = 365 * 24 * 3600;
 
-operation! {
-    /// List the service tokens and join tokens, without their secrets
-    ListTokens: GET "/v1/tokens",
-    access: Admin,
-    tag: "tokens",
-    answer: Page<TokenView> { 200 => "All tokens; `next` is null." },
-    handler: list_tokens,
-}
+endpoint!(ListTokens => list_tokens);
 
 async fn list_tokens(call: &Call<'_, ListTokens>) -> Result<Page<TokenView>, Problem> {
     Ok(Page::complete(call.queries().token_views()))
 }
 
-operation! {
-    /// Create a token
-    ///
-    /// A token with the right `join` gives no access to the API. It lets one node join the cluster: `troupe
-    /// node --join TOKEN`. The right `worker` does the same for a worker.
-    /// A token with `repos` or `ad_hoc` sees nothing else: other repositories and their
-    /// runs look as if they did not exist, and operations on the cluster itself answer 403.
-    CreateToken: POST "/v1/tokens",
-    access: Admin,
-    tag: "tokens",
-    body: NewToken,
-    answer: CreatedToken { 201 => "The token was created. Its secret is shown only in this answer." },
-    handler: create_token,
-}
+endpoint!(CreateToken => create_token);
 
 async fn create_token(call: &mut Call<'_, CreateToken>) -> Result<CreatedToken, Problem> {
     let input: NewToken = call.body().await?;
@@ -138,15 +119,7 @@ async fn create_join(call: &Context<'_>, input: NewToken) -> Result<CreatedToken
     Ok(CreatedToken { id: id.to_string(), token: ticket.to_string(), warnings: Vec::from_iter(warning) })
 }
 
-operation! {
-    /// Revoke a token and end the streams that it opened
-    RevokeToken: DELETE "/v1/tokens/{token}" { token: String },
-    access: Admin,
-    tag: "tokens",
-    answer: TokenRevoked { 200 => "The token no longer gives access." },
-    errors: [NotFound, Conflict],
-    handler: revoke_token,
-}
+endpoint!(RevokeToken => revoke_token);
 
 async fn revoke_token(call: &Call<'_, RevokeToken>) -> Result<TokenRevoked, Problem> {
     let id: TokenId = call.request.path_param("token")?;

@@ -6,29 +6,14 @@ use warp::reply::Response;
 
 use crate::call::Call;
 use crate::context::Context;
-use crate::declaration::parameters::{Parameter, text};
-use crate::declaration::{Media, Raw, operation};
-use crate::dto::names::REPO_NAME;
 use crate::dto::{UsageRow, UsageView};
+use crate::endpoint::{RawResponse, endpoint};
 use crate::problem::Problem;
 use crate::response;
+use api_model::operations::usage::CSV;
+pub use api_model::operations::usage::{GetUsage, GetUsageCsv};
 
-const REPO: Parameter = text("Count only this repository.", REPO_NAME, "team/app");
-const MONTH: Parameter =
-    text("Count only this month or year, in UTC.", "^[0-9]{4}(-(0[1-9]|1[0-2]))?$", "2026-03");
-const CSV: &str = "text/csv; charset=utf-8";
-
-operation! {
-    /// Get machine time and waiting time by month, repository and workflow
-    GetUsage: GET "/v1/usage",
-    access: Read,
-    limited_tokens: true,
-    tag: "repositories",
-    query: { repo: String = REPO, month: String = MONTH },
-    answer: UsageView { 200 => "The usage of the repositories for which the caller has a role." },
-    errors: [NotFound],
-    handler: get_usage,
-}
+endpoint!(GetUsage => get_usage);
 
 async fn get_usage(call: &Call<'_, GetUsage>) -> Result<UsageView, Problem> {
     let (repo, month) = filters(call)?;
@@ -40,27 +25,15 @@ async fn get_usage(call: &Call<'_, GetUsage>) -> Result<UsageView, Problem> {
         .await
 }
 
-operation! {
-    /// Get the same as a table for a spreadsheet
-    ///
-    /// A name that a spreadsheet could take for a formula or a number gets an apostrophe in front.
-    GetUsageCsv: GET "/v1/usage.csv",
-    access: Read,
-    limited_tokens: true,
-    tag: "repositories",
-    query: { repo: String = REPO, month: String = MONTH },
-    answer: Raw as [Media::Text(CSV)] { 200 => "A header, and a line for each of the `items` of `getUsage`." },
-    errors: [NotFound],
-    handler: get_usage_csv,
-}
+endpoint!(GetUsageCsv => get_usage_csv);
 
-async fn get_usage_csv(call: &Call<'_, GetUsageCsv>) -> Result<Raw, Problem> {
+async fn get_usage_csv(call: &Call<'_, GetUsageCsv>) -> Result<RawResponse, Problem> {
     let (repo, month) = filters(call)?;
     let table = call.queries().scan(move |queries| to_csv(queries.usage_rows(repo, &month))).await?;
     let mut answer =
         response::with_content_type(Response::new(table.map_err(Problem::internal)?.into()), CSV);
     response::set_header(&mut answer, header::CONTENT_DISPOSITION, "attachment; filename=\"usage.csv\"");
-    Ok(Raw(answer))
+    Ok(RawResponse(answer))
 }
 
 fn filters(call: &Context<'_>) -> Result<(Option<RepoId>, String), Problem> {

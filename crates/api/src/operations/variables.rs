@@ -5,50 +5,20 @@ use domain::{DeleteVariable, StoreVariable};
 
 use super::secrets::{explain_missing, setting_name};
 use crate::call::Call;
-use crate::declaration::operation;
-use crate::declaration::parameters::{Parameter, any_text};
 use crate::dto;
 use crate::dto::{PutVariableReply, VariableList, VariableRemoved};
+use crate::endpoint::endpoint;
 use crate::problem::Problem;
 use crate::query::Queries;
+pub use api_model::operations::variables::{ListVariables, PutVariable, RemoveVariable};
 
-const ENVIRONMENT: Parameter = any_text(
-    "Select the variables of this environment, which override those of the repository for its jobs. \
-     Default: those of the repository.",
-    "production",
-);
-
-operation! {
-    /// List a repository's variables by name
-    ListVariables: GET "/v1/repos/{repo}/variables" { repo: String },
-    access: Read,
-    limited_tokens: true,
-    tag: "repositories",
-    query: { environment: String = ENVIRONMENT },
-    answer: VariableList { 200 => "All variables; `next` is null." },
-    errors: [Forbidden, NotFound],
-    handler: list_variables,
-}
+endpoint!(ListVariables => list_variables);
 
 async fn list_variables(call: &Call<'_, ListVariables>) -> Result<VariableList, Problem> {
     call.queries().variable_list(&call.value_scope()?)
 }
 
-operation! {
-    /// Store a variable for a repository's workflows
-    PutVariable: PUT "/v1/repos/{repo}/variables/{variable}" { repo: String, variable: String },
-    access: Admin,
-    limited_tokens: true,
-    tag: "repositories",
-    query: { environment: String = ENVIRONMENT },
-    body: dto::PutVariable,
-    answer: PutVariableReply {
-        201 => "The variable was stored.",
-        200 if |put| put.existed => "The variable existed and was changed.",
-    },
-    errors: [NotFound, Conflict],
-    handler: put_variable,
-}
+endpoint!(PutVariable => put_variable);
 
 async fn put_variable(call: &mut Call<'_, PutVariable>) -> Result<PutVariableReply, Problem> {
     let scope = call.value_scope()?;
@@ -63,17 +33,7 @@ async fn put_variable(call: &mut Call<'_, PutVariable>) -> Result<PutVariableRep
     Ok(PutVariableReply { name, existed, warnings })
 }
 
-operation! {
-    /// Remove a variable
-    RemoveVariable: DELETE "/v1/repos/{repo}/variables/{variable}" { repo: String, variable: String },
-    access: Admin,
-    limited_tokens: true,
-    tag: "repositories",
-    query: { environment: String = ENVIRONMENT },
-    answer: VariableRemoved { 200 => "The variable was removed." },
-    errors: [NotFound, Conflict],
-    handler: remove_variable,
-}
+endpoint!(RemoveVariable => remove_variable);
 
 async fn remove_variable(call: &Call<'_, RemoveVariable>) -> Result<VariableRemoved, Problem> {
     let scope = call.value_scope()?;

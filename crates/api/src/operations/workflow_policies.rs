@@ -3,19 +3,15 @@
 use std::sync::Arc;
 
 use crate::call::Call;
-use crate::declaration::operation;
-use crate::dto::{WorkflowLimits, WorkflowPolicyReply, WorkflowPolicyView};
+use crate::dto::{WorkflowPolicyReply, WorkflowPolicyView};
+use crate::endpoint::endpoint;
 use crate::page::Page;
 use crate::problem::Problem;
+pub use api_model::operations::workflow_policies::{
+    ListWorkflowPolicies, PutWorkflowPolicy, RemoveWorkflowPolicy,
+};
 
-operation! {
-    /// List the policies for workflows
-    ListWorkflowPolicies: GET "/v1/policies",
-    access: Read,
-    tag: "repositories",
-    answer: Page<WorkflowPolicyView> { 200 => "All policies; `next` is null." },
-    handler: list_policies,
-}
+endpoint!(ListWorkflowPolicies => list_policies);
 
 async fn list_policies(call: &Call<'_, ListWorkflowPolicies>) -> Result<Page<WorkflowPolicyView>, Problem> {
     let state = call.api.store.state();
@@ -24,17 +20,7 @@ async fn list_policies(call: &Call<'_, ListWorkflowPolicies>) -> Result<Page<Wor
     Ok(Page::complete(views.collect()))
 }
 
-operation! {
-    /// Set the policy for the workflows of some repositories
-    ///
-    /// It replaces the policy with the same `repos`. All policies that match a repository apply.
-    PutWorkflowPolicy: PUT "/v1/policies/{repos}" { repos: String },
-    access: Admin,
-    tag: "repositories",
-    body: WorkflowLimits,
-    answer: WorkflowPolicyReply { 200 => "The policy applies to the jobs that start from now on." },
-    handler: put_policy,
-}
+endpoint!(PutWorkflowPolicy => put_policy);
 
 async fn put_policy(call: &mut Call<'_, PutWorkflowPolicy>) -> Result<WorkflowPolicyReply, Problem> {
     let repos: String = call.request.path_param("repos")?;
@@ -51,15 +37,7 @@ async fn put_policy(call: &mut Call<'_, PutWorkflowPolicy>) -> Result<WorkflowPo
     Ok(WorkflowPolicyReply { repos, warnings })
 }
 
-operation! {
-    /// Remove a policy for workflows
-    RemoveWorkflowPolicy: DELETE "/v1/policies/{repos}" { repos: String },
-    access: Admin,
-    tag: "repositories",
-    answer: WorkflowPolicyReply { 200 => "The policy was removed." },
-    errors: [NotFound],
-    handler: remove_policy,
-}
+endpoint!(RemoveWorkflowPolicy => remove_policy);
 
 async fn remove_policy(call: &Call<'_, RemoveWorkflowPolicy>) -> Result<WorkflowPolicyReply, Problem> {
     let repos: String = call.request.path_param("repos")?;

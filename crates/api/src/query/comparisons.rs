@@ -8,7 +8,8 @@ use provenance::files;
 use replication::ClusterStorage;
 
 use super::Queries;
-use crate::dto::{ChangeView, ComparedFile, ComparisonView, dispatch_inputs};
+use crate::conversions;
+use crate::dto::{ChangeView, ComparisonView, dispatch_inputs};
 use crate::problem::Problem;
 
 const MAX_FILES: usize = 2000;
@@ -140,7 +141,7 @@ impl Queries {
                 let count = if pair.is_same() { &mut view.same_files } else { &mut view.different_files };
                 *count += 1;
                 if *count <= MAX_FILES as u64 {
-                    view.files.push(ComparedFile::new(key, name, path, pair));
+                    view.files.push(conversions::compared_file(key, name, path, pair));
                 }
             }
         }

@@ -10,7 +10,7 @@ use replication::{ClusterStorage, Overlay};
 
 use super::Queries;
 use crate::page::PageRequest;
-use crate::problem::Problem;
+use crate::problem::{OrProblem as _, Problem};
 use crate::services::Api;
 
 /// As many as usual times are taken from.
@@ -81,10 +81,11 @@ impl Queries {
         if has_all(self) {
             return Ok(self.clone());
         }
-        let found = self
-            .with_overlay(api.storage.overlay(all.iter().copied().map(Into::into).collect(), now()).await?);
+        let found = self.with_overlay(
+            api.storage.overlay(all.iter().copied().map(Into::into).collect(), now()).await.or_problem()?,
+        );
         if !has_all(&found) {
-            found.overlay.clone().complete()?;
+            found.overlay.clone().complete().or_problem()?;
         }
         Ok(found)
     }
@@ -111,7 +112,8 @@ impl Queries {
 
     /// Returns a new snapshot with all that the queries find. For answers that would be wrong without it.
     pub(crate) async fn reload_with(&self, api: &Api, queries: Vec<RunQuery>) -> Result<Self, Problem> {
-        Ok(self.with_overlay(api.storage.overlay(queries, now()).await?.complete()?))
+        Ok(self
+            .with_overlay(api.storage.overlay(queries, now()).await.or_problem()?.complete().or_problem()?))
     }
 
     /// Adds what the queries find at once. For answers that old runs only add to.

@@ -15,6 +15,7 @@ use storage::artifacts::catalog;
 use storage::artifacts::catalog::ListedArtifact;
 
 use super::Queries;
+use crate::conversions;
 use crate::dto::{
     AttemptView, CacheView, ClusterView, Contacts, DeliveryView, EnvironmentView, EventView, JobView,
     LostOutputView, NodeStorageView, NodeView, PlanView, PoolView, QueuePolicy, QueueView, RepoView,
@@ -40,7 +41,7 @@ fn inherited<T>(
 
 impl Queries {
     pub(crate) fn cluster_view(&self, applied: u64, status: &Status, has_leader: bool) -> ClusterView {
-        ClusterView::from_state(&self.state, applied, status, has_leader)
+        conversions::cluster_view(&self.state, applied, status, has_leader)
     }
 
     pub(crate) fn token_views(&self) -> Vec<TokenView> {
@@ -62,7 +63,7 @@ impl Queries {
     }
 
     pub fn node_view(&self, id: NodeId, node: &Node, condition: Option<&Condition>) -> NodeView {
-        NodeView::from_state(&self.state, id, node, condition)
+        conversions::node_view(&self.state, id, node, condition)
     }
 
     /// Cost: O(queue + nodes).
@@ -166,11 +167,11 @@ impl Queries {
     }
 
     pub(crate) fn run_view_without_annotations(&self, id: RunId, run: &Run) -> RunView {
-        RunView::without_annotations(&self.state, id, run)
+        RunView::without_annotations(&self.state, id, run, clock::now())
     }
 
     pub fn full_run_view(&self, id: RunId, run: &Run) -> RunView {
-        RunView::full(&self.state, id, run)
+        RunView::full(&self.state, id, run, clock::now())
     }
 
     pub(super) fn run_artifacts(&self, run: RunId) -> impl Iterator<Item = ListedArtifact> {
@@ -182,7 +183,9 @@ impl Queries {
     }
 
     pub(crate) fn run_artifact_views(&self, run: RunId) -> Vec<RunArtifactView> {
-        self.run_artifacts(run).map(|artifact| RunArtifactView::from_state(&self.state, artifact)).collect()
+        self.run_artifacts(run)
+            .map(|artifact| conversions::run_artifact_view(&self.state, artifact))
+            .collect()
     }
 
     /// Returns a function that builds job views. All views share one `WaitExplainer`, which saves repeated

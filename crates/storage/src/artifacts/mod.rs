@@ -33,11 +33,11 @@ pub use layout::{Layout, SharedDirectory};
 pub use manifest::Entry;
 pub use pack::ProgressCallback;
 pub use pattern::NamePattern;
-pub use read::{Contents, Reader, StreamSplitter};
+pub use read::{Contents, Reader};
 pub use reports::{find_reports, is_searched_for_reports};
 pub use selection::Selection;
 pub use staging::{FetchArchive, PathFilter, StagingDirectory};
-pub use to_zip::{read_zip_entry_header, stream_zip};
+pub use to_zip::stream_zip;
 pub use upload_record::{FILE as UPLOAD_RECORD_FILE, record_uploads, recorded_uploads};
 
 #[derive(Debug, thiserror::Error)]

@@ -4,6 +4,7 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
+use artifact_formats::StreamSplitter;
 use bytes::Bytes;
 use domain::{Artifact, Blob, Pack};
 use futures::stream::{self, BoxStream};
@@ -206,34 +207,5 @@ impl Piece {
             return Err(malformed());
         }
         Ok(crate::blobs::slice_to_range(&bytes, start, &wanted))
-    }
-}
-
-/// Reads parts of known lengths from a byte stream. Reading past the end is an error.
-pub struct StreamSplitter {
-    pieces: ByteStream,
-    rest: Bytes,
-}
-
-impl StreamSplitter {
-    #[must_use]
-    pub fn new(pieces: ByteStream) -> Self {
-        Self { pieces, rest: Bytes::new() }
-    }
-
-    /// Returns between 1 and `length` bytes, without copying them.
-    pub async fn read_up_to(&mut self, length: u64) -> io::Result<Bytes> {
-        while self.rest.is_empty() {
-            self.rest = self.pieces.try_next().await?.ok_or(io::ErrorKind::UnexpectedEof)?;
-        }
-        Ok(self.rest.split_to(length.min(self.rest.len() as u64) as usize))
-    }
-
-    pub(super) async fn read_exact(&mut self, length: u64) -> io::Result<Bytes> {
-        let mut all = Vec::with_capacity(length as usize);
-        while (all.len() as u64) < length {
-            all.extend_from_slice(&self.read_up_to(length - all.len() as u64).await?);
-        }
-        Ok(all.into())
     }
 }

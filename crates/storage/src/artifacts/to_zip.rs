@@ -7,21 +7,19 @@
 use std::io;
 use std::sync::Arc;
 
-use bytes::{Buf, BufMut, BytesMut};
+use artifact_formats::StreamSplitter;
+use artifact_formats::zip::{FILE, ZIP64_MARKER};
+use bytes::{BufMut, BytesMut};
 use domain::Pack;
 use futures::{StreamExt, TryFutureExt, TryStreamExt};
 
-use super::{Contents, Entry, Reader, StreamSplitter};
+use super::{Contents, Entry, Reader};
 use crate::blobs::{ByteStream, Source};
 
-const FILE: &[u8; 4] = b"PK\x03\x04";
 const DIRECTORY_ENTRY: &[u8; 4] = b"PK\x01\x02";
 const END: &[u8; 4] = b"PK\x05\x06";
 const END_64: &[u8; 4] = b"PK\x06\x06";
 const LOCATOR_64: &[u8; 4] = b"PK\x06\x07";
-const FILE_HEADER_BYTES: u64 = 30;
-/// Written to a 4-byte size or offset field when the real value is in the zip64 extra field.
-const ZIP64_MARKER: u64 = u32::MAX as u64;
 const VERSION: u16 = 20;
 const VERSION_64: u16 = 45;
 const MADE_ON_UNIX: u16 = (3 << 8) | VERSION_64;
@@ -76,21 +74,6 @@ impl Reader {
             yield out.freeze();
         }))
     }
-}
-
-/// Reads the next file header of a zip made by [`stream_zip`], and returns the path and size. The file's
-/// contents follow in the stream. Returns None after the last file.
-pub async fn read_zip_entry_header(zip: &mut StreamSplitter) -> io::Result<Option<(String, u64)>> {
-    let header = zip.read_exact(FILE_HEADER_BYTES).await?;
-    if !header.starts_with(FILE) {
-        return Ok(None);
-    }
-    let mut lengths = &header[22..];
-    let size = u64::from(lengths.get_u32_le());
-    let path = zip.read_exact(lengths.get_u16_le().into()).await?;
-    let extra = zip.read_exact(lengths.get_u16_le().into()).await?;
-    let size = if size == ZIP64_MARKER { extra.get(4..).unwrap_or_default().try_get_u64_le()? } else { size };
-    Ok(Some((String::from_utf8_lossy(&path).into_owned(), size)))
 }
 
 fn file_header(file: &Entry) -> Vec<u8> {
@@ -180,6 +163,8 @@ impl Directory {
 #[cfg(test)]
 mod tests {
     use std::io::{Seek, Write};
+
+    use artifact_formats::zip::read_zip_entry_header;
 
     use super::*;
 

@@ -2,7 +2,7 @@
 
 use api::dto::{self, ConnectionKindName as Kind, ConnectionView, PutConnectionReply};
 use api::operations::connections::PutConnection;
-use api::{Answer, Problem};
+use api::{Answer, OrProblem as _, Problem};
 use maud::{Markup, html};
 
 use super::{CONNECTIONS, connections, github_app};
@@ -145,7 +145,7 @@ pub(crate) async fn add(visit: &Visit, form: &Form) -> Answer {
 }
 
 pub(super) async fn unused_name(visit: &Visit, typed: &str) -> Result<String, Problem> {
-    visit.api.store.linearizable().await?;
+    visit.api.store.linearizable().await.or_problem()?;
     let queries = visit.queries();
     new_name(typed, |name| queries.connection_names().any(|(known, _)| known == name))
 }

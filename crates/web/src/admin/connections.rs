@@ -3,7 +3,7 @@
 use api::dto::{ConnectionKindName, ConnectionView};
 use api::operations::account::GetMe;
 use api::operations::connections::{CheckConnection, ListConnections, RemoveConnection};
-use api::{Answer, Problem};
+use api::{Answer, OrProblem as _, Problem};
 use maud::{Markup, html};
 
 use super::CONNECTIONS;
@@ -64,7 +64,7 @@ pub(super) fn install_button(url: &str) -> Markup {
 
 /// Catches up with the leader first, so that a form does not start from old settings.
 pub(super) async fn find(visit: &Visit, name: &str) -> Result<ConnectionView, Problem> {
-    visit.api.store.linearizable().await?;
+    visit.api.store.linearizable().await.or_problem()?;
     let all = visit.get(ListConnections {}).await?.items;
     all.into_iter().find(|one| one.name == name).ok_or_else(|| Problem::not_found("connection", &name))
 }

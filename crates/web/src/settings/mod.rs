@@ -9,7 +9,7 @@ mod save;
 use api::dto::{EnvironmentView, RepoView, SecretNames, VariableView};
 use api::operations::secrets::ListSecrets;
 use api::operations::variables::ListVariables;
-use api::{Answer, Code, Problem, auth};
+use api::{Answer, Code, OrProblem as _, Problem, auth};
 use domain::{RepoId, RepoName, Right, Subject};
 use serde_json::json;
 
@@ -81,7 +81,7 @@ impl Settings {
     async fn read(visit: &Visit, owner: &str) -> Result<Self, Problem> {
         visit.require(Right::Admin, Subject::Own)?;
         // A form that starts from old settings would undo the changes since then.
-        visit.api.store.linearizable().await?;
+        visit.api.store.linearizable().await.or_problem()?;
         // For a prefix, listing its secrets checks its spelling and the right.
         let repo = if owner.ends_with('*') { None } else { Some(Repository::read(visit, owner)?) };
         let (owner, selected) = (owner.to_owned(), non_empty(exact_query(visit, "environment")));

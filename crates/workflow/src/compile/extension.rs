@@ -206,7 +206,8 @@ fn pattern_problem(pattern: &str) -> Option<PathPatternError> {
         PathPatternError::ControlCharacter
     } else if decoded.split('/').any(|part| matches!(part, "" | "." | "..")) {
         PathPatternError::Segment
-    } else if let Err(error) = GlobBuilder::new(below).literal_separator(true).build() {
+    } else if let Err(error) = GlobBuilder::new(below).backslash_escape(true).literal_separator(true).build()
+    {
         PathPatternError::Glob(error.kind().clone())
     } else {
         return None;

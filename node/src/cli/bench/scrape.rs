@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use crate::cli::client::ApiRequest;
 use crate::cli::{Client, Failure};
+use client::api_client::ApiRequest;
 
 /// The result of scraping one node's metrics once.
 #[derive(Debug, Clone, Default, PartialEq)]

@@ -11,12 +11,12 @@ use sha2::{Digest, Sha256};
 
 use super::connection::Connection;
 use super::workload::KeyedSubmit;
-use crate::cli::client::ApiRequest;
-use crate::cli::{Client, Failure};
+use crate::cli::{Client, Failure, NodeFailure};
 use api::dto::CreatedRun;
 use api::operations::probes::Health;
 use api::operations::runs::{CancelRun, SubmitRun};
 use api::{Code, Problem};
+use client::api_client::ApiRequest;
 
 /// Delay after a refused submit, unless the response has a `Retry-After` header.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -49,7 +49,8 @@ impl Links {
     /// Creates a client for the nodes' cluster ports. Fails if the certificates cannot be loaded.
     pub fn open(&self, token: &str) -> Result<raft_store::Client, Failure> {
         let (ca, cert, key) = (self.ca.clone(), self.cert.clone(), self.key.clone());
-        let identity = transport::Identity::load(transport::Files { ca, cert, key })?;
+        let identity =
+            transport::Identity::load(transport::Files { ca, cert, key }).map_err(NodeFailure::from)?;
         let dialer = transport::Dialer::new(identity);
         let options = raft_store::ClientOptions {
             transport: std::sync::Arc::new(dialer),
@@ -190,7 +191,7 @@ impl Submitter {
                 let committed = client
                     .propose(domain::CancelRun { run, force: false }.into())
                     .await
-                    .map_err(|e| Failure::Problem(e.into()))?;
+                    .map_err(|e| Failure::Problem(api::IntoProblem::into_problem(e)))?;
                 committed.accepted().map(drop).map_err(|refusal| Failure::Problem(refusal.into()))
             }
         }

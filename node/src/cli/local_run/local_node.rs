@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use super::abandoned;
 use super::node_error::Error;
-use crate::cli::{Client, Failure, output};
+use crate::cli::{Client, Failure, NodeFailure, output};
 use crate::config::{self, Config};
 use crate::server::RunningNode as _;
 use crate::server::Server;
@@ -224,9 +224,12 @@ fn connect_engine(node: NodeId, executor: &config::Executor) -> Result<Option<Do
 
 /// Rewrites the configuration for a single-node cluster in `dir`, and creates its certificates and keys.
 fn configure_single_node(config: &mut Config, dir: &Path) -> Result<(), Failure> {
-    let name = NODE_NAME.parse::<transport::PeerName>().map_err(transport::Error::from)?;
-    transport::ca::init(dir)?;
-    let files = transport::ca::issue(dir, dir, &name, 1)?;
+    let name = NODE_NAME
+        .parse::<transport::PeerName>()
+        .map_err(transport::Error::from)
+        .map_err(NodeFailure::from)?;
+    transport::ca::init(dir).map_err(NodeFailure::from)?;
+    let files = transport::ca::issue(dir, dir, &name, 1).map_err(NodeFailure::from)?;
     let key = dir.join("secrets.key");
     std::fs::write(&key, hex::encode(rand::random::<[u8; 32]>()))?;
     config.node.name = NODE_NAME.to_owned();

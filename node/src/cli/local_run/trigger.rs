@@ -2,12 +2,13 @@
 
 use std::path::Path;
 
+use client::workflow_run::checkout::Checkout;
+use client::workflow_run::is_dispatch;
 use domain::{Event, EventKind};
 use git::check_ref;
 use serde_json::{Map, Value, json};
 use workflow::model::Workflow;
 
-use super::checkout::Checkout;
 use crate::cli::{Failure, event_file};
 
 /// The commit subject is truncated to this many characters for the run's title.
@@ -46,14 +47,6 @@ pub fn event(
         event.sender = user.filter(|user| !user.is_empty()).unwrap_or_else(|| "somebody".to_owned());
     }
     Ok(event)
-}
-
-/// Returns whether the workflow runs by hand. Otherwise it runs as a push.
-pub fn is_dispatch(inputs: &[(String, String)], model: Option<&Workflow>) -> bool {
-    let has = |kind: EventKind| {
-        model.is_some_and(|model| model.on.iter().any(|one| one.event.value == kind.as_str()))
-    };
-    !inputs.is_empty() || has(EventKind::WorkflowDispatch) && !has(EventKind::Push)
 }
 
 /// Returns the pull request number from a forge's payload, or 1 if the payload has none.

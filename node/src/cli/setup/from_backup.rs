@@ -4,13 +4,12 @@ use std::path::{Path, PathBuf};
 
 use domain::{ClusterState, Edition};
 use job_context::job_secrets::stored_secrets;
-use raft_store::backup::Backup;
 use secrets::Vault;
 
 use super::config_file::ConfigFile;
 use super::old_settings::{self, SourceBucket};
 use super::{Args, UNFINISHED_INIT, create_keys, machine, write_key};
-use crate::cli::backup_source::{BucketOptions, Source};
+use crate::cli::backup_source::{Backup, BucketOptions, Source};
 use crate::cli::join::{file_error, write_atomically};
 use crate::cli::rejoin::Settings;
 use crate::cli::restore::RestorePlan;

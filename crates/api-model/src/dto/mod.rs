@@ -1,0 +1,156 @@
+//! The JSON types of the API, used by the server and the CLI. Times are milliseconds since 1970-01-01 UTC.
+//!
+//! Domain types are never exposed directly, so that the core can change without changing the API.
+
+mod actors;
+mod attempts;
+mod audit;
+mod backups;
+mod caches;
+mod cluster;
+mod comparisons;
+mod connections;
+mod deletion;
+mod deliveries;
+mod deployments;
+mod dispatches;
+mod editions;
+mod events;
+mod failures;
+mod health;
+mod identity;
+mod images;
+mod logs;
+mod members;
+mod migrations;
+pub mod names;
+mod notifications;
+mod people;
+mod personal_mail;
+mod policy;
+mod policy_error;
+mod pools;
+mod queue;
+mod reasons;
+mod rebuilds;
+mod repos;
+mod requirements;
+mod run_origin;
+mod runs;
+mod secret_keys;
+mod secrets;
+mod sessions;
+mod settings;
+mod shells;
+mod statements;
+mod storage;
+mod submit;
+mod test_results;
+mod times;
+mod usage;
+mod why;
+mod words;
+mod workflow_policies;
+mod workflows;
+
+pub use actors::{ActorState, ActorView};
+pub use attempts::step_specs;
+pub use attempts::{AnnotationView, ArtifactView, AttemptView, RunArtifactView, StepView};
+pub use audit::AuditView;
+pub use backups::{BackupFolderView, BackupView};
+pub use caches::{CacheCursor, CacheView, CachesRemoved, InvalidCacheCursor};
+pub use cluster::{
+    ClusterView, CreatedToken, Drain, Lag, NewToken, NodeView, Ready, TokenRevoked, TokenRight, TokenView,
+};
+pub use comparisons::{ChangeView, ComparedFile, ComparisonView, FileVersion};
+pub use connections::{
+    ConnectionCheckView, ConnectionKindName, ConnectionRemoved, ConnectionView, ContactView, Contacts,
+    CredentialCheck, ForgeRepoView, PutConnection, PutConnectionReply, RepoDisabled, RepoEnabled, Visibility,
+};
+pub use deletion::Deleted;
+pub use deliveries::{DeliveryCancelled, DeliveryReceipt, DeliveryView};
+pub use deployments::DeploymentView;
+pub use dispatches::{Dispatch, Input, MAX_EVENT_BYTES, MAX_WORKFLOW_BYTES, RepositoryEvent, Trial};
+pub use editions::{DefaultChangeView, EditionChangesView, EditionSwitchView, EditionsView, SwitchEdition};
+pub use events::EventView;
+pub use failures::{BaseResultView, FailedTestView, FailureView, LineView};
+pub use health::{FindingView, HealthView};
+pub use identity::{IdentityKeyView, IdentityView, KeySet, OpenIdConfiguration, PublicKey, RotateKey};
+pub use images::{BuiltImageView, ImageBuildView, ImageFailureView, ImageView, ImagesRefreshed};
+pub use logs::StepEvent;
+pub use members::{MemberRemoved, MemberRole, MemberView, NewLeader, TransferLeader};
+pub use migrations::{
+    ComparedWorkflowView, DifferenceView, MigrationState, MigrationView, MissingSecretView, PutMigration,
+    Readiness, WorkflowReadinessView, migration_owner,
+};
+pub use notifications::{NotifyOn, PutRule, PutRuleReply, RuleRemoved, RuleTestResult, RuleView};
+pub use people::{
+    MeView, NewOwnToken, PRINCIPAL, PersonRemoved, PersonView, PutRole, PutRoleReply, ROLES, RoleName,
+    RoleRemoved, RoleView,
+};
+pub use personal_mail::{MailChoices, OwnMailView};
+pub use policy::{
+    GroupPolicy, PoolPolicy, PoolStrategy, PutPolicyReply, QueueLimits, QueuePolicy, RepoPolicy,
+};
+pub use policy_error::InvalidPolicy;
+pub use pools::{MachineView, PoolReply, PoolSettingsView, PoolTrust, PoolView, WorkerSampleView};
+pub use queue::{QueueView, ScopeView, TurnView};
+pub use rebuilds::{RebuildResult, RebuildView};
+pub use repos::{
+    PutRepo, PutRepoReply, PutStatuses, RepoRemoved, RepoSwitch, RepoView, RootlessDockerName, STATUS_FORGES,
+    StatusesView,
+};
+pub use requirements::RequirementsView;
+pub use run_origin::dispatch_inputs;
+pub use run_origin::{PullRequestView, RunAttemptView};
+pub use runs::{
+    ActionView, ApproveReply, CancelReply, CreatedRun, JobView, PauseReply, ResumeReply, ReviewReply, RunView,
+};
+pub use secret_keys::SecretKeyView;
+pub use secrets::{
+    MAX_SECRET_BYTES, PutSecret, PutSecretReply, SecretLimitsView, SecretNames, SecretRemoved,
+};
+pub use sessions::SignInLink;
+pub use settings::{
+    EnvironmentRemoved, EnvironmentView, PutEnvironment, PutEnvironmentReply, PutVariable, PutVariableReply,
+    VariableList, VariableRemoved, VariableView,
+};
+pub use shells::kept_until;
+pub use shells::{
+    MAX_SHELL_INPUT_BYTES, NewShell, ReleaseReply, ShellEventView, ShellInput, ShellInputReply,
+    ShellInputResult, WindowSize,
+};
+pub use statements::{FileOriginView, ProvenanceKeyView, parse_sha256};
+pub use storage::{LostItem, LostOutputView, NodeStorageView, StorageView};
+pub use submit::{
+    MAX_CPU_MILLIS, MAX_IMAGE_BYTES, MAX_MEMORY_MIB, MAX_NAME_BYTES, MAX_PRIORITY, MAX_TIMEOUT_SECONDS,
+    MIN_CPU_MILLIS, MIN_MEMORY_MIB, Submit,
+};
+pub use test_results::{FlakyTestView, RepoTestsView, SlowTestView, TestCounts, WorkflowTimesView};
+pub use times::*;
+pub use usage::{ResourceUseView, SizeAdvice, UsageRow, UsageView};
+pub use why::{ExplanationView, NodeSample, PlanView, RejectionView, WhyView};
+pub use workflow_policies::{WorkflowLimits, WorkflowPolicyReply, WorkflowPolicyView};
+pub use workflows::{InputView, ScheduleView, WorkflowView};
+
+use std::collections::BTreeMap;
+
+use domain::{Outcome, Timestamp};
+
+/// Converts a timestamp to milliseconds. Returns `None` for 0, which means "not yet".
+pub fn time(at: Timestamp) -> Option<u64> {
+    (at.0 != 0).then_some(at.0)
+}
+
+pub fn outcome(outcome: Outcome) -> String {
+    outcome.as_str().to_owned()
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+/// Converts the keys of a map to text, and its values with `convert`.
+pub fn by_name<K: ToString, V, T>(map: &BTreeMap<K, V>, convert: impl Fn(&V) -> T) -> BTreeMap<String, T> {
+    map.iter().map(|(name, value)| (name.to_string(), convert(value))).collect()
+}

@@ -1,0 +1,483 @@
+//! Runs and jobs as the API shows them.
+
+use std::collections::BTreeMap;
+
+use domain::{Attempt, ClusterState, Job, JobId, PinnedAction, Run, RunId, Timestamp, WaitExplainer};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::attempts::AnnotationView;
+use super::names::{self, EVENTS, JOB_FORMS, JOB_ID, JOB_STATES, NODE_ID, ULID};
+use super::rebuilds::RebuildView;
+use super::run_origin::{PullRequestView, RunAttemptView, dispatch_inputs};
+use super::test_results::TestCounts;
+use super::times::{BuildCacheView, SetupView, TimePart, time_parts};
+use super::{RequirementsView, is_default, outcome, reasons, shells, time};
+
+/// Answer to submitting or rerunning.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "RunMade")]
+pub struct CreatedRun {
+    /// ID of the new run.
+    #[schemars(extend("pattern" = ULID))]
+    pub id: String,
+    /// Number of the run in its repository.
+    pub number: u64,
+    /// True if the idempotency key was used before; the answer is then the run created by the first request.
+    pub duplicate: bool,
+}
+
+/// Answer to cancelling a run.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Cancelling")]
+pub struct CancelReply {
+    /// ID of the run.
+    #[schemars(extend("pattern" = ULID))]
+    pub cancelling: String,
+}
+
+/// Answer to pausing a run.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Pausing")]
+pub struct PauseReply {
+    /// ID of the run.
+    #[schemars(extend("pattern" = ULID))]
+    pub pausing: String,
+}
+
+/// Answer to resuming a run.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Resuming")]
+pub struct ResumeReply {
+    /// ID of the run.
+    #[schemars(extend("pattern" = ULID))]
+    pub resuming: String,
+}
+
+/// Answer to approving a run.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Approving")]
+pub struct ApproveReply {
+    /// ID of the run.
+    #[schemars(extend("pattern" = ULID))]
+    pub approving: String,
+}
+
+/// Answer to approving or rejecting a job.
+#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Reviewed")]
+pub struct ReviewReply {
+    /// ID of the job.
+    #[schemars(extend("pattern" = JOB_ID))]
+    pub job: String,
+    /// True if the job was approved; false if it was rejected and has failed.
+    pub approved: bool,
+}
+
+/// A run: one execution of a workflow for one event, or of an ad hoc job.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct RunView {
+    /// ID of the run.
+    #[schemars(extend("pattern" = ULID))]
+    pub id: String,
+    /// Number of the run in its repository.
+    pub number: u64,
+    /// Name of the repository; null for an ad hoc job and if the repository was removed.
+    pub repo: Option<String>,
+    /// Name of the workflow.
+    pub name: String,
+    /// Path of the workflow file.
+    pub path: String,
+    /// Event that caused the run, such as `push`.
+    #[schemars(extend("enum" = EVENTS))]
+    pub event: String,
+    /// Ref of the event.
+    pub git_ref: String,
+    /// Commit that the run is for.
+    pub commit: String,
+    /// For a pull request, the commit that its jobs build in place of `commit`: the merge with its base.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub merge_commit: Option<String>,
+    /// The pull request that the run builds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pull_request: Option<PullRequestView>,
+    /// True if the run builds somebody's working tree. Its commit is then not on the forge, nor on its ref.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub trial: bool,
+    /// True if its repository was in shadow. It then reports nothing and deploys nothing.
+    #[serde(default)]
+    pub shadow: bool,
+    /// The inputs of a dispatch, with their defaults; only in the answer for a single run.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub inputs: BTreeMap<String, String>,
+    /// The first run and all its reruns, oldest first; only in the answer for a single run that has any.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub run_attempts: Vec<RunAttemptView>,
+    /// Value of `github.run_id` in the run's jobs. Requests may use it in place of the run's ID.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub github_run_id: Option<String>,
+    /// Trust level, which decides what the jobs may use. Omitted for an ad hoc job.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "String", extend("enum" = names::TRUST_LEVELS))]
+    pub trust: Option<String>,
+    /// Title of the run: the workflow's `run-name`, or the first line of the commit message.
+    pub title: String,
+    /// ID of the run that `workflow_run` has started this one after; missing for other events.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub follows: Option<String>,
+    /// Who caused the run.
+    pub sender: String,
+    /// ID of the delivery that led to the run.
+    #[schemars(extend("pattern" = ULID))]
+    pub delivery: Option<String>,
+    /// ID of the run that this one repeats.
+    #[schemars(extend("pattern" = ULID))]
+    pub rerun_of: Option<String>,
+    /// For a run that builds a snapshot, the ID of the job whose set-up it repeats. Lists leave such runs out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "String", extend("pattern" = JOB_ID))]
+    pub snapshot_of: Option<String>,
+    /// For a rebuild, the ID of the job that it repeats. Lists leave such runs out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "String", extend("pattern" = JOB_ID))]
+    pub rebuild_of: Option<String>,
+    /// The rebuilds of its jobs, or the run itself if it is one; only in the answer for a single run.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub rebuilds: Vec<RebuildView>,
+    /// Who asked for the rerun, as `token:ID`.
+    #[serde(default)]
+    pub rerun_by: Option<String>,
+    /// For a rerun with `debug`, how long it keeps each job that fails.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keep_seconds: Option<u32>,
+    /// True if the run was cancelled by someone or by a run of its concurrency group. Jobs with
+    /// `if: always()` still run.
+    #[serde(default)]
+    pub cancel_requested: bool,
+    /// How the run ended; null until it has.
+    #[schemars(schema_with = "names::outcome")]
+    pub outcome: Option<String>,
+    /// Number of its jobs that were skipped because no node has their labels.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub unserved_jobs: usize,
+    /// Why the workflow cannot run.
+    pub error: Option<String>,
+    /// Time when the run was committed.
+    pub created_at: Option<u64>,
+    /// Time when the last job finished.
+    pub finished_at: Option<u64>,
+    /// Time when the run will probably end, by the usual times of its jobs. Missing in lists, after the end, and while
+    /// it is unknown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expected_end_at: Option<u64>,
+    /// Time when the run was paused; null unless it is paused.
+    #[serde(default)]
+    pub paused_at: Option<u64>,
+    /// Who paused the run; null unless it is paused.
+    #[serde(default)]
+    pub paused_by: Option<String>,
+    /// True if the run waits for approval, because its commits come from someone who may not push.
+    #[serde(default)]
+    pub needs_approval: bool,
+    /// Who approved the run.
+    #[serde(default)]
+    pub approved_by: Option<String>,
+    /// Warnings that do not prevent the run. Warnings about the workflow file begin with
+    /// `FILE:LINE:COLUMN: `.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+    /// Actions from other repositories that the run uses, with the commits that their refs pointed to when
+    /// the run was created.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub actions: Vec<ActionView>,
+    /// Jobs of the run; only in the answer for a single run.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub jobs: Vec<JobView>,
+    /// Annotations that the jobs reported; only in the answer for a single run.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub annotations: Vec<AnnotationView>,
+}
+
+/// An action of another repository.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ActionView {
+    /// The action's repository and ref, as `REPOSITORY@REF`.
+    pub uses: String,
+    /// The commit that all jobs of the run use.
+    pub commit: String,
+}
+
+impl ActionView {
+    fn from_action(action: &PinnedAction) -> Self {
+        Self { uses: action.uses.to_string(), commit: action.commit.to_string() }
+    }
+}
+
+impl RunView {
+    /// Builds the view of a run without its jobs.
+    #[must_use]
+    pub fn brief(state: &ClusterState, id: RunId, run: &Run) -> Self {
+        let pause = state.paused_runs.get(&id);
+        Self {
+            id: id.to_string(),
+            number: run.number,
+            repo: run.repo.and_then(|repo| state.repos.get(&repo)).map(|repo| repo.name.to_string()),
+            name: run.name.to_string(),
+            path: run.path.to_string(),
+            event: run.event.kind.as_str().to_owned(),
+            git_ref: run.event.git_ref.clone(),
+            commit: run.event.commit.clone(),
+            merge_commit: run.event.merge.as_ref().map(|merge| merge.commit.clone()),
+            pull_request: PullRequestView::from_event(&run.event),
+            trial: run.event.is_trial(),
+            shadow: run.event.shadow().is_some(),
+            inputs: BTreeMap::new(),
+            run_attempts: Vec::new(),
+            github_run_id: run.has_github_id_and_paths.then(|| run.github_id(id, state.first_runs.get(&id))),
+            trust: run.repo.map(|_| run.event.trust().as_str().to_owned()),
+            title: if run.title.is_empty() { run.event.title.clone() } else { run.title.to_string() },
+            sender: run.event.sender.clone(),
+            delivery: run.delivery.map(|id| id.to_string()),
+            rerun_of: run.rerun_of.map(|id| id.to_string()),
+            snapshot_of: state.purpose(id).snapshot_origin().map(|job| job.to_string()),
+            rebuild_of: state.purpose(id).rebuild_origin().map(|origin| origin.job.to_string()),
+            rebuilds: Vec::new(),
+            rerun_by: run.rerun_by.as_ref().map(ToString::to_string),
+            keep_seconds: state.rerun_options(id).debug_seconds,
+            cancel_requested: run.cancel_requested,
+            outcome: run.outcome.map(outcome),
+            follows: run.event.cause.map(|id| id.to_string()),
+            unserved_jobs: state.count_unserved_jobs(id),
+            error: run.error.as_ref().map(ToString::to_string),
+            created_at: time(run.created_at),
+            finished_at: time(run.finished_at),
+            expected_end_at: None,
+            paused_at: pause.and_then(|pause| time(pause.at)),
+            paused_by: pause.map(|pause| pause.sender.clone()),
+            needs_approval: state.unapproved.contains(&id),
+            approved_by: state.approved.get(&id).map(ToString::to_string),
+            warnings: state
+                .warnings
+                .get(&id)
+                .iter()
+                .flat_map(|all| all.iter())
+                .map(ToString::to_string)
+                .collect(),
+            actions: state
+                .actions
+                .get(&id)
+                .iter()
+                .flat_map(|all| all.iter())
+                .map(ActionView::from_action)
+                .collect(),
+            jobs: Vec::new(),
+            annotations: Vec::new(),
+        }
+    }
+
+    /// Builds the view of a run with its jobs and their annotations.
+    #[must_use]
+    pub fn full(state: &ClusterState, id: RunId, run: &Run, now: Timestamp) -> Self {
+        let ids = (0..run.jobs).map(|index| JobId { run: id, index });
+        let annotations = ids.flat_map(|id| AnnotationView::from_state(state, id)).collect();
+        Self { annotations, ..Self::without_annotations(state, id, run, now) }
+    }
+
+    /// Builds the view that a client gets after each change while it watches a run.
+    #[must_use]
+    pub fn without_annotations(state: &ClusterState, id: RunId, run: &Run, now: Timestamp) -> Self {
+        let mut view =
+            Self { rebuilds: RebuildView::of_run(state, id), ..Self::with_jobs(state, id, run, now) };
+        if run.outcome.is_some() || run.rerun_of.is_some() {
+            view.run_attempts = RunAttemptView::of_family(state, id);
+        }
+        // Not before, because clients that watch a run ask for it again and again.
+        if run.outcome.is_some() {
+            let earlier = domain::EarlierJobs::before(state, id, run.repo, &run.path);
+            for (view, (id, job)) in view.jobs.iter_mut().zip(state.jobs_of(id)) {
+                view.time = time_parts(state, &earlier, id, job);
+            }
+        }
+        view
+    }
+
+    fn with_jobs(state: &ClusterState, id: RunId, run: &Run, now: Timestamp) -> Self {
+        let (ids, waits) =
+            ((0..run.jobs).map(|index| JobId { run: id, index }), WaitExplainer::new(state, now));
+        let jobs =
+            ids.filter_map(|id| Some(JobView::from_state(state, &waits, id, state.jobs.get(&id)?))).collect();
+        let expected_end_at = state.expected_end(id, now).map(|at| at.0);
+        Self { jobs, expected_end_at, inputs: dispatch_inputs(&run.event), ..Self::brief(state, id, run) }
+    }
+}
+
+/// A job of a run.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct JobView {
+    /// ID of the job: `RUN.INDEX`.
+    #[schemars(extend("pattern" = JOB_ID))]
+    pub id: String,
+    /// Unique key in the run: the job's id in the workflow file, with a suffix for a member of a group.
+    pub key: String,
+    /// Display name of the job.
+    #[serde(default)]
+    pub name: String,
+    /// Kind of job: `job`, `group` (stands for its members and does not run itself) or `undecided` (depends
+    /// on how other jobs end).
+    #[schemars(extend("enum" = JOB_FORMS))]
+    #[serde(default)]
+    pub form: String,
+    /// Key of the group (a matrix or a called workflow) that the job belongs to.
+    #[serde(default)]
+    pub group: Option<String>,
+    /// Keys of the jobs that must finish first.
+    #[serde(default)]
+    pub needs: Vec<String>,
+    /// ID of the original job, if a rerun reused its result. The original run may have been removed since.
+    #[schemars(extend("pattern" = JOB_ID))]
+    #[serde(default)]
+    pub reused_from: Option<String>,
+    /// State: `waiting`, `deciding`, `queued`, `held`, `placed`, `running`, `open` (a group whose members
+    /// have not all finished) or `finished`.
+    #[schemars(extend("enum" = JOB_STATES))]
+    pub state: String,
+    /// How the job ended; null until it has.
+    #[schemars(schema_with = "names::outcome")]
+    pub outcome: Option<String>,
+    /// True if the run does not fail with this job (`continue-on-error`).
+    #[serde(default)]
+    pub may_fail: bool,
+    /// Number of attempts so far.
+    pub attempts: u16,
+    /// ID of the node of the current or last attempt.
+    #[schemars(extend("pattern" = NODE_ID))]
+    pub node: Option<String>,
+    /// Name of that node, even if it has been removed.
+    #[serde(default)]
+    pub node_name: Option<String>,
+    /// Why the job is waiting or, once it has finished, why it did not succeed.
+    #[serde(default)]
+    pub reason: Option<String>,
+    /// True if someone cancelled the job.
+    pub cancel_requested: bool,
+    /// Name of the environment that the job is for.
+    #[serde(default)]
+    pub environment: Option<String>,
+    /// Who approved the job for its environment.
+    #[serde(default)]
+    pub approved_by: Option<String>,
+    /// Time of the next attempt after a failed one.
+    #[serde(default)]
+    pub retry_at: Option<u64>,
+    /// Priority. A higher priority moves the job forward within its share.
+    pub priority: i8,
+    /// Labels that the node must have.
+    pub labels: Vec<String>,
+    /// The job's other requirements for its node.
+    #[serde(default)]
+    pub requirements: RequirementsView,
+    /// IDs of the devices that the job has now, by kind.
+    #[serde(default)]
+    pub devices: BTreeMap<String, Vec<String>>,
+    /// Time when the job was last queued.
+    pub queued_at: Option<u64>,
+    /// Time when the job was last placed on a node.
+    pub placed_at: Option<u64>,
+    /// Time when its container last started.
+    pub started_at: Option<u64>,
+    /// Time when the job finished.
+    pub finished_at: Option<u64>,
+    /// Time when the job's container was paused; null unless it is paused.
+    #[serde(default)]
+    pub paused_at: Option<u64>,
+    /// For a failed job that a debug run keeps, the time when it finishes unless it is released earlier. Its
+    /// state is `running` until then.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kept_until: Option<u64>,
+    /// Who has opened a shell in the job. From then on, that attempt saved no caches or snapshots.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub entered_by: Vec<String>,
+    /// What has reached its last attempt beyond the run's own code, in words. Its artifacts then count as untrusted. For a
+    /// job that waits for a review, what may reach it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub influences: Vec<String>,
+    /// What became of the set-up of a finished job; missing if that is of no interest.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub setup: Option<SetupView>,
+    /// What the job has got from the build cache. Missing if it has not used it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub build_cache: Option<BuildCacheView>,
+    /// What its last attempt has used; missing if that is unknown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub used: Option<super::ResourceUseView>,
+    /// How the tests of its last attempt have ended; missing if that is unknown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tests: Option<TestCounts>,
+    /// The parts of the time from the job's last queueing to its end, in order; only in a single finished run.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub time: Vec<TimePart>,
+}
+
+impl JobView {
+    #[must_use]
+    pub fn from_state(state: &ClusterState, waits: &WaitExplainer<'_>, id: JobId, job: &Job) -> Self {
+        let key = |index| state.jobs.get(&JobId { index, ..id }).map(|other| other.key.to_string());
+        let mut devices = BTreeMap::<_, Vec<_>>::new();
+        for (kind, device) in state.devices.get(&id).iter().flat_map(|all| all.iter()) {
+            devices.entry(kind.to_string()).or_default().push(device.to_string());
+        }
+        Self {
+            id: id.to_string(),
+            key: job.key.to_string(),
+            name: job.name.to_string(),
+            form: match job.form {
+                domain::JobForm::Job => "job",
+                domain::JobForm::Group { .. } => "group",
+                domain::JobForm::Undecided => "undecided",
+            }
+            .to_owned(),
+            group: job.group.and_then(key),
+            needs: job.needs.iter().copied().filter_map(key).collect(),
+            reused_from: state.reused.get(&id).map(ToString::to_string),
+            state: job.state.as_str().to_owned(),
+            reason: reasons::explain(state, waits, id, job),
+            outcome: job.outcome().map(outcome),
+            may_fail: job.may_fail,
+            attempts: job.attempts,
+            node: (job.attempts > 0).then(|| job.node.to_string()),
+            node_name: state.last_name_of(job.node).filter(|_| job.attempts > 0).map(ToString::to_string),
+            cancel_requested: job.cancel_requested,
+            environment: job.environment.as_deref().map(str::to_owned),
+            approved_by: state
+                .reviews
+                .get(&id)
+                .filter(|review| !review.is_open())
+                .map(|review| review.by.to_string()),
+            retry_at: state.backoffs.get(&id).filter(|_| job.attempts > 0).and_then(|at| time(*at)),
+            priority: job.priority,
+            labels: job.labels.iter().map(str::to_owned).collect(),
+            requirements: RequirementsView::from_job(job),
+            devices,
+            queued_at: time(job.queued_at),
+            placed_at: time(job.placed_at),
+            started_at: time(job.started_at),
+            finished_at: time(job.finished_at),
+            paused_at: state.paused_attempts.get(&job.attempt_id(id)).and_then(|at| time(*at)),
+            kept_until: shells::kept_until(state, id, job),
+            entered_by: shells::entered_by(state, id),
+            influences: match state.reviews.get(&id).filter(|review| review.is_open()) {
+                Some(_) => state.influences_around(id.run).iter().map(ToString::to_string).collect(),
+                None => state.influences_on(job.attempt_id(id)).iter().map(ToString::to_string).collect(),
+            },
+            setup: SetupView::from_state(state, id, job),
+            build_cache: BuildCacheView::from_state(state, id, job),
+            used: state.attempts.get(&job.attempt_id(id)).and_then(super::ResourceUseView::of_attempt),
+            tests: state
+                .attempts
+                .get(&job.attempt_id(id))
+                .and_then(Attempt::test_summary)
+                .map(TestCounts::from_summary),
+            time: Vec::new(),
+        }
+    }
+}

@@ -1,0 +1,17 @@
+//! The types and operations of the HTTP API. The crate `api` serves them, and `client` calls them. This crate
+//! knows no server, so it builds for every system (docs/adr/0070).
+
+pub mod declaration;
+pub mod dto;
+pub mod log_times;
+pub mod operations;
+pub mod page;
+mod problem;
+pub mod tokens;
+
+pub use declaration::{Operation, Raw};
+pub use problem::{Code, Problem};
+
+/// With this header and value, a request is refused if it would lift a protection.
+pub const KEEP_HEADER: &str = "troupe-keep";
+pub const KEEP_PROTECTIONS: &str = "protections";

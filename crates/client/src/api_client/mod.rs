@@ -1,0 +1,393 @@
+//! The typed API client that the commands use. It takes paths and types from the API's operation
+//! declarations, and fails over between the addresses of several nodes.
+
+mod reply;
+mod request;
+
+use std::path::Path;
+use std::str::FromStr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use domain::ParseIdError;
+use futures::{Stream, StreamExt};
+use reqwest::{Certificate, Response, StatusCode};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::{Failure, confirm_removal, input, output};
+use api_model::operations::probes::Health;
+use api_model::{Code, KEEP_HEADER, KEEP_PROTECTIONS, Operation, Problem};
+pub use reply::Reply;
+pub use request::ApiRequest;
+
+const DEFAULT_ADDR: &str = "127.0.0.1:7070";
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// A connection counts as broken after this long without data. The server keeps idle event streams alive by
+/// sending a comment every 15 seconds.
+const READ_TIMEOUT: Duration = Duration::from_secs(45);
+/// How long to wait for a response before sending the node a health probe, and also the probe's timeout.
+/// Probes are sent only if there is another address to fail over to.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+const FROZEN_REASON: &str = "it accepts connections but does not answer";
+
+/// An API client with failover. It moves on to the next address when the current node is unreachable, has a
+/// full disk, or is frozen (accepts connections but does not respond).
+#[derive(Debug, Clone)]
+pub struct Client {
+    http: reqwest::Client,
+    addrs: Arc<[String]>,
+    /// Index of the current address, modulo the number of addresses. Shared between clones.
+    addr_index: Arc<AtomicUsize>,
+    token: Arc<str>,
+}
+
+impl Client {
+    /// Creates a client for addresses such as `http://127.0.0.1:7070` or `127.0.0.1:7070`. Uses the default
+    /// address if the list is empty.
+    pub fn new(addrs: &[String], token: &str) -> Result<Self, Failure> {
+        Self::with_ca(addrs, token, None)
+    }
+
+    /// Like [`Client::new`], but trusts the certificate authorities in a PEM file instead of the system's.
+    pub fn with_ca(addrs: &[String], token: &str, ca: Option<&Path>) -> Result<Self, Failure> {
+        let mut addrs = base_urls(addrs, ca)?;
+        if addrs.is_empty() {
+            addrs = base_urls(&[DEFAULT_ADDR.to_owned()], ca)?;
+        }
+        let token = token.trim();
+        if !token.bytes().all(|byte| byte.is_ascii_graphic()) {
+            return Err(Failure::InvalidToken);
+        }
+        // This fails only if a crypto provider is already installed, which is fine.
+        drop(rustls::crypto::ring::default_provider().install_default());
+        // With HTTP/2, a retry after a timeout would use the same broken connection.
+        let mut builder = reqwest::Client::builder()
+            .http1_only()
+            .connect_timeout(CONNECT_TIMEOUT)
+            .read_timeout(READ_TIMEOUT);
+        // A proxy would see the token, and reach its own loopback.
+        if addrs.iter().all(|addr| is_loopback(addr)) {
+            builder = builder.no_proxy();
+        }
+        let http = match ca {
+            Some(path) => trust_only(builder, path)
+                .map_err(|error| Failure::CaCert { path: path.to_owned(), why: error.to_string() })?,
+            None => builder.build()?,
+        };
+        Ok(Self { http, addrs: addrs.into(), addr_index: Arc::default(), token: token.into() })
+    }
+
+    /// Returns a client that uses only the address at `index` (wrapping around) and never fails over.
+    #[must_use]
+    pub fn pinned_to(&self, index: usize) -> Self {
+        let addr = self.addrs[index % self.addrs.len()].clone();
+        Self { addrs: Arc::new([addr]), addr_index: Arc::default(), ..self.clone() }
+    }
+
+    /// Returns a client that uses only the current address.
+    #[must_use]
+    pub fn pinned_to_current(&self) -> Self {
+        self.pinned_to(self.addr_index.load(Ordering::Relaxed))
+    }
+
+    #[must_use]
+    pub fn addr_count(&self) -> usize {
+        self.addrs.len()
+    }
+
+    /// Returns the API token, or an empty string if none was given.
+    #[must_use]
+    pub fn token(&self) -> &str {
+        &self.token
+    }
+
+    /// Returns the address for the next request.
+    #[must_use]
+    pub fn addr(&self) -> &str {
+        &self.addrs[self.addr_index.load(Ordering::Relaxed) % self.addrs.len()]
+    }
+
+    #[must_use]
+    pub fn addrs(&self) -> &[String] {
+        &self.addrs
+    }
+
+    /// Returns the URL of a web page on the current node.
+    #[must_use]
+    pub fn page_url(&self, path: &str, query: &[(&str, String)]) -> String {
+        let query = url::form_urlencoded::Serializer::new(String::new()).extend_pairs(query).finish();
+        format!("{}{path}?{query}", self.addr())
+    }
+
+    pub fn use_next_addr(&self) {
+        self.addr_index.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Calls an operation that has no request body, and parses the response.
+    pub async fn get<O>(&self, operation: &O) -> Result<O::Answer, Failure>
+    where
+        O: Operation<Body = (), Answer: DeserializeOwned>,
+    {
+        self.call(operation).await?.parse()
+    }
+
+    /// Calls an operation that has no request body. Returns the JSON reply, to be parsed or printed.
+    pub async fn call<O: Operation<Body = ()>>(&self, operation: &O) -> Result<Reply<O::Answer>, Failure> {
+        self.read(self.send_carefully(&ApiRequest::new(operation)).await?).await
+    }
+
+    pub async fn call_with<O: Operation<Body: Serialize>>(
+        &self,
+        operation: &O,
+        body: &O::Body,
+    ) -> Result<Reply<O::Answer>, Failure> {
+        self.read(self.send_carefully(&ApiRequest::with_body(operation, body)?).await?).await
+    }
+
+    /// Like [`Client::send`]. If the request lifts a protection, says so first, and asks on a terminal.
+    async fn send_carefully(&self, request: &ApiRequest) -> Result<Response, Failure> {
+        if !request.may_change_settings() {
+            return self.send(request).await;
+        }
+        match self.send(&request.clone().header(KEEP_HEADER, KEEP_PROTECTIONS)).await {
+            Err(Failure::Problem(problem)) if problem.code == Code::LiftsProtection => {
+                output::warn([format!("this lifts a protection: {}", problem.detail)]);
+                if !confirm_removal::confirm_lifting()? {
+                    return Err(Problem::new(Code::LiftsProtection, "nothing was changed").into());
+                }
+                self.send(request).await
+            }
+            answer => answer,
+        }
+    }
+
+    /// Sends a request and returns the response with its body unread. An API error becomes a
+    /// [`Failure::Problem`].
+    pub async fn send(&self, request: &ApiRequest) -> Result<Response, Failure> {
+        self.check_status(self.send_unchecked(request).await?).await
+    }
+
+    /// Like [`Client::send`], but returns API errors as ordinary responses. Fails over to the next address
+    /// only if the request was definitely not executed or is safe to repeat.
+    pub async fn send_unchecked(&self, request: &ApiRequest) -> Result<Response, Failure> {
+        request.reject_dot_segments()?;
+        let is_repeatable = request.is_repeatable();
+        let (mut tried, mut disk_full) = (Vec::new(), None);
+        loop {
+            let addr = self.addr().to_owned();
+            let mut request = request.build(&self.http, &addr);
+            if !self.token.is_empty() {
+                request = request.bearer_auth(&self.token);
+            }
+            let is_last = tried.len() + 1 == self.addrs.len();
+            // Probe the node before sending a request that is unsafe to repeat. Once a frozen node has
+            // received the request, it may still execute it, so failing over would be too late.
+            let why = if !is_repeatable && !is_last && self.is_frozen(&addr).await {
+                FROZEN_REASON.to_owned()
+            } else {
+                match self.unless_frozen(request.send()).await {
+                    Some(Ok(response)) if response.status() == StatusCode::INSUFFICIENT_STORAGE => {
+                        disk_full = Some(response);
+                        "its disk is full".to_owned()
+                    }
+                    Some(Ok(response)) => return Ok(response),
+                    Some(Err(error)) if error.is_connect() => root_cause(&error),
+                    failed => {
+                        let why = failed
+                            .and_then(Result::err)
+                            .map_or(FROZEN_REASON.to_owned(), |it| root_cause(&it));
+                        if !is_repeatable {
+                            return Err(Failure::Unanswered { addr, why });
+                        }
+                        why
+                    }
+                }
+            };
+            tried.push(format!("{addr} ({why})"));
+            if is_last {
+                return disk_full.ok_or_else(|| Failure::Unreachable { tried: tried.join(", ") });
+            }
+            self.use_next_addr();
+        }
+    }
+
+    /// Awaits `answer` while probing the current node. Returns `None` if the node stops responding. With a
+    /// single address, simply awaits `answer`.
+    async fn unless_frozen<T>(&self, answer: impl Future<Output = T>) -> Option<T> {
+        if self.addrs.len() == 1 {
+            return Some(answer.await);
+        }
+        let addr = self.addr();
+        let frozen = async {
+            loop {
+                tokio::time::sleep(PROBE_TIMEOUT).await;
+                if self.is_frozen(addr).await {
+                    return;
+                }
+            }
+        };
+        tokio::select! {
+            answer = answer => Some(answer),
+            () = Box::pin(frozen) => None,
+        }
+    }
+
+    async fn is_frozen(&self, addr: &str) -> bool {
+        let probe = ApiRequest::new(&Health {}).build(&self.http, addr).timeout(PROBE_TIMEOUT);
+        probe.send().await.is_err_and(|error| error.is_timeout())
+    }
+
+    /// Returns the next chunk of a response body, or `None` at its end. Fails if the connection breaks or the
+    /// node stops responding.
+    pub async fn next_bytes(
+        &self,
+        body: &mut (impl Stream<Item = reqwest::Result<Bytes>> + Unpin),
+    ) -> Result<Option<Bytes>, Failure> {
+        let frozen =
+            || Failure::ConnectionBroken { addr: self.addr().to_owned(), why: FROZEN_REASON.to_owned() };
+        self.unless_frozen(body.next())
+            .await
+            .ok_or_else(frozen)?
+            .transpose()
+            .map_err(|error| self.broken_connection(&error))
+    }
+
+    async fn check_status(&self, response: Response) -> Result<Response, Failure> {
+        let status = response.status();
+        if status.is_success() {
+            return Ok(response);
+        }
+        match response.json::<Problem>().await {
+            Ok(problem) if problem.code == Code::Unauthorized && self.token.is_empty() => {
+                Err(Failure::NoToken)
+            }
+            Ok(problem) => Err(problem.into()),
+            Err(_) => Err(self.bad_answer(format!("status {status} without a description of the problem"))),
+        }
+    }
+
+    /// Reads the JSON body of a response.
+    pub async fn read<T>(&self, response: Response) -> Result<Reply<T>, Failure> {
+        self.parse_reply(&response.bytes().await.map_err(|error| self.broken_connection(&error))?)
+    }
+
+    pub fn parse_reply<T>(&self, json: &[u8]) -> Result<Reply<T>, Failure> {
+        let json = serde_json::from_slice(json).map_err(|error| self.bad_answer(error.to_string()))?;
+        Ok(Reply::new(json, self.addr()))
+    }
+
+    /// Parses an id that the API returned. An invalid id is reported as a bad response.
+    pub fn parse_id<T: FromStr<Err = ParseIdError>>(&self, text: &str) -> Result<T, Failure> {
+        text.parse().map_err(|error: ParseIdError| self.bad_answer(error.to_string()))
+    }
+
+    /// Builds a [`Failure::BadAnswer`] for the current address.
+    #[must_use]
+    pub fn bad_answer(&self, why: String) -> Failure {
+        Failure::BadAnswer { addr: self.addr().to_owned(), why }
+    }
+
+    /// Builds a [`Failure::ConnectionBroken`] for the current address.
+    #[must_use]
+    pub fn broken_connection(&self, error: &reqwest::Error) -> Failure {
+        Failure::ConnectionBroken { addr: self.addr().to_owned(), why: root_cause(error) }
+    }
+}
+
+/// Why a file cannot serve as the certificate authority.
+#[derive(Debug, thiserror::Error)]
+enum CaCertError {
+    #[error(transparent)]
+    Unreadable(#[from] std::io::Error),
+    #[error(transparent)]
+    NotText(#[from] input::NotText),
+    #[error("it has no certificate in PEM format")]
+    Empty,
+    #[error("{}", root_cause(.0))]
+    Tls(reqwest::Error),
+}
+
+fn trust_only(builder: reqwest::ClientBuilder, ca: &Path) -> Result<reqwest::Client, CaCertError> {
+    let pem = input::decode_text(&std::fs::read(ca)?)?;
+    let certificates = Certificate::from_pem_bundle(pem.as_bytes()).map_err(CaCertError::Tls)?;
+    if certificates.is_empty() {
+        return Err(CaCertError::Empty);
+    }
+    builder.tls_certs_only(certificates).build().map_err(CaCertError::Tls)
+}
+
+fn is_loopback(addr: &str) -> bool {
+    url::Url::parse(addr).is_ok_and(|url| match url.host() {
+        Some(url::Host::Ipv4(ip)) => ip.is_loopback(),
+        Some(url::Host::Ipv6(ip)) => ip.is_loopback(),
+        name => name == Some(url::Host::Domain("localhost")),
+    })
+}
+
+/// Converts the addresses that are not blank to base URLs.
+pub fn base_urls(addrs: &[String], ca: Option<&Path>) -> Result<Vec<String>, Failure> {
+    // Default to HTTPS when a CA is given: the user then expects the token to be sent encrypted.
+    let scheme = if ca.is_some() { "https" } else { "http" };
+    let named = addrs.iter().map(|addr| addr.trim()).filter(|addr| !addr.is_empty());
+    named.map(|addr| base_url(addr, scheme)).collect()
+}
+
+/// Validates an address and converts it to a base URL, adding `scheme` if the address has none.
+fn base_url(addr: &str, scheme: &str) -> Result<String, Failure> {
+    let whole = if addr.contains("://") { addr.to_owned() } else { format!("{scheme}://{addr}") };
+    let bad = |why: String| Failure::InvalidAddress { addr: addr.to_owned(), why };
+    let url = url::Url::parse(&whole).map_err(|error| bad(error.to_string()))?;
+    if !matches!(url.scheme(), "http" | "https") {
+        return Err(bad(format!("the scheme must be http or https, not {}", url.scheme())));
+    }
+    if url.query().is_some() || url.fragment().is_some() {
+        return Err(bad("it must not have a query or a fragment".to_owned()));
+    }
+    Ok(whole.trim_end_matches('/').to_owned())
+}
+
+/// Returns the innermost error's message. reqwest's own message is the same for a refused connection and a
+/// timeout.
+fn root_cause(error: &reqwest::Error) -> String {
+    let mut cause: &dyn std::error::Error = error;
+    while let Some(source) = cause.source() {
+        cause = source;
+    }
+    cause.to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_needs_no_scheme_and_is_checked_before_it_is_asked() {
+        let client = |addrs: &[&str]| {
+            let addrs: Vec<_> = addrs.iter().map(|addr| (*addr).to_owned()).collect();
+            Client::new(&addrs, "token").map(|client| client.addrs.to_vec())
+        };
+        assert_eq!(client(&["a:7070", " https://b/x/ "]).unwrap(), ["http://a:7070", "https://b/x"]);
+        assert_eq!(client(&[""]).unwrap(), ["http://127.0.0.1:7070"]);
+        for bad in ["ftp://a", "http://", "http://a:99999", "a b", "http://a/?x=1"] {
+            assert!(matches!(client(&[bad]), Err(Failure::InvalidAddress { .. })), "{bad}");
+        }
+        assert!(matches!(Client::new(&[], "two\nlines"), Err(Failure::InvalidToken)));
+    }
+
+    #[tokio::test]
+    async fn dot_segments_in_names_are_refused() {
+        let client = Client::new(&["127.0.0.1:9".to_owned()], "token").unwrap();
+        for name in ["..", "."] {
+            let operation = api_model::operations::variables::RemoveVariable {
+                repo: "app".to_owned(),
+                variable: name.to_owned(),
+                environment: None,
+            };
+            let failure = client.call(&operation).await.unwrap_err();
+            assert!(matches!(failure, Failure::InvalidName { .. }), "{failure}");
+        }
+    }
+}

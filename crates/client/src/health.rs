@@ -1,0 +1,36 @@
+//! `troupe health`: prints the cluster's health summary and findings. Exits with 1 if it is unhealthy.
+
+use super::{Client, Failure, output, table};
+use api_model::Code;
+use api_model::dto::FindingView;
+use api_model::operations::nodes::GetHealth;
+
+pub async fn run(client: &Client, json: bool) -> Result<u8, Failure> {
+    let answer = client.call(&GetHealth {}).await?;
+    let health = answer.parse()?;
+    if json {
+        output::print_json(&answer)?;
+    } else {
+        output::print(&format!("{}.", health.summary))?;
+        print_findings(health.findings.iter())?;
+    }
+    Ok(u8::from(!health.well))
+}
+
+/// Prints the health findings, except notices. Prints nothing if the node's release has no health endpoint.
+pub async fn print_problems(client: &Client) -> Result<(), Failure> {
+    match client.get(&GetHealth {}).await {
+        Err(Failure::Problem(problem)) if problem.code == Code::NoRoute => Ok(()),
+        health => print_findings(health?.findings.iter().filter(|finding| finding.severity != "notice")),
+    }
+}
+
+fn print_findings<'a>(findings: impl Iterator<Item = &'a FindingView>) -> Result<(), Failure> {
+    for FindingView { check, severity, problem, advice, .. } in findings {
+        output::print("")?;
+        // The problem may quote multi-line output from a program such as git, so join its lines.
+        output::print(&format!("{severity} ({check}): {}", table::one_line(problem)))?;
+        output::print(&format!("  to do: {advice}"))?;
+    }
+    Ok(())
+}

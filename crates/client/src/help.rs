@@ -1,0 +1,208 @@
+//! Groups the commands by task in `troupe --help`, and gives their verbs the spellings that people guess.
+
+use std::fmt::Write as _;
+
+use clap::Command;
+
+/// Each group has its heading, and its commands with a few words.
+const GROUPS: [(&str, &[(&str, &str)]); 6] = [
+    (
+        "Follow and fix builds",
+        &[
+            ("run", "List, watch, cancel, rerun and delete runs"),
+            ("job", "List, show, approve and reject jobs"),
+            ("logs", "Print the output of jobs, or only why they failed"),
+            ("why", "Explain what a job waits for"),
+            ("shell", "Open a shell in a job"),
+            ("artifact", "List, download and delete artifacts"),
+            ("tests", "Show the flakiest and slowest tests"),
+            ("compare", "Show what differs between two runs"),
+            ("ui", "Open the pages in a browser"),
+        ],
+    ),
+    (
+        "Start work",
+        &[
+            ("workflow", "Check, plan, try and list workflow files"),
+            ("dispatch", "Run a workflow by hand"),
+            ("event", "Send a repository an event"),
+            ("submit", "Submit an ad hoc job"),
+            ("plan", "Explain what would happen to an ad hoc job"),
+        ],
+    ),
+    (
+        "Manage repositories",
+        &[
+            ("repo", "Enable and change repositories"),
+            ("secret", "Manage secrets"),
+            ("variable", "Manage variables"),
+            ("environment", "Manage environments, and show their deployments"),
+            ("notify", "Manage notifications, and your own mail"),
+            ("cache", "List and remove caches"),
+            ("delivery", "See what became of pushes and other events"),
+            ("usage", "Show what builds cost"),
+            ("migrate", "Move from the forge's own Actions"),
+        ],
+    ),
+    (
+        "Control access and prove origins",
+        &[
+            ("login", "Sign in to a cluster"),
+            ("logout", "Sign out"),
+            ("whoami", "Show who you are signed in as"),
+            ("token", "Manage API tokens"),
+            ("connection", "Connect forges and identity providers"),
+            ("person", "List and remove people"),
+            ("role", "Give and take roles"),
+            ("policy", "Limit what workflows may do"),
+            ("audit", "Print who changed what"),
+            ("identity", "Manage the keys that sign identity tokens"),
+            ("provenance", "Find which run built a file"),
+            ("verify", "Check a file against its signed statement"),
+            ("rebuild", "Run a job again, and compare its artifacts"),
+        ],
+    ),
+    (
+        "Operate the cluster",
+        &[
+            ("health", "Check the cluster's health, and suggest fixes"),
+            ("status", "Show the cluster as one node sees it"),
+            ("top", "Show nodes, queue and runs live"),
+            ("events", "Follow the changes of runs, jobs and nodes"),
+            ("queue", "Show the queue, or manage its policy"),
+            ("node", "Run a node, or list and show nodes"),
+            ("drain", "Stop placing jobs on a node"),
+            ("pool", "Let pools of workers grow and shrink"),
+            ("image", "Show or rebuild the images for jobs"),
+            ("edition", "Show the defaults, or switch to newer ones"),
+            ("cluster", "Manage members and backups"),
+        ],
+    ),
+    (
+        "Set up a machine",
+        &[
+            ("init", "Start a new cluster on this machine"),
+            ("join", "Add this machine to a cluster"),
+            ("config", "Print a node's configuration, or all settings"),
+            ("ca", "Create the cluster's certificates"),
+            ("completions", "Print completions for a shell"),
+        ],
+    ),
+];
+
+/// These are short for `NOUN list`.
+const PLURALS: [&str; 4] = ["runs", "jobs", "nodes", "artifacts"];
+
+/// Verbs that mean the same. A command with one of them also answers to the others, unless a sibling does.
+const SYNONYMS: [&[&str]; 4] =
+    [&["list", "ls"], &["show", "view"], &["remove", "delete", "rm"], &["add", "create"]];
+
+pub(super) trait Guessable {
+    fn guessable(self) -> Self;
+}
+
+impl Guessable for Command {
+    fn guessable(self) -> Self {
+        let styles = self.get_styles();
+        let (heading, name) = (styles.get_header(), styles.get_literal());
+        let mut template = "{about-with-newline}\n{usage-heading} {usage}\n".to_owned();
+        for (title, commands) in GROUPS {
+            let _ = writeln!(template, "\n{heading}{title}:{heading:#}");
+            for (command, summary) in commands {
+                let _ = writeln!(template, "  {name}{command:<12}{name:#} {summary}");
+            }
+        }
+        let _ = write!(
+            template,
+            "\n{heading}{}:{heading:#}\n{{options}}\n\n\
+             Most nouns take list, show, edit and remove; {} are short for their lists.\n\
+             To see the help of a command: troupe COMMAND --help\n",
+            crate::program::GLOBAL_OPTIONS,
+            PLURALS.join(", "),
+        );
+        self.help_template(template).mut_subcommands(with_synonyms)
+    }
+}
+
+fn with_synonyms(noun: Command) -> Command {
+    let names = |verb: &Command| {
+        Vec::from_iter([verb.get_name()].into_iter().chain(verb.get_all_aliases()).map(str::to_owned))
+    };
+    let taken = Vec::from_iter(noun.get_subcommands().flat_map(names));
+    noun.mut_subcommands(|verb| {
+        let own = names(&verb);
+        let group = SYNONYMS.into_iter().find(|group| own.iter().any(|name| group.contains(&name.as_str())));
+        verb.aliases(
+            group
+                .unwrap_or_default()
+                .iter()
+                .copied()
+                .filter(|synonym| !taken.iter().any(|name| name == synonym)),
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::CommandFactory;
+
+    use super::*;
+    use crate::standalone::Cli;
+
+    #[test]
+    fn help_names_every_command_once() {
+        let command = Cli::command();
+        let mut all =
+            Vec::from_iter(command.get_subcommands().filter(|one| !one.is_hide_set()).map(Command::get_name));
+        let mut listed = Vec::from_iter(
+            GROUPS.iter().flat_map(|(_, commands)| commands.iter().map(|(name, _)| *name)).chain(PLURALS),
+        );
+        all.sort_unstable();
+        listed.sort_unstable();
+        assert_eq!(listed, all);
+    }
+
+    #[test]
+    fn guessed_commands_parse() {
+        for line in [
+            "repo view a/b",
+            "repo edit a/b --reuse-setup true",
+            "repo delete a/b",
+            "repo ls",
+            "run remove a#1",
+            "run rm a#1 --logs",
+            "job list",
+            "job view a#1/test",
+            "node list",
+            "secret delete a/b C",
+            "environment show a/b c",
+            "environment edit a/b c",
+            "variable get a/b C",
+            "token delete 01J9ZC3V5W6X7Y8Z9A0B1C2D3E",
+            "policy edit a/b --pinned",
+            "artifact delete a#1 b",
+            "artifact download a#1",
+            "notify show a",
+            "connection edit a",
+            "person show a",
+            "pool edit a",
+            "repo view",
+            "secret set C",
+            "secret view C",
+            "variable set C d",
+            "environment edit c --approval",
+            "workflow view ci.yml",
+            "notify edit a --webhook https://example.com",
+            "node delete a",
+            "queue ls",
+            "job logs a#1/test",
+            "run list -R a/b -L 5",
+            "run view --log-failed",
+            "run download a#1 --dir b",
+            "dispatch ci.yml --ref main -f a=b",
+        ] {
+            let parsed = Cli::command().try_get_matches_from(["troupe"].into_iter().chain(line.split(' ')));
+            assert!(parsed.is_ok(), "{line}: {}", parsed.unwrap_err());
+        }
+    }
+}

@@ -1,0 +1,102 @@
+//! Reads and decodes the input files given on the command line.
+
+use std::io::Read;
+use std::path::Path;
+
+use super::Failure;
+use api_model::dto::MAX_SECRET_BYTES;
+use sha2::{Digest as _, Sha256};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("expected UTF-8, or UTF-16 with a byte-order mark")]
+pub struct NotText;
+
+/// Decodes UTF-8, or UTF-16 with a byte-order mark (as PowerShell's `>` writes it). Strips the mark.
+pub fn decode_text(bytes: &[u8]) -> Result<String, NotText> {
+    let units = |unit: fn([u8; 2]) -> u16| {
+        bytes[2..].chunks(2).map(move |pair| unit([pair[0], *pair.get(1).unwrap_or(&0)]))
+    };
+    let text = match bytes {
+        [0xff, 0xfe, ..] => char::decode_utf16(units(u16::from_le_bytes)).collect::<Result<String, _>>().ok(),
+        [0xfe, 0xff, ..] => char::decode_utf16(units(u16::from_be_bytes)).collect::<Result<String, _>>().ok(),
+        _ => {
+            std::str::from_utf8(bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes)).ok().map(str::to_owned)
+        }
+    };
+    text.ok_or(NotText)
+}
+
+/// Reads a file, or stdin if the path is `-`.
+pub fn read_bytes(path: &Path) -> Result<Vec<u8>, Failure> {
+    let read = || {
+        if path != Path::new("-") {
+            return std::fs::read(path);
+        }
+        let mut bytes = Vec::new();
+        std::io::stdin().read_to_end(&mut bytes).map(|_| bytes)
+    };
+    read().map_err(|source| Failure::ReadInput { path: path.to_owned(), source })
+}
+
+pub fn read_text(path: &Path) -> Result<String, Failure> {
+    decode_text(&read_bytes(path)?).map_err(|why| invalid_file(path, why))
+}
+
+pub fn invalid_file(path: &Path, why: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Failure {
+    Failure::ReadInput {
+        path: path.to_owned(),
+        source: std::io::Error::new(std::io::ErrorKind::InvalidData, why),
+    }
+}
+
+/// Returns the SHA-256 of a file in hexadecimal.
+pub fn hash_file(path: &Path) -> Result<String, Failure> {
+    let hash = || {
+        let (mut file, mut digest, mut block) =
+            (std::fs::File::open(path)?, Sha256::new(), vec![0; 64 * 1024]);
+        while let read @ 1.. = file.read(&mut block)? {
+            digest.update(&block[..read]);
+        }
+        Ok(hex::encode(digest.finalize()))
+    };
+    hash().map_err(|source| Failure::ReadInput { path: path.to_owned(), source })
+}
+
+/// Reads a secret from a file. Strips the byte-order mark and trailing newlines that editors add.
+pub fn read_secret_file(path: &Path) -> Result<String, Failure> {
+    let file = std::fs::File::open(path);
+    read_secret(file.map_err(|source| Failure::ReadInput { path: path.to_owned(), source })?, path)
+}
+
+/// Reads a secret and strips its byte-order mark and trailing newlines. `path` is used only in errors.
+pub fn read_secret(from: impl Read, path: &Path) -> Result<String, Failure> {
+    let mut text = String::new();
+    // Read slightly past the size limit, so that the API rejects an oversized value and reports the limit.
+    let limit = MAX_SECRET_BYTES as u64 + 6;
+    let read = from.take(limit).read_to_string(&mut text);
+    read.map_err(|source| Failure::ReadInput { path: path.to_owned(), source })?;
+    Ok(common::text::trim_secret(&text).to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::decode_text;
+
+    #[test]
+    fn texts_are_read_by_their_marks() {
+        let utf16 = |mark: [u8; 2], unit: fn(u16) -> [u8; 2]| {
+            [mark.to_vec(), "aé𝄞".encode_utf16().flat_map(unit).collect()].concat()
+        };
+        for bytes in [
+            "aé𝄞".as_bytes().to_vec(),
+            "\u{feff}aé𝄞".as_bytes().to_vec(),
+            utf16([0xff, 0xfe], u16::to_le_bytes),
+            utf16([0xfe, 0xff], u16::to_be_bytes),
+        ] {
+            assert_eq!(decode_text(&bytes).as_deref(), Ok("aé𝄞"), "{bytes:?}");
+        }
+        for bad in [&b"a\xff"[..], &[0xff, 0xfe, 0, 0xd8], &[0xff]] {
+            assert!(decode_text(bad).is_err(), "{bad:?}");
+        }
+    }
+}

@@ -1,0 +1,106 @@
+//! The commands of `troupe` that only call the API or read local files, with one module per group of commands.
+//! `failure` maps errors to exit codes.
+//!
+//! On Linux, `node` adds its own commands. On other systems, [`standalone`] is the whole program (docs/adr/0070).
+
+pub mod api_client;
+mod artifacts;
+mod audit;
+mod backup_list;
+mod caches;
+mod checkout_repo;
+mod cluster;
+pub mod cluster_options;
+mod colour;
+mod commands;
+mod compare;
+mod confirm_removal;
+mod connections;
+mod contacts;
+mod credential_checks;
+mod deletion;
+mod deliveries;
+mod dispatches;
+mod drain;
+mod editions;
+mod environments;
+pub mod event_file;
+pub mod event_stream;
+mod events;
+mod failed_jobs;
+pub mod failure;
+mod forge_repos;
+mod git;
+mod health;
+mod help;
+mod hints;
+pub mod host;
+mod identity;
+mod images;
+pub mod input;
+pub mod interrupts;
+mod jobs;
+pub mod labels;
+pub mod lint;
+mod lint_needs;
+mod live_view;
+mod login;
+mod logs;
+pub mod lost_output;
+mod migrate;
+pub mod nodes;
+mod notify;
+pub mod output;
+mod pagination;
+mod paths;
+mod people;
+mod personal_mail;
+pub mod plan;
+mod plan_setups;
+mod policy_file;
+mod pools;
+pub mod program;
+mod queue;
+mod rebuild;
+mod reference;
+mod repos;
+mod resolve;
+mod roles;
+pub mod run_stream;
+mod run_view;
+pub mod runs;
+#[cfg(test)]
+mod samples;
+pub mod saved_logins;
+pub mod secrets;
+mod settings_owner;
+mod shell;
+mod sse;
+pub mod standalone;
+mod statements;
+mod storage;
+mod submit;
+mod system;
+pub mod table;
+pub mod target;
+mod test_statistics;
+pub mod times;
+mod tokens;
+mod top;
+mod ui;
+mod usage;
+mod variables;
+mod verify;
+mod watch;
+mod why;
+mod workflow_policies;
+pub mod workflow_run;
+mod workflows;
+
+pub use api_client::Client;
+pub use commands::Command;
+pub use failure::Failure;
+pub use host::Host;
+
+/// The commit that this program was built from.
+pub const COMMIT: &str = env!("TROUPE_COMMIT");

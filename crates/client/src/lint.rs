@@ -1,0 +1,247 @@
+//! `troupe workflow lint`: checks workflow files offline for problems that would make a node reject them.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+
+use clap::ValueEnum;
+use container_options::{ServicePort, Volume};
+use domain::RepoId;
+use serde_json::{Value, json};
+use workflow::model::{Container, Dynamic, Located, Work, Workflow};
+use workflow::{Diagnostic, Kind, Position, local_directory};
+
+use super::lint_needs::Needs;
+use super::{Failure, input, output, paths, table};
+
+/// How findings are printed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum Format {
+    /// `file:line:column: message`.
+    Text,
+    /// A JSON list of objects.
+    Json,
+    /// SARIF 2.1.0, for code scanners and editors.
+    Sarif,
+}
+
+/// The root directory of a checkout. Local actions and reusable workflows are resolved against it.
+#[derive(Debug, Clone)]
+pub struct Checkout(pub PathBuf);
+
+impl Checkout {
+    /// Finds the checkout that contains a workflow file: the nearest parent directory with `.git`. Falls back
+    /// to three levels up, as for `ROOT/.github/workflows/FILE`.
+    #[must_use]
+    pub fn around(file: &Path) -> Self {
+        let full = std::path::absolute(file).unwrap_or_else(|_| file.to_owned());
+        let root = full.ancestors().skip(1).find(|directory| directory.join(".git").exists());
+        let above = || full.ancestors().nth(3).unwrap_or_else(|| Path::new(".")).to_owned();
+        Self(root.map_or_else(above, Path::to_owned))
+    }
+}
+
+impl workflow::model::Files for Checkout {
+    fn file(&self, uses: &str) -> Option<Vec<u8>> {
+        std::fs::read(self.0.join(local_directory(uses)?)).ok()
+    }
+}
+
+/// What `lint` finds in the files and in the local workflows that they call.
+#[derive(Default)]
+struct Report {
+    /// Errors and warnings, each with its file.
+    problems: Vec<(String, Diagnostic)>,
+    needs: Needs,
+}
+
+impl Report {
+    /// Returns 2 if a node would reject a file.
+    fn exit_code(&self) -> u8 {
+        if self.problems.iter().all(|(_, one)| one.kind == Kind::Warning) { 0 } else { 2 }
+    }
+}
+
+/// Prints the problems of the files. As text, also lists what they need of a cluster. That list goes to the
+/// standard error, because programs take any line of the output for a problem.
+pub fn run(files: &[PathBuf], format: Format) -> Result<u8, Failure> {
+    let report = check(files)?;
+    let found = &report.problems;
+    match format {
+        Format::Text => {
+            found.iter().try_for_each(|one| writeln!(std::io::stdout(), "{}", format_line(one)))?;
+            if let Some(needs) = report.needs.to_text() {
+                let _unread = writeln!(std::io::stderr(), "{needs}");
+            }
+        }
+        Format::Json => output::print_json(&found.iter().map(to_json).collect::<Vec<_>>())?,
+        Format::Sarif => output::print_json(&to_sarif(found))?,
+    }
+    Ok(report.exit_code())
+}
+
+/// Prints what the files need of a cluster. Their errors go to the standard error.
+pub fn list_needs(files: &[PathBuf], json: bool) -> Result<u8, Failure> {
+    let report = check(files)?;
+    for error in report.problems.iter().filter(|(_, one)| one.kind != Kind::Warning) {
+        let _unread = writeln!(std::io::stderr(), "{}", format_line(error));
+    }
+    if json {
+        output::print_json(&report.needs.to_json())?;
+    } else if let Some(needs) = report.needs.to_text() {
+        writeln!(std::io::stdout(), "{needs}")?;
+    }
+    Ok(report.exit_code())
+}
+
+fn check(files: &[PathBuf]) -> Result<Report, Failure> {
+    let files = &paths::expand_wildcards(files);
+    let mut report = Report::default();
+    let real = |path: &Path| path.canonicalize().unwrap_or_else(|_| path.to_owned());
+    let mut known: BTreeSet<_> = files.iter().map(|path| real(path)).collect();
+    let mut left = VecDeque::from(files.to_vec());
+    while let Some(path) = left.pop_front() {
+        let (bytes, checkout) = (input::read_bytes(&path)?, Checkout::around(&path));
+        let mut findings = workflow::lint(&bytes, &checkout).err().unwrap_or_default();
+        findings.extend(workflow::warnings(&bytes, &checkout));
+        let too_large = workflow::why_run_is_too_large("", &bytes, &checkout, &super::plan::PlannedRuns);
+        findings.extend(too_large.map(|why| finding(Position::START, Kind::Unsupported, why.to_string())));
+        if let Some(workflow) = workflow::read(&bytes).0 {
+            let container_findings = check_containers(&workflow).into_iter();
+            let is_new = |one: &Diagnostic| {
+                let place = |one: &Diagnostic| (one.line, one.column);
+                findings.iter().all(|known| known.kind == Kind::Warning || place(known) != place(one))
+            };
+            findings.extend(container_findings.filter(is_new).collect::<Vec<_>>());
+            left.extend(
+                called_files(&workflow, &checkout).filter(|file| file.is_file() && known.insert(real(file))),
+            );
+        }
+        findings.sort_by_key(|one| (one.line, one.column));
+        let file = path.display().to_string();
+        report.needs.add(&file, workflow::prerequisites::find(&bytes, &checkout));
+        report.problems.extend(findings.into_iter().map(|one| (file.clone(), one)));
+    }
+    Ok(report)
+}
+
+/// Returns the paths of the local reusable workflows that a workflow calls.
+fn called_files(workflow: &Workflow, checkout: &Checkout) -> impl Iterator<Item = PathBuf> {
+    let here = std::env::current_dir().unwrap_or_default();
+    let root = checkout.0.strip_prefix(here).unwrap_or(&checkout.0).to_owned();
+    workflow.jobs.iter().filter_map(move |job| match &job.work {
+        Work::Call(call) => Some(root.join(local_directory(&call.workflow.value)?)),
+        Work::Steps(_) => None,
+    })
+}
+
+fn check_containers(workflow: &Workflow) -> Vec<Diagnostic> {
+    let mut found = Vec::new();
+    for job in &workflow.jobs {
+        let Work::Steps(work) = &job.work else { continue };
+        found.extend(work.container.iter().flat_map(|own| check_container(own, false)));
+        found.extend(work.services.iter().flat_map(|service| check_container(&service.container, true)));
+    }
+    found
+}
+
+/// Checks a container's options, ports and volumes as a node would. Skips values that contain expressions,
+/// because those are evaluated only at run time.
+fn check_container(container: &Container, is_service: bool) -> Vec<Diagnostic> {
+    let mut found = Vec::new();
+    let mut ports = Vec::from_iter(container.ports.iter().filter_map(literal));
+    let mut volumes = Vec::from_iter(container.volumes.iter().filter_map(literal));
+    if let Some((at, text)) = container.options.as_ref().and_then(literal) {
+        match container_options::options::parse(&text) {
+            Ok(options) => {
+                found.extend(options.warnings.into_iter().map(|why| finding(at, Kind::Warning, why)));
+                ports.extend(options.ports.into_iter().map(|port| (at, port)));
+                volumes.extend(options.volumes.into_iter().map(|volume| (at, volume)));
+            }
+            Err(error) => found.push(finding(at, Kind::Unsupported, error.to_string())),
+        }
+    }
+    volumes.retain(|(_, volume)| is_service || volume != workflow::DOCKER_SOCKET_VOLUME);
+    let of_ports = ports.iter().filter_map(|(at, port)| Some((*at, port.parse::<ServicePort>().err()?)));
+    let of_volumes =
+        volumes.iter().filter_map(|(at, volume)| Some((*at, Volume::parse(volume, Some(RepoId(0))).err()?)));
+    found.extend(
+        of_ports.chain(of_volumes).map(|(at, error)| finding(at, Kind::Unsupported, error.to_string())),
+    );
+    found
+}
+
+fn literal(text: &Located<Dynamic<String>>) -> Option<(Position, String)> {
+    Some((text.at, text.value.literal()?.clone()))
+}
+
+fn finding(Position { line, column }: Position, kind: Kind, message: String) -> Diagnostic {
+    Diagnostic { line, column, kind, message }
+}
+
+/// Prints a workflow file's warnings to stderr. Warnings do not stop the workflow from running.
+pub fn print_warnings(file: &Path, bytes: &[u8], checkout: &Checkout) {
+    for one in workflow::warnings(bytes, checkout) {
+        let _unread = writeln!(std::io::stderr(), "{}", format_line(&(file.display().to_string(), one)));
+    }
+}
+
+fn format_line((file, one): &(String, Diagnostic)) -> String {
+    format!("{}:{} ({})", table::sanitize(file), table::sanitize(&one.to_string()), kind_name(one))
+}
+
+fn kind_name(one: &Diagnostic) -> &'static str {
+    match one.kind {
+        Kind::Invalid => "invalid",
+        Kind::Unsupported => "unsupported",
+        Kind::Warning => "warning",
+    }
+}
+
+fn to_json((file, diagnostic): &(String, Diagnostic)) -> Value {
+    json!({ "file": file, "line": diagnostic.line, "column": diagnostic.column, "kind": kind_name(diagnostic),
+        "message": diagnostic.message })
+}
+
+/// Converts the findings to a SARIF 2.1.0 log (sections 3.13 to 3.30 of the standard).
+fn to_sarif(found: &[(String, Diagnostic)]) -> Value {
+    let rules = [
+        ("invalid", "Not allowed in the workflow language"),
+        ("unsupported", "Allowed in the workflow language, but not supported by Troupe"),
+        ("warning", "Runs, but probably not as intended"),
+    ];
+    let rules = rules.map(|(id, about)| json!({ "id": id, "shortDescription": { "text": about } }));
+    let result = |(file, diagnostic): &(String, Diagnostic)| {
+        let region = json!({ "startLine": diagnostic.line, "startColumn": diagnostic.column });
+        let place = json!({ "artifactLocation": { "uri": to_uri(file) }, "region": region });
+        let level = if diagnostic.kind == Kind::Warning { "warning" } else { "error" };
+        json!({ "ruleId": kind_name(diagnostic), "level": level, "message": { "text": diagnostic.message },
+            "locations": [{ "physicalLocation": place }] })
+    };
+    let files: BTreeSet<_> = found.iter().map(|(file, _)| to_uri(file)).collect();
+    let artifacts: Vec<_> = files.into_iter().map(|uri| json!({ "location": { "uri": uri } })).collect();
+    let driver = json!({ "name": "troupe", "version": env!("CARGO_PKG_VERSION"), "rules": rules });
+    let run = json!({ "tool": { "driver": driver }, "columnKind": "unicodeCodePoints",
+        "artifacts": artifacts, "results": found.iter().map(result).collect::<Vec<_>>() });
+    json!({ "$schema": "https://json.schemastore.org/sarif-2.1.0.json", "version": "2.1.0", "runs": [run] })
+}
+
+/// Converts a path to a relative URI reference.
+fn to_uri(path: &str) -> String {
+    let path = paths::with_slashes(Path::new(path));
+    let path = path.strip_prefix("./").unwrap_or(&path);
+    path.split('/').map(percent_encode).collect::<Vec<_>>().join("/")
+}
+
+/// Percent-encodes all bytes of a path segment except the unreserved URI characters.
+fn percent_encode(part: &str) -> String {
+    let mut text = String::with_capacity(part.len());
+    for byte in part.bytes() {
+        if byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) {
+            text.push(char::from(byte));
+        } else {
+            text.push_str(&format!("%{byte:02X}"));
+        }
+    }
+    text
+}

@@ -1,0 +1,153 @@
+//! Resolves a command-line reference to a run or job id. A full id is resolved without an API request.
+
+use domain::{JobId, RunId};
+
+use super::reference::{self, JobName, Reference, RunName};
+use super::target::{MAX_CANDIDATES, Target, list_candidates, list_jobs};
+use super::{Client, Failure, checkout_repo, run_view};
+use api_model::dto::{JobView, RunView};
+use api_model::operations::run_list::ListRuns;
+use api_model::operations::runs::GetRun;
+use api_model::{Code, Problem};
+
+pub const RUN_HELP: &str = "Run: its id or the beginning of it, REPO#NUMBER, the URL of its page, or `newest` for the newest run of the checked-out branch";
+
+#[derive(Debug, clap::Args)]
+pub struct TargetArgs {
+    /// Run (its id or an id prefix, or REPO#NUMBER), job (RUN/NAME or RUN.INDEX), or the URL of its page
+    /// [default: `newest`, the newest run of the checked-out branch].
+    target: Option<Reference>,
+    /// Select the run's job with this key or name.
+    #[arg(long, short, value_name = "NAME")]
+    job: Option<String>,
+}
+
+/// Takes the default from the target of a command. Nobody should approve whatever run happens to be the newest.
+pub fn required(target: clap::Arg) -> clap::Arg {
+    target.required(true).help(
+        "Run (its id or an id prefix, or REPO#NUMBER), job (RUN/NAME or RUN.INDEX), or the URL of its page",
+    )
+}
+
+impl TargetArgs {
+    /// Resolves the arguments to a run or job, plus an attempt number if one was given.
+    pub async fn resolve(&self, client: &Client) -> Result<(Target, Option<u16>), Failure> {
+        let newest = Reference { run: RunName::Newest, job: None, attempt: None };
+        let mut reference = self.target.clone().unwrap_or(newest);
+        if let Some(name) = &self.job
+            && reference.job.replace(JobName::Text(name.clone())).is_some()
+        {
+            return Err(Problem::invalid("--job", "the target already names a job").into());
+        }
+        target(client, &reference).await
+    }
+}
+
+pub async fn run(client: &Client, name: &RunName) -> Result<RunId, Failure> {
+    let filter = match name {
+        RunName::Id(id) => return Ok(*id),
+        RunName::Newest => return client.parse_id(&checkout_repo::newest_run(client).await?.id),
+        RunName::Numeric(number) => {
+            return client.parse_id(&client.get(&GetRun { run: number.to_string() }).await?.id);
+        }
+        RunName::Prefix(prefix) => ListRuns { id: Some(prefix.clone()), ..ListRuns::default() },
+        RunName::Number(repo, number) => {
+            let repo = checkout_repo::name_or_default(client, repo.as_ref()).await?;
+            ListRuns { repo: Some(repo), number: Some(*number), ..ListRuns::default() }
+        }
+    };
+    // Fetch one extra run, so that the error can say whether there are more candidates.
+    let found = find_runs(client, &filter, MAX_CANDIDATES + 1).await?;
+    match found.as_slice() {
+        [] => Err(Failure::UnknownRun { name: name.clone() }),
+        [run] => client.parse_id(&run.id),
+        several => {
+            let line = |run: &RunView| format!("{}  {}", run.id, run_view::summary(run));
+            let candidates = list_candidates(several.iter().map(line));
+            Err(Failure::Ambiguous { name: name.to_string(), kind: "runs", candidates })
+        }
+    }
+}
+
+/// Fetches the newest runs that match `filter`. The filter must be valid: a rejection is taken to mean that
+/// the node is too old to support it.
+pub async fn find_runs(client: &Client, filter: &ListRuns, limit: usize) -> Result<Vec<RunView>, Failure> {
+    match client.get(&ListRuns { limit: Some(limit), ..filter.clone() }).await {
+        Err(Failure::Problem(problem)) if problem.code == Code::Invalid => {
+            Err(Failure::SearchUnsupported { addr: client.addr().to_owned(), why: problem.detail })
+        }
+        page => Ok(page?.items),
+    }
+}
+
+/// Resolves a reference to a run or job, plus an attempt number if the reference has one.
+pub async fn target(client: &Client, reference: &Reference) -> Result<(Target, Option<u16>), Failure> {
+    let run = run(client, &reference.run).await?;
+    match &reference.job {
+        None => Ok((Target::Run(run), None)),
+        Some(JobName::Index(index)) => Ok((Target::Job(JobId { run, index: *index }), reference.attempt)),
+        Some(JobName::Text(name)) => {
+            let view = run_view::fetch(client, run).await?;
+            let (job, attempt) = find_job(&view, name.trim())?;
+            Ok((Target::Job(client.parse_id(&job.id)?), attempt))
+        }
+    }
+}
+
+/// Finds a job by `NAME`. If no job matches, tries to read the text as `NAME/ATTEMPT`.
+fn find_job<'a>(run: &'a RunView, name: &str) -> Result<(&'a JobView, Option<u16>), Failure> {
+    let (mut found, mut attempt) = (matching_jobs(run, name), None);
+    if found.is_empty()
+        && let Some((job, number)) = name.rsplit_once('/')
+        && let Ok(number) = reference::attempt(number)
+    {
+        (found, attempt) = (matching_jobs(run, job), Some(number));
+    }
+    let name = name.to_owned();
+    match found.as_slice() {
+        [job] => Ok((job, attempt)),
+        [] => Err(Failure::UnknownJob { run: run_view::label(run), name, candidates: list_jobs(&run.jobs) }),
+        _ => Err(Failure::Ambiguous { name, kind: "jobs", candidates: list_jobs(found) }),
+    }
+}
+
+/// Finds jobs by exact key, else by exact name, else by key, name or id ignoring case. Keys come first
+/// because they are unique. Prefixes never match, so that approving `deploy` cannot approve
+/// `deploy-production`.
+fn matching_jobs<'a>(run: &'a RunView, name: &str) -> Vec<&'a JobView> {
+    let lower = name.to_lowercase();
+    let tests: [&dyn Fn(&JobView) -> bool; 3] = [&|job| job.key == name, &|job| job.name == name, &|job| {
+        [&job.key, &job.name, &job.id].iter().any(|text| text.to_lowercase() == lower)
+    }];
+    let mut matches = tests.iter().map(|test| run.jobs.iter().filter(|job| test(job)).collect::<Vec<_>>());
+    matches.find(|jobs| !jobs.is_empty() && !name.is_empty()).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::samples;
+    use super::*;
+
+    #[test]
+    fn jobs_are_found_by_key_then_name_then_in_any_case() {
+        let jobs =
+            [("test", "Prüfung"), ("a", "test"), ("b", "shard 1/2"), ("c", "Same"), ("d", "Same"), ("e", "")];
+        let jobs = jobs.map(|(key, name)| JobView { name: name.to_owned(), ..samples::job(key, "running") });
+        let run = RunView { jobs: jobs.to_vec(), ..samples::run(1, None) };
+        let find = |name| find_job(&run, name).map(|(job, attempt)| (job.key.as_str(), attempt));
+        assert_eq!(find("test").unwrap(), ("test", None));
+        assert_eq!(find("PRÜFUNG/2").unwrap(), ("test", Some(2)));
+        assert_eq!(find("shard 1/2").unwrap(), ("b", None));
+        assert_eq!(find("shard 1/2/3").unwrap(), ("b", Some(3)));
+        assert!(matches!(find("same"), Err(Failure::Ambiguous { .. })));
+        for name in ["tes", "", "test/0"] {
+            assert!(matches!(find(name), Err(Failure::UnknownJob { .. })), "{name}");
+        }
+    }
+
+    #[test]
+    fn candidates_are_limited_and_keep_to_their_lines() {
+        let text = list_candidates(std::iter::repeat("a\nb".to_owned()));
+        assert_eq!(text, "\na\u{fffd}b".repeat(MAX_CANDIDATES) + "\nand more");
+    }
+}

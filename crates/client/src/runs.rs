@@ -1,0 +1,225 @@
+//! `troupe runs` and `troupe run`: list, show, watch, cancel, pause, approve, rerun and delete runs.
+
+mod head;
+mod list;
+mod missing_run;
+mod show;
+mod verdict;
+
+use std::time::Duration;
+
+use clap::Subcommand;
+use common::duration;
+use domain::limits::{DEFAULT_KEEP_SECONDS, MAX_KEEP_SECONDS};
+use domain::{DeliveryId, RunId};
+
+use super::api_client::Reply;
+use super::reference::{NEWEST, Reference, RunName};
+use super::resolve::{self, RUN_HELP, TargetArgs};
+use super::target::Target;
+use super::{Client, Failure, artifacts, deletion, deliveries, logs, output, run_view, watch};
+use api_model::Operation;
+use api_model::Problem;
+use api_model::dto::{CreatedRun, JobView};
+use api_model::operations::runs::{ApproveRun, CancelRun, PauseRun, RerunRun, ResumeRun};
+pub use list::{ListArgs, list};
+pub use show::annotation_row;
+
+#[derive(Debug, Subcommand)]
+pub enum Command {
+    /// List runs, newest first.
+    List(Box<ListArgs>),
+    /// Show a run and its jobs, with the reasons why they wait or failed; the exit code is 1 if the run did
+    /// not succeed.
+    #[command(visible_alias = "view")]
+    Show {
+        #[arg(help = RUN_HELP, default_value = NEWEST)]
+        run: Reference,
+        /// Show every attempt and its steps, too.
+        #[arg(long)]
+        steps: bool,
+        /// Print only why its jobs have failed, as `troupe logs --failed` does.
+        #[arg(long, conflicts_with = "steps")]
+        log_failed: bool,
+    },
+    /// Watch a run until it ends: live on a terminal, elsewhere one line per change; the exit code is 1 if it
+    /// did not succeed. Without a run, watch all runs of the checked-out commit; skipped ones then count as passed.
+    Watch {
+        #[arg(help = format!("{RUN_HELP}; or the id of a delivery [default: the runs of the commit that is checked out]"))]
+        run: Option<RunName>,
+        /// Wait this long for the commit's first run, in seconds or as 90s or 5m.
+        #[arg(long, value_name = "TIME", default_value = "30s", value_parser = duration::parse_seconds::<u64>, conflicts_with = "run")]
+        wait: u64,
+    },
+    /// Cancel a run's unfinished jobs; jobs whose `if` has always() or cancelled() still run.
+    Cancel {
+        #[arg(help = RUN_HELP, default_value = NEWEST)]
+        run: RunName,
+        /// Also cancel the jobs whose `if` has always() or cancelled().
+        #[arg(long)]
+        force: bool,
+    },
+    /// Pause a run: place none of its jobs and freeze its containers.
+    Pause {
+        #[arg(help = RUN_HELP, default_value = NEWEST)]
+        run: RunName,
+    },
+    /// Resume a paused run.
+    Resume {
+        #[arg(help = RUN_HELP, default_value = NEWEST)]
+        run: RunName,
+    },
+    /// Approve a run from a fork or at the end of a long chain, so that it can start.
+    Approve {
+        #[arg(help = RUN_HELP)]
+        run: RunName,
+    },
+    /// Rerun all jobs of a run, or one job and those that depend on it, and print the new run's id.
+    Rerun {
+        #[command(flatten)]
+        target: TargetArgs,
+        /// Rerun only the jobs that failed, and those that depend on them.
+        #[arg(long, conflicts_with = "job")]
+        failed: bool,
+        /// Ignore snapshots, and run the set-up of each job.
+        #[arg(long)]
+        fresh: bool,
+        /// Turn on debug logging, and keep each job that fails for `troupe shell`.
+        #[arg(long)]
+        debug: bool,
+        /// Keep a failed job this long, in seconds or as 90s or 5m; at most 6h [default: 30m].
+        #[arg(long, value_name = "TIME", value_parser = parse_keep, requires = "debug")]
+        keep: Option<u32>,
+    },
+    /// Download a run's artifacts; into the current folder unless --download or --zip is given.
+    Download(artifacts::DownloadArgs),
+    /// Delete a finished run with its reruns, or only logs. Asks first on a terminal.
+    #[command(mut_arg("target", resolve::required))]
+    Delete(deletion::RunArgs),
+}
+
+fn parse_keep(text: &str) -> Result<u32, String> {
+    let seconds = duration::parse_seconds(text).map_err(|error| error.to_string())?;
+    let limit = duration::format(u64::from(MAX_KEEP_SECONDS) * 1000);
+    (1..=MAX_KEEP_SECONDS).contains(&seconds).then_some(seconds).ok_or(format!("expected 1s to {limit}"))
+}
+
+/// Lists the jobs that keep running after a cancel because of their `if` conditions. Ignores errors from
+/// fetching the run, because the cancel itself succeeded.
+async fn report_remaining_jobs(client: &Client, run: RunId) -> Result<(), Failure> {
+    let Ok(view) = run_view::fetch(client, run).await else { return Ok(()) };
+    let name = |job: &JobView| match job.form.as_str() {
+        "undecided" => format!("{} (not decided yet)", job.key),
+        _ => job.key.clone(),
+    };
+    let goes_on = |job: &&JobView| job.outcome.is_none() && !job.cancel_requested && job.form != "group";
+    let keys: Vec<_> = view.jobs.iter().filter(goes_on).map(name).collect();
+    // A node on release 0.1 may respond before it has applied the cancel.
+    if keys.is_empty() || !view.cancel_requested {
+        return Ok(());
+    }
+    let how = format!("to cancel them, too: troupe run cancel {run} --force");
+    output::print(&format!("still running, because their conditions allow it: {}; {how}", keys.join(", ")))
+}
+
+pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Failure> {
+    match command {
+        Command::List(args) => list(client, &args, json).await,
+        Command::Show { run, log_failed: true, .. } => {
+            let target = resolve::target(client, &run).await?.0;
+            logs::print_failed(client, target, &run_view::fetch(client, target.run()).await?, json).await
+        }
+        Command::Show { run, steps, .. } => {
+            show::show(client, resolve::run(client, &run.run).await?, steps, json).await
+        }
+        Command::Watch { run: Some(run), .. } => {
+            let id = resolve::run(client, &run).await?;
+            match watch::run(client, id, json).await {
+                // `troupe dispatch` prints the id of a delivery.
+                Err(missing) if missing.is_not_found() => {
+                    match deliveries::wait_for_runs(client, DeliveryId(id.0)).await {
+                        Ok(runs) => verdict::watch_delivery(client, &runs, json).await,
+                        Err(error) => Err(if error.is_not_found() { missing } else { error }),
+                    }
+                }
+                ended => ended,
+            }
+        }
+        Command::Watch { run: None, wait } => {
+            verdict::watch_commit(client, Duration::from_secs(wait), json).await
+        }
+        Command::Cancel { run, force } => {
+            let cancel = |run| CancelRun { run, force: force.then_some(true) };
+            let id = control_run(client, &run, cancel, "is being cancelled", json).await?;
+            if !force && !json {
+                report_remaining_jobs(client, id).await?;
+            }
+            Ok(0)
+        }
+        Command::Download(args) => artifacts::run_download(client, args, json).await,
+        Command::Delete(args) => deletion::run(client, &args, json).await,
+        Command::Pause { run } => {
+            control_run(client, &run, |run| PauseRun { run }, "is being paused", json).await.map(|_| 0)
+        }
+        Command::Resume { run } => {
+            control_run(client, &run, |run| ResumeRun { run }, "is resumed", json).await.map(|_| 0)
+        }
+        Command::Approve { run } => {
+            control_run(client, &run, |run| ApproveRun { run }, "is approved", json).await.map(|_| 0)
+        }
+        Command::Rerun { target, failed, fresh, debug, keep } => {
+            let keep_seconds = debug.then(|| keep.unwrap_or(DEFAULT_KEEP_SECONDS));
+            rerun(client, target.resolve(client).await?.0, failed, fresh, keep_seconds, json).await
+        }
+    }
+}
+
+/// Resolves the run's name, calls `operation` with its id, and prints "run ID `result`". Returns the id.
+async fn control_run<O: Operation<Body = ()>>(
+    client: &Client,
+    run: &RunName,
+    operation: impl FnOnce(String) -> O,
+    result: &str,
+    json: bool,
+) -> Result<RunId, Failure> {
+    let id = resolve::run(client, run).await?;
+    let answer = client.call(&operation(id.to_string())).await?;
+    output::print_result(&answer, &format!("run {id} {result}"), json).map(|()| id)
+}
+
+async fn rerun(
+    client: &Client,
+    target: Target,
+    failed: bool,
+    fresh: bool,
+    keep_seconds: Option<u32>,
+    json: bool,
+) -> Result<u8, Failure> {
+    let job = match (target, failed) {
+        (Target::Run(_), _) => None,
+        (Target::Job(job), false) => Some(job.to_string()),
+        (Target::Job(_), true) => return Err(Problem::invalid("--failed", "needs a run, not a job").into()),
+    };
+    let (jobs, setup) = (failed.then(|| "failed".to_owned()), fresh.then(|| "fresh".to_owned()));
+    let (run, debug) = (target.run().to_string(), keep_seconds.map(|_| true));
+    let answer = client.call(&RerunRun { run, jobs, job, setup, debug, keep_seconds }).await?;
+    print_new_run(&answer, json)?;
+    if let Some(seconds) = keep_seconds.filter(|_| !json) {
+        let (time, id) = (duration::format(u64::from(seconds) * 1000), answer.parse()?.id);
+        output::notice(&format!("a job that fails is kept for {time}; to see when: troupe run watch {id}"));
+        output::notice(&format!("to enter it: troupe shell {id}"));
+    }
+    Ok(0)
+}
+
+/// Prints the id of a created run, with a notice if the idempotency key matched an existing run.
+pub fn print_new_run(answer: &Reply<CreatedRun>, json: bool) -> Result<(), Failure> {
+    if json {
+        return output::print_json(answer);
+    }
+    let created = answer.parse()?;
+    if created.duplicate {
+        output::notice("the key was used before; this is the run that it created");
+    }
+    output::print(&created.id)
+}

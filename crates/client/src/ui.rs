@@ -1,0 +1,35 @@
+//! `troupe ui`: prints a link that signs a browser in.
+
+use serde_json::json;
+
+use super::reference::Reference;
+use super::target::Target;
+use super::{Client, Failure, output, resolve, run_view, times};
+use api_model::operations::sessions::CreateSignInLink;
+
+pub async fn run(client: &Client, target: Option<&Reference>, json: bool) -> Result<u8, Failure> {
+    let next = match target {
+        Some(reference) => format!("?next={}", page_path(client, reference).await?),
+        None => String::new(),
+    };
+    let link = client.get(&CreateSignInLink {}).await?;
+    let url = format!("{}{}{next}", client.addr(), link.path);
+    output::print_result(&json!({ "url": url, "expires_at": link.expires_at }), &url, json)?;
+    if !json {
+        let expires = times::relative(Some(link.expires_at));
+        output::notice(&format!("the link signs in once, with your token's right, and expires {expires}"));
+    }
+    Ok(0)
+}
+
+/// Returns the path of the run's or job's web page, escaped for use as a query parameter.
+async fn page_path(client: &Client, reference: &Reference) -> Result<String, Failure> {
+    let (target, attempt) = resolve::target(client, reference).await?;
+    // Check that the target exists, so that the one-time link is not wasted on a missing page.
+    target.jobs(&run_view::fetch(client, target.run()).await?)?;
+    Ok(match (target, attempt) {
+        (Target::Run(run), _) => format!("/runs/{run}"),
+        (Target::Job(job), None) => format!("/jobs/{job}"),
+        (Target::Job(job), Some(number)) => format!("/jobs/{job}%3Fattempt%3D{number}"),
+    })
+}

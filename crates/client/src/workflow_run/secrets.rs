@@ -1,0 +1,77 @@
+//! Collects the secrets of a local run from options, the environment and a file.
+
+use std::path::Path;
+
+use super::env_file;
+use crate::{Failure, input};
+
+/// A parsed `--secret` option. If it has no value, the environment variable of the same name is used.
+#[derive(Clone, PartialEq, Eq)]
+pub struct SecretOption {
+    name: String,
+    value: Option<String>,
+}
+
+// Implemented by hand, so that the value is never printed.
+impl std::fmt::Debug for SecretOption {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "SecretOption({})", self.name)
+    }
+}
+
+/// Parses `NAME` or `NAME=VALUE`.
+pub fn parse_option(text: &str) -> Result<SecretOption, String> {
+    let (name, value) = match text.split_once('=') {
+        Some((name, value)) => (name, Some(value.to_owned())),
+        None => (text, None),
+    };
+    if name.is_empty() {
+        return Err("expected NAME or NAME=VALUE".to_owned());
+    }
+    Ok(SecretOption { name: name.to_owned(), value })
+}
+
+/// Returns the secrets as upper-cased names with their values. Options override the file, and later options
+/// override earlier ones.
+pub fn collect(options: &[SecretOption], file: Option<&Path>) -> Result<Vec<(String, String)>, Failure> {
+    let mut all = Vec::new();
+    if let Some(path) = file {
+        all = env_file::parse(&input::read_text(path)?).map_err(|error| input::invalid_file(path, error))?;
+    }
+    for SecretOption { name, value } in options {
+        let value = value.clone().or_else(|| std::env::var(name).ok());
+        let value = value.ok_or_else(|| Failure::SecretWithoutValue { name: name.clone() })?;
+        all.push((name.to_ascii_uppercase(), value));
+    }
+    let mut last = Vec::<(String, String)>::new();
+    for (name, value) in all {
+        last.retain(|(other, _)| *other != name);
+        last.push((name, value));
+    }
+    // As in a workflow, an empty secret counts as not set.
+    last.retain(|(_, value)| !value.is_empty());
+    Ok(last)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_last_value_of_a_name_counts_and_an_empty_one_takes_it_away() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("env");
+        std::fs::write(&file, "A=1\nB=2\na=3\n").unwrap();
+        let found =
+            collect(&[parse_option("b=").unwrap(), parse_option("C=4").unwrap()], Some(&file)).unwrap();
+        assert_eq!(found, [("A", "3"), ("C", "4")].map(|(name, value)| (name.to_owned(), value.to_owned())));
+    }
+
+    #[test]
+    fn an_option_shows_no_value() {
+        let secret = parse_option("TOKEN=hunter2=").unwrap();
+        assert_eq!(secret.value.as_deref(), Some("hunter2="));
+        assert!(!format!("{secret:?}").contains("hunter2"));
+        assert!(parse_option("=x").is_err());
+    }
+}
