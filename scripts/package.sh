@@ -3,16 +3,19 @@
 #
 #   scripts/package.sh [deb|image|release]...      (default: deb)
 #
-#   deb       target/packages/troupe_VERSION_ARCH.deb: the binary, a systemd unit, and a configuration with
-#             which the machine is a cluster of one
+#   deb       target/packages/troupe_VERSION_ARCH.deb: the binary, systemd units, the agents for other
+#             systems, and a configuration with which the machine is a cluster of one
 #   image     troupe:VERSION: the same in a container, with git, ssh and CA certificates. Made of Debian
 #             packages, without an image registry
-#   release   both, and beside the package the binary, the image as a file, and their SHA256SUMS
+#   release   both, and beside the package the binary, the image as a file, the agents, the command line for
+#             macOS and Windows, and their SHA256SUMS
 #
 # Installs missing tools (Debian packages with apt-get), but not Rust or Docker.
 #
 # Environment:
 #   TROUPE_BIN            the troupe binary to pack; without it, the script builds an optimized one
+#   TROUPE_CROSS_DIR      directory with the files troupe-agent-* and troupe-client-* to pack; it may be empty.
+#                         Without it the script builds them, but with TROUPE_BIN it builds and packs none
 #   TROUPE_PACKAGE_DIR    directory for the files (default target/packages)
 #   TROUPE_PACKAGE_TAG    name of the image (default troupe:VERSION)
 set -euo pipefail
@@ -28,6 +31,8 @@ readonly VERSION
 readonly FILES=config/package
 readonly OUT=${TROUPE_PACKAGE_DIR:-target/packages}
 readonly TAG=${TROUPE_PACKAGE_TAG:-troupe:$VERSION}
+readonly CLIENT_PLATFORMS=(macos-arm64 macos-x64 windows-x64)
+readonly AGENT_PLATFORMS=(linux-x64 linux-arm64 freebsd-x64 "${CLIENT_PLATFORMS[@]}")
 
 WORK=$(mktemp -d)
 readonly WORK
@@ -69,11 +74,32 @@ take_binary() {
     strip -o "$WORK/troupe" "$binary"
 }
 
+# Fills $WORK/KIND with the files troupe-KIND-PLATFORM. Arguments: KIND PACKAGE PROGRAM PLATFORM...
+take_for_other_systems() {
+    local kind=$1 platform name file
+    mkdir -p "$WORK/$kind"
+    for platform in "${@:4}"; do
+        name=troupe-$kind-$platform file=''
+        [[ $platform != windows-* ]] || name+=.exe
+        if [[ -n ${TROUPE_CROSS_DIR:-} ]]; then
+            [[ -d $TROUPE_CROSS_DIR ]] || die "TROUPE_CROSS_DIR is not a directory: $TROUPE_CROSS_DIR"
+            file=$TROUPE_CROSS_DIR/$name
+        elif [[ -z ${TROUPE_BIN:-} ]]; then
+            say "building $name"
+            file=$(scripts/cross-build.sh "$platform" "$2" "$3") || die "cannot build $name; the reason is above" \
+                "to do without other systems: set TROUPE_CROSS_DIR to an empty directory"
+        fi
+        if [[ -f $file ]]; then install -m 0755 "$file" "$WORK/$kind/$name"; else say "leaving out $name"; fi
+    done
+}
+
 # Installs the files that the package and the image share below a directory.
 install_files() {
     install -D -m 0755 "$WORK/troupe" "$1/usr/bin/troupe"
     install -D -m 0755 "$FILES/first-start" "$1/usr/lib/troupe/first-start"
     install -D -m 0755 -t "$1/usr/lib/troupe/providers" config/providers/*
+    install -d "$1/usr/lib/troupe/agents"
+    find "$WORK/agent" -type f -exec install -m 0755 -t "$1/usr/lib/troupe/agents" {} +
     install -D -m 0644 "$FILES/copyright" "$1/usr/share/doc/troupe/copyright"
 }
 
@@ -111,7 +137,7 @@ make_deb() {
     install_files "$tree"
     install_completions "$tree"
     install_configuration "$tree/etc/troupe/troupe.toml"
-    install -D -m 0644 "$FILES/troupe.service" "$tree/usr/lib/systemd/system/troupe.service"
+    install -D -m 0644 -t "$tree/usr/lib/systemd/system" "$FILES"/{troupe,troupe@}.service
     mkdir "$tree/DEBIAN"
     install -m 0755 "$FILES"/{postinst,prerm} "$tree/DEBIAN/"
     printf '%s\n' /etc/troupe/troupe.toml >"$tree/DEBIAN/conffiles"
@@ -212,14 +238,17 @@ make_image() {
 # --- release ------------------------------------------------------------------------------------------------
 
 make_release() {
-    local name
+    local name others
     name=troupe_${VERSION}_$(dpkg --print-architecture)
+    take_for_other_systems client client troupe-client "${CLIENT_PLATFORMS[@]}"
     make_deb
     make_image
     install -m 0755 "$WORK/troupe" "$OUT/$name"
     docker save "$TAG" | gzip -n >"$OUT/$name.image.tar.gz"
-    (cd "$OUT" && sha256sum "$name" "$name.deb" "$name.image.tar.gz" >SHA256SUMS)
-    say "wrote the binary, the image and SHA256SUMS to $OUT"
+    find "$WORK"/{agent,client} -type f -exec install -m 0755 -t "$OUT" {} +
+    mapfile -t others < <(find "$WORK"/{agent,client} -type f -printf '%f\n' | sort)
+    (cd "$OUT" && sha256sum "$name" "$name.deb" "$name.image.tar.gz" "${others[@]}" >SHA256SUMS)
+    say "wrote the programs, the image and SHA256SUMS to $OUT"
 }
 
 # --- main ---------------------------------------------------------------------------------------------------
@@ -233,6 +262,7 @@ main() {
     done
     install_missing
     take_binary
+    take_for_other_systems agent job-init troupe-init "${AGENT_PLATFORMS[@]}"
     for kind in "$@"; do "make_$kind"; done
 }
 

@@ -11,7 +11,7 @@ permissions:
 jobs:
   release:
     runs-on: ubuntu-latest
-    timeout-minutes: 90
+    timeout-minutes: 180
     steps:
       - uses: actions/checkout@v4
       - name: Compare the tag with the version
@@ -24,7 +24,7 @@ jobs:
           fi
       - uses: ./.github/actions/rust
       # The script installs packages. sudo would otherwise lose this user's Rust.
-      - name: Build the binary, the Debian package and the image
+      - name: Build the binary, the clients, the agents, the Debian package and the image
         run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" scripts/package.sh release
       # Troupe signs a statement about each artifact (docs/reference/provenance.md).
       - uses: actions/upload-artifact@v4

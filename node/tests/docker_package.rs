@@ -207,20 +207,34 @@ fn release_has_the_binary_the_package_and_the_image_with_checksums() {
     let image = format!("troupe-test:release-{}", std::process::id());
     machine.image = Some(image.clone());
     let files = machine.path("packages");
-    output(package("release").env("TROUPE_PACKAGE_TAG", &image).env("TROUPE_PACKAGE_DIR", &files));
+    // Any bytes will do, and compiling the real programs takes many minutes.
+    let built = tempfile::tempdir().unwrap();
+    let others = ["troupe-agent-windows-x64.exe", "troupe-client-macos-arm64"];
+    others.iter().for_each(|name| fs::write(built.path().join(name), name).unwrap());
+    output(
+        package("release")
+            .env("TROUPE_CROSS_DIR", built.path())
+            .env("TROUPE_PACKAGE_TAG", &image)
+            .env("TROUPE_PACKAGE_DIR", &files),
+    );
 
     let checked = output(Command::new("sha256sum").args(["--check", "SHA256SUMS"]).current_dir(&files));
     let names = Vec::from_iter(checked.lines().map(|line| line.strip_suffix(": OK").unwrap()));
-    let [binary, deb, archive] = names[..] else { panic!("{checked}") };
+    let [binary, deb, archive, agent, client] = names[..] else { panic!("{checked}") };
+    assert_eq!([agent, client], others);
     let version = output(Command::new(files.join(binary)).arg("--version"));
     assert!(version.contains(env!("CARGO_PKG_VERSION")), "{version}");
     output(Command::new("dpkg-deb").arg("-x").arg(files.join(deb)).arg(machine.root.path()));
+    let installed_agent = format!("usr/lib/troupe/agents/{agent}");
+    assert_eq!(fs::read_to_string(machine.path(&installed_agent)).unwrap(), agent);
+    assert!(machine.path("usr/lib/systemd/system/troupe@.service").is_file());
     let label = if cfg!(target_arch = "aarch64") { "\"ARM64\"" } else { "\"x64\"" };
     assert!(fs::read_to_string(machine.path("etc/troupe/troupe.toml")).unwrap().contains(label));
     output(Command::new("docker").args(["image", "rm", &image]));
     output(Command::new("docker").args(["load", "--input"]).arg(files.join(archive)));
-    let run = ["run", "--rm", "--network=none", "--pull=never", &image, "troupe", "--version"];
-    assert_eq!(output(Command::new("docker").args(run)), version);
+    let run = ["run", "--rm", "--network=none", "--pull=never", &image];
+    assert_eq!(output(Command::new("docker").args(run).args(["troupe", "--version"])), version);
+    assert_eq!(output(Command::new("docker").args(run).args(["cat", &installed_agent])), agent);
 }
 
 async fn run_container(machine: &mut Machine, image: &str, command: &[&str]) {
