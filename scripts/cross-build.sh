@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds a program for another system, on Linux for x86-64. Prints the path of the result.
+# Builds a program for another system, on Linux. Prints the path of the result.
 #
 #   scripts/cross-build.sh PLATFORM PACKAGE PROGRAM [OPTION OF CARGO]...
 #
@@ -35,14 +35,18 @@ use_zig() {
     CARGO=(cargo-zigbuild "$COMMAND")
 }
 
+# Arguments: ARCHITECTURE DEBIAN'S_NAME_FOR_IT
+use_linux() {
+    TARGET=$1-unknown-linux-gnu
+    [[ $(uname -m) != "$1" ]] || return 0
+    on_path "$1-linux-gnu-gcc" || install_packages "gcc-${1/_/-}-linux-gnu" "libc6-dev-$2-cross"
+    export "CARGO_TARGET_${1^^}_UNKNOWN_LINUX_GNU_LINKER=$1-linux-gnu-gcc"
+}
+
 choose_target() {
     case $1 in
-    linux-x64) TARGET=x86_64-unknown-linux-gnu ;;
-    linux-arm64)
-        TARGET=aarch64-unknown-linux-gnu
-        on_path aarch64-linux-gnu-gcc || install_packages gcc-aarch64-linux-gnu libc6-dev-arm64-cross
-        export CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER=aarch64-linux-gnu-gcc
-        ;;
+    linux-x64) use_linux x86_64 amd64 ;;
+    linux-arm64) use_linux aarch64 arm64 ;;
     windows-x64)
         TARGET=x86_64-pc-windows-gnu ENDING=.exe
         install_commands x86_64-w64-mingw32-gcc:gcc-mingw-w64-x86-64-win32
@@ -52,6 +56,8 @@ choose_target() {
     freebsd-x64) TARGET=x86_64-unknown-freebsd && use_zig ;;
     *) die "unknown platform '$1'" "to do: choose one of those that the start of $0 lists" ;;
     esac
+    # In place of Apple's SDK, these files name what the command line takes from the system's frameworks.
+    [[ $1 != macos-* ]] || export RUSTFLAGS="${RUSTFLAGS:-} -L framework=$ROOT/scripts/lib/macos"
     # A static program runs on every distribution.
     [[ $1 != linux-* ]] || export RUSTFLAGS="${RUSTFLAGS:-} -C target-feature=+crt-static"
 }
