@@ -219,9 +219,11 @@ check_shell() {
     open_console "shell $run"
     wait_for "the prompt" shows 'workspace.*[#$]'
     type_keys '30 120' 'stty size' Enter
-    type_keys 'got 42' "printf '\\377 got %d\\n' 2" Left 4 Enter
+    # Ctrl-B moves left. Wine's console passes on neither arrow keys nor Ctrl-C in raw mode.
+    type_keys 'got 42' "printf '\\377 got %d\\n' 2" C-b 4 Enter
     type_keys '^asleep' 'sh -c "echo asleep; exec sleep 900"' Enter
-    type_keys '\^C' C-c
+    type_keys Stopped C-z
+    type_keys Killed 'kill -9 %1; fg' Enter
     type_keys 'ended with 3' 'exit 3' Enter
     expect 0 cancel run cancel "$run"
 }

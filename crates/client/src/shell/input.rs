@@ -21,7 +21,6 @@ use api_model::operations::shells::WriteToShell;
 
 /// Leaves a shell that does not answer, as in ssh.
 const ESCAPE: [u8; 3] = *b"\r~.";
-const CTRL_Z: u8 = 0x1a;
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(250));
 /// How long one input is retried while the cluster cannot take it.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -54,9 +53,9 @@ fn read_stdin(escape: Option<CancellationToken>) -> mpsc::Receiver<io::Result<Ve
     std::thread::spawn(move || {
         let (mut buffer, mut last_keys) = (vec![0; MAX_SHELL_INPUT_BYTES], [0, 0, ESCAPE[0]]);
         loop {
-            let chunk = match io::stdin().read(&mut buffer) {
-                // On a console of Windows, Rust reports Ctrl-Z as the end of the input, even in raw mode.
-                Ok(0) if cfg!(windows) && escape.is_some() => Ok(vec![CTRL_Z]),
+            let read =
+                if escape.is_some() { system::read_keys(&mut buffer) } else { io::stdin().read(&mut buffer) };
+            let chunk = match read {
                 Ok(0) => return,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
                 read => read.map(|count| buffer[..count].to_vec()),

@@ -1,7 +1,7 @@
 //! Folders, signals and terminals on Linux, macOS and FreeBSD.
 
 use std::fs::{DirBuilder, Permissions};
-use std::io::{self, IsTerminal as _};
+use std::io::{self, IsTerminal as _, Read as _};
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
@@ -73,6 +73,11 @@ fn is_ignored(status: &str, signal: i32) -> bool {
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
     let ignored = mask.and_then(|bits| u64::from_str_radix(bits.trim(), 16).ok()).unwrap_or_default();
     ignored.checked_shr((signal - 1).unsigned_abs()).unwrap_or_default() & 1 == 1
+}
+
+/// Waits for keys from a terminal in [`RawMode`].
+pub fn read_keys(buffer: &mut [u8]) -> io::Result<usize> {
+    io::stdin().read(buffer)
 }
 
 /// Passes every key on as it is, including Ctrl-C, until this value is dropped.

@@ -1,10 +1,10 @@
 //! Folders, signals and consoles on Windows.
 
-use std::io;
+use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crossterm_winapi::{ConsoleMode, Handle};
+use crossterm_winapi::{Console, ConsoleMode, Handle, InputRecord};
 use futures::{StreamExt as _, stream};
 use ratatui::crossterm::{ansi_support, terminal};
 use tokio::signal::windows::{ctrl_break, ctrl_c, ctrl_close};
@@ -16,6 +16,8 @@ pub const END_OF_INPUT: &str = "Enter, Ctrl-Z and Enter";
 /// Consoles set no `TERM`, but take the sequences of this terminal.
 pub const DEFAULT_TERM: &str = "xterm-256color";
 
+const VK_MENU: u16 = 0x12;
+const KEY_POLL_INTERVAL: Duration = Duration::from_millis(10);
 const SIZE_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 // The flags of `SetConsoleMode`.
@@ -60,7 +62,7 @@ pub fn stop_signals() -> io::Result<Vec<Signals>> {
     ])
 }
 
-/// Polls, because a console reports a new size only among its keys, where a read of the standard input drops it.
+/// Polls, because a console reports changes of its buffer, but not all of its window.
 pub fn window_changes() -> io::Result<Signals> {
     let changes = stream::unfold(terminal::size().ok(), |known| async move {
         loop {
@@ -72,6 +74,32 @@ pub fn window_changes() -> io::Result<Signals> {
         }
     });
     Ok(changes.boxed())
+}
+
+/// Reads the console's events, because Rust's standard input takes Ctrl-Z for its end. Takes all that wait, so that
+/// the sequence of an arrow key stays in one piece.
+pub fn read_keys(buffer: &mut [u8]) -> io::Result<usize> {
+    let console = Console::from(Handle::current_in_handle()?);
+    let mut units = Vec::new();
+    loop {
+        // Under Wine, Ctrl-C ends a waiting read without an event, and the library panics at that.
+        while console.number_of_console_input_events()? == 0 {
+            std::thread::park_timeout(KEY_POLL_INTERVAL);
+        }
+        // A character that is typed as Alt and digits arrives when Alt comes up.
+        if let InputRecord::KeyEvent(key) = console.read_single_input_event()?
+            && (key.key_down || key.virtual_key_code == VK_MENU)
+            && key.u_char != 0
+        {
+            units.extend(std::iter::repeat_n(key.u_char, key.repeat_count.max(1).into()));
+        }
+        let ends_character = units.last().is_some_and(|unit| !(0xd800..0xdc00).contains(unit));
+        // A unit of UTF-16 takes at most three bytes.
+        let is_full = units.len() >= buffer.len() / 4;
+        if ends_character && (is_full || console.number_of_console_input_events()? == 0) {
+            return String::from_utf16_lossy(&units).as_bytes().read(buffer);
+        }
+    }
 }
 
 /// Passes every key on as a Unix terminal would, until this value is dropped. The raw mode of crossterm would lose the
