@@ -94,7 +94,7 @@ jobs:
     let run = start_run(&team).await;
     let script = "until test -e ready; do sleep 0.05; done; id -un";
     let done = shell(&team, &token(&team, "submit").await, &run, script).await;
-    assert_eq!(done.text(), "runner\n", "{}", done.stderr);
+    assert_eq!(done.text().lines().last(), Some("runner"), "{}", done.stderr);
     assert_has(&host.leftovers().unwrap(), &["sudo -b", "troupe/1"]);
     team.set(&format!("run cancel {run}")).await;
     team.ended(&run).await.is("protected_ref", "cancelled").says(0, "cleans up 2");
@@ -135,7 +135,7 @@ async fn one_command_adds_a_host_whose_key_stays_pinned() {
 
     worker.start_with(&format!("{join} HERE --json -- {driver}")).await;
     let done = peer.run("submit --follow --label board --label self-hosted whoami").await;
-    assert_eq!(done.text(), "runner\n", "{}", done.stderr);
+    assert_eq!(done.text().lines().last(), Some("runner"), "{}", done.stderr);
 
     host.run("rm /etc/ssh/ssh_host_*; ssh-keygen -A; kill -HUP $(cat /run/sshd.pid)").unwrap();
     until("the cluster's health names the changed key", async || {

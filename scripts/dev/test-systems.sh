@@ -76,10 +76,10 @@ test_windows() {
 }
 
 test_arm64() {
-    qemu-system-aarch64 -machine virt -cpu cortex-a53 -m 256 -nodefaults -display none -serial file:board.log \
+    qemu-system-aarch64 -machine virt -cpu cortex-a53 -m 256 -nodefaults -display none -serial file:console.log \
         -kernel "$FILES/board/vmlinuz" -initrd "$FILES/board/initrd" -append "quiet KEY=$(cut -d ' ' -f 2 key.pub)" \
         -netdev user,id=net,restrict=on,hostfwd=tcp:127.0.0.1:22-:22 -device virtio-net-pci,netdev=net,romfile= &
-    wait_for "the board" grep 'Not backgrounding' board.log
+    wait_for "the board" grep 'Not backgrounding' console.log
     add_machine board ssh root@127.0.0.1 --key "$PWD/key"
     run_workflow arm64.yml
 }

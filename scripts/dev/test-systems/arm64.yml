@@ -7,6 +7,12 @@ jobs:
       - run: echo $(uname -m) ${{ runner.arch }} ${{ hashFiles('**/*.yml') }} >facts
       - uses: actions/upload-artifact@v4
         with: { name: facts, path: facts }
+      - run: mkdir /kept mounted && touch /kept/file && mount --bind /kept mounted
+  after-a-mount:
+    needs: board
+    runs-on: board
+    steps:
+      - run: test -e /kept/file && ! grep mounted /proc/mounts
   container:
     needs: board
     runs-on: ubuntu-latest

@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 
 use api::{Code, Problem};
-use domain::NodeName;
+use domain::{NodeName, Resources};
 use raft_store::JoinTicket;
 use sha2::{Digest, Sha256};
 
@@ -88,10 +88,12 @@ pub(super) async fn test_and_describe(path: &Path, config: &Config) -> Result<Co
         .map(|(name, value)| (name.to_owned(), value.into()));
     file.suggest("node.attributes", toml::Table::from_iter(attributes));
     file.suggest("node.slots", 1);
-    // A test machine of the other drivers has only their default size, which says nothing of the host's.
-    if config.driver.reuses_machines {
+    // The machines of QEMU share this computer, whose size is the default.
+    if config.driver.command.first().is_some_and(|name| name != "qemu") {
+        let memory_mib = u32::try_from(facts.stated.memory_mib).unwrap_or(u32::MAX);
         file.suggest("node.cpu_millis", facts.stated.cpus.saturating_mul(1000));
-        file.suggest("node.memory_mib", u32::try_from(facts.stated.memory_mib).unwrap_or(u32::MAX));
+        // A small board must still take a job that names no size.
+        file.suggest("node.memory_mib", memory_mib.max(Resources::DEFAULT.memory_mib));
     }
     file.write()?;
     let config = Config::load(Some(path))?;
