@@ -22,6 +22,9 @@ readonly PARTS=(
     "alerts         the alert rules in Prometheus, until they fire"
     "slow           the tests that scripts/test.sh leaves out"
     "worker         what jobs do, on a worker"
+    "agent          what jobs do, through the agent and an sshd"
+    "systems        jobs under Wine, on arm64 and in QEMU; the agents of all systems"
+    "clients        the command line for macOS, and for Windows under Wine"
     "kills          processes that are killed during writes"
     "state-machine  histories of the state machine, of workers and of pools"
     "scheduler      histories of the scheduler"
@@ -53,6 +56,23 @@ run_on_worker() {
         or test(/^(secrets|shells|test_results|toolkit|trials|trust|docker_rebuilds|docker_setup|docker_shells)::/))'
 }
 
+# docs/internals/agent.md says why the other tests cannot apply.
+run_through_agent() {
+    TROUPE_TEST_AGENT=1 scripts/test.sh --ignore-default-filter -E '
+        package(node) and (
+            test(/^(artifacts|bad_sources|cli_artifacts|cli_logs|failures|identity|pinned_actions|provenance|rebuilds)::/)
+            or test(/^(run_api|secrets|shells|test_results|tokens|toolkit|trials|trust)::/)
+        ) and not test(/ccache_hits|command_line_prints_only_what_failed/)
+        or package(actors) and (
+            test(/^(attempts|attempts_of_workflows|pausing|push|sides)::/)
+            or test(/endless_output|timed_out_checkout|log_cannot_be_written|cache_of_the_home|attempt_with_withdrawn/)
+        ) and not (
+            test(/notifications|unavailable_image|image_user|image_changes|docker_actions|replaces_its_spool/)
+            or test(/in_order_in_a_container|pause_of_a_container|adopts_the_container|removed_container|node_was_away/)
+            or test(/of_a_dead_node|gets_no_permit|ends_without_a_leader|invalid_upload_or_download/)
+        )'
+}
+
 # These engines have no route out. So the tests are built first, and that of the container image, which downloads
 # packages, is left out. The runner image is copied from this machine's engine, because building it takes minutes.
 run_on_engine() {
@@ -71,6 +91,7 @@ run_part() {
     alerts) TROUPE_ALERTS=firing scripts/test.sh --ignore-default-filter -E 'package(chaos) and test(/^health::/)' ;;
     slow) scripts/test.sh --ignore-default-filter -E 'not default()' ;;
     worker) run_on_worker ;;
+    agent) run_through_agent ;;
     kills) TROUPE_CRASH_KILLS=$KILLS run_without_time_limit 'package(crash) and test(/^killed::/)' ;;
     state-machine) TROUPE_SIM_SEEDS=$((SEEDS * 10)) cargo test -p domain simulation:: -- --nocapture ;;
     scheduler) TROUPE_SIM_SEEDS=$((SEEDS * 10)) cargo test -p domain scheduling:: -- --nocapture --test-threads 1 ;;
@@ -80,7 +101,7 @@ run_part() {
     docker | podman) run_on_engine "$1" ;;
     runner-image) scripts/dev/test-runner-image.sh all ;;
     systemd) scripts/dev/test-systemd.sh apparmor selinux ;;
-    hosts | helm | gitea | github | vault | teams | setups) "scripts/dev/test-$1.sh" ;;
+    hosts | helm | gitea | github | vault | teams | setups | systems | clients) "scripts/dev/test-$1.sh" ;;
     company) scripts/dev/test-company.sh lan && scripts/dev/test-company.sh proxy ;;
     aws) scripts/dev/test-aws-provider.sh ;;
     api) scripts/dev/fuzz-api.sh ;;

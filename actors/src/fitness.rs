@@ -13,7 +13,7 @@ pub enum Obstacle {
     MissingKey(KeyId),
     /// The firewall rules for jobs cannot be set, for this reason.
     Firewall(String),
-    /// The node's driver cannot list its machines. Holds its error. Since release 0.4.
+    /// The node's driver has failed. Holds its error. Since release 0.4.
     Driver(String),
 }
 

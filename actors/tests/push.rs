@@ -36,6 +36,7 @@ use storage::logs::{Content, FrameRef};
 
 use crate::support;
 use crate::support::OneCopy;
+use crate::support::agent::{AgentHost, fit_workflow, without_own_lines};
 use crate::support::cluster::NodePlan;
 
 const REPO: RepoId = RepoId(7);
@@ -65,7 +66,7 @@ struct Node {
     copy: Arc<OneCopy>,
     shelf: ClusterStorage,
     handle: Handle,
-    _host: support::agent::AgentHost,
+    _host: AgentHost,
 }
 
 async fn start(dir: &Path, docker: bool) -> Node {
@@ -310,7 +311,7 @@ impl Node {
         let pieces = self.shelf.log(attempt, 0, true).await.unwrap();
         let frames = pieces.map(|piece| piece.unwrap().to_vec()).concat().await;
         let output: Vec<u8> = FrameRef::all(&frames).flat_map(|frame| frame.output).copied().collect();
-        fixtures::without_header(str::from_utf8(&output).unwrap()).to_owned()
+        without_own_lines(fixtures::without_header(str::from_utf8(&output).unwrap()))
     }
 }
 
@@ -320,7 +321,7 @@ async fn missing_ref_becomes_a_failed_run_and_a_tag_is_found_by_name() {
     let node = start(dir.path(), false).await;
     let workflow =
         "on: workflow_dispatch\njobs:\n  a:\n    runs-on: elsewhere\n    steps: [{ run: \"true\" }]\n";
-    let server = GitServer::start(workflow).unwrap();
+    let server = GitServer::start(&fit_workflow(workflow)).unwrap();
     fixtures::git(&server.repo(), &["tag", "v1"]).unwrap();
     register(&node, &server);
     let asked = |git_ref: &str| Event {

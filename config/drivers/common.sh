@@ -5,16 +5,23 @@
 # `in_machine LINE`, which gives a line to the shell of the machine.
 
 die() {
-    printf '%s: %s\n' "$DRIVER" "$*" >&2
+    say "$1"
     exit 2
 }
 
-say() { printf '%s: %s\n' "$DRIVER" "$*" >&2; }
+say() { printf '%s: %s\n' "$DRIVER" "${1#"$DRIVER: "}" >&2; }
+
+# Also prints the usage from the start of the driver's file.
+refuse_arguments() {
+    say "$1; the options of troupe join go before --, and these after it:"
+    sed -n 's/ ACTION$//; s/^#   / /p' "$0" >&2
+    exit 2
+}
 
 # Calls the action. Arguments: what is left of the command line
 dispatch() {
     [[ $# -eq 1 && $1 =~ ^(setup|create|connect|list|delete)$ ]] ||
-        die "expected its options, and then setup, create, connect, list or delete; found: $*"
+        refuse_arguments "the last option lacks its value, or the action is missing"
     : "${TROUPE_STATE:?}" "${TROUPE_AGENTS:?}"
     umask 077
     mkdir -p "$TROUPE_STATE"
@@ -56,7 +63,7 @@ take_ssh_argument() {
     --key) KEY=$2 ;;
     --host-key) HOST_KEY=$2 ;;
     --option) SSH_OPTIONS+=(-o "$2") ;;
-    -*) die "unknown option $1; docs/operations/drivers.md lists the options" ;;
+    -*) refuse_arguments "unknown option $1" ;;
     *)
         [[ -z $HOST ]] || die "expected one host, but found $HOST and $1"
         HOST=$1 TAKEN=1
@@ -68,9 +75,10 @@ own_key() { printf '%s\n' "${KEY:-$TROUPE_STATE/key}"; }
 
 create_own_key() {
     if [[ -n $KEY ]]; then
-        [[ $KEY == /* && -r $KEY ]] || die "cannot read the key $KEY; give its absolute path"
+        [[ $KEY == /* ]] || die "give the absolute path of the key $KEY"
+        [[ -r $KEY ]] || die "cannot read the key $KEY"
     elif [[ ! -e $TROUPE_STATE/key ]]; then
-        ssh-keygen -q -t ed25519 -N '' -C "troupe@$(uname -n)" -f "$TROUPE_STATE/key"
+        ssh-keygen -q -t ed25519 -N '' -C "troupe@$(uname -n):${TROUPE_STATE%/driver/state}" -f "$TROUPE_STATE/key"
     fi
 }
 
@@ -84,7 +92,7 @@ login_as_node() {
 
 # Sets LOGIN to the options with which the administrator logs in, with their own keys or a password.
 login_as_administrator() {
-    LOGIN=(-F /dev/null "${SSH_OPTIONS[@]}" -o StrictHostKeyChecking=yes -o LogLevel=error -o ConnectTimeout=15
+    LOGIN=(-F /dev/null "${SSH_OPTIONS[@]}" -o StrictHostKeyChecking=yes -o ConnectTimeout=15
         -o "UserKnownHostsFile=\"$TROUPE_STATE/known_hosts\"" -o GlobalKnownHostsFile=/dev/null
         -o ControlMaster=auto -o ControlPersist=10 -o "ControlPath=$(mktemp -d)/login")
 }
@@ -95,22 +103,28 @@ on_host() { "${ENTER[@]}" ssh "${LOGIN[@]}" -T -- "$HOST" "$1"; }
 # Runs a script with sh, whatever the login shell is. Arguments: SCRIPT [ARGUMENT]...
 script_on_host() { on_host "$(quote sh -ec "${1//$'\n'/ }" sh "${@:2}")"; }
 
+# Arguments: what ssh has said
+refuse_changed_key() {
+    [[ $1 != *'Host key verification failed'* ]] ||
+        die "the key of $HOST has changed; if that is right, delete $TROUPE_STATE/known_hosts and run \`troupe driver test\`"
+}
+
 # Trusts the key that the host shows first, unless --host-key names another.
 pin_host_key() {
     local pinned=$TROUPE_STATE/known_hosts said found
     [[ -n $HOST ]] || die "expected USER@HOST"
-    if [[ ! -s $pinned ]]; then
-        # Without a way to log in, this only exchanges keys.
-        said=$(ssh -F /dev/null "${SSH_OPTIONS[@]}" -o StrictHostKeyChecking=accept-new -o "UserKnownHostsFile=\"$pinned\"" \
-            -o GlobalKnownHostsFile=/dev/null -o BatchMode=yes -o PreferredAuthentications=none -o ConnectTimeout=15 \
-            -T -- "$HOST" exit 2>&1 </dev/null) || true
-        [[ -s $pinned ]] || die "cannot reach $HOST: $said"
-    fi
-    found=$(ssh-keygen -l -f "$pinned" | cut -d ' ' -f 2 | sed -n 1p)
-    if [[ -n $HOST_KEY && $found != "$HOST_KEY" ]]; then
-        rm "$pinned"
+    touch "$pinned" && cp "$pinned" "$pinned.new"
+    # Without a way to log in, this only exchanges keys.
+    said=$(ssh -v -F /dev/null "${SSH_OPTIONS[@]}" -o StrictHostKeyChecking=accept-new -o "UserKnownHostsFile=\"$pinned.new\"" \
+        -o GlobalKnownHostsFile=/dev/null -o BatchMode=yes -o PreferredAuthentications=none -o ConnectTimeout=15 \
+        -T -- "$HOST" exit 2>&1 </dev/null | tr -d '\r') || true
+    refuse_changed_key "$said"
+    # The key of a jump host comes first.
+    found=$(sed -n 's/^debug1: Server host [a-z]*: [^ ]* \([^ ,]*\).*/\1/p' <<<"$said" | tail -n 1)
+    [[ -n $found && -s $pinned.new ]] || die "cannot reach $HOST: $(grep -v '^debug' <<<"$said" | tail -n 1)"
+    [[ -z $HOST_KEY || $found == "$HOST_KEY" ]] ||
         die "$HOST has the key $found, not $HOST_KEY; --host-key takes that of type ED25519 if the host has one"
-    fi
+    mv "$pinned.new" "$pinned"
     say "pinned the key of $HOST: $found"
 }
 
@@ -123,8 +137,9 @@ set_up_login() {
     [[ -z $KEY ]] || { on_host exit </dev/null || die "$HOST does not accept the key $KEY"; }
     say "adding this node's key to $HOST, with your own key or password"
     login_as_administrator
-    "$@" <"$TROUPE_STATE/key.pub" ||
+    on_host exit </dev/null ||
         die "cannot log in to $HOST; give --key FILE, or add this line to its authorized_keys: $(cat "$TROUPE_STATE/key.pub")"
+    "$@" <"$TROUPE_STATE/key.pub" || die "cannot add this node's key to $HOST"
     login_as_node
     on_host exit </dev/null || die "$HOST does not accept the key that was added to its authorized_keys"
 }
@@ -148,23 +163,19 @@ set_directory() {
 
 detect_platform() {
     local answer system architecture
-    # A login script may print lines of its own first.
     answer=$(in_machine 'uname -sm' 2>/dev/null </dev/null | tr -d '\r' | tail -n 1) || true
-    read -r system architecture <<<"$answer"
-    case $system in
-    Linux) system=linux ;;
-    Darwin) system=macos ;;
-    FreeBSD) system=freebsd ;;
-    *)
-        answer=$(in_machine 'cmd /c set PROCESSOR_ARCHITECTURE' </dev/null) || true
-        if [[ $answer != *PROCESSOR_ARCHITECTURE=* ]]; then
-            [[ ! $system =~ ^(MINGW|MSYS|CYGWIN) ]] || die "set DefaultShell of the machine's sshd to cmd or PowerShell"
-            die "${system:+there is no agent for }${system:-cannot tell the system: neither uname nor cmd has answered}"
-        fi
+    # A login script may print words of its own first.
+    if [[ $answer =~ (Linux|Darwin|FreeBSD)\ ([^ ]+)$ ]]; then
+        system=${BASH_REMATCH[1],,} architecture=${BASH_REMATCH[2]}
+        system=${system/darwin/macos}
+    elif [[ $(in_machine 'cmd /c set PROCESSOR_ARCHITECTURE' 2>&1 </dev/null) == *PROCESSOR_ARCHITECTURE=* ]]; then
         # Windows on Arm runs this agent too.
         system=windows architecture=x86_64
-        ;;
-    esac
+    elif [[ $answer =~ MINGW|MSYS|CYGWIN ]]; then
+        die "set DefaultShell of the machine's sshd to cmd or PowerShell"
+    else
+        die "there is no agent for a machine that answers '$answer' to uname -sm"
+    fi
     case $architecture in
     x86_64 | amd64) PLATFORM=$system-x64 ;;
     aarch64 | arm64) PLATFORM=$system-arm64 ;;
@@ -206,11 +217,14 @@ copy_agent() {
 start_agent() {
     local line
     line=$(agent_line create "$TROUPE_MACHINE" "$@")
-    # The sh of FreeBSD has no -l.
+    # csh takes -l only alone, and the sh of FreeBSD not at all.
     # shellcheck disable=SC2016  # The machine expands it.
-    local login='line="cd \"$PWD\" && $1"; case ${SHELL:-} in */bash | */zsh) exec "$SHELL" -lc "$line" ;; esac;'
-    # shellcheck disable=SC2016
-    login+=' for file in /etc/profile "$HOME/.profile"; do if [ -r "$file" ]; then . "$file"; fi; done; eval "$line"'
-    [[ $PLATFORM == windows-* ]] || line=$(quote sh -c "$login" sh "$line")
+    local login='line="cd \"$PWD\" && exec $1";
+        case ${SHELL:-} in
+        */bash | */zsh | */fish) exec "$SHELL" -lc "$line" ;;
+        *csh) echo "$line" | "$SHELL" -l ;;
+        *) for file in /etc/profile "$HOME/.profile"; do if [ -r "$file" ]; then . "$file"; fi; done; eval "$line" ;;
+        esac'
+    [[ $PLATFORM == windows-* ]] || line=$(quote sh -c "${login//$'\n'/ }" sh "$line")
     in_machine "$line" </dev/null >&2
 }

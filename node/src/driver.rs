@@ -9,7 +9,6 @@ use std::time::Duration;
 use actors::fitness::{Fitness, Obstacle};
 use containers::init_binary;
 use machines::{Driver, Program};
-use tokio::sync::watch;
 
 use crate::config;
 
@@ -37,8 +36,8 @@ pub(crate) fn shipped(name: &str) -> Option<&'static ShippedDriver> {
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("unknown driver {0:?}: expected ssh, qemu, tart, jail, or the absolute path of a program")]
-    Unknown(String),
+    #[error("unknown driver {name:?}: expected ssh, qemu, tart, jail, or the absolute path of a program")]
+    Unknown { name: String },
     #[error("cannot install the driver below {}: {source}", path.display())]
     Install { path: PathBuf, source: io::Error },
 }
@@ -48,9 +47,10 @@ pub enum Error {
 /// # Errors
 /// Fails if the driver is unknown, or the directory cannot be written.
 pub fn install(config: &config::Driver, data: &Path) -> Result<Driver, Error> {
-    let (name, arguments) = config.command.split_first().ok_or_else(|| Error::Unknown(String::new()))?;
+    let (name, arguments) =
+        config.command.split_first().ok_or_else(|| Error::Unknown { name: String::new() })?;
     if shipped(name).is_none() && !name.starts_with('/') {
-        return Err(Error::Unknown(name.clone()));
+        return Err(Error::Unknown { name: name.clone() });
     }
     let install = || {
         let data = std::path::absolute(data)?;
@@ -71,7 +71,7 @@ pub fn install(config: &config::Driver, data: &Path) -> Result<Driver, Error> {
         // An absolute name replaces the directory.
         let program =
             Program { path: scripts.join(name).display().to_string(), arguments: arguments.to_vec() };
-        Ok(Driver { program, state, agents })
+        Ok(Driver::new(program, state, agents))
     };
     install().map_err(|source| Error::Install { path: data.to_owned(), source })
 }
@@ -106,13 +106,14 @@ pub(crate) fn watch(
     other: Fitness,
     driver: Option<Driver>,
 ) -> (Fitness, impl Future<Output = ()> + Send + use<>) {
-    let (sender, failure) = watch::channel(None);
-    let fitness =
-        Fitness::new(move || other.obstacles().into_iter().chain(failure.borrow().clone()).collect());
+    let watched = driver.clone();
+    let obstacle = move || watched.as_ref()?.failure().map(Obstacle::Driver);
+    let fitness = Fitness::new(move || other.obstacles().into_iter().chain(obstacle()).collect());
     let task = async move {
         let Some(driver) = driver else { return };
         loop {
-            sender.send_replace(driver.list().await.err().map(|error| Obstacle::Driver(error.to_string())));
+            // The driver keeps the result.
+            drop(driver.list().await);
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
     };

@@ -39,6 +39,7 @@ jobs:
       - &cache { uses: actions/cache@v4, with: { key: "${{ hashFiles('large') }}", path: "~/kept\nsub" } }
       - run: |
           mkdir -p ~/kept sub out; echo from home >~/kept/a; echo from sub >sub/b; ln -sf b sub/link
+          echo "::warning file=$PWD/sub/b::look"
           cp large 'out/ä b'
           echo '<testsuite><testcase name="adds"/></testsuite>' >report.xml
           curl -sSf -T large "$TROUPE_BUILD_CACHE_URL/entry"
@@ -54,6 +55,8 @@ jobs:
       - run: |
           cmp large 'out/ä b'; echo $(cat ~/kept/a sub/link)
           curl -sSf "$TROUPE_BUILD_CACHE_URL/entry" | cmp - large
+      - { uses: actions/checkout@v4, with: { ref: empty, clean: false } }
+      - run: test -e out && test ! -e large && test ! -e gone
 "#;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -63,12 +66,15 @@ async fn job_on_a_host_has_checkout_actions_caches_and_artifacts() {
     team.add_library();
     team.register("team/lib", json!({ "shares_actions": true })).await;
     team.set("secret set team/demo KEY").await;
+    team.in_git(&["branch", "empty"]);
+    team.git.commit("gone/file", "").unwrap();
     // More than a channel's window.
     team.git.commit("large", &String::from_iter((0..400_000).map(|number| format!("{number}\n")))).unwrap();
     let ended = team.push(MAIN).await;
     ended.is("protected_ref", "succeeded").says(0, "from lib").says(0, "key *** of runner");
     ended.says(1, "from home from sub");
     assert_eq!(ended.run["jobs"][0]["tests"]["passed"], 1, "{:#}", ended.run);
+    assert_eq!(ended.run["annotations"][0]["file"], "sub/b");
     let sent = |job: usize| ended.logs[job].split_once("Sent ").unwrap().1.split_once(" of ").unwrap().0;
     assert!(sent(0).contains('M') && !sent(1).contains('M'), "{} and then {}", sent(0), sent(1));
     until_nothing_is_left(&host).await;
@@ -128,20 +134,34 @@ async fn one_command_adds_a_host_whose_key_stays_pinned() {
     let [mut peer, mut worker] = [1, 2].map(Machine::new);
     peer.start("init --name one").await;
     let token = peer.run("token create board --right worker --json").await.json();
-    let join = format!("join {} --name board", token["token"].as_str().unwrap());
+    let unnamed = format!("join {}", token["token"].as_str().unwrap());
+    let join = format!("{unnamed} --name board");
     let driver = host.driver_command().join(" ");
     let refused = worker.run(&format!("{join} HERE -- {driver} --host-key SHA256:other")).await;
     assert_has(&refused.stderr, &["not SHA256:other"]);
+    assert_has(
+        &worker.run(&format!("{unnamed} --name one HERE -- {driver}")).await.stderr,
+        &["another name"],
+    );
 
     worker.start_with(&format!("{join} HERE --json -- {driver}")).await;
     let done = peer.run("submit --follow --label board --label self-hosted whoami").await;
     assert_eq!(done.text().lines().last(), Some("runner"), "{}", done.stderr);
 
-    host.run("rm /etc/ssh/ssh_host_*; ssh-keygen -A; kill -HUP $(cat /run/sshd.pid)").unwrap();
+    assert_has(&worker.run(&format!("{unnamed} HERE -- {driver}")).await.stderr, &["its own --dir"]);
+
+    host.run("mkdir /old; mv /etc/ssh/ssh_host_* /old; ssh-keygen -A; kill -HUP $(cat /run/sshd.pid)")
+        .unwrap();
+    let run = peer.run("submit --label board true").await.text();
     until("the cluster's health names the changed key", async || {
         let said = peer.run("health").await.text();
         saw(&said);
-        said.contains("Host key verification failed").then_some(())
+        said.contains("has changed").then_some(())
     })
     .await;
+    worker.kill().await;
+    worker.start_with(&format!("{join} HERE --json -- {driver}")).await;
+    host.run("mv /old/* /etc/ssh; kill -HUP $(cat /run/sshd.pid)").unwrap();
+    let waited = peer.run(&format!("run watch {}", run.trim())).await;
+    assert_eq!(waited.code, 0, "the job must wait for its host: {}", waited.text());
 }

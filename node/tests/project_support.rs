@@ -23,6 +23,7 @@ impl Project {
         let (dir, forge) = (tempfile::tempdir().unwrap(), MockForge::with_token("gitea", "t").unwrap());
         let git = GitServer::start(&workflow.replace("$SHARED", dir.path().to_str().unwrap())).unwrap();
         let node = Alone::with(|config| (config.node.slots, config.http.max_body_bytes) = (2, 2 << 20)).await;
+        node.share(dir.path());
         // A forge knows a repository as OWNER/NAME.
         let owner = git.repo().with_file_name("team");
         std::fs::create_dir(&owner).unwrap();

@@ -245,8 +245,8 @@ async fn only_its_own_token_writes_to_a_shell_and_a_revoked_one_is_hung_up() {
     };
     assert_eq!(post("", json!({ "command": ["x".repeat(5000)] })).await.unwrap().status(), 400);
     let dir = tempfile::tempdir().unwrap();
-    let typed = dir.path().join("typed");
-    let script = format!("trap 'echo bye >&2; touch go' HUP; cat >{}", typed.display());
+    let typed = node.share(dir.path()).join("typed");
+    let script = format!("trap 'echo bye >&2; touch go' HUP; cat >{}/typed", dir.path().display());
     let mut events = post("", json!({ "command": ["sh", "-c", script] })).await.unwrap();
     let description = Description::of(node).await;
     let mut next = async || {
@@ -294,11 +294,11 @@ async fn revoked_shell_is_hung_up_although_its_client_does_not_read() {
     let (node, run) = (&team.node, start_run(&team).await);
     let (_, own) = node.post("/v1/tokens", json!({ "name": "own", "right": "submit" })).await;
     let dir = tempfile::tempdir().unwrap();
-    let stalled = dir.path().join("stalled");
+    let stalled = node.share(dir.path()).join("stalled");
     // Only a full connection keeps `head` from writing its megabyte in time.
     let script = format!(
-        "trap 'touch go; exit' HUP; while timeout 2 head -c 1000000 /dev/zero; do :; done; touch {}; cat",
-        stalled.display()
+        "trap 'touch go; exit' HUP; while timeout 2 head -c 1000000 /dev/zero; do :; done; touch {}/stalled; cat",
+        dir.path().display()
     );
     let request = node.http.post(node.url(&format!("/v1/jobs/{run}.0/shells")));
     let request = request.bearer_auth(own["token"].as_str().unwrap());

@@ -153,7 +153,7 @@ async fn toolkit_saves_caches_and_shares_artifacts_with_built_in_actions() {
     sources.commit("main.mjs", &format!("import {};", json!(script))).unwrap();
     sources.commit("action.yml", "runs: {using: node20, main: main.mjs}").unwrap();
     let node = start(&sources, |config| config.actions.node_directory = dir.path().to_owned()).await;
-    node.host.iter().for_each(|host| host.copy(&installed).unwrap());
+    node.share(&installed);
     let [_, second] = two_jobs(node, &sources).await;
     assert!(second.contains("hello\nhello\n9437184"), "{second}");
 }

@@ -40,7 +40,7 @@ measure() {
     for turn in first second third; do
         echo "$turn" >>repo/README.md
         run_job host 1 '{"uses": "actions/checkout@v4"}'
-        say "$turn checkout: $(grep -oE '^Sent [^;]*|succeeded after .*' output | xargs)"
+        say "$turn checkout: $(grep -oE '^Sent .*|succeeded after .*' output | xargs)"
     done
 }
 

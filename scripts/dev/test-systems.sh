@@ -72,7 +72,7 @@ test_windows() {
     docker exec "$CONTAINER" pgrep -f 'ping.*600' >/dev/null || die "the job has no background process"
     troupe run cancel "$job"
     wait_for "the end of all processes and files" docker exec "$CONTAINER" \
-        sh -c '! pgrep -af "[p]ing.*600|[p]wsh.exe|[a]gent s" && ! ls -d /root/.wine/drive_c/users/root/troupe/[0-9]*'
+        sh -c '! pgrep -af "[p]ing.*600|[p]wsh.exe|[a]gent s" && ! ls -d ~/.wine/drive_c/users/*/troupe/[0-9]*'
 }
 
 test_arm64() {

@@ -2,7 +2,7 @@
 
 use domain::{AttemptId, Command, DeliveryId, JobId, Outcome, Reply, RerunJobs, RerunScope, RunId};
 
-use super::{Node, accept, repository, start};
+use super::{Node, accept, fit_workflow, repository, start};
 
 const WORKFLOW: &str = r#"
 on: push
@@ -83,7 +83,11 @@ async fn reruns_take_over_outputs_artifacts_and_logs_of_removed_runs() {
     let node = start(dir.path(), false).await;
     node.raise_release().await;
     let (server, _) = repository(&node, WORKFLOW);
-    accept(&node, DeliveryId(1), server.commit(".github/workflows/called.yml", CALLED).unwrap());
+    accept(
+        &node,
+        DeliveryId(1),
+        server.commit(".github/workflows/called.yml", &fit_workflow(CALLED)).unwrap(),
+    );
     let (mut of, outcome, ran) = finished(&node).await;
     assert_eq!((outcome, &*ran), (Outcome::Failed, "build, call/a, call/b, test (1), test (2)"));
     for (id, outcome, ran) in

@@ -22,12 +22,24 @@ impl AgentHost {
         let Some(host) = &self.0 else { return work };
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../config/drivers/ssh").to_owned();
         let program = Program { path, arguments: host.driver_command().split_off(1) };
-        let driver = Driver { program, state: dir.join("driver"), agents: dir.to_owned() };
-        if !driver.state.exists() {
+        let driver = Driver::new(program, dir.join("driver"), dir.to_owned());
+        if !dir.join("driver").exists() {
             std::fs::copy(init_binary::install(dir).unwrap(), dir.join("troupe-agent-linux-x64")).unwrap();
             driver.set_up().unwrap();
         }
         // Some tests have jobs of forks.
         work.with_driver(DriverOptions { driver, reuses_machines: false })
     }
+}
+
+/// Removes `container` from the jobs of a workflow if they run through the agent.
+pub fn fit_workflow(text: &str) -> String {
+    let is_kept = |line: &&str| !(SshHost::runs_all_jobs() && line.trim().starts_with("container: "));
+    text.split_inclusive('\n').filter(is_kept).collect()
+}
+
+/// Removes the lines that a log has only if its job runs through the agent.
+pub fn without_own_lines(log: &str) -> String {
+    let log = if SshHost::runs_all_jobs() { fixtures::without_header(log) } else { log };
+    log.split_inclusive('\n').filter(|line| !line.ends_with(" to the machine\n")).collect()
 }

@@ -164,7 +164,8 @@ impl Rig {
             Content::Output(_, bytes) => bytes,
             _ => Vec::new(),
         });
-        super::without_scripts(&String::from_utf8(bytes.collect::<Vec<_>>().concat()).unwrap())
+        let log = String::from_utf8(bytes.collect::<Vec<_>>().concat()).unwrap();
+        super::without_scripts(&super::agent::without_own_lines(&log))
     }
 
     pub fn file(&self, below: &str) -> PathBuf {

@@ -257,7 +257,10 @@ fn go(rest: &str) -> Option<Verdict<'_>> {
 fn tap(rest: &str) -> Option<Verdict<'_>> {
     let (number, name) = first_word(rest.strip_prefix("ok ")?);
     let name = name.trim_start_matches("- ");
-    (is_number(number) && !name.contains(concat!("# TO", "DO"))).then_some(Verdict::Report(Runner::Tap, name))
+    let is_expected = name.contains(concat!("# TO", "DO"));
+    // node-tap appends the time, with which no two runs would have the same test.
+    let name = name.split_once(" # time=").map_or(name, |(name, _)| name);
+    (is_number(number) && !is_expected).then_some(Verdict::Report(Runner::Tap, name))
 }
 
 /// `● sums › adds`. Jest prints the same mark before what is no failure.

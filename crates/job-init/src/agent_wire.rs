@@ -157,7 +157,8 @@ choice! {
         7 => Empty { path: Bytes },
         /// Lets the machine's git, if it has one, record the times and inodes of a checkout's files.
         8 => RefreshIndex { path: Bytes },
-        9 => Last,
+        9 => RemoveIfEmpty { path: Bytes },
+        10 => Last,
     }
 }
 

@@ -150,7 +150,8 @@ fn follow(
         match events.recv_timeout(CHECK_INTERVAL) {
             Ok(Event::Output(reply)) => replies.write_all(&reply.encode())?,
             Ok(Event::OutputEnded) => open_outputs -= 1,
-            Ok(Event::Resize(size)) => session.resize(size)?,
+            // A shell of the wrong size is better than none.
+            Ok(Event::Resize(size)) => drop(session.resize(size)),
             Err(_) => {}
         }
         if let Some(code) = session.exit_code()? {

@@ -56,6 +56,8 @@ pub enum Notice {
     /// The link is broken, for this reason. The job goes on while its permit lasts.
     Interrupted(String),
     Resumed,
+    /// Comes before [`JobEnd::Lost`].
+    Lost(String),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -265,6 +267,9 @@ impl Shared {
 
     fn give_up(&self, why: String) {
         self.close(why.clone());
+        if self.end.borrow().is_none() {
+            (self.options.notify)(Notice::Lost(why.clone()));
+        }
         self.set_end(JobEnd::Lost(why));
     }
 

@@ -2,7 +2,10 @@
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
+
+use common::lock;
 
 use crate::program::{Program, ProgramError};
 
@@ -13,11 +16,10 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Clone)]
 pub struct Driver {
-    pub program: Program,
-    /// The driver's own directory, which only the node's user can enter.
-    pub state: PathBuf,
-    /// Has an agent for each platform, such as `troupe-agent-macos-arm64`.
-    pub agents: PathBuf,
+    pub(crate) program: Program,
+    pub(crate) state: PathBuf,
+    agents: PathBuf,
+    failure: Arc<Mutex<Option<String>>>,
 }
 
 /// What a job may use. 0 leaves the choice to the driver.
@@ -35,6 +37,19 @@ pub struct DriverError {
 }
 
 impl Driver {
+    /// `state` is the driver's own directory, which only the node's user can enter. `agents` has an agent for each platform,
+    /// such as `troupe-agent-macos-arm64`.
+    #[must_use]
+    pub fn new(program: Program, state: PathBuf, agents: PathBuf) -> Self {
+        Self { program, state, agents, failure: Arc::default() }
+    }
+
+    /// Returns the last error since `list` has succeeded. All clones share it.
+    #[must_use]
+    pub fn failure(&self) -> Option<String> {
+        lock(&self.failure).clone()
+    }
+
     /// Runs `setup` at the administrator's terminal, where it may ask for a password. Blocking.
     pub fn set_up(&self) -> Result<(), DriverError> {
         let mut command = self.program.command("setup", &self.fields(None));
@@ -65,6 +80,7 @@ impl Driver {
     /// May also name the machines of other nodes.
     pub async fn list(&self) -> Result<Vec<String>, DriverError> {
         let names = self.call("list", &self.fields(None), LIST_TIMEOUT).await?;
+        *lock(&self.failure) = None;
         Ok(names.split_whitespace().map(str::to_owned).collect())
     }
 
@@ -85,6 +101,9 @@ impl Driver {
         fields: &[(&str, String)],
         timeout: Duration,
     ) -> Result<String, DriverError> {
-        self.program.call(action, fields, timeout).await.map_err(|source| DriverError { action, source })
+        let answer = self.program.call(action, fields, timeout).await;
+        answer
+            .map_err(|source| DriverError { action, source })
+            .inspect_err(|error| *lock(&self.failure) = Some(error.to_string()))
     }
 }

@@ -60,7 +60,7 @@ fn connect(directory: &Path, answer: Answer) -> Arc<Connection> {
     });
     let program = Program { path: "bash".to_owned(), arguments: vec!["-c".to_owned(), script] };
     let options = ConnectionOptions {
-        driver: Driver { program, state: directory.to_owned(), agents: directory.to_owned() },
+        driver: Driver::new(program, directory.to_owned(), directory.to_owned()),
         machine: "machine".to_owned(),
         spool: directory.join("spool"),
         services: directory.join("services"),

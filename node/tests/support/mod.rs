@@ -45,7 +45,7 @@ pub struct Alone {
     worker: Option<Worker>,
     pub token: String,
     /// The machine of all jobs, if they run through the agent.
-    pub host: Option<SshHost>,
+    host: Option<Box<SshHost>>,
     dir: tempfile::TempDir,
 }
 
@@ -141,7 +141,7 @@ impl Alone {
         // The start waits for the release, which is checked every second heartbeat.
         config.raft.heartbeat_ms = 50;
         change(&mut config);
-        let host = if config.node.slots > 0 { SshHost::for_all_jobs().unwrap() } else { None };
+        let host = if config.node.slots > 0 { SshHost::for_all_jobs().unwrap().map(Box::new) } else { None };
         if let Some(host) = &host {
             config.driver.command = host.driver_command();
             config.driver.takes_all_jobs = true;
@@ -261,6 +261,13 @@ impl Alone {
     /// Does what SIGHUP does.
     pub fn reload_files(&self) {
         self.server.reload_files();
+    }
+
+    /// Lets jobs use a folder of the test. Returns the path at which the test sees what they write there.
+    pub fn share(&self, folder: &std::path::Path) -> std::path::PathBuf {
+        let Some(host) = &self.host else { return folder.to_owned() };
+        host.copy(folder).unwrap();
+        host.view_of(folder.to_str().unwrap()).unwrap()
     }
 
     /// Belongs to the node that runs the jobs.

@@ -4,7 +4,7 @@ set -e
 dpkg --add-architecture arm64
 apt-get update
 apt-get install -y --no-install-recommends cpio
-mkdir -p /out /work/tree && cd /work
+mkdir -p /out /build/tree && cd /build
 apt-get download "$(apt-cache depends linux-image-cloud-arm64:arm64 | sed -n 's/.*Depends: \(linux-image.*\)/\1/p')"
 dpkg-deb -x linux-image*.deb kernel
 for package in busybox dropbear-bin libc6 libcrypt1 libgmp10 libtomcrypt1 libtommath1 zlib1g; do
@@ -27,7 +27,7 @@ for module in virtio virtio_ring virtio_pci_legacy_dev virtio_pci_modern_dev vir
 done
 ifconfig lo up
 ifconfig eth0 10.0.2.15
-echo "ssh-ed25519 $KEY" >/root/.ssh/authorized_keys
+echo "ssh-ed25519 $KEY" >~root/.ssh/authorized_keys
 dropbear -R -F -E
 END
 chmod +x init

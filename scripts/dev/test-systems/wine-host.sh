@@ -5,7 +5,7 @@ cat >/login <<'END'
 #!/bin/sh
 export LANG=C.UTF-8 WINEDEBUG=-all POWERSHELL_TELEMETRY_OPTOUT=1 POWERSHELL_UPDATECHECK=Off
 export WINEPATH='C:\tools\pwsh\powershell;C:\tools\python;C:\tools\node'
-cd /root/.wine/drive_c/users/root
+cd ~/.wine/drive_c/users/root
 case $SSH_ORIGINAL_COMMAND in */sftp-server*) exec $SSH_ORIGINAL_COMMAND ;; esac
 # Wine passes its own stderr on even to a detached process, for which sshd would wait.
 errors=$(mktemp)

@@ -37,6 +37,6 @@ run_and_commit troupe/debian13:local host \
     'apt-get update; apt-get install -y --no-install-recommends openssh-server procps wine wine64; apt-get clean'
 run_and_commit "$BUILT" none '
     WINEDLLOVERRIDES=mscoree,mshtml= wine wineboot -i
-    ln -s /tools /root/.wine/drive_c/tools
+    ln -s /tools ~/.wine/drive_c/tools
     wineserver --wait' "$WORK/tools"
 docker tag "$BUILT" "$IMAGE"

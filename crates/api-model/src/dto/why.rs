@@ -146,7 +146,10 @@ fn running_reason(state: &ClusterState, id: JobId, job: &Job, job_reason: String
     } else if job.state == JobState::Placed {
         (
             "starting",
-            format!("it waits for {node} to prepare its image and start it{}", first_build(state, job.node)),
+            format!(
+                "it waits for {node} to prepare its image or machine and its actions, and start it{}",
+                first_build(state, job.node)
+            ),
         )
     } else {
         ("running", format!("it runs on {node}"))

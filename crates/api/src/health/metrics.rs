@@ -15,7 +15,10 @@ pub fn describe() {
     describe_gauge!(WELL_METRIC, "1 if this node finds the cluster well, as `troupe health` does");
     describe_gauge!(TOLERATED_FAILURES_METRIC, "Voters that may still fail before the cluster stops");
     describe_gauge!(PROBLEMS_METRIC, "Warnings and critical findings of `troupe health`, by check");
-    describe_gauge!(FIT_METRIC, "0 if this node takes no work because of its disk, its keys or its firewall");
+    describe_gauge!(
+        FIT_METRIC,
+        "0 if this node takes no work because of its disk, its keys, its firewall or its driver"
+    );
     describe_gauge!(BACKUP_METRIC, "When the latest backup was taken, in seconds since 1970; 0 without one");
 }
 

@@ -51,7 +51,13 @@ pub(super) async fn write(
     let before = match earlier {
         Some(earlier) => {
             let current = files_in(copy.clone()).await?;
-            earlier.difference(&current).map(|path| remove(path)).chain([remove(Path::new(".git"))]).collect()
+            // Children come first. A directory stays if it has untracked files.
+            let gone = earlier.iter().rev().filter(|entry| !current.contains(entry));
+            let change = |(path, is_directory): &(PathBuf, bool)| match is_directory {
+                true => Change::RemoveIfEmpty { path: path_bytes(&target.join(path)) },
+                false => remove(path),
+            };
+            gone.map(change).chain([remove(Path::new(".git"))]).collect()
         }
         None => vec![Change::Empty { path: path_bytes(&target) }],
     };
@@ -62,7 +68,7 @@ pub(super) async fn write(
     });
     let sent = sent.await?;
     let [new, all] = [sent.sent_bytes, sent.total_bytes].map(size::format);
-    step.output.write_line(&format!("Sent {new} of {all}; the machine had the rest")).await;
+    step.output.write_line(&format!("Sent {new} of {all} to the machine")).await;
     if agent.facts.system == System::Windows {
         let note = "Line ends stay as in the commit, unless .gitattributes sets `eol=crlf`; GitHub's runners convert them";
         step.output.write_line(note).await;
@@ -71,7 +77,8 @@ pub(super) async fn write(
     Ok(())
 }
 
-async fn files_in(directory: PathBuf) -> std::io::Result<BTreeSet<PathBuf>> {
+/// Returns each path, and whether it is a directory.
+async fn files_in(directory: PathBuf) -> std::io::Result<BTreeSet<(PathBuf, bool)>> {
     let found = blocking(move || local_paths(&directory)).await?;
-    Ok(found.into_iter().filter(|(_, kind)| !kind.is_dir()).map(|(path, _)| path).collect())
+    Ok(found.into_iter().map(|(path, kind)| (path, kind.is_dir())).collect())
 }

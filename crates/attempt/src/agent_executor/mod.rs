@@ -102,8 +102,8 @@ impl Executor for AgentExecutor {
 
     fn list(&self) -> BoxFuture<'_, Result<Vec<Survivor>, MachineError>> {
         Box::pin(async move {
-            let all =
-                self.options.driver.list().await.map_err(|error| MachineError::Driver(error.to_string()))?;
+            // A node must start while its host is off, and show that it is unfit. It knows its attempts from their directories.
+            let all = self.options.driver.list().await.unwrap_or_default();
             let own = all.iter().filter_map(|name| names::parse(self.node.options.node, name));
             Ok(own.map(|(attempt, fence)| Survivor { attempt, fence, slot: None }).collect())
         })

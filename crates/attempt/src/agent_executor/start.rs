@@ -114,8 +114,12 @@ async fn connect(machine: &AgentMachine, task: &Task, known: Option<Facts>) -> R
         let line = match notice {
             Notice::SpoolHasGrown => return grown.notify_one(),
             Notice::Interrupted(why) => {
-                format!("the stream to the job's machine is broken, and the job goes on: {why}")
+                format!(
+                    "the stream to the job's machine is broken: {why}. The job goes on, also after a cancel, until \
+                     the stream is back or its agent ends it within five minutes"
+                )
             }
+            Notice::Lost(why) => format!("the attempt is lost: {why}"),
             Notice::Resumed => "the stream to the job's machine is back".to_owned(),
         };
         // Nobody reads these once the job has ended.
@@ -162,11 +166,12 @@ pub(super) async fn prepare<'m>(
         running.log.write_message(0, &running.inputs.describe_token()).await;
     }
     let containers = &running.inputs.containers;
-    let keys = [("container", !containers.is_on_host), ("services", containers.has_services())];
+    let keys =
+        [("an image or `container`", !containers.is_on_host), ("`services`", containers.has_services())];
     if let Some((key, _)) = keys.into_iter().find(|(_, is_used)| *is_used) {
         return Err(AttemptError::Job(format!(
-            "`{key}` needs a node with Docker, but this job runs directly on a machine with {}; remove the key, or choose \
-             other labels in `runs-on`",
+            "{key} needs a node with Docker, but this job runs directly on a machine with {}; remove it, or choose \
+             other labels",
             agent.facts.system.name()
         )));
     }

@@ -1,4 +1,4 @@
-//! Remembers which commit of which mirror is checked out at a path of the workspace, for `clean: false`.
+//! Checkouts in an attempt's directory, for both executors.
 
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
@@ -8,8 +8,38 @@ use sha2::{Digest, Sha256};
 use storage::traced::blocking;
 
 use super::directories::AttemptDirectory;
+use crate::builtin::context::StepContext;
 use crate::executor::files::{CheckoutPlan, FilesError};
 
+impl CheckoutPlan {
+    /// Returns a checkout into the attempt's directory that shares no objects, and replaces everything at its path.
+    pub(crate) fn into_checkout(self, step: &StepContext, directories: &AttemptDirectory) -> git::Checkout {
+        git::Checkout {
+            spare: None,
+            objects_seen_at: None,
+            over: None,
+            owner: None,
+            mirror: self.mirror,
+            origin: self.origin,
+            config: self.config,
+            // One directory per order: an aborted step leaves its directory behind until the attempt ends.
+            staging: directories.staging.join(step.order.to_string()),
+            workspace: directories.workspace.clone(),
+            path: self.path,
+            git_ref: self.git_ref,
+            commit: self.commit,
+            depth: self.depth,
+            tags: self.tags,
+            sparse: self.sparse,
+            submodules: self.submodules,
+            large_files: self.large_files,
+            timeout: step.node.options.git_timeout,
+            writing: Some(step.write_guard.clone()),
+        }
+    }
+}
+
+/// Says which commit of which mirror is checked out at a path, for `clean: false`.
 pub(crate) struct CheckoutRecord {
     file: PathBuf,
     /// What the file says after the planned checkout.

@@ -13,7 +13,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::MachineError;
 use crate::builtin::context::StepContext;
-use crate::disk::directories::AttemptDirectory;
 use crate::disk::hashes::HashError;
 use crate::inputs::workspace::Workspace;
 use crate::nodejs::Build;
@@ -135,34 +134,6 @@ pub(crate) struct CheckoutPlan {
     pub(crate) large_files: Option<LargeFiles>,
     /// If false, the untracked files of an earlier checkout of the same repository stay.
     pub(crate) removes_untracked: bool,
-}
-
-impl CheckoutPlan {
-    /// Returns a checkout into the attempt's directory that shares no objects, and replaces everything at its path.
-    pub(crate) fn into_checkout(self, step: &StepContext, directories: &AttemptDirectory) -> git::Checkout {
-        git::Checkout {
-            spare: None,
-            objects_seen_at: None,
-            over: None,
-            owner: None,
-            mirror: self.mirror,
-            origin: self.origin,
-            config: self.config,
-            // One directory per order: an aborted step leaves its directory behind until the attempt ends.
-            staging: directories.staging.join(step.order.to_string()),
-            workspace: directories.workspace.clone(),
-            path: self.path,
-            git_ref: self.git_ref,
-            commit: self.commit,
-            depth: self.depth,
-            tags: self.tags,
-            sparse: self.sparse,
-            submodules: self.submodules,
-            large_files: self.large_files,
-            timeout: step.node.options.git_timeout,
-            writing: Some(step.write_guard.clone()),
-        }
-    }
 }
 
 #[derive(Debug, thiserror::Error)]

@@ -51,9 +51,9 @@ impl RunningAttempt {
         node: Arc<NodeServices>,
         machine: Arc<dyn Machine>,
         task: Task,
+        stopwatch: Stopwatch,
     ) -> Result<Self, AttemptError> {
         let attempt = task.attempt;
-        let stopwatch = Stopwatch::start();
         let directories = AttemptDirectory::new(node.attempt_directory(attempt));
         let state = node.replica.view();
         let current_variables = variables::of_job(&state, attempt.job);

@@ -36,10 +36,12 @@ use crate::steps::outcome::{StopCause, conclude};
 use crate::work::{AttemptResult, Task};
 use attempt::RunningAttempt;
 use shells::AttemptShells;
+use timing::Stopwatch;
 
 /// Runs an attempt, and serves caches and artifacts to it meanwhile. Ad hoc jobs get neither service.
 pub(crate) async fn run(node: Arc<NodeServices>, machine: Arc<dyn Machine>, task: Task) -> AttemptResult {
     let (attempt, fence, kill) = (task.attempt, task.fence, task.kill.clone());
+    let stopwatch = Stopwatch::start();
     if let Err(error) = machine.open(&task).await {
         if task.adopted {
             machine.destroy().await;
@@ -66,7 +68,7 @@ pub(crate) async fn run(node: Arc<NodeServices>, machine: Arc<dyn Machine>, task
         }
     }
     let _active = node.activity.begin();
-    let mut result = open_and_run(Arc::clone(&node), machine, task).boxed().await;
+    let mut result = open_and_run(Arc::clone(&node), machine, task, stopwatch).boxed().await;
     if let Some((server, details)) = server.as_ref().zip(result.details.as_mut())
         && node.replica.view().release() >= domain::Release::FOURTH
     {
@@ -83,9 +85,14 @@ pub(crate) async fn run(node: Arc<NodeServices>, machine: Arc<dyn Machine>, task
 
 /// Runs an attempt to its end. On return, nothing of it is running, so the job can safely go to
 /// another node.
-async fn open_and_run(node: Arc<NodeServices>, machine: Arc<dyn Machine>, task: Task) -> AttemptResult {
+async fn open_and_run(
+    node: Arc<NodeServices>,
+    machine: Arc<dyn Machine>,
+    task: Task,
+    stopwatch: Stopwatch,
+) -> AttemptResult {
     let adopted = task.adopted;
-    match RunningAttempt::open(node, Arc::clone(&machine), task).await {
+    match RunningAttempt::open(node, Arc::clone(&machine), task, stopwatch).await {
         Ok(running) => Box::pin(run_to_end(running)).await,
         Err(error) => {
             if adopted {

@@ -113,7 +113,7 @@ impl fmt::Display for WaitReason {
             Self::ClosedPool { pool } => {
                 write!(
                     f,
-                    "all matching nodes are in pools that serve only other repositories, such as {pool}"
+                    "all matching nodes are in pools that serve only other repositories or less trusted jobs, such as {pool}"
                 )
             }
             Self::TooLarge { wanted } => {

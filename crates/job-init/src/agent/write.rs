@@ -59,6 +59,7 @@ impl<R: Read> ChangeWriter<'_, R> {
                 Change::Remove { path } => {
                     paths::from_portable(&path).map_or(Ok(()), |path| remove(&path))?
                 }
+                Change::RemoveIfEmpty { path } => drop(paths::from_portable(&path).and_then(fs::remove_dir)),
                 Change::Empty { path } => empty(&paths::from_portable(&path)?)?,
                 Change::RefreshIndex { path } => {
                     self.create_links()?;

@@ -176,6 +176,16 @@ impl ProblemScanner {
         path.into_os_string().into_string().ok().filter(|_| is_there)
     }
 
+    /// Makes a path in the workspace relative, as forges need it. Returns any other unchanged.
+    pub(super) fn relative_path(&self, file: &str) -> String {
+        match self.locate(file).zip(self.directories.first()) {
+            Some(((found, path), workspace)) if found.in_job == workspace.in_job => {
+                path.to_string_lossy().into_owned()
+            }
+            _ => file.to_owned(),
+        }
+    }
+
     fn locate(&self, file: &str) -> Option<(&SharedDirectory, PathBuf)> {
         let system = self.remote.as_ref().map_or(System::Linux, |remote| remote.system());
         let path = safe_fs::normalized(&self.directories.first()?.in_job.join(system.portable_path(file)));

@@ -49,7 +49,7 @@ const KEY_FILES: [(&str, &str); 5] = [
 
 #[derive(Debug, Clone, clap::Args)]
 pub struct Args {
-    /// Name of the node, unique in the cluster [default: the host name].
+    /// Name of the node, unique in the cluster [default: the host name, or that of the driver's host].
     #[arg(long)]
     name: Option<NodeName>,
     /// Name or IP address at which the other nodes reach this machine [default: from its routes].
@@ -281,12 +281,12 @@ pub async fn join(args: &Args, driver: &[String], ticket: &JoinTicket, json: boo
                     args.ensure_no_keys(Some(&config))?;
                 }
             }
-            let mut config = args.write_config(&ticket.addrs, ticket.is_for_workers, settings).await?;
-            // Before the token is used up.
+            let config = args.write_config(&ticket.addrs, ticket.is_for_workers, settings).await?;
             if config.driver.is_set() {
-                config = Box::pin(with_driver::test_and_describe(&args.config_path(), &config)).await?;
+                Box::pin(with_driver::test_and_join(&args.config_path(), &config, ticket)).await?;
+            } else {
+                join::join(&config, ticket, Some(&|keys| store_keys(args, &config, keys))).await?;
             }
-            join::join(&config, ticket, Some(&|keys| store_keys(args, &config, keys))).await?;
             // Otherwise a later `init` would take the joined cluster's keys for its own.
             let _ = std::fs::remove_file(args.dir.join(UNFINISHED_INIT));
             Config::load(Some(&args.config_path()))?

@@ -6,11 +6,13 @@ use std::path::{Path, PathBuf};
 
 use api::{Code, Problem};
 use domain::{NodeName, Resources};
+use machines::Facts;
 use raft_store::JoinTicket;
 use sha2::{Digest, Sha256};
 
 use super::config_file::ConfigFile;
 use super::{Args, PACKAGE_DIR, machine};
+use crate::cli::join;
 use crate::cli::{Failure, driver, output};
 use crate::config::{Config, labels};
 
@@ -29,7 +31,18 @@ pub(super) fn with_defaults(args: &Args, command: &[String], ticket: &JoinTicket
     let name = name.ok_or_else(|| Problem::invalid("--name", "give the node a name"))?;
     let is_packaged = args.dir == Path::new(PACKAGE_DIR);
     let dir = if is_packaged { Path::new(PACKAGE_DRIVERS_DIR).join(name.as_str()) } else { args.dir.clone() };
-    Ok(Args { name: Some(name), dir, driver: command.to_vec(), ..args.clone() })
+    let args = Args { name: Some(name.clone()), dir, driver: command.to_vec(), ..args.clone() };
+    // Without a driver, another name means that this machine is a copy, and the node in the directory is replaced.
+    let is_taken = |config: &Config| config.node.name != name.as_str() && config.cluster.cert.exists();
+    if let Some(other) = args.existing_config()?.filter(is_taken) {
+        let why = format!(
+            "{} belongs to the node {}; give each node its own --dir",
+            args.dir.display(),
+            other.node.name
+        );
+        return Err(Problem::new(Code::Conflict, why).into());
+    }
+    Ok(args)
 }
 
 fn driver_name(command: &[String]) -> Option<NodeName> {
@@ -72,9 +85,22 @@ pub(super) fn configure(file: &mut ConfigFile, command: &[String], dir: &Path) {
     }
 }
 
-/// Tries the driver, and gives the node the labels and the size of its machine.
-pub(super) async fn test_and_describe(path: &Path, config: &Config) -> Result<Config, Failure> {
+/// Tries the driver before the token is used up.
+pub(super) async fn test_and_join(path: &Path, config: &Config, ticket: &JoinTicket) -> Result<(), Failure> {
     let facts = driver::set_up_and_test(config).await?;
+    let undescribed = ConfigFile::read(path)?;
+    let config = describe(path, config, &facts)?;
+    if let Err(error) = join::join(&config, ticket, None).await {
+        // The next try may be for another name or host, and would take these labels for an administrator's.
+        undescribed.write()?;
+        return Err(error.into());
+    }
+    output::notice(&format!("jobs get this machine with the labels {}", config.node.labels.join(", ")));
+    Ok(())
+}
+
+/// Gives the node the labels and the size of its machine.
+fn describe(path: &Path, config: &Config, facts: &Facts) -> Result<Config, Failure> {
     let system = facts.system.name().to_lowercase();
     let architecture = labels::image_architecture(&facts.stated.architecture);
     let mut labels = labels::machine_labels(&system, architecture);
@@ -96,7 +122,5 @@ pub(super) async fn test_and_describe(path: &Path, config: &Config) -> Result<Co
         file.suggest("node.memory_mib", memory_mib.max(Resources::DEFAULT.memory_mib));
     }
     file.write()?;
-    let config = Config::load(Some(path))?;
-    output::notice(&format!("jobs get this machine with the labels {}", config.node.labels.join(", ")));
-    Ok(config)
+    Ok(Config::load(Some(path))?)
 }

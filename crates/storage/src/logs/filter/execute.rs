@@ -81,7 +81,11 @@ impl Filter {
         let is_old = self.release < Release::THIRD;
         let changed = match command {
             Command::Debug | Command::DisplayOnly => return None,
-            Command::Annotate(reported) => return self.annotate(reported),
+            Command::Annotate(mut reported) => {
+                // Masked first, because a secret may look like a path.
+                reported.file = self.problems.relative_path(&self.mask_text(&reported.file));
+                return self.annotate(reported);
+            }
             Command::Env(..) if is_old => return Some(Command::Refused("set-env")),
             Command::Path(_) if is_old => return Some(Command::Refused("add-path")),
             Command::AddMatcher(_) | Command::RemoveMatcher { .. } if is_old => return None,
