@@ -9,7 +9,7 @@
 #
 # Environment:
 #   TROUPE_BUILD_CACHE   folder of the cache (default: troupe in XDG_CACHE_HOME, or in ~/.cache)
-#   TROUPE_CROSS_COMMAND `check` only looks for errors, and prints nothing (default: build)
+#   TROUPE_CROSS_COMMAND `check` or `clippy` only looks for errors, and prints nothing (default: build)
 set -euo pipefail
 
 ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)

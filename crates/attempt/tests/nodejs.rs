@@ -255,3 +255,18 @@ async fn images_with_musl_get_the_official_version_or_else_the_newest_that_was_b
     assert_eq!(program(&runtimes.node(20, Build::Musl).await?)?, format!("node-v20.8.0-{platform}"));
     Ok(())
 }
+
+#[tokio::test]
+async fn other_systems_get_their_own_builds() -> Result {
+    let setup = Setup::new()?;
+    setup.release("official/latest-v24.x", "v24.1.0", "darwin-arm64")?;
+    let mac = setup.runtimes().node(24, Build::Foreign("darwin-arm64")).await?;
+    assert_eq!(program(&mac)?, "node-v24.1.0-darwin-arm64");
+
+    let list = format!("00  win-arm64/node.exe\n{}  win-x64/node.exe\n", hex::encode(Sha256::digest("MZ")));
+    setup.write("served/official/latest-v24.x/SHASUMS256.txt", list.as_bytes())?;
+    setup.write("served/official/latest-v24.x/win-x64/node.exe", b"MZ")?;
+    let windows = setup.runtimes().node(24, Build::WINDOWS).await?;
+    assert_eq!(fs::read(windows.join("bin/node.exe"))?, b"MZ");
+    Ok(())
+}

@@ -56,7 +56,11 @@ impl Spool {
 
     /// Call when a step's process has ended.
     pub fn admit_last_output(&self) {
-        self.backlog.iter().for_each(Backlog::admit_last_output);
+        let Some(backlog) = &self.backlog else { return };
+        backlog.admit_last_output();
+        // A `release` may be under way, which would use that room up.
+        let _no_writer = self.lock();
+        backlog.admit_last_output();
     }
 
     /// Appends a frame other than output.

@@ -62,6 +62,7 @@ fn messages_keep_their_form() -> io::Result<()> {
     check(&Request::Spool { offset: 258 }, b"\x02\x02\x01\0\0\0\0\0\0")?;
     check(&Instruction::Order { number: 7, order: Bytes(b"ab".into()) }, b"\x01\x07\0\0\0\x02\0\0\0ab")?;
     check(&SpoolPart::Ended { exit_code: -1, error: String::new() }, b"\x01\xff\xff\xff\xff\0\0\0\0")?;
+    check(&Change::Last, b"\x0a")?;
     let chunks = vec![ChunkId { digest: "d".to_owned(), size: 2, crc32: 3 }];
     let file = Change::FileOfChunks { path: Bytes(b"/".into()), mode: 4, chunks };
     check(&file, b"\x03\x01\0\0\0/\x04\0\0\0\x01\0\0\0\x01\0\0\0d\x02\0\0\0\x03\0\0\0")

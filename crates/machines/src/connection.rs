@@ -34,6 +34,8 @@ const RECONNECT_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Dura
 /// An agent that was told to kill its job is given up after this time or this much output. An honest one needs less of both.
 const KILL_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_BYTES_AFTER_KILL: usize = 32 << 20;
+/// Each such amount of output adds a second, because the end comes after the output.
+const SLOWEST_BYTES_PER_SECOND: usize = 32 * 1024;
 /// Each takes two threads.
 const MAX_SERVICE_CONNECTIONS: usize = 128;
 
@@ -278,7 +280,9 @@ impl Shared {
         let mut state = lock(&self.state);
         let Some(since) = state.killed_at else { return };
         state.bytes_after_kill += new_bytes;
-        let is_ignored = since.elapsed() > KILL_TIMEOUT || state.bytes_after_kill > MAX_BYTES_AFTER_KILL;
+        let limit =
+            KILL_TIMEOUT + Duration::from_secs((state.bytes_after_kill / SLOWEST_BYTES_PER_SECOND) as u64);
+        let is_ignored = since.elapsed() > limit || state.bytes_after_kill > MAX_BYTES_AFTER_KILL;
         drop(state);
         if is_ignored && self.end.borrow().is_none() {
             self.give_up("its agent has not confirmed the end of the job".to_owned());

@@ -35,7 +35,14 @@ pub(super) const EVENT_FILE: &str = "event.json";
 
 pub(super) async fn open(machine: &AgentMachine, task: &Task) -> Result<(), AttemptError> {
     let file = machine.directories.root.join(MACHINE_FILE);
-    let agent = match blocking(move || record::read(&file)).await.ok().filter(|_| task.adopted) {
+    let record = match blocking(move || record::read(&file)).await {
+        // A new machine would run the steps a second time.
+        Err(error) if task.adopted && error.kind() != io::ErrorKind::NotFound => {
+            return Err(AttemptError::Node(format!("cannot read the record of the job's machine: {error}")));
+        }
+        read => read.ok().filter(|_| task.adopted),
+    };
+    let agent = match record {
         // The job may be running, so it must be followed even if it is cancelled.
         Some(MachineRecord { facts, is_of_this_boot }) => {
             machine.executor.take_slot(task.attempt, task.fence, task.slot).await;

@@ -197,10 +197,12 @@ impl AgentJob {
                     message::send(&mut to, &SpoolPart::Data { bytes: Bytes(bytes) })?;
                     self.backlog.forget_before(offset.saturating_sub(UNCONFIRMED_BYTES));
                 }
-                (_, Some(end)) => return message::send(&mut to, &end),
-                (None, None) => {
-                    self.end(KILLED_EXIT_CODE, "the node has lost a part of the output".to_owned())
+                (None, _) => {
+                    self.end(KILLED_EXIT_CODE, String::new());
+                    let error = "the node has lost a part of the output".to_owned();
+                    return message::send(&mut to, &SpoolPart::Ended { exit_code: KILLED_EXIT_CODE, error });
                 }
+                (Some(_), Some(end)) => return message::send(&mut to, &end),
                 (Some(_), None) => {}
             }
         }

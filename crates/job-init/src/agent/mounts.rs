@@ -2,7 +2,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Output};
 
 /// Fails if anything stays mounted below the directory.
 pub fn unmount_below(directory: &Path) -> io::Result<()> {
@@ -27,11 +27,17 @@ fn run(words: &[&str], path: &Path) {
 fn mount_points() -> io::Result<Vec<PathBuf>> {
     if cfg!(target_os = "linux") {
         let table = std::fs::read("/proc/self/mounts")?;
-        let point = |line: &str| Some(line.split(' ').nth(1)?.replace(r"\040", " ").into());
+        let escapes = [(r"\040", " "), (r"\011", "\t"), (r"\012", "\n"), (r"\134", r"\")];
+        let unescape =
+            |path: &str| escapes.iter().fold(path.to_owned(), |path, (from, to)| path.replace(from, to));
+        let point = |line: &str| Some(unescape(line.split(' ').nth(1)?).into());
         return Ok(String::from_utf8_lossy(&table).lines().filter_map(point).collect());
     }
     // Each line is `SOURCE on PATH (OPTIONS)`.
-    let table = Command::new("/sbin/mount").output()?.stdout;
+    let Output { status, stdout: table, .. } = Command::new("/sbin/mount").output()?;
+    if !status.success() {
+        return Err(io::Error::other(format!("cannot list the mounts: {status}")));
+    }
     let point = |line: &str| Some(line.split_once(" on ")?.1.rsplit_once(" (")?.0.into());
     Ok(String::from_utf8_lossy(&table).lines().filter_map(point).collect())
 }
