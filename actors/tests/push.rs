@@ -188,7 +188,7 @@ fn register_trusting(
 fn repository(node: &Node, workflow: &str) -> (GitServer, String) {
     let server = GitServer::start("on: push\n").unwrap();
     server.commit("folder/hello.txt", "hello there").unwrap();
-    let commit = server.commit(".github/workflows/ci.yml", workflow).unwrap();
+    let commit = server.commit(".github/workflows/ci.yml", &fit_workflow(workflow)).unwrap();
     register(node, &server);
     (server, commit)
 }
@@ -321,7 +321,7 @@ async fn missing_ref_becomes_a_failed_run_and_a_tag_is_found_by_name() {
     let node = start(dir.path(), false).await;
     let workflow =
         "on: workflow_dispatch\njobs:\n  a:\n    runs-on: elsewhere\n    steps: [{ run: \"true\" }]\n";
-    let server = GitServer::start(&fit_workflow(workflow)).unwrap();
+    let server = GitServer::start(workflow).unwrap();
     fixtures::git(&server.repo(), &["tag", "v1"]).unwrap();
     register(&node, &server);
     let asked = |git_ref: &str| Event {

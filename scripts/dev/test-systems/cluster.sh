@@ -36,7 +36,7 @@ start_cluster() {
 start_host() {
     CONTAINER=troupe-host-${PWD##*.}
     sleep infinity | docker run --rm --interactive --init --network none --user root --name "$CONTAINER" "$1" sh -ec \
-        "mkdir -p /run/sshd ~/.ssh; echo $(cat key.pub) >~/.ssh/authorized_keys; $2
+        "mkdir -p /run/sshd ~root/.ssh; echo $(cat key.pub) >~root/.ssh/authorized_keys; $2
         echo ready; cat" >host.log 2>&1 &
     wait_for "the host" grep -x ready host.log
     # shellcheck disable=SC2034  # The caller reads it.
