@@ -60,7 +60,9 @@ test_windows() {
     mkdir -p runtimes/node24-win-x64/bin
     start_host troupe/wine:local "$(cat "$HERE/wine-host.sh")"
     docker cp "$CONTAINER:/tools/node/node.exe" runtimes/node24-win-x64/bin/
-    add_machine wine ssh root@wine "${TO_HOST[@]}"
+    # Without --key, the agent adds the node's own key.
+    eval "$(ssh-agent -s)" && ssh-add key
+    add_machine wine ssh root@wine "${TO_HOST[@]:2}"
     cp -r "$ROOT/node/tests/inputs/portable-action" repo/action
     cp -r "$FILES/node_modules" repo/action/
     run_workflow windows.yml

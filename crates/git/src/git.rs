@@ -290,7 +290,7 @@ fn subcommand<S: AsRef<OsStr>>(args: &[S]) -> String {
 }
 
 /// A process that leads its own group, such as git with its helpers. Dropping this value while it runs kills them all.
-pub struct ProcessGroup(pub Child);
+struct ProcessGroup(Child);
 
 /// Starts git with the OOM score of a job. It has no memory limit, so it must not inherit the node's protection.
 async fn spawn(command: &mut Command) -> std::io::Result<ProcessGroup> {

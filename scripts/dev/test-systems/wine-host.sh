@@ -16,7 +16,8 @@ rm "$errors"
 exit $status
 END
 chmod +x /login
-echo 'ForceCommand /login' >>/etc/ssh/sshd_config
+printf '%s\n' 'ForceCommand /login' 'AuthorizedKeysFile .ssh/authorized_keys .wine/drive_c/users/%u/.ssh/authorized_keys' \
+    >>/etc/ssh/sshd_config
 # Wine's services must not be children of a login either.
 wineserver --persistent
 SSH_ORIGINAL_COMMAND='exit' /login >/dev/null 2>&1 </dev/null
