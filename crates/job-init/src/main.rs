@@ -1,5 +1,5 @@
 //! Runs the steps of a job, and writes their output and results to the spool: as the first process of a
-//! [container](container), or as the [agent] on another machine.
+//! [container], or as the [agent] on another machine.
 
 mod agent;
 mod backlog;
