@@ -259,3 +259,38 @@ async fn failed_tests_outlive_the_log() {
     assert_has(&project.page(&format!("/runs/{}", id(&run))).await, &["boom"]);
     project.node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn run_that_is_archived_at_once_counts_for_estimates_nodes_and_events() {
+    let steps = "    steps:\n      - run: while test -e $SHARED/hold; do sleep 0.1; done";
+    let project = Project::start(&format!("on: push\njobs:\n  a:\n    runs-on: linux\n{steps}")).await;
+    let node = &project.node;
+    node.archive_runs_at_once();
+    let old = project.push("a", "").await;
+    node.until_runs_are_at_rest().await;
+    assert_has(
+        &project.page(&format!("/nodes/{}", node.runner_name())).await,
+        &[&format!("/jobs/{}.0?attempt=1", id(&old))],
+    );
+    assert!(node.store().state().runs.is_empty());
+
+    // The event of a job names only its run, so the filter must find that run's repository.
+    let path = "/v1/events?after=0-0&repo=demo&types=job.finished,run.finished";
+    let mut stream = node.authorized(Method::GET, path).send().await.unwrap();
+    let mut events = String::new();
+    while !events.contains("event:run.finished") {
+        events += &String::from_utf8_lossy(&stream.chunk().await.unwrap().unwrap());
+    }
+    drop(stream);
+    assert_has(&events, &["event:job.finished"]);
+
+    let hold = project.dir.path().join("hold");
+    std::fs::write(&hold, "").unwrap();
+    let commit = project.git.commit("b", "").unwrap();
+    node.event("push", &commit, &json!({ "ref": "refs/heads/main", "after": commit })).await;
+    let open = node.run_until(|run| run["jobs"][0]["state"] == "running").await;
+    std::fs::remove_file(hold).unwrap();
+    assert!(open["expected_end_at"].is_u64(), "{open:#}");
+    project.finished(id(&open)).await;
+    project.node.stop().await;
+}

@@ -110,7 +110,7 @@ impl Api {
         what: &str,
         is_change: bool,
     ) -> Result<Caller, Problem> {
-        let (secret, mut state) = (secret.trim(), self.store.state());
+        let (secret, mut state) = (secret.trim(), self.store.state_without_old_runs());
         let (token, record) =
             state.find_token(&hash(secret)).ok_or_else(|| unauthorized(what, "unknown token"))?;
         if record.expires_at.is_some_and(|end| state.credential_end(end) <= now()) {
@@ -125,7 +125,7 @@ impl Api {
             if let Some(why) = why {
                 return Err(Problem::new(Code::Unavailable, format!("cannot confirm your roles: {why}")));
             }
-            state = self.store.state();
+            state = self.store.state_without_old_runs();
         }
         let permissions =
             state.permissions(token, now()).map_err(|denial| unauthorized(what, &denial.to_string()))?;
@@ -141,7 +141,7 @@ impl Api {
     /// Fails with 403 unless the caller has the right for the subject.
     pub fn require(&self, caller: &Caller, needed: Right, subject: Subject) -> Result<(), Problem> {
         self.store
-            .state()
+            .state_without_old_runs()
             .allows(&caller.permissions, needed, subject)
             .map_err(|denial| forbidden(denial, subject))
     }
@@ -151,7 +151,7 @@ impl Api {
     pub(crate) fn access_changed(&self, caller: &Caller) -> impl Future<Output = ()> + Send + use<> {
         let (store, connector, max_age) =
             (self.store.clone(), self.connector.clone(), self.http.role_renewal());
-        let (caller, public) = (caller.clone(), store.state().public_repos.clone());
+        let (caller, public) = (caller.clone(), store.state_without_old_runs().public_repos.clone());
         let has_changed = {
             let caller = caller.clone();
             move |state: &ClusterState| {
@@ -167,7 +167,7 @@ impl Api {
             let mut applied = store.applied();
             loop {
                 applied.mark_unchanged();
-                if has_changed(&store.state()) {
+                if has_changed(&store.state_without_old_runs()) {
                     return;
                 }
                 // A person's permissions take too long to work out after every log entry.
@@ -179,7 +179,7 @@ impl Api {
                     continue;
                 }
                 let expiry = {
-                    let state = store.state();
+                    let state = store.state_without_old_runs();
                     state
                         .tokens
                         .get(&caller.token)

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use domain::{
-    AttemptId, Authority, Command, JobId, NodeId, PersonId, Reply, RepoId, RepoName, Right, RunId, RunKey,
-    Subject, ValueScope, lifted_protections,
+    AttemptId, Authority, Command, JobId, NodeId, PersonId, Reply, RepoId, RepoName, Right, RunId, Subject,
+    ValueScope,
 };
 
 use crate::auth::Caller;
 use crate::problem::{Code, OrProblem as _, Problem, expect_done};
-use crate::query::Queries;
+use crate::query::{Named, Queries, RunQueries, Runs};
 use crate::request::Request;
 use crate::services::Api;
 use api_model::{KEEP_HEADER, KEEP_PROTECTIONS};
@@ -20,32 +20,16 @@ pub(crate) struct Context<'a> {
     pub(crate) request: &'a mut Request,
     /// The right that the caller needs for the repository in the path. None if it is enough that it is public.
     pub(crate) needed: Option<Right>,
-    /// See [`Queries::pinned_to`].
-    pub(crate) pinned: Option<Queries>,
 }
 
 impl Context<'_> {
-    /// Returns a snapshot of the state, as the caller may see it. It has the run or the delivery that the path names.
+    /// Returns a snapshot of the state, as the caller may see it.
     pub(crate) fn queries(&self) -> Queries {
-        self.pinned.clone().unwrap_or_else(|| self.api.queries(Some(self.caller)))
+        self.api.queries(Some(self.caller))
     }
 
-    /// See [`Api::queries_catching_up`]. What is pinned has ended, so waiting would not change it.
-    pub(crate) async fn queries_catching_up(
-        &self,
-        is_present: impl Fn(&Queries) -> bool,
-    ) -> Result<Queries, Problem> {
-        match &self.pinned {
-            Some(pinned) => Ok(pinned.clone()),
-            None => self.api.queries_catching_up(self.caller, is_present).await,
-        }
-    }
-
-    /// Returns whether the caller may see a subject. Catches up with the leader before it answers no, because
-    /// the subject may be new.
-    pub(crate) async fn can_see(&self, subject: Subject) -> Result<bool, Problem> {
-        let is_visible = |queries: &Queries| queries.can_see(subject);
-        Ok(is_visible(&self.queries_catching_up(is_visible).await?))
+    pub(crate) fn runs(&self) -> Runs<'_> {
+        self.queries().runs(self.api)
     }
 
     /// Proposes a command as the caller, and waits until this node has applied it. See [`Api::propose_and_apply`].
@@ -54,12 +38,8 @@ impl Context<'_> {
             self.check_protections(&command).await?;
         }
         // Bringing an old run back is too much work for a command that is refused.
-        if let (Some(old), Authority::Person(right, subject)) = (&self.pinned, command.authority()) {
-            old.require(right, subject)?;
-            let (reply, _) = old.try_command(self.api.store.view().current().index + 1, command.clone());
-            if matches!(reply, Reply::Refused(_)) {
-                return Ok(reply);
-            }
+        if let Some(refusal) = Box::pin(self.runs().refusal_if_old(&command)).await? {
+            return Ok(refusal);
         }
         let propose = |command| self.api.propose_and_apply(self.caller, command);
         match command.authority() {
@@ -77,10 +57,8 @@ impl Context<'_> {
         }
         // Another node may just have added the protection.
         self.api.store.linearizable().await.or_problem()?;
-        let current = self.api.store.view().current();
-        let before = Queries::new(Arc::clone(&current.state), Some(self.caller.token));
-        let lifted =
-            lifted_protections(&current.state, &before.try_command(current.index + 1, command.clone()).1);
+        let (queries, index) = self.api.store.queries_with_index(self.caller.token);
+        let lifted = queries.lifted_protections(index + 1, command.clone());
         if lifted.is_empty() { Ok(()) } else { Err(Problem::new(Code::LiftsProtection, lifted.join("; "))) }
     }
 
@@ -137,21 +115,46 @@ impl Context<'_> {
         self.caller.person.as_ref().map(|(id, _)| *id).ok_or_else(|| Problem::new(Code::Forbidden, why))
     }
 
-    pub(crate) async fn path_run(&self) -> Result<RunId, Problem> {
-        let key: RunKey = self.request.path_param("run")?;
-        match &self.pinned {
-            Some(pinned) => pinned.find_run(key).ok_or_else(|| Problem::not_found("run", &key)),
-            None => Box::pin(self.api.resolve_run(self.caller, key)).await,
-        }
+    /// See [`Runs::resolve_run`].
+    pub(crate) async fn path_run(&self) -> Result<(RunId, RunQueries), Problem> {
+        self.runs().resolve_run(self.request.path_param("run")?).await
     }
 
-    pub(crate) fn path_job(&self) -> Result<JobId, Problem> {
-        self.queries().resolve_job(self.request.path_values.get("job"))
+    /// See [`Runs::resolve_job`].
+    pub(crate) async fn path_job(&self) -> Result<(JobId, RunQueries), Problem> {
+        self.runs().resolve_job(self.request.path_values.get("job")).await
     }
 
-    pub(crate) fn path_attempt(&self) -> Result<AttemptId, Problem> {
-        let id = AttemptId { job: self.path_job()?, number: self.request.path_param("number")? };
-        self.queries().attempt(id).map(|_| id).ok_or_else(|| Problem::not_found("attempt", &id))
+    /// Like [`Self::path_job`], but catches up with the leader if `is_current` returns false.
+    pub(crate) async fn path_job_catching_up(
+        &self,
+        is_current: impl Fn(&RunQueries, JobId) -> bool,
+    ) -> Result<(JobId, RunQueries), Problem> {
+        let (id, queries) = self.path_job().await?;
+        let queries =
+            queries.runs(self.api).find_catching_up(id.run.into(), |queries| is_current(queries, id)).await?;
+        Ok((id, queries))
+    }
+
+    /// Returns the job for a command. Fails with 404 if it is hidden, so that no refusal reveals it.
+    pub(crate) async fn visible_path_job(&self) -> Result<JobId, Problem> {
+        let is_visible = |queries: &RunQueries, id: JobId| queries.may_name(Named::from(id.run));
+        let (id, queries) = self.path_job_catching_up(is_visible).await?;
+        if is_visible(&queries, id) { Ok(id) } else { Err(Problem::not_found("job", &id)) }
+    }
+
+    /// Reads the query parameter `job`.
+    pub(crate) async fn job_param(&self) -> Result<Option<JobId>, Problem> {
+        let Some(text) = self.request.param::<String>("job")? else { return Ok(None) };
+        let (id, _) = self.runs().resolve_job(&text).await?;
+        Ok(Some(id))
+    }
+
+    pub(crate) async fn path_attempt(&self) -> Result<(AttemptId, RunQueries), Problem> {
+        let (job, queries) = self.path_job().await?;
+        let id = AttemptId { job, number: self.request.path_param("number")? };
+        queries.attempt(id).ok_or_else(|| Problem::not_found("attempt", &id))?;
+        Ok((id, queries))
     }
 
     pub(crate) fn path_node(&self) -> Result<NodeId, Problem> {

@@ -12,7 +12,6 @@ use crate::declaration::Declaration;
 use crate::endpoint::{Handler, TokenHandler};
 use crate::operations::audit;
 use crate::problem::{Code, Problem};
-use crate::query::Named;
 use crate::request::Request;
 use crate::response::{Answer, set_header};
 use crate::routing::{self, RoutingError};
@@ -78,22 +77,7 @@ async fn call(
         api.check_tokens_are_current()?;
     }
     request.check_query(&operation.query_names())?;
-    let pinned = match named_record(request) {
-        Some(named) => {
-            Box::pin(api.queries(Some(caller)).pinned_to(api, named, operation.method == Method::GET)).await?
-        }
-        None => None,
-    };
-    handler(Context { api, caller, request, pinned, needed: (!operation.is_public).then_some(right) }).await
-}
-
-/// Returns None if the path names none, or is malformed. The handler reports that.
-fn named_record(request: &Request) -> Option<Named> {
-    request.path_values.0.iter().find_map(|(name, value)| match *name {
-        "run" | "job" => Named::run_or_job(value),
-        "delivery" => value.parse().ok().map(Named::Delivery),
-        _ => None,
-    })
+    handler(Context { api, caller, request, needed: (!operation.is_public).then_some(right) }).await
 }
 
 /// Tells nginx not to buffer an event stream, as it does by default.

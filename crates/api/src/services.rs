@@ -7,7 +7,7 @@ use actors::gateway;
 use clock::now;
 use common::text::count;
 use domain::{Command, JobId, Permissions, Refusal, Reply, RunId, RunKey, UnavailableNodes, settings};
-use raft_store::{Space, Store};
+use raft_store::Space;
 use secrets::Vault;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
@@ -17,7 +17,7 @@ use crate::auth::Caller;
 use crate::config;
 use crate::dto::WhyView;
 use crate::problem::{Code, OrProblem as _, Problem};
-use crate::query::{Named, Queries};
+use crate::query::{ApiStore, Queries, RunQueries};
 
 const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Limits concurrent `Absences` requests to the leader, which share the gateway's limit with heartbeats.
@@ -28,7 +28,7 @@ const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
 /// The services and limits of this node, shared by all requests.
 pub struct Api {
     pub providers: actors::providers::Providers,
-    pub store: Store,
+    pub store: ApiStore,
     pub http: config::Http,
     /// Limits the memory used by webhook bodies being read: one permit for each byte.
     pub hook_memory: crate::HookMemory,
@@ -69,7 +69,11 @@ impl Api {
     /// Returns a snapshot of the current state, as the caller may see it.
     pub fn queries(&self, caller: Option<&Caller>) -> Queries {
         let permissions = caller.map_or(Permissions::EVERYTHING, |caller| caller.permissions.clone());
-        Queries::with_permissions(self.store.state(), caller.map(|caller| caller.token), permissions)
+        Queries::with_permissions(
+            self.store.state_without_old_runs(),
+            caller.map(|caller| caller.token),
+            permissions,
+        )
     }
 
     /// Like [`Self::queries`], but catches up with the leader if `is_present` returns false. The missing
@@ -85,17 +89,6 @@ impl Api {
         }
         self.store.linearizable().await.or_problem()?;
         Ok(self.queries(Some(caller)))
-    }
-
-    /// Resolves a run id or a `github.run_id`. The latter refers to the latest rerun, so this node catches up
-    /// with the leader first.
-    pub async fn resolve_run(&self, caller: &Caller, key: RunKey) -> Result<RunId, Problem> {
-        let is_known = |queries: &Queries| matches!(key, RunKey::Id(_)) && queries.find_run(key).is_some();
-        let queries = self.queries_catching_up(caller, is_known).await?;
-        // A token that sees everything may name any id, so only other requests need the record here.
-        let queries =
-            if is_known(&queries) { queries } else { queries.with_named(self, &[Named::Run(key)]).await? };
-        queries.find_run(key).ok_or_else(|| Problem::not_found("run", &key))
     }
 
     /// Resolves when the caller's stream must end: the node stops, the caller's access changes, or the
@@ -117,20 +110,21 @@ impl Api {
     /// machine enforces the limit exactly.
     pub(crate) fn admit_new_jobs(&self) -> Result<(), Problem> {
         self.check_disk_space()?;
-        let (open, limit) = (self.store.state().open_jobs, self.max_open_jobs());
+        let (open, limit) = (self.store.state_without_old_runs().open_jobs, self.max_open_jobs());
         if open < limit { Ok(()) } else { Err(Refusal::QueueFull { open, limit }.into()) }
     }
 
     /// Says how long finished runs are kept. If nodes differ, the longest time applies.
     #[must_use]
     pub fn describe_retention(&self) -> String {
-        let hours = self.queue.retention().longest_in(&self.store.state()).run_hours as usize;
+        let hours =
+            self.queue.retention().longest_in(&self.store.state_without_old_runs()).run_hours as usize;
         let time = if hours.is_multiple_of(24) { count(hours / 24, "day") } else { count(hours, "hour") };
         format!("finished runs are kept for {time}")
     }
 
     pub(crate) fn max_open_jobs(&self) -> u32 {
-        let agreed = self.store.state().agreed_setting(&settings::MAX_OPEN_JOBS);
+        let agreed = self.store.state_without_old_runs().agreed_setting(&settings::MAX_OPEN_JOBS);
         agreed.map_or(self.queue.max_open_jobs, |agreed| agreed as u32)
     }
 
@@ -151,7 +145,9 @@ impl Api {
     pub(crate) fn check_can_seal(&self) -> Result<(), Problem> {
         let keys = self.vault.key_ids();
         // Let a node without keys pass: encryption then fails with a more specific message.
-        if keys.is_empty() || actors::keys::may_seal(&self.store.state(), self.storage.parts().node, &keys) {
+        if keys.is_empty()
+            || actors::keys::may_seal(&self.store.state_without_old_runs(), self.storage.parts().node, &keys)
+        {
             return Ok(());
         }
         let why = "cannot store a secret: this node's secrets.key_file differs from that of the other nodes; \
@@ -197,7 +193,7 @@ impl Api {
     where
         F: Future<Output = Result<Reply, Problem>>,
     {
-        let is_in_state = || self.store.state().runs.contains(&run);
+        let is_in_state = || self.store.state_without_old_runs().runs.contains(&run);
         if !is_in_state() {
             self.storage.restore_run(RunKey::Id(run)).await.or_problem()?;
         }
@@ -228,7 +224,7 @@ impl Api {
     }
 
     /// Explains what a job waits for. Returns `None` if the job does not exist.
-    pub async fn explain_job(&self, queries: &Queries, id: JobId) -> Result<Option<WhyView>, Problem> {
+    pub async fn explain_job(&self, queries: &RunQueries, id: JobId) -> Result<Option<WhyView>, Problem> {
         let absences =
             if queries.is_queued(id) { self.unavailable_nodes().await } else { UnavailableNodes::new() };
         queries.scan(move |queries| queries.why_view(id, now(), absences)).await

@@ -11,8 +11,9 @@ use crate::{
 
 /// A usual time is the median of this many earlier jobs.
 pub const USUAL_TIME_SAMPLES: usize = 5;
-/// How many of the repository's earlier runs are searched for them.
-const SEARCHED_RUNS: usize = 500;
+/// How many of the repository's earlier runs are searched for them. The old runs that a request has added come after
+/// all those in memory, so this is far more than memory usually has.
+const SEARCHED_RUNS: usize = 5000;
 
 /// The successful jobs of a workflow's earlier runs, by key and newest first.
 pub struct EarlierJobs<'a> {

@@ -11,7 +11,7 @@ use domain::{
     RepoId, Resources, RunId, Sealed, Timestamp,
 };
 use history::segment::{self, ArchivedGroup};
-use history::{Contents, Entries, Index, KeyMatch, Repos, RunFilter, RunQuery, RunSearch, Source};
+use history::{Condition, Contents, Entries, Index, KeyMatch, Repos, RunFilter, RunQuery, RunSearch, Source};
 
 const RUNS: u128 = 120;
 const REFS: [&str; 4] = ["refs/heads/main", "refs/tags/main", "refs/heads/Größe", "refs/pull/7/head"];
@@ -145,6 +145,39 @@ fn search_finds_the_newest_runs_that_pass_its_filter() {
         }
     }
     assert!(with_results > 200, "{with_results}");
+}
+
+#[test]
+fn conditions_select_the_same_runs_in_the_state_and_in_the_index() {
+    let dir = tempfile::tempdir().unwrap();
+    let state = state_with_runs();
+    let index = filled(&dir, &state);
+    let commit = state.runs.get(&RunId(2)).unwrap().event.status_commit().to_owned();
+    for (condition, finds_any) in [
+        (Condition::Path(PATHS[1].to_owned()), true),
+        (Condition::Ref(REFS[2].to_owned()), true),
+        (Condition::StatusCommit(commit), true),
+        (Condition::Finished, true),
+        (Condition::NoTrial, true),
+        (Condition::CountsForRef, true),
+        (Condition::AnyArtifact, false),
+    ] {
+        let search = RunSearch::in_repo(RepoId(1), RUNS as usize).with(condition).before(RunId(77));
+        let matching = state.runs.iter().filter(|(id, run)| search.matches(&state, **id, run));
+        let wanted = BTreeSet::from_iter(matching.map(|(id, _)| *id));
+        assert_eq!(found(&index, search.clone()), wanted, "{search:?}");
+        assert_eq!(!wanted.is_empty(), finds_any, "{search:?}");
+    }
+}
+
+#[test]
+fn search_scans_no_more_runs_than_it_may() {
+    let dir = tempfile::tempdir().unwrap();
+    let index = filled(&dir, &state_with_runs());
+    let among =
+        |count| found(&index, RunSearch { max_scanned: Some(count), ..RunSearch::in_repo(RepoId(1), 5) });
+    assert_eq!(among(3), [RunId(RUNS - 2), RunId(RUNS)].into());
+    assert_eq!(among(1000).len(), 5);
 }
 
 #[test]

@@ -3,7 +3,7 @@
 
 use api::dto::Drain;
 use api::operations::{jobs, nodes, rebuilds, runs, shells};
-use api::query::Queries;
+use api::query::{Queries, RunQueries};
 use api::{Answer, Problem};
 use common::text::count;
 use domain::{JobId, NodeName, RerunScope, Right, Run, RunId, Subject};
@@ -51,15 +51,15 @@ struct Confirmation {
 }
 
 /// Renders a button that links to a confirmation page. Renders nothing without the `submit` right for the run.
-pub(super) fn button(visit: &Visit, run: RunId, path: &str, label: &str) -> Markup {
-    html! { @if visit.has_right(Right::Submit, Subject::Run(run)) { a.button href=(path) { (label) } } }
+pub(super) fn button(queries: &RunQueries, run: RunId, path: &str, label: &str) -> Markup {
+    html! { @if queries.has_right_for_run(Right::Submit, run) { a.button href=(path) { (label) } } }
 }
 
 /// Renders the buttons in the heading of a run's page.
-pub(super) fn run_buttons(visit: &Visit, queries: &Queries, id: RunId, run: &Run) -> Markup {
-    let button = |verb: &str, label| button(visit, id, &format!("/runs/{id}/{verb}"), label);
+pub(super) fn run_buttons(queries: &RunQueries, id: RunId, run: &Run) -> Markup {
+    let button = |verb: &str, label| button(queries, id, &format!("/runs/{id}/{verb}"), label);
     html! {
-        @if run.outcome.is_some() && visit.has_right(Right::Read, Subject::Run(id)) { a.button href={ "/compare/" (id) } { "Compare" } }
+        @if run.outcome.is_some() && queries.has_right_for_run(Right::Read, id) { a.button href={ "/compare/" (id) } { "Compare" } }
         @if run.outcome.is_none() {
             @if !queries.is_paused(id) { (button("pause", "Pause")) }
             (button("cancel", "Cancel run"))
@@ -67,7 +67,7 @@ pub(super) fn run_buttons(visit: &Visit, queries: &Queries, id: RunId, run: &Run
             @if queries.jobs_to_rerun(id, RerunScope::Failed).is_ok() { (button("rerun-failed", "Rerun failed jobs")) }
             (button("rerun", "Rerun all jobs"))
         }
-        @if run.outcome.is_some() { (deletion::button(visit, id, &Part::Whole, "Delete")) }
+        @if run.outcome.is_some() { (deletion::button(queries, id, &Part::Whole, "Delete")) }
     }
 }
 
@@ -112,10 +112,12 @@ impl Action {
     }
 }
 
-pub(super) fn confirmation(visit: &Visit) -> Result<Page, Problem> {
+pub(super) async fn confirmation(visit: &Visit) -> Result<Page, Problem> {
     let action = Action::from_path(&visit.request.segments)?;
     let (section, Confirmation { title, consequences, button }) = match &action {
-        Action::Run(id, action) => (Section::Runs, run_confirmation(&visit.queries(), *id, *action)?),
+        Action::Run(id, action) => {
+            (Section::Runs, run_confirmation(&visit.runs().find((*id).into()).await?, *id, *action)?)
+        }
         Action::Drain(name, drain) => (Section::Nodes, drain_confirmation(&visit.queries(), name, *drain)?),
     };
     let is_final = matches!(action, Action::Run(_, RunAction::Cancel | RunAction::RejectJob(_)));
@@ -189,7 +191,7 @@ async fn perform_on_run(
     }
 }
 
-fn run_confirmation(queries: &Queries, id: RunId, action: RunAction) -> Result<Confirmation, Problem> {
+fn run_confirmation(queries: &RunQueries, id: RunId, action: RunAction) -> Result<Confirmation, Problem> {
     let run = queries.run(id).ok_or_else(|| Problem::not_found("run", &id))?;
     let job = |id: JobId| queries.job(id).ok_or_else(|| Problem::not_found("job", &id));
     let (label, commit) = (run_label(queries, run), short_commit(&run.event.commit));
@@ -230,7 +232,7 @@ fn run_confirmation(queries: &Queries, id: RunId, action: RunAction) -> Result<C
                 "The job runs commit {commit} of {}{sender} with the secrets of the environment {environment}.",
                 event.git_ref
             );
-            let body = html! { (paragraph(&words)) @for warning in queries.review_warnings(id) { p.notice.held { "The job may get untrusted files: " (warning) "." } } (crate::fragments::inputs(&queries.full_run_view(id, run).inputs)) };
+            let body = html! { (paragraph(&words)) @for warning in queries.review_warnings(id) { p.notice.held { "The job may get untrusted files: " (warning) "." } } (crate::fragments::inputs(&api::dto::dispatch_inputs(&run.event))) };
             (format!("Approve {} in {label}?", job_name(job(one)?)), body, "Approve job")
         }
         RunAction::RejectJob(one) => (
@@ -258,11 +260,11 @@ fn run_confirmation(queries: &Queries, id: RunId, action: RunAction) -> Result<C
     Ok(Confirmation { title, consequences, button })
 }
 
-fn job_list(queries: &Queries, jobs: &[JobId]) -> Markup {
+fn job_list(queries: &RunQueries, jobs: &[JobId]) -> Markup {
     html! { ul { @for job in jobs.iter().filter_map(|id| queries.job(*id)) { li { (job_name(job)) } } } }
 }
 
-fn cancel_consequences(queries: &Queries, run: RunId) -> Markup {
+fn cancel_consequences(queries: &RunQueries, run: RunId) -> Markup {
     let remaining = queries.jobs_after_cancel(run);
     html! {
         @if remaining.is_empty() { p { "All unfinished jobs stop." } } @else {
@@ -273,17 +275,16 @@ fn cancel_consequences(queries: &Queries, run: RunId) -> Markup {
     }
 }
 
-fn rerun_consequences(queries: &Queries, run: RunId, scope: RerunScope) -> Result<Markup, Problem> {
+fn rerun_consequences(queries: &RunQueries, run: RunId, scope: RerunScope) -> Result<Markup, Problem> {
     Ok(html! {
         p { "A new run repeats these jobs, and reuses the outputs and artifacts of the others:" }
         (job_list(queries, &queries.jobs_to_rerun(run, scope)?))
     })
 }
 
-fn rebuild_consequences(queries: &Queries, job: JobId) -> Result<Markup, Problem> {
+fn rebuild_consequences(queries: &RunQueries, job: JobId) -> Result<Markup, Problem> {
     // The names of secrets are not public.
-    let rights =
-        queries.check_rebuildable(job)?.filter(|_| queries.has_right(Right::Read, Subject::Run(job.run)));
+    let rights = queries.check_rebuildable(job)?.filter(|_| queries.has_right_for_run(Right::Read, job.run));
     Ok(html! {
         p { "Another node runs the job from the same commits and images, without caches. Then its artifacts are compared." }
         @if let Some(rights) = rights {

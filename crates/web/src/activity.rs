@@ -1,7 +1,7 @@
 //! Plots how many jobs finished and how long jobs waited. The figures come from the replicated state, so they
 //! are the same on all nodes and survive restarts.
 
-use api::query::Queries;
+use api::query::RunQueries;
 use common::duration;
 use common::text::count;
 use domain::{Job, Outcome, Timestamp};
@@ -46,10 +46,11 @@ impl Activity {
     }
 
     /// Computes the activity of the last hour and of the last day. Cost: O(jobs).
-    pub(super) fn from_state(queries: &Queries, now: u64) -> [Self; 2] {
+    pub(super) fn from_state(queries: &RunQueries, now: u64) -> [Self; 2] {
         let mut both = Self::hour_and_day(now.max(queries.cluster_time().0));
-        for (_, job) in
-            queries.jobs().filter(|(id, job)| job.attempts > 0 && queries.reused_from(**id).is_none())
+        for (_, job) in queries
+            .jobs_in_memory()
+            .filter(|(id, job)| job.attempts > 0 && queries.reused_from(**id).is_none())
         {
             both.iter_mut().for_each(|activity| activity.add(job));
         }

@@ -17,7 +17,7 @@ use crate::visit::{Visit, encode, non_empty, parse, url};
 const MAX_FILES: usize = 200;
 
 pub(super) async fn page(visit: &Visit, key: RunKey) -> Result<Page, Problem> {
-    let (id, queries) = (visit.resolve_run(key).await?, visit.queries());
+    let (id, queries) = visit.runs().resolve_run(key).await?;
     let run = queries.run(id).ok_or_else(|| Problem::not_found("run", &id))?;
     let (base, results) = match compare(visit, id, run).await {
         Ok(view) => (
@@ -29,7 +29,7 @@ pub(super) async fn page(visit: &Visit, key: RunKey) -> Result<Page, Problem> {
         }
         Err(problem) => return Err(problem),
     };
-    let queries = queries.with_runs(&visit.api, base.as_slice()).await;
+    let queries = queries.runs(&visit.api).find_available(base.as_slice()).await;
     let link = |id| html! { @if queries.is_side_run(id) { "the rebuild of " } (run_link(&queries, id)) };
     let body = html! {
         div.heading { h1 { "Compare " @if let Some(base) = base { (link(base)) " with " } (link(id)) } }

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 
 use api::operations::deletion::{DeleteArtifact, DeleteLogs, DeleteRun};
+use api::query::RunQueries;
 use api::{Answer, Problem};
-use domain::{JobId, Outcome, Right, RunId, Subject};
+use domain::{JobId, Outcome, Right, RunId};
 use maud::{Markup, html};
 
 use crate::forms::{Fields, FormPage, Submit};
@@ -31,20 +32,20 @@ impl Part {
 }
 
 /// Renders a link to the confirmation, for maintainers only.
-pub(super) fn button(visit: &Visit, run: RunId, part: &Part, label: &str) -> Markup {
+pub(super) fn button(queries: &RunQueries, run: RunId, part: &Part, label: &str) -> Markup {
     let path = format!("/runs/{run}/delete");
     let href = match part {
         Part::Whole => path,
         Part::Log(job) => url(&path, [("part", "log"), ("job", &job.to_string())]),
         Part::Artifact(name) => url(&path, [("part", "artifact"), ("name", name)]),
     };
-    html! { @if visit.has_right(Right::Admin, Subject::Run(run)) { a.button href=(href) { (label) } } }
+    html! { @if queries.has_right_for_run(Right::Admin, run) { a.button href=(href) { (label) } } }
 }
 
-pub(super) fn dialog(visit: &Visit, id: RunId) -> Result<Page, Problem> {
-    let queries = visit.queries();
+pub(super) async fn dialog(visit: &Visit, id: RunId) -> Result<Page, Problem> {
+    let queries = visit.runs().find(id.into()).await?;
     let label = run_label(&queries, queries.run(id).ok_or_else(|| Problem::not_found("run", &id))?);
-    visit.require(Right::Admin, Subject::Run(id))?;
+    queries.require_for_run(Right::Admin, id)?;
     let (title, body, button) = match Part::from_query(visit)? {
         Part::Whole => {
             let others = queries
@@ -87,7 +88,8 @@ pub(super) fn dialog(visit: &Visit, id: RunId) -> Result<Page, Problem> {
 }
 
 pub(super) async fn submit(visit: &Visit, id: &str, form: &Form) -> Answer {
-    let (id, queries) = (parse::<RunId>("run", id)?, visit.queries());
+    let id: RunId = parse("run", id)?;
+    let queries = visit.runs().find(id.into()).await?;
     let (run, mut next) = (id.to_string(), format!("/runs/{id}"));
     match Part::from_query(visit)? {
         Part::Whole if form.is_checked("only_logs") => {

@@ -61,7 +61,7 @@ pub(super) async fn recent(visit: &Visit, repo: &str) -> Result<Markup, Problem>
 
 async fn rows(visit: &Visit, repo: &str, all: &[DeploymentView]) -> Markup {
     let runs = Vec::from_iter(all.iter().filter_map(|one| Some(one.job.parse::<domain::JobId>().ok()?.run)));
-    let queries = &visit.queries().with_runs(&visit.api, &runs).await;
+    let queries = &visit.runs().find_available(&runs).await;
     let status = |one: &DeploymentView| {
         let id = one.job.parse().ok()?;
         Some(job_status(queries, id, queries.job(id)?))

@@ -2,7 +2,7 @@
 
 use api::dto::{self, Input};
 use api::operations::dispatches::Dispatch;
-use api::query::Queries;
+use api::query::{Named, Queries};
 use api::{Answer, Problem};
 use domain::{
     DeliveryId, DeliveryState, DispatchInput, RepoId, RepoName, Right, Subject, Triggers, WorkflowSummary,
@@ -112,7 +112,8 @@ pub(super) async fn send(visit: &Visit, repo: &str, form: &Form) -> Answer {
 /// Redirects to the delivery's first run. Until a run exists, shows the delivery's status.
 pub(super) async fn delivery(visit: &Visit, id: &str) -> Answer {
     let id: DeliveryId = parse("delivery", id)?;
-    let queries = visit.queries_catching_up(|queries| queries.delivery(id).is_some()).await?;
+    let queries =
+        visit.runs().find_catching_up(Named::Delivery(id), |queries| queries.delivery(id).is_some()).await?;
     let delivery = queries.delivery(id).ok_or_else(|| Problem::not_found("delivery", &id))?;
     let view = queries.delivery_view(id, delivery);
     if let Some(run) = view.runs.first() {

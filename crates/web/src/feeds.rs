@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use api::auth::Caller;
-use api::query::Queries;
+use api::query::{Queries, RunList};
 use api::request::Request;
 use api::{Answer, Api, Code, Problem};
 use base64::Engine;
@@ -31,13 +31,10 @@ struct WorkflowStatus {
 
 /// Returns the status of each workflow on `branch`, keyed by repository and workflow path. An empty `branch`
 /// means the default branch. Cost: O(runs).
-fn workflow_statuses(
-    queries: &Queries,
-    only: Option<RepoId>,
-    branch: &str,
-) -> BTreeMap<(RepoId, Arc<str>), WorkflowStatus> {
+fn workflow_statuses(runs: &RunList, branch: &str) -> BTreeMap<(RepoId, Arc<str>), WorkflowStatus> {
+    let queries = &runs.queries;
     let mut all = BTreeMap::new();
-    for (id, run) in queries.runs(only) {
+    for (id, run) in runs.iter() {
         let Some(repo) = run.repo else { continue };
         let counts = match branch {
             "" => is_default_branch_workflow(queries, repo, run),
@@ -99,8 +96,9 @@ pub(super) async fn badge(api: &Api, request: &Request, file: &str) -> Answer {
     let (repo, _) = queries.find_repo(&name).ok_or_else(missing)?;
     let (workflow, branch) =
         (form_value(&request.query, "workflow"), form_value(&request.query, "branch").to_owned());
-    let queries = queries.with_last_results(api, Some(repo), &branch).await?;
-    let all = queries.scan(move |queries| workflow_statuses(queries, Some(repo), &branch)).await?;
+    let runs = queries.runs(api).branch_results(Some(repo), &branch).await?;
+    let queries = runs.queries.clone();
+    let all = queries.scan(move |_| workflow_statuses(&runs, &branch)).await?;
     let runs = all.values().filter_map(|one| one.last_result.as_ref());
     let runs = runs.filter(|(_, run)| workflow.is_empty() || run.is_of_workflow(workflow));
     let runs = runs.map(|(id, run)| (run, run_status(&queries, *id, run)));
@@ -116,8 +114,9 @@ pub(super) async fn cctray(api: &Api, request: &Request) -> Answer {
         return Ok(reply::with_status(refusal, StatusCode::UNAUTHORIZED));
     };
     let (queries, branch) = (api.queries(Some(&caller)), form_value(&request.query, "branch").to_owned());
-    let queries = queries.with_last_results(api, None, &branch).await?;
-    let all = queries.scan(move |queries| workflow_statuses(queries, None, &branch)).await?;
+    let runs = queries.runs(api).branch_results(None, &branch).await?;
+    let queries = runs.queries.clone();
+    let all = queries.scan(move |_| workflow_statuses(&runs, &branch)).await?;
     let base = api.http.base_url(request.header("host").unwrap_or_default());
     let document = html! {
         (PreEscaped(r#"<?xml version="1.0" encoding="UTF-8"?>"#))

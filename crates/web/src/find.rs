@@ -3,7 +3,7 @@
 use api::Problem;
 use api::dto::{FileOriginView, parse_sha256};
 use api::operations::statements::FindFile;
-use api::query::Queries;
+use api::query::RunQueries;
 use maud::{Markup, html};
 
 use crate::forms::{filter, paging};
@@ -42,7 +42,7 @@ async fn results(visit: &Visit, sha256: &str) -> Result<Markup, Problem> {
         })
         .await?;
     let runs = Vec::from_iter(found.items.iter().filter_map(|one| one.run.parse().ok()));
-    let queries = visit.queries().with_runs(&visit.api, &runs).await;
+    let queries = visit.runs().find_available(&runs).await;
     let columns = ["Run", "Job", "Commit", "Artifact", "Path", "Built", "Provenance"];
     let if_empty = "No artifact that you can see has this file. Files inside archives are not searched.";
     Ok(html! {
@@ -51,7 +51,7 @@ async fn results(visit: &Visit, sha256: &str) -> Result<Markup, Problem> {
     })
 }
 
-fn row(visit: &Visit, queries: &Queries, one: &FileOriginView) -> Markup {
+fn row(visit: &Visit, queries: &RunQueries, one: &FileOriginView) -> Markup {
     let (label, is_kept) = (
         format!("{}#{}", one.repo, one.run_number),
         one.run.parse().is_ok_and(|id| queries.run(id).is_some()),

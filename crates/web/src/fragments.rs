@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use api::query::Queries;
+use api::query::{Queries, RunQueries};
 use common::duration;
 use common::text::shorten;
 use domain::{Job, JobId, JobState, NodeId, Outcome, Run, RunId, Timestamp};
@@ -22,7 +22,7 @@ pub(super) fn outcome_status(outcome: Outcome) -> Status {
     }
 }
 
-pub(super) fn job_status(queries: &Queries, id: JobId, job: &Job) -> Status {
+pub(super) fn job_status(queries: &RunQueries, id: JobId, job: &Job) -> Status {
     match job.state {
         JobState::Finished(outcome) => outcome_status(outcome),
         JobState::Waiting(_) | JobState::Deciding => Status::Waiting,
@@ -34,13 +34,13 @@ pub(super) fn job_status(queries: &Queries, id: JobId, job: &Job) -> Status {
     }
 }
 
-fn most_active_status(queries: &Queries, jobs: Vec<(JobId, &Job)>) -> Status {
+fn most_active_status(queries: &RunQueries, jobs: Vec<(JobId, &Job)>) -> Status {
     let all: Vec<_> = jobs.into_iter().map(|(id, job)| job_status(queries, id, job)).collect();
     let order = [Status::Paused, Status::Running, Status::Queued, Status::Held];
     order.into_iter().find(|status| all.contains(status)).unwrap_or(Status::Waiting)
 }
 
-pub(super) fn run_status(queries: &Queries, id: RunId, run: &Run) -> Status {
+pub(super) fn run_status(queries: &RunQueries, id: RunId, run: &Run) -> Status {
     if run.outcome == Some(Outcome::Succeeded) && queries.count_unserved_jobs(id) > 0 {
         return Status::Partial;
     }
@@ -65,7 +65,7 @@ pub(super) fn run_label(queries: &Queries, run: &Run) -> String {
     format!("{}#{}", repo_name(queries, run).unwrap_or_default(), run.number)
 }
 
-pub(super) fn run_link(queries: &Queries, id: RunId) -> Markup {
+pub(super) fn run_link(queries: &RunQueries, id: RunId) -> Markup {
     html! {
         @if let Some(run) = queries.run(id) { a href={ "/runs/" (id) } { (run_label(queries, run)) } }
         @else { "an expired run" }
@@ -113,7 +113,7 @@ impl Visit {
     }
 }
 
-pub(super) fn run_list(visit: &Visit, queries: &Queries, ids: &[RunId], if_empty: &str) -> Markup {
+pub(super) fn run_list(visit: &Visit, queries: &RunQueries, ids: &[RunId], if_empty: &str) -> Markup {
     if ids.is_empty() {
         return widgets::empty(if_empty);
     }

@@ -1,7 +1,7 @@
 //! The home page. It begins with what concerns the visitor, and shows the cluster to those who care for it.
 
 use api::Problem;
-use api::query::Queries;
+use api::query::{RunQueries, RunSearch};
 use common::text::shorten;
 use domain::{JobId, RunId};
 use maud::{Markup, html};
@@ -15,42 +15,39 @@ use crate::{contacts, enable, overview};
 const MAX_ROWS: usize = 8;
 
 pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
-    let queries = visit
-        .queries()
-        .with_newest_runs(&visit.api, None, MAX_ROWS)
-        .await
-        .with_red_branches(&visit.api)
-        .await;
-    let search = |queries: &Queries| {
-        let recent = Vec::from_iter(queries.runs(None).map(|(id, _)| id).take(MAX_ROWS));
-        (queries.own_runs(MAX_ROWS), queries.red_default_branches(), recent)
-    };
-    let (own, red, recent) = queries.scan(search).await?;
+    let queries = visit.queries().open_work();
+    let own = visit.runs().own_runs(MAX_ROWS).await?;
+    let red = visit.runs().red_default_branches().await?;
     let shows_cluster = visit.viewer().account().is_some_and(Account::cares_for_nodes);
-    let cluster = if shows_cluster { overview::cards(visit).await? } else { Markup::default() };
+    let summary = if shows_cluster { overview::cards(visit).await? } else { recent_runs(visit).await };
     let body = html! {
         div.heading { h1 { "Overview" } }
         div #notices { (enable::hint(&queries)) (contacts::failing_repos(visit, &queries, MAX_ROWS)) }
         div #approvals { (approvals(visit, &queries)) }
         div #red {
-            @if !red.is_empty() {
+            @if !red.ids.is_empty() {
                 (card("Failing on a default branch", html! {
-                    (run_list(visit, &queries, &red[..red.len().min(MAX_ROWS)], "")) (omitted_count(red.len(), MAX_ROWS))
+                    (run_list(visit, &red.queries, &red.ids[..red.ids.len().min(MAX_ROWS)], "")) (omitted_count(red.ids.len(), MAX_ROWS))
                 }))
             }
         }
         div #own {
             @if queries.is_person() {
-                (card("Your pull requests and pushes", run_list(visit, &queries, &own, "Your next push appears here.")))
+                (card("Your pull requests and pushes", run_list(visit, &own.queries, &own.ids, "Your next push appears here.")))
             }
         }
-        @if shows_cluster { (cluster) } @else { (card("Recent runs", run_list(visit, &queries, &recent, "No runs yet."))) }
+        (summary)
     };
     Ok(Page::new(Section::Overview, "Overview", body).live())
 }
 
+async fn recent_runs(visit: &Visit) -> Markup {
+    let recent = visit.runs().search_available(&[RunSearch::newest(None, MAX_ROWS)]).await;
+    card("Recent runs", run_list(visit, &recent.queries, &recent.ids, "No runs yet."))
+}
+
 /// Lists the reviews first, because anybody can cause runs of forks.
-fn approvals(visit: &Visit, queries: &Queries) -> Markup {
+fn approvals(visit: &Visit, queries: &RunQueries) -> Markup {
     let reviews = queries.jobs_to_review().map(|job| (job.run, Some(job)));
     let all = Vec::from_iter(reviews.chain(queries.runs_to_approve().map(|run| (run, None))));
     let rows = html! {
@@ -60,7 +57,7 @@ fn approvals(visit: &Visit, queries: &Queries) -> Markup {
     html! { @if !all.is_empty() { (card("Waiting for your approval", rows)) } }
 }
 
-fn approval(visit: &Visit, queries: &Queries, id: RunId, job: Option<JobId>) -> Option<Markup> {
+fn approval(visit: &Visit, queries: &RunQueries, id: RunId, job: Option<JobId>) -> Option<Markup> {
     let run = queries.run(id)?;
     let what = match job.and_then(|job| queries.job(job)) {
         Some(job) => format!("{} to {}", job_name(job), job.environment.as_deref().unwrap_or_default()),

@@ -1,12 +1,9 @@
 //! The node list, and the page of a single node with its attempts.
 
-use std::cmp::Reverse;
-use std::collections::BTreeSet;
-
 use api::Problem;
 use api::dto::NodeView;
 use api::health::Condition;
-use api::query::Queries;
+use api::query::{Queries, RunQueries};
 use common::size;
 use domain::{AttemptId, Node, NodeId, Right, Subject};
 use maud::{Markup, html};
@@ -100,7 +97,7 @@ pub(super) async fn list(visit: &Visit) -> Result<Page, Problem> {
 pub(super) async fn page(visit: &Visit, name: &str) -> Result<Page, Problem> {
     let queries = visit.queries();
     let (id, node) = queries.node_named(name)?;
-    let finished = queries.scan(move |queries| last_finished(queries, id)).await?;
+    let (finished, queries) = queries.runs(&visit.api).last_attempts_on(id, MAX_FINISHED_ATTEMPTS).await?;
     let running: Vec<_> = queries.jobs_on_node(id).map(|(id, job)| job.attempt_id(id)).collect();
     let (slots, cpus, memory) = reservations(&queries, id, node);
     let condition = visit.api.health.conditions().remove(&id);
@@ -138,20 +135,7 @@ fn placement_facts(node: &NodeView) -> Markup {
     }
 }
 
-fn last_finished(queries: &Queries, node: NodeId) -> Vec<AttemptId> {
-    let mut last = BTreeSet::new();
-    for (id, attempt) in queries.attempts() {
-        if attempt.node == node && attempt.outcome.is_some() && queries.reused_from(id.job).is_none() {
-            last.insert((Reverse(attempt.finished_at), *id));
-            if last.len() > MAX_FINISHED_ATTEMPTS {
-                last.pop_last();
-            }
-        }
-    }
-    last.into_iter().map(|(_, id)| id).collect()
-}
-
-fn attempts(visit: &Visit, queries: &Queries, title: &str, ids: &[AttemptId]) -> Markup {
+fn attempts(visit: &Visit, queries: &RunQueries, title: &str, ids: &[AttemptId]) -> Markup {
     let all = ids.iter().filter_map(|id| Some((id, queries.attempt(*id)?, queries.job(id.job)?)));
     let rows = html! {
         @for (id, attempt, job) in all {

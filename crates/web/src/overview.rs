@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use api::Problem;
-use api::query::Queries;
-use domain::{RunId, Timestamp, UnavailableNodes};
+use api::query::{Condition, RunList, RunSearch};
+use domain::{Timestamp, UnavailableNodes};
 use maud::{Markup, html};
 use tokio::time::timeout;
 
@@ -18,29 +18,26 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_NODES: usize = 12;
 const MAX_ROWS: usize = 6;
 
-/// Returns the unfinished runs if `open` is true, otherwise the finished runs. Newest first.
-fn runs(queries: &Queries, open: bool) -> impl Iterator<Item = RunId> {
-    queries.runs(None).filter(move |(_, run)| run.outcome.is_none() == open).map(|(id, _)| id)
-}
-
 pub(super) async fn cards(visit: &Visit) -> Result<Markup, Problem> {
     // Check that the leader answers: a partitioned node still reports its last leader for a few seconds.
     let has_leader = matches!(timeout(LEADER_TIMEOUT, visit.api.store.linearizable()).await, Ok(Ok(_)));
     let absences = if has_leader { visit.api.unavailable_nodes().await } else { UnavailableNodes::new() };
-    let (queries, now) = (visit.queries().with_newest_runs(&visit.api, None, MAX_ROWS).await, visit.now);
-    let (activity, open_runs, [open, finished], turns, queued) = queries
+    let search = RunSearch::newest(None, MAX_ROWS).with(Condition::Finished);
+    let RunList { ids: finished, queries } = visit.runs().search_available(&[search]).await;
+    let now = visit.now;
+    let (activity, mut open, turns, queued) = queries
         .scan(move |queries| {
-            let newest = |open| runs(queries, open).take(MAX_ROWS).collect::<Vec<_>>();
             let turns = queries.next_turns(Timestamp(now), absences, MAX_ROWS);
             (
                 Activity::from_state(queries, now),
-                runs(queries, true).count(),
-                [true, false].map(newest),
+                Vec::from_iter(queries.open_runs()),
                 turns,
                 queries.queue_length(),
             )
         })
         .await?;
+    let open_runs = open.len();
+    open.truncate(MAX_ROWS);
     let conditions = visit.api.health.conditions();
     let answers = |id| conditions.get(id).is_none_or(|condition| !condition.is_unreachable);
     let live: Vec<_> = queries.nodes().filter(|(id, node)| !node.lost && answers(*id)).collect();

@@ -1,9 +1,9 @@
 //! The queue page: queued jobs, held jobs and pending deliveries, with the reasons why they wait.
 
 use api::dto::{JobView, QueueView, TurnView};
-use api::query::Queries;
+use api::query::RunQueries;
 use api::{Problem, now};
-use domain::{JobId, JobState};
+use domain::JobId;
 use maud::{Markup, html};
 
 use crate::fragments::{job_link, job_status, run_link, short_ref};
@@ -14,13 +14,17 @@ use crate::visit::Visit;
 const MAX_ROWS: usize = 100;
 
 pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
-    let (absences, queries) = (visit.api.unavailable_nodes().await, visit.queries());
+    let absences = visit.api.unavailable_nodes().await;
+    let queries = visit.queries().open_work();
     let (queue, count, held) = queries
         .scan(|queries| {
-            let held = || queries.jobs().filter(|(_, job)| job.state == JobState::Held);
             let view = queries.job_view_builder(now());
-            let first = held().take(MAX_ROWS).map(|(id, job)| view(*id, job));
-            (queries.queue_view(now(), absences, MAX_ROWS), held().count(), first.collect::<Vec<_>>())
+            let first = queries.held_jobs().take(MAX_ROWS).map(|(id, job)| view(*id, job));
+            (
+                queries.queue_view(now(), absences, MAX_ROWS),
+                queries.held_jobs().count(),
+                first.collect::<Vec<_>>(),
+            )
         })
         .await?;
     let held = html! { @for job in &held { (row(visit, &queries, job, None)) } };
@@ -49,7 +53,7 @@ fn scopes(queue: &QueueView) -> Markup {
 }
 
 /// Renders the card that lists the next queued jobs.
-pub(super) fn queued(visit: &Visit, queries: &Queries, turns: &[TurnView], total: usize) -> Markup {
+pub(super) fn queued(visit: &Visit, queries: &RunQueries, turns: &[TurnView], total: usize) -> Markup {
     let rows = html! { @for turn in turns { (row(visit, queries, &turn.job, Some(turn))) } };
     let list = list(rows, "No job is waiting for a node.");
     card("Queued jobs", html! { (list) (omitted_count(total, turns.len())) })
@@ -59,7 +63,7 @@ fn list(rows: Markup, if_empty: &str) -> Markup {
     html! { @if rows.0.is_empty() { (empty(if_empty)) } @else { ol.rows { (rows) } } }
 }
 
-fn row(visit: &Visit, queries: &Queries, view: &JobView, turn: Option<&TurnView>) -> Markup {
+fn row(visit: &Visit, queries: &RunQueries, view: &JobView, turn: Option<&TurnView>) -> Markup {
     let found = view.id.parse().ok().and_then(|id: JobId| Some((id, queries.job(id)?)));
     let Some((id, job)) = found else { return Markup::default() };
     html! {
@@ -80,7 +84,7 @@ fn row(visit: &Visit, queries: &Queries, view: &JobView, turn: Option<&TurnView>
     }
 }
 
-fn deliveries(visit: &Visit, queries: &Queries) -> Markup {
+fn deliveries(visit: &Visit, queries: &RunQueries) -> Markup {
     let pending = queries.pending_deliveries();
     let rows = html! {
         @for (id, delivery) in pending.take(MAX_ROWS) {

@@ -1,5 +1,7 @@
 //! The repository list, and the page of a repository with its workflows, environments, caches and settings.
 
+use std::collections::BTreeMap;
+
 use api::Problem;
 use api::dto::{
     CacheView, EnvironmentView, RepoView, RootlessDockerName, SecretNames, VariableList, WorkflowView,
@@ -12,6 +14,7 @@ use api::operations::run_list::ListRuns;
 use api::operations::secrets::ListSecrets;
 use api::operations::variables::ListVariables;
 use api::page::Page as List;
+use api::query::{Condition, RunSearch};
 use common::size;
 use domain::{RepoName, Right, Subject};
 use maud::{Markup, html};
@@ -23,7 +26,12 @@ use crate::visit::{Visit, url};
 use crate::{contacts, deployments, enable, runs, test_cards};
 
 pub(super) async fn list(visit: &Visit) -> Result<Page, Problem> {
-    let queries = visit.queries().with_last_run_of_each_repo(&visit.api).await;
+    let queries = visit.queries();
+    let searches = Vec::from_iter(
+        queries.repo_names().map(|(_, repo)| RunSearch::in_repo(*repo, 1).with(Condition::NoTrial)),
+    );
+    let found = queries.runs(&visit.api).search_available(&searches).await;
+    let last_runs = BTreeMap::from_iter(found.iter().map(|(id, run)| (run.repo, (id, run))));
     let failing = queries.failing_repos();
     let rows = html! {
         @for (name, repo) in queries.repo_names() {
@@ -32,8 +40,8 @@ pub(super) async fn list(visit: &Visit) -> Result<Page, Problem> {
                     a.name href={ "/repos/" (name) } { (name) }
                     @if failing.contains(repo) { (contacts::pills(&queries.repo_view(name)?.contacts)) }
                 }
-                @if let Some((id, run)) = queries.runs(Some(*repo)).find(|(_, run)| !run.event.is_trial()) {
-                    td { (run_status(&queries, id, run).icon()) " " a href={ "/runs/" (id) } { (run_title(run)) } }
+                @if let Some((id, run)) = last_runs.get(&Some(*repo)).copied() {
+                    td { (run_status(&found.queries, id, run).icon()) " " a href={ "/runs/" (id) } { (run_title(run)) } }
                     td { (visit.time(run.created_at.0)) }
                 } @else { td.muted colspan="2" { "No runs yet" } }
             }
@@ -59,7 +67,7 @@ pub(super) async fn page(visit: &Visit, name: &RepoName) -> Result<Page, Problem
         [Right::Read, Right::Submit, Right::Admin].map(|right| queries.has_right(right, subject));
     let recent = ListRuns { repo: Some(name.to_string()), limit: Some(5), ..ListRuns::default() };
     let (runs, _) = runs::find(visit, recent).await?;
-    let with_runs = visit.queries().with_runs(&visit.api, &runs).await;
+    let found = visit.runs().find_available(&runs).await;
     let all = visit.get(ListWorkflows { repo: name.to_string() }).await?;
     let tests = visit.get(GetRepoTests { repo: name.to_string() }).await?;
     let details = if has_role { details(visit, &view, is_maintainer).await? } else { Markup::default() };
@@ -74,7 +82,7 @@ pub(super) async fn page(visit: &Visit, name: &RepoName) -> Result<Page, Problem
         }
         div #notices { (contacts::notices(visit, &view, is_maintainer)) }
         (card("Workflows", workflows(visit, name.as_str(), &all.items, may_dispatch, is_maintainer)))
-        (card("Recent runs", run_list(visit, &with_runs, &runs, "No runs yet.")))
+        (card("Recent runs", run_list(visit, &found, &runs, "No runs yet.")))
         (test_cards::render(&tests))
         (details)
     };

@@ -42,7 +42,7 @@ macro_rules! page {
 enum Access {
     /// Anyone who can see the repository, which may be public.
     Repo,
-    /// Anyone who is signed in. The page shows repositories and their runs only through `Queries` or the API.
+    /// Anyone who is signed in. The page shows repositories and their runs only through `Queries`, `Runs` or the API.
     Session,
     Right(Right, Subject),
 }
@@ -80,11 +80,11 @@ const SESSION_ROUTES: &[(&str, Handler)] = &[
     ("sign-out", Post(|visit, _, _| Box::pin(sign_in::sign_out(visit)))),
     ("spare-link", Post(|visit, _, _| Box::pin(sign_in::failover_link(visit)))),
     ("", page!(|visit, _| home::page(visit).await?)),
-    ("runs/*/delete", page!(|visit, id| deletion::dialog(visit, parse("run", id)?)?)),
+    ("runs/*/delete", page!(|visit, id| deletion::dialog(visit, parse("run", id)?).await?)),
     ("runs/*/delete", Post(|visit, form, id| Box::pin(deletion::submit(visit, id, form)))),
-    ("runs/**", page!(|visit, _| actions::confirmation(visit)?)),
+    ("runs/**", page!(|visit, _| actions::confirmation(visit).await?)),
     ("runs/**", Post(|visit, form, _| Box::pin(actions::perform(visit, form)))),
-    ("jobs/**", page!(|visit, _| actions::confirmation(visit)?)),
+    ("jobs/**", page!(|visit, _| actions::confirmation(visit).await?)),
     ("jobs/**", Post(|visit, form, _| Box::pin(actions::perform(visit, form)))),
     ("compare/*", page!(|visit, key| compare::page(visit, parse("run", key)?).await?)),
     ("find", page!(|visit, _| find::page(visit).await?)),
@@ -118,7 +118,7 @@ const SESSION_ROUTES: &[(&str, Handler)] = &[
 const CLUSTER_ROUTES: &[(&str, Handler)] = &[("cluster", page!(|visit, _| cluster::page(visit).await?))];
 
 const OPERATOR_ROUTES: &[(&str, Handler)] = &[
-    ("nodes/**", page!(|visit, _| actions::confirmation(visit)?)),
+    ("nodes/**", page!(|visit, _| actions::confirmation(visit).await?)),
     ("nodes/**", Post(|visit, form, _| Box::pin(actions::perform(visit, form)))),
 ];
 
@@ -240,7 +240,6 @@ async fn answer_visit(visit: &mut Visit, route: Option<Route>) -> Answer {
     if visit.request.segments != ["cluster"] {
         visit.api.check_tokens_are_current()?;
     }
-    Box::pin(visit.pin_named_record()).await?;
     let form = if visit.request.method == Method::POST { Some(visit.form().await?) } else { None };
     match (route, form) {
         (Some(Route { handler: Get(handler), rest, .. }), _) => handler(visit, &rest).await,

@@ -42,7 +42,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
     } else {
         "No runs yet. Push to a repository to start one."
     };
-    let queries = visit.queries().with_runs(&visit.api, &runs).await;
+    let queries = visit.runs().find_available(&runs).await;
     let body = html! {
         @if visit.caller.is_anonymous() {
             div.heading { h1 { "Runs of " a href={ "/repos/" (visit.query("repo")) } { (visit.query("repo")) } } }

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use api::auth::Caller;
 use api::health::Report;
 use api::operations::sessions::SignedIn;
-use api::query::{Named, Queries};
+use api::query::{Queries, Runs};
 use api::request::Request;
 use api::{Answer, Api, Code, Operation, Problem, auth};
 use bytes::Bytes;
-use domain::{Right, RunId, RunKey, Subject};
+use domain::{Right, Subject};
 use http_body_util::BodyExt;
 use maud::{Markup, html};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -37,8 +37,6 @@ pub(super) struct Visit {
     /// The time of the request on this node's clock, in milliseconds since 1970.
     pub(super) now: u64,
     pub(super) health: Arc<Report>,
-    /// See [`Queries::pinned_to`].
-    pinned: Option<Queries>,
 }
 
 /// The fields of a posted form.
@@ -105,27 +103,7 @@ impl Visit {
     pub(super) async fn new(api: Arc<Api>, request: Request, signed_in: Option<SignedIn>) -> Self {
         let caller = signed_in.as_ref().map_or_else(Caller::anonymous, |found| found.caller.clone());
         let health = api.health.recent_report().await;
-        Self { api, request, caller, signed_in, now: api::now().0, health, pinned: None }
-    }
-
-    /// Makes sure that [`Self::queries`] has the run or the delivery that the path names.
-    pub(super) async fn pin_named_record(&mut self) -> Result<(), Problem> {
-        let named = match &self.request.segments[..] {
-            [kind, id, ..] if ["runs", "jobs", "compare"].contains(&kind.as_str()) => Named::run_or_job(id),
-            [kind, id] if kind == "deliveries" => id.parse().ok().map(Named::Delivery),
-            _ => None,
-        };
-        if let Some(named) = named {
-            self.pinned = self.queries().pinned_to(&self.api, named, true).await?;
-        }
-        Ok(())
-    }
-
-    pub(super) async fn resolve_run(&self, key: RunKey) -> Result<RunId, Problem> {
-        match &self.pinned {
-            Some(pinned) => pinned.find_run(key).ok_or_else(|| Problem::not_found("run", &key)),
-            None => self.api.resolve_run(&self.caller, key).await,
-        }
+        Self { api, request, caller, signed_in, now: api::now().0, health }
     }
 
     pub(super) fn session(&self) -> Result<&SignedIn, Problem> {
@@ -133,7 +111,11 @@ impl Visit {
     }
 
     pub(super) fn queries(&self) -> Queries {
-        self.pinned.clone().unwrap_or_else(|| self.api.queries(Some(&self.caller)))
+        self.api.queries(Some(&self.caller))
+    }
+
+    pub(super) fn runs(&self) -> Runs<'_> {
+        self.queries().runs(&self.api)
     }
 
     /// Returns the current state, after catching up with the leader if `has` returns false. A browser may
@@ -142,10 +124,7 @@ impl Visit {
         &self,
         has: impl Fn(&Queries) -> bool,
     ) -> Result<Queries, Problem> {
-        match &self.pinned {
-            Some(pinned) => Ok(pinned.clone()),
-            None => self.api.queries_catching_up(&self.caller, has).await,
-        }
+        self.api.queries_catching_up(&self.caller, has).await
     }
 
     /// Returns a trimmed query parameter, or an empty string if it is missing.

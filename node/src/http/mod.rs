@@ -14,10 +14,11 @@ pub use accept::{Destination, serve, serve_links};
 pub use forward::{Forwarder, NotReady};
 
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use tracing::Instrument as _;
 use warp::Filter;
 use warp::http::{HeaderMap, HeaderName, HeaderValue, Method, Request as HttpRequest, StatusCode, header};
@@ -28,18 +29,27 @@ use access_log::AccessEntry;
 use api::request::{Request, boxed};
 use api::{Api, Problem};
 
+/// Runs before each request. Its result is dropped once the request has its answer's headers.
+pub type RequestHook = Box<dyn Fn() -> BoxFuture<'static, Box<dyn Send>> + Send + Sync>;
+
 /// The request router for the API and the web pages, shared by all connections.
 #[derive(Clone)]
 pub struct Routes {
     api: Arc<Api>,
     metrics: Arc<RequestMetrics>,
     has_access_log: bool,
+    pub hook: Arc<OnceLock<RequestHook>>,
 }
 
 impl Routes {
     #[must_use]
     pub fn new(api: Api, log: &crate::config::Log) -> Self {
-        Self { api: Arc::new(api), metrics: Arc::new(RequestMetrics::new()), has_access_log: log.access }
+        Self {
+            api: Arc::new(api),
+            metrics: Arc::new(RequestMetrics::new()),
+            has_access_log: log.access,
+            hook: Arc::default(),
+        }
     }
 
     /// Builds the tower service that handles the requests of one connection.
@@ -54,7 +64,7 @@ impl Routes {
     > + Clone
     + Send
     + use<> {
-        let Self { api, metrics, has_access_log } = self.clone();
+        let Self { api, metrics, has_access_log, hook } = self.clone();
         let query = warp::query::raw().or(warp::any().map(String::new)).unify();
         let filter = warp::any()
             .and(warp::method())
@@ -68,8 +78,13 @@ impl Routes {
                 let own_path = web::path_prefix::strip(api.http.public_origin_and_path().1, path.as_str());
                 let request = Request::new(method.clone(), own_path, &query, headers, boxed(body))
                     .map(|request| request.with_peer(peer.ip(), &api.http.proxies));
+                let hook = hook.get().map(|hook| hook());
                 // Each layer of warp and hyper would copy this large future if it were not boxed.
                 async move {
+                    let _guard = match hook {
+                        Some(hook) => Some(hook.await),
+                        None => None,
+                    };
                     // Use an error-level span, so that warnings still carry the id when `log.level` is
                     // "warn".
                     let span = tracing::error_span!("request", request_id = %id);

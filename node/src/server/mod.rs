@@ -25,7 +25,7 @@ use workers::{Hub, HubParts};
 use crate::admin_socket::AdminSocket;
 use crate::backups::Keeper;
 use crate::config::{Config, Mail};
-use crate::http::{Destination, Routes};
+use crate::http::{Destination, RequestHook, Routes};
 use crate::managed_keys::{self, CertificateRenewal};
 use crate::trace_export::{TraceDestination, TraceExporter};
 use crate::wiring::{self, ClusterAccess, PeerAccess, RunningActors};
@@ -48,6 +48,8 @@ pub struct Server {
     pub node: domain::NodeId,
     pub store: Store,
     pub storage: replication::ClusterStorage,
+    /// Lets a test that runs the node in its own process act between requests.
+    pub request_hook: Arc<std::sync::OnceLock<RequestHook>>,
     actors: actors::root::Handle,
     links: Arc<dyn Fn() -> transport::Counters + Send + Sync>,
     streams: TaskTracker,
@@ -194,7 +196,7 @@ impl Server {
         process.spawn(health.clone().run());
         let peer = wiring::local_peer(config, &storage, &notify)?;
         let api = Api {
-            store: store.clone(),
+            store: store.clone().into(),
             http: config.http.clone(),
             hook_memory: api::HookMemory::default(),
             hook_readers: api::hook_parser_permits(),
@@ -221,6 +223,7 @@ impl Server {
             shutdown: shutdown.clone(),
         };
         let routes = Routes::new(api, &config.log);
+        let request_hook = Arc::clone(&routes.hook);
         let serve_http = crate::http::serve_links(&config.http, routes.clone(), shutdown.clone());
         let (gateway, settings) = (actors.gateway().clone(), config.settings_for_workers());
         let hub = Hub::new(HubParts {
@@ -249,7 +252,7 @@ impl Server {
         }
         process.serve_http(config, http, Destination::Here(routes));
         tracing::info!(%node, %http_addr, "the node is running");
-        Ok(Self { http_addr, node, store, storage, actors, links, streams, process })
+        Ok(Self { http_addr, node, store, storage, request_hook, actors, links, streams, process })
     }
 
     /// Stops the node. Hands over leadership first, then shuts down streams, actors, listeners and the store.

@@ -1,5 +1,7 @@
 //! Starts nodes in this process, each on its own addresses, for tests of the API.
 
+mod archiver;
+
 use domain::ClusterState;
 use fixtures::SshHost;
 use fixtures::wait::{Wait, saw, until};
@@ -110,6 +112,9 @@ impl Alone {
         // The node announces its traits right after that.
         node.until_state("the node has announced its traits", |state| !state.traits.is_empty()).await;
         node.token = node.admin_token().unwrap();
+        if std::env::var_os("TROUPE_TEST_OLD_RUNS").is_some() {
+            node.archive_runs_at_once();
+        }
         node
     }
 
@@ -207,6 +212,11 @@ impl Alone {
             (groups.concat().len() == state.runs.len()).then_some(groups)
         };
         self.wait("all runs may leave memory").until(look).await
+    }
+
+    /// From now on, each request finds the finished runs archived. `TROUPE_TEST_OLD_RUNS` turns that on for every node.
+    pub fn archive_runs_at_once(&self) {
+        archiver::install(&self.server);
     }
 
     /// Moves all runs into one segment.

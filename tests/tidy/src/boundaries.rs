@@ -75,7 +75,40 @@ struct Confined {
     why: &'static str,
 }
 
+/// The ways around `api::query::Runs` that the compiler cannot close. A right for a run is looked up in its record.
+const STATE_WITHOUT_OLD_RUNS: &str =
+    r"\bClusterState\b|\.\s*state(_without_old_runs)?\s*\(\s*\)|\bSubject\s*::\s*(Run|Delivery)\b";
+
 const CONFINED: &[Confined] = &[
+    Confined {
+        krate: "crates/api",
+        pattern: STATE_WITHOUT_OLD_RUNS,
+        places: &[
+            "archive.rs",
+            "auth.rs",
+            "context.rs",
+            "conversions.rs",
+            "health/",
+            "local_token.rs",
+            "operations/backup.rs",
+            "query/",
+            "services.rs",
+            "surviving.rs",
+        ],
+        why: "the state lacks old runs; use `Queries`, and `Runs` for runs",
+    },
+    Confined {
+        krate: "crates/web",
+        pattern: STATE_WITHOUT_OLD_RUNS,
+        places: &[],
+        why: "the state lacks old runs; use `Queries`, and `Runs` for runs",
+    },
+    Confined {
+        krate: "crates/api",
+        pattern: r"\bstate\s*\.\s*((runs|jobs|attempts)(_of\w*)?|deliveries|artifacts|logs)\b",
+        places: &["archive.rs", "conversions.rs", "health/", "query/open_work.rs", "query/runs/"],
+        why: "the state lacks old runs; add the query to `Runs`, or to open_work.rs if it needs no finished run",
+    },
     Confined {
         krate: "crates/client",
         pattern: r"\b(unix|windows|rustix|crossterm_winapi)\s*::",
@@ -172,6 +205,19 @@ mod tests {
                 is_reported("builtin/a.rs", code) && !is_reported("container_executor/a.rs", code),
                 "{code}"
             );
+        }
+    }
+
+    #[test]
+    fn recent_runs_are_reported_outside_the_queries_for_runs() {
+        let is_reported =
+            |path: &str, code| !confined(&File::sample(&format!("crates/{path}"), code)).is_empty();
+        for (path, code) in [
+            ("api/src/operations/a.rs", "call.api.store.state_without_old_runs()"),
+            ("api/src/query/a.rs", "self.state.runs_of(repo, end)"),
+            ("web/src/a.rs", "visit.has_right(right, Subject::Run(id))"),
+        ] {
+            assert!(is_reported(path, code) && !is_reported("api/src/query/runs/a.rs", code), "{code}");
         }
     }
 

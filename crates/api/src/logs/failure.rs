@@ -69,11 +69,9 @@ impl LogWithOutline<'_> {
         let (lines, Some(step)) = (last_lines(section), section.step.map(usize::from)) else {
             return Ok(None);
         };
-        let queries = self.queries.with_earlier_runs(self.api, self.id.job.run).await;
-        let earlier = queries.earlier_successes(self.id.job).into_iter().map(|(id, job)| job.attempt_id(id));
-        let mut earlier = earlier.filter(|id| queries.has_sealed_log(*id));
-        let Some(id) =
-            earlier.next().filter(|_| section.guessed_error.is_none_or(|line| lines.contains(&line)))
+        let earlier = self.queries.last_success_with_log(self.api, self.id.job).await;
+        let Some((id, queries)) =
+            earlier.filter(|_| section.guessed_error.is_none_or(|line| lines.contains(&line)))
         else {
             return Ok(None);
         };

@@ -7,13 +7,13 @@ use domain::{Attempt, AttemptId, LogRemoval, Outcome, StepSpec};
 pub use replication::logs::Collector;
 use storage::logs::{Outline, Section};
 
-use crate::query::Queries;
+use crate::query::RunQueries;
 use crate::services::Api;
 
 pub struct LogWithOutline<'a> {
     pub(super) api: &'a Api,
     pub(super) storage: replication::ClusterStorage,
-    pub(super) queries: &'a Queries,
+    pub(super) queries: &'a RunQueries,
     pub id: AttemptId,
     pub attempt: &'a Attempt,
     /// The attempt id under which the log is stored. For a reused job, this may be the original attempt.
@@ -24,12 +24,12 @@ pub struct LogWithOutline<'a> {
 }
 
 impl<'a> LogWithOutline<'a> {
-    pub async fn open(api: &'a Api, queries: &'a Queries, id: AttemptId) -> io::Result<Self> {
+    pub async fn open(api: &'a Api, queries: &'a RunQueries, id: AttemptId) -> io::Result<Self> {
         Self::open_or_empty(api, queries, id, false).await
     }
 
     /// Takes an expired log for an empty one if a report has failed tests, because those stay with the run.
-    pub async fn open_for_failure(api: &'a Api, queries: &'a Queries, id: AttemptId) -> io::Result<Self> {
+    pub async fn open_for_failure(api: &'a Api, queries: &'a RunQueries, id: AttemptId) -> io::Result<Self> {
         let summary = queries.attempt(id).and_then(Attempt::test_summary);
         let has_tests = summary.is_some_and(|summary| summary.is_from_reports && summary.failed > 0);
         Self::open_or_empty(
@@ -43,7 +43,7 @@ impl<'a> LogWithOutline<'a> {
 
     async fn open_or_empty(
         api: &'a Api,
-        queries: &'a Queries,
+        queries: &'a RunQueries,
         id: AttemptId,
         may_be_gone: bool,
     ) -> io::Result<Self> {

@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use domain::{AttemptId, StepResult, TokenId};
-use raft_store::Store;
 
 use crate::problem::Problem;
-use crate::query::Queries;
+use crate::query::{ApiStore, RunQueries};
 
 /// How long a `step` event waits for the evaluated step name to appear in the cluster state.
 const NAME_TIMEOUT: Duration = Duration::from_millis(250);
@@ -14,7 +13,7 @@ const NAME_TIMEOUT: Duration = Duration::from_millis(250);
 const MAX_LISTED: usize = 30;
 
 pub(crate) struct Steps {
-    store: Store,
+    store: ApiStore,
     viewer: TokenId,
     attempt: AttemptId,
     /// The names at the start of the request. Those of steps that had not begun may have expressions.
@@ -23,7 +22,7 @@ pub(crate) struct Steps {
 
 impl Steps {
     /// Takes the names that `known` has, because the attempt may be in no other snapshot.
-    pub(crate) fn new(store: &Store, known: &Queries, viewer: TokenId, attempt: AttemptId) -> Self {
+    pub(crate) fn new(store: &ApiStore, known: &RunQueries, viewer: TokenId, attempt: AttemptId) -> Self {
         let mut first_names = Vec::from_iter(known.step_specs(attempt.job).into_iter().map(|step| step.name));
         let results = known.attempt(attempt).into_iter().flat_map(|attempt| attempt.steps.iter());
         for (name, result) in
@@ -34,8 +33,8 @@ impl Steps {
         Self { store: store.clone(), viewer, attempt, first_names }
     }
 
-    fn queries(&self) -> Queries {
-        Queries::new(self.store.state(), Some(self.viewer))
+    fn queries(&self) -> RunQueries {
+        self.store.queries(self.viewer).open_work()
     }
 
     /// Returns the name of a step that has started or ended. If the name contains an expression, waits

@@ -1,30 +1,18 @@
 //! Pairs a repository's runs in shadow with the forge's own.
 
 use std::collections::{BTreeMap, HashSet};
-use std::ops::Bound;
 
-use domain::{ClusterState, RepoId, Run, RunId, RunPurpose};
+use domain::{Run, RunId};
 use forge_api::actions::ForgeRun;
 use job_context::run_api::conclusion;
 
 use crate::dto::{ComparedWorkflowView, DifferenceView};
-
-const MAX_RUNS: usize = 500;
-
-/// Returns the finished runs in shadow, newest first.
-pub(crate) fn shadow_runs(state: &ClusterState, repo: RepoId) -> impl Iterator<Item = (RunId, &Run)> {
-    let all = state.runs_of([repo], Bound::Unbounded);
-    all.filter(|(id, run)| run.outcome.is_some() && state.purpose(*id) == RunPurpose::Shadow).take(MAX_RUNS)
-}
+use crate::query::RunList;
 
 /// Takes the newest run of each side for a workflow, event and commit. A cancelled run has no verdict.
-pub(crate) fn compare(
-    state: &ClusterState,
-    repo: RepoId,
-    of_forge: &[ForgeRun],
-) -> Vec<ComparedWorkflowView> {
+pub(crate) fn compare(in_shadow: &RunList, of_forge: &[ForgeRun]) -> Vec<ComparedWorkflowView> {
     let (mut paired, mut by_path) = (HashSet::new(), BTreeMap::<&str, Vec<Pair<'_>>>::new());
-    for (id, run) in shadow_runs(state, repo) {
+    for (id, run) in in_shadow.iter() {
         let key = (
             run.path.rsplit('/').next().unwrap_or_default(),
             run.event.kind.as_str(),

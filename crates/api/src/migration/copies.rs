@@ -4,12 +4,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use domain::{
-    ClusterState, Command, ContinueRunNumbers, Principal, PutEnvironment, RepoId, StoreVariable, ValueScope,
-};
+use domain::{Command, ContinueRunNumbers, Principal, PutEnvironment, RepoId, StoreVariable, ValueScope};
 use forge_api::actions::{ForgeEnvironment, RefRule, Reviewer};
 
 use super::facts::Facts;
+use crate::query::Queries;
 
 /// Ends the name of a group that stands for a reviewer who is not known here. No forge has such a group.
 const NOT_SIGNED_IN: &str = " (has not signed in)";
@@ -21,7 +20,7 @@ pub(crate) struct Copy {
 }
 
 pub(crate) struct Copier<'a> {
-    pub state: &'a ClusterState,
+    pub queries: &'a Queries,
     pub connection: &'a Arc<str>,
     /// The repository's owner in the forge.
     pub owner: &'a str,
@@ -42,7 +41,7 @@ impl Copier<'_> {
         }
         facts.values.iter().for_each(|values| self.variables(&ValueScope::Repo(self.id), &values.variables));
         for (path, last) in &facts.last_run_numbers {
-            if *last >= self.state.next_workflow_run_number(self.id, path) {
+            if *last >= self.queries.next_workflow_run_number(self.id, path) {
                 let command = ContinueRunNumbers { repo: self.id, path: path.clone(), last: *last }.into();
                 self.copies.push(Copy { what: format!("run number {last} of {path}"), command });
             }
@@ -50,7 +49,7 @@ impl Copier<'_> {
     }
 
     fn variables(&mut self, scope: &ValueScope, all: &BTreeMap<String, String>) {
-        let known = BTreeMap::from_iter(self.state.variables_in(scope));
+        let known = self.queries.variables_in(scope);
         for (name, value) in all {
             let what = format!("variable {}", scope.qualify(name));
             match known.get(name.as_str()) {
@@ -84,9 +83,7 @@ impl Copier<'_> {
             wait_seconds: None.into(),
             reviewers: None.into(),
         };
-        if let Some(known) =
-            self.state.environments_of(self.id).find(|known| known.name.to_lowercase() == name.to_lowercase())
-        {
+        if let Some(known) = self.queries.environment(self.id, name) {
             // Only reviewers who have signed in since take their places.
             let update = |one: &Principal| {
                 let mut users = source.reviewers.iter().flatten();
@@ -155,7 +152,7 @@ impl Copier<'_> {
         match reviewer {
             Reviewer::Team { slug } => group(format!("{}/{slug}", self.owner)),
             Reviewer::User { id, login } => {
-                let mut people = self.state.people.iter();
+                let mut people = self.queries.people();
                 let person = people.find(|(_, person)| {
                     person.connection == *self.connection && *person.subject == id.to_string()
                 });

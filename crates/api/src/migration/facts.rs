@@ -89,7 +89,7 @@ async fn survey(
             Sha256::digest(&repo.clone_url).iter().take(15).fold(0, |id, byte| id << 8 | u128::from(*byte)),
         )
     };
-    let id = api.store.state().linked_repo(&server.name, repo.id).unwrap_or_else(stand_in);
+    let id = api.queries(None).linked_repo(&server.name, repo.id).unwrap_or_else(stand_in);
     let source =
         Source { repo: id, url: server.clone_url(repo).await.or_problem()?, git_ref: String::new(), commit };
     let sources = api.sources.clone();

@@ -2,16 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use domain::{ClusterState, RepoId, ValueScope};
+use domain::{RepoId, ValueScope};
 use expansion::isolation::tasks::SurveyedWorkflow;
 use workflow::prerequisites::{GitHubFeature, Prerequisite};
 
 use super::facts::Facts;
 use crate::dto::{MissingSecretView, Readiness, WorkflowReadinessView};
+use crate::query::Queries;
 
 /// A repository and the cluster that it moves to.
 pub(crate) struct Destination<'a> {
-    pub state: &'a ClusterState,
+    pub queries: &'a Queries,
     /// None until it is enabled.
     pub id: Option<RepoId>,
     pub name: &'a str,
@@ -21,29 +22,16 @@ pub(crate) struct Destination<'a> {
 
 impl Destination<'_> {
     fn has_secret(&self, name: &str, environment: Option<&str>) -> bool {
-        let has_in =
-            |scope: ValueScope| self.state.secrets_in(&scope).iter().any(|secret| secret.name == name);
-        let mut of_prefixes = self.state.prefix_secrets.iter().map(|(key, _)| key);
+        let has_in = |scope: ValueScope| self.queries.secret_names(&scope).iter().any(|known| known == name);
         match environment {
             Some(environment) => {
                 self.id.is_some_and(|id| has_in(ValueScope::Environment(id, environment.to_owned())))
             }
             None => {
                 self.id.is_some_and(|id| has_in(ValueScope::Repo(id)))
-                    || of_prefixes.any(|(prefix, known)| **known == *name && self.name.starts_with(&**prefix))
+                    || self.queries.has_prefix_secret(self.name, name)
             }
         }
-    }
-
-    fn has_label(&self, label: &str) -> bool {
-        self.state
-            .offered_labels()
-            .flat_map(domain::Labels::iter)
-            .any(|offered| offered.eq_ignore_ascii_case(label))
-    }
-
-    fn skips_labels(&self) -> bool {
-        !self.state.policy().missing_labels.skip.is_empty()
     }
 }
 
@@ -96,15 +84,15 @@ pub(crate) fn judge(
                 .is_none()
                 .then(|| needs(format!("copy the rules of the environment {name} by hand"))),
             Prerequisite::Label(label) => {
-                (!to.has_label(label)).then(|| needs(format!("add the label {label} to a node")))
+                (!to.queries.offers_label(label)).then(|| needs(format!("add the label {label} to a node")))
             }
             Prerequisite::IdentityToken => Some(needs(format!(
                 "{}let the other side trust this cluster's identity tokens",
                 if to.issues_identity_tokens { "" } else { "set http.public_url, and " }
             ))),
-            Prerequisite::System(_) if cause.split(", ").all(|label| to.has_label(label)) => None,
+            Prerequisite::System(_) if cause.split(", ").all(|label| to.queries.offers_label(label)) => None,
             Prerequisite::System(system) => {
-                let otherwise = if to.skips_labels() {
+                let otherwise = if to.queries.skips_missing_labels() {
                     ""
                 } else {
                     ", or skip its jobs with missing_labels in `troupe queue policy`"
@@ -126,7 +114,7 @@ pub(crate) fn judge(
         });
     }
     let readiness = notes.values().copied().max().unwrap_or(Readiness::Runs);
-    let is_disabled = to.id.is_some_and(|id| to.state.is_workflow_disabled(id, &workflow.path));
+    let is_disabled = to.id.is_some_and(|id| to.queries.is_workflow_disabled(id, &workflow.path));
     let notes = notes.into_keys().chain(is_disabled.then(|| "it is disabled here".to_owned())).collect();
     WorkflowReadinessView { path: workflow.path.clone(), readiness, notes }
 }

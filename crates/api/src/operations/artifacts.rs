@@ -24,7 +24,7 @@ use crate::dto::{ArtifactView, RunArtifactView};
 use crate::endpoint::{RawResponse, endpoint};
 use crate::page::Page;
 use crate::problem::{Code, Problem};
-use crate::query::Queries;
+use crate::query::RunQueries;
 use crate::response;
 use crate::response::set_header;
 use crate::services::Api;
@@ -40,8 +40,8 @@ const MAX_CONCURRENT_READS: usize = 8;
 endpoint!(ListRunArtifacts => list_run_artifacts);
 
 async fn list_run_artifacts(call: &Call<'_, ListRunArtifacts>) -> Result<Page<RunArtifactView>, Problem> {
-    let run = call.path_run().await?;
-    Ok(Page::complete(runs::find_run(call, run).await?.run_artifact_views(run)))
+    let (run, queries) = runs::existing_path_run(call).await?;
+    Ok(Page::complete(queries.run_artifact_views(run)))
 }
 
 endpoint!(ListArtifacts => list_artifacts);
@@ -50,12 +50,13 @@ async fn list_artifacts(call: &Call<'_, ListArtifacts>) -> Result<Page<ArtifactV
     let (name, cursor) = (call.request.param::<String>("name")?, call.request.param::<String>("cursor")?);
     let invalid = || Problem::invalid("cursor", "expected the value of `next` in the previous page");
     let cursor = cursor.as_deref().map(|cursor| cursor.split_once('/').ok_or_else(invalid)).transpose()?;
-    let mut all = call.queries().artifacts(call.path_attempt()?);
+    let (attempt, queries) = call.path_attempt().await?;
+    let mut all = queries.artifacts(attempt);
     all.retain(|artifact| name.as_ref().is_none_or(|name| *name == artifact.name));
     if let Some((name, _)) = cursor {
         all.drain(..all.iter().position(|artifact| artifact.name == name).ok_or_else(|| no_artifact(name))?);
     }
-    let files = list_files(call, all, cursor.map_or("", |(_, path)| path), None);
+    let files = list_files(&queries, call.api, all, cursor.map_or("", |(_, path)| path), None);
     let mut items: Vec<_> =
         files.take(FILES_PER_PAGE + 1).try_collect().await.map_err(Problem::unreadable_output)?;
     let next = items.get(FILES_PER_PAGE).map(|file| format!("{}/{}", file.name, file.path));
@@ -65,10 +66,14 @@ async fn list_artifacts(call: &Call<'_, ListArtifacts>) -> Result<Page<ArtifactV
 
 /// Lists the first page of an attempt's files, as far as they can be read within `VIEW_TIMEOUT`. Also returns
 /// whether the list is incomplete.
-pub(super) async fn list_first_page(call: &Context<'_>, attempt: AttemptId) -> (Vec<ArtifactView>, bool) {
-    let all = call.queries().artifacts(attempt);
+pub(super) async fn list_first_page(
+    queries: &RunQueries,
+    api: &Api,
+    attempt: AttemptId,
+) -> (Vec<ArtifactView>, bool) {
+    let all = queries.artifacts(attempt);
     let count: u64 = all.iter().map(|artifact| artifact.contents.totals().0).sum();
-    let files = list_files(call, all, "", Some(Instant::now() + VIEW_TIMEOUT));
+    let files = list_files(queries, api, all, "", Some(Instant::now() + VIEW_TIMEOUT));
     let files: Vec<_> =
         files.filter_map(|file| std::future::ready(file.ok())).take(FILES_PER_PAGE).collect().await;
     let is_incomplete = (files.len() as u64) < count;
@@ -78,14 +83,15 @@ pub(super) async fn list_first_page(call: &Context<'_>, attempt: AttemptId) -> (
 /// Streams up to `FILES_PER_PAGE + 1` files of each artifact. The first artifact's files start at the path
 /// `from`. An artifact that cannot be listed yields one error.
 fn list_files<'a>(
-    call: &'a Context<'_>,
+    queries: &'a RunQueries,
+    api: &'a Api,
     all: Vec<ListedArtifact>,
     from: &'a str,
     deadline: Option<Instant>,
 ) -> BoxStream<'a, io::Result<ArtifactView>> {
     let each = stream::iter(all).enumerate().map(move |(at, artifact)| async move {
         let read = async {
-            let files = open(&call.queries(), call.api, &artifact)
+            let files = open(queries, api, &artifact)
                 .await?
                 .files(if at == 0 { from } else { "" })
                 .take(FILES_PER_PAGE + 1);
@@ -99,16 +105,17 @@ fn list_files<'a>(
     each.buffered(MAX_CONCURRENT_READS).map_ok(|files| stream::iter(files).map(Ok)).try_flatten().boxed()
 }
 
-async fn open(queries: &Queries, api: &Api, artifact: &ListedArtifact) -> io::Result<Reader> {
+async fn open(queries: &RunQueries, api: &Api, artifact: &ListedArtifact) -> io::Result<Reader> {
     let opened = Reader::open(Arc::new(queries.storage(api)), artifact.contents.clone()).await;
     opened.map_err(|e| io::Error::new(e.kind(), format!("cannot list the artifact {:?}: {e}", artifact.name)))
 }
 
 /// Finds the artifact that the request's `name` parameter selects.
-fn find_named(call: &Context<'_>) -> Result<ListedArtifact, Problem> {
+async fn find_named(call: &Context<'_>) -> Result<(ListedArtifact, RunQueries), Problem> {
     let name = call.request.param::<String>("name")?.unwrap_or_default();
-    let all = call.queries().artifacts(call.path_attempt()?);
-    all.into_iter().find(|artifact| artifact.name == name).ok_or_else(|| no_artifact(&name))
+    let (attempt, queries) = call.path_attempt().await?;
+    let found = queries.artifacts(attempt).into_iter().find(|artifact| artifact.name == name);
+    Ok((found.ok_or_else(|| no_artifact(&name))?, queries))
 }
 
 fn no_artifact(name: &str) -> Problem {
@@ -121,11 +128,12 @@ fn no_artifact(name: &str) -> Problem {
 endpoint!(ReadArtifactZip => read_artifact_zip);
 
 async fn read_artifact_zip(call: &Call<'_, ReadArtifactZip>) -> Result<RawResponse, Problem> {
-    serve_zip(&call.queries(), call.api, &find_named(call)?).await
+    let (artifact, queries) = find_named(call).await?;
+    serve_zip(&queries, call.api, &artifact).await
 }
 
 pub(super) async fn serve_zip(
-    queries: &Queries,
+    queries: &RunQueries,
     api: &Api,
     artifact: &ListedArtifact,
 ) -> Result<RawResponse, Problem> {
@@ -155,8 +163,8 @@ async fn read_artifact(call: &Call<'_, ReadArtifact>) -> Result<RawResponse, Pro
         .request
         .header("range")
         .map(|bytes| RangeRequest { bytes, if_tag: call.request.header("if-range") });
-    serve_file(&call.queries(), call.api, &find_named(call)?, call.request.path_values.get("path"), range)
-        .await
+    let (artifact, queries) = find_named(call).await?;
+    serve_file(&queries, call.api, &artifact, call.request.path_values.get("path"), range).await
 }
 
 /// The headers `Range` and `If-Range`.
@@ -166,7 +174,7 @@ pub(super) struct RangeRequest<'a> {
 }
 
 pub(super) async fn serve_file(
-    queries: &Queries,
+    queries: &RunQueries,
     api: &Api,
     artifact: &ListedArtifact,
     path: &str,

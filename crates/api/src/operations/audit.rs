@@ -138,7 +138,7 @@ pub(crate) async fn record_denial(
 
 /// Records what the caller did without changing the state. Does nothing until all nodes have release 0.3.
 pub(crate) async fn record(api: &Api, caller: &Caller, command: RecordAction) -> Result<(), Problem> {
-    if api.store.state().release >= Release::THIRD {
+    if api.queries(None).release() >= Release::THIRD {
         api.store.on_behalf_of(&caller.bearer).propose(command.into()).await.or_problem()?;
     }
     Ok(())
@@ -147,7 +147,7 @@ pub(crate) async fn record(api: &Api, caller: &Caller, command: RecordAction) ->
 pub(super) async fn record_sign_in(api: &Api, command: RecordRefusedSignIn) {
     static RECORDED: RefusalCounter = RefusalCounter::new();
     tracing::info!(address = ?command.address, why = command.refusal, "refused a sign-in");
-    if api.store.state().release >= Release::THIRD
+    if api.queries(None).release() >= Release::THIRD
         && RECORDED.try_count()
         && let Err(error) = api.store.propose(command.into()).await
     {

@@ -4,7 +4,6 @@ use std::io::{self, BufWriter, Write};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use clock::now;
 use domain::{LogIndex, RecordAction, RecordBackup, Release};
 use futures::StreamExt;
 use raft_store::backup::CapturedState;
@@ -32,7 +31,7 @@ const CHUNK_BYTES: usize = 256 * 1024;
 endpoint!(ListBackups => list_backups);
 
 async fn list_backups(call: &Call<'_, ListBackups>) -> Result<Page<BackupFolderView>, Problem> {
-    Ok(Page::complete(BackupFolderView::all(&call.api.store.state())))
+    Ok(Page::complete(call.queries().backup_views()))
 }
 
 endpoint!(TakeBackup => take_backup);
@@ -54,7 +53,7 @@ async fn take_backup(call: &Call<'_, TakeBackup>) -> Result<RawResponse, Problem
         _ => {}
     }
     call.api.store.linearizable().await.or_problem()?;
-    let snapshot = CapturedState::from_store(&call.api.store, now());
+    let snapshot = call.api.store.capture_for_backup();
     let (sender, chunks) = mpsc::channel(MAX_PENDING_CHUNKS);
     let writer = ChunkWriter { to: sender.clone(), stop: call.api.shutdown.clone() };
     let api = Arc::clone(call.api);

@@ -9,9 +9,10 @@ pub use api_model::operations::deletion::{DeleteArtifact, DeleteLogs, DeleteRun}
 endpoint!(DeleteRun => delete_run);
 
 async fn delete_run(call: &Call<'_, DeleteRun>) -> Result<Deleted, Problem> {
-    let run = call.path_run().await?;
+    let (run, _) = call.path_run().await?;
     call.api.store.linearizable().await.or_problem()?;
-    let deleted = call.queries().runs_deleted_with(run).iter().map(ToString::to_string).collect();
+    let deleted =
+        call.runs().find(run.into()).await?.runs_deleted_with(run).iter().map(ToString::to_string).collect();
     call.commit(domain::DeleteRun { run }.into()).await?;
     Ok(Deleted { deleted })
 }
@@ -19,23 +20,21 @@ async fn delete_run(call: &Call<'_, DeleteRun>) -> Result<Deleted, Problem> {
 endpoint!(DeleteLogs => delete_logs);
 
 async fn delete_logs(call: &Call<'_, DeleteLogs>) -> Result<Deleted, Problem> {
-    let run = call.path_run().await?;
-    let job =
-        call.request.param::<String>("job")?.map(|text| call.queries().resolve_job(&text)).transpose()?;
+    let (run, _) = call.path_run().await?;
+    let job = call.job_param().await?;
     if let Some(job) = job.filter(|job| job.run != run) {
         return Err(Problem::invalid("job", format!("{job} is not a job of run {run}")));
     }
     let command = domain::DeleteLogs { run, job: job.map(|job| job.index) };
     call.commit(command.clone().into()).await?;
-    Ok(Deleted {
-        deleted: call.queries().logs_deleted_by(&command).iter().map(ToString::to_string).collect(),
-    })
+    let queries = call.runs().find(run.into()).await?;
+    Ok(Deleted { deleted: queries.logs_deleted_by(&command).iter().map(ToString::to_string).collect() })
 }
 
 endpoint!(DeleteArtifact => delete_artifact);
 
 async fn delete_artifact(call: &Call<'_, DeleteArtifact>) -> Result<Deleted, Problem> {
-    let run = call.path_run().await?;
+    let (run, _) = call.path_run().await?;
     let name = call.request.param::<String>("name")?.unwrap_or_default();
     call.commit(domain::DeleteRunArtifact { run, name: name.as_str().into() }.into()).await?;
     Ok(Deleted { deleted: vec![name] })

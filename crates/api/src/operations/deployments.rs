@@ -15,16 +15,5 @@ async fn list_deployments(call: &Call<'_, ListDeployments>) -> Result<Page<Deplo
     let page = PageRequest::<JobId>::from_request(call.request)?;
     let repo = call.path_repo()?;
     let environment = call.request.param::<String>("environment")?;
-    // The cursor's own deployment is among those found.
-    let old = history::RunQuery::Deployments {
-        repo,
-        environment: environment.as_deref().map(str::to_lowercase),
-        end: page.cursor,
-        limit: page.limit + 2,
-    };
-    call.queries()
-        .reload_with(call.api, vec![old])
-        .await?
-        .scan(move |queries| queries.deployment_page(repo, environment.as_deref(), &page))
-        .await
+    call.runs().deployment_page(repo, environment, page).await
 }

@@ -85,7 +85,8 @@ fn dispatch_payload(inputs: BTreeMap<String, Input>, git_ref: &str, workflow: &s
 /// fault of such a delivery becomes a failed run.
 async fn check_inputs(call: &Context<'_>, id: DeliveryId) -> Result<(), Problem> {
     let mut applied = call.api.store.applied();
-    let state = || call.queries().delivery(id).map(|delivery| (delivery.tries, delivery.state.clone()));
+    let state =
+        || call.queries().open_work().delivery(id).map(|delivery| (delivery.tries, delivery.state.clone()));
     let is_tried = |_: &_| match state() {
         Some((tries, DeliveryState::Pending { .. })) => tries > 0,
         Some((_, DeliveryState::Expanded { .. })) => true,

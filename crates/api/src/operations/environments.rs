@@ -57,7 +57,7 @@ async fn put_environment(call: &mut Call<'_, PutEnvironment>) -> Result<PutEnvir
     });
     let waiting = queries.jobs_in_review(repo, &name);
     call.commit(command).await?;
-    let queries = call.queries();
+    let queries = call.queries().open_work();
     let mut warnings = queries.environment_warnings(repo, &name);
     let has_failed =
         |id: &&JobId| queries.job(**id).is_some_and(|job| job.outcome() == Some(Outcome::Failed));
@@ -73,7 +73,7 @@ async fn remove_environment(call: &Call<'_, RemoveEnvironment>) -> Result<Enviro
     let name: String = call.request.path_param("environment")?;
     let ready = call.queries().ready_jobs_of_environment(repo, &name);
     call.commit(Command::from(domain::RemoveEnvironment { repo, name: name.clone() })).await?;
-    let queries = call.queries();
+    let queries = call.queries().open_work();
     let failed = ready
         .into_iter()
         .filter(|id| queries.job(*id).is_some_and(|job| job.outcome() == Some(Outcome::Failed)));

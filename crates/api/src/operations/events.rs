@@ -4,12 +4,13 @@
 //! client therefore holds at most one batch in memory. If it falls too far behind, it gets a `gap` event.
 
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::Duration;
 
 use clock::now;
 use domain::{ChangeId, ChangeSubject, NodeId, RepoId, RunId, RunKey, Subject, TokenId};
 use futures::{Stream, StreamExt};
-use raft_store::{Changes, Store};
+use raft_store::Changes;
 use tokio::time::{Instant, timeout_at};
 
 use super::runs;
@@ -19,9 +20,10 @@ use crate::dto::EventView;
 use crate::dto::names::EVENT_TYPES;
 use crate::endpoint::{RawResponse, endpoint};
 use crate::problem::{Code, OrProblem as _, Problem};
-use crate::query::Queries;
+use crate::query::{ApiStore, RunQueries};
 use crate::request::choose;
 use crate::response;
+use crate::services::Api;
 pub use api_model::operations::events::WatchEvents;
 
 /// Maximum number of changes that are read and sent together.
@@ -46,26 +48,20 @@ async fn watch_events(call: &Call<'_, WatchEvents>) -> Result<RawResponse, Probl
         filter => filter?,
     };
     // Require the run to exist only for a new stream. A resuming client may still need `run.removed`.
-    if let (Some(run), None) = (filter.run, after)
-        && call.queries().with_named(call.api, &[run.into()]).await?.run(run).is_none()
-    {
-        runs::find_run(call, run).await?;
+    if let (Some(run), None) = (filter.run, after) {
+        runs::find_run(&call.runs(), run).await?;
     }
     let (start, first) = start_position(&call.api.store, after).await?;
-    let events = futures::stream::iter([first]).chain(follow(
-        call.api.store.clone(),
-        call.caller.token,
-        filter,
-        start,
-    ));
+    let events =
+        futures::stream::iter([first]).chain(follow(Arc::clone(call.api), call.caller.token, filter, start));
     let events = events.take_until(call.api.stream_interrupted(call.caller)).map(Ok::<_, Infallible>);
     Ok(RawResponse(response::event_stream(events.boxed())))
 }
 
 /// Returns the position where the stream starts, and its first frame.
-async fn start_position(store: &Store, after: Option<ChangeId>) -> Result<(ChangeId, String), Problem> {
+async fn start_position(store: &ApiStore, after: Option<ChangeId>) -> Result<(ChangeId, String), Problem> {
     let start = after.unwrap_or_else(|| store.last_change());
-    let applied = store.view().current().index;
+    let applied = store.applied_index();
     if start.index > applied && start.index > store.linearizable().await.or_problem()? {
         // The id is beyond the end of the log, so it is from another cluster or from before a restore.
         let last = store.last_change();
@@ -75,18 +71,19 @@ async fn start_position(store: &Store, after: Option<ChangeId>) -> Result<(Chang
 }
 
 fn follow(
-    store: Store,
+    api: Arc<Api>,
     viewer: TokenId,
     filter: EventFilter,
     mut after: ChangeId,
 ) -> impl Stream<Item = String> {
     async_stream::stream! {
-        let (mut applied, mut due) = (store.applied(), Instant::now() + KEEP_ALIVE);
+        let mut applied = api.store.applied();
+        let mut due = Instant::now() + KEEP_ALIVE;
         loop {
             applied.mark_unchanged();
-            let changes = store.changes_after(after, BATCH_SIZE);
+            let changes = api.store.changes_after(after, BATCH_SIZE);
             // Read the state after the changes, so that it has every run that they name.
-            let text = frames(&Queries::new(store.state(), Some(viewer)), &filter, &changes);
+            let text = frames(&find_runs(&api, viewer, &changes).await, &filter, &changes);
             after = changes.next;
             if !text.is_empty() || due <= Instant::now() {
                 yield if text.is_empty() { position_frame(after) } else { text };
@@ -101,9 +98,19 @@ fn follow(
     }
 }
 
+/// On a quiet cluster, the runs of the events that a client resumes with may be old.
+async fn find_runs(api: &Api, viewer: TokenId, changes: &Changes) -> RunQueries {
+    let ids = Vec::from_iter(changes.items.iter().filter_map(|change| match change.subject {
+        ChangeSubject::Run { run, .. } => Some(run),
+        ChangeSubject::Job { job, .. } => Some(job.run),
+        ChangeSubject::Node { .. } => None,
+    }));
+    api.store.queries(viewer).runs(api).find_available(&ids).await
+}
+
 /// Formats the changes that pass the filter as events. A gap is always sent, because the missing events might
 /// have passed the filter.
-fn frames(queries: &Queries, filter: &EventFilter, changes: &Changes) -> String {
+fn frames(queries: &RunQueries, filter: &EventFilter, changes: &Changes) -> String {
     let gap = changes.gap.map(|until| EventView::gap(until, now()));
     let selected = changes.items.iter().filter(|change| filter.passes(queries, change.subject));
     gap.into_iter()
@@ -139,7 +146,7 @@ impl EventFilter {
             run: match call.request.param("run")? {
                 // Not resolved, because a resuming client may name a run that was removed.
                 Some(RunKey::Id(id)) => Some(id),
-                Some(key) => Some(call.api.resolve_run(call.caller, key).await?),
+                Some(key) => Some(call.runs().resolve_run(key).await?.0),
                 None => None,
             },
             repo: call.request.param("repo")?.map(|name| call.queries().resolve_repo(&name)).transpose()?,
@@ -147,7 +154,7 @@ impl EventFilter {
         })
     }
 
-    fn passes(&self, queries: &Queries, subject: ChangeSubject) -> bool {
+    fn passes(&self, queries: &RunQueries, subject: ChangeSubject) -> bool {
         let (run, repo, node) = match subject {
             ChangeSubject::Run { run, repo, .. } => (Some(run), repo, None),
             ChangeSubject::Job { job, attempt, node, .. } => {
@@ -163,11 +170,11 @@ impl EventFilter {
     }
 }
 
-fn is_visible(queries: &Queries, change: ChangeSubject) -> bool {
+fn is_visible(queries: &RunQueries, change: ChangeSubject) -> bool {
     match change {
         // The run itself may have been removed.
         ChangeSubject::Run { repo, .. } => queries.can_see(Subject::owner(repo)),
-        ChangeSubject::Job { job, .. } => queries.can_see(Subject::Run(job.run)),
+        ChangeSubject::Job { job, .. } => queries.may_name(job.run.into()),
         ChangeSubject::Node { .. } => true,
     }
 }
@@ -194,6 +201,7 @@ mod tests {
     use domain::{Change, NodeChange, Timestamp};
 
     use super::*;
+    use crate::query::Queries;
 
     #[test]
     fn gap_comes_first_and_passes_every_filter() {
@@ -209,7 +217,7 @@ mod tests {
         {
             let filter =
                 EventFilter { types: Some(parse_types(selected).unwrap()), ..EventFilter::default() };
-            let text = frames(&Queries::new(Default::default(), None), &filter, &changes);
+            let text = frames(&Queries::new(Default::default(), None).open_work(), &filter, &changes);
             let lines: Vec<_> = text.split_whitespace().filter(|line| !line.starts_with("data:")).collect();
             assert_eq!(lines.join(" "), expected);
         }

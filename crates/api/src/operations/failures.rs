@@ -15,7 +15,7 @@ const OUTPUT_LINES: u64 = 30;
 endpoint!(GetFailure => get_failure);
 
 async fn get_failure(call: &Call<'_, GetFailure>) -> Result<FailureView, Problem> {
-    let (attempt, queries) = (call.path_attempt()?, call.queries());
+    let (attempt, queries) = call.path_attempt().await?;
     let read = async { explain(&LogWithOutline::open_for_failure(call.api, &queries, attempt).await?).await };
     read.await.map_err(Problem::unreadable_output)
 }
@@ -45,6 +45,5 @@ endpoint!(GetRepoTests => get_repo_tests);
 async fn get_repo_tests(call: &Call<'_, GetRepoTests>) -> Result<RepoTestsView, Problem> {
     let queries = call.queries();
     let repo = queries.resolve_repo(&call.request.path_param("repo")?)?;
-    let queries = queries.with_newest_runs(call.api, Some(repo), test_results::SEARCHED_RUNS).await;
-    Ok(test_results::statistics(&queries.storage(call.api), &queries, repo).await)
+    Ok(test_results::statistics(call.api, &queries, repo).await)
 }

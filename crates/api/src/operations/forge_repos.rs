@@ -93,8 +93,8 @@ endpoint!(EnableRepo => enable_repo);
 async fn enable_repo(call: &Call<'_, EnableRepo>) -> Result<RepoEnabled, Problem> {
     let (server, repo) = open_repo(call).await?;
     let mut enabled = enable(call, &server, &repo, None).await?;
-    let state = call.api.store.state();
-    if state.linked_repo(&server.name, repo.id).is_some_and(|id| state.shadow_repos.contains(&id)) {
+    let queries = call.queries();
+    if queries.linked_repo(&server.name, repo.id).is_some_and(|id| queries.shadow(id).is_some()) {
         enabled
             .warnings
             .push("it is in shadow, and reports nothing; `troupe migrate --apply` ends that".to_owned());
@@ -138,7 +138,7 @@ pub(super) async fn enable(
     repo: &ForgeRepo,
     shadow: Option<Shadow>,
 ) -> Result<RepoEnabled, Problem> {
-    let is_enabled = || call.api.store.state().linked_repo(&server.name, repo.id).is_some();
+    let is_enabled = || call.queries().linked_repo(&server.name, repo.id).is_some();
     let was_enabled = is_enabled();
     let (command, mut warnings) = server.enable_command(repo, shadow).await.or_problem()?;
     let (id, existed) = match call.propose_and_apply(command.into()).await {
@@ -159,7 +159,7 @@ pub(super) async fn enable(
     if !was_enabled {
         warnings.extend(server.take_over(id, repo).await);
     }
-    if !existed && call.api.store.state().public_repos.contains(&id) {
+    if !existed && call.queries().is_public_repo(id) {
         warnings
             .push("its runs are public, as its code is; `troupe repo visibility` changes that".to_owned());
     }

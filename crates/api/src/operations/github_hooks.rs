@@ -2,13 +2,12 @@
 
 use domain::{Command, ConnectionKind, Reply, RepoId, RunId};
 use forge::{Forge, Webhook};
-use forge_api::github::{self, RerunRequest, RerunTarget};
+use forge_api::github::{self, RerunRequest};
 
 use super::hooks;
 use crate::dto::DeliveryReceipt;
 use crate::endpoint::endpoint;
 use crate::problem::{Code, OrProblem as _, Problem};
-use crate::query::{Named, Queries};
 use crate::request::Request;
 use crate::services::Api;
 pub use api_model::operations::github_hooks::ReceiveAppWebhook;
@@ -52,11 +51,10 @@ async fn webhook_secret(api: &Api, connection: &str) -> Result<String, Problem> 
 
 /// Reruns the runs or the job that the checks stand for. Returns what happened, for GitHub's list of deliveries.
 async fn run_again(api: &Api, repo: RepoId, request: RerunRequest, key: String) -> Result<String, Problem> {
-    let commands =
-        match runs_of_request(api, repo, &request.target).await?.rerun_commands(repo, request, &key) {
-            Ok(commands) => commands,
-            Err(why) => return Ok(why.to_string()),
-        };
+    let commands = match api.queries(None).runs(api).rerun_commands(repo, request, &key).await? {
+        Ok(commands) => commands,
+        Err(why) => return Ok(why.to_string()),
+    };
     api.admit_new_jobs()?;
     let (mut started, mut first_problem) = (Vec::new(), None);
     // One refused run must not keep the others from starting.
@@ -68,23 +66,6 @@ async fn run_again(api: &Api, repo: RepoId, request: RerunRequest, key: String) 
     }
     let noun = if started.len() == 1 { "run" } else { "runs" };
     first_problem.map_or_else(|| Ok(format!("it started the {noun} {}", started.join(", "))), Err)
-}
-
-/// Returns a snapshot with the runs of the commit whose checks are meant.
-async fn runs_of_request(api: &Api, repo: RepoId, target: &RerunTarget) -> Result<Queries, Problem> {
-    let queries = api.queries(None);
-    let commit = match target {
-        RerunTarget::AllChecks { commit, .. } => Some(commit.clone()),
-        RerunTarget::Check { external_id } => {
-            let Some(named @ Named::Run(key)) = Named::run_or_job(external_id) else { return Ok(queries) };
-            let found = queries.with_named(api, &[named]).await?;
-            found.find_run(key).and_then(|id| found.run(id)).map(|run| run.event.status_commit().to_owned())
-        }
-    };
-    match commit {
-        Some(commit) => queries.with_runs_of_commit(api, repo, &commit).await,
-        None => Ok(queries),
-    }
 }
 
 async fn start_rerun(api: &Api, command: Command) -> Result<RunId, Problem> {

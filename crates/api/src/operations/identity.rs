@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use clock::now;
 use job_context::contexts::identity_claims;
 
 use crate::call::Call;
@@ -23,7 +22,7 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 fn issuer(api: &Api) -> Result<String, Problem> {
     let refused =
         |why| Problem::new(Code::NotFound, format!("this cluster issues no identity tokens: {why}"));
-    api.issuer.url(&api.store.state()).map_err(refused)
+    api.queries(None).issuer_url(&api.issuer).map_err(refused)
 }
 
 endpoint!(GetOpenIdConfiguration => get_configuration, without_token);
@@ -46,15 +45,13 @@ endpoint!(GetKeySet => get_key_set, without_token);
 async fn get_key_set(api: &Api, _: &mut Request) -> Result<KeySet, Problem> {
     // Another node may just have signed with a new key. Without a leader, the known keys are better than none.
     let _behind = tokio::time::timeout(CATCH_UP_TIMEOUT, api.store.linearizable()).await;
-    Ok(KeySet {
-        keys: api.store.state().published_identity_keys(now()).map(|one| (&one.key).into()).collect(),
-    })
+    Ok(api.queries(None).identity_key_set())
 }
 
 endpoint!(GetIdentity => get_identity);
 
 async fn get_identity(call: &Call<'_, GetIdentity>) -> Result<IdentityView, Problem> {
-    Ok(IdentityView::from_state(&call.api.store.state(), issuer(call.api)?, now()))
+    Ok(call.queries().identity_view(issuer(call.api)?))
 }
 
 endpoint!(RotateIdentityKey => rotate_key);
@@ -66,5 +63,5 @@ async fn rotate_key(call: &mut Call<'_, RotateIdentityKey>) -> Result<IdentityVi
         call.api.issuer.new_key().await.map_err(|error| Problem::new(Code::Conflict, error.to_string()))?;
     let delay_seconds = delay_seconds.unwrap_or(DEFAULT_DELAY_SECONDS);
     call.commit(domain::RotateIdentityKey { key, delay_seconds, revokes: revoke }.into()).await?;
-    Ok(IdentityView::from_state(&call.api.store.state(), issuer, now()))
+    Ok(call.queries().identity_view(issuer))
 }

@@ -1,7 +1,7 @@
 //! Lists and shows jobs and their attempts, and approves or rejects jobs that wait for a review.
 
 use clock::now;
-use domain::{Attempt, AttemptId, Command, JobId, Subject};
+use domain::{Attempt, AttemptId, Command, JobId};
 use futures::future::join_all;
 
 use super::artifacts;
@@ -12,6 +12,8 @@ use crate::dto::{AttemptView, JobView, ReviewReply};
 use crate::endpoint::endpoint;
 use crate::page::{Page, PageRequest};
 use crate::problem::Problem;
+use crate::query::RunQueries;
+use crate::services::Api;
 pub use api_model::operations::jobs::{ApproveJob, GetAttempt, GetJob, ListAttempts, ListJobs, RejectJob};
 
 endpoint!(ListJobs => list_jobs);
@@ -20,18 +22,13 @@ async fn list_jobs(call: &Call<'_, ListJobs>) -> Result<Page<JobView>, Problem> 
     let page = PageRequest::<JobId>::from_request(call.request)?;
     let filter = call.request.choice("state", &JOB_STATES)?;
     let to_review = call.request.param("to_review")?.unwrap_or(false);
-    let mut queries = call.queries();
-    if queries.has_old_runs() && filter.is_none_or(|name| name == "finished") && !to_review {
-        queries = queries.with_job_page(call.api, page).await?;
-    }
-    queries.scan(move |queries| queries.job_page(page, filter, to_review, now())).await
+    call.runs().job_page(page, filter, to_review).await
 }
 
 endpoint!(GetJob => get_job);
 
 async fn get_job(call: &Call<'_, GetJob>) -> Result<JobView, Problem> {
-    let id = call.path_job()?;
-    let queries = call.queries();
+    let (id, queries) = call.path_job().await?;
     let job = queries.job(id).ok_or_else(|| Problem::not_found("job", &id))?;
     Ok(queries.job_view_builder(now())(id, job))
 }
@@ -39,26 +36,26 @@ async fn get_job(call: &Call<'_, GetJob>) -> Result<JobView, Problem> {
 endpoint!(ListAttempts => list_attempts);
 
 async fn list_attempts(call: &Call<'_, ListAttempts>) -> Result<Page<AttemptView>, Problem> {
-    let job = call.path_job()?;
-    let queries = call.queries();
+    let (job, queries) = call.path_job().await?;
     if queries.job(job).is_none() {
         return Err(Problem::not_found("job", &job));
     }
-    let views: Vec<_> = queries.attempts_of(job).map(|(id, attempt)| view(call, *id, attempt)).collect();
+    let views: Vec<_> =
+        queries.attempts_of(job).map(|(id, attempt)| view(&queries, call.api, *id, attempt)).collect();
     Ok(Page::complete(join_all(views).await))
 }
 
 endpoint!(GetAttempt => get_attempt);
 
 async fn get_attempt(call: &Call<'_, GetAttempt>) -> Result<AttemptView, Problem> {
-    let (id, queries) = (call.path_attempt()?, call.queries());
+    let (id, queries) = call.path_attempt().await?;
     let attempt = queries.attempt(id).ok_or_else(|| Problem::not_found("attempt", &id))?;
-    Ok(view(call, id, attempt).await)
+    Ok(view(&queries, call.api, id, attempt).await)
 }
 
-async fn view(call: &Context<'_>, id: AttemptId, attempt: &Attempt) -> AttemptView {
-    let (artifacts, artifacts_incomplete) = artifacts::list_first_page(call, id).await;
-    AttemptView { artifacts, artifacts_incomplete, ..call.queries().attempt_view(id, attempt) }
+async fn view(queries: &RunQueries, api: &Api, id: AttemptId, attempt: &Attempt) -> AttemptView {
+    let (artifacts, artifacts_incomplete) = artifacts::list_first_page(queries, api, id).await;
+    AttemptView { artifacts, artifacts_incomplete, ..queries.attempt_view(id, attempt) }
 }
 
 endpoint!(ApproveJob => approve_job);
@@ -74,20 +71,8 @@ async fn reject_job(call: &Call<'_, RejectJob>) -> Result<ReviewReply, Problem> 
 }
 
 async fn review(call: &Context<'_>, approve: bool) -> Result<ReviewReply, Problem> {
-    let job = call.path_job()?;
-    if !call.can_see(Subject::Run(job.run)).await? {
-        return Err(Problem::not_found("job", &job));
-    }
-    // Whoever has pushed the commit must not approve, also if the run of that push has left memory.
-    let queries = call.queries();
-    if let Some(run) = queries.run(job.run).filter(|run| run.outcome.is_none() && queries.has_old_runs())
-        && let Some(repo) = run.repo
-    {
-        queries
-            .with_runs_of_commit(call.api, repo, run.event.status_commit())
-            .await?
-            .check_reviewer(job, approve)?;
-    }
+    let job = call.visible_path_job().await?;
+    call.runs().check_reviewer(job, approve).await?;
     call.commit(Command::from(domain::ReviewJob { job, approve, sender: call.caller.sender() })).await?;
     Ok(ReviewReply { job: job.to_string(), approved: approve })
 }

@@ -62,9 +62,9 @@ endpoint!(ReadLog => read_log);
 
 async fn read_log(call: &Call<'_, ReadLog>) -> Result<RawResponse, Problem> {
     let query = Query::from_request(call.request)?;
-    let attempt = call.path_attempt()?;
-    let steps = Steps::new(&call.api.store, &call.queries(), call.caller.token, attempt);
-    let storage = call.queries().storage_for_log(call.api, attempt);
+    let (attempt, queries) = call.path_attempt().await?;
+    let steps = Steps::new(&call.api.store, &queries, call.caller.token, attempt);
+    let storage = queries.storage_for_log(call.api, attempt);
     let step = call.request.param::<String>("step")?.map(|wanted| steps.find(&wanted)).transpose()?;
     let mut selection = Selection { step, ..query.selection };
     if let Some(lines) = query.tail {

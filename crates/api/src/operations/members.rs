@@ -24,12 +24,12 @@ async fn list_members(call: &Call<'_, ListMembers>) -> Result<Page<MemberView>, 
 endpoint!(RemoveMember => remove_member);
 
 async fn remove_member(call: &Call<'_, RemoveMember>) -> Result<MemberRemoved, Problem> {
-    let (text, state) = (call.request.path_values.get("member"), call.api.store.state());
-    let id = text.parse().ok().and_then(|name| state.find_member(&name)).or(text.parse().ok());
-    if let Some((node, worker)) = id.and_then(|id| Some((id, state.workers.get(&id)?))) {
+    let text = call.request.path_values.get("member");
+    let worker = call.queries().find_worker(text);
+    if let Some((node, name)) = worker {
         let storage = storage::at_risk(call, node).await?;
-        call.commit(domain::RemoveMember { node, name: worker.name.clone() }.into()).await?;
-        return Ok(MemberRemoved { removed: node.to_string(), name: worker.name.to_string(), storage });
+        call.commit(domain::RemoveMember { node, name: name.clone() }.into()).await?;
+        return Ok(MemberRemoved { removed: node.to_string(), name: name.to_string(), storage });
     }
     let member = find_member(call, text).await?;
     let storage = storage::at_risk(call, member.id).await?;

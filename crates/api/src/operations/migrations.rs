@@ -61,9 +61,9 @@ impl<'a, 'b> Migration<'a, 'b> {
     }
 
     fn plan_copies(&mut self) -> Vec<Copy> {
-        let state = self.call.api.store.state();
+        let queries = self.call.queries();
         let mut copier = Copier {
-            state: &state,
+            queries: &queries,
             connection: &self.server.name,
             owner: self.repo.full_name.split('/').next().unwrap_or_default(),
             id: self.id().unwrap_or(RepoId(0)),
@@ -79,7 +79,7 @@ impl<'a, 'b> Migration<'a, 'b> {
     async fn apply(&mut self, wanted: Option<Shadow>) -> Result<Vec<String>, Problem> {
         let call = self.call;
         let active = self.id().filter(|id| call.queries().inactivity(*id).is_none());
-        if wanted.is_some() && active.is_some_and(|id| !call.api.store.state().shadow_repos.contains(&id)) {
+        if wanted.is_some() && active.is_some_and(|id| call.queries().shadow(id).is_none()) {
             let why = "it reports from here already, and goes on doing so; to run it in shadow, first `troupe repo disable` it";
             self.facts.warnings.push(why.to_owned());
             return Ok(Vec::new());
@@ -89,7 +89,7 @@ impl<'a, 'b> Migration<'a, 'b> {
             self.facts.warnings.extend(enabled.warnings);
         }
         let id = self.id().ok_or_else(|| Problem::not_found("repository", &self.repo.full_name))?;
-        let shadow = || call.api.store.state().shadow_repos.get(&id).copied();
+        let shadow = || call.queries().shadow(id);
         if wanted.is_some() && shadow() != wanted {
             call.commit(SetShadow { repo: id, shadow: wanted }.into()).await?;
         }
@@ -137,27 +137,32 @@ impl<'a, 'b> Migration<'a, 'b> {
     }
 
     async fn into_view(mut self, copies: Vec<String>) -> Result<MigrationView, Problem> {
-        let (state, id) = (self.call.api.store.state(), self.id());
+        // The forge has confirmed the caller's right. Their roles here may not cover the repository yet.
+        let queries = self.call.api.queries(None);
+        let id = self.id();
         let mut compared = Vec::new();
-        if let Some(id) = id.filter(|id| comparison::shadow_runs(&state, *id).next().is_some()) {
+        if let Some(id) = id
+            && let in_shadow = queries.runs(self.call.api).shadow_runs(id).await
+            && !in_shadow.ids.is_empty()
+        {
             let token = self.server.token_for(&self.repo.full_name).await.or_problem()?;
             let of_forge = self.server.api(&token).or_problem()?.recent_runs(&self.repo).await;
             compared =
-                comparison::compare(&state, id, &self.facts.unless_refused(of_forge)?.unwrap_or_default());
+                comparison::compare(&in_shadow, &self.facts.unless_refused(of_forge)?.unwrap_or_default());
         }
         let to = Destination {
-            state: &state,
+            queries: &queries,
             id,
             name: &self.repo.full_name,
             is_on_github: self.is_on_github(),
-            issues_identity_tokens: self.call.api.issuer.url(&state).is_ok(),
+            issues_identity_tokens: queries.issuer_url(&self.call.api.issuer).is_ok(),
         };
         let secrets = readiness::missing_secrets(&to, &self.facts);
         Ok(MigrationView {
             repo: self.repo.full_name.clone(),
-            state: match id.filter(|id| state.inactivity(*id).is_none()) {
+            state: match id.filter(|id| queries.inactivity(*id).is_none()) {
                 None => MigrationState::NotEnabled,
-                Some(id) if state.shadow_repos.contains(&id) => MigrationState::Shadow,
+                Some(id) if queries.shadow(id).is_some() => MigrationState::Shadow,
                 Some(_) => MigrationState::Enabled,
             },
             workflows: self

@@ -24,7 +24,7 @@ async fn read_newest_artifact(call: &Call<'_, ReadNewestArtifact>) -> Result<Raw
         git_ref: call.queries().ref_of_branch(repo, branch.as_deref())?,
         name,
     };
-    let (queries, artifact) = call.queries().newest_artifact(call.api, wanted).await?;
+    let (queries, artifact) = call.runs().newest_artifact(wanted).await?;
     let RawResponse(mut response) = match call.request.param::<String>("path")? {
         _ if wants_statement => {
             statements::statement(call, &queries, artifact.attempt, &artifact.name).await?

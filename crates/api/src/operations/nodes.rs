@@ -1,7 +1,5 @@
 //! Lists and drains nodes, and reports the cluster's state and health.
 
-use std::sync::Arc;
-
 use clock::now;
 use domain::Command;
 
@@ -11,7 +9,6 @@ use crate::dto::{ActorView, ClusterView, Drain, HealthView, NodeView};
 use crate::endpoint::endpoint;
 use crate::page::Page;
 use crate::problem::Problem;
-use crate::query::Queries;
 pub use api_model::operations::nodes::{DrainNode, GetCluster, GetHealth, GetNode, ListActors, ListNodes};
 
 /// Longest deadline for a drain, in seconds: 7 days.
@@ -68,10 +65,9 @@ async fn list_actors(call: &Call<'_, ListActors>) -> Result<Page<ActorView>, Pro
 endpoint!(GetCluster => get_cluster);
 
 async fn get_cluster(call: &Call<'_, GetCluster>) -> Result<ClusterView, Problem> {
-    let view = call.api.store.view().current();
+    let (queries, index) = call.api.store.queries_with_index(call.caller.token);
     let (status, has_leader) = (call.api.store.status(), call.api.store.live_leader().is_some());
-    Ok(Queries::new(Arc::clone(&view.state), Some(call.caller.token))
-        .cluster_view(view.index, &status, has_leader))
+    Ok(queries.cluster_view(index, &status, has_leader))
 }
 
 endpoint!(GetHealth => get_health);

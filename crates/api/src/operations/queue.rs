@@ -25,12 +25,9 @@ async fn get_queue(call: &Call<'_, GetQueue>) -> Result<QueueView, Problem> {
 endpoint!(ExplainJob => explain_job);
 
 async fn explain_job(call: &Call<'_, ExplainJob>) -> Result<WhyView, Problem> {
-    let id = call.path_job()?;
     // Catch up with the leader: the job may have been submitted through another node a moment ago.
-    if call.queries().job(id).is_none() {
-        call.api.store.linearizable().await.or_problem()?;
-    }
-    let why = call.api.explain_job(&call.queries(), id).await?;
+    let (id, queries) = call.path_job_catching_up(|queries, id| queries.job(id).is_some()).await?;
+    let why = call.api.explain_job(&queries, id).await?;
     why.ok_or_else(|| Problem::not_found("job", &id))
 }
 

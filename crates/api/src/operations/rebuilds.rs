@@ -1,7 +1,7 @@
 //! Rebuilds jobs, and compares runs.
 
 use clock::now;
-use domain::{Right, RunId, Subject};
+use domain::{Right, RunId};
 use tokio::sync::Semaphore;
 
 use super::runs::created_run;
@@ -17,10 +17,7 @@ static COMPARISON_PERMITS: Semaphore = Semaphore::const_new(2);
 endpoint!(RebuildJob => rebuild_job);
 
 async fn rebuild_job(call: &Call<'_, RebuildJob>) -> Result<CreatedRun, Problem> {
-    let job = call.path_job()?;
-    if !call.can_see(Subject::Run(job.run)).await? {
-        return Err(Problem::not_found("job", &job));
-    }
+    let job = call.visible_path_job().await?;
     call.api.admit_new_jobs()?;
     let command = domain::RebuildJob {
         id: RunId::from_parts(now(), rand::random()),
@@ -36,11 +33,11 @@ async fn rebuild_job(call: &Call<'_, RebuildJob>) -> Result<CreatedRun, Problem>
 endpoint!(CompareRuns => compare_runs);
 
 async fn compare_runs(call: &Call<'_, CompareRuns>) -> Result<ComparisonView, Problem> {
-    let run = call.path_run().await?;
+    let (run, queries) = call.path_run().await?;
     // The values of variables are not public.
-    call.queries().require(Right::Read, Subject::Run(run))?;
+    queries.require_for_run(Right::Read, run)?;
     let base = match call.request.param("base")? {
-        Some(key) => call.api.resolve_run(call.caller, key).await?,
+        Some(key) => call.runs().resolve_run(key).await?.0,
         None => {
             let none = || {
                 Problem::new(
@@ -48,12 +45,11 @@ async fn compare_runs(call: &Call<'_, CompareRuns>) -> Result<ComparisonView, Pr
                     "found no earlier run of this workflow and ref; name the run to compare with",
                 )
             };
-            let queries = call.queries().with_previous_run(call.api, run).await;
-            queries.scan(move |queries| queries.default_base(run)).await?.ok_or_else(none)?
+            queries.runs(call.api).default_base(run).await?.ok_or_else(none)?
         }
     };
-    let queries = call.queries().with_named(call.api, &[base.into(), run.into()]).await?;
-    queries.require(Right::Read, Subject::Run(base))?;
+    let queries = call.runs().find_all(&[base.into(), run.into()]).await?;
+    queries.require_for_run(Right::Read, base)?;
     let _permit = COMPARISON_PERMITS.acquire().await.map_err(Problem::internal)?;
     queries.compare(&queries.storage(call.api), [base, run]).await
 }

@@ -120,7 +120,7 @@ async fn put_repo(call: &mut Call<'_, PutRepo>) -> Result<PutRepoReply, Problem>
     });
     match call.propose_and_apply(command).await? {
         Reply::Repo { id, existed } => {
-            if is_polled && !call.api.store.state().has_seen_all_refs(id) {
+            if is_polled && !call.queries().has_seen_all_refs(id) {
                 // Whatever is pushed after the answer must count as a change. The leader tries again if this fails.
                 let first_list = Box::pin(call.api.connector.poll(&call.api.mirrors, id));
                 drop(tokio::time::timeout(FIRST_POLL_TIMEOUT, first_list).await);

@@ -1,8 +1,8 @@
 //! Lists the runs that pass the filters of a request.
 
-use std::ops::{Bound, RangeInclusive};
+use std::ops::RangeInclusive;
 
-use domain::{RepoId, RepoName, RunId, RunKey};
+use domain::{RepoName, RunId, RunKey};
 use history::{RunFilter, RunSearch};
 
 use crate::call::Call;
@@ -15,8 +15,6 @@ use crate::query::{Named, Queries};
 use crate::request::Request;
 pub use api_model::operations::run_list::ListRuns;
 
-/// Number of runs to scan before yielding to other tasks.
-const RUNS_PER_TURN: usize = 512;
 /// Bounds the cost of a search, which looks for every word in every run.
 const MAX_SEARCH_WORDS: usize = 20;
 
@@ -24,7 +22,7 @@ endpoint!(ListRuns => list_runs);
 
 async fn list_runs(call: &Call<'_, ListRuns>) -> Result<Page<RunView>, Problem> {
     let PageRequest { limit, cursor } = PageRequest::<RunId>::from_request(call.request)?;
-    let mut queries = call.queries();
+    let queries = call.queries();
     // `Some(None)` for a repository that is not registered.
     let repo = call.request.param::<RepoName>("repo")?.map(|name| queries.find_repo(&name).map(|(id, _)| id));
     let filter = read_filter(&queries, call.request)?;
@@ -34,7 +32,7 @@ async fn list_runs(call: &Call<'_, ListRuns>) -> Result<Page<RunView>, Problem> 
     }
     let mut id = prefix_param(call.request, "id", 26, "letters and digits", u8::is_ascii_alphanumeric)?;
     if let Ok(key @ RunKey::Number(_)) = id.parse() {
-        let named = queries.with_named(call.api, &[Named::Run(key)]).await?;
+        let named = queries.runs(call.api).find(Named::Run(key)).await?;
         id = named.find_run(key).map_or(id, |run| run.to_string());
     }
     let Some(ids) = ids_beginning_with(&id).filter(|_| repo != Some(None)) else {
@@ -42,34 +40,10 @@ async fn list_runs(call: &Call<'_, ListRuns>) -> Result<Page<RunView>, Problem> 
     };
     let last = cursor.map_or(*ids.end(), |cursor| RunId(cursor.0.saturating_sub(1)).min(*ids.end()));
     // Collect one run beyond the limit to find out whether there is a next page.
-    let search = queries.run_search(repo.flatten(), *ids.start()..=last, filter, limit + 1);
-    let mut found = find(&queries, repo.flatten(), &search, limit + 1).await;
-    if queries.has_old_runs() {
-        queries = queries
-            .reload_with(call.api, vec![search.clone().since(found.get(limit).copied()).into()])
-            .await?;
-        found = find(&queries, repo.flatten(), &search, limit + 1).await;
-    }
-    Ok(Page::take(
-        limit,
-        found.into_iter().filter_map(|id| Some((id, queries.brief_run_view(id, queries.run(id)?)))),
-    ))
-}
-
-/// Returns the newest runs of the snapshot that the search asks for.
-async fn find(queries: &Queries, repo: Option<RepoId>, search: &RunSearch, count: usize) -> Vec<RunId> {
-    let mut found = Vec::with_capacity(count);
-    for (seen, (id, run)) in queries.runs_until(repo, Bound::Included(*search.ids.end())).enumerate() {
-        if id < *search.ids.start() || found.len() == count {
-            break;
-        }
-        found.extend(run.filter(|run| search.filter.passes(run)).map(|_| id));
-        // Yield instead of scanning on a blocking thread, so that the scan stops if the client disconnects.
-        if (seen + 1) % RUNS_PER_TURN == 0 {
-            tokio::task::yield_now().await;
-        }
-    }
-    found
+    let search =
+        RunSearch { ids: *ids.start()..=last, filter, ..RunSearch::newest(repo.flatten(), limit + 1) };
+    let found = queries.runs(call.api).search(search).await?;
+    Ok(Page::take(limit, found.iter().map(|(id, run)| (id, found.queries.brief_run_view(id, run)))))
 }
 
 fn read_filter(queries: &Queries, request: &Request) -> Result<RunFilter, Problem> {

@@ -1,6 +1,7 @@
 //! Submits, controls, reruns and watches runs.
 
 use std::convert::Infallible;
+use std::sync::Arc;
 
 use clock::now;
 use domain::{
@@ -22,7 +23,7 @@ use crate::dto::{
 };
 use crate::endpoint::{RawResponse, endpoint};
 use crate::problem::{Code, Problem};
-use crate::query::Queries;
+use crate::query::{RunQueries, Runs};
 use api_model::operations::runs::RERUN_SETUP;
 pub use api_model::operations::runs::{
     ApproveRun, CancelRun, GetRun, PauseRun, RerunRun, ResumeRun, SubmitRun, WatchRun,
@@ -31,21 +32,25 @@ pub use api_model::operations::runs::{
 endpoint!(GetRun => get_run);
 
 async fn get_run(call: &Call<'_, GetRun>) -> Result<RunView, Problem> {
-    find_view(call, call.path_run().await?).await
+    let (_, view) = find_view(call).await?;
+    Ok(view)
 }
 
-async fn find_view(call: &Context<'_>, id: RunId) -> Result<RunView, Problem> {
-    let mut queries = find_run(call, id).await?;
-    if queries.run(id).is_some_and(|run| run.outcome.is_some()) {
-        queries = queries.with_earlier_runs(call.api, id).await;
-    }
-    queries.run(id).map(|run| queries.full_run_view(id, run)).ok_or_else(|| Problem::not_found("run", &id))
+async fn find_view(call: &Context<'_>) -> Result<(RunId, RunView), Problem> {
+    let (id, queries) = existing_path_run(call).await?;
+    let run = queries.run(id).ok_or_else(|| Problem::not_found("run", &id))?;
+    Ok((id, queries.full_run_view(call.api, id, run).await))
+}
+
+pub(super) async fn existing_path_run(call: &Context<'_>) -> Result<(RunId, RunQueries), Problem> {
+    let (id, queries) = call.path_run().await?;
+    Ok((id, find_run(&queries.runs(call.api), id).await?))
 }
 
 /// Returns a snapshot that has the run. Catches up with the leader before answering 404, because the run may have
 /// been created through another node a moment ago.
-pub(super) async fn find_run(call: &Context<'_>, id: RunId) -> Result<Queries, Problem> {
-    let queries = call.queries_catching_up(|queries| queries.run(id).is_some()).await?;
+pub(super) async fn find_run(runs: &Runs<'_>, id: RunId) -> Result<RunQueries, Problem> {
+    let queries = runs.find_catching_up(id.into(), |queries| queries.run(id).is_some()).await?;
     Some(queries).filter(|queries| queries.run(id).is_some()).ok_or_else(|| Problem::not_found("run", &id))
 }
 
@@ -167,7 +172,7 @@ fn check_submit(input: &Submit) -> Result<(), Problem> {
 endpoint!(CancelRun => cancel_run);
 
 async fn cancel_run(call: &Call<'_, CancelRun>) -> Result<CancelReply, Problem> {
-    let run = call.path_run().await?;
+    let (run, _) = call.path_run().await?;
     let force = call.request.param("force")?.unwrap_or(false);
     call.commit(Command::from(domain::CancelRun { run, force })).await?;
     Ok(CancelReply { cancelling: run.to_string() })
@@ -176,7 +181,7 @@ async fn cancel_run(call: &Call<'_, CancelRun>) -> Result<CancelReply, Problem> 
 endpoint!(PauseRun => pause_run);
 
 async fn pause_run(call: &Call<'_, PauseRun>) -> Result<PauseReply, Problem> {
-    let run = call.path_run().await?;
+    let (run, _) = call.path_run().await?;
     call.commit(Command::from(domain::PauseRun { run, sender: call.caller.sender() })).await?;
     Ok(PauseReply { pausing: run.to_string() })
 }
@@ -184,7 +189,7 @@ async fn pause_run(call: &Call<'_, PauseRun>) -> Result<PauseReply, Problem> {
 endpoint!(ResumeRun => resume_run);
 
 async fn resume_run(call: &Call<'_, ResumeRun>) -> Result<ResumeReply, Problem> {
-    let run = call.path_run().await?;
+    let (run, _) = call.path_run().await?;
     call.commit(Command::from(domain::ResumeRun { run })).await?;
     Ok(ResumeReply { resuming: run.to_string() })
 }
@@ -192,7 +197,7 @@ async fn resume_run(call: &Call<'_, ResumeRun>) -> Result<ResumeReply, Problem> 
 endpoint!(ApproveRun => approve_run);
 
 async fn approve_run(call: &Call<'_, ApproveRun>) -> Result<ApproveReply, Problem> {
-    let run = call.path_run().await?;
+    let (run, _) = call.path_run().await?;
     call.commit(Command::from(domain::ApproveRun { run, sender: call.caller.sender() })).await?;
     Ok(ApproveReply { approving: run.to_string() })
 }
@@ -200,9 +205,10 @@ async fn approve_run(call: &Call<'_, ApproveRun>) -> Result<ApproveReply, Proble
 endpoint!(RerunRun => rerun_run);
 
 async fn rerun_run(call: &Call<'_, RerunRun>) -> Result<CreatedRun, Problem> {
-    let of = call.path_run().await?;
+    let (of, _) = call.path_run().await?;
     let key = call.request.idempotency_key(call.caller.token)?;
-    let (scope, sender) = (rerun_scope(call, of)?, call.caller.sender());
+    let scope = rerun_scope(call, of).await?;
+    let sender = call.caller.sender();
     call.api.admit_new_jobs()?;
     let id = RunId::from_parts(now(), rand::random());
     let is_fresh = call.request.choice("setup", &RERUN_SETUP)?.is_some();
@@ -214,14 +220,13 @@ async fn rerun_run(call: &Call<'_, RerunRun>) -> Result<CreatedRun, Problem> {
     };
     let options = RerunOptions { is_fresh, debug_seconds };
     let rerun = StartRerun { id, of, scope, options, sender, is_from_forge: false, key };
-    let command = rerun.for_release(call.api.store.state().release);
+    let command = rerun.for_release(call.queries().release());
     created_run(call.propose_and_apply(command).await?)
 }
 
 /// Parses the `jobs` and `job` parameters. Returns `None` if all jobs are to run again.
-fn rerun_scope(call: &Context<'_>, of: RunId) -> Result<Option<RerunScope>, Problem> {
-    let job =
-        call.request.param::<String>("job")?.map(|text| call.queries().resolve_job(&text)).transpose()?;
+async fn rerun_scope(call: &Context<'_>, of: RunId) -> Result<Option<RerunScope>, Problem> {
+    let job = call.job_param().await?;
     match (call.request.choice("jobs", &RERUN_JOBS)?, job) {
         (Some(_), Some(_)) => Err(Problem::invalid("job", "cannot be combined with jobs")),
         (_, Some(job)) if job.run != of => {
@@ -235,14 +240,17 @@ fn rerun_scope(call: &Context<'_>, of: RunId) -> Result<Option<RerunScope>, Prob
 endpoint!(WatchRun => watch_run);
 
 async fn watch_run(call: &Call<'_, WatchRun>) -> Result<RawResponse, Problem> {
-    let key = call.path_run().await?;
-    let mut last = RunView { annotations: Vec::new(), ..find_view(call, key).await? };
-    let (sender, receiver) = mpsc::channel::<Result<warp::sse::Event, Infallible>>(16);
+    // Subscribe first, because the run may end while its first view is built.
     let mut applied = call.api.store.applied();
-    let (store, stream_interrupted) = (call.api.store.clone(), call.api.stream_interrupted(call.caller));
-    let viewer = Some(call.caller.token);
+    let mut index = *applied.borrow_and_update();
+    let (key, first) = find_view(call).await?;
+    let mut last = RunView { annotations: Vec::new(), ..first };
+    let (sender, receiver) = mpsc::channel::<Result<warp::sse::Event, Infallible>>(16);
+    let stream_interrupted = call.api.stream_interrupted(call.caller);
+    let api = Arc::clone(call.api);
+    let viewer = call.caller.token;
     let feed = async move {
-        let mut index = *applied.borrow_and_update();
+        let mut seen = None;
         loop {
             let Ok(event) = warp::sse::Event::default().id(index.to_string()).event("run").json_data(&last)
             else {
@@ -257,12 +265,13 @@ async fn watch_run(call: &Call<'_, WatchRun>) -> Result<RawResponse, Problem> {
                     changed = applied.changed() => if changed.is_err() { return },
                 }
                 index = *applied.borrow_and_update();
-                let queries = Queries::new(store.state(), viewer);
+                let Ok(queries) = api.store.queries(viewer).runs(&api).find(key.into()).await else { return };
+                let Some(run) = queries.run(key) else { return };
                 // Annotations are left out, because events are sent often.
-                match queries.run(key).map(|run| queries.run_view_without_annotations(key, run)) {
-                    Some(next) if next != last => break next,
-                    Some(_) => {}
-                    None => return,
+                if let Some(next) = queries.changed_run_view(&api, key, run, &mut seen).await
+                    && next != last
+                {
+                    break next;
                 }
             };
         }

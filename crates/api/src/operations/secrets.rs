@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 
 use domain::{DeleteSecret, StoreSecret, ValueScope};
-use job_context::job_secrets::with_binding;
 
 use super::registration;
 use crate::call::Call;
@@ -46,15 +45,14 @@ async fn put_secret(call: &mut Call<'_, PutSecret>) -> Result<PutSecretReply, Pr
     queries.require_scope(&scope)?;
     let existed = queries.secret_names(&scope).contains(&name);
     let warnings = queries.scope_warnings(&scope);
-    let state = call.api.store.state();
     let seal = |value: String| {
-        with_binding(&state, &scope, &name, |bound_to, purpose| {
+        queries.bind_secret(&scope, &name, |bound_to, purpose| {
             registration::seal(call.api, bound_to, purpose, &value)
         })
     };
     let value = value.map(seal).transpose()?;
-    let command =
-        StoreSecret { scope: scope.clone(), name: name.clone(), value, limits }.for_release(state.release);
+    let command = StoreSecret { scope: scope.clone(), name: name.clone(), value, limits }
+        .for_release(queries.release());
     let explain = |problem| explain_missing(problem, &queries, &scope, &name, Queries::inherited_secrets);
     call.commit(command).await.map_err(explain)?;
     Ok(PutSecretReply { name, existed, warnings })
@@ -66,7 +64,7 @@ async fn remove_secret(call: &Call<'_, RemoveSecret>) -> Result<SecretRemoved, P
     let scope = call.value_scope()?;
     let name = setting_name(call.request, "secret")?;
     let command =
-        DeleteSecret { scope: scope.clone(), name: name.clone() }.for_release(call.api.store.state().release);
+        DeleteSecret { scope: scope.clone(), name: name.clone() }.for_release(call.queries().release());
     let explain =
         |problem| explain_missing(problem, &call.queries(), &scope, &name, Queries::inherited_secrets);
     call.commit(command).await.map_err(explain)?;

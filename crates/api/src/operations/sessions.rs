@@ -34,12 +34,10 @@ fn xor(bytes: &[u8], pad: &[u8]) -> Vec<u8> {
 pub async fn find(api: &Api, code: &str, address: Option<IpAddr>) -> Result<Option<SignedIn>, Problem> {
     let key = auth::hash(code);
     // Another node may have created the session a moment ago.
-    if !api.store.state().sessions.contains(&key) {
+    if !api.queries(None).has_session(&key) {
         api.store.linearizable().await.or_problem()?;
     }
-    let state = api.store.state();
-    let session = state.sessions.get(&key).filter(|session| session.is_valid(&state, now())).cloned();
-    drop(state);
+    let session = api.queries(None).valid_session(&key).cloned();
     let secret =
         |session: &Session| String::from_utf8(xor(&URL_SAFE_NO_PAD.decode(code).ok()?, &session.pad)).ok();
     let Some((secret, session)) = session.and_then(|session| Some((secret(&session)?, session))) else {

@@ -7,17 +7,17 @@ use actors::shells::{self, InputResult, MAX_INPUT_BYTES, ShellEvent};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clock::now;
-use domain::{AttemptId, EnterJob, JobId, JobState, NodeId, Right, ShellId, Subject};
+use domain::{AttemptId, EnterJob, JobId, JobState, NodeId, ShellId};
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use tokio::sync::mpsc;
 
 use crate::call::Call;
 use crate::context::Context;
-use crate::dto::{self, ReleaseReply, ShellEventView, ShellInput, ShellInputReply, ShellInputResult};
+use crate::dto::{ReleaseReply, ShellEventView, ShellInput, ShellInputReply, ShellInputResult};
 use crate::endpoint::{RawResponse, endpoint};
 use crate::problem::{Code, Problem};
-use crate::query::Queries;
+use crate::query::RunQueries;
 use crate::response;
 pub use api_model::operations::shells::{OpenShell, ReleaseJob, WriteToShell};
 
@@ -46,8 +46,7 @@ async fn open_shell(call: &mut Call<'_, OpenShell>) -> Result<RawResponse, Probl
         Ok(_) => return Err(cannot(Code::Unavailable, NODE_LOST)),
         Err(_) => return Err(cannot(Code::Unavailable, "timed out waiting for its first step to start")),
     };
-    let state = call.api.store.state();
-    let kept_until = state.jobs.get(&attempt.job).and_then(|job| dto::kept_until(&state, attempt.job, job));
+    let kept_until = call.queries().open_work().kept_until(attempt.job);
     let first = ShellEventView::Opened { shell: id.to_string(), step, kept_until };
     let (sender, receiver) = mpsc::channel(1);
     call.api.tasks.spawn(forward(events, interrupted, sender));
@@ -56,22 +55,12 @@ async fn open_shell(call: &mut Call<'_, OpenShell>) -> Result<RawResponse, Probl
 
 /// Returns the job's current attempt and its node, if the caller has the right to enter it.
 async fn find_attempt_to_enter(call: &Context<'_>) -> Result<(AttemptId, NodeId), Problem> {
-    let id = call.path_job()?;
-    let is_running = |queries: &Queries| queries.job(id).is_some_and(|job| job.state == JobState::Running);
-    let queries = call.queries_catching_up(is_running).await?;
+    let is_running =
+        |queries: &RunQueries, id: JobId| queries.job(id).is_some_and(|job| job.state == JobState::Running);
+    let (id, queries) = call.path_job_catching_up(is_running).await?;
     let job = queries.job(id).ok_or_else(|| Problem::not_found("job", &id))?;
-    require_right_to_enter(call, id)?;
+    queries.require_right_to_enter(id)?;
     Ok((job.attempt_id(id), job.node))
-}
-
-fn require_right_to_enter(call: &Context<'_>, id: JobId) -> Result<(), Problem> {
-    call.queries().require(Right::Submit, Subject::Run(id.run))?;
-    if let Some(why) = call.api.store.state().why_shell_needs_maintainer(id) {
-        let explain =
-            |denied: Problem| Problem::new(denied.code, format!("job {id} is {why}: {}", denied.detail));
-        call.queries().require(Right::Admin, Subject::Run(id.run)).map_err(explain)?;
-    }
-    call.queries().check_shell_right(id)
 }
 
 /// Runs as a task, so that an interruption hangs the shell up even if the client has stopped reading.
@@ -128,7 +117,8 @@ fn event_stream(
 endpoint!(WriteToShell => write_to_shell);
 
 async fn write_to_shell(call: &mut Call<'_, WriteToShell>) -> Result<ShellInputReply, Problem> {
-    let (job, id) = (call.path_job()?, call.request.path_param("shell")?);
+    let (job, _) = call.path_job().await?;
+    let id = call.request.path_param("shell")?;
     let node = find_own_shell(call, job, id).await?;
     let ShellInput { sequence, data, terminal, end } = call.body().await?;
     let bytes = STANDARD.decode(data).map_err(|error| Problem::invalid("data", error))?;
@@ -152,16 +142,12 @@ async fn write_to_shell(call: &mut Call<'_, WriteToShell>) -> Result<ShellInputR
 
 /// Returns the node of a shell that the caller's token has opened.
 async fn find_own_shell(call: &Context<'_>, job: JobId, id: ShellId) -> Result<NodeId, Problem> {
-    let find = |queries: &Queries| {
-        let state = call.api.store.state();
-        let mut attempts = queries.job(job).into_iter().flat_map(|_| state.attempts_of(job));
-        attempts.find_map(|(attempt, record)| Some((record.node, state.shells.get(&(*attempt, id))?.token)))
-    };
-    let queries = call.queries_catching_up(|queries| find(queries).is_some()).await?;
+    let queries =
+        call.runs().find_catching_up(job.run.into(), |queries| queries.find_shell(job, id).is_some()).await?;
     queries.job(job).ok_or_else(|| Problem::not_found("job", &job))?;
     // A client that has stopped reading does not notice that its stream was interrupted.
-    require_right_to_enter(call, job)?;
-    let (node, token) = find(&queries).ok_or_else(|| Problem::not_found("shell", &id))?;
+    queries.require_right_to_enter(job)?;
+    let (node, token) = queries.find_shell(job, id).ok_or_else(|| Problem::not_found("shell", &id))?;
     if token != call.caller.token {
         return Err(Problem::new(Code::Forbidden, "another token has opened this shell"));
     }
@@ -171,10 +157,7 @@ async fn find_own_shell(call: &Context<'_>, job: JobId, id: ShellId) -> Result<N
 endpoint!(ReleaseJob => release_job);
 
 async fn release_job(call: &Call<'_, ReleaseJob>) -> Result<ReleaseReply, Problem> {
-    let job = call.path_job()?;
-    if !call.can_see(Subject::Run(job.run)).await? {
-        return Err(Problem::not_found("job", &job));
-    }
+    let job = call.visible_path_job().await?;
     call.commit(domain::ReleaseJob { job }.into()).await?;
     Ok(ReleaseReply { releasing: job.to_string() })
 }

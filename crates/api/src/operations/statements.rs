@@ -20,7 +20,7 @@ use crate::dto::{FileOriginView, ProvenanceKeyView, parse_sha256};
 use crate::endpoint::{RawResponse, endpoint};
 use crate::page::{Page, PageRequest};
 use crate::problem::{Code, Problem};
-use crate::query::Queries;
+use crate::query::{Queries, RunQueries};
 use crate::request::Request;
 use crate::response::{self, set_header};
 use crate::services::Api;
@@ -116,18 +116,22 @@ fn parse_cursor(text: &str) -> Result<(Reverse<AttemptId>, &str), Problem> {
 endpoint!(GetStatement => get_statement);
 
 async fn get_statement(call: &Call<'_, GetStatement>) -> Result<RawResponse, Problem> {
-    let attempt = AttemptId { job: call.path_job()?, number: call.request.path_param("number")? };
-    let queries = call.queries_catching_up(|queries| has_ended(queries, attempt)).await?;
+    let (job, queries) = call.path_job().await?;
+    let attempt = AttemptId { job, number: call.request.path_param("number")? };
+    let queries = queries
+        .runs(call.api)
+        .find_catching_up(job.run.into(), |queries| has_ended(queries, attempt))
+        .await?;
     statement(call, &queries, attempt, &call.request.param::<String>("name")?.unwrap_or_default()).await
 }
 
-fn has_ended(queries: &Queries, id: AttemptId) -> bool {
+fn has_ended(queries: &RunQueries, id: AttemptId) -> bool {
     queries.attempt(id).is_some_and(|attempt| attempt.outcome.is_some())
 }
 
 pub(super) async fn statement(
     call: &Context<'_>,
-    queries: &Queries,
+    queries: &RunQueries,
     asked: AttemptId,
     name: &str,
 ) -> Result<RawResponse, Problem> {

@@ -17,12 +17,8 @@ endpoint!(GetUsage => get_usage);
 
 async fn get_usage(call: &Call<'_, GetUsage>) -> Result<UsageView, Problem> {
     let (repo, month) = filters(call)?;
-    call.queries()
-        .scan(move |queries| UsageView {
-            items: queries.usage_rows(repo, &month),
-            sizes: queries.size_advice(repo),
-        })
-        .await
+    let items = call.queries().scan(move |queries| queries.usage_rows(repo, &month)).await?;
+    Ok(UsageView { items, sizes: call.runs().size_advice(repo).await? })
 }
 
 endpoint!(GetUsageCsv => get_usage_csv);

@@ -26,10 +26,8 @@ async fn put_variable(call: &mut Call<'_, PutVariable>) -> Result<PutVariableRep
     let dto::PutVariable { value } = call.body().await?;
     let existed = call.queries().variable_list(&scope)?.items.iter().any(|known| known.name == name);
     let warnings = call.queries().scope_warnings(&scope);
-    call.commit(
-        StoreVariable { scope, name: name.clone(), value }.for_release(call.api.store.state().release),
-    )
-    .await?;
+    call.commit(StoreVariable { scope, name: name.clone(), value }.for_release(call.queries().release()))
+        .await?;
     Ok(PutVariableReply { name, existed, warnings })
 }
 
@@ -38,8 +36,8 @@ endpoint!(RemoveVariable => remove_variable);
 async fn remove_variable(call: &Call<'_, RemoveVariable>) -> Result<VariableRemoved, Problem> {
     let scope = call.value_scope()?;
     let name = setting_name(call.request, "variable")?;
-    let command = DeleteVariable { scope: scope.clone(), name: name.clone() }
-        .for_release(call.api.store.state().release);
+    let command =
+        DeleteVariable { scope: scope.clone(), name: name.clone() }.for_release(call.queries().release());
     let explain =
         |problem| explain_missing(problem, &call.queries(), &scope, &name, Queries::inherited_variable_names);
     call.commit(command).await.map_err(explain)?;

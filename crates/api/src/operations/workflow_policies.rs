@@ -14,10 +14,7 @@ pub use api_model::operations::workflow_policies::{
 endpoint!(ListWorkflowPolicies => list_policies);
 
 async fn list_policies(call: &Call<'_, ListWorkflowPolicies>) -> Result<Page<WorkflowPolicyView>, Problem> {
-    let state = call.api.store.state();
-    let all = state.workflow_policies.iter();
-    let views = all.map(|(repos, policy)| WorkflowPolicyView::new(repos.to_string(), policy));
-    Ok(Page::complete(views.collect()))
+    Ok(Page::complete(call.queries().workflow_policy_views()))
 }
 
 endpoint!(PutWorkflowPolicy => put_policy);

@@ -3,14 +3,17 @@
 //!
 //! Queries that find or list repositories, deliveries, runs, jobs and attempts leave out what the caller may not
 //! see. Queries for details, such as a repository's variables, take an id or a record that one of those returned.
+//!
+//! The state lacks old runs, so [`Queries`] has no finished run, and none of its jobs or deliveries. [`Runs`] finds them.
 
-mod comparisons;
-mod deployments;
-mod old_runs;
+mod migrations;
+mod open_work;
 mod origins;
 mod personal;
 mod records;
 mod reviews;
+mod runs;
+mod store;
 mod teams;
 mod usage;
 mod views;
@@ -19,20 +22,18 @@ use std::sync::Arc;
 
 use clock::now;
 use domain::{ClusterState, Command, Entry, LogIndex, Permissions, Reply, Right, RunId, Subject, TokenId};
-use forge_api::github::RerunRequest;
-use replication::Overlay;
 use tokio::sync::Semaphore;
 
 use crate::problem::Problem;
-pub use old_runs::Named;
-pub(crate) use origins::WantedArtifact;
+pub use history::{Condition, RunSearch};
+pub(crate) use runs::WantedArtifact;
+pub use runs::{Named, RunList, RunQueries, Runs};
+pub use store::ApiStore;
 
 /// One snapshot of the replicated state, as one caller sees it. Cheap to clone.
 #[derive(Clone)]
 pub struct Queries {
     state: Arc<ClusterState>,
-    /// Has the same state.
-    overlay: Overlay,
     /// The caller's token. `None` for a request without a token, such as a webhook.
     viewer: Option<TokenId>,
     permissions: Permissions,
@@ -52,7 +53,7 @@ impl Queries {
         viewer: Option<TokenId>,
         permissions: Permissions,
     ) -> Self {
-        Self { overlay: Arc::clone(&state).into(), state, viewer, permissions }
+        Self { state, viewer, permissions }
     }
 
     /// Returns whether the caller may see a subject. Every query about a repository's data must ask this.
@@ -73,19 +74,15 @@ impl Queries {
     }
 
     /// Returns what a command of the caller would be answered with, and the state after it. Changes nothing.
-    pub(crate) fn try_command(&self, index: LogIndex, command: Command) -> (Reply, ClusterState) {
+    fn try_command(&self, index: LogIndex, command: Command) -> (Reply, ClusterState) {
         let mut after = ClusterState::clone(&self.state);
         let entry = Entry { by: self.viewer.into(), ..Entry::new(after.now, command) };
         (after.apply(index, &entry).0, after)
     }
 
-    pub(crate) fn rerun_commands(
-        &self,
-        repo: domain::RepoId,
-        request: RerunRequest,
-        key: &str,
-    ) -> Result<Vec<Command>, forge_sync::NoRerun> {
-        forge_sync::rerun_commands(&self.state, repo, request, key)
+    /// Names the protections that a command of the caller would lift as the log's entry `index`.
+    pub(crate) fn lifted_protections(&self, index: LogIndex, command: Command) -> Vec<String> {
+        domain::lifted_protections(&self.state, &self.try_command(index, command).1)
     }
 
     /// Returns whether the caller has a right for all repositories whose names begin with `prefix`.

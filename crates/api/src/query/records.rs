@@ -1,14 +1,9 @@
 //! Queries that return domain records from the replicated state.
 
-use std::ops::Bound;
-
 use domain::{
-    Attempt, AttemptId, CacheEntry, CacheId, ClusterId, Delivery, DeliveryId, Environment, HoldReason, Job,
-    JobId, Node, NodeId, NodeName, NodeProperties, NotificationRule, Release, Repo, RepoId, RepoName,
-    RerunScope, Resources, Run, RunId, RunKey, StepSpec, Subject, Timestamp, Token, TokenId, Triggers,
-    ValueScope,
+    CacheEntry, CacheId, ClusterId, Environment, Node, NodeId, NodeName, NodeProperties, NotificationRule,
+    Release, Repo, RepoId, RepoName, Resources, Subject, Timestamp, Token, TokenId, Triggers, ValueScope,
 };
-use storage::artifacts::catalog::{self, ListedArtifact};
 
 use super::Queries;
 use crate::problem::{Code, Problem};
@@ -69,6 +64,19 @@ impl Queries {
         self.state.tokens_of(None)
     }
 
+    pub(crate) fn has_session(&self, key: &domain::Digest) -> bool {
+        self.state.sessions.contains(key)
+    }
+
+    pub(crate) fn valid_session(&self, key: &domain::Digest) -> Option<&domain::Session> {
+        self.state.sessions.get(key).filter(|session| session.is_valid(&self.state, clock::now()))
+    }
+
+    /// Returns the URL of the issuer of identity tokens, or why there is none.
+    pub(crate) fn issuer_url(&self, issuer: &job_context::identity::Issuer) -> Result<String, &'static str> {
+        issuer.url(&self.state)
+    }
+
     pub(crate) fn rule(&self, name: &str) -> Option<&NotificationRule> {
         Some(&self.state.rules.get(&name.into())?.rule)
     }
@@ -89,6 +97,12 @@ impl Queries {
 
     pub fn is_worker(&self, node: NodeId) -> bool {
         self.state.is_worker(node)
+    }
+
+    /// Finds a worker by name or id.
+    pub(crate) fn find_worker(&self, text: &str) -> Option<(NodeId, NodeName)> {
+        let id = text.parse().ok().and_then(|name| self.state.find_member(&name)).or(text.parse().ok())?;
+        Some((id, self.state.workers.get(&id)?.name.clone()))
     }
 
     pub fn pools(&self) -> impl Iterator<Item = &domain::PoolSettings> {
@@ -133,10 +147,6 @@ impl Queries {
     /// Returns the resources and the number of slots that jobs have reserved on a node.
     pub fn node_usage(&self, id: NodeId) -> (Resources, u16) {
         self.state.used(id)
-    }
-
-    pub fn jobs_on_node(&self, id: NodeId) -> impl Iterator<Item = (JobId, &Job)> {
-        self.state.held_jobs(id).filter(|(job, _)| self.can_see_run(job.run))
     }
 }
 
@@ -220,199 +230,25 @@ impl Queries {
         self.state.caches_of(repo)
     }
 
-    pub fn delivery(&self, id: DeliveryId) -> Option<&Delivery> {
-        self.state.deliveries.get(&id).filter(|delivery| self.can_see(Subject::Repo(delivery.repo)))
-    }
-
-    /// Returns the delivery ids up to `end`, newest first. Includes hidden deliveries, so that a caller that looks
-    /// each one up can count its work.
-    pub(crate) fn delivery_ids(
-        &self,
-        end: Bound<DeliveryId>,
-        only_pending: bool,
-    ) -> Box<dyn Iterator<Item = &DeliveryId> + Send + '_> {
-        let range = (Bound::Unbounded, end);
-        match only_pending {
-            true => Box::new(self.state.pending_deliveries.range(range).rev().map(|(id, ())| id)),
-            false => Box::new(self.state.deliveries.range(range).rev().map(|(id, _)| id)),
-        }
-    }
-
-    /// Returns the deliveries that are not expanded yet, oldest first.
-    pub fn pending_deliveries(&self) -> impl Iterator<Item = (DeliveryId, &Delivery)> {
-        self.state.pending_deliveries.iter().filter_map(|(id, ())| Some((*id, self.delivery(*id)?)))
-    }
-
-    pub fn pending_delivery_count(&self) -> usize {
-        if self.sees_everything() {
-            self.state.pending_deliveries.len()
-        } else {
-            self.pending_deliveries().count()
-        }
-    }
-}
-
-impl Queries {
-    pub fn run(&self, id: RunId) -> Option<&Run> {
-        self.state.runs.get(&id).filter(|run| self.can_see(Subject::owner(run.repo)))
-    }
-
-    /// Returns the runs of one repository or of all, newest first. Leaves out side runs.
-    pub fn runs(&self, only: Option<RepoId>) -> impl Iterator<Item = (RunId, &Run)> {
-        self.runs_until(only, Bound::Unbounded).filter_map(|(id, run)| Some((id, run?)))
-    }
-
-    /// Like [`Self::runs`], but starts at `end`. A hidden run may appear as `None`, so that a caller can count its
-    /// work.
-    pub(crate) fn runs_until(
-        &self,
-        only: Option<RepoId>,
-        end: Bound<RunId>,
-    ) -> Box<dyn Iterator<Item = (RunId, Option<&Run>)> + Send + '_> {
-        let is_listed = |id| !self.state.purpose(id).is_side_run();
-        let repos = match only {
-            Some(repo) => vec![repo],
-            None if self.can_see(Subject::AdHocJobs) => {
-                let runs = self.state.runs.range((Bound::Unbounded, end)).rev();
-                return Box::new(runs.map(move |(id, run)| {
-                    (*id, (self.can_see(Subject::owner(run.repo)) && is_listed(*id)).then_some(run))
-                }));
-            }
-            None => self.state.repos.iter().map(|(id, _)| *id).collect(),
-        };
-        let visible = repos.into_iter().filter(|repo| self.can_see(Subject::Repo(*repo)));
-        Box::new(self.state.runs_of(visible, end).map(move |(id, run)| (id, is_listed(id).then_some(run))))
-    }
-
-    pub fn find_run(&self, key: RunKey) -> Option<RunId> {
-        self.state.find_run(key).filter(|id| self.can_see_run(*id))
-    }
-
-    pub(crate) fn run_repo(&self, id: RunId) -> Option<RepoId> {
-        self.state.repo_of(id)
-    }
-
-    /// Returns the id of the run that a rerun goes back to, or else `id`.
-    pub(crate) fn first_run_id(&self, id: RunId) -> RunId {
-        self.state.first_runs.get(&id).map_or(id, |first| first.id)
-    }
-
-    pub fn runs_deleted_with(&self, id: RunId) -> Vec<RunId> {
-        self.state.runs_deleted_with(id)
-    }
-
-    pub(crate) fn logs_deleted_by(&self, command: &domain::DeleteLogs) -> Vec<AttemptId> {
-        self.state.logs_deleted_by(command).unwrap_or_default()
-    }
-
-    pub fn is_side_run(&self, id: RunId) -> bool {
-        self.state.purpose(id).is_side_run()
-    }
-
-    pub fn is_paused(&self, id: RunId) -> bool {
-        self.state.paused_runs.contains(&id)
-    }
-
-    pub fn jobs_of(&self, run: RunId) -> impl Iterator<Item = (JobId, &Job)> {
-        self.can_see_run(run).then(|| self.state.jobs_of(run)).into_iter().flatten()
-    }
-
-    /// Returns the jobs that may still run after the run is cancelled.
-    pub fn jobs_after_cancel(&self, run: RunId) -> Vec<JobId> {
-        self.state.jobs_surviving_cancel(run)
-    }
-
-    pub fn jobs_to_rerun(&self, run: RunId, scope: RerunScope) -> Result<Vec<JobId>, Problem> {
-        Ok(self.state.jobs_to_rerun(run, scope)?)
-    }
-}
-
-impl Queries {
-    pub fn job(&self, id: JobId) -> Option<&Job> {
-        self.state.jobs.get(&id).filter(|_| self.can_see_run(id.run))
-    }
-
-    /// Returns all jobs, oldest first.
-    pub fn jobs(&self) -> impl Iterator<Item = (&JobId, &Job)> {
-        self.state.jobs.iter().filter(|(id, _)| self.can_see_run(id.run))
-    }
-
-    /// Parses a job id, `RUN.INDEX`. `RUN` may also be the run's `github.run_id`.
-    pub(crate) fn resolve_job(&self, text: &str) -> Result<JobId, Problem> {
-        match text.split_once('.').map(|(run, index)| (run.parse(), index.parse())) {
-            Some((Ok(key @ RunKey::Number(_)), Ok(index))) => {
-                let run = self.find_run(key).ok_or_else(|| Problem::not_found("job", &text))?;
-                Ok(JobId { run, index })
-            }
-            _ => text.parse().map_err(|error| Problem::invalid("job", error)),
-        }
-    }
-
-    pub fn group_members(&self, group: JobId) -> impl Iterator<Item = (JobId, &Job)> {
-        self.state.members(group.run, group.index)
-    }
-
-    pub fn hold_reason(&self, id: JobId) -> Option<HoldReason> {
-        self.state.hold_reason(id)
-    }
-
-    pub(crate) fn is_queued(&self, id: JobId) -> bool {
-        self.can_see_run(id.run) && self.state.turn_of(id).is_some()
-    }
-
-    /// Cost: O(queued jobs) for a limited token.
-    pub fn queue_length(&self) -> usize {
-        if self.sees_everything() {
-            self.state.queue.len()
-        } else {
-            self.state.queue.iter().filter(|(key, ())| self.can_see_run(key.job.run)).count()
-        }
-    }
-
     pub(crate) fn check_open_limits(&self, repo: Option<RepoId>, new_jobs: usize) -> Result<(), Problem> {
         Ok(self.state.check_open_limits(repo, new_jobs)?)
     }
 
-    /// Returns the job of an earlier run whose results a partial rerun reused for this job.
-    pub fn reused_from(&self, id: JobId) -> Option<JobId> {
-        self.state.reused.get(&id).copied()
+    pub(crate) fn is_public_repo(&self, repo: RepoId) -> bool {
+        self.state.public_repos.contains(&repo)
     }
 
-    pub fn step_specs(&self, id: JobId) -> Vec<StepSpec> {
-        crate::dto::step_specs(&self.state, id)
+    pub(crate) fn has_seen_all_refs(&self, repo: RepoId) -> bool {
+        self.state.has_seen_all_refs(repo)
     }
 
-    pub fn attempt(&self, id: AttemptId) -> Option<&Attempt> {
-        self.state.attempts.get(&id).filter(|_| self.can_see_run(id.job.run))
-    }
-
-    pub fn attempts(&self) -> impl Iterator<Item = (&AttemptId, &Attempt)> {
-        self.state.attempts.iter().filter(|(id, _)| self.can_see_run(id.job.run))
-    }
-
-    pub fn attempts_of(&self, job: JobId) -> impl Iterator<Item = (&AttemptId, &Attempt)> {
-        self.can_see_run(job.run).then(|| self.state.attempts_of(job)).into_iter().flatten()
-    }
-
-    pub fn has_sealed_log(&self, id: AttemptId) -> bool {
-        self.state.logs.contains(&id)
-    }
-
-    pub fn log_removal(&self, id: AttemptId) -> Option<domain::LogRemoval> {
-        self.state.deleted_logs.get(&id).copied()
-    }
-
-    /// Returns the earlier jobs of the same workflow and key that have succeeded, newest first.
-    pub(crate) fn earlier_successes(&self, id: JobId) -> Vec<(JobId, &Job)> {
-        let Some((run, job)) = self.run(id.run).zip(self.job(id)) else { return Vec::new() };
-        domain::EarlierJobs::before(&self.state, id.run, run.repo, &run.path).with_key(&job.key).to_vec()
-    }
-
-    pub(crate) fn is_kept(&self, id: AttemptId) -> bool {
-        self.state.kept_attempts.contains(&id)
-    }
-
-    pub(crate) fn artifacts(&self, id: AttemptId) -> Vec<ListedArtifact> {
-        catalog::attempt_artifacts(&self.state, id)
+    /// See [`job_context::job_secrets::with_binding`].
+    pub(crate) fn bind_secret<T>(
+        &self,
+        scope: &ValueScope,
+        name: &str,
+        seal: impl FnOnce(&str, secrets::Purpose<'_>) -> T,
+    ) -> T {
+        job_context::job_secrets::with_binding(&self.state, scope, name, seal)
     }
 }

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use clock::now;
 use domain::{
-    AuditArchive, AuditRecord, Connection, ConnectionKind, JobId, LogIndex, PersonId, Principal, RepoId,
-    RepoLink, Right, Subject, TokenId,
+    AuditArchive, AuditRecord, Connection, ConnectionKind, LogIndex, PersonId, Principal, RepoId, RepoLink,
+    Right, Subject, TokenId,
 };
 
 use super::Queries;
@@ -67,25 +67,12 @@ impl Queries {
         !self.state.public_repos.is_empty()
     }
 
-    /// Fails if the job's environment does not let the caller approve or reject it.
-    pub fn check_reviewer(&self, job: JobId, approve: bool) -> Result<(), Problem> {
-        self.viewer.map_or(Ok(()), |token| Ok(self.state.check_reviewer(job, token, approve)?))
-    }
-
-    pub fn check_shell_right(&self, job: JobId) -> Result<(), Problem> {
-        self.viewer.map_or(Ok(()), |token| Ok(self.state.check_shell_right(job, token)?))
-    }
-
     pub fn inactivity(&self, repo: domain::RepoId) -> Option<domain::Inactivity> {
         self.state.inactivity(repo)
     }
 
     pub fn disabled_workflows(&self, repo: domain::RepoId) -> impl Iterator<Item = &str> {
         self.state.disabled_workflows_of(repo)
-    }
-
-    pub fn count_unserved_jobs(&self, run: domain::RunId) -> usize {
-        self.state.count_unserved_jobs(run)
     }
 
     pub(crate) fn me_view(&self) -> Option<MeView> {

@@ -2,28 +2,23 @@
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound;
 
 use domain::{
-    Attempt, AttemptId, CacheEntry, Change, Delivery, DeliveryId, Environment, Job, JobId, NewJob, Node,
-    NodeId, Repo, RepoId, RepoName, Right, Run, RunId, Scope, Subject, Timestamp, UnavailableNodes,
-    ValueScope, WaitExplainer,
+    CacheEntry, Environment, NewJob, Node, NodeId, Repo, RepoId, RepoName, Right, Scope, Subject, Timestamp,
+    UnavailableNodes, ValueScope, WaitExplainer,
 };
 use raft_store::Status;
 use replication::{AtRisk, ClusterStorage, Health};
-use storage::artifacts::catalog;
-use storage::artifacts::catalog::ListedArtifact;
 
 use super::Queries;
 use crate::conversions;
 use crate::dto::{
-    AttemptView, CacheView, ClusterView, Contacts, DeliveryView, EnvironmentView, EventView, JobView,
+    BackupFolderView, CacheView, ClusterView, Contacts, EnvironmentView, IdentityView, KeySet,
     LostOutputView, NodeStorageView, NodeView, PlanView, PoolView, QueuePolicy, QueueView, RepoView,
-    RuleView, RunArtifactView, RunView, SecretLimitsView, SecretNames, StorageView, TokenView, TurnView,
-    VariableList, VariableView, WhyView,
+    RuleView, SecretLimitsView, SecretNames, StorageView, TokenView, TurnView, VariableList, VariableView,
+    WorkflowPolicyView,
 };
 use crate::health::Condition;
-use crate::page::{Page, PageRequest};
 use crate::problem::Problem;
 
 fn variable_view((name, value): (&str, &str)) -> VariableView {
@@ -42,6 +37,25 @@ fn inherited<T>(
 impl Queries {
     pub(crate) fn cluster_view(&self, applied: u64, status: &Status, has_leader: bool) -> ClusterView {
         conversions::cluster_view(&self.state, applied, status, has_leader)
+    }
+
+    pub(crate) fn backup_views(&self) -> Vec<BackupFolderView> {
+        BackupFolderView::all(&self.state)
+    }
+
+    pub(crate) fn identity_view(&self, issuer: String) -> IdentityView {
+        IdentityView::from_state(&self.state, issuer, clock::now())
+    }
+
+    pub(crate) fn identity_key_set(&self) -> KeySet {
+        KeySet {
+            keys: self.state.published_identity_keys(clock::now()).map(|one| (&one.key).into()).collect(),
+        }
+    }
+
+    pub(crate) fn workflow_policy_views(&self) -> Vec<WorkflowPolicyView> {
+        let all = self.state.workflow_policies.iter();
+        all.map(|(repos, policy)| WorkflowPolicyView::new(repos.to_string(), policy)).collect()
     }
 
     pub(crate) fn token_views(&self) -> Vec<TokenView> {
@@ -157,70 +171,6 @@ impl Queries {
         CacheView::from_state(&self.state, entry)
     }
 
-    pub fn delivery_view(&self, id: DeliveryId, delivery: &Delivery) -> DeliveryView {
-        DeliveryView::from_state(&self.state, id, delivery)
-    }
-
-    /// Returns the view of a run without its jobs.
-    pub(crate) fn brief_run_view(&self, id: RunId, run: &Run) -> RunView {
-        RunView::brief(&self.state, id, run)
-    }
-
-    pub(crate) fn run_view_without_annotations(&self, id: RunId, run: &Run) -> RunView {
-        RunView::without_annotations(&self.state, id, run, clock::now())
-    }
-
-    pub fn full_run_view(&self, id: RunId, run: &Run) -> RunView {
-        RunView::full(&self.state, id, run, clock::now())
-    }
-
-    pub(super) fn run_artifacts(&self, run: RunId) -> impl Iterator<Item = ListedArtifact> {
-        let state = &self.state;
-        let unnamed = catalog::last_attempts(state, run)
-            .flat_map(|attempt| self.artifacts(attempt))
-            .filter(|artifact| artifact.name.is_empty());
-        unnamed.chain(catalog::run_artifacts(state, run, []).into_values())
-    }
-
-    pub(crate) fn run_artifact_views(&self, run: RunId) -> Vec<RunArtifactView> {
-        self.run_artifacts(run)
-            .map(|artifact| conversions::run_artifact_view(&self.state, artifact))
-            .collect()
-    }
-
-    /// Returns a function that builds job views. All views share one `WaitExplainer`, which saves repeated
-    /// work.
-    pub fn job_view_builder(&self, now: Timestamp) -> impl Fn(JobId, &Job) -> JobView {
-        let waits = WaitExplainer::new(&self.state, now);
-        move |id, job| JobView::from_state(&self.state, &waits, id, job)
-    }
-
-    pub(crate) fn job_page(
-        &self,
-        page: PageRequest<JobId>,
-        job_state: Option<&str>,
-        only_to_review: bool,
-        now: Timestamp,
-    ) -> Page<JobView> {
-        let view = self.job_view_builder(now);
-        let newest_first = self.state.jobs.range((Bound::Unbounded, page.end())).rev();
-        let matching = newest_first.filter(|(id, job)| {
-            job_state.is_none_or(|name| job.state.as_str() == name)
-                && self.can_see_run(id.run)
-                && (!only_to_review || self.may_review(**id))
-        });
-        Page::take(page.limit, matching.map(|(id, job)| (*id, view(*id, job))))
-    }
-
-    /// Returns the view of an attempt with empty `artifacts`, because the file lists are not in the state.
-    pub(crate) fn attempt_view(&self, id: AttemptId, attempt: &Attempt) -> AttemptView {
-        AttemptView::from_state(&self.state, id, attempt)
-    }
-
-    pub(crate) fn event_view(&self, change: &Change) -> EventView {
-        EventView::from_state(&self.state, change)
-    }
-
     pub(crate) fn policy_view(&self) -> QueuePolicy {
         QueuePolicy::from_policy(self.state.policy())
     }
@@ -245,11 +195,6 @@ impl Queries {
 
     pub fn next_turns(&self, now: Timestamp, absences: UnavailableNodes, limit: usize) -> Vec<TurnView> {
         TurnView::next_due(&self.state, now, absences, |run| self.can_see_run(run), limit)
-    }
-
-    pub(crate) fn why_view(&self, id: JobId, now: Timestamp, absences: UnavailableNodes) -> Option<WhyView> {
-        self.job(id)?;
-        WhyView::from_state(&self.state, &WaitExplainer::with_absences(&self.state, now, absences), id)
     }
 
     pub(crate) fn plan_view(

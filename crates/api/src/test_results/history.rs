@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use domain::{Attempt, AttemptId, JobId, Outcome, Run, RunId};
 
-use super::{SEARCHED_RUNS, Verdicts, same_work};
+use super::{Verdicts, same_work};
 use crate::dto::{BaseResultView, FailedTestView};
-use crate::query::Queries;
+use crate::query::{RunList, RunQueries};
 use crate::services::Api;
 
 /// The failure matters more than its history, and the node with an older result may be down.
@@ -18,7 +18,7 @@ const MAX_COMPARED: usize = 50;
 /// Sets `flaky` and `base` of the tests that have failed in an attempt, as far as they can be found out in time.
 pub(super) async fn add(
     api: &Api,
-    queries: &Queries,
+    queries: &RunQueries,
     id: AttemptId,
     is_from_reports: bool,
     tests: &mut [FailedTestView],
@@ -32,8 +32,10 @@ pub(super) async fn add(
         return;
     }
     let both = async {
-        let queries = &queries.with_runs_to_compare(api, id.job.run, base_ref(run), MAX_COMPARED).await;
-        let history = History { storage: queries.storage(api), queries, id: id.job.run, run, key: &job.key };
+        let first_run = queries.first_run_id(id.job.run);
+        let others = &queries.runs(api).runs_to_compare(run, first_run, base_ref(run), MAX_COMPARED).await;
+        let history =
+            History { storage: others.queries.storage(api), others, id: id.job.run, run, key: &job.key };
         history.mark_flaky(attempt, tests).await;
         history.compare_with_base(is_from_reports, tests).await;
     };
@@ -50,7 +52,8 @@ fn base_ref(run: &Run) -> &str {
 
 struct History<'a> {
     storage: replication::ClusterStorage,
-    queries: &'a Queries,
+    /// Runs of the same workflow.
+    others: &'a RunList,
     id: RunId,
     run: &'a Run,
     /// Only the same job of the same workflow is compared, because another one may test another platform.
@@ -60,11 +63,12 @@ struct History<'a> {
 impl<'a> History<'a> {
     /// Returns the same job in the runs that pass the filter, newest first.
     fn same_jobs(&self, is_wanted: impl Fn(RunId, &Run) -> bool) -> Vec<(&'a Run, JobId)> {
-        let runs = self.queries.runs(self.run.repo).take(SEARCHED_RUNS);
         let job = |(id, run): (RunId, &'a Run)| {
-            Some((run, self.queries.jobs_of(id).find(|(_, job)| *job.key == *self.key)?.0))
+            Some((run, self.others.queries.jobs_of(id).find(|(_, job)| *job.key == *self.key)?.0))
         };
-        runs.filter(|(id, run)| run.path == self.run.path && is_wanted(*id, run))
+        self.others
+            .iter()
+            .filter(|(id, run)| is_wanted(*id, run))
             .filter_map(job)
             .take(MAX_COMPARED)
             .collect()
@@ -72,7 +76,7 @@ impl<'a> History<'a> {
 
     async fn mark_flaky(&self, failed: &Attempt, tests: &mut [FailedTestView]) {
         let jobs = self.same_jobs(|_, run| same_work(run) == same_work(self.run));
-        let attempts = jobs.into_iter().flat_map(|(_, job)| self.queries.attempts_of(job));
+        let attempts = jobs.into_iter().flat_map(|(_, job)| self.others.queries.attempts_of(job));
         // An attempt that a rerun has reused keeps its fence.
         let others =
             Vec::from_iter(attempts.map(|(_, other)| other).filter(|other| other.fence != failed.fence));
@@ -90,13 +94,13 @@ impl<'a> History<'a> {
         let is_on_base = |run: &Run| run.event.git_ref == base && run.event.counts_for_ref();
         let is_own_commit = |run: &Run| is_on_base(self.run) && run.event.commit == event.commit;
         // A rerun of an old commit belongs where its first run is.
-        let pushed = |id: RunId| self.queries.first_run_id(id);
+        let pushed = |id: RunId| self.others.queries.first_run_id(id);
         let mut jobs =
             self.same_jobs(|id, run| is_on_base(run) && !is_own_commit(run) && pushed(id) < pushed(self.id));
         jobs.sort_by_key(|(_, job)| std::cmp::Reverse(pushed(job.run)));
         let (mut judged, mut open) = (BTreeSet::new(), Vec::from_iter(tests.iter_mut()));
         for (run, job) in jobs {
-            let Some((_, attempt)) = self.queries.attempts_of(job).last() else { continue };
+            let Some((_, attempt)) = self.others.queries.attempts_of(job).last() else { continue };
             let says_something = attempt.outcome == Some(Outcome::Succeeded)
                 || attempt.test_summary().is_some_and(|tests| tests.failed > 0);
             // The newest run of a commit counts.

@@ -13,12 +13,10 @@ use replication::ClusterStorage;
 use storage::blobs::Source as _;
 
 use crate::dto::FailedTestView;
-use crate::query::Queries;
+use crate::query::RunQueries;
 use crate::services::Api;
 pub(crate) use statistics::statistics;
 
-/// How many of a repository's latest runs are compared.
-pub(crate) const SEARCHED_RUNS: usize = domain::RUNS_IN_MEMORY;
 const MAX_LISTED_TESTS: usize = 100;
 /// The limits of the lists keep a blob far below this.
 const MAX_RESULTS_BYTES: usize = 16 << 20;
@@ -37,7 +35,7 @@ pub struct FailedTestList {
 /// Returns an attempt's failed tests with their history. Its reports take precedence over what was found in its log.
 pub async fn failed_tests(
     api: &Api,
-    queries: &Queries,
+    queries: &RunQueries,
     id: AttemptId,
     in_log: FailedTests,
 ) -> FailedTestList {

@@ -9,10 +9,13 @@ use futures::future::join_all;
 use replication::ClusterStorage;
 use tokio::time::{Instant, timeout_at};
 
-use super::{SEARCHED_RUNS, Verdicts, read, same_work};
+use super::{Verdicts, read, same_work};
 use crate::dto::{FlakyTestView, RepoTestsView, SlowTestView, WorkflowTimesView};
-use crate::query::Queries;
+use crate::query::{Queries, RunSearch};
+use crate::services::Api;
 
+/// How many of a repository's latest runs are compared.
+const SEARCHED_RUNS: usize = domain::RUNS_IN_MEMORY;
 const MAX_LISTED: usize = 20;
 const MAX_TIMES: usize = 40;
 /// Limits the blobs that are read for the flaky tests, and those for the slow ones.
@@ -28,10 +31,13 @@ struct JobAttempt<'a> {
     attempt: &'a Attempt,
 }
 
-pub(crate) async fn statistics(storage: &ClusterStorage, queries: &Queries, repo: RepoId) -> RepoTestsView {
+pub(crate) async fn statistics(api: &Api, queries: &Queries, repo: RepoId) -> RepoTestsView {
+    let newest = queries.runs(api).search_available(&[RunSearch::in_repo(repo, SEARCHED_RUNS)]).await;
+    let queries = &newest.queries;
+    let storage = &queries.storage(api);
     // Outsiders must not be able to put text on the repository's page.
     let counts = |run: &Run| run.event.trust() >= TrustLevel::Branch && !run.event.is_trial();
-    let runs = Vec::from_iter(queries.runs(Some(repo)).take(SEARCHED_RUNS).filter(|(_, run)| counts(run)));
+    let runs = Vec::from_iter(newest.iter().filter(|(_, run)| counts(run)));
     let mut attempts = Vec::new();
     for &(id, run) in &runs {
         for (job, record) in queries.jobs_of(id).filter(|(job, _)| queries.reused_from(*job).is_none()) {

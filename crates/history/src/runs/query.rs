@@ -3,8 +3,9 @@
 
 use std::ops::RangeInclusive;
 
-use domain::{DeliveryId, JobId, RepoId, RunId, RunKey};
+use domain::{ClusterState, DeliveryId, JobId, RepoId, Run, RunId, RunKey};
 
+use super::rows::artifact_list;
 use crate::RunFilter;
 
 #[derive(Debug, Clone)]
@@ -47,6 +48,8 @@ pub struct RunSearch {
     pub filter: RunFilter,
     pub conditions: Vec<Condition>,
     pub limit: Limit,
+    /// The index reads only this many of its newest runs. That bounds the cost of a search that finds little.
+    pub max_scanned: Option<usize>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -63,6 +66,7 @@ pub enum Condition {
     Path(String),
     Ref(String),
     StatusCommit(String),
+    Finished,
     NoTrial,
     CountsForRef,
     AnyArtifact,
@@ -73,8 +77,20 @@ pub enum Condition {
 impl RunSearch {
     #[must_use]
     pub fn new(repos: Repos, limit: usize) -> Self {
-        let (ids, limit) = (RunId(0)..=RunId(u128::MAX), Limit::Runs(limit));
-        Self { repos, ids, filter: RunFilter::default(), conditions: Vec::new(), limit }
+        Self {
+            repos,
+            ids: RunId(0)..=RunId(u128::MAX),
+            filter: RunFilter::default(),
+            conditions: Vec::new(),
+            limit: Limit::Runs(limit),
+            max_scanned: None,
+        }
+    }
+
+    /// Searches one repository, or else all runs.
+    #[must_use]
+    pub fn newest(only: Option<RepoId>, limit: usize) -> Self {
+        only.map_or_else(|| Self::new(Repos::All, limit), |repo| Self::in_repo(repo, limit))
     }
 
     #[must_use]
@@ -97,6 +113,35 @@ impl RunSearch {
     #[must_use]
     pub fn since(self, id: Option<RunId>) -> Self {
         Self { ids: id.unwrap_or(RunId(0)).max(*self.ids.start())..=*self.ids.end(), ..self }
+    }
+
+    /// Tests a run in the state as the index tests an old one. Ignores the limits.
+    #[must_use]
+    pub fn matches(&self, state: &ClusterState, id: RunId, run: &Run) -> bool {
+        let is_in_repos = match &self.repos {
+            Repos::All => true,
+            Repos::Only(repos) => repos.contains(&run.repo),
+        };
+        is_in_repos
+            && self.ids.contains(&id)
+            && self.filter.passes(run)
+            && self.conditions.iter().all(|condition| condition.holds(state, id, run))
+    }
+}
+
+impl Condition {
+    fn holds(&self, state: &ClusterState, id: RunId, run: &Run) -> bool {
+        match self {
+            Self::Path(path) => *run.path == **path,
+            Self::Ref(git_ref) => run.event.git_ref == *git_ref,
+            Self::StatusCommit(commit) => run.event.status_commit() == commit,
+            Self::Finished => run.outcome.is_some(),
+            Self::NoTrial => !run.event.is_trial(),
+            Self::CountsForRef => run.event.counts_for_ref(),
+            Self::AnyArtifact => !artifact_list(state, id).is_empty(),
+            Self::ArtifactNamed(name) => artifact_list(state, id).contains(&format!("/{name}/")),
+            Self::ArtifactWithId(artifact) => artifact_list(state, id).contains(&format!("/:{artifact}/")),
+        }
     }
 }
 

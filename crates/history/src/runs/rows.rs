@@ -80,7 +80,7 @@ fn insert_run(
     Ok(())
 }
 
-fn artifact_list(state: &ClusterState, run: RunId) -> String {
+pub(super) fn artifact_list(state: &ClusterState, run: RunId) -> String {
     let uploads = state.uploads(run).map(|((_, name), entry)| format!("/{name}/:{}/", entry.id));
     // Release 0.1 listed each file in its attempt.
     let attempts = state.jobs_of(run).flat_map(|(job, _)| state.attempts_of(job));

@@ -163,7 +163,7 @@ impl Searcher<'_> {
         conditions.add(kind, []);
         search.filter.add_to(&mut conditions);
         search.conditions.iter().for_each(|condition| condition.add_to(&mut conditions));
-        let ids = [search.ids.start(), search.ids.end()].map(|id| id_value(id.0));
+        let ids = [self.first_scanned(search)?, *search.ids.end()].map(|id| id_value(id.0));
         let table = format!("jobs FROM runs INDEXED BY {}", best_index(search));
         let mut found = self.newest(&table, &self.repos("runs", &search.repos)?, ids, &conditions, limit)?;
         if let Limit::Jobs(wanted) = search.limit {
@@ -175,6 +175,15 @@ impl Searcher<'_> {
             found.truncate(enough.map_or(limit, |position| position + 2));
         }
         Ok(found)
+    }
+
+    fn first_scanned(self, search: &RunSearch) -> rusqlite::Result<RunId> {
+        let first = *search.ids.start();
+        let Some(count) = search.max_scanned else { return Ok(first) };
+        let offset = number(count.saturating_sub(1) as u64);
+        let oldest =
+            self.column::<[u8; 16]>("SELECT id FROM runs ORDER BY id DESC LIMIT 1 OFFSET ?", &[offset])?;
+        Ok(oldest.first().map_or(first, |id| first.max(RunId(u128::from_be_bytes(*id)))))
     }
 
     fn last_deployments(self, repo: &Value) -> Rows<i64> {
@@ -228,6 +237,8 @@ impl Condition {
             Self::Path(path) => conditions.add("path = ?", [text(path)]),
             Self::Ref(git_ref) => conditions.add("git_ref = ?", [text(git_ref)]),
             Self::StatusCommit(commit) => conditions.add("status_commit = ?", [text(commit)]),
+            // Every old run has finished.
+            Self::Finished => {}
             Self::NoTrial => conditions.add("NOT is_trial", []),
             Self::CountsForRef => conditions.add("counts_for_ref", []),
             Self::AnyArtifact => conditions.add("artifacts != ''", []),

@@ -30,7 +30,8 @@ impl ClusterStorage {
             let Some(group) = found.groups.pop() else {
                 return found.gap.filter(|_| !has_run(&found.state, key)).map_or(Ok(()), Err);
             };
-            let (segment, old_records) = (group.key, group.segment.records);
+            let segment = group.key;
+            let old_records = group.segment.records;
             match self.take_out(group).await {
                 Ok(command) => match self.propose_and_apply(command.into()).await {
                     Ok(()) => return Ok(()),
@@ -51,23 +52,27 @@ impl ClusterStorage {
 
     /// Writes and copies the blobs that the segment and the group have afterwards.
     async fn take_out(&self, FoundGroup { key, segment, archived }: FoundGroup) -> io::Result<RestoreRuns> {
-        let (mut single, mut by_kind) =
-            (archived.group.blobs(), BTreeMap::<OutputKind, Vec<BundledBlob>>::new());
+        let mut single = archived.group.blobs();
+        let mut by_kind = BTreeMap::<OutputKind, Vec<BundledBlob>>::new();
         for one in &archived.bundled {
             single.remove(&(one.kind, one.blob));
             by_kind.entry(one.kind).or_default().push(*one);
         }
-        let (old_records, store) = (segment.records, self.parts.blobs.clone());
-        let (records, taken) = (self.read_segment(old_records).await?, archived.clone());
+        let old_records = segment.records;
+        let records = self.read_segment(old_records).await?;
+        let taken = archived.clone();
+        let store = self.parts.blobs.clone();
         let new_records = blocking(move || store_others(&records, &taken, &store)).await?;
-        let (mut new_blobs, mut new_bundles) = (Vec::from_iter(new_records), Vec::new());
+        let mut new_blobs = Vec::from_iter(new_records);
+        let mut new_bundles = Vec::new();
         for (kind, own) in by_kind {
             let bundle = segment.outputs.get(&kind).and_then(|output| output.bundle);
             // The blobs of a bundle that is gone for good come back as lost ones.
             let exists =
                 |bundle: &Blob| !self.parts.replica.state().copy_locations(&bundle.digest).is_empty();
             let Some(bundle) = bundle.filter(exists) else { continue };
-            let (bytes, store) = (self.read_to_vec(bundle, 0..bundle.size).await?, self.parts.blobs.clone());
+            let bytes = self.read_to_vec(bundle, 0..bundle.size).await?;
+            let store = self.parts.blobs.clone();
             new_blobs.extend(own.iter().map(|one| one.blob));
             let unbundle = move || {
                 let rest = unbundle(bytes, &own, &store)?;

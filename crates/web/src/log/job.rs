@@ -1,7 +1,7 @@
 //! The parts of a job's page around the log: heading, attempt buttons, and the list of the run's other jobs.
 
 use api::dto::WhyView;
-use api::query::Queries;
+use api::query::RunQueries;
 use common::text::shorten;
 use domain::{Attempt, AttemptId, Job, JobForm, JobId, RerunScope, Run};
 use maud::{Markup, html};
@@ -20,7 +20,7 @@ const MAX_NEIGHBOURS: usize = 100;
 
 pub(super) struct JobPage<'a> {
     pub(super) visit: &'a Visit,
-    pub(super) queries: &'a Queries,
+    pub(super) queries: &'a RunQueries,
     pub(super) run: &'a Run,
     pub(super) job: &'a Job,
     /// The attempt to show. Its number is 0 if the job has no attempts.
@@ -70,8 +70,8 @@ impl JobPage<'_> {
                 span.muted { (self.facts()) }
                 div.actions {
                     (self.attempts())
-                    @if can_rerun { (actions::button(visit, shown.job.run, &format!("/jobs/{}/rerun", shown.job), "Rerun job")) }
-                    @if has_finished_log { (deletion::button(visit, shown.job.run, &Part::Log(shown.job), "Delete log")) }
+                    @if can_rerun { (actions::button(queries, shown.job.run, &format!("/jobs/{}/rerun", shown.job), "Rerun job")) }
+                    @if has_finished_log { (deletion::button(queries, shown.job.run, &Part::Log(shown.job), "Delete log")) }
                 }
             }
             @if let Some(reason) = reason { p #reason .notice.(status.class()) { (reason) } }

@@ -14,7 +14,7 @@ use std::time::Duration;
 use api::Problem;
 use api::logs::failure::Cause;
 use api::logs::outlined::LogWithOutline;
-use api::query::Queries;
+use api::query::RunQueries;
 use api::test_results::FailedTestList;
 use common::text::shorten;
 use domain::{AttemptId, JobId, JobState, LogRemoval};
@@ -35,8 +35,8 @@ const EXCERPT_SCRIPT_CHARS: usize = 600;
 
 pub(super) async fn page(visit: &Visit, id: JobId) -> Result<Page, Problem> {
     let (request, number) = (&visit.request, visit.request.param::<u16>("attempt")?);
-    let has = |queries: &Queries| queries.job(id).is_some_and(|job| number <= Some(job.attempts));
-    let queries = &visit.queries_catching_up(has).await?;
+    let has = |queries: &RunQueries| queries.job(id).is_some_and(|job| number <= Some(job.attempts));
+    let queries = &visit.runs().find_catching_up(id.run.into(), has).await?;
     let Some((run, job)) = queries.run(id.run).zip(queries.job(id)) else {
         return Err(Problem::not_found("job", &format!("{id}; {}", visit.api.describe_retention())));
     };
@@ -100,12 +100,11 @@ pub(crate) struct Excerpt {
 }
 
 /// Reads the failed tests and the lines around an attempt's failure. Empty if reading fails or times out.
-pub(crate) async fn excerpt(visit: &Visit, attempt: AttemptId) -> Excerpt {
-    let queries = visit.queries();
+pub(crate) async fn excerpt(visit: &Visit, queries: &RunQueries, attempt: AttemptId) -> Excerpt {
     let read = async {
         let log = Log {
             visit,
-            outlined: LogWithOutline::open_for_failure(&visit.api, &queries, attempt).await.ok()?,
+            outlined: LogWithOutline::open_for_failure(&visit.api, queries, attempt).await.ok()?,
         };
         let (page, tests) = (format!("/jobs/{}{}", attempt.job, log.url()), log.failed_tests().await.ok()?);
         let lines = match log.cause_among(&tests).await {
@@ -136,7 +135,7 @@ impl<'a> Deref for Log<'a> {
 }
 
 impl<'a> Log<'a> {
-    async fn open(visit: &'a Visit, queries: &'a Queries, id: AttemptId) -> io::Result<Self> {
+    async fn open(visit: &'a Visit, queries: &'a RunQueries, id: AttemptId) -> io::Result<Self> {
         Ok(Self { visit, outlined: LogWithOutline::open(&visit.api, queries, id).await? })
     }
 

@@ -44,8 +44,11 @@ impl RunPage<'_> {
     }
 
     async fn failure(&self, id: JobId, job: &Job, quotes_log: bool) -> Markup {
-        let excerpt =
-            if quotes_log { log::excerpt(self.visit, job.attempt_id(id)).await } else { Excerpt::default() };
+        let excerpt = if quotes_log {
+            log::excerpt(self.visit, self.queries, job.attempt_id(id)).await
+        } else {
+            Excerpt::default()
+        };
         html! {
             li {
                 div.row {

@@ -11,7 +11,7 @@ mod times;
 
 use api::Problem;
 use api::dto::{RebuildResult, RunView};
-use api::query::Queries;
+use api::query::RunQueries;
 use domain::{Job, JobId, Right, Run, RunId, RunKey, Subject};
 use maud::{Markup, html};
 
@@ -24,7 +24,7 @@ use source::SourceLinks;
 
 struct RunPage<'a> {
     visit: &'a Visit,
-    queries: &'a Queries,
+    queries: &'a RunQueries,
     id: RunId,
     run: &'a Run,
     view: RunView,
@@ -32,12 +32,9 @@ struct RunPage<'a> {
 }
 
 pub(super) async fn page(visit: &Visit, key: RunKey) -> Result<Page, Problem> {
-    let id = visit.resolve_run(key).await?;
-    let mut queries = visit.queries_catching_up(|queries| queries.run(id).is_some()).await?;
-    if queries.run(id).is_some_and(|run| run.outcome.is_some()) {
-        queries = queries.with_earlier_runs(&visit.api, id).await;
-    }
-    let queries = &queries;
+    let (id, queries) = visit.runs().resolve_run(key).await?;
+    let queries =
+        &queries.runs(&visit.api).find_catching_up(id.into(), |queries| queries.run(id).is_some()).await?;
     let missing = || Problem::not_found("run", &format!("{id}; {}", visit.api.describe_retention()));
     let run = queries.run(id).ok_or_else(missing)?;
     let page = RunPage {
@@ -45,7 +42,7 @@ pub(super) async fn page(visit: &Visit, key: RunKey) -> Result<Page, Problem> {
         queries,
         id,
         run,
-        view: queries.full_run_view(id, run),
+        view: queries.full_run_view(&visit.api, id, run).await,
         source: SourceLinks::from_state(queries, run),
     };
     let (failures, summaries, artifacts) =
@@ -82,11 +79,11 @@ impl RunPage<'_> {
     }
 
     fn run_button(&self, verb: &str, label: &str) -> Markup {
-        actions::button(self.visit, self.id, &format!("/runs/{}/{verb}", self.id), label)
+        actions::button(self.queries, self.id, &format!("/runs/{}/{verb}", self.id), label)
     }
 
     fn job_button(&self, job: JobId, verb: &str, label: &str) -> Markup {
-        actions::button(self.visit, self.id, &format!("/jobs/{job}/{verb}"), label)
+        actions::button(self.queries, self.id, &format!("/jobs/{job}/{verb}"), label)
     }
 
     fn review_notice(&self, id: JobId, job: &Job) -> Markup {
@@ -126,7 +123,7 @@ impl RunPage<'_> {
             }
             div.heading {
                 h1 { (run_status(queries, id, run).icon()) " " (fragments::run_title(run)) " " span.muted { @if self.view.pull_request.is_some() { "run " } "#" (run.number) } }
-                div.actions { (actions::run_buttons(self.visit, queries, id, run)) }
+                div.actions { (actions::run_buttons(queries, id, run)) }
             }
         }
     }

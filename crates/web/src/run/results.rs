@@ -7,7 +7,7 @@ use api::Problem;
 use api::dto::AnnotationView;
 use api::operations::artifacts::ListRunArtifacts;
 use common::size;
-use domain::{Artifact, Job, JobId, Right, Subject};
+use domain::{Artifact, Job, JobId, Right};
 use futures::TryStreamExt;
 use futures::future::join_all;
 use maud::{Markup, html};
@@ -115,8 +115,7 @@ impl RunPage<'_> {
 
     pub(super) async fn artifacts(&self) -> Result<Markup, Problem> {
         let all = self.visit.get(ListRunArtifacts { run: self.id.to_string() }).await?;
-        let may_delete =
-            self.run.outcome.is_some() && self.visit.has_right(Right::Admin, Subject::Run(self.id));
+        let may_delete = self.run.outcome.is_some() && self.queries.has_right_for_run(Right::Admin, self.id);
         let rows = html! {
             @for one in &all.items {
                 @let href = url(&format!("/attempts/{}/artifacts.zip", one.attempt), [("name", one.name.as_str())]);
@@ -125,7 +124,7 @@ impl RunPage<'_> {
                     td { (one.job_name) } td { (one.files) } td { (size::format(one.size)) }
                     td { @if let Some(at) = one.expires_at { (self.visit.time(at)) } @else { "with the run" } }
                     td { (self.provenance(one)) }
-                    @if may_delete { td { (deletion::button(self.visit, self.id, &Part::Artifact(one.name.clone()), "Delete")) } }
+                    @if may_delete { td { (deletion::button(self.queries, self.id, &Part::Artifact(one.name.clone()), "Delete")) } }
                 }
             }
         };

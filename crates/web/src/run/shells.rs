@@ -38,7 +38,7 @@ impl RunPage<'_> {
                     a href={ "/jobs/" (job.id) } { b { (name(job)) } } " has failed and is kept. It finishes " (self.visit.time(until))
                     ". To enter it: " code { "troupe shell " (job.id) }
                 }
-                (actions::button(self.visit, self.id, &format!("/jobs/{}/release", job.id), "Release"))
+                (actions::button(self.queries, self.id, &format!("/jobs/{}/release", job.id), "Release"))
             }
         }
     }

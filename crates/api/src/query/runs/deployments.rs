@@ -4,14 +4,36 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use domain::{Job, JobId, Outcome, RepoId, Run, Timestamp};
+use history::RunQuery;
 
-use super::Queries;
+use super::{RunQueries, Runs};
 use crate::dto::DeploymentView;
 use crate::page::{Page, PageRequest};
+use crate::problem::Problem;
 
-impl Queries {
-    /// Lists those of one environment or of all, newest first. Cost: O(jobs of the repository).
-    pub(crate) fn deployment_page(
+impl Runs<'_> {
+    /// Lists the deployments to one environment or to all, newest first.
+    pub(crate) async fn deployment_page(
+        &self,
+        repo: RepoId,
+        environment: Option<String>,
+        page: PageRequest<JobId>,
+    ) -> Result<Page<DeploymentView>, Problem> {
+        let old = RunQuery::Deployments {
+            repo,
+            environment: environment.as_deref().map(str::to_lowercase),
+            end: page.cursor,
+            // The cursor's own deployment is among those found.
+            limit: page.limit + 2,
+        };
+        let queries = self.load(vec![old]).await?;
+        queries.scan(move |queries| queries.deployment_page(repo, environment.as_deref(), &page)).await
+    }
+}
+
+impl RunQueries {
+    /// Cost: O(jobs of the repository).
+    fn deployment_page(
         &self,
         repo: RepoId,
         environment: Option<&str>,

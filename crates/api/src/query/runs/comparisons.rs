@@ -4,10 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use domain::{AttemptId, JobForm, Material, MaterialKind, Run, RunId};
+use history::Condition;
 use provenance::files;
 use replication::ClusterStorage;
 
-use super::Queries;
+use super::search::same_workflow;
+use super::{RunQueries, Runs};
 use crate::conversions;
 use crate::dto::{ChangeView, ComparisonView, dispatch_inputs};
 use crate::problem::Problem;
@@ -48,20 +50,26 @@ fn value(Material { kind, digest, resolved, .. }: &Material) -> String {
     }
 }
 
-impl Queries {
-    /// Returns the run that a rebuild repeats, or else the one that a rerun repeats, or else the previous run of the same
-    /// workflow and ref.
-    pub(crate) fn default_base(&self, id: RunId) -> Option<RunId> {
-        let run = self.run(id)?;
-        let is_previous = |other: &Run| {
-            other.number < run.number
-                && !other.event.is_trial()
-                && (&other.path, &other.event.git_ref) == (&run.path, &run.event.git_ref)
+impl Runs<'_> {
+    /// Returns the run that a rebuild repeats, or else the one that a rerun repeats, or else the previous available run of
+    /// the same workflow and ref.
+    pub(crate) async fn default_base(&self, id: RunId) -> Result<Option<RunId>, Problem> {
+        let found = self.find(id.into()).await?;
+        let Some(run) = found.run(id).cloned() else { return Ok(None) };
+        let repeated = found.state.purpose(id).repeated_job().map(|job| job.run).or(run.rerun_of);
+        let Some(search) = same_workflow(&run, 1).filter(|_| repeated.is_none()) else { return Ok(repeated) };
+        let search = search.with(Condition::Ref(run.event.git_ref.clone())).with(Condition::NoTrial);
+        let queries = self.load_matches(&[search.clone().before(id)]).await;
+        // Numbers decide, because the ids of runs that were created at almost the same time can be in either order.
+        let find = move |queries: &RunQueries| {
+            let mut earlier = queries.loaded_runs(run.repo).filter(|(_, other)| other.number < run.number);
+            earlier.find(|(id, other)| search.matches(&queries.state, *id, other)).map(|(id, _)| id)
         };
-        let repeated = self.state.purpose(id).repeated_job().map(|job| job.run).or(run.rerun_of);
-        repeated.or_else(|| Some(self.runs(Some(run.repo?)).find(|(_, other)| is_previous(other))?.0))
+        queries.scan(find).await
     }
+}
 
+impl RunQueries {
     /// A rebuild is compared only with the job that it repeats.
     pub(crate) async fn compare(
         &self,

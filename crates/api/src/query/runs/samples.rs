@@ -1,0 +1,132 @@
+//! Picks the newest runs for summaries. Each summary reads a limited number of old runs, as far as they are available.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use domain::{AttemptId, Job, JobId, NodeId, RepoId, Run, RunId, RunPurpose};
+use history::{Condition, Limit, Repos, RunFilter, RunSearch};
+
+use super::search::same_workflow;
+use super::{RunList, RunQueries, Runs};
+use crate::problem::Problem;
+
+/// How many of the newest runs are searched for the caller's own, or for those of a workflow.
+const SEARCHED_RUNS: usize = 5000;
+/// How many of the caller's old runs are read. Only the last ones of each branch are shown.
+const MAX_OWN_OLD_RUNS: usize = 32;
+/// The index does not know the nodes of attempts, so this many of the newest old jobs are read.
+const MAX_OLD_JOBS: usize = 200;
+const MAX_SHADOW_RUNS: usize = 500;
+
+impl Runs<'_> {
+    /// Returns the runs of the last commit of each branch and pull request that the caller has pushed to.
+    pub async fn own_runs(&self, limit: usize) -> Result<RunList, Problem> {
+        let find =
+            move |queries: &RunQueries| RunList { ids: queries.own_runs(limit), queries: queries.clone() };
+        let recent = self.known.scan(find).await?;
+        let person = self.known.viewer.and_then(|token| self.known.state.person_of_token(token));
+        let Some((_, person)) = person.filter(|_| recent.ids.len() < limit && self.has_old_runs()) else {
+            return Ok(recent);
+        };
+        let name = person.profile.name.to_lowercase();
+        let search = RunSearch {
+            filter: RunFilter { senders: vec![name], ..RunFilter::default() },
+            max_scanned: Some(SEARCHED_RUNS),
+            ..RunSearch::new(self.visible_repos(Repos::All), MAX_OWN_OLD_RUNS)
+        };
+        self.load_available(vec![search.into()]).await.scan(find).await
+    }
+
+    /// Returns the attempts that have ended last on a node, newest first.
+    pub async fn last_attempts_on(
+        &self,
+        node: NodeId,
+        limit: usize,
+    ) -> Result<(Vec<AttemptId>, RunQueries), Problem> {
+        let find = move |queries: &RunQueries| (queries.last_attempts_on(node, limit), queries.clone());
+        let (recent, queries) = self.known.scan(find).await?;
+        if recent.len() == limit || !self.has_old_runs() {
+            return Ok((recent, queries));
+        }
+        let search = RunSearch {
+            limit: Limit::Jobs(MAX_OLD_JOBS),
+            ..RunSearch::new(self.visible_repos(Repos::All), 0)
+        };
+        self.load_available(vec![search.into()]).await.scan(find).await
+    }
+
+    /// Returns a repository's finished runs in shadow.
+    pub(crate) async fn shadow_runs(&self, repo: RepoId) -> RunList {
+        let queries = self.load_matches(&[RunSearch::in_repo(repo, MAX_SHADOW_RUNS)]).await;
+        let shadows = queries
+            .loaded_runs(Some(repo))
+            .filter(|(id, run)| run.outcome.is_some() && queries.state.purpose(*id) == RunPurpose::Shadow);
+        let ids = shadows.map(|(id, _)| id).take(MAX_SHADOW_RUNS).collect();
+        RunList { ids, queries }
+    }
+
+    /// Returns runs of the same workflow. They include up to `limit` of the same commit, and as many of the ref `base`
+    /// that came before `first_run`.
+    pub(crate) async fn runs_to_compare(
+        &self,
+        run: &Run,
+        first_run: RunId,
+        base: &str,
+        limit: usize,
+    ) -> RunList {
+        let mut searches = Vec::new();
+        if let Some(same) = same_workflow(run, limit) {
+            let filter = RunFilter { commit: run.event.commit.clone(), ..RunFilter::default() };
+            searches.push(RunSearch { filter, ..same.clone() });
+            searches.push(
+                same.with(Condition::Ref(base.to_owned())).with(Condition::CountsForRef).before(first_run),
+            );
+        }
+        let queries = self.load_matches(&searches).await;
+        let newest = queries.loaded_runs(run.repo).take(SEARCHED_RUNS);
+        let ids = newest.filter(|(_, other)| other.path == run.path).map(|(id, _)| id).collect();
+        RunList { ids, queries }
+    }
+}
+
+impl RunQueries {
+    /// For charts of the last day, whose runs stay in memory unless `queue.memory_seconds` is less. Oldest first.
+    pub fn jobs_in_memory(&self) -> impl Iterator<Item = (&JobId, &Job)> {
+        self.state.jobs.iter().filter(|(id, _)| self.can_see_run(id.run))
+    }
+
+    fn own_runs(&self, limit: usize) -> Vec<RunId> {
+        let Some((person, record)) = self.viewer.and_then(|token| self.state.person_of_token(token)) else {
+            return Vec::new();
+        };
+        let mut last_commits = BTreeMap::new();
+        let mut seen = BTreeSet::new();
+        let own = self
+            .loaded_runs(None)
+            .take(SEARCHED_RUNS)
+            .filter(|(id, _)| self.state.is_started_by(*id, person, record));
+        let newest = own.filter(|(_, run)| {
+            let branch = (run.repo, &run.event.git_ref);
+            *last_commits.entry(branch).or_insert(&run.event.commit) == &run.event.commit
+                && seen.insert((branch, &run.path))
+        });
+        newest.map(|(id, _)| id).take(limit).collect()
+    }
+
+    fn last_attempts_on(&self, node: NodeId, limit: usize) -> Vec<AttemptId> {
+        let mut last = BTreeSet::new();
+        for (id, attempt) in self.state.attempts.iter() {
+            if attempt.node == node
+                && attempt.outcome.is_some()
+                && self.can_see_run(id.job.run)
+                && self.reused_from(id.job).is_none()
+            {
+                last.insert((Reverse(attempt.finished_at), *id));
+                if last.len() > limit {
+                    last.pop_last();
+                }
+            }
+        }
+        last.into_iter().map(|(_, id)| id).collect()
+    }
+}

@@ -1,0 +1,67 @@
+//! Compares a run with the available earlier runs of its workflow: how long its jobs take, and when it will end.
+
+use clock::now;
+use domain::{AttemptId, EarlierJobs, JobId, JobState, Run, RunId, USUAL_TIME_SAMPLES};
+
+use super::RunQueries;
+use super::search::same_workflow;
+use crate::dto::RunView;
+use crate::services::Api;
+
+/// As many as usual times are taken from.
+const EARLIER_RUNS: usize = 4 * USUAL_TIME_SAMPLES;
+
+impl RunQueries {
+    pub async fn full_run_view(&self, api: &Api, id: RunId, run: &Run) -> RunView {
+        if self.needs_earlier_runs(id, run) {
+            RunView::full(&self.load_earlier_runs(api, id, run).await.state, id, run, now())
+        } else {
+            RunView::full(&self.state, id, run, now())
+        }
+    }
+
+    /// Returns the view without annotations, or None if nothing has changed since the last call with `seen`. A stream
+    /// calls this for every log entry, so only a change may cost a search of the index.
+    pub(crate) async fn changed_run_view(
+        &self,
+        api: &Api,
+        id: RunId,
+        run: &Run,
+        seen: &mut Option<RunView>,
+    ) -> Option<RunView> {
+        let view = RunView::without_annotations(&self.state, id, run, now());
+        if seen.as_ref() == Some(&view) {
+            return None;
+        }
+        *seen = Some(view);
+        if !self.needs_earlier_runs(id, run) {
+            return seen.clone();
+        }
+        Some(RunView::without_annotations(&self.load_earlier_runs(api, id, run).await.state, id, run, now()))
+    }
+
+    /// Returns the last earlier success of the same job that still has its log, and a snapshot that has it.
+    pub(crate) async fn last_success_with_log(&self, api: &Api, id: JobId) -> Option<(AttemptId, Self)> {
+        let run = self.run(id.run)?;
+        let queries = self.load_earlier_runs(api, id.run, run).await;
+        let earlier = EarlierJobs::before(&queries.state, id.run, run.repo, &run.path);
+        let mut attempts = earlier.with_key(&self.job(id)?.key).iter().map(|(id, job)| job.attempt_id(*id));
+        let found = attempts.find(|id| queries.has_sealed_log(*id))?;
+        Some((found, queries.clone()))
+    }
+
+    /// Clients ask for an open run again and again, so an estimate from the runs in memory is good enough for it. A run
+    /// whose jobs all wait gets no estimate anyway.
+    fn needs_earlier_runs(&self, id: RunId, run: &Run) -> bool {
+        let lacks_estimate = || {
+            self.jobs_of(id).any(|(_, job)| matches!(job.state, JobState::Placed | JobState::Running))
+                && self.state.expected_end(id, now()).is_none()
+        };
+        !self.state.history.is_empty() && (run.outcome.is_some() || lacks_estimate())
+    }
+
+    async fn load_earlier_runs(&self, api: &Api, id: RunId, run: &Run) -> Self {
+        let search = same_workflow(run, EARLIER_RUNS).map(|search| search.before(id));
+        self.runs(api).load_matches(search.as_slice()).await
+    }
+}
