@@ -69,6 +69,18 @@ impl Fitness {
         Self(Arc::new(obstacles))
     }
 
+    /// Adds a check, which must not block either. A full disk is listed first, and only once.
+    #[must_use]
+    pub fn with_check(self, check: impl Fn() -> Option<Obstacle> + Send + Sync + 'static) -> Self {
+        Self::new(move || {
+            let mut obstacles = self.0();
+            obstacles.extend(check());
+            obstacles.sort_by_key(|obstacle| *obstacle != Obstacle::DiskFull);
+            obstacles.dedup();
+            obstacles
+        })
+    }
+
     /// Returns why the node takes no jobs.
     #[must_use]
     pub fn obstacles(&self) -> Vec<Obstacle> {
@@ -91,5 +103,20 @@ impl Default for Fitness {
 impl fmt::Debug for Fitness {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Fitness").field(&self.obstacles()).finish()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn later_checks_keep_what_only_health_shows() {
+        let leftovers = || Obstacle::Leftovers("/jobs".to_owned());
+        let full = || Some(Obstacle::DiskFull);
+        let fitness =
+            Fitness::default().with_check(move || Some(leftovers())).with_check(full).with_check(full);
+        assert_eq!(fitness.obstacles(), [Obstacle::DiskFull]);
+        assert_eq!(fitness.report(Release::FIFTH), [Obstacle::DiskFull, leftovers()]);
     }
 }

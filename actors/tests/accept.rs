@@ -103,7 +103,7 @@ impl ContainerEngine for Lacking {
 #[tokio::test]
 async fn machine_failure_loses_the_attempt_and_does_not_fail_the_job() {
     let steps = spec(vec![run("true")]);
-    let error = || Error::Machine { action: "create the network", why: "no more address pools".to_owned() };
+    let error = || Error::Machine { action: "create the network", why: "no more address pools".into() };
     let rig = Rig::on(43, &steps, |_, init| Arc::new(Lacking(FakeEngine::new(init), error, 0.into())));
     let finished = rig.finish().await;
     assert_eq!(finished.outcome, Outcome::Lost, "{finished:?}");

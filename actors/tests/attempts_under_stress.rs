@@ -56,7 +56,7 @@ impl Slow {
             return answer;
         }
         self.unanswered.send_modify(|count| *count += 1);
-        Err(Error::Unreachable("it hangs".to_owned()))
+        Err(Error::Unreachable("it hangs".into()))
     }
 
     /// Waits until this many more requests were not answered.

@@ -52,13 +52,9 @@ impl InitInstaller {
 
 /// Adds the disks that jobs write to, such as Docker's, to a node's `other` obstacles. `work` is None without slots.
 pub(crate) fn add(other: Fitness, init: InitInstaller, work: Option<ContainerWork>) -> Fitness {
-    Fitness::new(move || {
-        let mut obstacles = other.obstacles();
+    other.with_check(move || {
         let is_full = !init.is_done.load(Ordering::Relaxed)
             || work.as_ref().is_some_and(ContainerWork::lacks_disk_space);
-        if is_full && !obstacles.contains(&Obstacle::DiskFull) {
-            obstacles.insert(0, Obstacle::DiskFull);
-        }
-        obstacles
+        is_full.then_some(Obstacle::DiskFull)
     })
 }

@@ -123,14 +123,8 @@ fn link_agents(given: &Path, own: &Path, into: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Adds the folders that jobs have left on a driver's host to a node's `other` obstacles. Add them last, because
-/// [`Fitness::obstacles`] does not pass them on.
-pub(crate) fn add_leftovers(other: Fitness, driver: Option<Driver>) -> Fitness {
-    let leftovers = move || driver.as_ref()?.host().leftovers().map(Obstacle::Leftovers);
-    Fitness::new(move || other.obstacles().into_iter().chain(leftovers()).collect())
-}
-
-/// Adds a failing driver or a full host to a node's `other` obstacles. Also returns the task that asks it.
+/// Adds a failing driver, a full host and the folders that jobs have left there to a node's `other` obstacles. Also
+/// returns the task that asks the driver.
 pub(crate) fn watch(
     other: Fitness,
     driver: Option<Driver>,
@@ -140,7 +134,9 @@ pub(crate) fn watch(
         let driver = watched.as_ref()?;
         driver.failure().or_else(|| driver.host().lack_of_room()).map(Obstacle::Driver)
     };
-    let fitness = Fitness::new(move || other.obstacles().into_iter().chain(obstacle()).collect());
+    let inspected = driver.clone();
+    let leftovers = move || inspected.as_ref()?.host().leftovers().map(Obstacle::Leftovers);
+    let fitness = other.with_check(obstacle).with_check(leftovers);
     let task = async move {
         let Some(driver) = driver else { return };
         loop {

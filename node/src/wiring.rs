@@ -174,13 +174,12 @@ pub(crate) async fn start(
         peer,
     );
     let reuses_machines = config.driver.reuses_machines;
-    let driver_options = driver.clone().map(|driver| DriverOptions { driver, reuses_machines });
+    let driver_options = driver.map(|driver| DriverOptions { driver, reuses_machines });
     let work = driver_options.into_iter().fold(work, ContainerWork::with_driver);
     let work = images.into_iter().fold(work, ContainerWork::with_runner_images);
     let published = published_actions(&config.actions, &data, program);
     let work = work.with_published_actions(published.clone());
     let fitness = disk_fitness::add(fitness, init.clone(), (config.node.slots > 0).then(|| work.clone()));
-    let fitness = driver::add_leftovers(fitness, driver);
     // The firewall is set up by the init.
     let guard = init.finish().then(|()| guard);
     let output = Arc::new(ShellsAndStorage {

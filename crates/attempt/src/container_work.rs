@@ -14,13 +14,13 @@ use runner_image::RunnerImages;
 use storage::traced::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 
-use crate::agent_executor::{AgentExecutor, DriverOptions};
-use crate::container_executor::ContainerExecutor;
+use crate::agent_executor::{AgentExecutor, AgentMachine, DriverOptions};
+use crate::container_executor::{ContainerExecutor, ContainerMachine};
 use crate::disk::budget::BudgetShares;
 use crate::disk::guard::DiskGuard;
 use crate::disk::trash::Trash;
 use crate::disk::{directories, mirrors};
-use crate::executor::Executor;
+use crate::executor::Machine;
 use crate::inputs::tokens;
 use crate::node::activity::Activity;
 use crate::node::options::{Options, PublishedActions};
@@ -37,7 +37,32 @@ use crate::work::{AttemptResult, Survivor, SurvivorsError, Task, Work};
 #[derive(Clone)]
 pub struct ContainerWork {
     node: Arc<NodeServices>,
-    executor: Arc<dyn Executor>,
+    executor: Executor,
+}
+
+/// Gives attempts their machines.
+#[derive(Clone)]
+enum Executor {
+    Containers(Arc<ContainerExecutor>),
+    Agents(Arc<AgentExecutor>),
+}
+
+impl Executor {
+    /// Returns the machine of an attempt. It need not exist yet, and this call does not create it.
+    fn machine(&self, attempt: AttemptId, fence: Fence) -> Arc<dyn Machine> {
+        match self.clone() {
+            Self::Containers(executor) => Arc::new(ContainerMachine::new(executor, attempt, fence)),
+            Self::Agents(executor) => Arc::new(AgentMachine::new(executor, attempt, fence)),
+        }
+    }
+
+    /// Only containers need upkeep between jobs: of images, networks, volumes, spares and warm containers.
+    fn containers(&self) -> Option<&Arc<ContainerExecutor>> {
+        match self {
+            Self::Containers(executor) => Some(executor),
+            Self::Agents(_) => None,
+        }
+    }
 }
 
 impl ContainerWork {
@@ -71,7 +96,10 @@ impl ContainerWork {
             published: OnceLock::new(),
             runner_images: OnceLock::new(),
         });
-        Self { executor: Arc::new(ContainerExecutor::new(Arc::clone(&node), engine)), node }
+        Self {
+            executor: Executor::Containers(Arc::new(ContainerExecutor::new(Arc::clone(&node), engine))),
+            node,
+        }
     }
 
     /// Returns whether a disk that jobs write to has less than `raft.min_free_mib`, or too few inodes.
@@ -83,8 +111,9 @@ impl ContainerWork {
 
     /// Removes this node's networks, unless attempts are left for the next start to adopt.
     pub async fn remove_networks(&self) {
-        if self.survivors().await.is_ok_and(|all| all.is_empty())
-            && let Err(error) = self.executor.forget_slots(0).await
+        if let Some(containers) = self.executor.containers()
+            && self.survivors().await.is_ok_and(|all| all.is_empty())
+            && let Err(error) = containers.engine.forget_slots(0).await
         {
             tracing::warn!(%error, "cannot remove this node's networks");
         }
@@ -93,7 +122,10 @@ impl ContainerWork {
     /// Runs jobs on the machines of a driver instead. Call before the value is cloned.
     #[must_use]
     pub fn with_driver(self, options: DriverOptions) -> Self {
-        Self { executor: Arc::new(AgentExecutor::new(Arc::clone(&self.node), options)), ..self }
+        Self {
+            executor: Executor::Agents(Arc::new(AgentExecutor::new(Arc::clone(&self.node), options))),
+            ..self
+        }
     }
 
     /// Lets jobs use actions of other repositories. Only the first call has an effect.
@@ -118,7 +150,7 @@ impl ContainerWork {
 
 impl Work for ContainerWork {
     fn run(&self, task: Task) -> BoxFuture<'static, AttemptResult> {
-        let machine = Arc::clone(&self.executor).machine(task.attempt, task.fence);
+        let machine = self.executor.machine(task.attempt, task.fence);
         running::run(Arc::clone(&self.node), machine, task).boxed()
     }
 
@@ -135,7 +167,7 @@ impl Work for ContainerWork {
     }
 
     fn free_space(&self, stop: CancellationToken) -> BoxFuture<'_, ()> {
-        let evicting = self.executor.keep_within_budget();
+        let evicting = OptionFuture::from(self.executor.containers().map(|all| all.keep_within_budget()));
         async move {
             tokio::join!(
                 self.node.trash.keep_empty(stop.clone(), self.node.tasks()),
@@ -157,7 +189,10 @@ impl Work for ContainerWork {
         let images = node.runner_images.get();
         let images =
             OptionFuture::from(images.map(|all| all.keep_current(|state| node.expects_runner_image(state))));
-        let machines = Arc::clone(&self.executor).keep_prepared(stop.clone());
+        let machines = match self.executor.containers() {
+            Some(containers) => Arc::clone(containers).keep_prepared(stop.clone()),
+            None => stop.clone().cancelled_owned().boxed(),
+        };
         async move {
             tokio::join!(stop.run_until_cancelled(images), machines);
         }
@@ -165,7 +200,7 @@ impl Work for ContainerWork {
     }
 
     fn prepared_slots(&self, job: JobId) -> Vec<u16> {
-        self.executor.prepared_slots(job)
+        self.executor.containers().map(|all| all.prepared_slots(job)).unwrap_or_default()
     }
 
     fn contents(&self) -> BoxFuture<'_, Option<NodeContents>> {
@@ -185,11 +220,13 @@ impl Work for ContainerWork {
 async fn survivors(
     ContainerWork { node, executor }: &ContainerWork,
 ) -> Result<Vec<Survivor>, SurvivorsError> {
-    let failed = |why: String| SurvivorsError { why };
-    let mut found = executor.list().await.map_err(|e| failed(e.to_string()))?;
+    let mut found = match executor {
+        Executor::Containers(containers) => containers.list().await.map_err(SurvivorsError::new)?,
+        Executor::Agents(agents) => agents.list().await,
+    };
     let root = node.options.attempts.clone();
     let prepared = spawn_blocking(move || directories::list_prepared(&root)).await;
-    let prepared = prepared.map_err(|e| failed(e.to_string()))?.map_err(|e| failed(e.to_string()))?;
+    let prepared = prepared.map_err(SurvivorsError::new)?.map_err(SurvivorsError::new)?;
     found.extend(prepared.into_iter().map(|(attempt, fence)| Survivor { attempt, fence, slot: None }));
     // Of two entries for the same attempt, keep the one with a slot.
     found.sort_by_key(|s| (s.attempt, s.fence, s.slot.is_none()));
@@ -199,7 +236,7 @@ async fn survivors(
 
 async fn clean(work: &ContainerWork, attempt: AttemptId, fence: Fence) {
     let node = &work.node;
-    Arc::clone(&work.executor).machine(attempt, fence).destroy().await;
+    work.executor.machine(attempt, fence).destroy().await;
     let directory = node.attempt_directory(attempt);
     let trash = Arc::clone(&node.trash);
     // Revoking the token may wait for a peer, and freeing space must not. `clear` reports what fails here.
@@ -216,11 +253,10 @@ async fn clean(work: &ContainerWork, attempt: AttemptId, fence: Fence) {
 }
 
 async fn tidy(ContainerWork { node, executor }: &ContainerWork, slots: u16) {
-    node.tasks().record_for(
-        tasks::Task::Cleanup,
-        "networks of former slots",
-        &executor.forget_slots(slots).await,
-    );
+    if let Some(containers) = executor.containers() {
+        let forgotten = containers.engine.forget_slots(slots).await;
+        node.tasks().record_for(tasks::Task::Cleanup, "networks of former slots", &forgotten);
+    }
     let Ok(known) = node.peer.repositories().await else { return };
     let used = |repo: RepoId| {
         // Read the state on each call, so that it is newer than the mirror being checked. A run can outlive
@@ -231,8 +267,10 @@ async fn tidy(ContainerWork { node, executor }: &ContainerWork, slots: u16) {
             || state.repos().contains(&repo)
             || state.runs().iter().any(|(_, run)| of_it(run))
     };
-    let forgotten = executor.forget_repositories(&used).await;
-    node.tasks().record_for(tasks::Task::Cleanup, "volumes of deleted repositories", &forgotten);
+    if let Some(containers) = executor.containers() {
+        let forgotten = containers.forget_repositories(&used).await;
+        node.tasks().record_for(tasks::Task::Cleanup, "volumes of deleted repositories", &forgotten);
+    }
     let removed = node.mirrors.remove_unused(used).await;
     node.tasks().record_for(tasks::Task::Cleanup, "mirrors of deleted repositories", &removed);
     if let Some(repos) = removed.ok().filter(|repos| !repos.is_empty()) {
@@ -241,7 +279,10 @@ async fn tidy(ContainerWork { node, executor }: &ContainerWork, slots: u16) {
 }
 
 async fn contents(ContainerWork { node, executor }: &ContainerWork) -> Option<NodeContents> {
-    let names = executor.images().await;
+    let names = match executor.containers() {
+        Some(containers) => containers.engine.images().await,
+        None => Ok(Vec::new()),
+    };
     let names = names.inspect_err(|error| tracing::debug!(%error, "cannot list images")).ok()?;
     let images = names.iter().filter_map(|name| workflow::image_hint(name)).take(MAX_CONTENTS).collect();
     let (repos, mirrors) = (node.peer.repositories().await.ok()?, node.mirrors.clone());

@@ -3,6 +3,7 @@
 use std::io;
 use std::path::Path;
 
+use common::error::{Cause, with_context};
 use domain::Outcome;
 use storage::logs;
 
@@ -11,10 +12,10 @@ use storage::logs;
 pub(crate) enum AttemptError {
     /// The job asks for something that would fail on any node.
     #[error("{0}")]
-    Job(String),
+    Job(#[source] Cause),
     /// This node, its engine or its links have failed. The job is queued again.
     #[error("{0}")]
-    Node(String),
+    Node(#[source] Cause),
     #[error("{0}")]
     TimedOut(String),
     #[error("cancelled before it began")]
@@ -27,9 +28,17 @@ pub(crate) enum AttemptError {
 }
 
 impl AttemptError {
+    pub(crate) fn job(cause: impl Into<Cause>) -> Self {
+        Self::Job(cause.into())
+    }
+
+    pub(crate) fn node(cause: impl Into<Cause>) -> Self {
+        Self::Node(cause.into())
+    }
+
     /// Returns the error for one of the attempt's directories that the node cannot write.
-    pub(crate) fn cannot_prepare(directory: &Path, error: &io::Error) -> Self {
-        Self::Node(format!("cannot prepare {}: {error}", directory.display()))
+    pub(crate) fn cannot_prepare(directory: &Path, error: io::Error) -> Self {
+        Self::node(with_context(format!("cannot prepare {}", directory.display()), error))
     }
 
     pub(crate) fn outcome(&self) -> Outcome {
@@ -49,9 +58,9 @@ impl From<containers::Error> for AttemptError {
         };
         match error {
             Unreachable(_) | Driver(_) | NoLease | Machine { .. } | Gone(_) | ImageGone(_) => {
-                Self::Node(error.to_string())
+                Self::node(error)
             }
-            ImageMissing { .. } | NotAllowed { .. } | Refused { .. } => Self::Job(error.to_string()),
+            ImageMissing { .. } | NotAllowed { .. } | Refused { .. } => Self::job(error),
         }
     }
 }
@@ -59,8 +68,8 @@ impl From<containers::Error> for AttemptError {
 impl From<logs::Error> for AttemptError {
     fn from(error: logs::Error) -> Self {
         match error {
-            logs::Error::Unmasked { .. } => Self::Job(error.to_string()),
-            _ => Self::Node(error.to_string()),
+            logs::Error::Unmasked { .. } => Self::job(error),
+            _ => Self::node(error),
         }
     }
 }

@@ -5,6 +5,7 @@
 //! | `container_work` | implements the runner's interface |
 //! | `running` | one attempt from its start to its result |
 //! | `executor` | what an attempt needs of its machine |
+//! | `job_files` | moves checkouts, caches, artifacts and actions, for every kind of machine |
 //! | `container_executor` | machines that are containers, with their mounts, services, snapshots and warm containers |
 //! | `agent_executor` | the machines of a driver, on which an agent runs the steps |
 //! | `builtin`, `published` | built-in actions, and actions of other repositories |
@@ -28,6 +29,7 @@ mod executor;
 #[cfg(test)]
 pub(crate) mod golden;
 mod inputs;
+mod job_files;
 pub mod metrics;
 mod node;
 pub mod nodejs;

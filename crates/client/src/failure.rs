@@ -17,7 +17,7 @@ pub enum Failure {
     #[error("{0}")]
     Problem(#[from] api_model::Problem),
     #[error("cannot reach {tried}; is a node running there? (--addr, TROUPE_ADDR)")]
-    Unreachable { tried: String },
+    Unreachable { tried: String, tls_errors: Vec<rustls::Error> },
     #[error("invalid address {addr:?}: {why}; use http://HOST:PORT (--addr, TROUPE_ADDR)")]
     InvalidAddress { addr: String, why: String },
     #[error("{name} is running, but not with this data directory; check --config, or stop that node first")]
@@ -160,6 +160,13 @@ pub enum Failure {
 }
 
 impl Failure {
+    /// Returns whether this machine has refused the certificate of a node.
+    #[must_use]
+    pub fn is_invalid_certificate(&self) -> bool {
+        let Self::Unreachable { tls_errors, .. } = self else { return false };
+        tls_errors.iter().any(|error| matches!(error, rustls::Error::InvalidCertificate(_)))
+    }
+
     #[must_use]
     pub fn exit_code(&self) -> u8 {
         match self {

@@ -8,6 +8,7 @@ use super::reference::RunName;
 use super::{Failure, times};
 use api_model::dto::JobView;
 use api_model::{Code, Problem};
+use rustls::{CertificateError, InvalidMessage};
 
 /// Ends the hints for somebody who has no valid token.
 const LOCAL_LOGIN: &str = "if nobody has an admin token, run as root on any peer: troupe login --local";
@@ -86,10 +87,14 @@ pub fn for_failure(failure: &Failure) -> Option<String> {
             format!("to see what it waits for: troupe why {job}")
         }
         Failure::NoArtifact { attempt, .. } => format!("to list its files: troupe artifacts {attempt}"),
-        Failure::Unreachable { tried } if tried.contains("UnknownIssuer") => {
+        Failure::Unreachable { tls_errors, .. }
+            if tls_errors.contains(&CertificateError::UnknownIssuer.into()) =>
+        {
             "to trust the node's certificate authority, use --ca-cert FILE or TROUPE_CA_CERT".to_owned()
         }
-        Failure::Unreachable { tried } if tried.contains("InvalidContentType") => {
+        Failure::Unreachable { tls_errors, .. }
+            if tls_errors.contains(&InvalidMessage::InvalidContentType.into()) =>
+        {
             "the node does not seem to use TLS; try http:// in the address".to_owned()
         }
         _ => return None,

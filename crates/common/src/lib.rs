@@ -4,6 +4,7 @@ pub mod ansi;
 mod backoff;
 pub mod disk;
 pub mod duration;
+pub mod error;
 pub mod path;
 pub mod pattern;
 pub mod retry_after;

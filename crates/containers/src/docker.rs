@@ -97,7 +97,7 @@ impl DockerEngine {
             // The engine is not running yet, for example after a reboot. Each later use tries to connect
             // again.
             Err(Bollard::SocketNotFoundError(_)) => {}
-            Err(error) => return Err(Error::Unreachable(error.to_string())),
+            Err(error) => return Err(Error::Unreachable(error.into())),
         }
         Ok(executor)
     }
@@ -126,7 +126,7 @@ impl DockerEngine {
             return Ok(engine);
         }
         let engine = Engine::connect(self.node, self.init.clone(), &self.options);
-        let engine = engine.map_err(|error| Error::Unreachable(error.to_string()))?;
+        let engine = engine.map_err(|error| Error::Unreachable(error.into()))?;
         Ok(self.engine.get_or_init(|| engine))
     }
 }

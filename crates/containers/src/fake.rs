@@ -60,8 +60,7 @@ impl FakeEngine {
         if !spec.lease.holds() {
             return Err(Error::NoLease);
         }
-        symlink_mounts(spec)
-            .map_err(|error| Error::Machine { action: "link a file", why: error.to_string() })?;
+        symlink_mounts(spec).map_err(|error| Error::Machine { action: "link a file", why: error.into() })?;
         let mut child = Command::new(&self.init)
             .arg("run")
             .arg(&spec.control_dir)

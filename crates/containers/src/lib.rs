@@ -20,6 +20,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use common::error::Cause;
 use domain::{AttemptId, Fence, NodeId, Resources};
 use futures::future::BoxFuture;
 use tokio::sync::watch;
@@ -171,7 +172,7 @@ pub enum Error {
     ImageGone(String),
     /// The engine does not answer, or reports an internal error. Worth a retry.
     #[error("Docker daemon unavailable: {0}; check that it is running and healthy")]
-    Unreachable(String),
+    Unreachable(#[source] Cause),
     /// The container was not started, because the node may not run the attempt now.
     #[error("cannot start the container: this node has no valid lease for the attempt")]
     NoLease,
@@ -182,8 +183,8 @@ pub enum Error {
     )]
     Machine {
         action: &'static str,
-        /// The engine's own error text.
-        why: String,
+        #[source]
+        why: Cause,
     },
     /// The driver of a node without containers has failed, or has lost a machine. Holds the whole message.
     #[error("{0}")]

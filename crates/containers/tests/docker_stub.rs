@@ -274,7 +274,10 @@ async fn engine_errors_are_retryable_and_never_the_jobs_fault() -> Result {
         executor.remove(&id).await,
     ];
     for done in all {
-        assert!(matches!(&done, Err(Error::Unreachable(why)) if why.contains("containerd")), "{done:?}");
+        assert!(
+            matches!(&done, Err(Error::Unreachable(why)) if why.to_string().contains("containerd")),
+            "{done:?}"
+        );
     }
     // The container has ended, but its exit details cannot be read yet.
     stub.says(Method::POST, "/wait", Say::This(200, "{\"StatusCode\":0}\n"));
@@ -492,7 +495,8 @@ async fn no_job_starts_while_the_firewall_rules_cannot_be_set() -> Result {
     stub.says(Method::GET, "/images/troupe-empty:1/json", Say::This(200, "{}"));
     stub.says(Method::POST, "-guard", Say::This(400, r#"{"message":"the host's network is forbidden"}"#));
     for result in [stub.executor.ensure_firewall().await, stub.executor.start(spec()).await.map(drop)] {
-        let is_refused = matches!(&result, Err(Error::Machine { why, .. }) if why.contains("is forbidden"));
+        let is_refused =
+            matches!(&result, Err(Error::Machine { why, .. }) if why.to_string().contains("is forbidden"));
         assert!(is_refused, "{result:?}");
     }
     assert_eq!(stub.count("/containers/create"), 1, "only the guard's container, and only once");

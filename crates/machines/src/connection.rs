@@ -12,6 +12,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use common::error::with_context;
 use common::{Backoff, lock};
 use job_init::agent_wire::{Instruction, JobStatus, MAX_AGENT_MESSAGE, MachineFacts, Request, SpoolPart};
 use job_init::link::{Channel, ChannelHandle, Link};
@@ -425,7 +426,7 @@ impl Shared {
                     let written = OpenOptions::new().append(true).create(true).open(path);
                     let written = written.and_then(|mut file| file.write_all(&bytes.0));
                     written.map_err(|error| {
-                        io::Error::other(format!("cannot write {}: {error}", path.display()))
+                        io::Error::other(with_context(format!("cannot write {}", path.display()), error))
                     })?;
                     (self.options.notify)(Notice::SpoolHasGrown);
                     self.enforce_kill(bytes.0.len());

@@ -25,6 +25,7 @@
 mod budget;
 mod built_in;
 mod compile;
+mod context_reads;
 pub mod contexts;
 mod diagnostic;
 mod diagnostic_list;
@@ -56,6 +57,7 @@ pub use compile::{
     ArtifactsError, DOCKER_SOCKET_VOLUME, NoFiles, PathPatternError, RuntimeActionError, check_artifacts,
     compile_runtime_action, default_script_title, digest_of_action, lint, parse_mebibytes, warnings,
 };
+pub use context_reads::ContextReads;
 pub use diagnostic::{Diagnostic, Kind, Position};
 pub use dialect::{Dialect, standard_cron};
 pub use expand::{
@@ -69,5 +71,5 @@ pub use image_hint::image_hint;
 pub use lock::PATH as LOCK_PATH;
 pub use read::read;
 pub use remote::{Remote, local_directory};
-pub use schema::{find_closing_braces, is_permission};
+pub use schema::is_permission;
 pub use variants::{Variant, variants};

@@ -29,7 +29,7 @@ pub enum MatrixError {
     },
     /// The combinations use too much memory. Holds a phrase such as "more than 8 MiB".
     #[error("the combinations of the matrix take {0}")]
-    ValuesTooLarge(String),
+    ValuesTooLarge(#[source] crate::BudgetExceeded),
     #[error("the matrix creates no jobs: exclude removes all of them")]
     AllExcluded,
 }
@@ -57,7 +57,7 @@ pub fn combinations(matrix: &Value) -> Result<Vec<Arc<Object>>, MatrixError> {
     let excluded = map_entries("exclude", matrix)?;
     let included = map_entries("include", matrix)?;
     let mut budget = VALUES_BUDGET;
-    let mut take = |bytes| budget.take(bytes).map_err(|over| MatrixError::ValuesTooLarge(over.to_string()));
+    let mut take = |bytes| budget.take(bytes).map_err(MatrixError::ValuesTooLarge);
     let mut made = Vec::new();
     for index in indexes_after_exclude(&vectors, &excluded)? {
         let one = combination(&vectors, index);

@@ -132,6 +132,16 @@ impl Format for Toml {
     }
 }
 
+fn environment() -> Env {
+    // Variables without `__` (TROUPE_ADDR, TROUPE_TOKEN) configure the client, not the node.
+    Env::prefixed("TROUPE_").filter(|key| key.as_str().contains("__")).split("__")
+}
+
+/// Returns the text that an environment variable gives to the setting `section.key`.
+pub(crate) fn setting_from_environment(name: &str) -> Option<String> {
+    environment().iter().find(|(key, _)| key.as_str().eq_ignore_ascii_case(name)).map(|(_, value)| value)
+}
+
 impl Config {
     /// Loads the defaults, overrides them with the file (if any) and then the environment variables, and
     /// validates the result.
@@ -144,9 +154,7 @@ impl Config {
             std::fs::metadata(path).map_err(|source| Error::File { path: path.to_owned(), source })?;
             figment = figment.merge(Toml::file_exact(path));
         }
-        // Variables without `__` (TROUPE_ADDR, TROUPE_TOKEN) configure the client, not the node.
-        let overrides = Env::prefixed("TROUPE_").filter(|key| key.as_str().contains("__")).split("__");
-        let config: Self = figment.merge(overrides).extract().map_err(Box::new)?;
+        let config: Self = figment.merge(environment()).extract().map_err(Box::new)?;
         config.check()?;
         Ok(config)
     }

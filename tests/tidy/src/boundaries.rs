@@ -91,8 +91,8 @@ const CONFINED: &[Confined] = &[
     Confined {
         krate: "crates/attempt",
         pattern: r"\bMount\b|\.\s*(sidecars|preparing)\s*\(|\bdirectories\s*\.\s*(workspace|control|temp|staging|actions|runtimes|engine)\b",
-        places: &["agent_executor/", "container_executor/", "disk/", "golden.rs"],
-        why: "a machine may share no files with the node; use `Machine` and `MachineFiles`",
+        places: &["agent_executor/", "container_executor/", "disk/", "golden.rs", "job_files/"],
+        why: "a machine may share no files with the node; use `Machine` and `JobFiles`",
     },
 ];
 

@@ -30,8 +30,7 @@ pub fn watch(
     tasks: TaskBoard,
 ) -> (Fitness, impl Future<Output = ()> + Send + use<>) {
     let (sender, firewall) = watch::channel(None);
-    let fitness =
-        Fitness::new(move || other.obstacles().into_iter().chain(firewall.borrow().clone()).collect());
+    let fitness = other.with_check(move || firewall.borrow().clone());
     let guard = async move {
         let Some(executor) = executor else { return };
         loop {
@@ -40,7 +39,7 @@ pub fn watch(
             match ensured {
                 Ok(()) => drop(sender.send_replace(None)),
                 Err(containers::Error::Machine { why, .. }) => {
-                    drop(sender.send_replace(Some(Obstacle::Firewall(why))));
+                    drop(sender.send_replace(Some(Obstacle::Firewall(why.to_string()))));
                 }
                 // Keep the last status: an unresponsive Docker engine does not mean that the firewall is
                 // broken.

@@ -7,26 +7,22 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use domain::{ActionSource, Blob, CacheEntry, Timestamp};
+use domain::Timestamp;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use git::ActionRepository;
-use machines::{FileKind, Files, RemoteFile};
+use machines::{FileKind, RemoteFile, SentTree, WriteSummary};
 use rustix::fs::OFlags;
 use safe_fs::Folder;
-use storage::artifacts::{
-    self, FetchArchive, JobFileSystem, Layout, Reader, SharedDirectory, StagingDirectory,
-    is_searched_for_reports, write_file,
-};
-use storage::caches::{ArchiveSummary, Paths};
+use storage::artifacts::{Reader, is_searched_for_reports, write_file};
 use tokio_util::sync::CancellationToken;
 
 use super::machine::AgentMachine;
-use super::{action_files, cache_files, checkout_files, hashes, start};
+use super::{hashes, node_runtime, trees};
 use crate::builtin::context::StepContext;
 use crate::disk::hashes::HashError;
 use crate::executor::files::{
-    CheckoutPlan, FileOpener, FileOwner, FilesError, MAX_EDITED_BYTES, MachineFiles, REPORT_LIMITS,
+    ArchiveReader, ArchiveWriter, FileClock, FileOwner, FilesError, MAX_EDITED_BYTES, MachineFiles,
+    REPORT_LIMITS, TreeCopy,
 };
 use crate::inputs::workspace::Workspace;
 use crate::nodejs::Build;
@@ -35,41 +31,6 @@ use crate::nodejs::Build;
 const CLOCK_SLACK_MS: u64 = 2000;
 
 impl AgentMachine {
-    fn file_layout(&self, workspace: &Workspace) -> Layout {
-        let agent = self.agent();
-        let directory = |on_node: &Path, in_job: &str| SharedDirectory {
-            on_node: Folder::new(on_node),
-            in_job: in_job.into(),
-        };
-        Layout {
-            workspace: directory(&self.directories.workspace, &workspace.path),
-            temp: directory(&self.directories.temp, &agent.path("temp")),
-            event: agent.path(start::EVENT_FILE).into(),
-            home: Some(PathBuf::from(&agent.facts.stated.home)),
-            system: agent.facts.system,
-            is_remote: true,
-        }
-    }
-
-    /// The result holds `guard` until it has removed its copies of the files.
-    fn opener(&self, workspace: &Workspace, files: Files, guard: impl Send + 'static) -> FileOpener {
-        let node = Arc::clone(&self.executor.node);
-        let layout = self.file_layout(workspace);
-        let directory = self.directories.staging.join("artifact");
-        Box::new(move || {
-            let fetch: FetchArchive = Box::new(move |top, is_wanted| {
-                let _guard = &guard;
-                let leads_on = |file: &RemoteFile| matches!(file.kind, FileKind::Directory | FileKind::Link);
-                let clock = files.clone();
-                // Rounded up, so that a test report does not seem older than its step.
-                let time_of = move |file: &RemoteFile| clock.node_time_ms(file).div_ceil(1000);
-                files.read_archive(top, &|file| is_wanted(&file.path, leads_on(file)), time_of)
-            });
-            let stage = StagingDirectory::new(directory, fetch, node.artifact_limits(), node.blobs.clone())?;
-            JobFileSystem::open(layout, Some(stage))
-        })
-    }
-
     /// Copies the XML files that the job has written to `to`. Blocking.
     fn copy_reports(&self, workspace: &Path, since: Timestamp, to: &Path) -> io::Result<()> {
         let files = self.agent().files_outside_steps();
@@ -142,71 +103,35 @@ impl MachineFiles for AgentMachine {
         }))
     }
 
-    fn check_out<'a>(
-        &'a self,
-        step: &'a StepContext,
-        plan: CheckoutPlan,
-    ) -> BoxFuture<'a, Result<(), FilesError>> {
-        checkout_files::write(self, step, plan).boxed()
+    fn archive_reader(&self, clock: FileClock, stop: Option<CancellationToken>) -> Option<ArchiveReader> {
+        let agent = self.agent();
+        let files = stop.map_or_else(|| agent.files_outside_steps(), |stop| agent.files(stop));
+        Some(Box::new(move |top, is_wanted| {
+            let leads_on = |file: &RemoteFile| matches!(file.kind, FileKind::Directory | FileKind::Link);
+            let times = files.clone();
+            let time_of = move |file: &RemoteFile| match clock {
+                FileClock::Machine => file.modified_ms / 1000,
+                // Rounded up, so that a test report does not seem older than its step.
+                FileClock::Node => times.node_time_ms(file).div_ceil(1000),
+            };
+            files.read_archive(top, &|file| is_wanted(&file.path, leads_on(file)), time_of)
+        }))
     }
 
-    fn restore_cache<'a>(
-        &'a self,
-        step: &'a StepContext,
-        entry: &'a CacheEntry,
-        paths: Arc<Paths>,
-        _: bool,
-    ) -> BoxFuture<'a, Result<(), FilesError>> {
-        cache_files::restore(self.agent(), step, entry, paths).boxed()
+    fn write_archive(&self, mut write: ArchiveWriter) -> BoxFuture<'_, io::Result<WriteSummary>> {
+        self.agent().with_files(move |files| files.write(|sender| sender.send_archive(&mut write))).boxed()
     }
 
-    fn pack_cache<'a>(
-        &'a self,
-        step: &'a StepContext,
-        paths: Arc<Paths>,
-    ) -> BoxFuture<'a, Result<(Blob, ArchiveSummary), FilesError>> {
-        cache_files::pack(self.agent(), step, paths).boxed()
+    fn send_tree(&self, tree: TreeCopy) -> BoxFuture<'_, io::Result<Option<SentTree>>> {
+        self.agent().with_files(move |files| trees::send(&files, tree)).boxed()
     }
 
-    fn expect_cache<'a>(&'a self, _: &'a StepContext, _: Blob, _: Arc<Paths>) -> BoxFuture<'a, ()> {
-        std::future::ready(()).boxed()
-    }
-
-    fn open_for_step<'a>(
-        &'a self,
-        step: &'a StepContext,
-        _: &'a str,
-        stop: CancellationToken,
-    ) -> BoxFuture<'a, Result<FileOpener, FilesError>> {
-        std::future::ready(Ok(self.opener(
-            &step.workspace,
-            self.agent().files(stop),
-            step.write_guard.clone(),
-        )))
-        .boxed()
-    }
-
-    fn open_after_job(&self, workspace: &Workspace) -> Result<JobFileSystem, artifacts::Error> {
-        self.opener(workspace, self.agent().files_outside_steps(), ())()
-    }
-
-    fn open_new_reports(&self, workspace: &Workspace, since: Timestamp) -> Result<JobFileSystem, FilesError> {
+    fn new_reports(&self, workspace: &Workspace, since: Timestamp) -> io::Result<Folder> {
         let on_node = self.directories.staging.join("reports");
         if !on_node.exists() {
             self.copy_reports(Path::new(&workspace.path), since, &on_node)?;
         }
-        let workspace_copy =
-            SharedDirectory { on_node: Folder::new(on_node), in_job: PathBuf::from(&workspace.path) };
-        let layout = Layout { workspace: workspace_copy, is_remote: false, ..self.file_layout(workspace) };
-        Ok(JobFileSystem::open(layout, None)?)
-    }
-
-    fn resolve_folder<'a>(
-        &'a self,
-        step: &'a StepContext,
-        path: &'a str,
-    ) -> BoxFuture<'a, Result<PathBuf, FilesError>> {
-        Box::pin(async move { Ok(self.file_layout(&step.workspace).destination(path)?) })
+        Ok(Folder::new(on_node))
     }
 
     fn write_artifact<'a>(
@@ -228,28 +153,15 @@ impl MachineFiles for AgentMachine {
         Box::pin(async move { Ok(written.await.map(drop)?) })
     }
 
-    fn add_action<'a>(
-        &'a self,
-        repository: &'a ActionRepository,
-        source: &'a ActionSource,
-    ) -> BoxFuture<'a, Result<(), git::Error>> {
-        action_files::add_action(self, repository, source).boxed()
-    }
-
     fn missing_runtime<'a>(
         &'a self,
         _: &'a str,
         version: u16,
     ) -> BoxFuture<'a, Result<Option<Build>, FilesError>> {
-        action_files::missing_runtime(self.agent(), version).boxed()
+        node_runtime::missing_runtime(self.agent(), version).boxed()
     }
 
     fn add_runtime(&self, version: u16, runtime: PathBuf) -> BoxFuture<'_, Result<(), FilesError>> {
-        action_files::add_runtime(self.agent(), version, runtime).boxed()
-    }
-
-    /// No set-up is reused on these machines, so nothing asks for this.
-    fn restore_setup<'a>(&'a self, _: &'a StepContext) -> BoxFuture<'a, io::Result<()>> {
-        std::future::ready(Err(io::ErrorKind::Unsupported.into())).boxed()
+        node_runtime::add_runtime(self.agent(), version, runtime).boxed()
     }
 }

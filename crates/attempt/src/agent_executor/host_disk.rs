@@ -6,6 +6,7 @@ use machines::{DiskBlame, HostStatus, JobEnd};
 
 use super::machine::AgentMachine;
 use crate::running::attempt::RunningAttempt;
+use crate::steps::outcome::Conclusion;
 
 /// Asks the host now, because the node's regular check may be some seconds old. The answer also decides whether the node is
 /// fit. Returns None for fresh machines, and if the host does not answer.
@@ -14,29 +15,28 @@ pub(super) async fn inspect(machine: &AgentMachine) -> Option<HostStatus> {
     if options.reuses_machines { options.driver.inspect_host().await.ok() } else { None }
 }
 
-/// Returns the outcome of an attempt whose steps have ended with `outcome` and `reason`. As on a node, one that has filled
+/// Corrects the conclusion of an attempt whose steps have ended. As on a node, one that has filled
 /// the disk fails, and one that has failed on a full disk is lost.
 pub(super) async fn conclude(
     machine: &AgentMachine,
     running: &mut RunningAttempt,
-    outcome: Outcome,
-    reason: String,
-) -> (Outcome, String) {
+    conclusion: Conclusion,
+) -> Conclusion {
     // A host whose link is lost would only keep the result waiting.
     let is_link_lost = matches!(machine.agent().connection.ended().now_or_never(), Some(JobEnd::Lost(_)));
-    if is_link_lost || !matches!(outcome, Outcome::Failed | Outcome::Lost) {
-        return (outcome, reason);
+    if is_link_lost || !matches!(conclusion.outcome, Outcome::Failed | Outcome::Lost) {
+        return conclusion;
     }
     let status = running.task.kill.run_until_cancelled(inspect(machine)).await.flatten();
     let name = machine.executor.machine_name(machine.attempt, machine.fence);
     let node = &running.node.options.name;
     let (outcome, why) = match status.and_then(|status| status.blame(&name)) {
-        None => return (outcome, reason),
+        None => return conclusion,
         Some(DiskBlame::Host) => (Outcome::Lost, format!("the host of node {node} is out of disk space")),
         Some(DiskBlame::Job) => {
             (Outcome::Failed, format!("out of disk space: the job has filled the host of node {node}"))
         }
     };
     running.log.write_message(0, &why).await;
-    (outcome, format!("{why}: {reason}"))
+    conclusion.with_cause(outcome, &why)
 }

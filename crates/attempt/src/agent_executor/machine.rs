@@ -1,7 +1,6 @@
 //! The machine of one attempt, and the connection to its agent.
 
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, OnceLock};
@@ -10,12 +9,12 @@ use std::time::Duration;
 
 use common::lock;
 use common::system::System;
-use domain::{AttemptId, Fence, Outcome};
+use domain::{AttemptId, Fence};
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, stream};
 use job_init::message::Bytes;
-use job_init::wire::Order;
 use machines::{Connection, Facts, Files, Instruction, JobEnd, ShellStream};
+use safe_fs::Folder;
 use storage::artifacts::SharedDirectory;
 use storage::logs::RemoteFiles;
 use tokio::io::{AsyncRead, ReadBuf};
@@ -23,21 +22,17 @@ use tokio::net::unix::OwnedReadHalf;
 use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
-use workflow::expression::Value;
 
 use super::{AgentExecutor, host_disk, start};
-use crate::builtin::context::StepContext;
-use crate::builtin::error::ContainerStepError;
+use crate::container_executor::ContainerMachine;
 use crate::disk::directories::AttemptDirectory;
 use crate::error::AttemptError;
-use crate::executor::files::MachineFiles;
 use crate::executor::{
-    ContainerStep, Exit, InitMessage, JobLayout, Machine, MachineError, MachineEvents, MachineNotice,
-    MachineState, PreparedMachine, RunPermit, ShellChannel,
+    Exit, InitMessage, JobLayout, Machine, MachineError, MachineEvents, MachineNotice, MachineState,
+    PreparedMachine, ShellChannel,
 };
-use crate::inputs::containers::JobContainers;
 use crate::running::attempt::RunningAttempt;
-use crate::steps::results::ContainerStepOutput;
+use crate::steps::outcome::Conclusion;
 use crate::work::Task;
 
 /// The log waits for a problem matcher's file, so a broken link may hold it up only for this long.
@@ -45,7 +40,7 @@ const MATCHER_TIMEOUT: Duration = Duration::from_secs(20);
 /// For work on files that belongs to no step, and so has no other limit.
 const FILES_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
-pub(super) struct AgentMachine {
+pub(crate) struct AgentMachine {
     pub(super) executor: Arc<AgentExecutor>,
     pub(super) attempt: AttemptId,
     pub(super) fence: Fence,
@@ -94,7 +89,7 @@ impl Agent {
 }
 
 impl AgentMachine {
-    pub(super) fn new(executor: Arc<AgentExecutor>, attempt: AttemptId, fence: Fence) -> Self {
+    pub(crate) fn new(executor: Arc<AgentExecutor>, attempt: AttemptId, fence: Fence) -> Self {
         let directories = AttemptDirectory::new(executor.node.attempt_directory(attempt));
         Self { executor, attempt, fence, directories, agent: OnceLock::new() }
     }
@@ -105,6 +100,19 @@ impl AgentMachine {
 
     fn instruct(&self, instruction: Instruction) {
         self.agent().connection.instruct(instruction);
+    }
+
+    async fn wait(&self) -> Result<Exit, MachineError> {
+        match self.agent().connection.ended().await {
+            JobEnd::Exited { exit_code, error } => {
+                let error = Some(error).filter(|error| !error.is_empty());
+                if let Some(error) = &error {
+                    tracing::warn!(attempt = %self.attempt, error, "the agent of a job reports an error");
+                }
+                Ok(Exit { code: exit_code.into(), oom_killed: false, error })
+            }
+            JobEnd::Lost(why) => Err(MachineError::Driver(why)),
+        }
     }
 
     fn disconnect(&self) {
@@ -134,7 +142,7 @@ impl Machine for AgentMachine {
             &self.directories;
         let copies = [(own_workspace, &workspace), (own_temp, &temp), (own_actions, &actions)];
         let readable = copies.map(|(on_node, in_job)| SharedDirectory {
-            on_node: safe_fs::Folder::new(on_node),
+            on_node: Folder::new(on_node),
             in_job: PathBuf::from(in_job),
         });
         let remote = MatcherFiles { system: agent.facts.system, connection: Arc::clone(&agent.connection) };
@@ -142,7 +150,12 @@ impl Machine for AgentMachine {
             system: agent.facts.system,
             architecture: agent.facts.stated.architecture.clone(),
             tool_cache: agent.facts.stated.tool_cache.clone(),
+            is_isolated: false,
+            services_port: agent.facts.stated.services_port,
+            home: Some(agent.facts.stated.home.clone()),
             workspace,
+            workspace_on_node: Folder::new(own_workspace),
+            temp_on_node: Folder::new(own_temp),
             event: agent.path(start::EVENT_FILE),
             temp,
             actions,
@@ -152,15 +165,7 @@ impl Machine for AgentMachine {
         }
     }
 
-    fn is_isolated(&self) -> bool {
-        false
-    }
-
-    fn services_address(&self) -> SocketAddr {
-        (Ipv4Addr::LOCALHOST, self.agent().facts.stated.services_port).into()
-    }
-
-    fn job_context(&self, _: &JobContainers, _: u16) -> Option<Value> {
+    fn containers(&self) -> Option<&ContainerMachine> {
         None
     }
 
@@ -178,21 +183,13 @@ impl Machine for AgentMachine {
         start::adopt(self).boxed()
     }
 
-    fn has_started(&self) -> bool {
-        self.directories.init_has_started()
-    }
-
-    fn read_usage(&self, _: u64) -> String {
-        String::new()
-    }
-
-    fn send_order(&self, number: u32, order: Order) -> BoxFuture<'_, io::Result<()>> {
-        self.instruct(Instruction::Order { number, order: Bytes(order.encode()) });
-        std::future::ready(Ok(())).boxed()
-    }
-
-    fn send(&self, message: InitMessage) -> io::Result<()> {
-        self.instruct(match message {
+    fn send(&self, message: &InitMessage) -> io::Result<()> {
+        self.instruct(match *message {
+            InitMessage::Order { number, ref order } => {
+                Instruction::Order { number, order: Bytes(order.encode()) }
+            }
+            // The agent asks for each permit, and measures its pauses itself.
+            InitMessage::Permit(_) => return Ok(()),
             InitMessage::Cancel => Instruction::Cancel,
             InitMessage::Kill => Instruction::Kill,
             InitMessage::StepDone { order, exit_code } => Instruction::StepDone { order, exit_code },
@@ -200,31 +197,20 @@ impl Machine for AgentMachine {
         Ok(())
     }
 
-    /// The agent asks for each permit, and measures its pauses itself.
-    fn renew_permit(&self, _: RunPermit) -> io::Result<()> {
-        Ok(())
-    }
-
-    fn serve(&self, _: &RunningAttempt) -> MachineEvents {
+    fn serve(&self, _: &RunningAttempt) -> MachineEvents<'_> {
         let agent = self.agent();
         let wakeups = stream::unfold(Arc::clone(&agent.spool_has_grown), async |grown| {
             grown.notified().await;
             Some(((), grown))
         });
         let notices = lock(&agent.notices).take().unwrap_or_else(|| mpsc::unbounded_channel().1);
-        MachineEvents { wakeups: wakeups.boxed(), notices, tasks: JoinSet::new() }
-    }
-
-    fn run_container_step<'a>(
-        &'a self,
-        _: &'a StepContext,
-        _: ContainerStep,
-    ) -> BoxFuture<'a, Result<ContainerStepOutput, ContainerStepError>> {
-        std::future::ready(Err(ContainerStepError::OtherMachine(self.agent().facts.system.name()))).boxed()
-    }
-
-    fn remove_container_step(&self, _: u32) -> BoxFuture<'_, Result<(), MachineError>> {
-        std::future::ready(Ok(())).boxed()
+        MachineEvents {
+            ended: self.wait().boxed(),
+            processes_ended: std::future::pending().boxed(),
+            wakeups: wakeups.boxed(),
+            notices,
+            tasks: JoinSet::new(),
+        }
     }
 
     fn open_shell(&self) -> io::Result<ShellChannel> {
@@ -239,10 +225,6 @@ impl Machine for AgentMachine {
         })
     }
 
-    fn files(&self) -> &dyn MachineFiles {
-        self
-    }
-
     fn set_state(&self, state: MachineState) -> BoxFuture<'_, Result<(), MachineError>> {
         self.instruct(Instruction::Pause { is_paused: state == MachineState::Paused });
         std::future::ready(Ok(())).boxed()
@@ -254,32 +236,12 @@ impl Machine for AgentMachine {
         std::future::ready(Ok(())).boxed()
     }
 
-    fn wait(&self) -> BoxFuture<'_, Result<Exit, MachineError>> {
-        Box::pin(async move {
-            match self.agent().connection.ended().await {
-                JobEnd::Exited { exit_code, error } => {
-                    let error = Some(error).filter(|error| !error.is_empty());
-                    if let Some(error) = &error {
-                        tracing::warn!(attempt = %self.attempt, error, "the agent of a job reports an error");
-                    }
-                    Ok(Exit { code: exit_code.into(), oom_killed: false, error })
-                }
-                JobEnd::Lost(why) => Err(MachineError::Driver(why)),
-            }
-        })
-    }
-
-    fn processes_ended(&self) -> BoxFuture<'_, ()> {
-        std::future::pending().boxed()
-    }
-
     fn finish<'a>(
         &'a self,
         running: &'a mut RunningAttempt,
-        outcome: Outcome,
-        reason: String,
-    ) -> BoxFuture<'a, (Outcome, String)> {
-        host_disk::conclude(self, running, outcome, reason).boxed()
+        conclusion: Conclusion,
+    ) -> BoxFuture<'a, Conclusion> {
+        host_disk::conclude(self, running, conclusion).boxed()
     }
 
     fn destroy(&self) -> BoxFuture<'_, ()> {

@@ -1,34 +1,29 @@
 //! The executor whose machines come from a driver, and share no files with the node (docs/adr/0069). An agent runs the steps
 //! there. The attempt's directory on the node has copies of what was sent: checkouts and actions.
 
-mod action_files;
-mod cache_files;
-mod checkout_files;
 mod files;
 mod hashes;
 mod host_disk;
 mod machine;
 mod names;
+mod node_runtime;
 mod record;
 mod start;
+mod trees;
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
 use common::lock;
 use common::tasks::Task;
-use domain::{AttemptId, Fence, JobId, RepoId};
-use futures::FutureExt;
-use futures::future::BoxFuture;
+use domain::{AttemptId, Fence};
 use machines::Driver;
 use tokio::sync::Notify;
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
 
-use crate::executor::{Executor, Machine, MachineError};
 use crate::node::services::{EXECUTOR_RETRY_DELAY, NodeServices};
 use crate::work::Survivor;
-use machine::AgentMachine;
+pub(crate) use machine::AgentMachine;
 
 #[derive(Debug, Clone)]
 pub struct DriverOptions {
@@ -98,47 +93,12 @@ impl AgentExecutor {
         lock(&self.held).remove(&key);
         self.deleted.notify_waiters();
     }
-}
 
-/// The executor keeps no images, networks or volumes, and prepares nothing.
-impl Executor for AgentExecutor {
-    fn machine(self: Arc<Self>, attempt: AttemptId, fence: Fence) -> Arc<dyn Machine> {
-        Arc::new(AgentMachine::new(self, attempt, fence))
-    }
-
-    fn list(&self) -> BoxFuture<'_, Result<Vec<Survivor>, MachineError>> {
-        Box::pin(async move {
-            // A node must start while its host is off, and show that it is unfit. It knows its attempts from their directories.
-            let all = self.options.driver.list().await.unwrap_or_default();
-            let own = all.iter().filter_map(|name| names::parse(self.node.options.node, name));
-            Ok(own.map(|(attempt, fence)| Survivor { attempt, fence, slot: None }).collect())
-        })
-    }
-
-    fn images(&self) -> BoxFuture<'_, Result<Vec<String>, MachineError>> {
-        std::future::ready(Ok(Vec::new())).boxed()
-    }
-
-    fn forget_slots(&self, _: u16) -> BoxFuture<'_, Result<(), MachineError>> {
-        std::future::ready(Ok(())).boxed()
-    }
-
-    fn forget_repositories<'a>(
-        &'a self,
-        _: &'a (dyn Fn(RepoId) -> bool + Sync),
-    ) -> BoxFuture<'a, Result<(), MachineError>> {
-        std::future::ready(Ok(())).boxed()
-    }
-
-    fn keep_within_budget(&self) -> BoxFuture<'_, ()> {
-        std::future::pending().boxed()
-    }
-
-    fn prepared_slots(&self, _: JobId) -> Vec<u16> {
-        Vec::new()
-    }
-
-    fn keep_prepared(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
-        stop.cancelled_owned().boxed()
+    /// Lists this node's machines, running or not.
+    pub(crate) async fn list(&self) -> Vec<Survivor> {
+        // A node must start while its host is off, and show that it is unfit. It knows its attempts from their directories.
+        let all = self.options.driver.list().await.unwrap_or_default();
+        let own = all.iter().filter_map(|name| names::parse(self.node.options.node, name));
+        own.map(|(attempt, fence)| Survivor { attempt, fence, slot: None }).collect()
     }
 }

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use common::error::with_context;
 use common::system::{System, github_architecture};
 use common::{duration, size, text};
 use domain::{FORKS_LABEL, Phase, TrustLevel};
@@ -43,7 +44,7 @@ pub(super) async fn open(machine: &AgentMachine, task: &Task) -> Result<(), Atte
             if !is_of_this_boot {
                 // The deletion then knows how long the job may still run.
                 machine.agent.get_or_init(|| agent);
-                return Err(AttemptError::Node("the computer of its node has restarted".to_owned()));
+                return Err(AttemptError::node("the computer of its node has restarted"));
             }
             agent
         }
@@ -64,7 +65,7 @@ async fn read_record(machine: &AgentMachine) -> Result<Option<MachineRecord>, At
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         // A new machine would run the steps a second time.
         Err(error) => {
-            Err(AttemptError::Node(format!("cannot read the record of the job's machine: {error}")))
+            Err(AttemptError::node(with_context("cannot read the record of the job's machine", error)))
         }
     }
 }
@@ -74,14 +75,14 @@ fn check_job(machine: &AgentMachine) -> Result<MachineSize, AttemptError> {
     let node = &machine.executor.node;
     let state = node.replica.view();
     let id = machine.attempt.job;
-    let unknown = || AttemptError::Node(format!("job {id} is not in this node's state"));
+    let unknown = || AttemptError::node(format!("job {id} is not in this node's state"));
     let own = state.nodes().get(&node.options.node).ok_or_else(unknown)?;
     let is_of_fork = state.runs().get(&id.run).ok_or_else(unknown)?.event.trust() == TrustLevel::Fork;
     if is_of_fork
         && machine.executor.options.reuses_machines
         && own.labels.iter().all(|label| label != FORKS_LABEL)
     {
-        return Err(AttemptError::Job("a fork's job cannot run on a machine that is used again".to_owned()));
+        return Err(AttemptError::job("a fork's job cannot run on a machine that is used again"));
     }
     let limits =
         JobSize::on_node(state.jobs().get(&id).ok_or_else(unknown)?, own.capacity, usize::MAX).limits;
@@ -91,7 +92,7 @@ fn check_job(machine: &AgentMachine) -> Result<MachineSize, AttemptError> {
 async fn create(machine: &AgentMachine, task: &Task) -> Result<Agent, AttemptError> {
     let AgentMachine { executor, attempt, fence, directories, .. } = machine;
     let size = check_job(machine)?;
-    let cannot_prepare = |error| AttemptError::cannot_prepare(&directories.root, &error);
+    let cannot_prepare = |error| AttemptError::cannot_prepare(&directories.root, error);
     executor.take_slot(*attempt, *fence, task.slot).await;
     let began = Instant::now();
     let own = directories.clone();
@@ -107,9 +108,9 @@ async fn create(machine: &AgentMachine, task: &Task) -> Result<Agent, AttemptErr
     // One login after the other: sshd drops some if many begin at once.
     let host = host_disk::inspect(machine).await;
     if let Some(why) = host.and_then(|host| host.lack_of_room()) {
-        return Err(AttemptError::Node(why));
+        return Err(AttemptError::node(why));
     }
-    created.map_err(|error| AttemptError::Node(error.to_string()))?;
+    created.map_err(AttemptError::node)?;
     let agent = connect(machine, task, None).await?;
     let file = directories.root.join(MACHINE_FILE);
     let facts = agent.facts.clone();
@@ -119,7 +120,8 @@ async fn create(machine: &AgentMachine, task: &Task) -> Result<Agent, AttemptErr
 
 /// Waits for the agent only if its facts are not `known`.
 async fn connect(machine: &AgentMachine, task: &Task, known: Option<Facts>) -> Result<Agent, AttemptError> {
-    let unreachable = |error| AttemptError::Node(format!("cannot connect to the job's machine: {error}"));
+    let unreachable =
+        |error: io::Error| AttemptError::node(with_context("cannot connect to the job's machine", error));
     let lease = container_lease(task);
     let spool_has_grown = Arc::new(Notify::new());
     let grown = Arc::clone(&spool_has_grown);
@@ -162,7 +164,7 @@ pub(super) async fn adopt(machine: &AgentMachine) -> Result<Option<MachineState>
         Ok((_, status)) => Ok(status.has_started.then_some(MachineState::Running)),
         // The copy of the spool may be complete. Otherwise the wait for the job's end reports the loss.
         Err(_) if machine.directories.init_has_started() => Ok(Some(MachineState::Running)),
-        Err(error) => Err(AttemptError::Node(error.to_string())),
+        Err(error) => Err(AttemptError::node(error)),
     }
 }
 
@@ -182,7 +184,7 @@ pub(super) async fn prepare<'m>(
     let keys =
         [("an image or `container`", !containers.is_on_host), ("`services`", containers.has_services())];
     if let Some((key, _)) = keys.into_iter().find(|(_, is_used)| *is_used) {
-        return Err(AttemptError::Job(format!(
+        return Err(AttemptError::job(format!(
             "{key} needs a node with Docker, but this job runs directly on a machine with {}; remove it, or choose \
              other labels",
             agent.facts.system.name()
@@ -244,7 +246,7 @@ async fn send_first_files(machine: &AgentMachine, running: &RunningAttempt) -> R
     });
     sent.await
         .map(drop)
-        .map_err(|error| AttemptError::Node(format!("cannot prepare the job's machine: {error}")))
+        .map_err(|error| AttemptError::node(with_context("cannot prepare the job's machine", error)))
 }
 
 impl PreparedMachine for PreparedAgent<'_> {
@@ -262,7 +264,7 @@ impl PreparedMachine for PreparedAgent<'_> {
             // The file tells a restarted node that the steps may have begun.
             let created: io::Result<_> =
                 blocking(move || fs::OpenOptions::new().append(true).create(true).open(spool)).await;
-            created.map_err(|error| AttemptError::cannot_prepare(&directories.root, &error))?;
+            created.map_err(|error| AttemptError::cannot_prepare(&directories.root, error))?;
             let plan = plan::init_plan(&inputs.spec, inputs.workspace.native_path(), node.options.grace);
             self.0.agent().connection.start_job(&plan, inputs.env.clone().into_iter().collect());
             Ok(())

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use common::system::System;
 use domain::{BuiltinAction, CacheEntry, JobView, Material, MaterialKind, RepoId};
+use futures::FutureExt;
 use job_context::contexts;
 use serde::{Deserialize, Serialize};
 use storage::caches::{self, CacheAccess, Paths, key};
@@ -15,6 +16,7 @@ use super::error::CacheError;
 use super::inputs::check_inputs;
 use crate::executor::files::FilesError;
 use crate::inputs::workspace::Workspace;
+use crate::job_files;
 use crate::node::services::NodeServices;
 use crate::steps::results::{BuiltinOutput, PostStep};
 
@@ -175,7 +177,7 @@ async fn restore_files(
     is_exact: bool,
 ) -> Result<(), FilesError> {
     ctx.node.record(ctx.attempt, Material::hashed(MaterialKind::Cache, &entry.key, &entry.digest)).await?;
-    ctx.machine.files().restore_cache(ctx, entry, Arc::new(paths), is_exact).await
+    job_files::cache::restore(ctx, entry, Arc::new(paths), is_exact).boxed().await
 }
 
 /// Packs the files that match `path` and adds the cache to the cluster's index.
@@ -190,7 +192,7 @@ async fn save_cache(ctx: &StepContext, key: &str, path: &str, with: &RawInputs) 
         ctx.output.write_line(&format!("Cache with key {key} already exists, not saving.")).await;
         return Ok(());
     }
-    let (blob, kept) = ctx.machine.files().pack_cache(ctx, Arc::clone(&paths)).await?;
+    let (blob, kept) = job_files::cache::pack(ctx, Arc::clone(&paths)).await?;
     let size = blob.size;
     for line in &kept.left_out {
         ctx.output.write_line(&format!("not saved: {line}")).await;
@@ -210,7 +212,9 @@ async fn save_cache(ctx: &StepContext, key: &str, path: &str, with: &RawInputs) 
     }
     let entry = access.entry(key.to_owned(), version, blob, ctx.node.options.node);
     ctx.node.storage.add_cache(access.repo(), entry, quota).await?;
-    ctx.machine.files().expect_cache(ctx, blob, paths).await;
+    if let Some(containers) = ctx.machine.containers() {
+        containers.expect_cache(ctx, blob, paths).await;
+    }
     ctx.output
         .write_line(&format!("Cache saved with key: {key} ({size} bytes, {} of files)", kept.bytes))
         .await;

@@ -7,6 +7,7 @@ use domain::{
     BuiltinAction, Influence, InfluenceCause, Material, MaterialKind, Merge, Repo, Resource, TrustLevel,
 };
 use egress::Trust;
+use futures::FutureExt;
 use git::{ActionRepository, CloneUrl, LargeFiles, ResolvedRef, Source, Sparse, Submodules, is_commit_id};
 use job_context::contexts::urls;
 use workflow::Remote;
@@ -17,6 +18,7 @@ use super::error::{CheckoutError, InvalidInput};
 use super::inputs::{ActionInputs, check_inputs};
 use super::{fork_guard, source_trust};
 use crate::executor::files::CheckoutPlan;
+use crate::job_files;
 use crate::steps::results::BuiltinOutput;
 
 /// Maximum number of lines in `sparse-checkout`.
@@ -247,7 +249,7 @@ pub(super) async fn run(ctx: &StepContext, with: &RawInputs) -> Result<BuiltinOu
         large_files,
         removes_untracked: request.clean,
     };
-    ctx.machine.files().check_out(ctx, plan).await?;
+    job_files::checkout::write(ctx, plan).boxed().await?;
     Ok(BuiltinOutput { outputs, ..BuiltinOutput::default() })
 }
 
@@ -338,7 +340,7 @@ async fn check_out_other_repository(
         large_files: None,
         removes_untracked: request.clean,
     };
-    ctx.machine.files().check_out(ctx, plan).await?;
+    job_files::checkout::write(ctx, plan).boxed().await?;
     Ok(BuiltinOutput { outputs, ..BuiltinOutput::default() })
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
+use common::error::with_context;
 use containers::Lease;
 use domain::{Artifact, AttemptId, DockerAccess, Event, Fence, Influence, Repo, RepoId, Resources};
 use storage::logs::Stream;
@@ -14,6 +15,7 @@ use crate::executor::Machine;
 use crate::inputs::job::influence_notice;
 use crate::inputs::size::JobSize;
 use crate::inputs::workspace::Workspace;
+use crate::job_files::JobFiles;
 use crate::node::services::NodeServices;
 
 /// Evaluated inputs of an action, by name.
@@ -24,6 +26,7 @@ pub(crate) type RawInputs = BTreeMap<String, String>;
 pub(crate) struct StepContext {
     pub(crate) node: Arc<NodeServices>,
     pub(crate) machine: Arc<dyn Machine>,
+    pub(crate) files: Arc<JobFiles>,
     pub(crate) attempt: AttemptId,
     pub(crate) fence: Fence,
     pub(crate) slot: u16,
@@ -65,7 +68,7 @@ impl StepContext {
     pub(crate) async fn add_influences(&self, influences: Vec<Influence>) -> io::Result<()> {
         let known = self.node.replica.view().influences_on(self.attempt).len();
         let added = self.node.storage.add_influences(self.attempt, self.fence, influences).await;
-        added.map_err(|error| io::Error::other(format!("cannot record what the job uses: {error}")))?;
+        added.map_err(|error| io::Error::other(with_context("cannot record what the job uses", error)))?;
         let new =
             Vec::from_iter(self.node.replica.view().influences_on(self.attempt).iter().skip(known).cloned());
         for influence in new {

@@ -94,12 +94,14 @@ impl Credentials {
     /// Writes the SSH key and known hosts where only the steps can read them. Returns the `ssh` command that
     /// uses both.
     async fn store(&self, ctx: &StepContext) -> io::Result<String> {
-        let files = ctx.machine.files();
         // ssh refuses a key file whose last line has no line end.
         let text = |text: &str| format!("{}\n", text.trim().replace("\r\n", "\n"));
-        let key =
-            files.write_private(format!("ssh-key-{}", ctx.order), text(&self.key), FileOwner::Job).await?;
-        let known = files
+        let key = ctx
+            .machine
+            .write_private(format!("ssh-key-{}", ctx.order), text(&self.key), FileOwner::Job)
+            .await?;
+        let known = ctx
+            .machine
             .write_private(format!("known-hosts-{}", ctx.order), text(&self.known_hosts), FileOwner::Job)
             .await?;
         let checking = if self.known_hosts.is_empty() { "accept-new" } else { "yes" };

@@ -30,7 +30,7 @@ pub(super) async fn run(
             .await;
     }
     let merge = parse_bool("merge-multiple", inputs.get("merge-multiple"))?;
-    let to = ctx.machine.files().resolve_folder(ctx, inputs.get("path")).await?;
+    let to = ctx.files.resolve_folder(ctx, inputs.get("path")).await?;
     let all = match other_run(ctx, &inputs).await? {
         Some(run) => catalog::run_artifacts(&ctx.node.replica.view(), run, std::iter::empty()),
         None => rebuild_inputs(ctx).into_iter().chain(list_downloadable(ctx)).collect(),
@@ -155,5 +155,5 @@ async fn download_artifact(
     ctx.node.record(ctx.attempt, used).await?;
     let reader =
         Reader::open(Arc::new(JobSource(ctx.node.storage.clone())), artifact.contents.clone()).await?;
-    ctx.machine.files().write_artifact(ctx, reader, folder).await
+    ctx.machine.write_artifact(ctx, reader, folder).await
 }

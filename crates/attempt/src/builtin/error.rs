@@ -29,9 +29,9 @@ pub(crate) enum StepError {
     #[error("the steps differ from those of the snapshot; rerun the job with --fresh")]
     StepsDiffer,
     #[error("cannot write a problem matcher: {0}")]
-    Matcher(io::Error),
+    Matcher(#[source] io::Error),
     #[error("cannot move the snapshot's files into the workspace: {0}")]
-    SnapshotFiles(io::Error),
+    SnapshotFiles(#[source] io::Error),
     #[error("the node cannot run this kind of step")]
     NotForNode,
     #[error("the node's part of this step panicked (see the node's log)")]
@@ -62,15 +62,15 @@ pub(crate) enum CheckoutError {
     #[error("{input}: {source}")]
     Url { input: &'static str, source: git::InvalidCloneUrl },
     #[error("cannot store ssh-key: {0}")]
-    SshKey(io::Error),
+    SshKey(#[source] io::Error),
     #[error("cannot remember where the token is kept: {0}")]
-    Login(io::Error),
+    Login(#[source] io::Error),
     #[error("repository: the run's own repository has no URL with http or https")]
     NoServer,
     #[error("repository: submodules and lfs are supported only for the run's own repository")]
     OnlyForOwnRepository,
     #[error("{0}; a private repository needs `token` or `ssh-key`")]
-    NeedsCredentials(git::Error),
+    NeedsCredentials(#[source] git::Error),
     #[error("ref: {0} is the commit of a trial, which only that trial may check out")]
     TrialCommit(String),
     /// `what` is a repository or a commit.
@@ -122,7 +122,7 @@ pub(crate) enum UploadError {
     )]
     NameTaken { name: String, owner: String },
     #[error("cannot add the artifact: {0}")]
-    Index(IndexError),
+    Index(#[source] IndexError),
     #[error("cannot add the artifact: the attempt may no longer run on this node")]
     NoLease,
     #[error(transparent)]

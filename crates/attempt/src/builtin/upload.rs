@@ -120,7 +120,7 @@ async fn file_selector(
     is_plain_file: bool,
     cancel: CancellationToken,
 ) -> Result<impl FnOnce() -> Result<Selection, Error> + Send + use<>, FilesError> {
-    let open = ctx.machine.files().open_for_step(ctx, &paths, cancel).await?;
+    let open = ctx.files.open_for_step(ctx, &paths, cancel).await?;
     let limits = ctx.node.artifact_limits();
     Ok(move || {
         let selection = named::select(open()?, &paths, hidden, limits)?;

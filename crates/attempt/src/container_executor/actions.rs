@@ -6,10 +6,10 @@ use containers::sidecar::Volume;
 use containers::{ContainerExtras, Mount};
 use job_context::contexts::TOOL_CACHE;
 
-use super::action_files;
 use super::container_files::ContainerFiles;
 use super::images::ImageSource;
 use super::machine::ContainerMachine;
+use super::node_runtime;
 use crate::disk::directories::{ACTIONS_MOUNT, AttemptDirectory, CONTROL_MOUNT, RUNTIMES_MOUNT};
 use crate::error::AttemptError;
 use crate::published::error::ActionError;
@@ -63,7 +63,7 @@ fn kept_tools_path() -> String {
 
 /// Lets the job's user add tools to their volume, which the engine creates for root. A failure only costs a download.
 pub(super) async fn open_kept_tools(machine: &ContainerMachine) {
-    let Some(container) = ContainerFiles::without_home(machine) else { return };
+    let Some(container) = ContainerFiles::open(machine) else { return };
     let opened = container.upload_tar(|to| {
         let mut header = tar::Header::new_gnu();
         header.set_entry_type(tar::EntryType::Directory);
@@ -110,17 +110,17 @@ pub(super) async fn fetch(
     mounts.extend(has_mounts.then(|| Mount::read_only(runtimes.clone(), RUNTIMES_MOUNT)));
     for version in needed.node {
         let build = running
-            .retry_engine(|| image.with_repull(|| action_files::detect_libc(machine, image.name)))
+            .retry_engine(|| image.with_repull(|| node_runtime::detect_libc(machine, image.name)))
             .await?;
         let (runtime, why_old) =
             retry_fetch(|| async { Ok(provider.node_runtime(version, build).await?) }).await?;
         lines.extend(why_old.map(old_node_notice));
-        let name = action_files::runtime_name(version);
+        let name = node_runtime::runtime_name(version);
         if has_mounts {
             create_directory(&runtimes.join(&name)).await?;
             mounts.push(Mount::read_only(runtime, format!("{RUNTIMES_MOUNT}/{name}")));
         } else {
-            action_files::add_runtime(machine, version, runtime).await.map_err(ActionError::Files)?;
+            node_runtime::add_runtime(machine, version, runtime).await.map_err(ActionError::Files)?;
         }
     }
     Ok((mounts, lines))
@@ -128,5 +128,5 @@ pub(super) async fn fetch(
 
 async fn create_directory(directory: &Path) -> Result<(), AttemptError> {
     let created = tokio::fs::create_dir_all(directory).await;
-    created.map_err(|error| AttemptError::cannot_prepare(directory, &error))
+    created.map_err(|error| AttemptError::cannot_prepare(directory, error))
 }

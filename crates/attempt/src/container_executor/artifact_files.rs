@@ -1,16 +1,14 @@
-//! Reads and writes the files of artifacts: in shared directories directly, and elsewhere through the engine.
+//! Writes the files of artifacts: in shared directories directly, and elsewhere through the engine.
 
 use std::collections::BTreeMap;
-use std::io::{self, Read};
+use std::io;
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 
 use futures::TryStreamExt;
 use rustix::fs::OFlags;
 use safe_fs::Folder;
-use storage::artifacts::{
-    FetchArchive, JobFileSystem, Layout, Reader, SharedDirectory, StagingDirectory, write_file,
-};
+use storage::artifacts::{Reader, write_file};
 use storage::traced::blocking;
 use tar::{EntryType, Header};
 use tokio::runtime::Handle;
@@ -19,91 +17,10 @@ use tokio_util::sync::CancellationToken;
 use super::container_files::ContainerFiles;
 use super::machine::ContainerMachine;
 use crate::builtin::context::StepContext;
-use crate::executor::Machine;
-use crate::executor::files::{FileOpener, FilesError};
-use crate::inputs::workspace::Workspace;
+use crate::executor::files::FilesError;
 
 /// The init creates this file in the container, as the job's user.
 const SPOOL: &str = "/troupe/spool";
-
-/// Returns the directories that the job shares with the node. Leaves out the container's home directory.
-pub(super) fn layout(machine: &ContainerMachine, workspace: &Workspace) -> Layout {
-    let folders = &machine.folders;
-    Layout {
-        workspace: SharedDirectory {
-            on_node: folders.workspace.clone(),
-            in_job: PathBuf::from(&workspace.path),
-        },
-        temp: SharedDirectory { on_node: folders.temp.clone(), in_job: machine.temp_in_job().into() },
-        event: machine.event_in_job().into(),
-        home: None,
-        system: workspace.system,
-        is_remote: false,
-    }
-}
-
-/// Returns the job's directory layout. Also opens the job's container if `paths` need its files.
-async fn layout_for_paths(
-    machine: &ContainerMachine,
-    step: &StepContext,
-    paths: &str,
-) -> Result<(Layout, Option<ContainerFiles>), FilesError> {
-    let layout = layout(machine, &step.workspace);
-    let container_files =
-        if layout.needs_container(paths) { ContainerFiles::open(machine, step).await? } else { None };
-    let home = container_files.as_ref().map(|container_files| Path::new("/").join(&container_files.home));
-    Ok((Layout { home, ..layout }, container_files))
-}
-
-pub(super) async fn open(
-    machine: &ContainerMachine,
-    step: &StepContext,
-    paths: &str,
-    cancel: CancellationToken,
-) -> Result<FileOpener, FilesError> {
-    let (layout, container_files) = layout_for_paths(machine, step, paths).await?;
-    let limits = step.node.artifact_limits();
-    let blobs = step.node.blobs.clone();
-    let directory = machine.directories.staging.join("artifact");
-    let write_guard = step.write_guard.clone();
-    Ok(Box::new(move || {
-        let stage = container_files.map(|container_files| {
-            let take: FetchArchive = Box::new(move |path, _| {
-                // Hold the guard, so that the next step waits until the staging directory is removed.
-                let _write_guard = &write_guard;
-                Ok(container_files
-                    .download_tar(path)?
-                    .map(|from| Box::new(CancellableReader { from, cancel: cancel.clone() }) as _))
-            });
-            StagingDirectory::new(directory, take, limits, blobs)
-        });
-        JobFileSystem::open(layout, stage.transpose()?)
-    }))
-}
-
-struct CancellableReader {
-    from: Box<dyn Read>,
-    cancel: CancellationToken,
-}
-
-impl Read for CancellableReader {
-    fn read(&mut self, to: &mut [u8]) -> io::Result<usize> {
-        if self.cancel.is_cancelled() {
-            Err(io::Error::other("the step has ended"))
-        } else {
-            self.from.read(to)
-        }
-    }
-}
-
-pub(super) async fn resolve_folder(
-    machine: &ContainerMachine,
-    step: &StepContext,
-    path: &str,
-) -> Result<PathBuf, FilesError> {
-    let (layout, _) = layout_for_paths(machine, step, path).await?;
-    Ok(layout.destination(path)?)
-}
 
 pub(super) async fn write(
     machine: &ContainerMachine,
@@ -113,7 +30,7 @@ pub(super) async fn write(
 ) -> Result<(), FilesError> {
     let cancel = CancellationToken::new();
     let _stop_with_the_step = cancel.clone().drop_guard();
-    let layout = layout(machine, &step.workspace);
+    let layout = step.files.artifact_layout();
     let mut direct = layout.shared(&folder);
     // The node follows no link, but the engine does so within the container.
     if let Some((shared, path)) = direct.filter(|_| machine.is_isolated())
@@ -122,8 +39,8 @@ pub(super) async fn write(
         direct = None;
     }
     let Some((shared, folder)) = direct else {
-        let container_files = ContainerFiles::without_home(machine)
-            .ok_or_else(|| io::Error::from(io::ErrorKind::Unsupported))?;
+        let container_files =
+            ContainerFiles::open(machine).ok_or_else(|| io::Error::from(io::ErrorKind::Unsupported))?;
         return Ok(write_into_container(&container_files, reader, folder, cancel).await?);
     };
     let root = shared.on_node.clone();

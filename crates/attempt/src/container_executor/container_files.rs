@@ -10,39 +10,25 @@ use storage::caches::CHUNK_BYTES;
 use storage::traced::blocking;
 use tokio::runtime::Handle;
 use tokio_util::io::{ReaderStream, StreamReader, SyncIoBridge};
+use tokio_util::sync::CancellationToken;
 
 use super::ContainerExecutor;
 use super::machine::ContainerMachine;
 use crate::builtin::context::StepContext;
-use crate::executor::files::FilesError;
+use crate::executor::files::{ArchiveReader, FilesError};
 
 /// Access to the files in the job's container.
 #[derive(Clone)]
 pub(super) struct ContainerFiles {
     executor: Arc<ContainerExecutor>,
     id: ContainerId,
-    /// The home directory, as an absolute path without a trailing slash.
-    pub(super) home: String,
 }
 
 impl ContainerFiles {
-    /// Returns `None` if this node runs jobs as plain processes. Leaves `home` empty.
-    pub(super) fn without_home(machine: &ContainerMachine) -> Option<Self> {
+    /// Returns `None` if this node runs jobs as plain processes.
+    pub(super) fn open(machine: &ContainerMachine) -> Option<Self> {
         let id = machine.container.get().filter(|_| machine.executor.engine.sidecars().is_some())?;
-        Some(Self { executor: Arc::clone(&machine.executor), id: id.clone(), home: String::new() })
-    }
-
-    /// Also finds the job's home directory.
-    pub(super) async fn open(
-        machine: &ContainerMachine,
-        ctx: &StepContext,
-    ) -> Result<Option<Self>, FilesError> {
-        let Some(files) = Self::without_home(machine) else { return Ok(None) };
-        let home = find_home(ctx, files.sidecars()?, &files.id).await?;
-        if !home.starts_with('/') || home.split('/').any(|part| part == "..") {
-            return Err(FilesError::RelativeHome(home));
-        }
-        Ok(Some(Self { home: home.trim_end_matches('/').to_owned(), ..files }))
+        Some(Self { executor: Arc::clone(&machine.executor), id: id.clone() })
     }
 
     fn sidecars(&self) -> io::Result<&dyn SidecarEngine> {
@@ -55,6 +41,14 @@ impl ContainerFiles {
             Handle::current().block_on(self.sidecars()?.download(&self.id, &path.to_string_lossy()));
         let Some(tar) = downloaded.map_err(io::Error::other)? else { return Ok(None) };
         Ok(Some(Box::new(SyncIoBridge::new(StreamReader::new(tar.map_err(io::Error::other))))))
+    }
+
+    pub(super) fn into_reader(self, cancel: CancellationToken) -> ArchiveReader {
+        Box::new(move |path, _| {
+            Ok(self
+                .download_tar(path)?
+                .map(|from| Box::new(CancellableReader { from, cancel: cancel.clone() }) as _))
+        })
     }
 
     /// Runs `write` on a blocking thread and unpacks the tar archive it produces at the container's root. The
@@ -78,9 +72,44 @@ impl ContainerFiles {
         });
         match tokio::join!(written, uploaded) {
             // Either failure can cause the other, so report both.
-            (Err(written), Err(uploaded)) => Err(io::Error::other(format!("{uploaded}; {written}"))),
+            (Err(written), Err(uploaded)) => Err(io::Error::other(UploadFailure { uploaded, written })),
             (written, uploaded) => written.and(uploaded),
         }
+    }
+}
+
+struct CancellableReader {
+    from: Box<dyn Read>,
+    cancel: CancellationToken,
+}
+
+impl Read for CancellableReader {
+    fn read(&mut self, to: &mut [u8]) -> io::Result<usize> {
+        if self.cancel.is_cancelled() {
+            Err(io::Error::other("the step has ended"))
+        } else {
+            self.from.read(to)
+        }
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("{uploaded}; {written}")]
+struct UploadFailure {
+    #[source]
+    uploaded: io::Error,
+    written: io::Error,
+}
+
+impl ContainerMachine {
+    /// Returns a step's home directory without a trailing slash, or None if this node runs jobs as plain processes.
+    pub(crate) async fn home(&self, step: &StepContext) -> Result<Option<String>, FilesError> {
+        let Some(files) = ContainerFiles::open(self) else { return Ok(None) };
+        let home = find_home(step, files.sidecars()?, &files.id).await?;
+        if !home.starts_with('/') || home.split('/').any(|part| part == "..") {
+            return Err(FilesError::RelativeHome(home));
+        }
+        Ok(Some(home.trim_end_matches('/').to_owned()))
     }
 }
 

@@ -87,7 +87,7 @@ pub(super) async fn write_settings(
     for directory in readers {
         tokio::fs::write(directory.join(SETTINGS_FILE), &text)
             .await
-            .map_err(|error| AttemptError::cannot_prepare(directory, &error))?;
+            .map_err(|error| AttemptError::cannot_prepare(directory, error))?;
     }
     Ok(())
 }

@@ -4,25 +4,25 @@ use std::fs::File;
 use std::io::{self, Write};
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
-use domain::{ActionSource, Blob, CacheEntry, Timestamp};
+use domain::Timestamp;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use git::ActionRepository;
+use machines::{SentTree, WriteSummary};
 use rustix::fs::{AtFlags, Gid, Mode, OFlags, Uid, fchown, openat, unlinkat};
 use rustix::io::Errno;
-use storage::artifacts::{self, JobFileSystem, Reader};
-use storage::caches::{ArchiveSummary, Paths};
+use safe_fs::Folder;
+use storage::artifacts::Reader;
 use storage::traced::blocking;
 use tokio_util::sync::CancellationToken;
 
+use super::container_files::ContainerFiles;
 use super::machine::ContainerMachine;
-use super::{action_files, artifact_files, cache_files, checkout_files, snapshot_files};
+use super::{artifact_files, node_runtime};
 use crate::builtin::context::StepContext;
 use crate::disk::hashes::{self, HashError};
 use crate::executor::files::{
-    CheckoutPlan, FileOpener, FileOwner, FilesError, MAX_EDITED_BYTES, MachineFiles,
+    ArchiveReader, ArchiveWriter, FileClock, FileOwner, FilesError, MAX_EDITED_BYTES, MachineFiles, TreeCopy,
 };
 use crate::inputs::workspace::Workspace;
 use crate::nodejs::Build;
@@ -76,59 +76,24 @@ impl MachineFiles for ContainerMachine {
         })
     }
 
-    fn check_out<'a>(
-        &'a self,
-        step: &'a StepContext,
-        plan: CheckoutPlan,
-    ) -> BoxFuture<'a, Result<(), FilesError>> {
-        checkout_files::write(self, step, plan).boxed()
+    /// A container has the node's clock.
+    fn archive_reader(&self, _: FileClock, stop: Option<CancellationToken>) -> Option<ArchiveReader> {
+        Some(ContainerFiles::open(self)?.into_reader(stop.unwrap_or_default()))
     }
 
-    fn restore_cache<'a>(
-        &'a self,
-        step: &'a StepContext,
-        entry: &'a CacheEntry,
-        paths: Arc<Paths>,
-        is_exact: bool,
-    ) -> BoxFuture<'a, Result<(), FilesError>> {
-        cache_files::restore(self, step, entry, paths, is_exact).boxed()
+    fn write_archive(&self, write: ArchiveWriter) -> BoxFuture<'_, io::Result<WriteSummary>> {
+        Box::pin(async move {
+            ContainerFiles::open(self).ok_or(io::ErrorKind::Unsupported)?.upload_tar(write).await?;
+            Ok(WriteSummary { plain_links: 0 })
+        })
     }
 
-    fn pack_cache<'a>(
-        &'a self,
-        step: &'a StepContext,
-        paths: Arc<Paths>,
-    ) -> BoxFuture<'a, Result<(Blob, ArchiveSummary), FilesError>> {
-        cache_files::pack(self, step, paths).boxed()
+    fn send_tree(&self, _: TreeCopy) -> BoxFuture<'_, io::Result<Option<SentTree>>> {
+        std::future::ready(Ok(None)).boxed()
     }
 
-    fn expect_cache<'a>(&'a self, step: &'a StepContext, blob: Blob, paths: Arc<Paths>) -> BoxFuture<'a, ()> {
-        cache_files::expect(self, step, blob, paths).boxed()
-    }
-
-    fn open_for_step<'a>(
-        &'a self,
-        step: &'a StepContext,
-        paths: &'a str,
-        stop: CancellationToken,
-    ) -> BoxFuture<'a, Result<FileOpener, FilesError>> {
-        artifact_files::open(self, step, paths, stop).boxed()
-    }
-
-    fn open_after_job(&self, workspace: &Workspace) -> Result<JobFileSystem, artifacts::Error> {
-        JobFileSystem::open(artifact_files::layout(self, workspace), None)
-    }
-
-    fn open_new_reports(&self, workspace: &Workspace, _: Timestamp) -> Result<JobFileSystem, FilesError> {
-        Ok(self.open_after_job(workspace)?)
-    }
-
-    fn resolve_folder<'a>(
-        &'a self,
-        step: &'a StepContext,
-        path: &'a str,
-    ) -> BoxFuture<'a, Result<PathBuf, FilesError>> {
-        artifact_files::resolve_folder(self, step, path).boxed()
+    fn new_reports(&self, _: &Workspace, _: Timestamp) -> io::Result<Folder> {
+        Ok(self.folders.workspace.clone())
     }
 
     fn write_artifact<'a>(
@@ -140,31 +105,16 @@ impl MachineFiles for ContainerMachine {
         artifact_files::write(self, step, artifact, folder).boxed()
     }
 
-    fn add_action<'a>(
-        &'a self,
-        repository: &'a ActionRepository,
-        source: &'a ActionSource,
-    ) -> BoxFuture<'a, Result<(), git::Error>> {
-        action_files::add_action(self, repository, source).boxed()
-    }
-
     fn missing_runtime<'a>(
         &'a self,
         image: &'a str,
         version: u16,
     ) -> BoxFuture<'a, Result<Option<Build>, FilesError>> {
-        action_files::missing_runtime(self, image, version).boxed()
+        node_runtime::missing_runtime(self, image, version).boxed()
     }
 
     fn add_runtime(&self, version: u16, runtime: PathBuf) -> BoxFuture<'_, Result<(), FilesError>> {
-        action_files::add_runtime(self, version, runtime).boxed()
-    }
-
-    fn restore_setup<'a>(&'a self, step: &'a StepContext) -> BoxFuture<'a, io::Result<()>> {
-        let unpacked = self.directories.snapshot_trees();
-        let trees = self.folders.trees();
-        let write_guard = step.write_guard.clone();
-        blocking(move || snapshot_files::move_trees(&unpacked, &trees).map(|()| drop(write_guard))).boxed()
+        node_runtime::add_runtime(self, version, runtime).boxed()
     }
 }
 

@@ -34,7 +34,7 @@ impl ContainerExecutor {
             Some(images) => images
                 .resolve(image.name, |_| {})
                 .await
-                .map_err(|error| Error::Machine { action: "get the runner image", why: error.to_string() })?,
+                .map_err(|error| Error::Machine { action: "get the runner image", why: error.into() })?,
             None => image.name.to_owned(),
         };
         let image = ImageSource { name: &name, ..image };
@@ -91,7 +91,7 @@ impl ContainerExecutor {
         self.node
             .record(attempt, material)
             .await
-            .map_err(|error| Error::Machine { action: "start a container", why: error.to_string() })
+            .map_err(|error| Error::Machine { action: "start a container", why: error.into() })
     }
 }
 

@@ -32,10 +32,9 @@ pub(super) async fn start(
         return Ok(None);
     };
     let node = Arc::clone(&running.node);
-    let failed = |why: &str| AttemptError::Job(why.to_owned());
     let sidecars = executor.engine.sidecars();
     let sidecars = sidecars
-        .ok_or_else(|| failed("this node runs jobs as plain processes, so it cannot run Docker engines"))?;
+        .ok_or_else(|| AttemptError::job("this node runs jobs as plain processes, so it cannot run Docker engines"))?;
     let image = &node.options.engine_image;
     let source = ImageSource { executor, name: image, credentials: None };
     let image = running

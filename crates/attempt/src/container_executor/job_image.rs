@@ -11,6 +11,13 @@ use crate::inputs::job::JobInputs;
 use crate::running::attempt::RunningAttempt;
 use crate::running::remedy::image_name;
 
+#[derive(Debug, thiserror::Error)]
+#[error("cannot build the image {image}: {source}; see `troupe image`")]
+struct ImageBuildError {
+    image: String,
+    source: std::sync::Arc<runner_image::Error>,
+}
+
 /// Waits until this node has the job's image, if that is a runner image, and says in the log what it waits for.
 /// The wait does not count towards the job's time limit.
 pub(super) async fn wait_for_runner_image(running: &mut RunningAttempt) -> Result<(), AttemptError> {
@@ -36,8 +43,12 @@ pub(super) async fn wait_for_runner_image(running: &mut RunningAttempt) -> Resul
     }
     match result {
         Some(Err(error)) => {
-            let why = format!("cannot build the image {image}: {error}; see `troupe image`");
-            Err(if error.is_of_this_node() { AttemptError::Node(why) } else { AttemptError::Job(why) })
+            let error = ImageBuildError { image: image.clone(), source: error };
+            Err(if error.source.is_of_this_node() {
+                AttemptError::node(error)
+            } else {
+                AttemptError::job(error)
+            })
         }
         _ => Ok(()),
     }
@@ -130,11 +141,9 @@ pub(super) async fn withhold_new_tools(
     running: &RunningAttempt,
     image: &ImageIdentity,
 ) -> Result<(), AttemptError> {
-    let of_repo = running.inputs.repo.as_ref().map(|(_, repo)| repo.edition());
-    let edition = of_repo.unwrap_or_else(|| running.node.replica.view().edition());
-    if !image.is_runner || edition.has(NewDefault::DeploymentTools) {
+    if !image.is_runner || running.inputs.edition.has(NewDefault::DeploymentTools) {
         return Ok(());
     }
     let request = running.directories.control.join(job_init::wire::NO_DEPLOYMENT_TOOLS);
-    tokio::fs::write(&request, "").await.map_err(|error| AttemptError::cannot_prepare(&request, &error))
+    tokio::fs::write(&request, "").await.map_err(|error| AttemptError::cannot_prepare(&request, error))
 }

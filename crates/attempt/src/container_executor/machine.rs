@@ -1,13 +1,12 @@
 //! The containers of one attempt, as its machine. The node and the init talk through files in a shared directory.
 
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use containers::{ContainerId, ContainerRole, Error, Exit, FirstProcess};
-use domain::{AttemptId, Fence, NewDefault, Outcome};
+use domain::{AttemptId, Edition, Fence, NewDefault, Outcome};
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt, StreamExt};
@@ -15,10 +14,8 @@ use job_context::contexts::Platform;
 use job_context::contexts::environment::WORKSPACE;
 use job_init::permit::Permit;
 use job_init::shell;
-use job_init::wire::Order;
 use safe_fs::Folder;
 use storage::artifacts::SharedDirectory;
-use storage::traced::blocking;
 use tokio::io::AsyncReadExt;
 use tokio::net::unix::pipe;
 use tokio::sync::mpsc;
@@ -38,22 +35,21 @@ use crate::builtin::context::StepContext;
 use crate::builtin::error::ContainerStepError;
 use crate::disk::directories::{ACTIONS_MOUNT, AttemptDirectory, RUNTIMES_MOUNT};
 use crate::error::AttemptError;
-use crate::executor::files::MachineFiles;
 use crate::executor::{
     ContainerStep, InitMessage, JobLayout, Machine, MachineEvents, MachineState, PreparedMachine, RunPermit,
     ShellChannel,
 };
 use crate::inputs::containers::JobContainers;
-use crate::inputs::workspace::github_folder;
 use crate::node::services::EXECUTOR_RETRY_DELAY;
 use crate::running::attempt::RunningAttempt;
+use crate::steps::outcome::Conclusion;
 use crate::steps::results::ContainerStepOutput;
 use crate::work::Task;
 
 /// The loopback port at which a job reaches the node's services. It is above Linux's ephemeral port range.
 const SERVICES_PORT: u16 = 61_087;
 
-pub(super) struct ContainerMachine {
+pub(crate) struct ContainerMachine {
     pub(super) executor: Arc<ContainerExecutor>,
     pub(super) attempt: AttemptId,
     pub(super) fence: Fence,
@@ -64,14 +60,14 @@ pub(super) struct ContainerMachine {
     /// Known only for a container that was warm.
     pub(super) first_process: OnceLock<FirstProcess>,
     /// The ids of the job's user, for files that the node writes before the init has started. Known once the image is.
-    pub(super) expected_owner: OnceLock<(u32, u32)>,
+    pub(crate) expected_owner: OnceLock<(u32, u32)>,
     /// The kind of warm container to ask for once the attempt has ended.
     pub(super) template: OnceLock<Template>,
     pub(super) memory_guard: MemoryGuard,
 }
 
 impl ContainerMachine {
-    pub(super) fn new(executor: Arc<ContainerExecutor>, attempt: AttemptId, fence: Fence) -> Self {
+    pub(crate) fn new(executor: Arc<ContainerExecutor>, attempt: AttemptId, fence: Fence) -> Self {
         let directories = AttemptDirectory::new(executor.node.attempt_directory(attempt));
         Self {
             folders: WorkFolders::new(&directories),
@@ -91,14 +87,50 @@ impl ContainerMachine {
         self.container.get().ok_or_else(|| Error::Gone(self.attempt.to_string()))
     }
 
-    fn wants_github_temp(&self) -> bool {
-        let state = self.executor.node.replica.view();
-        let original = state.purpose(self.attempt.job.run).rebuild_origin().unwrap_or(self.attempt);
-        let Some(run) = state.runs().get(&original.job.run) else { return false };
-        let Some(repo) = run.repo else { return false };
+    pub(super) fn is_isolated(&self) -> bool {
+        self.executor.engine.sidecars().is_some()
+    }
+
+    /// Call before the job's paths are taken from [`Machine::layout`].
+    pub(crate) fn choose_temp_path(&self, github_folder: Option<&str>, edition: Edition) {
         // The workspace of a repository with this name would be inside of the temporary folder.
-        let has_room = github_folder(run, state.repos().get(&repo)).is_some_and(|name| name != "_temp");
-        has_room && state.repo_has(repo, NewDefault::OneFileSystem)
+        let has_room = github_folder.is_some_and(|name| name != "_temp");
+        let wants_githubs = self.is_isolated() && has_room && edition.has(NewDefault::OneFileSystem);
+        self.folders.choose_temp_path(&self.directories, wants_githubs);
+    }
+
+    /// Returns the `job` context without `status`, or None if this node runs jobs as plain processes.
+    pub(crate) fn job_context(&self, containers: &JobContainers, slot: u16) -> Option<Value> {
+        let sidecars = self.executor.engine.sidecars()?;
+        Some(containers.job_context(|role| sidecars.names(self.attempt, role, slot)))
+    }
+
+    /// Runs a step in a container of its own, or follows it again after a restart of this node.
+    pub(crate) fn run_step<'a>(
+        &'a self,
+        context: &'a StepContext,
+        step: ContainerStep,
+    ) -> BoxFuture<'a, Result<ContainerStepOutput, ContainerStepError>> {
+        container_step::run(self, context, step).boxed()
+    }
+
+    /// Removes the container of a step. Call after its result is stored, or the step could run twice.
+    pub(crate) fn remove_step(&self, order: u32) -> BoxFuture<'_, Result<(), Error>> {
+        let is_its = move |role: &ContainerRole| matches!(role, ContainerRole::Step(step) if u32::from(*step) == order);
+        self.executor.try_remove_containers(self.attempt, self.fence, is_its).boxed()
+    }
+
+    /// Waits until the init has ended. Asks again if the engine's own timeout comes first.
+    pub(super) async fn wait(&self) -> Result<Exit, Error> {
+        loop {
+            match self.executor.engine.wait(self.container()?).await {
+                Err(error @ Error::Unreachable(_)) => {
+                    tracing::debug!(%error, "lost the connection while waiting for a container; retrying");
+                    tokio::time::sleep(EXECUTOR_RETRY_DELAY).await;
+                }
+                answer => return answer,
+            }
+        }
     }
 
     pub(super) fn temp_in_job(&self) -> String {
@@ -134,7 +166,6 @@ impl ContainerMachine {
 
 impl Machine for ContainerMachine {
     fn open<'a>(&'a self, _: &'a Task) -> BoxFuture<'a, Result<(), AttemptError>> {
-        self.folders.choose_temp_path(&self.directories, self.is_isolated() && self.wants_github_temp());
         Box::pin(std::future::ready(Ok(())))
     }
 
@@ -163,6 +194,11 @@ impl Machine for ContainerMachine {
             architecture: platform.architecture.to_owned(),
             tool_cache: platform.tool_cache.to_owned(),
             remote: None,
+            is_isolated: self.is_isolated(),
+            services_port: SERVICES_PORT,
+            home: None,
+            workspace_on_node: self.folders.workspace.clone(),
+            temp_on_node: self.folders.temp.clone(),
             workspace,
             event,
             temp,
@@ -172,23 +208,8 @@ impl Machine for ContainerMachine {
         }
     }
 
-    fn is_isolated(&self) -> bool {
-        self.executor.engine.sidecars().is_some()
-    }
-
-    /// Jobs that run as plain processes share this machine's network, so each gets a random address.
-    fn services_address(&self) -> SocketAddr {
-        let host = if self.is_isolated() {
-            Ipv4Addr::LOCALHOST
-        } else {
-            Ipv4Addr::new(127, rand::random_range(1..255), rand::random(), rand::random())
-        };
-        (host, SERVICES_PORT).into()
-    }
-
-    fn job_context(&self, containers: &JobContainers, slot: u16) -> Option<Value> {
-        let sidecars = self.executor.engine.sidecars()?;
-        Some(containers.job_context(|role| sidecars.names(self.attempt, role, slot)))
+    fn containers(&self) -> Option<&ContainerMachine> {
+        Some(self)
     }
 
     fn prepare<'m: 'r, 'r>(
@@ -205,26 +226,14 @@ impl Machine for ContainerMachine {
         start::adopt(self, running).boxed()
     }
 
-    fn read_usage(&self, limit: u64) -> String {
-        let file = self.directories.open_control_file(job_init::usage::FILE);
-        file.and_then(|file| io::read_to_string(io::Read::take(file, limit))).unwrap_or_default()
-    }
-
-    fn has_started(&self) -> bool {
-        self.directories.init_has_started()
-    }
-
-    fn send_order(&self, number: u32, order: Order) -> BoxFuture<'_, io::Result<()>> {
-        let directories = self.directories.clone();
-        Box::pin(async move {
-            blocking(move || directories.write_order(number, &order)).await?;
-            self.send_line_or_warn(&format!("order {number}"));
-            Ok(())
-        })
-    }
-
-    fn send(&self, message: InitMessage) -> io::Result<()> {
+    fn send(&self, message: &InitMessage) -> io::Result<()> {
         match message {
+            InitMessage::Order { number, order } => {
+                self.directories.write_order(*number, order)?;
+                self.send_line_or_warn(&format!("order {number}"));
+                Ok(())
+            }
+            InitMessage::Permit(permit) => self.directories.write_permit(permit_since_boot(*permit)),
             InitMessage::Cancel => self.directories.send_to_init("cancel"),
             InitMessage::Kill => self.directories.send_to_init("kill"),
             InitMessage::StepDone { order, exit_code } => {
@@ -233,31 +242,24 @@ impl Machine for ContainerMachine {
         }
     }
 
-    fn renew_permit(&self, permit: RunPermit) -> io::Result<()> {
-        self.directories.write_permit(permit_since_boot(permit))
-    }
-
-    fn serve(&self, running: &RunningAttempt) -> MachineEvents {
+    fn serve(&self, running: &RunningAttempt) -> MachineEvents<'_> {
         let (sender, notices) = mpsc::unbounded_channel();
         let mut tasks = JoinSet::new();
         self.memory_guard.start(&self.executor, running);
         if let Some(id) = self.container.get() {
             docker_server::start(&self.executor, running, id, sender, &mut tasks);
         }
-        MachineEvents { wakeups: wakeups(self.directories.open_wakeup_fifo().ok()), notices, tasks }
-    }
-
-    fn run_container_step<'a>(
-        &'a self,
-        context: &'a StepContext,
-        step: ContainerStep,
-    ) -> BoxFuture<'a, Result<ContainerStepOutput, ContainerStepError>> {
-        container_step::run(self, context, step).boxed()
-    }
-
-    fn remove_container_step(&self, order: u32) -> BoxFuture<'_, Result<(), Error>> {
-        let is_its = move |role: &ContainerRole| matches!(role, ContainerRole::Step(step) if u32::from(*step) == order);
-        self.executor.try_remove_containers(self.attempt, self.fence, is_its).boxed()
+        let processes_ended = match self.first_process.get() {
+            Some(process) => process.ended().boxed(),
+            None => std::future::pending().boxed(),
+        };
+        MachineEvents {
+            ended: self.wait().boxed(),
+            processes_ended,
+            wakeups: wakeups(self.directories.open_wakeup_fifo().ok()),
+            notices,
+            tasks,
+        }
     }
 
     fn open_shell(&self) -> io::Result<ShellChannel> {
@@ -272,10 +274,6 @@ impl Machine for ContainerMachine {
             replies: Box::new(replies),
             setup_guard: Box::new(setup_guard),
         })
-    }
-
-    fn files(&self) -> &dyn MachineFiles {
-        self
     }
 
     fn set_state(&self, state: MachineState) -> BoxFuture<'_, Result<(), Error>> {
@@ -300,48 +298,25 @@ impl Machine for ContainerMachine {
         })
     }
 
-    /// Asks again if the engine's own timeout comes first.
-    fn wait(&self) -> BoxFuture<'_, Result<Exit, Error>> {
-        Box::pin(async move {
-            loop {
-                match self.executor.engine.wait(self.container()?).await {
-                    Err(error @ Error::Unreachable(_)) => {
-                        tracing::debug!(%error, "lost the connection while waiting for a container; retrying");
-                        tokio::time::sleep(EXECUTOR_RETRY_DELAY).await;
-                    }
-                    answer => return answer,
-                }
-            }
-        })
-    }
-
-    fn processes_ended(&self) -> BoxFuture<'_, ()> {
-        match self.first_process.get() {
-            Some(process) => process.ended().boxed(),
-            None => std::future::pending().boxed(),
-        }
-    }
-
     fn finish<'a>(
         &'a self,
         running: &'a mut RunningAttempt,
-        mut outcome: Outcome,
-        mut reason: String,
-    ) -> BoxFuture<'a, (Outcome, String)> {
+        mut conclusion: Conclusion,
+    ) -> BoxFuture<'a, Conclusion> {
         let executor = &self.executor;
         Box::pin(async move {
             if let Some(why) = self.memory_guard.finish()
-                && matches!(outcome, Outcome::Failed | Outcome::Lost)
+                && matches!(conclusion.outcome, Outcome::Failed | Outcome::Lost)
             {
-                outcome = Outcome::Failed;
-                reason = why;
+                conclusion = Conclusion::new(Outcome::Failed, why);
             }
-            if outcome == Outcome::Succeeded
+            if conclusion.outcome == Outcome::Succeeded
                 && running.inputs.is_builder
                 && let Some(id) = self.container.get()
             {
-                (outcome, reason) = snapshot_build::store(self, running, id).await;
+                conclusion = snapshot_build::store(self, running, id).await;
             }
+            let outcome = conclusion.outcome;
             self.expect_similar_job(running);
             if outcome == Outcome::Succeeded && running.node.replica.view().is_untouched(self.attempt) {
                 job_engine::remember_images(executor, running).await;
@@ -354,7 +329,7 @@ impl Machine for ContainerMachine {
             if running.may_have_sidecars() || self.directories.has_rootless_engine() {
                 executor.remove_sidecars(self.attempt, self.fence).await;
             }
-            (outcome, reason)
+            conclusion
         })
     }
 

@@ -39,7 +39,8 @@ pub(super) async fn share_limit(
             .create_group(attempt, Resources { cpu_millis: size.reserved_cpu_millis, memory_mib: limit })
             .await
         {
-            Err(Error::Refused { why, .. } | Error::Machine { why, .. }) => Ok(Some(why)),
+            Err(Error::Machine { why, .. }) => Ok(Some(why.to_string())),
+            Err(Error::Refused { why, .. }) => Ok(Some(why)),
             created => created.map(|()| None),
         }
     };

@@ -1,11 +1,8 @@
 //! The executor whose machines are containers on this node. They share directories with the node, so it moves most files
 //! by renaming them. It alone knows of mounts, snapshots, warm containers and the engines of jobs.
 
-mod action_files;
 mod actions;
 mod artifact_files;
-mod cache_files;
-mod checkout_files;
 mod container_files;
 mod container_step;
 mod docker_server;
@@ -20,6 +17,7 @@ mod machine;
 mod memory;
 mod memory_ledger;
 mod mounts;
+mod node_runtime;
 mod prepared;
 mod removal;
 mod requests;
@@ -29,6 +27,7 @@ mod snapshot_build;
 mod snapshot_error;
 mod snapshot_files;
 mod snapshot_lookup;
+mod spare_files;
 mod spare_recipes;
 mod start;
 mod work_folders;
@@ -39,23 +38,22 @@ use std::sync::Arc;
 
 use common::tasks::Task;
 use containers::{Error, ListedContainer};
-use domain::{AttemptId, Fence, JobId, RepoId};
+use domain::{JobId, RepoId};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 
-use crate::executor::{Executor, Machine};
 use crate::node::services::NodeServices;
 use crate::work::Survivor;
 use images::PinnedImages;
-use machine::ContainerMachine;
+pub(crate) use machine::ContainerMachine;
 use prepared::engine_images::EngineImages;
 use prepared::spares::Spares;
 use prepared::warm::WarmContainers;
 
 pub(crate) struct ContainerExecutor {
     node: Arc<NodeServices>,
-    engine: Arc<dyn containers::ContainerEngine>,
+    pub(crate) engine: Arc<dyn containers::ContainerEngine>,
     memory: memory::SharedLedger,
     pinned_images: PinnedImages,
     spares: Spares,
@@ -82,27 +80,15 @@ impl ContainerExecutor {
     fn path_in_job(&self, directory: &Path, inside: &str) -> String {
         self.engine.path_in_job(directory, inside).to_string_lossy().into_owned()
     }
-}
 
-impl Executor for ContainerExecutor {
-    fn machine(self: Arc<Self>, attempt: AttemptId, fence: Fence) -> Arc<dyn Machine> {
-        Arc::new(ContainerMachine::new(self, attempt, fence))
-    }
-
-    fn list(&self) -> BoxFuture<'_, Result<Vec<Survivor>, Error>> {
+    /// Lists the containers that exist, running or not. An attempt may appear several times.
+    pub(crate) async fn list(&self) -> Result<Vec<Survivor>, Error> {
         let survivor = |ListedContainer { attempt, fence, slot, .. }| Survivor { attempt, fence, slot };
-        async move { Ok(self.engine.list().await?.into_iter().map(survivor).collect()) }.boxed()
+        Ok(self.engine.list().await?.into_iter().map(survivor).collect())
     }
 
-    fn images(&self) -> BoxFuture<'_, Result<Vec<String>, Error>> {
-        self.engine.images()
-    }
-
-    fn forget_slots(&self, from: u16) -> BoxFuture<'_, Result<(), Error>> {
-        self.engine.forget_slots(from)
-    }
-
-    fn forget_repositories<'a>(
+    /// Removes the volumes of the repositories for which `is_used` returns false.
+    pub(crate) fn forget_repositories<'a>(
         &'a self,
         is_used: &'a (dyn Fn(RepoId) -> bool + Sync),
     ) -> BoxFuture<'a, Result<(), Error>> {
@@ -112,7 +98,8 @@ impl Executor for ContainerExecutor {
         }
     }
 
-    fn keep_within_budget(&self) -> BoxFuture<'_, ()> {
+    /// Deletes what exceeds the disk budget. Never returns.
+    pub(crate) fn keep_within_budget(&self) -> BoxFuture<'_, ()> {
         images::keep_within_budget(
             &*self.engine,
             &self.pinned_images,
@@ -122,11 +109,13 @@ impl Executor for ContainerExecutor {
         .boxed()
     }
 
-    fn prepared_slots(&self, job: JobId) -> Vec<u16> {
+    /// Lists the slots in which something is prepared for a job, the best first.
+    pub(crate) fn prepared_slots(&self, job: JobId) -> Vec<u16> {
         self.warm.slots_of(job)
     }
 
-    fn keep_prepared(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
+    /// Prepares for the jobs that are likely to come, until `stop` fires.
+    pub(crate) fn keep_prepared(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let activity = &self.node.activity;
             let spares = self.spares.keep_prepared(activity, |recipe, to| {

@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use common::error::with_context;
 use common::{Backoff, duration};
 use containers::sidecar::ServiceHealth;
 use containers::{ContainerId, ContainerRole, Error, Exit, SidecarEngine, SidecarSpec, options};
@@ -42,7 +43,7 @@ pub(super) async fn start(
         return Ok(());
     }
     let none = "this node runs jobs as plain processes, so it cannot run services";
-    let sidecars = executor.engine.sidecars().ok_or_else(|| AttemptError::Job(none.to_owned()))?;
+    let sidecars = executor.engine.sidecars().ok_or_else(|| AttemptError::job(none))?;
     let mut started = Vec::new();
     for service in running.inputs.containers.services.clone() {
         let (image, credentials) = (&service.container.image, credentials(&service.container));
@@ -88,7 +89,9 @@ pub(super) async fn start(
 
 /// Logs the services that have ended while the job ran. Its steps only see failed connections.
 pub(super) async fn log_early_exits(executor: &ContainerExecutor, running: &mut RunningAttempt) {
-    let Some(sidecars) = executor.engine.sidecars().filter(|_| running.machine.has_started()) else { return };
+    let Some(sidecars) = executor.engine.sidecars().filter(|_| running.directories.init_has_started()) else {
+        return;
+    };
     for service in running.inputs.containers.services.clone() {
         let role = ContainerRole::Service(service.name.clone());
         let id = ContainerId(sidecars.names(running.task.attempt, &role, running.task.slot).id);
@@ -155,7 +158,8 @@ async fn forward_ports(
     }
     let file = ForwardsFile::new(&running.directories);
     let written = blocking(move || file.write(&forwards)).await;
-    written.map_err(|error| AttemptError::Node(format!("cannot write the list of forwarded ports: {error}")))
+    written
+        .map_err(|error| AttemptError::node(with_context("cannot write the list of forwarded ports", error)))
 }
 
 fn container_spec(running: &RunningAttempt, service: &ServiceContainer) -> Result<SidecarSpec, AttemptError> {
@@ -164,7 +168,7 @@ fn container_spec(running: &RunningAttempt, service: &ServiceContainer) -> Resul
         "" => Ok(None),
         text => options::split(text)
             .map(Some)
-            .map_err(|error| AttemptError::Job(format!("services.{}: {error}", service.name))),
+            .map_err(|error| AttemptError::job(with_context(format!("services.{}", service.name), error))),
     };
     // GitHub's runner sets these in every container.
     let markers = ["CI", "GITHUB_ACTIONS"];
@@ -222,14 +226,14 @@ async fn wait_until_healthy(
             Ok(ServiceHealth::Starting) => {}
             Err(Error::Gone(_)) => {
                 let why = format!("container of service {name} was removed by someone else");
-                return Err(ServiceFailure { error: AttemptError::Node(why), output: Vec::new() });
+                return Err(ServiceFailure { error: AttemptError::node(why), output: Vec::new() });
             }
             Err(error) => tracing::warn!(?id, %error, "cannot check a service yet; retrying"),
         }
         tokio::time::sleep(pause).await;
         pause = HEALTH_BACKOFF.next(Some(pause));
     };
-    Err(failure_with_output(sidecars, id, AttemptError::Job(why)).await)
+    Err(failure_with_output(sidecars, id, AttemptError::job(why)).await)
 }
 
 async fn failure_with_output(

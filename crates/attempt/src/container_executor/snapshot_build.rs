@@ -33,6 +33,7 @@ use crate::setup::manifest::{MAX_MANIFEST_BYTES, Manifest};
 use crate::setup::recording::{Recorder, Recording};
 use crate::setup::run_variables;
 use crate::setup::tracked::TrackedInputs;
+use crate::steps::outcome::Conclusion;
 
 const MAX_TRACE_BYTES: u64 = 256 << 20;
 
@@ -41,10 +42,8 @@ pub(super) async fn store(
     machine: &ContainerMachine,
     running: &mut RunningAttempt,
     id: &ContainerId,
-) -> (Outcome, String) {
-    let stored = async {
-        Box::pin(build(machine, running, id)).await.map_err(|error| AttemptError::Job(error.to_string()))
-    };
+) -> Conclusion {
+    let stored = async { Box::pin(build(machine, running, id)).await.map_err(AttemptError::job) };
     let deadline = Instant::now() + running.time_limit();
     let (outcome, reason, line) = match running.with_deadline(deadline, "storing the snapshot", stored).await
     {
@@ -55,7 +54,7 @@ pub(super) async fn store(
         }
     };
     running.log.write_message(running.inputs.spec.steps.len() as u16 - 1, &line).await;
-    (outcome, reason)
+    Conclusion::new(outcome, reason)
 }
 
 /// Returns the size of the stored files.

@@ -14,7 +14,9 @@ use storage::traced::{blocking, spawn_blocking};
 use tokio::sync::mpsc;
 
 use super::ContainerExecutor;
+use super::machine::ContainerMachine;
 use super::snapshot_error::SnapshotError;
+use crate::builtin::context::StepContext;
 use crate::node::services::NodeServices;
 
 /// Returns the name of the snapshot's image. Reads the blob only if the image does not exist yet.
@@ -52,8 +54,18 @@ pub(super) async fn unpack_trees(node: &NodeServices, blob: Blob, to: PathBuf) -
     blocking(unpack).await
 }
 
+impl ContainerMachine {
+    /// Puts the files in place that the steps of a reused set-up would have made.
+    pub(crate) async fn restore_setup(&self, step: &StepContext) -> io::Result<()> {
+        let unpacked = self.directories.snapshot_trees();
+        let trees = self.folders.trees();
+        let write_guard = step.write_guard.clone();
+        blocking(move || move_trees(&unpacked, &trees).map(|()| drop(write_guard))).await
+    }
+}
+
 /// Moves the unpacked trees into the job's directories. May be repeated after an interruption. Blocking.
-pub(super) fn move_trees(unpacked: &Path, trees: &[(Tree, Folder)]) -> io::Result<()> {
+fn move_trees(unpacked: &Path, trees: &[(Tree, Folder)]) -> io::Result<()> {
     for (tree, target) in trees {
         let source = unpacked.join(tree.name());
         if source.symlink_metadata().is_ok_and(|found| found.is_dir()) {

@@ -31,7 +31,7 @@ use crate::setup::error::Difference;
 use crate::setup::facts::Facts;
 use crate::setup::manifest::{DryRun, MAX_MANIFEST_BYTES, Manifest};
 use crate::shortcuts::{self, Denial, Shortcut};
-use crate::steps::driver::{ReplayEntry, SetupDecision};
+use crate::steps::replay::{ReplayEntry, SetupDecision};
 
 /// After this time the job runs its set-up itself.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(300);
@@ -107,7 +107,7 @@ pub(super) async fn decide(
         }
     };
     let recorded = running.log.record(ReplayEntry::Setup(Box::new(decision))).await;
-    recorded.map(|()| image).map_err(|error| AttemptError::Node(error.to_string()))
+    recorded.map(|()| image).map_err(AttemptError::node)
 }
 
 fn check_eligible(machine: &ContainerMachine, running: &RunningAttempt, state: &JobView) -> Result<(), Miss> {

@@ -71,7 +71,7 @@ pub(super) async fn prepare<'m>(
             machine.expected_owner.get_or_init(|| ids);
         }
         let chosen = machine.folders.choose_place(executor, running, &identity);
-        chosen.map_err(|error| AttemptError::cannot_prepare(&running.directories.root, &error))?;
+        chosen.map_err(|error| AttemptError::cannot_prepare(&running.directories.root, error))?;
         job_image::withhold_new_tools(running, &identity).await?;
         job_image::describe(executor, running, &identity).await;
     }
@@ -113,7 +113,7 @@ impl PreparedMachine for PreparedContainer<'_> {
         async move {
             let started = self.start_container(running, self.deadline + waited).await;
             let id = started
-                .map_err(|error| self.machine.memory_guard.finish().map_or(error, AttemptError::Job))?;
+                .map_err(|error| self.machine.memory_guard.finish().map_or(error, AttemptError::job))?;
             self.machine.container.get_or_init(|| id);
             // Not earlier: this start and that of a warm container could both create the slot's network.
             self.machine.executor.warm.expect_next(running.task.attempt.job, self.machine.template.get());
@@ -234,7 +234,7 @@ async fn record_volumes(
         let Some((_, name)) = &volume.name else { continue };
         names.insert(name.clone());
         let recorded = node.record(task.attempt, Material::named(MaterialKind::Volume, &volume.path)).await;
-        recorded.map_err(|error| AttemptError::Node(error.to_string()))?;
+        recorded.map_err(AttemptError::node)?;
     }
     let is_recorded = !names.is_empty() && node.replica.view().release() >= Release::FOURTH;
     let Some(set) = containers.volume_set.filter(|_| is_recorded) else { return Ok(()) };
@@ -248,7 +248,7 @@ async fn record_volumes(
         let influence = Influence { cause: InfluenceCause::SharedVolume, level: TrustLevel::ProtectedRef };
         recorded = node.storage.add_influences(attempt, fence, vec![influence]).await;
     }
-    recorded.map_err(|error| AttemptError::Node(error.to_string()))
+    recorded.map_err(AttemptError::node)
 }
 
 /// Gives the attempt a warm container, if one is waiting.
@@ -275,12 +275,12 @@ async fn claim_warm(
     let template = machine.template.get_or_init(|| template);
     let claimed = warm.claim(template, spec, &running.directories).await;
     // A new container would have done, so no failure of a warm one is the job's fault.
-    let claimed = claimed.map_err(|error| AttemptError::Node(error.to_string()))?;
+    let claimed = claimed.map_err(AttemptError::node)?;
     // A renewal may have gone to the file that was just replaced.
     running.permits.set_paused_total(running.permits.paused_total()).await;
     let Some((id, first_process)) = claimed else { return Ok(None) };
     if !machine.send_line_or_warn(START_LINE) {
-        return Err(AttemptError::Node("cannot reach the init of a warm container".to_owned()));
+        return Err(AttemptError::node("cannot reach the init of a warm container"));
     }
     if let Some(process) = first_process {
         machine.first_process.get_or_init(|| process);
@@ -345,7 +345,7 @@ async fn prepare_directories(running: &mut RunningAttempt) -> Result<(), Attempt
         if is_builder { directories.create_trace() } else { Ok(()) }
     })
     .await;
-    prepared.map_err(|error| AttemptError::cannot_prepare(&running.directories.root, &error))
+    prepared.map_err(|error| AttemptError::cannot_prepare(&running.directories.root, error))
 }
 
 /// Writes the first order before the container starts, so that its first step need not wait for the node.
@@ -363,5 +363,5 @@ async fn write_first_order(running: &mut RunningAttempt) -> Result<(), AttemptEr
     let directories = running.directories.clone();
     blocking(move || directories.write_order(number, &order))
         .await
-        .map_err(|error| AttemptError::cannot_prepare(&running.directories.root, &error))
+        .map_err(|error| AttemptError::cannot_prepare(&running.directories.root, error))
 }

@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use std::{fs, io};
 
 use containers::sidecar::ImageIdentity;
-use domain::DockerAccess;
+use domain::{DeferredAction, DockerAccess, StepSpec};
 use job_init::work_wire::{REQUEST_FILE, TEMP, WORK_FOLDER};
 use safe_fs::{Folder, Location};
 use storage::snapshots::Tree;
@@ -145,7 +145,12 @@ fn are_shared(RunningAttempt { node, task, inputs, .. }: &RunningAttempt) -> boo
     let origin = state.purpose(task.attempt.job.run).snapshot_origin();
     let whole = origin.and_then(|job| codec::job_spec(&state, job).ok().flatten());
     let docker = inputs.repo.as_ref().map(|(_, repo)| repo.docker_access(&inputs.event));
-    plan::expects_action(&whole.as_ref().unwrap_or(&inputs.spec).steps, &requests::is_container_step)
+    // An action of the workspace is taken to be as in the commit. Only one that the commit lacks is unknown.
+    let needs_container = |step: &StepSpec| {
+        matches!(step.late.as_deref(), Some(DeferredAction::InWorkspace { digest: None, .. }))
+            || requests::is_container_step(&step.action)
+    };
+    plan::any_step(&whole.as_ref().unwrap_or(&inputs.spec).steps, &needs_container)
         || docker == Some(DockerAccess::Rootful)
         || !inputs.containers.folders.is_empty()
         || !inputs.containers.service_folders().is_empty()

@@ -2,7 +2,7 @@
 
 use std::io::{self, IoSliceMut};
 use std::mem::MaybeUninit;
-use std::os::fd::{AsFd, AsRawFd, OwnedFd};
+use std::os::fd::{AsFd, OwnedFd};
 use std::path::Path;
 use std::time::Duration;
 
@@ -17,7 +17,6 @@ use tokio::net::UnixStream;
 
 use super::container_files::ContainerFiles;
 use super::machine::ContainerMachine;
-use crate::executor::Machine;
 
 /// The init listens within milliseconds of its start, but a job can remove the socket.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -31,7 +30,7 @@ pub(super) async fn connect(machine: &ContainerMachine) -> Result<(), Error> {
         return Ok(());
     }
     let attached = attach(machine).await;
-    attached.map_err(|error| Error::Machine { action: "open the job's workspace", why: error.to_string() })
+    attached.map_err(|error| Error::Machine { action: "open the job's workspace", why: error.into() })
 }
 
 /// Connects the folders of a container that this node has adopted. If that fails, the job goes on, and only what needs

@@ -1,15 +1,16 @@
-//! Moves files between the node and a machine. The callers decide what is moved, and an executor how.
+//! The file operations of a machine. [`crate::job_files`] builds checkouts, caches, artifacts and actions on them.
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
-use domain::{ActionSource, Blob, CacheEntry, RepoId, Timestamp};
+use domain::{RepoId, Timestamp};
 use futures::future::BoxFuture;
-use git::{ActionRepository, LargeFiles, Sparse, Submodules};
-use storage::artifacts::{self, JobFileSystem, Reader};
-use storage::caches::{ArchiveSummary, Paths};
+use git::{LargeFiles, Sparse, Submodules};
+use machines::{SentTree, WriteSummary};
+use safe_fs::Folder;
+use storage::artifacts::{self, Reader};
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::MachineError;
 use crate::builtin::context::StepContext;
@@ -41,47 +42,14 @@ pub(crate) trait MachineFiles: Send + Sync {
         owner: FileOwner,
     ) -> BoxFuture<'_, io::Result<String>>;
 
-    fn check_out<'a>(
-        &'a self,
-        step: &'a StepContext,
-        plan: CheckoutPlan,
-    ) -> BoxFuture<'a, Result<(), FilesError>>;
-
-    /// `is_exact` says whether the cache has the step's own key, so that the next run is likely to restore it too.
-    fn restore_cache<'a>(
-        &'a self,
-        step: &'a StepContext,
-        entry: &'a CacheEntry,
-        paths: Arc<Paths>,
-        is_exact: bool,
-    ) -> BoxFuture<'a, Result<(), FilesError>>;
-    /// Stores an archive of the matching files as a blob on this node.
-    fn pack_cache<'a>(
-        &'a self,
-        step: &'a StepContext,
-        paths: Arc<Paths>,
-    ) -> BoxFuture<'a, Result<(Blob, ArchiveSummary), FilesError>>;
-    /// Notes that later jobs are likely to restore this cache.
-    fn expect_cache<'a>(&'a self, step: &'a StepContext, blob: Blob, paths: Arc<Paths>) -> BoxFuture<'a, ()>;
-
-    /// Opens the job's files, so that a step can select those that match `paths`. Reading fails after `stop` has fired.
-    fn open_for_step<'a>(
-        &'a self,
-        step: &'a StepContext,
-        paths: &'a str,
-        stop: CancellationToken,
-    ) -> BoxFuture<'a, Result<FileOpener, FilesError>>;
-    /// Opens the workspace and the temporary directory of a job that has ended. Blocking.
-    fn open_after_job(&self, workspace: &Workspace) -> Result<JobFileSystem, artifacts::Error>;
-    /// Like [`Self::open_after_job`], but may show only the XML files that the job has written since this time. Blocking.
-    fn open_new_reports(&self, workspace: &Workspace, since: Timestamp) -> Result<JobFileSystem, FilesError>;
-
-    /// Returns the absolute path of a folder that a step names, which may be relative or begin with `~`.
-    fn resolve_folder<'a>(
-        &'a self,
-        step: &'a StepContext,
-        path: &'a str,
-    ) -> BoxFuture<'a, Result<PathBuf, FilesError>>;
+    /// Reading fails after `stop` has fired. Returns None if the job runs as plain processes.
+    fn archive_reader(&self, clock: FileClock, stop: Option<CancellationToken>) -> Option<ArchiveReader>;
+    /// Unpacks a tar archive at the machine's root.
+    fn write_archive(&self, write: ArchiveWriter) -> BoxFuture<'_, io::Result<WriteSummary>>;
+    /// Returns None if nothing was sent, because the machine shares the directory or has it already.
+    fn send_tree(&self, tree: TreeCopy) -> BoxFuture<'_, io::Result<Option<SentTree>>>;
+    /// Returns a folder with at least the workspace's XML files that the job has written since this time. Blocking.
+    fn new_reports(&self, workspace: &Workspace, since: Timestamp) -> io::Result<Folder>;
     fn write_artifact<'a>(
         &'a self,
         step: &'a StepContext,
@@ -89,12 +57,6 @@ pub(crate) trait MachineFiles: Send + Sync {
         folder: PathBuf,
     ) -> BoxFuture<'a, Result<(), FilesError>>;
 
-    /// Gives the running job an action's files, unless it has them.
-    fn add_action<'a>(
-        &'a self,
-        repository: &'a ActionRepository,
-        source: &'a ActionSource,
-    ) -> BoxFuture<'a, Result<(), git::Error>>;
     /// Returns the build of Node.js that a job from this image needs, or None if the machine has this version already.
     fn missing_runtime<'a>(
         &'a self,
@@ -103,9 +65,6 @@ pub(crate) trait MachineFiles: Send + Sync {
     ) -> BoxFuture<'a, Result<Option<Build>, FilesError>>;
     /// Gives the running job the Node.js in this directory of the node.
     fn add_runtime(&self, version: u16, runtime: PathBuf) -> BoxFuture<'_, Result<(), FilesError>>;
-
-    /// Puts the files in place that the steps of a reused set-up would have made.
-    fn restore_setup<'a>(&'a self, step: &'a StepContext) -> BoxFuture<'a, io::Result<()>>;
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -114,8 +73,44 @@ pub(crate) enum FileOwner {
     Node,
 }
 
-/// Opens the files of a running job. Blocking.
-pub(crate) type FileOpener = Box<dyn FnOnce() -> Result<JobFileSystem, artifacts::Error> + Send>;
+/// An [`artifacts::FetchArchive`] that can move to a blocking thread.
+pub(crate) type ArchiveReader =
+    Box<dyn Fn(&Path, &dyn Fn(&Path, bool) -> bool) -> io::Result<Option<Box<dyn io::Read>>> + Send>;
+
+/// Writes a tar archive. It is called again if the link to the machine breaks. Blocking.
+pub(crate) type ArchiveWriter = Box<dyn FnMut(&mut dyn io::Write) -> io::Result<()> + Send>;
+
+/// Whose clock the times in an archive follow.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum FileClock {
+    Machine,
+    Node,
+}
+
+/// A directory of the node, and the path at which the job expects it.
+pub(crate) struct TreeCopy {
+    pub(crate) from: PathBuf,
+    pub(crate) to: PathBuf,
+    pub(crate) mode: CopyMode,
+    /// Held until the last write has ended.
+    pub(crate) write_guard: Option<TaskTrackerToken>,
+}
+
+pub(crate) enum CopyMode {
+    /// Leaves a complete earlier copy alone, because a background step may be using it.
+    Once,
+    /// Empties the target first.
+    NewCheckout,
+    /// Keeps untracked files. `removed` lists what only the earlier commit had, children first.
+    UpdatedCheckout { removed: Vec<TreeEntry> },
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct TreeEntry {
+    /// Relative to the tree.
+    pub(crate) path: PathBuf,
+    pub(crate) is_directory: bool,
+}
 
 /// A commit that this node has fetched, and how to check it out. [`git::Checkout`] describes the fields.
 pub(crate) struct CheckoutPlan {
@@ -146,12 +141,14 @@ pub(crate) enum FilesError {
     Git(#[from] git::Error),
     #[error(transparent)]
     Artifact(#[from] artifacts::Error),
+    #[error(transparent)]
+    Cache(#[from] storage::caches::Error),
     #[error("cannot {action} {what}: {source}")]
     File { action: &'static str, what: String, source: io::Error },
     #[error("HOME is {0:?}, which is not an absolute path")]
     RelativeHome(String),
     #[error("/etc/passwd: {0}")]
-    Passwd(io::Error),
+    Passwd(#[source] io::Error),
     #[error("this node runs jobs as plain processes: only paths in the workspace can be cached")]
     OutsideWorkspace,
     #[error("cannot run JavaScript actions, because the job's machine has no {0}; install Node.js there")]

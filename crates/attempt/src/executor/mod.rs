@@ -1,5 +1,5 @@
 //! What an attempt needs of whatever runs it: prepare a machine, run steps on it, move files, adopt it after a restart,
-//! and destroy it (docs/adr/0058).
+//! and destroy it (docs/adr/0083).
 //!
 //! The machine runs the init, which gets its steps as orders. An executor whose machines share no files with the node must
 //! keep these on the node all the same:
@@ -11,73 +11,41 @@
 pub(crate) mod files;
 
 use std::io;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use common::system::System;
 pub(crate) use containers::{Error as MachineError, Exit};
-use domain::{AttemptId, Fence, JobId, Outcome, RepoId};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use job_init::wire::Order;
+use safe_fs::Folder;
 use storage::artifacts::SharedDirectory;
 use storage::logs::RemoteFiles;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
-use workflow::expression::Value;
 use workflow::steps::{Args, Image};
 
-use crate::builtin::context::{RawInputs, StepContext};
-use crate::builtin::error::ContainerStepError;
+use crate::builtin::context::RawInputs;
+use crate::container_executor::ContainerMachine;
 use crate::error::AttemptError;
-use crate::inputs::containers::JobContainers;
 use crate::running::attempt::RunningAttempt;
-use crate::steps::results::ContainerStepOutput;
-use crate::work::{Survivor, Task};
+use crate::steps::outcome::Conclusion;
+use crate::work::Task;
 use files::MachineFiles;
 
-/// Gives attempts their machines, and looks after what it keeps between them.
-pub(crate) trait Executor: Send + Sync {
-    /// Returns the machine of an attempt. It need not exist yet, and this call does not create it.
-    fn machine(self: Arc<Self>, attempt: AttemptId, fence: Fence) -> Arc<dyn Machine>;
-    /// Lists the machines that exist, running or not. One may appear several times.
-    fn list(&self) -> BoxFuture<'_, Result<Vec<Survivor>, MachineError>>;
-    /// Lists the names of the images from which a machine can start at once.
-    fn images(&self) -> BoxFuture<'_, Result<Vec<String>, MachineError>>;
-    /// Removes what belongs to the slots numbered `from` and higher.
-    fn forget_slots(&self, from: u16) -> BoxFuture<'_, Result<(), MachineError>>;
-    /// Removes what belongs to the repositories for which `is_used` returns false.
-    fn forget_repositories<'a>(
-        &'a self,
-        is_used: &'a (dyn Fn(RepoId) -> bool + Sync),
-    ) -> BoxFuture<'a, Result<(), MachineError>>;
-    /// Deletes what exceeds the disk budget. Never returns.
-    fn keep_within_budget(&self) -> BoxFuture<'_, ()>;
-    /// Lists the slots in which something is prepared for a job, the best first.
-    fn prepared_slots(&self, job: JobId) -> Vec<u16>;
-    /// Prepares for the jobs that are likely to come, until `stop` fires.
-    fn keep_prepared(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()>;
-}
-
 /// Where one attempt runs.
-pub(crate) trait Machine: Send + Sync {
+pub(crate) trait Machine: MachineFiles {
     /// Comes before every other call but [`Self::destroy`]. Settles the layout, and creates the machine if that is needed for it.
     fn open<'a>(&'a self, task: &'a Task) -> BoxFuture<'a, Result<(), AttemptError>>;
 
     /// Returns where the job will find its files. `github_folder` is the `NAME` in `/home/runner/work/NAME/NAME`, for a
     /// job that expects its workspace there.
     fn layout(&self, github_folder: Option<&str>) -> JobLayout;
-    /// Returns whether the job starts from an image, and has a file system and a network of its own.
-    fn is_isolated(&self) -> bool;
-    /// Chooses the address at which the job will reach the cache and artifact services.
-    fn services_address(&self) -> SocketAddr;
-
-    /// Returns the `job` context without `status`, or None if the machine cannot run containers.
-    fn job_context(&self, containers: &JobContainers, slot: u16) -> Option<Value>;
+    /// Gives access to what only containers have, such as container steps, spares and snapshots. None for a driver's machine.
+    fn containers(&self) -> Option<&ContainerMachine>;
 
     /// Gets everything that the job needs. Runs nothing of the job, because the cluster has not confirmed its start.
     fn prepare<'m: 'r, 'r>(
@@ -91,47 +59,23 @@ pub(crate) trait Machine: Send + Sync {
         running: &'a RunningAttempt,
     ) -> BoxFuture<'a, Result<Option<MachineState>, AttemptError>>;
 
-    /// Returns whether the init has ever started, even if it has ended since.
-    fn has_started(&self) -> bool;
-    /// Returns up to `limit` bytes of the readings of [`job_init::usage`]. Empty if there are none. Blocking.
-    fn read_usage(&self, limit: u64) -> String;
-    /// Gives the init the order for a step.
-    fn send_order(&self, number: u32, order: Order) -> BoxFuture<'_, io::Result<()>>;
-    /// Must not wait for the init.
-    fn send(&self, message: InitMessage) -> io::Result<()>;
-    /// Tells the init how long it may go on. Fails with `NotFound` before [`Self::prepare`]. Blocking.
-    fn renew_permit(&self, permit: RunPermit) -> io::Result<()>;
+    /// Never waits for the init. Blocking for an order and a permit.
+    fn send(&self, message: &InitMessage) -> io::Result<()>;
     /// Begins to serve the running job, until the result is dropped.
-    fn serve(&self, running: &RunningAttempt) -> MachineEvents;
-    /// Runs a step in a container of its own, or follows it again after a restart of this node.
-    fn run_container_step<'a>(
-        &'a self,
-        context: &'a StepContext,
-        step: ContainerStep,
-    ) -> BoxFuture<'a, Result<ContainerStepOutput, ContainerStepError>>;
-    /// Removes the container of a step. Call after its result is stored, or the step could run twice.
-    fn remove_container_step(&self, order: u32) -> BoxFuture<'_, Result<(), MachineError>>;
+    fn serve(&self, running: &RunningAttempt) -> MachineEvents<'_>;
     fn open_shell(&self) -> io::Result<ShellChannel>;
-    fn files(&self) -> &dyn MachineFiles;
 
     /// Pauses or resumes all processes of the job. No error if they are in that state already, or have ended.
     fn set_state(&self, state: MachineState) -> BoxFuture<'_, Result<(), MachineError>>;
     /// Ends the job's processes at once. Its workspace stays. With [`MachineState::Paused`], the processes are paused and
     /// must not run again even for a moment.
     fn stop(&self, state: MachineState) -> BoxFuture<'_, Result<(), MachineError>>;
-    /// Waits until the init has ended.
-    fn wait(&self) -> BoxFuture<'_, Result<Exit, MachineError>>;
-    /// Waits until none of the job's processes is left, which can be known before [`Self::wait`] knows how they have ended.
-    /// May never return.
-    fn processes_ended(&self) -> BoxFuture<'_, ()>;
-    /// Keeps what later jobs can use, and stops whatever ran beside the job. Call after the init has ended. Takes and
-    /// returns the attempt's outcome and its reason.
+    /// Keeps what later jobs can use, and stops whatever ran beside the job. Call after the init has ended.
     fn finish<'a>(
         &'a self,
         running: &'a mut RunningAttempt,
-        outcome: Outcome,
-        reason: String,
-    ) -> BoxFuture<'a, (Outcome, String)>;
+        conclusion: Conclusion,
+    ) -> BoxFuture<'a, Conclusion>;
     /// Removes the machine. Tries until it knows that nothing of the attempt runs.
     fn destroy(&self) -> BoxFuture<'_, ()>;
 }
@@ -154,11 +98,20 @@ pub(crate) struct JobLayout {
     pub(crate) system: System,
     /// As Rust names it.
     pub(crate) architecture: String,
+    /// Whether the job starts from an image, and has a file system and a network of its own.
+    pub(crate) is_isolated: bool,
+    /// The loopback port at which the job reaches the cache and artifact services.
+    pub(crate) services_port: u16,
+    /// None in a container, where each step may have another home directory.
+    pub(crate) home: Option<String>,
     pub(crate) tool_cache: String,
     pub(crate) workspace: String,
+    /// The workspace itself, or for a remote machine the node's copy of its checkouts.
+    pub(crate) workspace_on_node: Folder,
     /// The file with the event's payload.
     pub(crate) event: String,
     pub(crate) temp: String,
+    pub(crate) temp_on_node: Folder,
     /// Has a directory for each published action.
     pub(crate) actions: String,
     /// Has a directory `nodeVERSION` for each version of Node.js.
@@ -169,14 +122,32 @@ pub(crate) struct JobLayout {
     pub(crate) remote: Option<Arc<dyn RemoteFiles>>,
 }
 
+impl JobLayout {
+    pub(crate) fn is_remote(&self) -> bool {
+        self.remote.is_some()
+    }
+
+    /// Returns whether the job runs as plain processes on the node's machine.
+    pub(crate) fn shares_network(&self) -> bool {
+        !self.is_isolated && !self.is_remote()
+    }
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum MachineState {
     Running,
     Paused,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug)]
 pub(crate) enum InitMessage {
+    /// The order for a step. It may hold secrets, so never log it.
+    Order {
+        number: u32,
+        order: Box<Order>,
+    },
+    /// Sending this fails with `NotFound` before [`Machine::prepare`].
+    Permit(RunPermit),
     /// Ends the running step gracefully. Steps with `always()` still run.
     Cancel,
     Kill,
@@ -197,7 +168,11 @@ pub(crate) struct RunPermit {
 }
 
 /// What a running machine tells its attempt.
-pub(crate) struct MachineEvents {
+pub(crate) struct MachineEvents<'a> {
+    /// Completes when the init has ended.
+    pub(crate) ended: BoxFuture<'a, Result<Exit, MachineError>>,
+    /// Completes when none of the job's processes is left, which can be before `ended`. May never complete.
+    pub(crate) processes_ended: BoxFuture<'a, ()>,
     /// Yields when the spool may hold events other than output. Never ends. The job can cause any number of these.
     pub(crate) wakeups: BoxStream<'static, ()>,
     pub(crate) notices: mpsc::UnboundedReceiver<MachineNotice>,

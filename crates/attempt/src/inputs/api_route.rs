@@ -14,7 +14,7 @@ use job_services::{Access, ApiRoute};
 use storage::traced::blocking;
 
 use crate::disk::stored;
-use crate::executor::Machine;
+use crate::executor::JobLayout;
 use crate::node::run_commits::commit_source;
 use crate::node::services::NodeServices;
 use crate::node::toolkit::forge_api_url;
@@ -24,22 +24,23 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_SCRIPTS: usize = 16;
 
 /// Returns the route for a job that does not ask about runs.
-pub(crate) async fn default_route(node: &NodeServices, machine: &dyn Machine, run: RunId) -> ApiRoute {
+pub(crate) async fn default_route(node: &NodeServices, layout: &JobLayout, run: RunId) -> ApiRoute {
     let state = node.replica.view();
     let may_be_direct = state.repo_of(run).is_some_and(|repo| state.repo_has(repo, NewDefault::ForgeAddress));
     let url = forge_api_url(&state, run).filter(|_| may_be_direct);
     drop(state);
     match url {
         None => ApiRoute::Node,
-        Some(url) if is_cut_off(node, machine, &url).await => ApiRoute::OnlyNode,
+        Some(url) if is_cut_off(node, layout, &url).await => ApiRoute::OnlyNode,
         Some(_) => ApiRoute::Forge,
     }
 }
 
 /// Returns whether the node's address of the forge is known to be useless in the job.
-async fn is_cut_off(node: &NodeServices, machine: &dyn Machine, api_url: &str) -> bool {
-    let shares_network = !machine.is_isolated() && machine.layout(None).remote.is_none();
-    let Some(url) = reqwest::Url::parse(api_url).ok().filter(|_| !shares_network) else { return false };
+async fn is_cut_off(node: &NodeServices, layout: &JobLayout, api_url: &str) -> bool {
+    let Some(url) = reqwest::Url::parse(api_url).ok().filter(|_| !layout.shares_network()) else {
+        return false;
+    };
     // Only the node's own network of Compose or Kubernetes knows such names.
     if url.domain().is_some_and(|name| !name.contains('.') || name.split('.').any(|part| part == "svc")) {
         return true;
@@ -48,7 +49,7 @@ async fn is_cut_off(node: &NodeServices, machine: &dyn Machine, api_url: &str) -
     match tokio::time::timeout(LOOKUP_TIMEOUT, network.route(&url, Trust::Registered)).await {
         Ok(Ok(Route::Direct(addresses))) => addresses.into_iter().all(|address| {
             // Only an address of this machine can be bound.
-            let is_guarded = machine.is_isolated() && UdpSocket::bind((address.ip(), 0)).is_ok();
+            let is_guarded = layout.is_isolated && UdpSocket::bind((address.ip(), 0)).is_ok();
             address.ip().is_loopback() || is_guarded && !is_opened(&node.options.reachable, address)
         }),
         Ok(Ok(Route::Proxy(_))) => network.has_proxy_on_loopback(),

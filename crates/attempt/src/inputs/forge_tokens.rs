@@ -16,9 +16,9 @@ use storage::traced::blocking;
 use tokio::time::Instant;
 use workflow::steps::{Args, StepWork};
 
-use super::mentions::Mentions;
 use super::permissions::JobPermissions;
 use super::plan::may_have_action;
+use super::reads::job_reads;
 use crate::disk::stored;
 use crate::node::peer::{IssuedToken, PeerError, PeerServices, TokenAnswer};
 
@@ -56,9 +56,10 @@ pub(super) fn patience(state: &JobView, own: JobId) -> Option<Duration> {
         |action: &Action| !matches!(action, Action::Run { .. } | Action::Wait { .. } | Action::Native { .. });
     let is_checkout =
         |action: &Action| matches!(action, Action::Native { what: BuiltinAction::Checkout, .. });
+    let reads = job_reads(state, job);
     if may_have_action(&spec.steps, &is_foreign)
-        || Mentions::of_job(state, job, "SECRETS").may_read(TOKEN)
-        || Mentions::of_job(state, job, "GITHUB").may_read("TOKEN")
+        || reads.may_read("secrets", TOKEN)
+        || reads.may_read("github", "token")
     {
         return Some(MAX_WAIT);
     }

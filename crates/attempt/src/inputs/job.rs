@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use domain::{
-    Action, AttemptId, BuiltinAction, DockerAccess, Event, Influence, JobId, JobSpec, JobView, Material,
-    MaterialKind, NewDefault, Release, Repo, RepoId, Resource, RunPurpose, Shadow, TrustLevel, Variables,
+    Action, AttemptId, BuiltinAction, DockerAccess, Edition, Event, Influence, JobId, JobSpec, JobView,
+    Material, MaterialKind, NewDefault, Release, Repo, RepoId, Resource, RunPurpose, Shadow, TrustLevel,
+    Variables,
 };
 use job_context::contexts::identity_claims;
 use job_context::contexts::{self, JobFacts, Platform, environment};
@@ -21,9 +22,10 @@ use workflow::steps;
 use super::containers::{JobContainers, docker_host_variable, remove_socket_volume};
 use super::error::InputsError;
 use super::forge_tokens::ForgeTokens;
-use super::mentions::Mentions;
 use super::network::JobNetwork;
 use super::permissions::JobPermissions;
+use super::reads::job_reads;
+use super::secrets::mask_secrets;
 use super::size::JobSize;
 use super::tokens::Tokens;
 use super::workspace::{Workspace, github_folder};
@@ -74,7 +76,9 @@ pub(crate) struct JobInputs {
     secrets: BTreeMap<String, String>,
     /// Path of the workflow file.
     workflow_path: Arc<str>,
-    layout: JobLayout,
+    pub(crate) layout: JobLayout,
+    /// The repository's edition, or the cluster's for an ad hoc job.
+    pub(crate) edition: Edition,
 }
 
 impl JobInputs {
@@ -90,7 +94,7 @@ impl JobInputs {
     ) -> Result<Self, AttemptError> {
         let mut secrets = Vec::new();
         Self::build(node, machine, attempt, slot, variables, tokens, &mut secrets)
-            .map_err(|error| AttemptError::Job(mask_secrets(&error.to_string(), &secrets)))
+            .map_err(|error| AttemptError::job(mask_secrets(&error.to_string(), &secrets)))
     }
 
     /// Does the work of [`JobInputs::read`]. Adds secrets to `secrets_to_mask` as soon as they are known, because
@@ -128,16 +132,19 @@ impl JobInputs {
         let repo = run.repo.and_then(|id| Some((id, state.repos().get(&id)?.clone())));
 
         let github_folder = github_folder(run, repo.as_ref().map(|(_, repo)| repo));
+        let edition = repo.as_ref().map_or(state.edition(), |(_, repo)| repo.edition());
+        if let Some(containers) = machine.containers() {
+            containers.choose_temp_path(github_folder.as_deref(), edition);
+        }
         let layout = machine.layout(github_folder.as_deref());
         // A machine of a driver has only one path for the workspace, and none of the features of containers.
-        let is_remote = layout.remote.is_some();
+        let is_remote = layout.is_remote();
         let github_folder = github_folder.filter(|_| !is_remote);
         let workspace = Workspace { path: layout.workspace.clone(), system: layout.system, github_folder };
         let [native_workspace, event_path, temp, tool_cache] =
             [&layout.workspace, &layout.event, &layout.temp, &layout.tool_cache]
                 .map(|path| layout.system.native_path(path));
         let capacity = state.nodes().get(&node.options.node).map(|node| node.capacity).unwrap_or_default();
-        let edition = repo.as_ref().map_or(state.edition(), |(_, repo)| repo.edition());
         let mut size =
             JobSize::on_node(job, capacity, std::thread::available_parallelism().map_or(1, usize::from));
         size.is_divided = !edition.has(NewDefault::OneMemoryLimit);
@@ -200,8 +207,7 @@ impl JobInputs {
             (Variables::new(), Vec::new())
         };
         let has_secrets = !secrets.is_empty() || !job_secrets.excluded.is_empty();
-        let mentions =
-            if has_secrets { Mentions::of_job(&state, attempt.job, "SECRETS") } else { Mentions::default() };
+        let reads = if has_secrets { job_reads(&state, attempt.job) } else { Default::default() };
         let mut inputs = Self {
             env: environment::job_environment(&spec, facts),
             image: String::new(),
@@ -219,10 +225,14 @@ impl JobInputs {
             restriction_notices: job_secrets
                 .excluded
                 .iter()
-                .filter(|name| mentions.names(name))
+                .filter(|name| reads.names("secrets", name))
                 .map(excluded_notice)
                 .collect(),
-            used_secrets: job_secrets.all().into_keys().filter(|name| mentions.may_read(name)).collect(),
+            used_secrets: job_secrets
+                .all()
+                .into_keys()
+                .filter(|name| reads.may_read("secrets", name))
+                .collect(),
             event: Arc::clone(&run.event),
             repo: repo.clone(),
             has_toolkit: false,
@@ -231,6 +241,7 @@ impl JobInputs {
             secrets,
             workflow_path: Arc::clone(&run.path),
             layout: layout.clone(),
+            edition,
             spec: Arc::clone(&spec),
         };
         inputs.restriction_notices.extend(tokens.notices);
@@ -282,7 +293,8 @@ impl JobInputs {
         inputs.restriction_notices.extend(inputs.containers.temporary_volumes.iter().map(temporary));
         inputs.restriction_notices.extend(inputs.containers.option_warnings());
         inputs.size.memory_option = inputs.containers.extras.options.memory;
-        if let Some(context) = machine.job_context(&inputs.containers, slot) {
+        if let Some(context) = machine.containers().and_then(|own| own.job_context(&inputs.containers, slot))
+        {
             contexts::extend_job_context(&mut inputs.contexts, &context);
         }
         inputs.image = match container.image.is_empty() {
@@ -437,25 +449,6 @@ pub(crate) fn image_name(uses: &str) -> &str {
     uses.strip_prefix("docker://").unwrap_or(uses)
 }
 
-/// Replaces each secret in `text` with `***`. Searches only the original text, because a secret `*` would
-/// otherwise match the replacements too.
-fn mask_secrets(text: &str, secrets: &[String]) -> String {
-    let mut is_secret = vec![false; text.len()];
-    for secret in secrets {
-        text.match_indices(secret.as_str())
-            .for_each(|(at, found)| is_secret[at..at + found.len()].fill(true));
-    }
-    let mut shown = String::new();
-    for (at, character) in text.char_indices() {
-        if !is_secret[at] {
-            shown.push(character);
-        } else if at == 0 || !is_secret[at - 1] {
-            shown.push_str("***");
-        }
-    }
-    shown
-}
-
 /// Tells the user what an influence takes from the job.
 pub(crate) fn influence_notice(influence: &Influence, event: &Event) -> String {
     let more = if influence.level < event.privilege() {
@@ -479,16 +472,4 @@ fn excluded_notice(name: &String) -> String {
 
 fn is_debug_enabled(secrets: &BTreeMap<String, String>) -> bool {
     secrets.get(super::secrets::STEP_DEBUG).is_some_and(|value| value == "true")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn secrets_are_replaced_once_also_if_they_overlap_or_are_stars() {
-        let mut secrets = ["", "äb", "bc", "b"].map(str::to_owned).to_vec();
-        secrets.extend(vec!["*".to_owned(); 40]);
-        assert_eq!(mask_secrets("b: xäbcy ö", &secrets), "***: x***y ö");
-    }
 }

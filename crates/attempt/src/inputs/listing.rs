@@ -12,7 +12,7 @@ pub(crate) enum ListingError {
     #[error(transparent)]
     Access(#[from] git::AccessError),
     #[error("cannot list the commit: {0}")]
-    Git(git::Error),
+    Git(#[source] git::Error),
 }
 
 /// Fetches the commit that the job's checkout will bring, and lists it.

@@ -43,19 +43,15 @@ fn count_steps(all: &[StepSpec]) -> usize {
 /// Returns whether any step's action may match `wanted`. Actions read from the workspace are not known yet,
 /// so they always count as a match.
 pub(crate) fn may_have_action(steps: &[StepSpec], wanted: &dyn Fn(&Action) -> bool) -> bool {
-    steps.iter().any(|step| {
-        matches!(step.late.as_deref(), Some(DeferredAction::InWorkspace { .. }))
-            || wanted(&step.action)
-            || matches!(&step.action, Action::Composite { steps, .. } if may_have_action(steps, wanted))
+    any_step(steps, &|step| {
+        matches!(step.late.as_deref(), Some(DeferredAction::InWorkspace { .. })) || wanted(&step.action)
     })
 }
 
-/// As [`may_have_action`], but takes an action of the workspace to be as in the commit, if that has it.
-pub(crate) fn expects_action(steps: &[StepSpec], wanted: &dyn Fn(&Action) -> bool) -> bool {
+/// Also looks at the steps of composite actions.
+pub(crate) fn any_step(steps: &[StepSpec], wanted: &dyn Fn(&StepSpec) -> bool) -> bool {
     steps.iter().any(|step| {
-        matches!(step.late.as_deref(), Some(DeferredAction::InWorkspace { digest: None, .. }))
-            || wanted(&step.action)
-            || matches!(&step.action, Action::Composite { steps, .. } if expects_action(steps, wanted))
+        wanted(step) || matches!(&step.action, Action::Composite { steps, .. } if any_step(steps, wanted))
     })
 }
 

@@ -1,23 +1,23 @@
-//! Decides which secrets a job gets. Pure.
+//! Decides which secrets a job gets, and hides them in errors. Pure.
 
 use domain::{Event, JobId, JobSpec, JobView, RepoId, Resource};
 use job_context::contexts::TOKEN;
 use job_context::job_secrets::JobSecrets;
 
-use super::mentions::Mentions;
+use super::reads::job_reads;
 
 /// The secret that turns debug logging on, as on GitHub.
 pub(super) const STEP_DEBUG: &str = "ACTIONS_STEP_DEBUG";
 
 /// Leaves out the secrets that the job does not mention.
 pub(crate) fn only_mentioned(state: &JobView, job: JobId, mut secrets: JobSecrets) -> JobSecrets {
-    let mentions = Mentions::of_job(state, job, "SECRETS");
+    let reads = job_reads(state, job);
     for values in [&mut secrets.repository, &mut secrets.environment] {
-        values.retain(|name, _| name == TOKEN || name == STEP_DEBUG || mentions.may_read(name));
+        values.retain(|name, _| name == TOKEN || name == STEP_DEBUG || reads.may_read("secrets", name));
     }
     let given = secrets.all();
     secrets.versions.retain(|name, _| given.contains_key(name));
-    secrets.excluded.retain(|name| mentions.may_read(name));
+    secrets.excluded.retain(|name| reads.may_read("secrets", name));
     secrets
 }
 
@@ -29,4 +29,35 @@ pub(crate) fn origin(state: &JobView, job: JobId) -> Option<(RepoId, &Event)> {
         && !state.is_rebuild_without_secrets(job.run)
         && codec::job_spec::<JobSpec>(state, job).ok()??.expressions;
     gets_secrets.then_some((repo, &*run.event))
+}
+
+/// Replaces each secret in `text` with `***`. Searches only the original text, because a secret `*` would
+/// otherwise match the replacements too.
+pub(super) fn mask_secrets(text: &str, secrets: &[String]) -> String {
+    let mut is_secret = vec![false; text.len()];
+    for secret in secrets {
+        text.match_indices(secret.as_str())
+            .for_each(|(at, found)| is_secret[at..at + found.len()].fill(true));
+    }
+    let mut shown = String::new();
+    for (at, character) in text.char_indices() {
+        if !is_secret[at] {
+            shown.push(character);
+        } else if at == 0 || !is_secret[at - 1] {
+            shown.push_str("***");
+        }
+    }
+    shown
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn secrets_are_replaced_once_also_if_they_overlap_or_are_stars() {
+        let mut secrets = ["", "äb", "bc", "b"].map(str::to_owned).to_vec();
+        secrets.extend(vec!["*".to_owned(); 40]);
+        assert_eq!(mask_secrets("b: xäbcy ö", &secrets), "***: x***y ö");
+    }
 }

@@ -6,7 +6,7 @@ use domain::{JobId, JobView, Material, MaterialKind, Variables};
 use job_context::contexts::needs;
 use sha2::{Digest, Sha256};
 
-use super::mentions::Mentions;
+use super::reads::job_reads;
 
 /// Of a longer value only the digest is recorded.
 const MAX_VALUE_BYTES: usize = 1024;
@@ -17,9 +17,9 @@ fn material(name: &str, value: &str) -> Material {
 }
 
 pub(super) fn materials(state: &JobView, job: JobId, all: &Variables) -> Vec<Material> {
-    let mentions = if all.is_empty() { Mentions::default() } else { Mentions::of_job(state, job, "VARS") };
+    let reads = if all.is_empty() { Default::default() } else { job_reads(state, job) };
     all.iter()
-        .filter(|(name, _)| mentions.may_read(name))
+        .filter(|(name, _)| reads.may_read("vars", name))
         .map(|(name, value)| material(name, value))
         .collect()
 }

@@ -29,8 +29,8 @@ pub(crate) enum DeviceError {
 impl From<DeviceError> for AttemptError {
     fn from(error: DeviceError) -> Self {
         match error {
-            DeviceError::Removed { .. } => Self::Node(error.to_string()),
-            DeviceError::Fork { .. } => Self::Job(error.to_string()),
+            DeviceError::Removed { .. } => Self::node(error),
+            DeviceError::Fork { .. } => Self::job(error),
         }
     }
 }

@@ -70,7 +70,7 @@ pub enum PeerError {
     #[error(transparent)]
     Identity(#[from] IssueError),
     #[error("cannot write the job's secrets to the audit log: {0}")]
-    Audit(IndexError),
+    Audit(#[source] IndexError),
     #[error(transparent)]
     History(#[from] HistoryError),
 }

@@ -5,7 +5,7 @@
 
 use std::fs::{self, Permissions};
 use std::io;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ use super::run_commits::describe_commits;
 use super::services::NodeServices;
 use crate::disk::directories::AttemptDirectory;
 use crate::disk::stored;
-use crate::executor::Machine;
+use crate::executor::{JobLayout, Machine};
 use crate::inputs::api_route::default_route;
 use crate::inputs::permissions::JobPermissions;
 
@@ -45,10 +45,11 @@ pub(crate) fn start(
     let directories = AttemptDirectory::new(node.attempt_directory(attempt));
     let access = match stored_access(&directories)? {
         Some(access) => access,
-        None if machine.has_started() => return Ok(None),
+        None if directories.init_has_started() => return Ok(None),
         None => {
-            let api_route = Handle::current().block_on(default_route(node, machine, attempt.job.run));
-            create_access(&directories, machine.services_address(), api_route)?
+            let layout = machine.layout(None);
+            let api_route = Handle::current().block_on(default_route(node, &layout, attempt.job.run));
+            create_access(&directories, choose_address(&layout), api_route)?
         }
     };
     let limits = limits(node);
@@ -60,6 +61,16 @@ pub(crate) fn start(
     let job = Job { storage, attempt, fence, caches, access, identity, forge, limits, materials, directory };
     let socket = socket_directory(&directories).join(TOOLKIT_SOCKET);
     with_sockets_for_containers(|| Server::start(job, &socket)).map(Some)
+}
+
+/// Jobs that run as plain processes share this machine's network, so each gets a random address.
+fn choose_address(layout: &JobLayout) -> SocketAddr {
+    let host = if layout.shares_network() {
+        Ipv4Addr::new(127, rand::random_range(1..255), rand::random(), rand::random())
+    } else {
+        Ipv4Addr::LOCALHOST
+    };
+    (host, layout.services_port).into()
 }
 
 pub(crate) fn limits(node: &NodeServices) -> Limits {

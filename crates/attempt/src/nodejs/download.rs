@@ -1,11 +1,11 @@
 //! Downloads the latest Node.js release of a major version.
 
-use std::fmt::Display;
 use std::fs::File;
 use std::io::{self, Seek};
 use std::path::Path;
 use std::time::Duration;
 
+use common::error::{Cause, with_context};
 use reqwest::{Client, Response, Url};
 use sha2::{Digest, Sha256};
 use storage::traced::blocking;
@@ -59,7 +59,10 @@ impl<'a> Download<'a> {
         blocking(move || if is_plain { install_windows_program(file, &to) } else { unpack(file, &to) })
             .await
             .map_err(|error| {
-                self.failed(&archive.url, format_args!("cannot unpack it into {}: {error}", into.display()))
+                self.failed(
+                    &archive.url,
+                    with_context(format!("cannot unpack it into {}", into.display()), error),
+                )
             })
     }
 
@@ -80,7 +83,7 @@ impl<'a> Download<'a> {
         let (index, platform) = (format!("{server}/index.tab"), lists::platform(build));
         let versions = self.fetch_list(&index).await?;
         let version = lists::newest_version(&versions, major, &platform)
-            .ok_or_else(|| self.failed(&index, format_args!("it lists no v{major} for {platform}")))?;
+            .ok_or_else(|| self.failed(&index, format!("it lists no v{major} for {platform}")))?;
         self.archive_in(&format!("{server}/{version}"), build).await
     }
 
@@ -93,16 +96,15 @@ impl<'a> Download<'a> {
             // The program for Windows is also offered as a plain file.
             let name = format!("{platform}/node.exe");
             let sha256 = lists::find_file(&list, &name);
-            let sha256 = sha256.ok_or_else(|| self.failed(&url, format_args!("it lists no {name}")))?;
+            let sha256 = sha256.ok_or_else(|| self.failed(&url, format!("it lists no {name}")))?;
             return Ok(Archive {
                 url: format!("{directory}/{name}"),
                 version: String::new(),
                 sha256: sha256.to_owned(),
             });
         }
-        let (version, sha256) = lists::find_archive(&list, major, &platform).ok_or_else(|| {
-            self.failed(&url, format_args!("it lists no node-v{major}.*-{platform}.tar.gz"))
-        })?;
+        let (version, sha256) = lists::find_archive(&list, major, &platform)
+            .ok_or_else(|| self.failed(&url, format!("it lists no node-v{major}.*-{platform}.tar.gz")))?;
         let url = format!("{directory}/node-{version}-{platform}.tar.gz");
         Ok(Archive { url, version: version.to_owned(), sha256: sha256.to_owned() })
     }
@@ -122,7 +124,7 @@ impl<'a> Download<'a> {
         let mut file = tokio::fs::File::from_std(tempfile::tempfile_in(cache).map_err(disk)?);
         let found = self.get(url, MAX_ARCHIVE_BYTES, &mut file).await?;
         if found != *listed {
-            return Err(self.failed(url, format_args!("its SHA-256 is {found}, but {listed} is listed")));
+            return Err(self.failed(url, format!("its SHA-256 is {found}, but {listed} is listed")));
         }
         let mut file = file.into_std().await;
         file.rewind().map_err(disk)?;
@@ -140,7 +142,7 @@ impl<'a> Download<'a> {
         while let Some(chunk) = answer.chunk().await.map_err(http)? {
             size += chunk.len() as u64;
             if size.max(announced) > limit {
-                return Err(self.failed(url, format_args!("it has more than {limit} bytes")));
+                return Err(self.failed(url, format!("it has more than {limit} bytes")));
             }
             digest.update(&chunk);
             to.write_all(&chunk).await.map_err(disk)?;
@@ -150,17 +152,24 @@ impl<'a> Download<'a> {
     }
 
     fn write_error(&self, url: &str, error: &io::Error) -> Error {
-        self.failed(url, format_args!("cannot write it into {}: {error}", self.options.cache.display()))
+        self.failed(
+            url,
+            with_context(format!("cannot write it into {}", self.options.cache.display()), error),
+        )
     }
 
-    fn failed(&self, url: &str, why: impl Display) -> Error {
+    fn failed(&self, url: &str, why: impl Into<Cause>) -> Error {
         failed(self.runtime, url, why)
     }
 }
 
-fn failed(runtime: Runtime, url: &str, why: impl Display) -> Error {
-    let (name, why) = (runtime.program(), why.to_string());
-    Error::Download { major: runtime.major, name, url: without_password(url), why }
+fn failed(runtime: Runtime, url: &str, why: impl Into<Cause>) -> Error {
+    Error::Download {
+        major: runtime.major,
+        name: runtime.program(),
+        url: without_password(url),
+        source: why.into(),
+    }
 }
 
 /// Removes the credentials from a URL, because the URL appears in errors in job logs.

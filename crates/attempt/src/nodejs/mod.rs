@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use common::error::Cause;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared, WeakShared};
 
@@ -58,8 +59,8 @@ pub struct Options {
 pub enum Error {
     #[error("cannot get Node.js {major} without a URL to download it from; {}", advice(name))]
     NoUrl { major: u16, name: String },
-    #[error("cannot download Node.js {major} from {url}: {why}; {}", advice(name))]
-    Download { major: u16, name: String, url: String, why: String },
+    #[error("cannot download Node.js {major} from {url}: {source}; {}", advice(name))]
+    Download { major: u16, name: String, url: String, source: Cause },
 }
 
 fn advice(name: &str) -> String {

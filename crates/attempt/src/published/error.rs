@@ -42,8 +42,8 @@ impl From<ActionError> for AttemptError {
     fn from(error: ActionError) -> Self {
         match error {
             ActionError::Fetch { source: git::Error::NoSuchCommit { .. }, .. }
-            | ActionError::Files(FilesError::NoNodejs(_)) => Self::Job(error.to_string()),
-            _ => Self::Node(error.to_string()),
+            | ActionError::Files(FilesError::NoNodejs(_)) => Self::job(error),
+            _ => Self::node(error),
         }
     }
 }

@@ -34,11 +34,7 @@ struct WorkspaceFiles {
 
 impl Files for WorkspaceFiles {
     fn file(&self, uses: &str) -> Option<Vec<u8>> {
-        self.machine.files().read(
-            &self.workspace,
-            Path::new(&local_directory(uses)?),
-            git::MAX_WORKFLOW_BYTES,
-        )
+        self.machine.read(&self.workspace, Path::new(&local_directory(uses)?), git::MAX_WORKFLOW_BYTES)
     }
 
     fn pin(&self, at: &Remote) -> PinResult {

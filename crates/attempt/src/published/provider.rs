@@ -15,6 +15,7 @@ use super::own::OwnActions;
 use crate::error::AttemptError;
 use crate::executor::Machine;
 use crate::inputs::workspace::Workspace;
+use crate::job_files::JobFiles;
 use crate::node::options::PublishedActions;
 use crate::node::services::NodeServices;
 use crate::nodejs::Build;
@@ -92,6 +93,7 @@ pub(crate) struct ActionProvider {
     pub(crate) node: Arc<NodeServices>,
     pub(crate) published: PublishedActions,
     pub(crate) machine: Arc<dyn Machine>,
+    files: Arc<JobFiles>,
     pub(crate) workspace: Workspace,
     pub(super) own: Option<Arc<OwnActions>>,
     repo: Option<RepoName>,
@@ -101,13 +103,14 @@ pub(crate) struct ActionProvider {
 }
 
 impl ActionProvider {
-    pub(crate) fn new(RunningAttempt { node, machine, inputs, .. }: &RunningAttempt) -> Self {
+    pub(crate) fn new(RunningAttempt { node, machine, files, inputs, .. }: &RunningAttempt) -> Self {
         let spec = &inputs.spec;
         let mut env = spec.env.iter().chain(spec.steps.iter().flat_map(|step| &step.env));
         Self {
             node: Arc::clone(node),
             published: node.published.get_or_init(PublishedActions::disabled).clone(),
             machine: Arc::clone(machine),
+            files: Arc::clone(files),
             workspace: inputs.workspace.clone(),
             own: OwnActions::new(&node.mirrors, inputs).map(Arc::new),
             repo: inputs.repo.as_ref().map(|(_, repo)| repo.name.clone()),
@@ -127,7 +130,7 @@ impl ActionProvider {
         violations
             .into_iter()
             .find(|one| one.is_enforced)
-            .map_or(Ok(()), |one| Err(AttemptError::Job(one.message)))
+            .map_or(Ok(()), |one| Err(AttemptError::job(one.message)))
     }
 
     /// Fetches the workflow's commit, if an action comes from there.
@@ -163,17 +166,19 @@ impl ActionProvider {
 
     /// Like [`Self::add`], for several actions. Returns lines for the log.
     pub(crate) async fn add_needed(&self, needed: &ActionNeeds) -> Result<Vec<String>, ActionError> {
-        let files = self.machine.files();
         let mut lines = Vec::new();
         for source in &needed.sources {
             let repository = self.repository(source)?;
-            files.add_action(&repository, source).await.map_err(|error| ActionError::fetch(source, error))?;
+            self.files
+                .add_action(&repository, source)
+                .await
+                .map_err(|error| ActionError::fetch(source, error))?;
         }
         for &version in &needed.node {
-            if let Some(build) = files.missing_runtime(&self.image, version).await? {
+            if let Some(build) = self.machine.missing_runtime(&self.image, version).await? {
                 let (runtime, why_old) = self.node_runtime(version, build).await?;
                 lines.extend(why_old.map(old_node_notice));
-                files.add_runtime(version, runtime).await?;
+                self.machine.add_runtime(version, runtime).await?;
             }
         }
         Ok(lines)
@@ -220,7 +225,7 @@ where
     loop {
         match work().await {
             Err(AttemptError::Node(why)) if Instant::now() < until => {
-                tracing::warn!(why, "an attempt waits for what its actions need");
+                tracing::warn!(%why, "an attempt waits for what its actions need");
             }
             ended => return ended,
         }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::duration;
+use common::error::with_context;
 use containers::Lease;
 use domain::{Artifact, Outcome};
 use storage::traced::{blocking, spawn_blocking};
@@ -20,6 +21,7 @@ use crate::inputs::job::JobInputs;
 use crate::inputs::permissions::JobPermissions;
 use crate::inputs::secrets::only_mentioned;
 use crate::inputs::{plan, tokens, variables};
+use crate::job_files::JobFiles;
 use crate::node::services::NodeServices;
 use crate::shortcuts::{self, Denial, Shortcut, Stamp};
 use crate::steps::driver::StepDriver;
@@ -30,6 +32,7 @@ pub(crate) struct RunningAttempt {
     pub(crate) node: Arc<NodeServices>,
     pub(crate) task: Task,
     pub(crate) machine: Arc<dyn Machine>,
+    pub(crate) files: Arc<JobFiles>,
     pub(crate) inputs: JobInputs,
     /// Marks the work that the job keeps for later jobs.
     pub(crate) stamp: Result<Stamp, Denial>,
@@ -79,7 +82,7 @@ impl RunningAttempt {
             stored::read_or_write(&own.root, stored::VARIABLES, current_variables)
         });
         let variables =
-            variables.await.map_err(|error| AttemptError::cannot_prepare(&directories.root, &error))?;
+            variables.await.map_err(|error| AttemptError::cannot_prepare(&directories.root, error))?;
         // An adopted machine must be stopped in order, which takes its inputs.
         let tokens = tokio::select! {
             biased;
@@ -88,7 +91,7 @@ impl RunningAttempt {
             () = task.cancel.cancelled(), if !task.adopted => return Err(AttemptError::Cancelled),
         };
         let tokens = tokens.map_err(|error| {
-            AttemptError::Node(format!("cannot get the job's tokens and secrets: {error}"))
+            AttemptError::node(with_context("cannot get the job's tokens and secrets", error))
         })?;
         let stamp = stamp_of(&node, &task, &tokens);
         // Reading the inputs and creating the driver both evaluate expressions, which can take seconds.
@@ -110,9 +113,9 @@ impl RunningAttempt {
             }
         });
         let (driver, inputs) =
-            read.await.map_err(|join| AttemptError::Job(format!("cannot prepare the job: {join}")))??;
+            read.await.map_err(|join| AttemptError::job(with_context("cannot prepare the job", join)))??;
         let audited = node.peer.audit_secrets(attempt, inputs.used_secrets.clone()).await;
-        audited.map_err(|error| AttemptError::Node(error.to_string()))?;
+        audited.map_err(AttemptError::node)?;
         let events = plan::max_events(&inputs.spec);
         let listening = inputs.log_filter_settings(state.release());
         let progress = task.progress.clone();
@@ -125,7 +128,14 @@ impl RunningAttempt {
         let reserved_mib = state.jobs().get(&attempt.job).map_or(0, |job| job.requirements().disk_mib);
         let watched =
             WatchedAttempt::new(attempt, task.fence, directories.clone(), u64::from(reserved_mib) << 20);
+        let files = JobFiles::new(
+            Arc::clone(&node),
+            Arc::clone(&machine),
+            directories.clone(),
+            inputs.layout.clone(),
+        );
         Ok(Self {
+            files: Arc::new(files),
             disk: node.disk_guard.watch(watched),
             has_files: true,
             node,
@@ -161,7 +171,7 @@ impl RunningAttempt {
 
     /// Sends a message to the init. On failure, logs a warning and returns false.
     pub(crate) fn send_to_init(&self, message: InitMessage) -> bool {
-        let sent = self.machine.send(message);
+        let sent = self.machine.send(&message);
         if let Err(error) = &sent {
             tracing::warn!(attempt = %self.task.attempt, ?message, %error, "cannot send a command to the init of an attempt");
         }
@@ -206,7 +216,7 @@ impl RunningAttempt {
         tokio::select! {
             done = work => Ok(done),
             () = self.task.kill.cancelled() => Err(AttemptError::Killed),
-            why = self.disk.stopped() => Err(AttemptError::Job(why)),
+            why = self.disk.stopped() => Err(AttemptError::job(why)),
         }
     }
 

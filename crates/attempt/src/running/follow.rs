@@ -9,6 +9,7 @@ use domain::Outcome;
 use faults::Point;
 use futures::StreamExt;
 use storage::logs::Stream;
+use storage::traced::blocking;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -25,12 +26,13 @@ use super::shells::AttemptShells;
 use super::token_renewal::TokenRenewal;
 use crate::builtin;
 use crate::builtin::context::{OutputChunk, OutputSender, StepContext};
-use crate::builtin::error::StepError;
+use crate::builtin::error::{ContainerStepError, StepError};
 use crate::executor::{ContainerStep, InitMessage, MachineError, MachineEvents, MachineNotice, MachineState};
 use crate::inputs::plan;
 use crate::node::services::EXECUTOR_RETRY_DELAY;
-use crate::steps::driver::{NodeStepOutput, ReplayEntry, StepDriver};
-use crate::steps::outcome::{StopCause, conclude};
+use crate::steps::driver::StepDriver;
+use crate::steps::outcome::{Conclusion, StopCause, conclude};
+use crate::steps::replay::{NodeStepOutput, ReplayEntry};
 use crate::steps::results::BuiltinOutput;
 
 /// Delay between two reads of the spool. It is skipped while data remains, and grows while the job is silent.
@@ -84,10 +86,9 @@ pub(super) async fn follow_machine(
     running: &mut RunningAttempt,
     found: MachineState,
     mut shells: AttemptShells,
-) -> (Outcome, String) {
+) -> Conclusion {
     let machine = Arc::clone(&running.machine);
     let is_paused = found == MachineState::Paused;
-    let (mut ended, mut processes_ended) = (machine.wait(), machine.processes_ended());
     let mut has_processes = true;
     let mut state = FollowState {
         was_woken: false,
@@ -103,7 +104,8 @@ pub(super) async fn follow_machine(
         keeper: Keeper::default(),
         renewal: TokenRenewal::begin(running),
     };
-    let MachineEvents { mut wakeups, mut notices, tasks } = machine.serve(running);
+    let MachineEvents { mut ended, mut processes_ended, mut wakeups, mut notices, tasks } =
+        machine.serve(running);
     running.log.set_paused_since(is_paused.then(clock::now));
     let exit = loop {
         let has_filled_disk = matches!(state.cause, Some(StopCause::FilledDisk(_)));
@@ -244,7 +246,9 @@ async fn poll_spool(running: &mut RunningAttempt, state: &mut FollowState) {
     let is_held = is_kept || state.cause.is_none() && state.renewal.holds_steps(running).await;
     if !is_held && let Some((number, mut order)) = running.log.take_next_order() {
         running.inputs.forge_tokens.iter().for_each(|tokens| tokens.renew_order(&mut order));
-        if let Err(error) = running.machine.send_order(number, order).await {
+        let machine = Arc::clone(&running.machine);
+        let message = InitMessage::Order { number, order: Box::new(order) };
+        if let Err(error) = blocking(move || machine.send(&message)).await {
             state.fail(StopCause::from_order_error(number, &error));
         }
     }
@@ -322,6 +326,7 @@ fn start_node_step(running: &RunningAttempt, mut order: StepOrder, state: &mut F
         let context = StepContext {
             node: Arc::clone(node),
             machine: Arc::clone(machine),
+            files: Arc::clone(&running.files),
             attempt: task.attempt,
             fence: task.fence,
             slot: task.slot,
@@ -372,7 +377,9 @@ async fn run_node_step(
         }
         StepWork::Docker { image, entrypoint, args, with, .. } => {
             let step = ContainerStep { image, credentials, entrypoint, args, with };
-            Ok(NodeStepOutput::Docker(context.machine.run_container_step(context, step).await?))
+            let system = context.workspace.system.name();
+            let containers = context.machine.containers().ok_or(ContainerStepError::OtherMachine(system))?;
+            Ok(NodeStepOutput::Docker(containers.run_step(context, step).await?))
         }
         StepWork::Run { .. } => Err(StepError::NotForNode),
     }
@@ -398,7 +405,8 @@ async fn finish_node_step(
         let machine = Arc::clone(&running.machine);
         let attempt = running.task.attempt;
         state.node_steps.spawn_cleanup(async move {
-            if let Err(error) = machine.remove_container_step(order).await {
+            let Some(containers) = machine.containers() else { return };
+            if let Err(error) = containers.remove_step(order).await {
                 tracing::warn!(%attempt, %error, "cannot remove the container of a step yet; it will be removed with its attempt");
             }
         });

@@ -5,31 +5,29 @@ use storage::traced::blocking;
 
 use super::attempt::RunningAttempt;
 use crate::disk::watched::Verdict;
+use crate::steps::outcome::Conclusion;
 
-/// Returns the outcome of an attempt whose machine has ended with `outcome` and `reason`. One that has filled a disk
+/// Corrects the conclusion of an attempt whose machine has ended. One that has filled a disk
 /// fails, so that it does not fill the next node too. One that has failed beside it is lost, and so tried again.
-pub(super) async fn conclude(
-    running: &mut RunningAttempt,
-    outcome: Outcome,
-    reason: String,
-) -> (Outcome, String) {
-    let has_failed = matches!(outcome, Outcome::Failed | Outcome::Lost) && !running.task.kill.is_cancelled();
+pub(super) async fn conclude(running: &mut RunningAttempt, conclusion: Conclusion) -> Conclusion {
+    let has_failed =
+        matches!(conclusion.outcome, Outcome::Failed | Outcome::Lost) && !running.task.kill.is_cancelled();
     match running.disk.verdict().filter(|_| has_failed && running.disk.stop_reason().is_none()) {
         Some(Verdict::Suspect(why)) => running.disk.stop(why),
         Some(Verdict::Bystander(why)) => {
             running.log.write_message(0, &why).await;
-            return (Outcome::Lost, format!("{why}: {reason}"));
+            return conclusion.with_cause(Outcome::Lost, &why);
         }
         None => {}
     }
-    let Some(why) = running.disk.stop_reason() else { return (outcome, reason) };
+    let Some(why) = running.disk.stop_reason() else { return conclusion };
     free_space(running).await;
     let step = running.log.driver().map_or(0, |driver| {
         let steps = &driver.progress.steps;
         steps.iter().rposition(|step| step.started_at != domain::Timestamp(0)).unwrap_or(0)
     });
     running.log.write_message(u16::try_from(step).unwrap_or(0), &why).await;
-    (if running.is_cancel_requested() { Outcome::Cancelled } else { Outcome::Failed }, why)
+    Conclusion::new(if running.is_cancel_requested() { Outcome::Cancelled } else { Outcome::Failed }, why)
 }
 
 /// Deletes all that the attempt has written, except its log. The rest of its output goes there as far as it fits.

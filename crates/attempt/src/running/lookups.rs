@@ -13,8 +13,10 @@ use workflow::steps::ActionLookup;
 use super::attempt::RunningAttempt;
 use crate::published::lookup;
 use crate::published::provider::ActionProvider;
-use crate::steps::driver::{Lookup, ReplayEntry, StepDriver};
+use crate::steps::driver::StepDriver;
+use crate::steps::lookup::Lookup;
 use crate::steps::outcome::StopCause;
+use crate::steps::replay::ReplayEntry;
 
 const PANICKED: &str = "the node's part of this panicked (see the node's log)";
 
@@ -43,7 +45,7 @@ pub(super) fn start(running: &RunningAttempt, lookups: &mut LookupTask, lookup: 
             let task = async move {
                 let stop = CancellationToken::new();
                 let _stop_when_dropped = stop.clone().drop_guard();
-                let hash = spawn_blocking(move || machine.files().hash(&workspace, &translated, &stop)).await;
+                let hash = spawn_blocking(move || machine.hash(&workspace, &translated, &stop)).await;
                 let hash =
                     hash.map_or(Err(PANICKED.to_owned()), |hash| hash.map_err(|error| error.to_string()));
                 ReplayEntry::Hash(patterns, hash)

@@ -24,7 +24,7 @@ pub(super) async fn collect(running: &RunningAttempt) -> Materials {
     let mut materials = Materials::new(all);
     // A node of an earlier release has started the container, and has recorded nothing.
     let is_unrecorded = task.adopted
-        && running.machine.is_isolated()
+        && inputs.layout.is_isolated
         && materials.find(MaterialKind::Image, JOB_CONTAINER).is_none();
     materials.is_incomplete |= is_unread || is_unrecorded;
     materials

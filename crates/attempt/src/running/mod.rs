@@ -33,7 +33,7 @@ use crate::executor::{Machine, MachineError};
 use crate::node::services::NodeServices;
 use crate::node::toolkit;
 use crate::shortcuts::Shortcut;
-use crate::steps::outcome::{StopCause, conclude};
+use crate::steps::outcome::{Conclusion, StopCause, conclude};
 use crate::work::{AttemptResult, Task};
 use attempt::RunningAttempt;
 use shells::AttemptShells;
@@ -114,27 +114,27 @@ async fn run_to_end(mut owned: RunningAttempt) -> AttemptResult {
     let running = &mut owned;
     // The job counts as running before its machine does. Requests for a shell wait here until then.
     let shells = AttemptShells::new(running.node.shells.add_attempt(running.task.attempt));
-    let (outcome, reason) = match start::start_machine(running).await {
+    let conclusion = match start::start_machine(running).await {
         Ok(state) => {
             faults::at(Point::Started).await;
-            let (outcome, reason) = follow::follow_machine(running, state, shells).await;
-            let (outcome, reason) = Box::pin(full_disk::conclude(running, outcome, reason)).await;
-            Arc::clone(&running.machine).finish(running, outcome, reason).await
+            let conclusion = follow::follow_machine(running, state, shells).await;
+            let conclusion = Box::pin(full_disk::conclude(running, conclusion)).await;
+            Arc::clone(&running.machine).finish(running, conclusion).await
         }
         Err(AttemptError::ContainerGone) => {
             running.machine.destroy().await;
             let drain_error = lookups::drain(running).await.err();
             conclude_gone(running, drain_error)
         }
-        Err(error) => conclude_failed_start(running, error.outcome(), error.to_string()).await,
+        Err(error) => conclude_failed_start(running, error).await,
     };
-    if outcome == Outcome::Cancelled
+    if conclusion.outcome == Outcome::Cancelled
         && let Some(by) = preempted_by(running).await
     {
         let line = format!("preempted by job {by}, which has a higher priority; this job will run again");
         running.log.write_message(0, &line).await;
     }
-    results::store(owned, outcome, reason).await
+    results::store(owned, conclusion).await
 }
 
 /// Returns the job that preempted this attempt, or `None` if the attempt was cancelled instead.
@@ -151,11 +151,7 @@ async fn preempted_by(running: &RunningAttempt) -> Option<JobId> {
 
 /// Returns the outcome of an attempt whose start failed. If the executor was asked to start the machine,
 /// the machine may have run despite the error.
-async fn conclude_failed_start(
-    running: &mut RunningAttempt,
-    outcome: Outcome,
-    reason: String,
-) -> (Outcome, String) {
+async fn conclude_failed_start(running: &mut RunningAttempt, error: AttemptError) -> Conclusion {
     if running.start_requested {
         running.machine.destroy().await;
         let drain_error = lookups::drain(running).await.err();
@@ -168,17 +164,18 @@ async fn conclude_failed_start(
             return conclude_gone(running, drain_error.or(requested));
         }
     }
+    let conclusion = Conclusion::new(error.outcome(), error.to_string());
     if running.disk.stop_reason().is_some() {
-        return Box::pin(full_disk::conclude(running, outcome, reason)).await;
+        return Box::pin(full_disk::conclude(running, conclusion)).await;
     }
     // The engine's message may quote values that were computed from secrets.
-    let reason = running.log.masked(&reason);
+    let reason = running.log.masked(&conclusion.reason);
     running.log.write_message(0, &reason).await;
-    (outcome, reason)
+    Conclusion { reason, ..conclusion }
 }
 
 /// Returns the outcome of an attempt whose machine no longer exists.
-fn conclude_gone(running: &mut RunningAttempt, cause: Option<StopCause>) -> (Outcome, String) {
+fn conclude_gone(running: &mut RunningAttempt, cause: Option<StopCause>) -> Conclusion {
     let gone = Err(MachineError::Gone(String::new()));
     conclude(cause, running.steps_outcome(), &gone, running.is_cancel_requested(), running.inputs.size)
 }

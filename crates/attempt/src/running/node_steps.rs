@@ -12,7 +12,7 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 use tracing::Instrument;
 
 use crate::builtin::error::StepError;
-use crate::steps::driver::NodeStepOutput;
+use crate::steps::replay::NodeStepOutput;
 
 /// The result of a step that the node ran.
 pub(super) type NodeStepResult = Result<NodeStepOutput, StepError>;

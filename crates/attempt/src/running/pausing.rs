@@ -13,7 +13,7 @@ use super::attempt::RunningAttempt;
 use crate::disk::directories::PauseRecord;
 use crate::executor::{MachineError, MachineState};
 use crate::node::services::EXECUTOR_RETRY_DELAY;
-use crate::steps::driver::ReplayEntry;
+use crate::steps::replay::ReplayEntry;
 
 /// Tracks whether a machine is paused. Requests to the executor can be slow, so they run as tasks.
 pub(super) struct PauseTracker {

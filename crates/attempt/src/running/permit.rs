@@ -11,7 +11,7 @@ use storage::traced::spawn_blocking;
 use tokio::task::JoinSet;
 use tracing::Instrument;
 
-use crate::executor::{Machine, RunPermit};
+use crate::executor::{InitMessage, Machine, RunPermit};
 
 /// Rewrites an attempt's permit at each renewal of the lease, until this value is dropped.
 pub(crate) struct PermitWriter {
@@ -93,6 +93,6 @@ impl CurrentPermit {
     /// one. Blocking.
     fn write(&self) -> std::io::Result<()> {
         let paused = self.paused.lock().unwrap_or_else(PoisonError::into_inner);
-        self.machine.renew_permit(RunPermit { until: self.lease.end(), paused: *paused })
+        self.machine.send(&InitMessage::Permit(RunPermit { until: self.lease.end(), paused: *paused }))
     }
 }

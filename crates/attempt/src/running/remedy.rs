@@ -36,7 +36,7 @@ pub(crate) fn image_name(image: &str) -> String {
 /// Returns the step that has failed and the remedy, if its last lines say that the machine lacks something.
 pub(super) async fn find_remedy(running: &RunningAttempt) -> io::Result<Option<(u16, String)>> {
     let RunningAttempt { node, inputs, task, log, .. } = running;
-    let has_image = running.machine.is_isolated();
+    let has_image = inputs.layout.is_isolated;
     let Some(((_, repo), driver)) = inputs.repo.as_ref().zip(log.driver()) else {
         return Ok(None);
     };

@@ -1,6 +1,6 @@
 //! Reduces the init's readings of processor time and memory to the few samples that an attempt reports.
 
-use std::sync::Arc;
+use std::io::{self, Read};
 
 use domain::{Release, ResourceUse, Resources};
 use job_init::usage::Reading;
@@ -16,17 +16,20 @@ const MAX_CPUS: u64 = 1024;
 /// A sample covers at least this long, unless the job is shorter.
 const MIN_SAMPLE_MILLIS: u64 = 1000;
 
-/// `reason` is why the attempt has ended.
-pub(super) async fn collect(running: &RunningAttempt, reason: &str) -> Option<Box<ResourceUse>> {
-    if running.node.replica.view().release() < Release::FOURTH || !running.machine.has_started() {
+pub(super) async fn collect(running: &RunningAttempt, was_oom_killed: bool) -> Option<Box<ResourceUse>> {
+    if running.node.replica.view().release() < Release::FOURTH || !running.directories.init_has_started() {
         return None;
     }
-    let machine = Arc::clone(&running.machine);
-    let text = blocking(move || Ok(machine.read_usage(MAX_FILE_BYTES))).await.ok()?;
+    let directories = running.directories.clone();
+    // A driver's machine has no such file.
+    let read = move || {
+        io::read_to_string(directories.open_control_file(job_init::usage::FILE)?.take(MAX_FILE_BYTES))
+    };
+    let text = blocking(read).await.ok()?;
     let mut readings = Vec::from_iter(text.lines().filter_map(Reading::decode));
     let size = running.inputs.size;
     // A process can reach the limit and be killed between two readings.
-    if let Some(last) = readings.last_mut().filter(|_| reason.contains(&size.out_of_memory_message())) {
+    if let Some(last) = readings.last_mut().filter(|_| was_oom_killed) {
         last.memory_bytes = size.memory_option.unwrap_or(u64::from(size.max_memory_mib()) << 20);
     }
     summarize(&readings, size.limits).map(Box::new)

@@ -12,19 +12,17 @@ use super::{annotate, materials, remedy, test_results};
 use crate::builtin::artifacts::Upload;
 use crate::builtin::error::UploadError;
 use crate::steps::log_pump::LogSummary;
+use crate::steps::outcome::Conclusion;
 use crate::work::AttemptResult;
 
 /// Stores artifacts and closes the log.
-pub(super) async fn store(
-    mut running: RunningAttempt,
-    mut outcome: Outcome,
-    mut reason: String,
-) -> AttemptResult {
+pub(super) async fn store(mut running: RunningAttempt, conclusion: Conclusion) -> AttemptResult {
+    let Conclusion { mut outcome, mut reason, was_oom_killed } = conclusion;
     let mut stored = Vec::new();
     if outcome != Outcome::Lost
         && running.has_files
         && !running.inputs.spec.artifacts.is_empty()
-        && running.machine.has_started()
+        && running.directories.init_has_started()
     {
         match store_artifacts(&mut running).await {
             Ok(artifacts) => stored = artifacts,
@@ -62,7 +60,7 @@ pub(super) async fn store(
     if let Some(details) = &mut details {
         (details.materials, details.rebuild) =
             (materials::collect(&running).await, materials::rebuild_id(&running));
-        *details.resources = super::resource_use::collect(&running, &reason).await;
+        *details.resources = super::resource_use::collect(&running, was_oom_killed).await;
     }
     let RunningAttempt { log, node, task, inputs, .. } = running;
     let LogSummary { steps, log_bytes, mut annotations } = log.close(outcome).await;
@@ -100,13 +98,10 @@ async fn store_artifacts(running: &mut RunningAttempt) -> Result<Vec<Artifact>, 
     if upload.indexed_entry().is_some() {
         return Ok(Vec::new());
     }
-    let machine = Arc::clone(&running.machine);
-    let workspace = running.inputs.workspace.clone();
+    let files = Arc::clone(&running.files);
     let spec = Arc::clone(&running.inputs.spec);
     let limits = running.node.artifact_limits();
-    let select = move || {
-        Selection::from_patterns(machine.files().open_after_job(&workspace)?, &spec.artifacts, limits)
-    };
+    let select = move || Selection::from_patterns(files.open_after_job()?, &spec.artifacts, limits);
     let (warnings, contents) = upload.store(select.clone()).await?;
     for warning in warnings {
         let line = running.log.masked(&format!("warning: artifacts: {warning}"));

@@ -40,14 +40,15 @@ impl ReusedOrder {
         if let Some(notice) = &self.notice {
             ctx.output.write_line(notice).await;
         }
-        let files = ctx.machine.files();
         for (index, json) in self.matchers.into_iter().enumerate() {
             let name = format!("matcher-{}-{index}.json", ctx.order);
-            let path = files.write_private(name, json, FileOwner::Node).await.map_err(StepError::Matcher)?;
+            let path =
+                ctx.machine.write_private(name, json, FileOwner::Node).await.map_err(StepError::Matcher)?;
             ctx.output.write_line(&format!("::add-matcher::{path}")).await;
         }
         if self.is_last {
-            files.restore_setup(ctx).await.map_err(StepError::SnapshotFiles)?;
+            let containers = ctx.machine.containers().ok_or(StepError::NotForNode)?;
+            containers.restore_setup(ctx).await.map_err(StepError::SnapshotFiles)?;
         }
         Ok(())
     }

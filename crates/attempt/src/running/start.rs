@@ -24,7 +24,7 @@ pub(super) async fn start_machine(running: &mut RunningAttempt) -> Result<Machin
     // If the first step cannot be computed, no machine is needed.
     let end = running.log.driver().and_then(|driver| driver.end.as_ref());
     if let Some(end) = end.filter(|end| end.outcome == Outcome::Failed) {
-        return Err(AttemptError::Job(end.reason.clone()));
+        return Err(AttemptError::job(end.reason.clone()));
     }
     let actions = ActionProvider::new(running);
     let needed = ActionNeeds::from_steps(&running.inputs.spec.steps);
@@ -60,7 +60,7 @@ async fn write_fence(running: &RunningAttempt) -> Result<(), AttemptError> {
     let directories = running.directories.clone();
     let Task { attempt, fence, .. } = running.task;
     let written = blocking(move || directories.write_fence(attempt, fence)).await;
-    written.map_err(|error| AttemptError::cannot_prepare(&running.directories.root, &error))
+    written.map_err(|error| AttemptError::cannot_prepare(&running.directories.root, error))
 }
 
 /// Puts the commit of a trial into this node's mirror, where checkouts find it like any other.
@@ -69,12 +69,9 @@ async fn fetch_trial(running: &RunningAttempt) -> Result<(), AttemptError> {
     let Some((id, repo)) = inputs.repo.as_ref().filter(|_| inputs.event.is_trial()) else { return Ok(()) };
     let source = git::Source {
         repo: *id,
-        url: node.mirrors.clone_url(repo).map_err(|error| AttemptError::Job(error.to_string()))?,
+        url: node.mirrors.clone_url(repo).map_err(AttemptError::job)?,
         git_ref: String::new(),
         commit: String::new(),
     };
-    node.mirrors
-        .ensure_trial(&node.replica.view(), &inputs.event, source)
-        .await
-        .map_err(|error| AttemptError::Job(error.to_string()))
+    node.mirrors.ensure_trial(&node.replica.view(), &inputs.event, source).await.map_err(AttemptError::job)
 }

@@ -52,7 +52,7 @@ async fn read_selected(
     start: Timestamp,
     outcome: Outcome,
 ) -> Result<(Tally, Vec<String>), ReportsError> {
-    let machine = Arc::clone(&running.machine);
+    let files = Arc::clone(&running.files);
     let workspace = running.inputs.workspace.clone();
     let (is_named, paths) = match running.inputs.spec.test_reports.0.clone() {
         Some(patterns) => (true, patterns),
@@ -63,9 +63,9 @@ async fn read_selected(
     }
     let read = running.log.with_mask(move |mask| {
         let reports = if is_named {
-            Selection::from_patterns(machine.files().open_after_job(&workspace)?, &paths, LIMITS)
+            Selection::from_patterns(files.open_after_job()?, &paths, LIMITS)
         } else {
-            Selection::from_paths(machine.files().open_new_reports(&workspace, start)?, paths, LIMITS)
+            Selection::from_paths(files.open_new_reports(&workspace, start)?, paths, LIMITS)
         }?;
         let (tally, mut warnings) = tally(&reports, is_named, mask);
         // A job that has failed may not have come as far as its tests.
@@ -82,10 +82,10 @@ async fn read_selected(
 
 /// Returns the paths of the reports that the job has written.
 async fn search(running: &RunningAttempt, start: Timestamp) -> Result<Vec<String>, ReportsError> {
-    let machine = Arc::clone(&running.machine);
+    let files = Arc::clone(&running.files);
     let workspace = running.inputs.workspace.clone();
     let found = spawn_blocking(move || {
-        Ok::<_, ReportsError>(find_reports(&machine.files().open_new_reports(&workspace, start)?, start)?)
+        Ok::<_, ReportsError>(find_reports(&files.open_new_reports(&workspace, start)?, start)?)
     });
     let mut paths = found.await??;
     // Without a listing, as for an ad hoc job, nothing is checked in.

@@ -6,18 +6,18 @@
 
 use std::cell::RefCell;
 
-use domain::{Annotation, Artifact, Outcome, Reuse, SetupReport, ShellProgram, StepResult, Timestamp};
+use domain::{Annotation, Artifact, Outcome, ShellProgram, StepResult, Timestamp};
 use job_init::wire::{self, FrameKind};
-use serde::{Deserialize, Serialize};
 use storage::logs::Event;
-use workflow::expression::{Environment, EnvironmentError, Status, Value};
 use workflow::steps::{
-    ActionLookup, ActionRequest, BuiltInResult, EnvironmentFiles, JobResult, Mode, NextAction, OrderResult,
-    PostState, SequencerInput, StepNotice, StepOrder, StepSequencer, StepWork,
+    BuiltInResult, EnvironmentFiles, JobResult, Mode, NextAction, OrderResult, PostState, SequencerInput,
+    StepNotice, StepOrder, StepSequencer, StepWork,
 };
 
-use super::results::{BuiltinOutput, ContainerStepOutput};
+use super::lookup::{Hashes, KnownHashes, Lookup};
+use super::replay::{NodeStepOutput, ReplayEntry, SetupDecision};
 use super::shell_place::ShellPlaces;
+use super::wire_orders::{outcome_from_wire, to_wire};
 use crate::setup::recording::{RecordedOrder, Recorder, Recording, leave_out_head};
 use crate::work::AttemptProgress;
 
@@ -35,62 +35,6 @@ const MAX_REASON_CHARS: usize = 1000;
 const MAX_NAME_CHARS: usize = 100;
 /// Maximum total size of a job's step summaries, in bytes.
 const MAX_SUMMARY_BYTES: usize = 4 * 1024 * 1024;
-
-/// An entry in the replay log, from which a restarted node rebuilds the state of the steps.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) enum ReplayEntry {
-    /// The result of `hashFiles` for these patterns. Needed until the sequencer has used it.
-    Hash(Vec<String>, Result<String, String>),
-    /// The result of an order that the node ran itself.
-    NodeStep(u32, Result<NodeStepOutput, String>),
-    /// Total time for which the job was paused, in milliseconds. Written just before it resumes.
-    Paused(u64),
-    /// The action that was resolved for this step. Written since release 0.3.
-    Action(Vec<usize>, ActionLookup),
-    /// Written before the container starts, in a repository that reuses set-ups.
-    Setup(Box<SetupDecision>),
-}
-
-/// Whether a job reuses its set-up.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct SetupDecision {
-    pub(crate) report: SetupReport,
-    /// None for a miss.
-    pub(crate) recording: Option<Recording>,
-}
-
-impl SetupDecision {
-    /// Names the snapshot of a hit.
-    pub(crate) fn source(&self) -> Option<String> {
-        let Reuse::Hit { builder, run_number, .. } = self.report.reuse else { return None };
-        Some(format!("the snapshot of run #{run_number} (built by run {builder})"))
-    }
-}
-
-/// A value that the node must look up before the sequencer can continue.
-#[derive(Debug, Clone)]
-pub(crate) enum Lookup {
-    /// The result of `hashFiles` for these patterns.
-    Hash(Vec<String>),
-    Action(ActionRequest),
-}
-
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) enum NodeStepOutput {
-    Native(BuiltinOutput),
-    Docker(ContainerStepOutput),
-}
-
-impl ReplayEntry {
-    pub(crate) fn encode(&self) -> Vec<u8> {
-        // Cannot fail: every field can be encoded.
-        codec::encode(self).unwrap_or_default()
-    }
-
-    fn decode(bytes: &[u8]) -> Option<Self> {
-        codec::decode(bytes, bytes.len()).ok()
-    }
-}
 
 /// The state of an attempt's steps.
 pub(crate) struct StepDriver {
@@ -503,20 +447,18 @@ impl StepDriver {
             }
             (None, Some(end)) if !self.init_will_exit => {
                 let work = wire::Work::Finish { success: end.outcome == Outcome::Succeeded };
-                (u32::MAX, wire::Order { step: 0, stopping: true, timeout_ms: 0, work })
+                (
+                    self.sequencer.order_count() + 1,
+                    wire::Order { step: 0, stopping: true, timeout_ms: 0, work },
+                )
             }
             _ => return None,
         };
-        let number = if number == u32::MAX { self.finish_number() } else { number };
         if self.last_sent_order >= number {
             return None;
         }
         self.last_sent_order = number;
         Some((number, order))
-    }
-
-    fn finish_number(&self) -> u32 {
-        self.sequencer.order_count() + 1
     }
 
     /// Returns the current order if the init has reached it and the node must run it.
@@ -549,59 +491,5 @@ impl StepDriver {
             }
         }
         steps
-    }
-}
-
-/// Known `hashFiles` results, each with its patterns.
-type Hashes = Vec<(Vec<String>, Result<String, String>)>;
-
-/// Answers `hashFiles` from known results, and records the first call whose result is missing.
-struct KnownHashes<'a> {
-    known: &'a Hashes,
-    pending_lookup: RefCell<Option<Vec<String>>>,
-}
-
-impl Environment for KnownHashes<'_> {
-    fn status(&self, _: Status, _: &[Value]) -> Result<bool, EnvironmentError> {
-        Err(EnvironmentError::StatusOutsideCondition)
-    }
-
-    fn hash_files(&self, patterns: &[String]) -> Result<String, EnvironmentError> {
-        let known = self.known.iter().find(|(of, _)| of == patterns);
-        let failed = |recorded| EnvironmentError::HashFailed { recorded };
-        known.map(|(_, hash)| hash.clone().map_err(failed)).unwrap_or_else(|| {
-            self.pending_lookup.borrow_mut().get_or_insert_with(|| patterns.to_vec());
-            Err(EnvironmentError::HashPending)
-        })
-    }
-}
-
-fn to_wire(order: &StepOrder, files: bool) -> wire::Order {
-    let work = match (&order.what, order.mode) {
-        (_, Mode::Join { detached, cancel }) => wire::Work::Join { detached, cancel },
-        (StepWork::Run { argv, script, cwd, env, path }, mode) => {
-            let run = wire::Run {
-                argv: argv.clone(),
-                script: script.clone().into_bytes(),
-                cwd: cwd.clone(),
-                env: env.clone(),
-                path: path.clone(),
-                files,
-                last: order.last,
-            };
-            if mode == Mode::Detach { wire::Work::Detach(run) } else { wire::Work::Run(run) }
-        }
-        (StepWork::Native { .. } | StepWork::Docker { .. }, _) => wire::Work::Host,
-    };
-    wire::Order { step: order.step, stopping: order.stopping, timeout_ms: order.timeout_ms, work }
-}
-
-fn outcome_from_wire(outcome: wire::Outcome) -> Outcome {
-    match outcome {
-        wire::Outcome::Succeeded => Outcome::Succeeded,
-        wire::Outcome::Failed => Outcome::Failed,
-        wire::Outcome::Cancelled => Outcome::Cancelled,
-        wire::Outcome::TimedOut => Outcome::TimedOut,
-        wire::Outcome::Skipped => Outcome::Skipped,
     }
 }

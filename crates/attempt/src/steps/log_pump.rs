@@ -10,7 +10,8 @@ use storage::traced::spawn_blocking;
 use tokio::sync::watch;
 use workflow::steps::StepNotice;
 
-use super::driver::{ReplayEntry, StepDriver};
+use super::driver::StepDriver;
+use super::replay::ReplayEntry;
 use crate::work::AttemptProgress;
 
 /// The only writer of an attempt's log. The log can be sealed once this writer is dropped.

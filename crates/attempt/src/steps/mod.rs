@@ -2,6 +2,9 @@
 
 pub(crate) mod driver;
 pub(crate) mod log_pump;
+pub(crate) mod lookup;
 pub(crate) mod outcome;
+pub(crate) mod replay;
 pub(crate) mod results;
 mod shell_place;
+mod wire_orders;

@@ -7,6 +7,27 @@ use storage::logs;
 
 use crate::inputs::size::JobSize;
 
+/// How an attempt has ended.
+#[derive(Debug)]
+pub(crate) struct Conclusion {
+    pub(crate) outcome: Outcome,
+    /// For people only. Empty after a success.
+    pub(crate) reason: String,
+    /// Whether the attempt has ended because the kernel killed a process for lack of memory.
+    pub(crate) was_oom_killed: bool,
+}
+
+impl Conclusion {
+    pub(crate) fn new(outcome: Outcome, reason: String) -> Self {
+        Self { outcome, reason, was_oom_killed: false }
+    }
+
+    /// Puts a deeper cause before the reason, and replaces the outcome.
+    pub(crate) fn with_cause(self, outcome: Outcome, cause: &str) -> Self {
+        Self { outcome, reason: format!("{cause}: {}", self.reason), ..self }
+    }
+}
+
 /// Why the node itself ended the container.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum StopCause {
@@ -62,12 +83,13 @@ pub(crate) fn conclude(
     exit: &Result<Exit, Error>,
     cancel_requested: bool,
     size: JobSize,
-) -> (Outcome, String) {
+) -> Conclusion {
     let was_oom_killed = exit.as_ref().is_ok_and(|exit| exit.oom_killed);
     let memory = size.out_of_memory_message();
-    match (end, cause, exit) {
+    let out_of_memory = |reason| Conclusion { outcome: Outcome::Failed, reason, was_oom_killed };
+    let (outcome, reason) = match (end, cause, exit) {
         (Some((Outcome::Failed, reason)), _, _) if was_oom_killed => {
-            (Outcome::Failed, format!("{reason}: {memory}"))
+            return out_of_memory(format!("{reason}: {memory}"));
         }
         (_, Some(StopCause::NodeFailure(why)), _) => (Outcome::Lost, why),
         (_, Some(StopCause::InvalidData(why) | StopCause::FilledDisk(why)), _) => (Outcome::Failed, why),
@@ -89,7 +111,7 @@ pub(crate) fn conclude(
         (None, Some(StopCause::Cancelled), _) => {
             (Outcome::Cancelled, "cancelled; it did not end in time and was killed".to_owned())
         }
-        (None, None, Ok(_)) if was_oom_killed => (Outcome::Failed, memory),
+        (None, None, Ok(_)) if was_oom_killed => return out_of_memory(memory),
         (None, None, Ok(Exit { code, .. })) if PERMIT_EXPIRED_CODES.contains(code) => (
             Outcome::Lost,
             "its node did not renew the lease in time, so its container ended itself".to_owned(),
@@ -109,7 +131,7 @@ pub(crate) fn conclude(
         (None, None, Ok(Exit { code, error, .. })) => {
             let detail = error.as_ref().map(|detail| format!(": {detail}")).unwrap_or_default();
             if EXTERNAL_KILL_CODES.contains(code) {
-                return (
+                return Conclusion::new(
                     Outcome::Lost,
                     format!("its container was ended from outside with code {code}{detail}"),
                 );
@@ -123,7 +145,8 @@ pub(crate) fn conclude(
             (Outcome::Lost, "its container was removed by someone else".to_owned())
         }
         (None, None, Err(error)) => (Outcome::Lost, error.to_string()),
-    }
+    };
+    Conclusion::new(outcome, reason)
 }
 
 #[cfg(test)]
@@ -153,7 +176,7 @@ mod tests {
         exit: &Result<Exit, Error>,
         cancel_requested: bool,
     ) -> Outcome {
-        conclude(cause, end, exit, cancel_requested, SIZE).0
+        conclude(cause, end, exit, cancel_requested, SIZE).outcome
     }
 
     #[test]
@@ -172,11 +195,20 @@ mod tests {
         assert_eq!(outcome(broken, said(Succeeded), &exit(0, false), false), Failed);
         let trouble = Some(StopCause::NodeFailure("disk full".to_owned()));
         assert_eq!(outcome(trouble, said(Succeeded), &exit(0, false), false), Lost);
-        let (outcome, reason) = conclude(None, said(Failed), &exit(1, true), false, SIZE);
+        let Conclusion { outcome, reason, .. } = conclude(None, said(Failed), &exit(1, true), false, SIZE);
         assert_eq!(outcome, Failed);
         assert!(reason.contains("said") && reason.contains("64 MiB"), "{reason}");
-        let (outcome, reason) = conclude(None, None, &exit(3, false), false, SIZE);
+        let Conclusion { outcome, reason, .. } = conclude(None, None, &exit(3, false), false, SIZE);
         assert!(outcome == Failed && reason.contains("code 3"), "{reason}");
+    }
+
+    #[test]
+    fn lack_of_memory_is_known_from_the_exit_and_not_from_the_reason() {
+        let killed = |end, exit| conclude(None, end, &exit, false, SIZE).was_oom_killed;
+        assert!(killed(said(Outcome::Failed), exit(1, true)));
+        assert!(killed(None, exit(137, true)));
+        assert!(!killed(said(Outcome::Succeeded), exit(0, true)));
+        assert!(!killed(Some((Outcome::Failed, SIZE.out_of_memory_message())), exit(1, false)));
     }
 
     #[test]

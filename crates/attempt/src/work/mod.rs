@@ -3,6 +3,7 @@
 
 mod start;
 
+use common::error::Cause;
 use domain::{
     Annotation, Artifact, AttemptDetails, AttemptId, Fence, JobId, NodeContents, Outcome, ShellId,
     StepResult, Timestamp,
@@ -90,10 +91,15 @@ pub struct Survivor {
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("cannot list what earlier attempts left: {why}")]
+#[error("cannot list what earlier attempts left: {source}")]
 pub struct SurvivorsError {
-    /// The executor's message.
-    pub why: String,
+    source: Cause,
+}
+
+impl SurvivorsError {
+    pub fn new(source: impl Into<Cause>) -> Self {
+        Self { source: source.into() }
+    }
 }
 
 pub trait Work: Send + Sync + 'static {

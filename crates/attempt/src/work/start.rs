@@ -28,7 +28,7 @@ pub enum StartRefused {
 
 impl From<StartRefused> for AttemptError {
     fn from(refused: StartRefused) -> Self {
-        Self::Node(refused.to_string())
+        Self::node(refused)
     }
 }
 

@@ -176,6 +176,7 @@ impl Client {
         request.reject_dot_segments()?;
         let is_repeatable = request.is_repeatable();
         let (mut tried, mut disk_full) = (Vec::new(), None);
+        let mut tls_errors = Vec::new();
         loop {
             let addr = self.addr().to_owned();
             let mut request = request.build(&self.http, &addr);
@@ -194,7 +195,10 @@ impl Client {
                         "its disk is full".to_owned()
                     }
                     Some(Ok(response)) => return Ok(response),
-                    Some(Err(error)) if error.is_connect() => root_cause(&error),
+                    Some(Err(error)) if error.is_connect() => {
+                        tls_errors.extend(tls_cause(&error).cloned());
+                        root_cause(&error)
+                    }
                     failed => {
                         let why = failed
                             .and_then(Result::err)
@@ -208,7 +212,7 @@ impl Client {
             };
             tried.push(format!("{addr} ({why})"));
             if is_last {
-                return disk_full.ok_or_else(|| Failure::Unreachable { tried: tried.join(", ") });
+                return disk_full.ok_or_else(|| Failure::Unreachable { tried: tried.join(", "), tls_errors });
             }
             self.use_next_addr();
         }
@@ -357,6 +361,18 @@ fn root_cause(error: &reqwest::Error) -> String {
         cause = source;
     }
     cause.to_string()
+}
+
+fn tls_cause(error: &reqwest::Error) -> Option<&rustls::Error> {
+    let mut cause: &(dyn std::error::Error + 'static) = error;
+    while !cause.is::<rustls::Error>() {
+        // The `source` of an I/O error skips the error that it wraps.
+        cause = match cause.downcast_ref::<std::io::Error>() {
+            Some(wrapper) => wrapper.get_ref()?,
+            None => cause.source()?,
+        };
+    }
+    cause.downcast_ref()
 }
 
 #[cfg(test)]

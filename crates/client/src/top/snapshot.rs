@@ -44,7 +44,12 @@ impl Snapshot {
         loop {
             let node = client.pinned_to_current();
             let fetched = tokio::time::timeout(FETCH_TIMEOUT, Self::fetch_from(&node, run)).await;
-            let timed_out = |_| Err(Failure::Unreachable { tried: format!("{} (timed out)", node.addr()) });
+            let timed_out = |_| {
+                Err(Failure::Unreachable {
+                    tried: format!("{} (timed out)", node.addr()),
+                    tls_errors: Vec::new(),
+                })
+            };
             let fetched = fetched.unwrap_or_else(timed_out);
             // A node that failed or sees no leader may be partitioned, so use another node next time.
             if !fetched.as_ref().is_ok_and(|snapshot| snapshot.leader.is_some()) {

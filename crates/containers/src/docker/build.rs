@@ -40,10 +40,10 @@ type OutputSink<'a> = &'a (dyn Fn(Vec<u8>) + Send + Sync);
 async fn prepare(from: &Path, dockerfile: &str) -> Result<(BuildContext, Dockerfile), Error> {
     let (directory, path) = (from.to_owned(), PathBuf::from(dockerfile));
     let packed = tokio::task::spawn_blocking(move || build_context::pack(&directory, &path)).await;
-    let failed = |why: String| Error::Machine { action: "pack the files for a build", why };
-    let parcel = packed.map_err(|error| failed(error.to_string()))?.map_err(|error| match error {
+    let failed = |why| Error::Machine { action: "pack the files for a build", why };
+    let parcel = packed.map_err(|error| failed(error.into()))?.map_err(|error| match error {
         safe_fs::Error::LimitExceeded { .. } => refused(error.to_string()),
-        safe_fs::Error::Io { .. } => failed(error.to_string()),
+        safe_fs::Error::Io { .. } => failed(error.into()),
     })?;
     let absent = || refused(format!("{dockerfile} is missing or not a regular file"));
     let read = Dockerfile::read(parcel.dockerfile.as_deref().ok_or_else(absent)?).map_err(refused)?;
@@ -83,7 +83,7 @@ impl Engine {
             ..Default::default()
         };
         self.build_once(options, &text, &bases, &parcel.files, resources, lines).await?;
-        let missing = || Error::Unreachable("the build ended, but the image is missing".to_owned());
+        let missing = || Error::Unreachable("the build ended, but the image is missing".into());
         let id = self.images.local_id(&name).await?.ok_or_else(missing)?;
         self.ledger.add(Kind::Image, &id, [name.clone()]);
         self.ledger.add_bases(&id, &bases);
@@ -130,7 +130,7 @@ impl Engine {
     ) -> Result<(), Error> {
         let before = self.images.list_foreign_images().await;
         let failed =
-            |e: std::io::Error| Error::Machine { action: "read the files for a build", why: e.to_string() };
+            |e: std::io::Error| Error::Machine { action: "read the files for a build", why: e.into() };
         let files = tokio::fs::File::from_std(build_context::reopen(files).map_err(failed)?);
         let last = Bytes::from(build_context::trailer(&options.dockerfile, text).map_err(failed)?);
         let body = ReaderStream::new(files).chain(futures::stream::iter([Ok(last)]));

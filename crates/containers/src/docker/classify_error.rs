@@ -94,6 +94,15 @@ pub(super) fn is_in_use(error: &Bollard) -> bool {
     matches!(status(error), Some(403 | 409)) || error_text(error).contains("is being used")
 }
 
+/// Whether a container has not started because the engine may not raise a resource limit.
+pub(super) fn is_about_rlimit(error: &Error) -> bool {
+    match error {
+        Error::Refused { why, .. } => why.contains("rlimit"),
+        Error::Machine { why, .. } | Error::Unreachable(why) => why.to_string().contains("rlimit"),
+        _ => false,
+    }
+}
+
 /// The engine's own error text.
 pub(super) fn error_text(error: &Bollard) -> String {
     match error {
@@ -115,8 +124,10 @@ fn contains_any(known: &[&str], error_text: &str) -> bool {
 /// Converts the error of a request that the job cannot have caused to fail.
 pub(super) fn request_error(action: &'static str, error: &Bollard) -> Error {
     match status(error) {
-        Some(code) => Error::Unreachable(format!("cannot {action} (status {code}): {}", error_text(error))),
-        None => Error::Unreachable(format!("cannot {action}: {}", error_text(error))),
+        Some(code) => {
+            Error::Unreachable(format!("cannot {action} (status {code}): {}", error_text(error)).into())
+        }
+        None => Error::Unreachable(format!("cannot {action}: {}", error_text(error)).into()),
     }
 }
 
@@ -125,7 +136,7 @@ pub(super) fn start_error(action: &'static str, error: &Bollard) -> Error {
     let (status, why) = (status(error), error_text(error));
     match status {
         None => request_error(action, error),
-        Some(_) if contains_any(&MACHINE_ERRORS, &why) => Error::Machine { action, why },
+        Some(_) if contains_any(&MACHINE_ERRORS, &why) => Error::Machine { action, why: why.into() },
         Some(_) if contains_any(&DEVICE_ERRORS, &why) => Error::Refused {
             action: "give the job its devices",
             why: format!("{why}; check node.devices and the drivers on this node"),
@@ -155,7 +166,7 @@ fn stream_error(action: &'static str, error: &Bollard, others: impl FnOnce(Strin
     let output =
         matches!(error, Bollard::DockerResponseServerError { .. } | Bollard::DockerStreamError { .. });
     match output {
-        true if contains_any(&MACHINE_ERRORS, &why) => Error::Machine { action, why },
+        true if contains_any(&MACHINE_ERRORS, &why) => Error::Machine { action, why: why.into() },
         true if !contains_any(&SHUTDOWN_ERRORS, &why) => others(why),
         _ => request_error(action, error),
     }

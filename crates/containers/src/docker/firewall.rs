@@ -143,7 +143,9 @@ pub(super) struct FirewallAttempt {
 
 impl FirewallAttempt {
     fn result(&self) -> Result<(), Error> {
-        self.refusal.clone().map_or(Ok(()), |why| Err(Error::Machine { action: "set firewall rules", why }))
+        self.refusal
+            .clone()
+            .map_or(Ok(()), |why| Err(Error::Machine { action: "set firewall rules", why: why.into() }))
     }
 }
 
@@ -157,10 +159,13 @@ impl Engine {
             return last.result();
         }
         let timed_out = || {
-            Error::Unreachable(format!(
-                "timed out setting the firewall rules after {}",
-                common::duration::format(SETUP_TIMEOUT.as_millis() as u64)
-            ))
+            Error::Unreachable(
+                format!(
+                    "timed out setting the firewall rules after {}",
+                    common::duration::format(SETUP_TIMEOUT.as_millis() as u64)
+                )
+                .into(),
+            )
         };
         let set = tokio::time::timeout(SETUP_TIMEOUT, self.set_rules(allowed)).await;
         let (pause, refusal) = match set.map_err(|_| timed_out()).flatten() {
@@ -170,7 +175,8 @@ impl Engine {
                 (RETRY_DELAY, None)
             }
             Err(error @ Error::Unreachable(_)) => return Err(error),
-            Err(Error::Refused { why, .. } | Error::Machine { why, .. }) => (RETRY_DELAY, Some(why)),
+            Err(Error::Machine { why, .. }) => (RETRY_DELAY, Some(why.to_string())),
+            Err(Error::Refused { why, .. }) => (RETRY_DELAY, Some(why)),
             Err(error) => (RETRY_DELAY, Some(error.to_string())),
         };
         last.insert(FirewallAttempt { next: Instant::now() + pause, refusal }).result()

@@ -62,7 +62,7 @@ impl Engine {
         let docker = self.docker.clone();
         let creation =
             self.helper_creations.spawn(async move { docker.create_container(Some(options), body).await });
-        let created = creation.await.map_err(|error| Error::Unreachable(error.to_string()))?;
+        let created = creation.await.map_err(|error| Error::Unreachable(error.into()))?;
         created.map_err(|e| start_error(action, &e))?;
         let output = self.run_helper(name, action).await;
         self.remove(name).await?;

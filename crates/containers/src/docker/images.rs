@@ -135,7 +135,8 @@ impl Images {
         }
         pulled?;
         let id = self.local_id(image).await?;
-        let missing = || Error::Unreachable(format!("the pull of {image} ended, but the image is missing"));
+        let missing =
+            || Error::Unreachable(format!("the pull of {image} ended, but the image is missing").into());
         self.private.remove(&id.ok_or_else(missing)?);
         self.mark_fresh(image, Duration::ZERO);
         Ok(())

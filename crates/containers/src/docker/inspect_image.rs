@@ -71,9 +71,7 @@ impl Engine {
             self.docker.download_from_container(&name, Some(options)).map_ok(Vec::from).try_concat().await;
         self.remove(&name).await?;
         match archive {
-            Ok(archive) => {
-                read_first_file(&archive).map_err(|e| Error::Machine { action, why: e.to_string() })
-            }
+            Ok(archive) => read_first_file(&archive).map_err(|e| Error::Machine { action, why: e.into() }),
             Err(e) if status(&e) == Some(404) => Ok(None),
             Err(e) => Err(request_error(action, &e)),
         }

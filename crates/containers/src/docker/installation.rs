@@ -46,7 +46,7 @@ impl Engine {
                 about => about.map_err(|e| request_error("report its settings", &e))?,
             };
             check(&about, &rustix::system::uname().release().to_string_lossy())
-                .map_err(|why| Error::Machine { action: "run jobs", why: why.to_string() })
+                .map_err(|why| Error::Machine { action: "run jobs", why: why.into() })
         };
         self.suitable.get_or_try_init(ask).await.copied()
     }

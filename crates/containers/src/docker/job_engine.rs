@@ -109,7 +109,7 @@ impl Engine {
         }
         let output = self.tail_output(&id.0, ERROR_OUTPUT_LINES).await?;
         let why = excerpt(&String::from_utf8_lossy(&output));
-        Err(Error::Machine { action: "start a Docker engine for a job", why })
+        Err(Error::Machine { action: "start a Docker engine for a job", why: why.into() })
     }
 
     /// Makes this process's user the owner of `directories`, so that it can delete what the engine's
@@ -133,7 +133,7 @@ impl Engine {
             (Some(0), _) => Ok(()),
             (code, output) => {
                 let why = format!("{command:?} ended with {code:?}: {output}");
-                Err(Error::Machine { action: "run a command in the container", why })
+                Err(Error::Machine { action: "run a command in the container", why: why.into() })
             }
         }
     }

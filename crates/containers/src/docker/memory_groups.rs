@@ -133,7 +133,7 @@ impl Engine {
             Ok(output) => output,
             Err(_) => {
                 self.remove(name).await?;
-                Err(Error::Machine { action: ACTION, why: "its helper container timed out".to_owned() })
+                Err(Error::Machine { action: ACTION, why: "its helper container timed out".into() })
             }
         }
     }

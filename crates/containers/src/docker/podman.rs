@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bollard::models::{ContainerCreateBody, HealthConfig};
 use chrono::{DateTime, Utc};
+use common::error::with_context;
 
 use super::classify_error::{excerpt, request_error, status};
 use super::engine::Engine;
@@ -88,7 +89,10 @@ impl Engine {
             _ => return Ok(ServiceHealth::Healthy),
         };
         let started_at: DateTime<Utc> = started_at.parse().map_err(|error| {
-            Error::Unreachable(format!("cannot read when the container started ({started_at:?}): {error}"))
+            Error::Unreachable(with_context(
+                format!("cannot read when the container started ({started_at:?})"),
+                error,
+            ))
         })?;
         let age = (Utc::now() - started_at).to_std().unwrap_or_default();
         let retries =

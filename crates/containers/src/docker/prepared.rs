@@ -84,7 +84,7 @@ impl Engine {
     ) -> Result<(), Error> {
         const ACTION: &str = "copy images into the job's engine";
         let failed = |e| request_error(ACTION, &e);
-        let refused = |why: String| Error::Machine { action: ACTION, why };
+        let refused = |why| Error::Machine { action: ACTION, why };
         let mut names = Vec::new();
         for image in images {
             names.push(self.images.local_name(image).await?);
@@ -107,14 +107,14 @@ impl Engine {
             let names = Vec::from_iter(names.iter().map(String::as_str));
             let mut archive = self.images.long_timeout_client.export_images(&names).boxed();
             while let Some(part) = archive.next().await {
-                input.write_all(&part.map_err(failed)?).await.map_err(|error| refused(error.to_string()))?;
+                input.write_all(&part.map_err(failed)?).await.map_err(|error| refused(error.into()))?;
             }
-            input.shutdown().await.map_err(|error| refused(error.to_string()))?;
+            input.shutdown().await.map_err(|error| refused(error.into()))?;
             output.count().await;
         }
         match self.docker.inspect_exec(&exec).await.map_err(failed)?.exit_code {
             Some(0) => Ok(()),
-            code => Err(refused(format!("`docker load` ended with {code:?}"))),
+            code => Err(refused(format!("`docker load` ended with {code:?}").into())),
         }
     }
 }

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use bollard::Docker;
 use bollard::auth::DockerCredentials;
+use common::error::with_context;
 
 use crate::Error;
 
@@ -56,7 +57,7 @@ impl Registries {
         };
         let password = tokio::fs::read_to_string(password_file).await.map_err(|error| Error::Machine {
             action: "read the password of a registry",
-            why: format!("{}: {error}", password_file.display()),
+            why: with_context(password_file.display().to_string(), error),
         })?;
         let password = common::text::trim_secret(&password).to_owned();
         Ok(Some(DockerCredentials {

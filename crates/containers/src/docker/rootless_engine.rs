@@ -9,6 +9,7 @@ use bollard::models::{ContainerCreateBody, HostConfig, HostConfigCgroupnsModeEnu
 use job_init::docker_wire::{ENGINE_ROOT, FUSE_DEVICE};
 
 use super::body::{self, INIT};
+use super::classify_error::is_about_rlimit;
 use super::engine::Engine;
 use super::job_engine::{OLDEST_API, unconfined};
 use super::lifecycle::container_name;
@@ -52,9 +53,7 @@ impl Engine {
         if !self.limits_locked_memory.load(Ordering::Relaxed) {
             match self.start_helper(&spec, with_unlimited_locking(body.clone())).await {
                 // Only a start shows whether the node's engine may raise limits.
-                Err(Error::Refused { why, .. } | Error::Machine { why, .. } | Error::Unreachable(why))
-                    if why.contains("rlimit") =>
-                {
+                Err(error) if is_about_rlimit(&error) => {
                     self.remove(&container_name(spec.attempt, &spec.part)).await?;
                     self.limits_locked_memory.store(true, Ordering::Relaxed);
                 }

@@ -3,6 +3,7 @@
 use std::io::{self, Read};
 
 use bollard::Docker;
+use common::error::with_context;
 use futures::{StreamExt, TryStreamExt};
 use serde_json::Value;
 use tokio_util::io::{StreamReader, SyncIoBridge};
@@ -17,8 +18,9 @@ pub(super) async fn read_from_export(docker: &Docker, id: &str) -> Result<Vec<St
     let export =
         SyncIoBridge::new(StreamReader::new(docker.export_image(id).map_err(io::Error::other).boxed()));
     let read = tokio::task::spawn_blocking(move || read_triggers(export)).await;
-    read.unwrap_or_else(|join| Err(io::Error::other(join)))
-        .map_err(|error| Error::Unreachable(format!("cannot read the description of image {id}: {error}")))
+    read.unwrap_or_else(|join| Err(io::Error::other(join))).map_err(|error| {
+        Error::Unreachable(with_context(format!("cannot read the description of image {id}"), error))
+    })
 }
 
 /// Finds the image configuration in an exported archive and returns its `ONBUILD` instructions. Blocking.

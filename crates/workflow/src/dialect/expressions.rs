@@ -2,7 +2,7 @@
 //! spelling.
 
 use super::{Dialect, TokenAliases};
-use crate::expression::{Token, TokenKind, lex};
+use crate::expression::{TokenKind, lex, property};
 use crate::schema::find_closing_braces;
 use crate::yaml::{Node, Value};
 
@@ -80,17 +80,6 @@ fn translate_expression(text: &str, dialect: Dialect, aliases: TokenAliases) -> 
         }
     }
     translated + &text[copied..]
-}
-
-/// Returns the name in a leading `.NAME` or `['NAME']`, and the offset at which that ends.
-fn property<'a>(tokens: &[Token<'a>]) -> Option<(&'a str, usize)> {
-    match Vec::from_iter(tokens.iter().take(3).map(|token| &token.kind))[..] {
-        [TokenKind::Dot, TokenKind::Name, ..] => Some((tokens[1].text, tokens[1].at + tokens[1].text.len())),
-        [TokenKind::LeftBracket, TokenKind::Text(_), TokenKind::RightBracket] => {
-            Some((tokens[1].text, tokens[2].at + 1))
-        }
-        _ => None,
-    }
 }
 
 /// Returns the expression that stands in for a secret or a variable which nobody has set.

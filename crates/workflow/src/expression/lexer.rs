@@ -179,3 +179,14 @@ fn is_name(word: &str) -> bool {
     word.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')
         && word.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_' || b == b'-')
 }
+
+/// Returns the name in a leading `.NAME` or `['NAME']`, and the offset at which that ends.
+pub(crate) fn property<'a>(tokens: &[Token<'a>]) -> Option<(&'a str, usize)> {
+    match Vec::from_iter(tokens.iter().take(3).map(|token| &token.kind))[..] {
+        [TokenKind::Dot, TokenKind::Name, ..] => Some((tokens[1].text, tokens[1].at + tokens[1].text.len())),
+        [TokenKind::LeftBracket, TokenKind::Text(_), TokenKind::RightBracket] => {
+            Some((tokens[1].text, tokens[2].at + 1))
+        }
+        _ => None,
+    }
+}

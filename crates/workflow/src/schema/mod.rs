@@ -22,7 +22,7 @@ pub(crate) use container::{CONTAINER, SERVICE, SERVICES};
 pub(crate) use events::activity_types;
 pub(crate) use job::{ENVIRONMENT, JOB_CONCURRENCY, RUNS_ON};
 pub(crate) use read::read;
-pub use scalar::find_closing_braces;
+pub(crate) use scalar::find_closing_braces;
 pub(crate) use scalar::{first_line, message_with_hint, read_text};
 pub(crate) use scopes::{ACTION_CONDITION, JOB_SECRETS, STEP_CONDITION, WORKFLOW_OUTPUT};
 pub(crate) use scopes::{JOB as IN_JOB, JOB_CONDITION};

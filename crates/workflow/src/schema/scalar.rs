@@ -127,8 +127,7 @@ fn split(text: &str) -> Result<Vec<Part<'_>>, ()> {
 }
 
 /// Finds the `}}` that closes an expression, skipping braces inside quoted strings.
-#[must_use]
-pub fn find_closing_braces(inside: &str) -> Option<usize> {
+pub(crate) fn find_closing_braces(inside: &str) -> Option<usize> {
     let bytes = inside.as_bytes();
     let mut quoted = false;
     for (at, byte) in bytes.iter().enumerate() {

@@ -4,6 +4,7 @@
 use domain::{Action, JobSpec, StepSpec, Variables};
 
 use super::{NoSetup, Obstacle};
+use crate::ContextReads;
 
 /// The variables that name a run, without their prefix `GITHUB_`, `FORGEJO_` or `CI_`.
 const RUN_VARIABLES: [&str; 19] = [
@@ -62,7 +63,7 @@ pub fn names_run(variable: &str) -> bool {
 #[derive(Debug, Clone, Default)]
 pub(super) struct TokenNames {
     pub(super) variables: Vec<String>,
-    /// Inputs of composite actions, each as `inputs.NAME` in lower case.
+    /// Inputs of composite actions.
     inputs: Vec<String>,
 }
 
@@ -132,7 +133,7 @@ impl TokenNames {
                 return Err(Obstacle::Secret);
             }
             if matches!(step.action, Action::Composite { .. }) && self.has_secret_or_token(value) {
-                self.inputs.push(format!("inputs.{}", name.to_ascii_lowercase()));
+                self.inputs.push(name.clone());
             }
         }
         Ok(())
@@ -155,12 +156,11 @@ impl TokenNames {
     }
 
     fn has_secret_or_token(&self, text: &str) -> bool {
-        let names_token = |expression: String| {
-            has_word(&expression, "secrets")
-                || expression.contains("github.token")
-                || self.inputs.iter().any(|input| expression.contains(input))
-        };
-        expressions(text).any(names_token) || self.variables.iter().any(|name| names_variable(text, name))
+        let reads = ContextReads::from_text(text);
+        reads.uses("secrets")
+            || reads.names("github", "token")
+            || self.inputs.iter().any(|input| reads.names("inputs", input))
+            || self.variables.iter().any(|name| names_variable(text, name))
     }
 }
 
@@ -172,12 +172,7 @@ fn names_variable(text: &str, name: &str) -> bool {
 
 /// Returns whether the text names a secret other than the job's token.
 fn has_secret(text: &str) -> bool {
-    let is_name_part = |c: char| c.is_ascii_alphanumeric() || c == '_';
-    expressions(text).any(|text| {
-        let mut after_token = text.split("secrets.github_token").skip(1);
-        after_token.any(|after| after.starts_with(is_name_part))
-            || has_word(&text.replace("secrets.github_token", ""), "secrets")
-    })
+    ContextReads::from_text(text).may_read_other_than("secrets", "GITHUB_TOKEN")
 }
 
 fn check_run_values(text: &str) -> Result<(), Obstacle> {

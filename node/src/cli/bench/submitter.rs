@@ -162,7 +162,10 @@ impl Submitter {
         match &self {
             Self::Http(client, version) if client.addr().starts_with("http://") => {
                 let opened = Connection::open(client, *version).await.map(ConnectedSubmitter::Direct);
-                opened.map_err(|error| Failure::Unreachable { tried: format!("{} ({error})", client.addr()) })
+                opened.map_err(|error| Failure::Unreachable {
+                    tried: format!("{} ({error})", client.addr()),
+                    tls_errors: Vec::new(),
+                })
             }
             Self::Http(client, Version::HTTP_2) => Err(Failure::InvalidAddress {
                 addr: client.addr().to_owned(),

@@ -161,7 +161,7 @@ impl Args {
         // Nothing needs to reach a worker, so it opens no port unless it is told its address.
         if !is_worker || self.advertise.is_some() {
             let host = host?;
-            set_addresses(&mut file, &host);
+            set_addresses(&mut file, &host, crate::config::setting_from_environment);
             if let Some(given) = &self.https {
                 https::configure(&mut file, given.as_deref(), &host, &dir)?;
             }
@@ -198,13 +198,14 @@ impl Args {
 }
 
 /// Keeps the ports and addresses that somebody has chosen. Replaces those that an earlier try has derived.
-fn set_addresses(file: &mut ConfigFile, host: &Host) {
+/// `overridden` returns the value that takes the place of a setting in the file.
+fn set_addresses(file: &mut ConfigFile, host: &Host, overridden: impl Fn(&str) -> Option<String>) {
     let (ip, earlier) = (machine::listen_address(host), file.host("cluster.advertise"));
     for (section, usual_port) in [("http", 7070), ("cluster", 7071), ("metrics", 7072)] {
         let (listen, advertise) = (format!("{section}.listen"), format!("{section}.advertise"));
-        let variable = std::env::var(format!("TROUPE_{}__LISTEN", section.to_ascii_uppercase()));
-        let chosen =
-            variable.ok().and_then(|text| text.parse::<SocketAddr>().ok()).filter(|addr| addr.port() != 0);
+        let chosen = overridden(&listen)
+            .and_then(|text| text.parse::<SocketAddr>().ok())
+            .filter(|addr| addr.port() != 0);
         let port = chosen.or_else(|| file.address(&listen)).map_or(usual_port, |addr| addr.port());
         let is_derived =
             file.address(&listen).map(|addr| addr.ip()) == earlier.as_ref().map(machine::listen_address);

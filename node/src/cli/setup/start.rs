@@ -81,16 +81,21 @@ pub(in crate::cli) fn local_url(Config { http, .. }: &Config) -> String {
     format!("http://{}", http.listen).replace("//0.0.0.0:", "//127.0.0.1:").replace("[::]", "[::1]")
 }
 
+/// The released `/readyz` has one code for all its refusals, so only the start of the detail tells this one apart.
+fn takes_no_work(failure: &Failure) -> bool {
+    matches!(failure, Failure::Problem(problem) if problem.detail.starts_with(TAKES_NO_WORK))
+}
+
 async fn wait_until_ready(config: &Config, ca_cert: Option<&Path>) -> Result<(), Failure> {
     let client = Client::with_ca(&[local_url(config)], "", ca_cert)?;
     let started = tokio::time::Instant::now();
     while let Err(last) = client.call(&Ready {}).await {
-        if started.elapsed() >= CHECK_TIMEOUT && last.to_string().contains(TAKES_NO_WORK) {
+        if started.elapsed() >= CHECK_TIMEOUT && takes_no_work(&last) {
             output::warn([last]);
             break;
         }
         // Waiting does not change which certificates this machine trusts.
-        if last.to_string().contains("invalid peer certificate") {
+        if last.is_invalid_certificate() {
             let why = format!(
                 "cannot trust the node's certificate: {last}\nrun this command again with --ca-cert and the file of its issuer"
             );

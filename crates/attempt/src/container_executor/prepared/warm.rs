@@ -114,7 +114,7 @@ impl WarmContainers {
         directory.remove().await;
         moved
             .map(|_| None)
-            .map_err(|error| Error::Machine { action: "use a warm container", why: error.to_string() })
+            .map_err(|error| Error::Machine { action: "use a warm container", why: error.into() })
     }
 
     /// Asks for a container for the next run of a job.
@@ -235,10 +235,8 @@ impl WarmContainers {
     }
 
     async fn start(&self, engine: &dyn PreparingEngine, template: &Template) -> Result<(), Error> {
-        let failed = |error: std::io::Error| Error::Machine {
-            action: "start a warm container",
-            why: error.to_string(),
-        };
+        let failed =
+            |error: std::io::Error| Error::Machine { action: "start a warm container", why: error.into() };
         let (directory, spec) = (WarmDirectory::new_in(&self.directory), template.spec.clone());
         let own = directory.clone();
         let created = blocking(move || Ok((own.create(spec)?, own.lock_permit()?))).await;

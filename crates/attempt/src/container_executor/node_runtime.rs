@@ -1,16 +1,12 @@
-//! Gives a container actions and Node.js without adding a mount, so that it works while the container runs.
+//! Gives a container Node.js without adding a mount, so that it works while the container runs.
 
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use domain::ActionSource;
-use git::ActionRepository;
 use storage::traced::blocking;
 
 use super::machine::ContainerMachine;
-use crate::disk::directories::AttemptDirectory;
-use crate::executor::Machine;
 use crate::executor::files::FilesError;
 use crate::nodejs::Build;
 
@@ -21,23 +17,6 @@ const GLIBC_LOADER: &str = match cfg!(target_arch = "aarch64") {
     true => "/lib/ld-linux-aarch64.so.1",
     false => "/lib64/ld-linux-x86-64.so.2",
 };
-
-pub(super) async fn add_action(
-    machine: &ContainerMachine,
-    repository: &ActionRepository,
-    source: &ActionSource,
-) -> Result<(), git::Error> {
-    let AttemptDirectory { actions, staging, .. } = &machine.directories;
-    let directory = source.directory();
-    // Do not replace an existing directory, because a background step may be using it.
-    if tokio::fs::symlink_metadata(actions.join(&directory)).await.is_ok() {
-        return Ok(());
-    }
-    // The action of a first step is looked up before the init has started.
-    let owner = machine.directories.owner().await.unwrap_or(machine.expected_owner.get().copied());
-    let mirrors = &machine.executor.node.mirrors;
-    mirrors.add_action(repository, &source.commit, &staging.join("action"), actions, &directory, owner).await
-}
 
 pub(super) fn runtime_name(version: u16) -> String {
     format!("node{version}")

@@ -1,50 +1,20 @@
-//! Sends actions and Node.js to a machine. A directory beside each says that it is complete.
+//! Sends Node.js to a machine, or links the one that it has.
 
 use std::path::{Path, PathBuf};
 
 use common::system::System;
-use domain::ActionSource;
-use git::ActionRepository;
 use machines::{Change, Facts, path_bytes};
 
-use super::machine::{Agent, AgentMachine};
+use super::machine::Agent;
+use super::trees::completion_mark;
 use crate::executor::files::FilesError;
 use crate::nodejs::Build;
 
 /// Where FreeBSD's package installs it.
 const FREEBSD_NODE: &str = "/usr/local/bin/node";
 
-fn mark_of(directory: &str) -> PathBuf {
-    PathBuf::from(format!("{directory}.complete"))
-}
-
 async fn exists(agent: &Agent, path: PathBuf) -> std::io::Result<bool> {
     agent.with_files(move |files| Ok(files.inspect(&path)?.is_some())).await
-}
-
-pub(super) async fn add_action(
-    machine: &AgentMachine,
-    repository: &ActionRepository,
-    source: &ActionSource,
-) -> Result<(), git::Error> {
-    let agent = machine.agent();
-    let failed =
-        |source| git::Error::Io { action: "send the action to the job's machine".to_owned(), source };
-    let to = agent.path(&format!("actions/{}", source.directory()));
-    // Do not replace an existing directory, because a background step may be using it.
-    if exists(agent, mark_of(&to)).await.map_err(failed)? {
-        return Ok(());
-    }
-    let copy = machine.directories.actions.join(source.directory());
-    if tokio::fs::symlink_metadata(&copy).await.is_err() {
-        machine.executor.node.mirrors.extract_action(repository, &source.commit, &copy, None).await?;
-    }
-    let mark = Change::Directory { path: path_bytes(&mark_of(&to)) };
-    agent
-        .with_files(move |files| files.send_tree(&copy, Path::new(&to), &[], &[mark]))
-        .await
-        .map(drop)
-        .map_err(failed)
 }
 
 fn runtime_directory(agent: &Agent, version: u16) -> String {
@@ -69,7 +39,7 @@ fn build_for(facts: &Facts) -> Option<Build> {
 /// Links the machine's own Node.js if there is no build to send.
 pub(super) async fn missing_runtime(agent: &Agent, version: u16) -> Result<Option<Build>, FilesError> {
     let directory = runtime_directory(agent, version);
-    if exists(agent, mark_of(&directory)).await? {
+    if exists(agent, completion_mark(directory.as_ref())).await? {
         return Ok(None);
     } else if let Some(build) = build_for(&agent.facts) {
         return Ok(Some(build));
@@ -89,7 +59,7 @@ pub(super) async fn missing_runtime(agent: &Agent, version: u16) -> Result<Optio
 pub(super) async fn add_runtime(agent: &Agent, version: u16, runtime: PathBuf) -> Result<(), FilesError> {
     let directory = runtime_directory(agent, version);
     let program = build_for(&agent.facts).unwrap_or(Build::Glibc).program();
-    let mark = Change::Directory { path: path_bytes(&mark_of(&directory)) };
+    let mark = Change::Directory { path: path_bytes(&completion_mark(directory.as_ref())) };
     let to = Path::new(&directory).join(program);
     Ok(agent
         .with_files(move |files| files.send_program(&runtime.join(program), &to, &[mark]))
