@@ -33,8 +33,9 @@ pub(super) async fn start(
     };
     let node = Arc::clone(&running.node);
     let sidecars = executor.engine.sidecars();
-    let sidecars = sidecars
-        .ok_or_else(|| AttemptError::job("this node runs jobs as plain processes, so it cannot run Docker engines"))?;
+    let sidecars = sidecars.ok_or_else(|| {
+        AttemptError::job("this node runs jobs as plain processes, so it cannot run Docker engines")
+    })?;
     let image = &node.options.engine_image;
     let source = ImageSource { executor, name: image, credentials: None };
     let image = running
