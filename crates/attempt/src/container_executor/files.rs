@@ -81,9 +81,10 @@ impl MachineFiles for ContainerMachine {
         Some(ContainerFiles::open(self)?.into_reader(stop.unwrap_or_default()))
     }
 
-    fn write_archive(&self, write: ArchiveWriter) -> BoxFuture<'_, io::Result<WriteSummary>> {
+    fn write_archive(&self, mut write: ArchiveWriter) -> BoxFuture<'_, io::Result<WriteSummary>> {
         Box::pin(async move {
-            ContainerFiles::open(self).ok_or(io::ErrorKind::Unsupported)?.upload_tar(write).await?;
+            let container = ContainerFiles::open(self).ok_or(io::ErrorKind::Unsupported)?;
+            container.upload_tar(move |to: &mut dyn Write| write(to)).await?;
             Ok(WriteSummary { plain_links: 0 })
         })
     }

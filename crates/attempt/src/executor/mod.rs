@@ -38,7 +38,7 @@ use files::MachineFiles;
 
 /// Where one attempt runs.
 pub(crate) trait Machine: MachineFiles {
-    /// Comes before every other call but [`Self::destroy`]. Settles the layout, and creates the machine if that is needed for it.
+    /// Comes before every other call but [`Self::destroy`]. Creates the machine, if the layout depends on it.
     fn open<'a>(&'a self, task: &'a Task) -> BoxFuture<'a, Result<(), AttemptError>>;
 
     /// Returns where the job will find its files. `github_folder` is the `NAME` in `/home/runner/work/NAME/NAME`, for a

@@ -119,7 +119,7 @@ impl<'a> Download<'a> {
     /// nothing behind.
     async fn download_archive(&self, archive: &Archive) -> Result<File, Error> {
         let (url, listed, cache) = (&archive.url, &archive.sha256, &self.options.cache);
-        let disk = |error| self.write_error(url, &error);
+        let disk = |error| self.write_error(url, error);
         tokio::fs::create_dir_all(cache).await.map_err(disk)?;
         let mut file = tokio::fs::File::from_std(tempfile::tempfile_in(cache).map_err(disk)?);
         let found = self.get(url, MAX_ARCHIVE_BYTES, &mut file).await?;
@@ -134,7 +134,7 @@ impl<'a> Download<'a> {
     /// Downloads `url` into `to` and returns the content's SHA-256 in hexadecimal.
     async fn get(&self, url: &str, limit: u64, to: &mut (impl AsyncWrite + Unpin)) -> Result<String, Error> {
         let http = |error| self.failed(url, root_cause(error));
-        let disk = |error| self.write_error(url, &error);
+        let disk = |error| self.write_error(url, error);
         let answer = self.http.get(url).send().await.and_then(Response::error_for_status);
         let mut answer = answer.map_err(http)?;
         let announced = answer.content_length().unwrap_or_default();
@@ -151,7 +151,7 @@ impl<'a> Download<'a> {
         Ok(hex::encode(digest.finalize()))
     }
 
-    fn write_error(&self, url: &str, error: &io::Error) -> Error {
+    fn write_error(&self, url: &str, error: io::Error) -> Error {
         self.failed(
             url,
             with_context(format!("cannot write it into {}", self.options.cache.display()), error),
