@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::io::{self, Seek};
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use common::error::{Cause, with_context};
@@ -168,7 +169,7 @@ fn failed(runtime: Runtime, url: &str, why: impl Into<Cause>) -> Error {
         major: runtime.major,
         name: runtime.program(),
         url: without_password(url),
-        source: why.into(),
+        source: Arc::from(why.into()),
     }
 }
 

@@ -8,10 +8,10 @@ mod unpack;
 use std::collections::HashMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use common::error::Cause;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared, WeakShared};
 
@@ -60,7 +60,7 @@ pub enum Error {
     #[error("cannot get Node.js {major} without a URL to download it from; {}", advice(name))]
     NoUrl { major: u16, name: String },
     #[error("cannot download Node.js {major} from {url}: {source}; {}", advice(name))]
-    Download { major: u16, name: String, url: String, source: Cause },
+    Download { major: u16, name: String, url: String, source: Arc<dyn std::error::Error + Send + Sync> },
 }
 
 fn advice(name: &str) -> String {
