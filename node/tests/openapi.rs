@@ -114,42 +114,6 @@ async fn the_copy_in_docs_is_fresh() {
     node.stop().await;
 }
 
-/// Requests and rights from the first two columns of the tables in `docs/reference/`.
-fn requests_in_docs() -> BTreeMap<String, String> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference");
-    let text = [
-        "api.md",
-        "api-teams.md",
-        "identity.md",
-        "provenance.md",
-        "rebuilds.md",
-        "artifacts.md",
-        "../operations/policies.md",
-    ]
-    .map(|page| std::fs::read_to_string(folder.join(page)).unwrap())
-    .concat();
-    let rows = text.lines().filter_map(|line| line.strip_prefix("| `")?.split_once("` | "));
-    let requests = rows.filter(|(request, _)| request.contains(" /"));
-    requests
-        .map(|(request, rest)| (request.to_owned(), rest.split(" |").next().unwrap().to_owned()))
-        .collect()
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_documentation_has_the_same_requests_and_rights() {
-    let node = Alone::start().await;
-    let description = Description::of(&node).await;
-    let right = |one: &Operation| match one.right() {
-        Some(right) => right.to_owned(),
-        None if one.about["security"] == json!([]) => "none".to_owned(),
-        None => "signature".to_owned(),
-    };
-    let described: BTreeMap<_, _> =
-        description.operations().iter().map(|one| (one.name(), right(one))).collect();
-    assert_eq!(requests_in_docs(), described);
-    node.stop().await;
-}
-
 /// One token for each right.
 async fn tokens(node: &Alone) -> BTreeMap<&'static str, String> {
     let mut tokens = BTreeMap::new();

@@ -147,7 +147,7 @@ def main() -> int:
     parser.add_argument("--only", default="", help="run the cases whose names match this regular expression")
     args = parser.parse_args()
     cases = [case for case in CASES if re.search(args.only, case.name)]
-    docs = " ".join(" ".join(file.read_text().split()) for file in (HERE / "../../docs").glob("*.md"))
+    docs = " ".join(" ".join(file.read_text().split()) for file in (HERE / "../../../docs/reference").glob("*.md"))
     with tempfile.TemporaryDirectory() as temporary:
         top = Path(temporary)
         forge = serve_git(top / "git")

@@ -73,7 +73,7 @@ pub struct PutRepo {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shares_status_names: Option<bool>,
     /// True to report a commit status for each job as well as for the run. Default for a new repository:
-    /// false.
+    /// true in edition 0.4 and later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job_statuses: Option<bool>,
     /// Seconds between two requests to the git server for changed branches and tags, from 5 to 86400. 0 stops them.

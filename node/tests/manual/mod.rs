@@ -1,4 +1,7 @@
-//! Checks the manual against the command line: the page of commands is current, and all examples parse.
+//! Checks the manual against the code: the generated pages are current, and all examples parse.
+
+mod operations_page;
+mod settings_page;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -29,6 +32,21 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
+/// Compares a generated page with its file. With `TROUPE_GOLDEN=write`, writes the file first.
+fn assert_page_is_current(file: &str, page: &str) {
+    let path = root().join(file);
+    if std::env::var("TROUPE_GOLDEN").as_deref() == Ok("write") {
+        fs::write(&path, page).unwrap();
+    }
+    let is_current = fs::read_to_string(path).unwrap() == page;
+    assert!(is_current, "{file} is stale: TROUPE_GOLDEN=write cargo nextest run -p node manual::");
+}
+
+fn table_row(cells: &[&str]) -> String {
+    let cells = Vec::from_iter(cells.iter().map(|cell| cell.replace('\n', " ").replace('|', "\\|")));
+    format!("| {} |\n", cells.join(" | "))
+}
+
 /// Appends the help of a command and of its subcommands. Only `troupe` itself lists the global options.
 fn append_help(page: &mut String, path: &[&str], command: &clap::Command) {
     let arguments = [path, &["--help"]].concat();
@@ -46,12 +64,7 @@ fn append_help(page: &mut String, path: &[&str], command: &clap::Command) {
 fn page_of_commands_is_current() {
     let mut page = COMMANDS_HEADER.to_owned();
     append_help(&mut page, &["troupe"], &Cli::command());
-    let path = root().join(COMMANDS_PAGE);
-    if std::env::var("TROUPE_GOLDEN").as_deref() == Ok("write") {
-        fs::write(&path, &page).unwrap();
-    }
-    let is_current = fs::read_to_string(path).unwrap() == page;
-    assert!(is_current, "{COMMANDS_PAGE} is stale: TROUPE_GOLDEN=write cargo nextest run -p node manual::");
+    assert_page_is_current(COMMANDS_PAGE, &page);
 }
 
 fn markdown_files(folder: &Path) -> Vec<PathBuf> {
