@@ -42,11 +42,6 @@ fn assert_page_is_current(file: &str, page: &str) {
     assert!(is_current, "{file} is stale: TROUPE_GOLDEN=write cargo nextest run -p node manual::");
 }
 
-fn table_row(cells: &[&str]) -> String {
-    let cells = Vec::from_iter(cells.iter().map(|cell| cell.replace('\n', " ").replace('|', "\\|")));
-    format!("| {} |\n", cells.join(" | "))
-}
-
 /// Appends the help of a command and of its subcommands. Only `troupe` itself lists the global options.
 fn append_help(page: &mut String, path: &[&str], command: &clap::Command) {
     let arguments = [path, &["--help"]].concat();

@@ -3,7 +3,7 @@
 use api::Code;
 use serde_json::Value;
 
-use super::{assert_page_is_current, table_row};
+use super::assert_page_is_current;
 use crate::openapi_support::{Description, Operation};
 
 const HEADER: &str = "# API operations
@@ -17,6 +17,11 @@ the rules for clients. [The OpenAPI description](../openapi.json) has the full s
 /// Returns a string of the description, or nothing if it is left out.
 fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
+}
+
+fn table_row(cells: &[&str]) -> String {
+    let cells = Vec::from_iter(cells.iter().map(|cell| cell.replace('\n', " ").replace('|', "\\|")));
+    format!("| {} |\n", cells.join(" | "))
 }
 
 fn required_access(operation: &Operation) -> String {

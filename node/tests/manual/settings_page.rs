@@ -1,6 +1,6 @@
 //! Generates the page of settings from the output of `troupe config reference`.
 
-use super::{assert_page_is_current, table_row};
+use super::assert_page_is_current;
 
 const HEADER: &str = "# Settings
 
@@ -34,10 +34,10 @@ fn page_of_settings_is_current() {
         if let Some(name) = line.strip_prefix('[') {
             section = name.trim_end_matches(']');
             page += &format!("\n## `{section}`\n\n{meaning}\n\n");
-            page += "| setting | default | meaning |\n|---|---|---|\n";
         } else if !line.is_empty() {
-            let (key, default) = line.split_once(" = ").expect("each setting takes one line");
-            page += &table_row(&[&format!("`{section}.{key}`"), &format!("`{default}`"), &meaning]);
+            let (key, _) = line.split_once(" = ").expect("each setting takes one line");
+            // The default repeats the key, so that the site's search also finds it without its section.
+            page += &format!("- **`{section}.{key}`**: {meaning}\n  Default: `{line}`\n");
         }
     }
     assert_page_is_current("docs/reference/settings.md", &page);
