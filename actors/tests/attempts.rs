@@ -167,7 +167,7 @@ async fn its_node_dies(kind: Kind, number: u64) {
     drop(running);
     let id = rig.containers().await[0].0.clone();
     let exit = tokio::time::timeout(PATIENCE, rig.executor.wait(&id)).await.unwrap().unwrap();
-    assert_eq!(exit.code, i64::from(job_init::permit::EXPIRED_EXIT_CODE), "{exit:?}");
+    assert_eq!(exit.code, i64::from(job_protocol::permit::EXPIRED_EXIT_CODE), "{exit:?}");
     assert!(Instant::now() + shortened >= until, "it ended before its lease");
     rig.cluster.lease.send_replace(Some(Instant::now() + Duration::from_secs(600)));
     rig.restart();

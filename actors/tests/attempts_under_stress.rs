@@ -12,7 +12,7 @@ use containers::{
 use domain::{Action, JobSpec, Outcome, StepSpec};
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use job_init::wire::{self, FrameKind};
+use job_protocol::wire::{self, FrameKind};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 

@@ -21,7 +21,6 @@ use actors::{gateway, queue, runner};
 use attempt::PublishedActions;
 use attempt::nodejs::Runtimes;
 use attempt::{ContainerWork, Options};
-use containers::init_binary;
 use containers::{ContainerEngine, DockerEngine, FakeEngine};
 use domain::{
     AttemptId, BootId, Capacity, ClusterState, Command, DeliveryId, DeliveryState, Event, EventKind, JobId,

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use actors::fitness::{Fitness, Obstacle};
 use attempt::ContainerWork;
-use containers::init_binary;
 use storage::traced::blocking;
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);

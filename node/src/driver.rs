@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use actors::fitness::{Fitness, Obstacle};
-use containers::init_binary;
 use machines::{Driver, Program};
 
 use crate::config;

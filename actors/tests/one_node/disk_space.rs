@@ -2,7 +2,7 @@
 
 use attempt::ContainerWork;
 use attempt::work::{Survivor, SurvivorsError, Task, Work};
-use containers::{ContainerEngine, FakeEngine, init_binary};
+use containers::{ContainerEngine, FakeEngine};
 use futures::future::BoxFuture;
 
 use super::*;

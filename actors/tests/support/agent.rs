@@ -4,7 +4,6 @@ use std::path::Path;
 use std::sync::Arc;
 
 use attempt::{ContainerWork, DriverOptions};
-use containers::init_binary;
 use fixtures::SshHost;
 use machines::{Driver, Program};
 

@@ -11,7 +11,6 @@ use std::time::Duration;
 use actors::replica::Replica;
 use attempt::work::{AttemptProgress, AttemptResult, StartRequest, Task, Work};
 use attempt::{ContainerWork, DeviceKind, LocalPeer, Options, SecretSource};
-use containers::init_binary;
 use containers::{ContainerEngine, Device, DockerEngine, FakeEngine, ListedContainer};
 use domain::{
     Action, AttemptId, AttemptReport, BootId, BuiltinAction, Capacity, Command, DeliveryId, DeliveryState,

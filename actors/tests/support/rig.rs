@@ -186,8 +186,8 @@ impl Rig {
 
     /// How long the attempt may still run according to its permit.
     pub fn permit(&self) -> Option<Duration> {
-        let bytes = std::fs::read(self.file(job_init::permit::FILE)).ok()?;
-        let permit = job_init::permit::Permit::decode(bytes.as_slice().try_into().ok()?)?;
+        let bytes = std::fs::read(self.file(job_protocol::permit::FILE)).ok()?;
+        let permit = job_protocol::permit::Permit::decode(bytes.as_slice().try_into().ok()?)?;
         let uptime = std::fs::read_to_string("/proc/uptime").unwrap();
         let now: f64 = uptime.split(' ').next().unwrap().parse().unwrap();
         Some(Duration::from_millis(permit.until_ms.saturating_sub((now * 1000.0) as u64)))

@@ -7,8 +7,8 @@ use std::{fs, io};
 
 use domain::{AttemptId, Fence, JobSpec, Outcome};
 use fixtures::golden::{self, file};
-use job_init::permit::Permit;
-use job_init::wire::{self, Frame, FrameKind};
+use job_protocol::permit::Permit;
+use job_protocol::wire::{self, Frame, FrameKind};
 use storage::artifacts::recorded_uploads;
 use storage::logs::{self, Content, FilterSettings, LogStore};
 use tokio::sync::watch;

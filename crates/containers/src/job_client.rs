@@ -1,7 +1,7 @@
 //! What a job's Docker clients may reach on the node.
 
 use futures::future::BoxFuture;
-use job_init::docker_wire::Service;
+use job_protocol::docker_wire::Service;
 
 use crate::sidecar::ServicePort;
 

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use job_init::docker_wire::FUSE_DEVICE;
+use job_protocol::docker_wire::FUSE_DEVICE;
 
 /// The attribute by which a node announces its [`KernelObstacle`].
 pub const OBSTACLE_ATTRIBUTE: &str = "no-rootless-docker";

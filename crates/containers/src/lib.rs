@@ -5,7 +5,6 @@ pub mod eviction;
 mod fake;
 mod first_process;
 mod footprint;
-pub mod init_binary;
 pub mod job_client;
 pub mod kernel;
 mod memory;

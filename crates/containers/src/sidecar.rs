@@ -162,7 +162,7 @@ pub trait SidecarEngine: Send + Sync {
     /// effectively root on this machine.
     fn start_engine(&self, spec: SidecarSpec) -> BoxFuture<'_, Result<ContainerId, Error>>;
     /// Starts the container of a rootless engine beside the job's. Its output is a series of
-    /// [`job_init::docker_wire::Report`]s. The image's programs run with rights on this machine.
+    /// [`job_protocol::docker_wire::Report`]s. The image's programs run with rights on this machine.
     fn start_rootless_engine<'a>(
         &'a self,
         spec: SidecarSpec,

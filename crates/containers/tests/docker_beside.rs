@@ -11,7 +11,7 @@ use containers::{
 };
 use domain::{Fence, RepoId, Resources};
 use futures::{StreamExt, TryStreamExt};
-use job_init::permit::{self, Permit};
+use job_protocol::permit::{self, Permit};
 
 use crate::container;
 use crate::container::{Bench, IMAGE, Result, lease};

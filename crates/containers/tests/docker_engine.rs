@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use containers::init_binary;
 use containers::{ContainerEngine, ContainerSpec, DockerEngine, DockerOptions, Error};
 use domain::Resources;
 

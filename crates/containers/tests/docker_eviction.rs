@@ -9,9 +9,7 @@ use std::time::Duration;
 
 use containers::eviction::{Budget, Eviction, Kind, Reason};
 use containers::sidecar::Volume;
-use containers::{
-    ContainerEngine, ContainerRole, DockerEngine, DockerOptions, Error, SidecarEngine, init_binary,
-};
+use containers::{ContainerEngine, ContainerRole, DockerEngine, DockerOptions, Error, SidecarEngine};
 use domain::{RepoId, Resources};
 
 use crate::container::{Bench, IMAGE, Result, docker, is_podman, said};

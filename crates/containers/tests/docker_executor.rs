@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use containers::{ContainerEngine, ContainerSpec, DockerOptions, Error, Lease, ListedState};
 use domain::Fence;
-use job_init::wire::{FrameKind, Outcome};
+use job_protocol::wire::{FrameKind, Outcome};
 use storage::logs::{Content, Event, Frame, LogStore};
 use tokio::sync::watch;
 use tokio::time::Instant;

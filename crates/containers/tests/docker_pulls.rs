@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use containers::{ContainerEngine, DockerEngine, DockerOptions, Registry, SidecarEngine, init_binary};
+use containers::{ContainerEngine, DockerEngine, DockerOptions, Registry, SidecarEngine};
 
 use crate::container::{Bench, IMAGE, Result, said};
 

@@ -10,15 +10,14 @@
 use std::ffi::OsString;
 use std::fs::{File, OpenOptions};
 use std::io::{BufRead, BufReader};
-use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 use std::sync::Arc;
 use std::time::Duration;
 use std::{io, thread};
 
-use job_init::wire::{Order, Plan, Run, TOOLS};
-use job_init::{disk, shell, work_wire};
+use job_protocol::wire::{Order, Plan, Run, TOOLS};
+use job_protocol::{disk, shell, work_wire};
 
 use crate::compilers::downloads::Downloads;
 use crate::lease::{self, Lease, kill_steps_and_exit};
@@ -58,7 +57,7 @@ fn run(control: PathBuf) -> io::Result<ExitCode> {
     let fifo = OpenOptions::new().read(true).write(true).open(control.join("control"))?;
     let spool: File = OpenOptions::new().append(true).create(true).open(control.join("spool"))?;
     let wakeup = sys::open_fifo(&control.join("bell"), OpenOptions::new().read(true).write(true), false).ok();
-    sys::cancel_on_sigterm(fifo.as_raw_fd());
+    sys::cancel_on_sigterm(fifo.try_clone()?);
     let lease = Lease::open(&control)?.map(Arc::new);
     let permits = lease.clone();
     // The permit is read each time, so that a resumed job knows at once how long it was paused.
@@ -125,7 +124,7 @@ fn read_control_fifo(control: File, shared: &SharedState, open_shell: impl Fn(u3
         let mut words = line.split(' ');
         match (words.next(), words.next().map(str::parse::<u32>), words.next().map(str::parse)) {
             (Some("cancel"), None, None) => shared.change(|s| s.cancelled = true),
-            (Some("kill"), None, None) => kill_steps_and_exit(shared, 128 + sys::KILL),
+            (Some("kill"), None, None) => kill_steps_and_exit(shared, 128 + libc::SIGKILL),
             (Some("order"), Some(Ok(order)), None) => shared.change(|s| s.announced = s.announced.max(order)),
             (Some("shell"), Some(Ok(number)), None) => open_shell(number),
             (Some("host"), Some(Ok(order)), Some(Ok(code))) => {
@@ -186,7 +185,9 @@ pub fn main() -> ExitCode {
         Some(compilers::go::SUBCOMMAND) => {
             ("serve Go's cache".to_owned(), compilers::go::serve(&control()).map(|()| 0))
         }
-        Some(job_init::docker_wire::copy::SUBCOMMAND) => ("copy files".to_owned(), docker::copy::run(args)),
+        Some(job_protocol::docker_wire::copy::SUBCOMMAND) => {
+            ("copy files".to_owned(), docker::copy::run(args))
+        }
         Some("root-mount") => ("describe the root mount".to_owned(), machine::print_root_mount().map(|()| 0)),
         Some("layer") => ("remove files".to_owned(), layer::remove_listed_paths(Path::new("/")).map(|()| 0)),
         _ => {

@@ -2,10 +2,13 @@
 //! The init keeps them, because it sees the files as the steps do. Rules: actions/runner `CreateArtifactsFileCommand.cs`.
 
 use std::collections::BTreeMap;
+use std::io::{BufRead, BufReader, Read};
 use std::path::Path;
 use std::{fmt, io};
 
-use crate::{sha256, sys};
+use sha2::{Digest, Sha256};
+
+use crate::sys;
 
 const MAX_ARTIFACTS: usize = 500;
 
@@ -130,12 +133,28 @@ fn hash_file(path: &Path) -> io::Result<Artifact> {
         return Err(io::Error::other("it is not a regular file"));
     }
     let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-    Ok(Artifact { name, digest: format!("sha256:{}", sha256::hex_digest(file)?), kind: "file" })
+    Ok(Artifact { name, digest: format!("sha256:{}", sha256_hex(file)?), kind: "file" })
+}
+
+fn sha256_hex(input: impl Read) -> io::Result<String> {
+    let mut input = BufReader::with_capacity(64 << 10, input);
+    let mut hasher = Sha256::new();
+    while let length @ 1.. = input.fill_buf()?.len() {
+        hasher.update(input.buffer());
+        input.consume(length);
+    }
+    Ok(hex::encode(hasher.finalize()))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn digest_covers_input_that_is_longer_than_the_buffer() {
+        let digest = sha256_hex(io::repeat(b'a').take(1_000_000)).unwrap();
+        assert_eq!(digest, "cdc76e5c9914fb9281a1c7e284d73e67f1809a48a497200e046d39ccc7112cd0");
+    }
 
     #[test]
     fn wrong_line_is_named_and_adds_nothing() {

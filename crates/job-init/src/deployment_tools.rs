@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use job_init::wire::NO_DEPLOYMENT_TOOLS;
+use job_protocol::wire::NO_DEPLOYMENT_TOOLS;
 
 /// Has a line `SECONDS PATH` for each tool. config/runner-image/Dockerfile writes it.
 const LIST: &str = "/etc/troupe/deployment-tools";

@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 
-use job_init::wire::{Outcome, Run};
+use job_protocol::wire::{Outcome, Run};
 
 use crate::files::StepFiles;
 use crate::orders::Job;

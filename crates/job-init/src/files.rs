@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use job_init::wire::{COMMAND_FILES, FrameKind, MAX_CHUNK, MAX_FILE, command_file_variables};
+use job_protocol::wire::{COMMAND_FILES, FrameKind, MAX_CHUNK, MAX_FILE, command_file_variables};
 
 use crate::declared_artifacts::DeclaredArtifacts;
 use crate::spool::Spool;

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use job_init::wire::{FORWARDS_FILE, TOOLKIT, TOOLKIT_ADDRESS, TOOLKIT_SOCKET, parse_forward};
+use job_protocol::wire::{FORWARDS_FILE, TOOLKIT, TOOLKIT_ADDRESS, TOOLKIT_SOCKET, parse_forward};
 
 use crate::relay;
 

@@ -9,7 +9,7 @@ use std::process::{Command, ExitStatus};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 
-use job_init::permit;
+use job_protocol::permit;
 
 use crate::lease::{Lease, PERMIT_CHECK_INTERVAL};
 use crate::{forward, sys};

@@ -5,7 +5,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::{fs, io};
 
-use job_init::wire::REMOVED_PATHS_FILE;
+use job_protocol::wire::REMOVED_PATHS_FILE;
 
 pub fn remove_listed_paths(root: &Path) -> io::Result<()> {
     let list = root.join(REMOVED_PATHS_FILE);

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-use job_init::permit::{self, Permit};
+use job_protocol::permit::{self, Permit};
 
 use crate::state::SharedState;
 use crate::sys::{self, ProcessGroup};

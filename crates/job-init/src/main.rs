@@ -22,6 +22,8 @@ mod forward;
 mod guard;
 #[cfg(target_os = "linux")]
 mod home;
+#[cfg(target_os = "linux")]
+mod http_head;
 #[cfg_attr(unix, path = "launch/unix.rs")]
 #[cfg_attr(windows, path = "launch/windows.rs")]
 mod launch;
@@ -37,7 +39,6 @@ mod orders;
 mod process;
 #[cfg(target_os = "linux")]
 mod relay;
-mod sha256;
 mod shells;
 mod spool;
 mod state;

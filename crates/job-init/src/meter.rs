@@ -7,7 +7,7 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use job_init::usage::{self, Reading};
+use job_protocol::usage::{self, Reading};
 
 const GROUPS: &str = "/sys/fs/cgroup";
 const INTERVAL: Duration = Duration::from_millis(250);

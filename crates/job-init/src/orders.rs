@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::sync::Arc;
 
-use job_init::wire::{FrameKind, Order, Outcome, Plan, Run, Work};
+use job_protocol::wire::{FrameKind, Order, Outcome, Plan, Run, Work};
 
 use crate::declared_artifacts::DeclaredArtifacts;
 use crate::detached::DetachedProcess;

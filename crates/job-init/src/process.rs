@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::thread;
 
-use job_init::wire::{FrameKind, Outcome, Run};
+use job_protocol::wire::{FrameKind, Outcome, Run};
 
 use crate::files::StepFiles;
 use crate::launch;

@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use job_init::shell::{self, HEADER_BYTES, MAX_CHUNK, Reply, Request, Size};
-use job_init::wire::{MAX_ORDER, Run};
+use job_protocol::shell::{self, HEADER_BYTES, MAX_CHUNK, Reply, Request, Size};
+use job_protocol::wire::{MAX_ORDER, Run};
 
 use crate::orders::Job;
 use crate::sys::{Session, SessionStreams};

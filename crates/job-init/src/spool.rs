@@ -6,7 +6,7 @@ use std::io::{self, Read, Seek, Write};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use job_init::wire::{Frame, FrameKind, MAX_CHUNK};
+use job_protocol::wire::{Frame, FrameKind, MAX_CHUNK};
 
 use crate::backlog::Backlog;
 use crate::sys;

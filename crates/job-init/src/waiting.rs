@@ -10,8 +10,8 @@ use std::process::Command;
 use std::sync::mpsc;
 use std::thread;
 
-use job_init::permit;
-use job_init::wire::{ENVIRONMENT_FILE, START_LINE};
+use job_protocol::permit;
+use job_protocol::wire::{ENVIRONMENT_FILE, START_LINE};
 
 use crate::lease::{Lease, PERMIT_CHECK_INTERVAL};
 

@@ -6,7 +6,7 @@ use std::io;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::Path;
 
-use job_init::work_wire::{SOCKET, TEMP, WORK_FOLDER};
+use job_protocol::work_wire::{SOCKET, TEMP, WORK_FOLDER};
 
 use crate::relay;
 use crate::sys::namespaces;

@@ -6,7 +6,7 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use job_init::permit::{self, Permit};
+use job_protocol::permit::{self, Permit};
 
 fn permit(control: &Path, until_ms: u64) {
     let file = OpenOptions::new().write(true).create(true).truncate(false).open(control.join(permit::FILE));

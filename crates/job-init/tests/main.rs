@@ -2,9 +2,6 @@
 
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
-mod agent_messages;
-mod golden;
 mod guard;
-mod link;
 mod run;
 mod waiting;

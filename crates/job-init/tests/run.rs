@@ -5,9 +5,9 @@ use std::io::Write;
 use std::os::unix::fs::FileExt;
 use std::process::{Child, Command, ExitStatus};
 
-use job_init::disk;
-use job_init::permit::{self, Permit};
-use job_init::wire::{COMMAND_FILES, Frame, FrameKind, MAX_FILE, Order, Outcome, Plan, Run, Work};
+use job_protocol::disk;
+use job_protocol::permit::{self, Permit};
+use job_protocol::wire::{COMMAND_FILES, Frame, FrameKind, MAX_FILE, Order, Outcome, Plan, Run, Work};
 
 struct Bench {
     dir: tempfile::TempDir,

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::process::Command;
 
-use job_init::permit::{self, Permit};
+use job_protocol::permit::{self, Permit};
 
 #[test]
 fn init_without_a_node_ends_when_it_has_no_permit() {

@@ -4,7 +4,7 @@ use std::io::{self, BufWriter, PipeReader, Read, Write};
 use std::path::{Component, Path, PathBuf};
 use std::thread::{self, JoinHandle};
 
-use job_init::agent_wire::{Change, FileKind};
+use job_protocol::agent_wire::{Change, FileKind};
 use tar::{Builder, EntryType, Header};
 
 use crate::files::{ChangeSender, Files, RemoteFile};

@@ -13,10 +13,10 @@ use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use common::{Backoff, lock};
-use job_init::agent_wire::{Instruction, JobStatus, MAX_AGENT_MESSAGE, MachineFacts, Request, SpoolPart};
-use job_init::link::{Channel, ChannelHandle, Link};
-use job_init::message;
-use job_init::wire::Plan;
+use job_protocol::agent_wire::{Instruction, JobStatus, MAX_AGENT_MESSAGE, MachineFacts, Request, SpoolPart};
+use job_protocol::link::{Channel, ChannelHandle, Link};
+use job_protocol::message;
+use job_protocol::wire::Plan;
 use tokio::sync::{Notify, watch};
 
 use crate::driver::Driver;
@@ -201,7 +201,7 @@ impl Connection {
         if has_ended { Instant::now() } else { lock(&self.0.state).permitted_until + PERMIT_MARGIN }
     }
 
-    /// Starts a shell. The socket carries the messages of [`job_init::shell`].
+    /// Starts a shell. The socket carries the messages of [`job_protocol::shell`].
     ///
     /// # Errors
     /// Fails while there is no link. A shell does not outlive its link.

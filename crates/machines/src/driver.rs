@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use common::lock;
-use job_init::host_report::HostTrouble;
+use job_protocol::host_report::HostTrouble;
 
 use crate::host::HostStatus;
 use crate::program::{Program, ProgramError};

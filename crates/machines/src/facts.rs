@@ -3,7 +3,7 @@
 use std::io;
 
 use common::system::System;
-use job_init::agent_wire::MachineFacts;
+use job_protocol::agent_wire::MachineFacts;
 
 const MAX_PATH_BYTES: usize = 1024;
 const MAX_ARCHITECTURE_BYTES: usize = 16;

@@ -9,9 +9,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use job_init::agent_wire::{Change, FileEntry, FileKind, Found, MAX_AGENT_MESSAGE, Request, Written};
-use job_init::link::{Channel, ChannelReader, ChannelWriter, Link, WaitCheck};
-use job_init::message;
+use job_protocol::agent_wire::{Change, FileEntry, FileKind, Found, MAX_AGENT_MESSAGE, Request, Written};
+use job_protocol::link::{Channel, ChannelReader, ChannelWriter, Link, WaitCheck};
+use job_protocol::message;
 
 use crate::connection::Connection;
 use crate::{Program, path_bytes};

@@ -1,7 +1,7 @@
 //! What a driver's `list` says about a host that stays between jobs.
 
 use common::size;
-use job_init::host_report::HostTrouble;
+use job_protocol::host_report::HostTrouble;
 
 use crate::Program;
 

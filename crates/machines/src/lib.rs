@@ -18,13 +18,13 @@ pub use driver::{Driver, DriverError, MachineSize};
 pub use facts::Facts;
 pub use files::{ChangeSender, Files, RemoteFile, WriteSummary};
 pub use host::{DiskBlame, HostStatus};
-pub use job_init::agent_wire::{Change, FileKind, Instruction, JobStatus};
+pub use job_protocol::agent_wire::{Change, FileKind, Instruction, JobStatus};
 pub use program::{Program, ProgramError};
 pub use restrictions::LoginRestriction;
 pub use tree::{SentTree, local_paths};
 
 /// Converts a portable path for a message.
 #[must_use]
-pub fn path_bytes(path: &std::path::Path) -> job_init::message::Bytes {
-    job_init::message::Bytes(path.as_os_str().as_encoded_bytes().to_vec())
+pub fn path_bytes(path: &std::path::Path) -> job_protocol::message::Bytes {
+    job_protocol::message::Bytes(path.as_os_str().as_encoded_bytes().to_vec())
 }

@@ -7,10 +7,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use common::system::System;
-use job_init::agent_wire::Instruction;
-use job_init::message::Bytes;
-use job_init::permit::EXPIRED_EXIT_CODE;
-use job_init::wire::{Frame, FrameKind, Order, Outcome, Plan, Run, Work};
+use job_protocol::agent_wire::Instruction;
+use job_protocol::message::Bytes;
+use job_protocol::permit::EXPIRED_EXIT_CODE;
+use job_protocol::wire::{Frame, FrameKind, Order, Outcome, Plan, Run, Work};
 use tokio::sync::Notify;
 
 use crate::{

@@ -7,8 +7,8 @@ use std::sync::mpsc::{self, Receiver};
 use std::thread;
 use std::time::Duration;
 
-use job_init::agent_wire::{GONE, GREETING};
-use job_init::link::{Channel, Link, Side};
+use job_protocol::agent_wire::{GONE, GREETING};
+use job_protocol::link::{Channel, Link, Side};
 
 use crate::driver::Driver;
 use crate::program::{Program, kill_group};

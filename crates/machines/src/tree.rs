@@ -9,9 +9,9 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use fastcdc::v2020::StreamCDC;
-use job_init::agent_wire::{Change, ChunkId, MAX_AGENT_MESSAGE, Request};
-use job_init::link::Link;
-use job_init::message;
+use job_protocol::agent_wire::{Change, ChunkId, MAX_AGENT_MESSAGE, Request};
+use job_protocol::link::Link;
+use job_protocol::message;
 use sha2::{Digest, Sha256};
 
 use crate::files::{BATCH_LENGTH, ChangeSender, Files, WriteSummary};

@@ -9,9 +9,11 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use job_init::agent_wire::{FileEntry, Found, GREETING, MAX_NODE_MESSAGE, MachineFacts, Request, SpoolPart};
-use job_init::link::{Channel, ChannelWriter, Link, Side};
-use job_init::message::{self, Bytes};
+use job_protocol::agent_wire::{
+    FileEntry, Found, GREETING, MAX_NODE_MESSAGE, MachineFacts, Request, SpoolPart,
+};
+use job_protocol::link::{Channel, ChannelWriter, Link, Side};
+use job_protocol::message::{self, Bytes};
 use machines::{
     Connection, ConnectionOptions, Driver, Facts, FileKind, Files, Instruction, JobEnd, JobStatus, Program,
 };

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use domain::{AttemptId, JobId, RunId};
 use futures::StreamExt;
-use job_init::wire::{self, FrameKind};
+use job_protocol::wire::{self, FrameKind};
 use storage::logs::{
     Content, Error, Event, FilterSettings, Frame, LogStore, SpoolCopier, Stream, follow, read,
 };

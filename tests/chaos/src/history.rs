@@ -12,7 +12,7 @@ use crate::work::{self, Kind};
 /// Nanoseconds since 1970 by the machine's clock, which no fault changes.
 pub type Nanos = u64;
 
-/// The exit code of a container that started too late and therefore ran nothing (`job_init::permit::TOO_LATE`).
+/// The exit code of a container that started too late and therefore ran nothing (`job_protocol::permit::TOO_LATE`).
 pub const TOO_LATE: i64 = 76;
 /// Nanoseconds in a millisecond.
 pub const MILLI: Nanos = 1_000_000;

@@ -4,8 +4,8 @@ use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 
-use job_init::agent_wire::{MAX_AGENT_MESSAGE, MachineFacts};
-use job_init::message;
+use job_protocol::agent_wire::{MAX_AGENT_MESSAGE, MachineFacts};
+use job_protocol::message;
 use machines::Facts;
 
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";

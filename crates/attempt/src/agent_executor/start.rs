@@ -11,7 +11,7 @@ use common::{duration, size, text};
 use domain::{FORKS_LABEL, Phase, TrustLevel};
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use job_init::wire::TOOLKIT_SOCKET;
+use job_protocol::wire::TOOLKIT_SOCKET;
 use machines::{Change, Connection, ConnectionOptions, Facts, MachineSize, Notice, path_bytes};
 use storage::traced::blocking;
 use tokio::sync::{Notify, mpsc};

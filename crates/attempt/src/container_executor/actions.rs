@@ -58,7 +58,7 @@ pub(super) fn for_copying(tools: Volume) -> Volume {
 }
 
 fn kept_tools_path() -> String {
-    format!("{CONTROL_MOUNT}/{}", job_init::wire::TOOLS)
+    format!("{CONTROL_MOUNT}/{}", job_protocol::wire::TOOLS)
 }
 
 /// Lets the job's user add tools to their volume, which the engine creates for root. A failure only costs a download.

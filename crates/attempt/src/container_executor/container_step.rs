@@ -13,7 +13,7 @@ use std::sync::Arc;
 use containers::{ContainerExtras, ContainerId, ContainerRole, Mount, SidecarEngine, SidecarSpec};
 use domain::{ActionSource, DockerAccess};
 use futures::StreamExt;
-use job_init::wire::{COMMAND_FILES, MAX_FILE, command_file_variables};
+use job_protocol::wire::{COMMAND_FILES, MAX_FILE, command_file_variables};
 use rustix::fs::OFlags;
 use storage::logs::Stream;
 use storage::traced::blocking;

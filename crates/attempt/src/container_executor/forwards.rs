@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 
-use job_init::wire::{FORWARDS_FILE, parse_forward};
+use job_protocol::wire::{FORWARDS_FILE, parse_forward};
 
 use crate::disk::directories::AttemptDirectory;
 use crate::node::toolkit;

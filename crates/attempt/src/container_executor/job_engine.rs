@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use containers::sidecar::ServiceHealth;
 use containers::{ContainerId, ContainerRole, Mount, SidecarSpec};
-use job_init::docker_wire::{ENGINE_DIRECTORY, NODE_DIRECTORY};
+use job_protocol::docker_wire::{ENGINE_DIRECTORY, NODE_DIRECTORY};
 use tokio::time::Instant;
 
 use super::images::ImageSource;

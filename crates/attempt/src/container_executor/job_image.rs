@@ -135,6 +135,6 @@ pub(super) async fn withhold_new_tools(
     if !image.is_runner || edition.has(NewDefault::DeploymentTools) {
         return Ok(());
     }
-    let request = running.directories.control.join(job_init::wire::NO_DEPLOYMENT_TOOLS);
+    let request = running.directories.control.join(job_protocol::wire::NO_DEPLOYMENT_TOOLS);
     tokio::fs::write(&request, "").await.map_err(|error| AttemptError::cannot_prepare(&request, &error))
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use domain::{AttemptId, CacheEntry, Material, MaterialKind, Release};
 use job_context::contexts;
-use job_init::docker_wire::{NEW_LAYERS_FILE, OLD_LAYERS_FILE};
+use job_protocol::docker_wire::{NEW_LAYERS_FILE, OLD_LAYERS_FILE};
 use replication::IndexError;
 use sha2::{Digest, Sha256};
 use storage::caches::{CacheAccess, SaveDenied};

@@ -13,9 +13,9 @@ use futures::stream::{self, BoxStream};
 use futures::{FutureExt, StreamExt};
 use job_context::contexts::Platform;
 use job_context::contexts::environment::WORKSPACE;
-use job_init::permit::Permit;
-use job_init::shell;
-use job_init::wire::Order;
+use job_protocol::permit::Permit;
+use job_protocol::shell;
+use job_protocol::wire::Order;
 use safe_fs::Folder;
 use storage::artifacts::SharedDirectory;
 use storage::traced::blocking;
@@ -206,7 +206,7 @@ impl Machine for ContainerMachine {
     }
 
     fn read_usage(&self, limit: u64) -> String {
-        let file = self.directories.open_control_file(job_init::usage::FILE);
+        let file = self.directories.open_control_file(job_protocol::usage::FILE);
         file.and_then(|file| io::read_to_string(io::Read::take(file, limit))).unwrap_or_default()
     }
 

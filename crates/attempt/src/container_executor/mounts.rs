@@ -5,9 +5,9 @@ use std::{fs, io};
 use containers::Mount;
 use domain::RepoId;
 use job_context::contexts::environment::WORKSPACE;
-use job_init::docker_wire::DEFAULT_SOCKET;
-use job_init::wire::{GIT_OBJECTS_MOUNT, TOOLKIT};
-use job_init::work_wire::WORK_FOLDER;
+use job_protocol::docker_wire::DEFAULT_SOCKET;
+use job_protocol::wire::{GIT_OBJECTS_MOUNT, TOOLKIT};
+use job_protocol::work_wire::WORK_FOLDER;
 
 use super::machine::ContainerMachine;
 use crate::disk::directories::{AttemptDirectory, CONTROL_MOUNT};

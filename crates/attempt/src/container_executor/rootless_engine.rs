@@ -10,7 +10,7 @@ use containers::{ContainerExtras, ContainerId, ContainerRole, Error, Mount, Side
 use domain::{NodeName, Outcome, Resources};
 use futures::TryStreamExt;
 use job_context::contexts::environment::WORKSPACE;
-use job_init::docker_wire::{ENGINE_DIRECTORY, KERNEL_REFUSED_EXIT_CODE, Report};
+use job_protocol::docker_wire::{ENGINE_DIRECTORY, KERNEL_REFUSED_EXIT_CODE, Report};
 use runner_image::{DEFAULT_NAME, NAME_PREFIX};
 use tokio_util::codec::{FramedRead, LinesCodec};
 use tokio_util::io::StreamReader;

@@ -10,7 +10,7 @@ use containers::prepared::ContainerChanges;
 use domain::{Blob, CacheEntry, JobView, Outcome, RunId};
 use futures::TryStreamExt;
 use job_context::contexts;
-use job_init::trace::{self, Access};
+use job_protocol::trace::{self, Access};
 use safe_fs::Folder;
 use storage::caches::CacheAccess;
 use storage::snapshots::{self, FileIndex, Rules, Tree, TreeWriter};

@@ -12,7 +12,7 @@ use domain::{
 use faults::Point;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use job_init::wire::START_LINE;
+use job_protocol::wire::START_LINE;
 use storage::traced::blocking;
 use tokio::time::Instant;
 use workflow::contexts::payload_text;

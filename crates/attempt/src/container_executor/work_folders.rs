@@ -8,7 +8,7 @@ use std::{fs, io};
 
 use containers::sidecar::ImageIdentity;
 use domain::DockerAccess;
-use job_init::work_wire::{REQUEST_FILE, TEMP, WORK_FOLDER};
+use job_protocol::work_wire::{REQUEST_FILE, TEMP, WORK_FOLDER};
 use safe_fs::{Folder, Location};
 use storage::snapshots::Tree;
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use common::Backoff;
 use containers::Error;
-use job_init::work_wire::{SOCKET, WORK_FOLDER};
+use job_protocol::work_wire::{SOCKET, WORK_FOLDER};
 use rustix::fs::{FileType, Mode, OFlags};
 use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags};
 use storage::traced::blocking;

@@ -13,10 +13,10 @@ use std::time::Duration;
 
 use containers::Mount;
 use domain::{AttemptId, Fence};
-use job_init::docker_wire;
-use job_init::permit::{self, Permit};
-use job_init::trace;
-use job_init::wire::{Order, TOOLKIT};
+use job_protocol::docker_wire;
+use job_protocol::permit::{self, Permit};
+use job_protocol::trace;
+use job_protocol::wire::{Order, TOOLKIT};
 use rustix::fs::{FileType, Mode, OFlags};
 use storage::artifacts::UPLOAD_RECORD_FILE;
 use storage::logs::LogStore;

@@ -20,7 +20,7 @@ pub(crate) use containers::{Error as MachineError, Exit};
 use domain::{AttemptId, Fence, JobId, Outcome, RepoId};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
-use job_init::wire::Order;
+use job_protocol::wire::Order;
 use storage::artifacts::SharedDirectory;
 use storage::logs::RemoteFiles;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -93,7 +93,7 @@ pub(crate) trait Machine: Send + Sync {
 
     /// Returns whether the init has ever started, even if it has ended since.
     fn has_started(&self) -> bool;
-    /// Returns up to `limit` bytes of the readings of [`job_init::usage`]. Empty if there are none. Blocking.
+    /// Returns up to `limit` bytes of the readings of [`job_protocol::usage`]. Empty if there are none. Blocking.
     fn read_usage(&self, limit: u64) -> String;
     /// Gives the init the order for a step.
     fn send_order(&self, number: u32, order: Order) -> BoxFuture<'_, io::Result<()>>;
@@ -222,7 +222,7 @@ pub(crate) struct ContainerStep {
     pub(crate) with: RawInputs,
 }
 
-/// Carries the messages of [`job_init::shell`] for one shell. Closing it hangs the shell up.
+/// Carries the messages of [`job_protocol::shell`] for one shell. Closing it hangs the shell up.
 pub(crate) struct ShellChannel {
     pub(crate) requests: Box<dyn AsyncWrite + Send + Unpin>,
     pub(crate) replies: Box<dyn AsyncRead + Send + Unpin>,

@@ -19,7 +19,7 @@ const COMPILERS: [(&str, &[&str]); 10] = [
     ("gradle-downloads", &["setup-gradle", "gradle-build-action", "/.gradle"]),
 ];
 
-/// Returns the value of [`job_init::wire::COMPILER_CACHES_VARIABLE`]. None if the job compiles everything.
+/// Returns the value of [`job_protocol::wire::COMPILER_CACHES_VARIABLE`]. None if the job compiles everything.
 pub(super) fn choose(state: &JobView, job: JobId) -> Option<String> {
     shortcuts::check(state, job, Shortcut::Compilers).ok()?;
     if !state.repo_has(state.repo_of(job.run)?, NewDefault::CompilerCaches) {

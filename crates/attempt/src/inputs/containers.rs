@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use containers::sidecar::{ContainerNames, ServicePort, Volume, parse_service_name};
 use containers::{ContainerExtras, ContainerRole, Error, Rights, options, shares};
 use domain::{Container, DockerAccess, RepoId, Resources, Service, VolumeScope, VolumeSet};
-use job_init::docker_wire::DEFAULT_SOCKET;
+use job_protocol::docker_wire::DEFAULT_SOCKET;
 use workflow::expression::Value;
 
 use super::error::InputsError;

@@ -10,7 +10,7 @@ use std::time::Duration;
 use common::Backoff;
 use domain::{Action, AttemptId, BuiltinAction, JobId, JobSpec, JobView, RepoId, Timestamp};
 use job_context::contexts::TOKEN;
-use job_init::wire;
+use job_protocol::wire;
 use serde::{Deserialize, Serialize};
 use storage::traced::blocking;
 use tokio::time::Instant;

@@ -11,7 +11,7 @@ use domain::{
 use job_context::contexts::identity_claims;
 use job_context::contexts::{self, JobFacts, Platform, environment};
 use job_context::job_secrets::SecretError;
-use job_init::wire::COMPILER_CACHES_VARIABLE;
+use job_protocol::wire::COMPILER_CACHES_VARIABLE;
 use job_services::Access;
 use storage::logs::FilterSettings;
 use workflow::expression::Value;

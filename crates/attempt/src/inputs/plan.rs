@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use domain::{Action, DeferredAction, JobSpec, StepSpec};
-use job_init::wire;
+use job_protocol::wire;
 
 /// How long to keep reading after a step has ended, if a leftover process holds the step's pipes open.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);

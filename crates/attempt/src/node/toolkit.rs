@@ -13,8 +13,8 @@ use std::sync::Arc;
 use domain::{AttemptId, Fence, JobView, NewDefault, RunId};
 use job_context::contexts::urls;
 use job_context::run_api::RunAnswer;
-use job_init::selinux::with_sockets_for_containers;
-use job_init::wire::{TOOLKIT_ADDRESS, TOOLKIT_SOCKET};
+use job_protocol::selinux::with_sockets_for_containers;
+use job_protocol::wire::{TOOLKIT_ADDRESS, TOOLKIT_SOCKET};
 use job_services::{
     Access, ApiRoute, ForgeRelay, IdentityError, IdentitySource, Job, Limits, RunSource, ServedMaterials,
     Server,

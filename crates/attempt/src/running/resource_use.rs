@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use domain::{Release, ResourceUse, Resources};
-use job_init::usage::Reading;
+use job_protocol::usage::Reading;
 use storage::traced::blocking;
 
 use super::RunningAttempt;

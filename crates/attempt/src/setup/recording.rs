@@ -34,7 +34,7 @@ pub(crate) struct RecordedOrder {
     pub(crate) cache: Option<Digest>,
     /// The JSON of the problem matchers that the order added.
     pub(crate) matchers: Vec<String>,
-    /// In the order of [`job_init::wire::COMMAND_FILES`].
+    /// In the order of [`job_protocol::wire::COMMAND_FILES`].
     files: [Vec<u8>; 5],
     outputs: Vec<(String, String)>,
     /// Whether the post step runs only after a success, and its state.

@@ -10,7 +10,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use git::{Listing, TrackedKind};
-use job_init::trace::Access;
+use job_protocol::trace::Access;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 

@@ -7,7 +7,7 @@ use domain::TerminalSize;
 use serde::{Deserialize, Serialize};
 
 /// Maximum size of [`ShellInput::bytes`].
-pub const MAX_INPUT_BYTES: usize = job_init::shell::MAX_CHUNK;
+pub const MAX_INPUT_BYTES: usize = job_protocol::shell::MAX_CHUNK;
 
 /// Sent between nodes, so variants may only be appended.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

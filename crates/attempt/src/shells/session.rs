@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use domain::TerminalSize;
-use job_init::shell::{self, HEADER_BYTES, MAX_CHUNK, Reply, Request, Size};
-use job_init::wire::Run;
+use job_protocol::shell::{self, HEADER_BYTES, MAX_CHUNK, Reply, Request, Size};
+use job_protocol::wire::Run;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc;
 

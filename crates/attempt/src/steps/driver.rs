@@ -7,7 +7,7 @@
 use std::cell::RefCell;
 
 use domain::{Annotation, Artifact, Outcome, Reuse, SetupReport, ShellProgram, StepResult, Timestamp};
-use job_init::wire::{self, FrameKind};
+use job_protocol::wire::{self, FrameKind};
 use serde::{Deserialize, Serialize};
 use storage::logs::Event;
 use workflow::expression::{Environment, EnvironmentError, Status, Value};

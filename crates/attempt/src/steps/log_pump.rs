@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use domain::{Annotation, AttemptId, Outcome, StepResult, Timestamp};
-use job_init::wire;
+use job_protocol::wire;
 use storage::logs::{Content, Error, Event, FilterSettings, LogStore, SpoolCopier, Stream};
 use storage::traced::spawn_blocking;
 use tokio::sync::watch;

@@ -2,7 +2,7 @@
 
 use containers::{Error, Exit};
 use domain::Outcome;
-use job_init::{disk, permit, work_wire};
+use job_protocol::{disk, permit, work_wire};
 use storage::logs;
 
 use crate::inputs::size::JobSize;

@@ -2,7 +2,7 @@
 
 use common::system::System;
 use domain::{Outcome, ShellProgram};
-use job_init::wire::{self, command_file_variables};
+use job_protocol::wire::{self, command_file_variables};
 use workflow::steps::{StepOrder, StepWork};
 
 /// Remembers the orders that a shell may stand in for.

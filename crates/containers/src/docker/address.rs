@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
-use job_init::docker_wire::DEFAULT_SOCKET;
+use job_protocol::docker_wire::DEFAULT_SOCKET;
 use rustix::fs::{Access, access};
 use serde_json::Value;
 use sha2::{Digest, Sha256};

@@ -2,8 +2,8 @@
 //!
 //! No request passes as it came. Its path, query and body are written anew from the parts that are allowed.
 
-use job_init::docker_wire::copy::{AS_SERVICE_USER, KEEP_KINDS};
-use job_init::docker_wire::{SERVICE_EXEC_PREFIX, START_PATH};
+use job_protocol::docker_wire::copy::{AS_SERVICE_USER, KEEP_KINDS};
+use job_protocol::docker_wire::{SERVICE_EXEC_PREFIX, START_PATH};
 use serde_json::{Map, Value};
 
 use super::body::{INIT, PERMIT};
@@ -186,7 +186,7 @@ pub(super) fn exec_body(body: &[u8]) -> Result<String, Refusal> {
 
 #[cfg(test)]
 mod tests {
-    use job_init::docker_wire::Service;
+    use job_protocol::docker_wire::Service;
     use serde_json::json;
 
     use super::*;

@@ -6,7 +6,7 @@ use std::future;
 use bollard::exec::{CreateExecOptions, StartExecResults};
 use bollard::models::{HostConfig, HostConfigCgroupnsModeEnum};
 use futures::{StreamExt, TryStreamExt};
-use job_init::docker_wire::{DEFAULT_SOCKET, REGISTRY_PORT};
+use job_protocol::docker_wire::{DEFAULT_SOCKET, REGISTRY_PORT};
 
 use super::super::{ContainerId, Error, SidecarSpec};
 use super::body::INIT;

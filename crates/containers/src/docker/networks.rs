@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use bollard::models::NetworkCreateRequest;
 use bollard::query_parameters as query;
 use domain::NodeId;
-use job_init::docker_wire::{DEFAULT_MTU, MTU_OPTION};
+use job_protocol::docker_wire::{DEFAULT_MTU, MTU_OPTION};
 
 use super::super::Error;
 use super::classify_error::{ignore_missing, is_in_use, request_error, start_error, status};

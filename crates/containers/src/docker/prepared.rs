@@ -8,7 +8,7 @@ use domain::{AttemptId, Fence};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
-use job_init::docker_wire::ENGINE_ROOT;
+use job_protocol::docker_wire::ENGINE_ROOT;
 use tokio::io::AsyncWriteExt;
 
 use super::classify_error::{request_error, start_error};

@@ -17,7 +17,7 @@ use futures::TryStreamExt;
 use http::header::{ACCEPT, RANGE, WWW_AUTHENTICATE};
 use http::request::Parts;
 use http::{HeaderMap, StatusCode};
-use job_init::docker_wire::REGISTRY_PATH;
+use job_protocol::docker_wire::REGISTRY_PATH;
 use reqwest::RequestBuilder;
 use serde_json::{Value, json};
 

@@ -6,7 +6,7 @@
 use std::sync::atomic::Ordering;
 
 use bollard::models::{ContainerCreateBody, HostConfig, HostConfigCgroupnsModeEnum, ResourcesUlimits};
-use job_init::docker_wire::{ENGINE_ROOT, FUSE_DEVICE};
+use job_protocol::docker_wire::{ENGINE_ROOT, FUSE_DEVICE};
 
 use super::body::{self, INIT};
 use super::engine::Engine;

@@ -14,7 +14,7 @@ use chrono::DateTime;
 use flate2::write::MultiGzDecoder;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
-use job_init::docker_wire::copy::{MISSING_EXIT_CODE, PACK, STAT, SUBCOMMAND, UNPACK};
+use job_protocol::docker_wire::copy::{MISSING_EXIT_CODE, PACK, STAT, SUBCOMMAND, UNPACK};
 use serde_json::{Map, Value};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 

@@ -170,7 +170,7 @@ pub(super) fn describe(mut description: Value, image: &Value, service: &JobServi
 
 #[cfg(test)]
 mod tests {
-    use job_init::docker_wire::Service;
+    use job_protocol::docker_wire::Service;
 
     use super::*;
 

@@ -5,10 +5,9 @@ use std::fs;
 use std::process::{Command, Output};
 use std::time::Duration;
 
-use containers::init_binary;
 use containers::{ContainerExtras, ContainerSpec, DockerEngine, DockerOptions, Lease};
 use domain::{AttemptId, Fence, JobId, NodeId, Resources, RunId};
-use job_init::wire::{Order, Plan, Run, Work};
+use job_protocol::wire::{Order, Plan, Run, Work};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;

@@ -5,8 +5,7 @@ use std::io::{self, Read};
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
-use job_init::agent_wire::ChunkId;
-use job_init::wire::crc32;
+use job_protocol::agent_wire::ChunkId;
 
 use super::cannot;
 use super::directories::AgentDirectory;
@@ -51,7 +50,7 @@ impl ChunkStore {
             let mut bytes = Vec::with_capacity(id.size as usize);
             file.read_to_end(&mut bytes)?;
             file.set_modified(SystemTime::now())?;
-            Ok::<_, io::Error>(bytes.len() == id.size as usize && crc32(&bytes) == id.crc32)
+            Ok::<_, io::Error>(bytes.len() == id.size as usize && crc32fast::hash(&bytes) == id.crc32)
         };
         check().unwrap_or(false)
     }

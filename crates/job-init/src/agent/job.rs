@@ -7,12 +7,12 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use job_init::agent_wire::{Instruction, MAX_NODE_MESSAGE, SpoolPart};
-use job_init::disk;
-use job_init::link::{ChannelHandle, ChannelReader, ChannelWriter, WINDOW_BYTES};
-use job_init::message::{self, Bytes};
-use job_init::shell::Reply;
-use job_init::wire::{MAX_BODY, Order, Plan};
+use job_protocol::agent_wire::{Instruction, MAX_NODE_MESSAGE, SpoolPart};
+use job_protocol::disk;
+use job_protocol::link::{ChannelHandle, ChannelReader, ChannelWriter, WINDOW_BYTES};
+use job_protocol::message::{self, Bytes};
+use job_protocol::shell::Reply;
+use job_protocol::wire::{MAX_BODY, Order, Plan};
 
 use super::job_processes::StepProcesses;
 use super::lock;

@@ -7,7 +7,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use job_init::message::Bytes;
+use job_protocol::message::Bytes;
 
 use super::LinkPlace;
 

@@ -5,7 +5,7 @@ use std::io;
 use std::os::windows::fs::{symlink_dir, symlink_file};
 use std::path::{Path, PathBuf};
 
-use job_init::message::Bytes;
+use job_protocol::message::Bytes;
 
 use super::LinkPlace;
 use crate::sys;

@@ -4,8 +4,8 @@ use std::fs::{self, Metadata};
 use std::io::{self, BufWriter, ErrorKind, Read, Write};
 use std::path::Path;
 
-use job_init::agent_wire::{FileEntry, FileKind, Found};
-use job_init::message::{self, Bytes};
+use job_protocol::agent_wire::{FileEntry, FileKind, Found};
+use job_protocol::message::{self, Bytes};
 
 use super::{cannot, paths};
 use crate::spool::millis_since_1970;

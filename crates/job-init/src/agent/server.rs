@@ -7,9 +7,9 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
-use job_init::agent_wire::{FIRST_PERMIT_MS, JobStatus, MAX_NODE_MESSAGE, MachineFacts, Request};
-use job_init::link::{Channel, Link, Side};
-use job_init::{message, permit};
+use job_protocol::agent_wire::{FIRST_PERMIT_MS, JobStatus, MAX_NODE_MESSAGE, MachineFacts, Request};
+use job_protocol::link::{Channel, Link, Side};
+use job_protocol::{message, permit};
 
 use super::chunks::ChunkStore;
 use super::directories::AgentDirectory;

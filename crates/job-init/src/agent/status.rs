@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::{fs, io};
 
-use job_init::disk::is_disk_failure;
-use job_init::host_report::HostTrouble;
+use job_protocol::disk::is_disk_failure;
+use job_protocol::host_report::HostTrouble;
 
 use super::cannot;
 use super::chunks::ChunkStore;

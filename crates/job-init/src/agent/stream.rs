@@ -8,7 +8,7 @@ use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
-use job_init::agent_wire::{GONE, GREETING};
+use job_protocol::agent_wire::{GONE, GREETING};
 
 use super::directories::AgentDirectory;
 

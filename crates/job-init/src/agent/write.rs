@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, UNIX_EPOCH};
 
-use job_init::agent_wire::{Change, MAX_NODE_MESSAGE, Written};
-use job_init::message::{self, Bytes};
+use job_protocol::agent_wire::{Change, MAX_NODE_MESSAGE, Written};
+use job_protocol::message::{self, Bytes};
 
 use super::chunks::ChunkStore;
 use super::directories::remove;

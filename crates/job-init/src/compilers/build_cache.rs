@@ -4,6 +4,8 @@ use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
+use crate::http_head::ResponseHead;
+
 /// Longer than the wait for a node that is restarting.
 const TIMEOUT: Duration = Duration::from_secs(40);
 const BUFFER_BYTES: usize = 256 * 1024;
@@ -73,16 +75,8 @@ fn connect(address: &str) -> io::Result<BufReader<TcpStream>> {
 
 /// Returns the status. The node states the length of each answer.
 fn read_response(connection: &mut impl BufRead, to: &mut impl Write) -> io::Result<u16> {
-    let (mut status, mut length) = (None, None);
-    for line in connection.lines() {
-        let line = line?.to_ascii_lowercase();
-        if line.is_empty() {
-            break;
-        }
-        status = status.or_else(|| line.split(' ').nth(1)?.parse::<u16>().ok());
-        length = length.or_else(|| line.strip_prefix("content-length:")?.trim().parse::<u64>().ok());
-    }
-    let (status, length) = status.zip(length).ok_or(io::ErrorKind::InvalidData)?;
+    let ResponseHead { status, content_length } = ResponseHead::read(&mut *connection)?;
+    let length = content_length.ok_or(io::ErrorKind::InvalidData)?;
     // `io::copy` would pass the body through a small buffer of its own.
     let mut body = connection.take(length);
     while body.limit() > 0 {

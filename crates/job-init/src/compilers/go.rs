@@ -11,7 +11,8 @@ use std::process::Command;
 use std::sync::{Mutex, PoisonError, mpsc};
 use std::thread;
 
-use super::base64;
+use base64::prelude::{BASE64_STANDARD, Engine};
+
 use super::build_cache::BuildCache;
 use super::step::{MODE_VARIABLE, Step, may_save};
 
@@ -163,7 +164,7 @@ impl Store {
             input.skip_until(b'"')?;
             let (mut body, mut piece) = (input.by_ref().take(size.div_ceil(3) * 4), Vec::new());
             while body.by_ref().take(PIECE_BYTES).read_to_end(&mut piece)? > 0 {
-                let bytes = base64::decode(&piece).ok_or(io::ErrorKind::InvalidData)?;
+                let bytes = BASE64_STANDARD.decode(&piece).map_err(|_| io::ErrorKind::InvalidData)?;
                 is_test_log.get_or_insert(bytes.starts_with(TEST_LOG));
                 file.write_all(&bytes)?;
                 piece.clear();
@@ -261,7 +262,7 @@ fn find_member(archive: &File, name: &[u8]) -> Option<u64> {
 }
 
 fn is_id(text: &str) -> bool {
-    text.strip_suffix('=').and_then(|id| base64::decode(id.as_bytes())).is_some_and(|id| id.len() == 32)
+    BASE64_STANDARD.decode(text).is_ok_and(|id| id.len() == 32)
 }
 
 fn file_name(id: &str) -> String {

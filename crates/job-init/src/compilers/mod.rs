@@ -1,7 +1,6 @@
 //! Connects the compilers of a script to the build cache (docs/reference/caches.md). A tool for which the job has
 //! settings of its own is left alone.
 
-mod base64;
 mod bazel;
 mod build_cache;
 mod ccache;

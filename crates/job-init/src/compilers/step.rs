@@ -8,7 +8,7 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use job_init::wire::COMPILER_CACHES_VARIABLE;
+use job_protocol::wire::COMPILER_CACHES_VARIABLE;
 
 use crate::launch::find_program;
 

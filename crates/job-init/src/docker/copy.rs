@@ -7,7 +7,8 @@ use std::io::{self, BufWriter, ErrorKind, Read, Write};
 use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt, lchown, symlink};
 use std::path::{Component, Path, PathBuf};
 
-use job_init::docker_wire::copy::{AS_SERVICE_USER, KEEP_KINDS, MISSING_EXIT_CODE, PACK, STAT, UNPACK};
+use job_protocol::docker_wire::copy::{AS_SERVICE_USER, KEEP_KINDS, MISSING_EXIT_CODE, PACK, STAT, UNPACK};
+use rustix::fs::Timespec;
 
 use super::json;
 use super::tar::{self, Entry};
@@ -194,12 +195,11 @@ impl Unpacker<'_> {
     }
 
     fn create(&self, entry: &Entry, path: &Path, input: &mut impl Read) -> io::Result<()> {
-        const S_IFIFO: u32 = 0o01_0000;
         match entry.kind {
             tar::FILE => entry.copy_content(input, &mut File::create_new(path)?)?,
             tar::DIRECTORY => fs::create_dir_all(path)?,
             tar::SYMBOLIC_LINK => symlink(&entry.target, path)?,
-            tar::FIFO => files::create_node(path, S_IFIFO)?,
+            tar::FIFO => files::create_node(path, libc::S_IFIFO)?,
             tar::HARD_LINK => return fs::hard_link(self.locate(&entry.target)?, path),
             _ => return Err(io::Error::other("devices and sparse files cannot be copied into a service")),
         }
@@ -215,5 +215,6 @@ impl Unpacker<'_> {
 }
 
 fn set_time(path: &Path, seconds: u64) -> io::Result<()> {
-    files::set_times(path, [[seconds.try_into().unwrap_or(0), 0]; 2])
+    let time = Timespec { tv_sec: seconds.try_into().unwrap_or(0), tv_nsec: 0 };
+    files::set_times(path, time, time)
 }

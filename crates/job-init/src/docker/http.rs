@@ -1,12 +1,13 @@
 //! As much of HTTP as it takes to route the requests of Docker's clients, and to make a few.
 
-use std::io::{self, BufRead, Read, Write};
+use std::io::{self, BufRead, BufReader, Read, Write};
 use std::os::unix::net::UnixStream;
 
 use super::json;
+use crate::http_head::{self, ResponseHead, require_complete};
 
-/// Docker's daemon has the same limit. Registry credentials are sent as headers.
-const MAX_HEAD_BYTES: u64 = 1 << 20;
+/// How a client begins HTTP/2, which httparse refuses. The engine serves gRPC that way.
+const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\n";
 const MAX_BODY_BYTES: u64 = 32 << 20;
 
 /// A request without its body.
@@ -15,26 +16,30 @@ pub struct Head {
     pub method: String,
     /// The path with its query.
     pub target: String,
-    version: String,
-    headers: Vec<Vec<u8>>,
+    version: &'static str,
+    headers: Vec<(String, Vec<u8>)>,
 }
 
 impl Head {
     pub fn read(client: impl BufRead) -> io::Result<Self> {
-        let mut lines = Vec::new();
-        for line in client.take(MAX_HEAD_BYTES).split(b'\n') {
-            match line?.trim_ascii_end() {
-                [] => return Self::from_lines(lines).ok_or_else(|| io::ErrorKind::InvalidData.into()),
-                line => lines.push(line.to_vec()),
-            }
+        let head = http_head::read(client)?;
+        if head == HTTP2_PREFACE {
+            return Ok(Self {
+                method: "PRI".into(),
+                target: "*".into(),
+                version: "HTTP/2.0",
+                headers: Vec::new(),
+            });
         }
-        Err(io::ErrorKind::UnexpectedEof.into())
-    }
-
-    fn from_lines(mut lines: Vec<Vec<u8>>) -> Option<Self> {
-        let headers = lines.split_off(lines.len().min(1));
-        let mut words = str::from_utf8(lines.first()?).ok()?.split(' ').map(str::to_owned);
-        Some(Self { method: words.next()?, target: words.next()?, version: words.next()?, headers })
+        let mut slots = http_head::header_slots(&head);
+        let mut request = httparse::Request::new(&mut slots);
+        require_complete(request.parse(&head))?;
+        Ok(Self {
+            method: request.method.unwrap_or_default().to_owned(),
+            target: request.path.unwrap_or_default().to_owned(),
+            version: if request.version == Some(0) { "HTTP/1.0" } else { "HTTP/1.1" },
+            headers: request.headers.iter().map(|header| (header.name.into(), header.value.into())).collect(),
+        })
     }
 
     /// The parts of the path, without the API's version.
@@ -50,10 +55,12 @@ impl Head {
     }
 
     fn remove_header(&mut self, name: &str) -> Option<String> {
-        let start = format!("{name}:");
-        let index =
-            self.headers.iter().position(|line| line.to_ascii_lowercase().starts_with(start.as_bytes()))?;
-        Some(String::from_utf8_lossy(&self.headers.remove(index)[start.len()..]).trim().to_owned())
+        let (_, value) = self.headers.remove(self.find_header(name)?);
+        Some(String::from_utf8_lossy(&value).into_owned())
+    }
+
+    fn find_header(&self, name: &str) -> Option<usize> {
+        self.headers.iter().position(|(known, _)| known.eq_ignore_ascii_case(name))
     }
 
     /// Reads the whole body. Call [`Self::set_body_length`] before the head is passed on.
@@ -71,8 +78,7 @@ impl Head {
         loop {
             let mut line = String::new();
             input.read_line(&mut line)?;
-            let digits = line.split(';').next().unwrap_or_default().trim();
-            let length = u64::from_str_radix(digits, 16).map_err(io::Error::other)?;
+            let (_, length) = require_complete(httparse::parse_chunk_size(line.as_bytes()))?;
             (&mut input).take(length).read_to_end(&mut body)?;
             input.skip_until(b'\n')?;
             if length == 0 {
@@ -82,18 +88,17 @@ impl Head {
     }
 
     pub fn set_body_length(&mut self, bytes: usize) {
-        self.headers.push(format!("Content-Length: {bytes}").into_bytes());
+        self.headers.push(("Content-Length".to_owned(), bytes.to_string().into_bytes()));
     }
 
     /// Encodes the head so that its request is the last of the connection, unless the protocol changes.
     pub fn encode_as_last(&self) -> Vec<u8> {
-        let has_name = |header: &[u8], name: &[u8]| header.to_ascii_lowercase().starts_with(name);
-        let stays_open =
-            self.version != "HTTP/1.1" || self.headers.iter().any(|header| has_name(header, b"upgrade:"));
+        let stays_open = self.version != "HTTP/1.1" || self.find_header("upgrade").is_some();
         let mut bytes = format!("{} {} {}\r\n", self.method, self.target, self.version).into_bytes();
-        for header in self.headers.iter().filter(|header| stays_open || !has_name(header, b"connection:")) {
-            bytes.extend(header);
-            bytes.extend(b"\r\n");
+        for (name, value) in &self.headers {
+            if stays_open || !name.eq_ignore_ascii_case("connection") {
+                bytes.extend([name.as_bytes(), b": ", value, b"\r\n"].concat());
+            }
         }
         bytes.extend(if stays_open { "\r\n" } else { "Connection: close\r\n\r\n" }.as_bytes());
         bytes
@@ -147,12 +152,9 @@ pub fn request(
     let headers = format!("Host: docker\r\nContent-Type: application/json\r\nContent-Length: {}", body.len());
     server
         .write_all(&[format!("{method} {target} HTTP/1.0\r\n{headers}\r\n\r\n").as_bytes(), body].concat())?;
-    let mut text = String::new();
-    server.take(MAX_BODY_BYTES).read_to_string(&mut text)?;
-    let (head, body) = text.split_once("\r\n\r\n").ok_or(io::ErrorKind::UnexpectedEof)?;
-    let status =
-        head.split(' ').nth(1).and_then(|code| code.parse().ok()).ok_or(io::ErrorKind::InvalidData)?;
-    Ok(Response { status, body: body.to_owned() })
+    let mut input = BufReader::new(server.take(MAX_BODY_BYTES));
+    let status = ResponseHead::read(&mut input)?.status;
+    Ok(Response { status, body: io::read_to_string(input)? })
 }
 
 #[cfg(test)]

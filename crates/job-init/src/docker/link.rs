@@ -9,7 +9,7 @@ use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixListener, UnixStream};
 use std::time::Duration;
 
-use job_init::selinux::with_sockets_for_containers;
+use job_protocol::selinux::with_sockets_for_containers;
 
 use super::ulimits::HardLimits;
 use crate::relay;

@@ -18,10 +18,10 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, Once, PoisonError};
 use std::time::Duration;
 
-use job_init::docker_wire::{
+use job_protocol::docker_wire::{
     Access, DEFAULT_SOCKET, NODE_SOCKET, SETTINGS_FILE, SOCKET, START_PATH, Settings,
 };
-use job_init::wire::TOOLKIT;
+use job_protocol::wire::TOOLKIT;
 
 use self::http::Response;
 use self::link::Request;

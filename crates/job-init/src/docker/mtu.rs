@@ -1,6 +1,6 @@
 //! Gives the networks of a job's engine the MTU of the job's own. Docker would give them 1500 everywhere.
 
-use job_init::docker_wire::{DEFAULT_MTU, MTU_OPTION};
+use job_protocol::docker_wire::{DEFAULT_MTU, MTU_OPTION};
 
 use super::json::{self, Object};
 

@@ -5,7 +5,7 @@ use std::io::{self, BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::os::unix::net::UnixStream;
 
-use job_init::docker_wire::{NODE_SOCKET, REGISTRY_PATH, REGISTRY_PORT};
+use job_protocol::docker_wire::{NODE_SOCKET, REGISTRY_PATH, REGISTRY_PORT};
 
 use super::http::{self, Head};
 use super::tar::{self, Entry};

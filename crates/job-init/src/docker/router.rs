@@ -9,7 +9,7 @@ use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::Path;
 use std::sync::{Arc, Once};
 
-use job_init::docker_wire::{NODE_SOCKET, SERVICE_EXEC_PREFIX, Settings};
+use job_protocol::docker_wire::{NODE_SOCKET, SERVICE_EXEC_PREFIX, Settings};
 
 use super::http::{self, Head, Response};
 use super::registries::{self, BUILDER_PREFIX};
@@ -215,7 +215,7 @@ fn respond(mut client: &UnixStream, response: &Response) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use job_init::docker_wire::{Access, Service};
+    use job_protocol::docker_wire::{Access, Service};
 
     use super::*;
 

@@ -8,7 +8,7 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use job_init::wire::GIT_OBJECTS_MOUNT;
+use job_protocol::wire::GIT_OBJECTS_MOUNT;
 
 use super::{note, run_program};
 

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use job_init::docker_wire::{Report, SOCKET};
+use job_protocol::docker_wire::{Report, SOCKET};
 
 use super::root::{self, in_engine};
 use super::{Context, checkouts, layers, note};
@@ -104,7 +104,7 @@ impl Daemon {
 
     /// Lets the daemon close its databases.
     pub fn shut_down(mut self) -> io::Result<()> {
-        sys::signal_process(self.0.id(), sys::TERM);
+        sys::signal_process(self.0.id(), libc::SIGTERM);
         let began = Instant::now();
         while !self.has_ended() {
             if began.elapsed() > STOP_TIMEOUT {
@@ -191,7 +191,7 @@ pub fn run_as_first_process(mut argv: impl Iterator<Item = OsString>) -> io::Res
         sys::spawn_and_forward_term(command.args(argv).stdin(Stdio::null()).stdout(io::stderr()))?.id();
     relay::spawn(move || {
         let _ended = io::stdin().read(&mut [0]);
-        sys::signal_process(daemon, sys::KILL);
+        sys::signal_process(daemon, libc::SIGKILL);
     })?;
     while namespaces::reap_child()? != daemon {}
     Ok(0)

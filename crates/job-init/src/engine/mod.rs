@@ -19,7 +19,7 @@ use std::io;
 
 pub use daemon::{SUBCOMMAND as DAEMON_SUBCOMMAND, run_as_first_process};
 pub use fuse::{SUBCOMMAND as FOLDERS_SUBCOMMAND, serve_folders};
-use job_init::docker_wire::Report;
+use job_protocol::docker_wire::Report;
 
 /// Says what was tried, because an error number alone does not tell which of many calls has failed.
 trait Context<T> {

@@ -10,7 +10,7 @@ use std::os::unix::fs::{DirBuilderExt, PermissionsExt, chown, symlink};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use job_init::docker_wire::ENGINE_ROOT;
+use job_protocol::docker_wire::ENGINE_ROOT;
 
 use super::run_program;
 use crate::sys::namespaces::{self, MOUNT, Propagation, Tree};
@@ -25,8 +25,6 @@ const HELPER_ROOT: &str = "/run/helper";
 pub const UNMASKED_PROC: &str = "/run/helper/set-up/proc";
 /// An empty folder in the helper's root.
 const EMULATORS: &str = "emulators";
-const NOT_PERMITTED: i32 = 1;
-const NO_SUCH_FILE_SYSTEM: i32 = 19;
 
 /// Returns where the helper finds a path of the daemon.
 pub fn in_engine(path: &str) -> PathBuf {
@@ -103,7 +101,7 @@ pub fn enter_as_helper() -> io::Result<()> {
 pub fn share_run_directory() -> io::Result<()> {
     let run = in_engine("/run");
     Tree::copy(&run)?.attach(&run)?;
-    namespaces::set_propagation(&run, Propagation::Shared)
+    namespaces::set_propagation(&run, Propagation::SHARED)
 }
 
 /// Removes the emulators that containers have registered. The kernel would start them in place of the helper's
@@ -113,7 +111,7 @@ pub fn remove_emulators() -> io::Result<()> {
     match namespaces::mount_new("binfmt_misc", &place, "") {
         Ok(()) => fs::write(place.join("status"), "-1"),
         // On this kernel, the engine could not mount it either.
-        Err(error) if matches!(error.raw_os_error(), Some(NOT_PERMITTED | NO_SUCH_FILE_SYSTEM)) => Ok(()),
+        Err(error) if matches!(error.raw_os_error(), Some(libc::EPERM | libc::ENODEV)) => Ok(()),
         Err(error) => Err(error),
     }
 }
@@ -126,5 +124,5 @@ pub fn enter_as_daemon() -> io::Result<()> {
     Tree::copy(root)?.attach(root)?;
     namespaces::mount_new("proc", &in_engine("/proc"), "")?;
     namespaces::switch_root(root)?;
-    namespaces::set_propagation(Path::new("/"), Propagation::Shared)
+    namespaces::set_propagation(Path::new("/"), Propagation::SHARED)
 }

@@ -10,10 +10,10 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::Once;
 
-use job_init::docker_wire::{
+use job_protocol::docker_wire::{
     DEFAULT_SOCKET, ENGINE_DIRECTORY, NODE_DIRECTORY, SETTINGS_FILE, SOCKET, Settings,
 };
-use job_init::selinux::with_sockets_for_containers;
+use job_protocol::selinux::with_sockets_for_containers;
 
 use super::Context;
 use super::dns::Resolver;

@@ -13,10 +13,10 @@ use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::thread;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
-use job_init::docker_wire::{
+use job_protocol::docker_wire::{
     ENGINE_DIRECTORY, ENGINE_ROOT, KERNEL_REFUSED_EXIT_CODE, NEW_LAYERS_FILE, OLD_LAYERS_FILE, Report,
 };
-use job_init::wire::{TOOLKIT, TOOLKIT_ADDRESS};
+use job_protocol::wire::{TOOLKIT, TOOLKIT_ADDRESS};
 
 use super::daemon::{self, Daemon, DaemonSpec};
 use super::dns::Resolver;
@@ -125,7 +125,7 @@ fn set_up(engine: Namespaces, resolver: &Resolver) -> io::Result<SetUp> {
     let mounts = JobMounts::new(mounts)?;
     // The container's own namespace must stay free of the job's files, because the node runs programs there.
     namespaces::unshare(MOUNT)?;
-    namespaces::set_propagation(Path::new("/"), Propagation::Private)?;
+    namespaces::set_propagation(Path::new("/"), Propagation::PRIVATE)?;
     let root = Path::new(ENGINE_ROOT);
     root::build_for_helper().context("build the helper's root directory")?;
     root::build_for_daemon(engine.root, &resolver.with_server(network::JOB_ADDRESS.into()))

@@ -2,44 +2,30 @@
 
 use std::fs::{File, OpenOptions};
 use std::io;
-use std::os::fd::AsRawFd;
 use std::os::unix::fs::OpenOptionsExt;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command};
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicI32, Ordering};
 
-use super::unix::linux_libc::{
-    O_NONBLOCK, SIGHUP, SIGINT, SIGQUIT, getrlimit, ioctl, kill, prctl, rlimit, setrlimit, signal,
-};
-pub use super::unix::linux_libc::{SIGKILL as KILL, SIGTERM as TERM};
+use libc::{O_NONBLOCK, SIGHUP, SIGINT, SIGPWR, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGWINCH, sighandler_t};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-#[repr(C)]
-struct PollEntry {
-    fd: i32,
-    events: i16,
-    happened: i16,
-}
-
-unsafe extern "C" {
-    fn write(fd: i32, bytes: *const u8, count: usize) -> isize;
-    fn poll(entries: *mut PollEntry, count: u64, timeout_ms: i32) -> i32;
-}
-
-static CONTROL: AtomicI32 = AtomicI32::new(-1);
+static CONTROL: OnceLock<File> = OnceLock::new();
 
 extern "C" fn on_term(_: i32) {
-    let line = b"cancel\n";
-    // SAFETY: write is async-signal-safe, and the line is static.
-    unsafe { write(CONTROL.load(Ordering::Relaxed), line.as_ptr(), line.len()) };
+    if let Some(control) = CONTROL.get() {
+        let _written = rustix::io::write(control, b"cancel\n");
+    }
 }
 
-/// Makes SIGTERM write `cancel` into this FIFO. Children get the default action back on exec.
-pub fn cancel_on_sigterm(control: i32) {
-    CONTROL.store(control, Ordering::Relaxed);
-    let handler: extern "C" fn(i32) = on_term;
+/// Makes SIGTERM write `cancel` into this FIFO. Children get the default action back on exec. Call it only once.
+pub fn cancel_on_sigterm(control: File) {
+    CONTROL.get_or_init(|| control);
     // SAFETY: the handler does nothing that is not async-signal-safe.
-    unsafe { signal(TERM, handler as usize) };
+    unsafe { libc::signal(SIGTERM, on_term as *const () as sighandler_t) };
 }
 
 /// The process id of the command run by `troupe-init guard`. Until it is known: `STARTING`, or the negated number of a
@@ -49,31 +35,25 @@ const STARTING: i32 = 0;
 
 extern "C" fn forward_signal(which: i32) {
     if let Err(pid @ 1..) = COMMAND.compare_exchange(STARTING, -which, Ordering::SeqCst, Ordering::SeqCst) {
-        // SAFETY: kill is async-signal-safe. The pid can be stale only briefly, because this process exits
-        // right after reaping the command.
-        unsafe { kill(pid, which) };
+        // The pid can be stale only briefly, because this process exits right after reaping the command.
+        signal_process(pid as u32, which);
     }
+}
+
+fn start_forwarding(which: i32) {
+    // SAFETY: the handler does nothing that is not async-signal-safe.
+    unsafe { libc::signal(which, forward_signal as *const () as sighandler_t) };
 }
 
 /// Makes [`spawn_and_forward_term`] also forward the other signals with which servers are controlled.
 pub fn forward_control_signals() {
-    const SIGUSR1: i32 = 10;
-    const SIGUSR2: i32 = 12;
-    const SIGWINCH: i32 = 28;
-    const SIGPWR: i32 = 30;
-    const REAL_TIME: std::ops::RangeInclusive<i32> = 34..=64;
-    let handler: extern "C" fn(i32) = forward_signal;
-    for which in [SIGHUP, SIGINT, SIGQUIT, SIGUSR1, SIGUSR2, SIGWINCH, SIGPWR].into_iter().chain(REAL_TIME) {
-        // SAFETY: the handler does nothing that is not async-signal-safe.
-        unsafe { signal(which, handler as usize) };
-    }
+    let named = [SIGHUP, SIGINT, SIGQUIT, SIGUSR1, SIGUSR2, SIGWINCH, SIGPWR];
+    named.into_iter().chain(libc::SIGRTMIN()..=libc::SIGRTMAX()).for_each(start_forwarding);
 }
 
 /// Starts a command and forwards SIGTERM to it, including a SIGTERM that arrives during the start.
 pub fn spawn_and_forward_term(command: &mut Command) -> io::Result<Child> {
-    let handler: extern "C" fn(i32) = forward_signal;
-    // SAFETY: the handler does nothing that is not async-signal-safe.
-    unsafe { signal(TERM, handler as usize) };
+    start_forwarding(SIGTERM);
     // With a hook, std forks. Otherwise it uses glibc's posix_spawn, whose child ignores the signals 32 and 33.
     // SAFETY: the hook does nothing.
     let child = unsafe { command.pre_exec(|| Ok(())) }.spawn()?;
@@ -85,25 +65,19 @@ pub fn spawn_and_forward_term(command: &mut Command) -> io::Result<Child> {
 
 /// Doubles the kernel's default limit for stacks, as GitHub's machines do. Any other limit was chosen, and stays.
 pub fn raise_stack_limit() {
-    const RLIMIT_STACK: i32 = 3;
     const DEFAULT_BYTES: u64 = 8 << 20;
-    let mut limits = rlimit { rlim_cur: 0, rlim_max: 0 };
-    // SAFETY: `limits` lives through the calls.
-    unsafe {
-        if getrlimit(RLIMIT_STACK, &mut limits) == 0 && limits.rlim_cur == DEFAULT_BYTES {
-            limits.rlim_cur = limits.rlim_max.min(2 * DEFAULT_BYTES);
-            setrlimit(RLIMIT_STACK, &limits);
-        }
+    let Rlimit { current, maximum } = getrlimit(Resource::Stack);
+    if current == Some(DEFAULT_BYTES) {
+        let raised = maximum.unwrap_or(u64::MAX).min(2 * DEFAULT_BYTES);
+        let _raised = setrlimit(Resource::Stack, Rlimit { current: Some(raised), maximum });
     }
 }
 
 /// Keeps the container's capabilities from the steps of a user other than root. Podman passes them on, and Docker does
 /// not.
 pub fn clear_ambient_capabilities() {
-    const PR_CAP_AMBIENT: i32 = 47;
-    const CLEAR_ALL: u64 = 4;
-    // SAFETY: the call takes only numbers. It fails only on a kernel that has no such capabilities.
-    unsafe { prctl(PR_CAP_AMBIENT, CLEAR_ALL, 0_u64, 0_u64, 0_u64) };
+    // The call fails only on a kernel that has no such capabilities.
+    let _cleared = rustix::thread::clear_ambient_capability_set();
 }
 
 /// Makes the kernel end this process and its children before the node when the machine runs out of memory. The
@@ -118,25 +92,29 @@ pub fn raise_oom_score() {
     }
 }
 
-/// Sends a signal to a child that has not been reaped.
+/// Sends a signal to a child that has not been reaped. Unlike rustix's call, this one takes real-time signals too.
 pub fn signal_process(pid: u32, which: i32) {
     // SAFETY: kill touches no memory of ours.
-    unsafe { kill(pid as i32, which) };
+    unsafe { libc::kill(pid as i32, which) };
 }
 
 /// Opens a FIFO without waiting for its other end, which may be closed for good. `waits` says whether reads and writes do.
 pub fn open_fifo(path: &Path, options: &mut OpenOptions, waits: bool) -> io::Result<File> {
-    const FIONBIO: u64 = 0x5421;
     let fifo = options.custom_flags(O_NONBLOCK).open(path)?;
-    let is_nonblocking = i32::from(!waits);
-    // SAFETY: the request reads an int, which lives through the call.
-    let result = unsafe { ioctl(fifo.as_raw_fd(), FIONBIO, &raw const is_nonblocking) };
-    if result < 0 { Err(io::Error::last_os_error()) } else { Ok(fifo) }
+    rustix::io::ioctl_fionbio(&fifo, !waits)?;
+    Ok(fifo)
 }
 
 /// Returns whether the other end of a FIFO is closed.
 pub fn is_hung_up(fifo: &File) -> bool {
-    let mut entry = PollEntry { fd: fifo.as_raw_fd(), events: 0, happened: 0 };
-    // SAFETY: `entry` is laid out as pollfd, and lives through the call.
-    unsafe { poll(&mut entry, 1, 0) > 0 }
+    poll(&mut [PollFd::new(fifo, PollFlags::empty())], Some(&Timespec::default()))
+        .is_ok_and(|ready| ready > 0)
+}
+
+/// Converts the result of a function of libc.
+pub(super) fn check(result: impl Into<i64>) -> io::Result<i32> {
+    match result.into() {
+        ..0 => Err(io::Error::last_os_error()),
+        value => Ok(value as i32),
+    }
 }

@@ -2,7 +2,10 @@
 //!
 //! `unix` and `windows` offer the same items, except that only Windows has junctions. The other modules serve containers.
 
-#![allow(unsafe_code)] // On Linux, a crate for a few calls would end the rule that init is compiled by plain rustc.
+#![allow(
+    unsafe_code,
+    reason = "rustix has no safe form of signal handlers, hooks before exec, ptrace and a few more"
+)]
 
 #[cfg(target_os = "linux")]
 pub mod files;

@@ -4,39 +4,21 @@ use std::io;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
-unsafe extern "C" {
-    fn ptrace(request: i32, ...) -> i64;
-    fn prctl(option: i32, ...) -> i32;
-    fn waitpid(pid: i32, status: *mut i32, options: i32) -> i32;
-}
+use libc::{ESRCH, PTRACE_EVENT_EXEC, PTRACE_EVENT_SECCOMP, SIGSTOP, sock_filter};
+use rustix::io::Errno;
+use rustix::process::{Pid, WaitOptions, wait, waitpid};
 
-const TRACEME: i32 = 0;
-const CONT: i32 = 7;
-const ATTACH: i32 = 16;
-const SYSCALL: i32 = 24;
-const SETOPTIONS: i32 = 0x4200;
-const GET_SYSCALL_INFO: i32 = 0x420e;
-/// Mark stops at calls, follow fork, vfork, clone and exec, stop for the seccomp filter, and kill all processes when
-/// the tracer ends.
-const OPTIONS: usize = 0x1 | 0x2 | 0x4 | 0x8 | 0x10 | 0x80 | 0x10_0000;
-const EVENT_EXEC: i32 = 4;
-const EVENT_SECCOMP: i32 = 7;
-const WAIT_FOR_THREADS: i32 = 0x4000_0000;
-const WNOHANG: i32 = 1;
-const ESRCH: i32 = 3;
-const ECHILD: i32 = 10;
-const SIGSTOP: i32 = 19;
+use super::linux::check;
+
+const OPTIONS: i32 = libc::PTRACE_O_TRACESYSGOOD
+    | libc::PTRACE_O_TRACEFORK
+    | libc::PTRACE_O_TRACEVFORK
+    | libc::PTRACE_O_TRACECLONE
+    | libc::PTRACE_O_TRACEEXEC
+    | libc::PTRACE_O_TRACESECCOMP
+    | libc::PTRACE_O_EXITKILL;
 /// SIGTRAP with the mark of a stop at a call.
-const CALL_TRAP: i32 = 0x85;
-
-/// One instruction of a classic BPF program: `struct sock_filter`.
-#[repr(C)]
-pub struct Instruction {
-    pub code: u16,
-    pub if_true: u8,
-    pub if_false: u8,
-    pub value: u32,
-}
+const CALL_TRAP: i32 = libc::SIGTRAP | 0x80;
 
 /// How long a resumed process runs.
 #[derive(Clone, Copy)]
@@ -66,67 +48,77 @@ pub enum Stop {
     NoneLeft,
 }
 
-fn check(result: i64) -> io::Result<()> {
-    if result < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
+/// The requests of `ptrace` that take no pointer.
+enum Request {
+    TraceMe,
+    Attach,
+    SetOptions,
+    Resume { until: Until, signal: i32 },
+}
+
+fn send(pid: i32, request: Request) -> io::Result<()> {
+    let (number, data) = match request {
+        Request::TraceMe => (libc::PTRACE_TRACEME, 0),
+        Request::Attach => (libc::PTRACE_ATTACH, 0),
+        Request::SetOptions => (libc::PTRACE_SETOPTIONS, OPTIONS),
+        Request::Resume { until: Until::FilteredCall, signal } => (libc::PTRACE_CONT, signal),
+        Request::Resume { until: Until::AnyCall, signal } => (libc::PTRACE_SYSCALL, signal),
+    };
+    // SAFETY: these requests touch no memory of ours.
+    check(unsafe { libc::ptrace(number, pid, 0_usize, data as usize) }).map(drop)
 }
 
 /// Starts a command, and traces it and all its descendants. Returns its process id.
 pub fn spawn(command: &mut Command) -> io::Result<i32> {
     // SAFETY: the closure makes one system call, which touches no memory.
-    unsafe { command.pre_exec(|| check(ptrace(TRACEME, 0, 0usize, 0usize))) };
+    unsafe { command.pre_exec(|| send(0, Request::TraceMe)) };
     let pid = command.spawn()?.id() as i32;
     begin(pid, Until::FilteredCall).map(|()| pid)
 }
 
 /// Traces a running process and the descendants that it gets from now on, at every call.
 pub fn attach(pid: i32) -> io::Result<()> {
-    // SAFETY: the call touches no memory of ours.
-    check(unsafe { ptrace(ATTACH, pid, 0usize, 0usize) })?;
+    send(pid, Request::Attach)?;
     begin(pid, Until::AnyCall)
 }
 
 fn begin(pid: i32, until: Until) -> io::Result<()> {
-    let mut status = 0;
-    // SAFETY: `status` lives through the call, and the options are passed by value.
-    unsafe {
-        check(waitpid(pid, &mut status, 0).into())?;
-        check(ptrace(SETOPTIONS, pid, 0usize, OPTIONS))?;
-    }
+    waitpid(Pid::from_raw(pid), WaitOptions::empty())?;
+    send(pid, Request::SetOptions)?;
     resume(pid, until, 0);
     Ok(())
 }
 
 /// Returns the next stop or end of any traced process.
 pub fn next_stop(blocks: bool) -> io::Result<Stop> {
-    let mut status = 0;
-    // SAFETY: `status` lives through the call.
-    let pid = unsafe { waitpid(-1, &mut status, WAIT_FOR_THREADS | if blocks { 0 } else { WNOHANG }) };
-    match check(pid.into()) {
-        Err(error) if error.raw_os_error() == Some(ECHILD) => return Ok(Stop::NoneLeft),
-        Err(error) if error.kind() == io::ErrorKind::Interrupted => return Ok(Stop::NotYet),
-        checked => checked?,
-    }
-    Ok(match (status & 0x7f, status >> 8 & 0xff, status >> 16) {
-        _ if pid == 0 => Stop::NotYet,
-        (0x7f, _, EVENT_SECCOMP) => Stop::Call(pid),
-        (0x7f, CALL_TRAP, _) => Stop::AnyCall(pid),
-        (0x7f, _, EVENT_EXEC) => Stop::Executed(pid),
+    let mut options = WaitOptions::from_bits_retain(libc::__WALL as u32);
+    options.set(WaitOptions::NOHANG, !blocks);
+    let (pid, status) = match wait(options) {
+        Ok(Some(found)) => found,
+        Ok(None) | Err(Errno::INTR) => return Ok(Stop::NotYet),
+        Err(Errno::CHILD) => return Ok(Stop::NoneLeft),
+        Err(error) => return Err(error.into()),
+    };
+    let pid = pid.as_raw_pid();
+    let Some(signal) = status.stopping_signal() else {
+        let code =
+            status.exit_status().unwrap_or_else(|| 128 + status.terminating_signal().unwrap_or_default());
+        return Ok(Stop::Ended { pid, code });
+    };
+    let event = status.as_raw() >> 16;
+    Ok(match event {
+        PTRACE_EVENT_SECCOMP => Stop::Call(pid),
+        PTRACE_EVENT_EXEC => Stop::Executed(pid),
+        0 if signal == CALL_TRAP => Stop::AnyCall(pid),
         // Every new process begins with SIGSTOP.
-        (0x7f, signal, 0) if signal != SIGSTOP => Stop::Other { pid, signal },
-        (0x7f, ..) => Stop::Other { pid, signal: 0 },
-        (0, code, _) => Stop::Ended { pid, code },
-        (signal, ..) => Stop::Ended { pid, code: 128 + signal },
+        0 if signal != SIGSTOP => Stop::Other { pid, signal },
+        _ => Stop::Other { pid, signal: 0 },
     })
 }
 
 /// Resumes a stopped process. This fails only if it was killed meanwhile, which the next wait reports.
 pub fn resume(pid: i32, until: Until, signal: i32) {
-    let request = match until {
-        Until::FilteredCall => CONT,
-        Until::AnyCall => SYSCALL,
-    };
-    // SAFETY: the call touches no memory of ours.
-    unsafe { ptrace(request, pid, 0usize, signal as usize) };
+    drop(send(pid, Request::Resume { until, signal }));
 }
 
 /// Returns the architecture, number and arguments of the call at which a process has stopped. Needs Linux 5.3.
@@ -146,7 +138,9 @@ fn call_info(pid: i32) -> io::Result<[u64; 11]> {
     // `struct ptrace_syscall_info`: kind and architecture, two pointers, the number, six arguments, the filter's data.
     let mut info = [0u64; 11];
     // SAFETY: the kernel writes at most the given size, and `info` lives through the call.
-    check(unsafe { ptrace(GET_SYSCALL_INFO, pid, size_of_val(&info), info.as_mut_ptr()) })?;
+    check(unsafe {
+        libc::ptrace(libc::PTRACE_GET_SYSCALL_INFO, pid, size_of_val(&info), info.as_mut_ptr())
+    })?;
     Ok(info)
 }
 
@@ -156,17 +150,11 @@ pub fn is_gone(pid: i32) -> bool {
 }
 
 /// Applies a seccomp filter to this process and its descendants.
-pub fn install_filter(instructions: &[Instruction]) -> io::Result<()> {
-    const SET_NO_NEW_PRIVS: i32 = 38;
-    const SET_SECCOMP: i32 = 22;
-    const MODE_FILTER: usize = 2;
-    /// `struct sock_fprog`.
-    #[repr(C)]
-    struct Program(u16, *const Instruction);
-    let program = Program(instructions.len() as u16, instructions.as_ptr());
-    // SAFETY: the kernel copies the program, which lives through the call.
-    unsafe {
-        check(prctl(SET_NO_NEW_PRIVS, 1usize, 0usize, 0usize, 0usize).into())?;
-        check(prctl(SET_SECCOMP, MODE_FILTER, &raw const program).into())
-    }
+pub fn install_filter(instructions: &[sock_filter]) -> io::Result<()> {
+    rustix::thread::set_no_new_privs(true)?;
+    let program =
+        libc::sock_fprog { len: instructions.len() as u16, filter: instructions.as_ptr().cast_mut() };
+    let mode = libc::SECCOMP_MODE_FILTER as usize;
+    // SAFETY: the kernel only copies the program, which lives through the call.
+    check(unsafe { libc::prctl(libc::PR_SET_SECCOMP, mode, &raw const program) }).map(drop)
 }

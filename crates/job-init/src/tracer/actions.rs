@@ -4,7 +4,7 @@
 use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 
-use job_init::trace::Access;
+use job_protocol::trace::Access;
 
 pub(super) struct Searches {
     /// Where the job sees the published actions.

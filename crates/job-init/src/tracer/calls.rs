@@ -7,10 +7,11 @@ use std::os::unix::ffi::OsStringExt;
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 
-use job_init::trace::Access::{self, Listed, Read, Seen};
+use job_protocol::trace::Access::{self, Listed, Read, Seen};
+use libc::{AT_FDCWD, sock_filter};
 
 use self::Place::{At, Descriptor, Path};
-use crate::sys::ptrace::{self, Instruction};
+use crate::sys::ptrace;
 
 /// Where a call has a path, by the index of the argument.
 #[derive(Clone, Copy)]
@@ -89,7 +90,6 @@ const IO_URING_SETUP: u32 = 425;
 const IO_URING_ENTER: u64 = 426;
 /// Numbers from here on belong to the x32 ABI.
 const FIRST_FOREIGN_CALL: u32 = 0x4000_0000;
-const AT_FDCWD: i32 = -100;
 const PAGE_BYTES: u64 = 4096;
 
 impl Calls {
@@ -98,19 +98,20 @@ impl Calls {
     }
 }
 
-pub(super) fn filter() -> Vec<Instruction> {
-    const LOAD: u16 = 0x20;
-    const IF_EQUAL: u16 = 0x15;
-    const IF_AT_LEAST: u16 = 0x35;
-    const RETURN: u16 = 0x06;
-    const TRACE: u32 = 0x7ff0_0000;
-    const ALLOW: u32 = 0x7fff_0000;
-    const FAIL_WITH_ENOSYS: u32 = 0x0005_0000 | 38;
-    let plain = |code, value| Instruction { code, if_true: 0, if_false: 0, value };
+pub(super) fn filter() -> Vec<sock_filter> {
+    const LOAD: u32 = libc::BPF_LD | libc::BPF_W | libc::BPF_ABS;
+    const IF_EQUAL: u32 = libc::BPF_JMP | libc::BPF_JEQ;
+    const IF_AT_LEAST: u32 = libc::BPF_JMP | libc::BPF_JGE;
+    const RETURN: u32 = libc::BPF_RET;
+    const TRACE: u32 = libc::SECCOMP_RET_TRACE;
+    const ALLOW: u32 = libc::SECCOMP_RET_ALLOW;
+    const FAIL_WITH_ENOSYS: u32 = libc::SECCOMP_RET_ERRNO | libc::ENOSYS as u32;
+    // `jt` and `jf` count the instructions to skip if a comparison is true or false.
+    let plain = |code: u32, k| sock_filter { code: code as u16, jt: 0, jf: 0, k };
     let return_if =
-        |code, value, action| [Instruction { if_false: 1, ..plain(code, value) }, plain(RETURN, action)];
+        |code, value, action| [sock_filter { jf: 1, ..plain(code, value) }, plain(RETURN, action)];
     // Offset 4 holds the architecture, and offset 0 the call's number.
-    let is_native = Instruction { if_true: 1, ..plain(IF_EQUAL, ARCHITECTURE) };
+    let is_native = sock_filter { jt: 1, ..plain(IF_EQUAL, ARCHITECTURE) };
     let mut program = vec![plain(LOAD, 4), is_native, plain(RETURN, TRACE), plain(LOAD, 0)];
     program.extend(return_if(IF_AT_LEAST, FIRST_FOREIGN_CALL, TRACE));
     program.extend(return_if(IF_EQUAL, IO_URING_SETUP, FAIL_WITH_ENOSYS));

@@ -19,7 +19,7 @@ use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use job_init::trace::{self, Access};
+use job_protocol::trace::{self, Access};
 
 use crate::sys::ptrace::{self, Stop, Until};
 

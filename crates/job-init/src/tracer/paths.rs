@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::fs;
 use std::path::{Component, Path, PathBuf};
 
-use job_init::trace::Access;
+use job_protocol::trace::Access;
 
 /// Linux gives up after this many symbolic links.
 const MAX_LINKS: usize = 40;

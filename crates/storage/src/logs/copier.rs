@@ -9,7 +9,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use domain::Timestamp;
-use job_init::wire;
+use job_protocol::wire;
 use tokio::sync::watch;
 use workflow::steps::commands::Command;
 

@@ -12,7 +12,7 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
-use job_init::wire;
+use job_protocol::wire;
 use serde::{Deserialize, Serialize};
 use workflow::steps::commands::Command;
 

@@ -7,7 +7,7 @@ use std::os::fd::AsFd;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Component, Path, PathBuf};
 
-use job_init::wire::REMOVED_PATHS_FILE;
+use job_protocol::wire::REMOVED_PATHS_FILE;
 use rustix::fs::OFlags;
 use safe_fs::Folder;
 use tar::{Builder, Entry, EntryType, Header};

@@ -221,8 +221,7 @@ fn connect_engine(
     match executor {
         config::Executor::Fake => Ok(None),
         config::Executor::Docker => {
-            let engine =
-                DockerEngine::connect(node, containers::init_binary::path(&dir.join(abandoned::DATA_DIR)));
+            let engine = DockerEngine::connect(node, init_binary::path(&dir.join(abandoned::DATA_DIR)));
             engine.map(Some).map_err(|error| Error::Engine { why: error.to_string() })
         }
     }

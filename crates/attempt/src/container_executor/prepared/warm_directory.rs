@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use containers::ContainerSpec;
-use job_init::permit::Permit;
-use job_init::wire::ENVIRONMENT_FILE;
+use job_protocol::permit::Permit;
+use job_protocol::wire::ENVIRONMENT_FILE;
 use storage::traced::blocking;
 
 use crate::disk::directories::{AttemptDirectory, PLAN_FILE, RUNTIMES_MOUNT};

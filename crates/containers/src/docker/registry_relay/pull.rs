@@ -1,6 +1,6 @@
 //! Decides which requests of a job's engine are pulls, and where the node looks for their answers. Pure.
 
-use job_init::docker_wire::REGISTRY_PATH;
+use job_protocol::docker_wire::REGISTRY_PATH;
 
 use crate::docker::registries::{HUB, Registries, split};
 

@@ -4,7 +4,8 @@ use std::ffi::OsStr;
 use std::io;
 use std::os::unix::ffi::OsStrExt;
 
-pub const INVALID: i32 = 22;
+use rustix::fs::OFlags;
+use rustix::io::Errno;
 
 pub mod operation {
     pub const LOOKUP: u32 = 1;
@@ -70,6 +71,10 @@ impl<'a> Request<'a> {
         self.bytes(8)?.try_into().map(u64::from_ne_bytes).map_err(|_| invalid())
     }
 
+    pub fn open_flags(&mut self) -> io::Result<OFlags> {
+        self.u32().map(OFlags::from_bits_retain)
+    }
+
     pub fn text(&mut self) -> io::Result<&'a OsStr> {
         let length = self.arguments.iter().position(|byte| *byte == 0).ok_or_else(invalid)?;
         Ok(OsStr::from_bytes(&self.bytes(length + 1)?[..length]))
@@ -84,7 +89,7 @@ impl<'a> Request<'a> {
 }
 
 fn invalid() -> io::Error {
-    io::Error::from_raw_os_error(INVALID)
+    Errno::INVAL.into()
 }
 
 /// The body of a reply.

@@ -18,7 +18,7 @@ use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use job_init::docker_wire::{ENGINE_ROOT, FUSE_DEVICE};
+use job_protocol::docker_wire::{ENGINE_ROOT, FUSE_DEVICE};
 
 use self::server::Server;
 use super::Context;
@@ -103,6 +103,7 @@ fn confine() -> io::Result<()> {
     namespaces::unshare(NETWORK)?;
     chroot("/proc/self/fd")?;
     std::env::set_current_dir("/")?;
-    files::clear_umask();
+    // The kernel has applied the caller's mask to each mode already.
+    rustix::process::umask(rustix::fs::Mode::empty());
     files::keep_only_file_capabilities()
 }

@@ -11,13 +11,12 @@ use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::rc::{Rc, Weak};
 
+use libc::{S_IFDIR, S_IFMT};
+use rustix::fs::{AtFlags, StatxFlags, statx};
+use rustix::io::Errno;
+
 use crate::sys::files;
 
-/// The kernel then looks the path up again.
-pub const STALE: i32 = 116;
-/// The bits of a mode that hold the file's type.
-pub const TYPE_BITS: u32 = 0o17_0000;
-pub const DIRECTORY: u32 = 0o4_0000;
 const ROOT: u64 = 1;
 /// The kernel remembers more files than a process can hold open. The others are found again by their names.
 /// Folders are counted apart, because a program's working directory must survive the job's renames.
@@ -41,8 +40,8 @@ struct Identity {
 
 impl Identity {
     fn new(file: &File, found: &Metadata) -> io::Result<Self> {
-        let mount = files::mount_id(file)?;
-        Ok(Self { mount, device: found.dev(), inode: found.ino(), kind: found.mode() & TYPE_BITS })
+        let mount = statx(file, c"", AtFlags::EMPTY_PATH, StatxFlags::MNT_ID)?.stx_mnt_id;
+        Ok(Self { mount, device: found.dev(), inode: found.ino(), kind: found.mode() & S_IFMT })
     }
 }
 
@@ -81,9 +80,9 @@ impl Nodes {
         }
     }
 
-    /// Returns a descriptor that refers to the node's file.
+    /// Returns a descriptor that refers to the node's file. After `ESTALE`, the kernel looks the path up again.
     pub fn file(&mut self, id: u64) -> io::Result<Rc<File>> {
-        self.find(id, MAX_DEPTH).ok_or_else(|| io::Error::from_raw_os_error(STALE))
+        self.find(id, MAX_DEPTH).ok_or_else(|| Errno::STALE.into())
     }
 
     fn find(&mut self, id: u64, depth: usize) -> Option<Rc<File>> {
@@ -113,7 +112,7 @@ impl Nodes {
         node.file = Rc::downgrade(&file);
         node.held = Some(Rc::clone(&file));
         let recent =
-            if node.identity.kind == DIRECTORY { &mut self.recent_folders } else { &mut self.recent_files };
+            if node.identity.kind == S_IFDIR { &mut self.recent_folders } else { &mut self.recent_files };
         recent.push_back(id);
         if recent.len() > MAX_HELD
             && let Some(oldest) = recent.pop_front().and_then(|id| self.nodes.get_mut(&id))

@@ -6,30 +6,28 @@ use std::collections::HashMap;
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, DirBuilder, File, FileType, Metadata, OpenOptions, Permissions};
 use std::io::{self, IoSlice, Read, Write};
-use std::os::unix::ffi::{OsStrExt, OsStringExt};
+use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{
     DirBuilderExt, DirEntryExt, FileExt, FileTypeExt, MetadataExt, PermissionsExt, chown, symlink,
 };
 use std::path::Path;
 use std::rc::Rc;
 
-use super::message::{INVALID, Reply, Request, operation};
-use super::nodes::{DIRECTORY, Nodes, STALE, TYPE_BITS, path_of};
+use libc::{EINVAL, S_IFDIR, S_IFIFO, S_IFLNK, S_IFMT, S_IFREG, S_IFSOCK};
+use rustix::fs::{
+    AtFlags, CWD, FallocateFlags, OFlags, RenameFlags, Timespec, UTIME_NOW, UTIME_OMIT, fallocate, fstatvfs,
+    linkat, readlinkat, renameat_with,
+};
+use rustix::io::Errno;
+
+use super::message::{Reply, Request, operation};
+use super::nodes::{Nodes, path_of};
 use crate::sys::files;
 
 const PROTOCOL_VERSION: [u32; 2] = [7, 31];
 const MAX_WRITE_BYTES: u32 = 128 << 10;
 /// Room for the largest write with its headers.
 const REQUEST_BYTES: usize = MAX_WRITE_BYTES as usize + 4096;
-const NOT_PERMITTED: i32 = 1;
-const BAD_HANDLE: i32 = 9;
-/// The kernel then does without the operation: it keeps locks to itself, and refuses extended attributes.
-const NOT_IMPLEMENTED: i32 = 38;
-
-const FIFO: u32 = 0o1_0000;
-const REGULAR: u32 = 0o10_0000;
-const LINK: u32 = 0o12_0000;
-const SOCKET: u32 = 0o14_0000;
 
 struct OpenFile {
     file: File,
@@ -109,7 +107,7 @@ impl Server {
             }
             let (reply, error) = match self.answer(&mut request) {
                 Ok(reply) => (reply, 0),
-                Err(error) => (Reply::default(), error.raw_os_error().unwrap_or(INVALID)),
+                Err(error) => (Reply::default(), error.raw_os_error().unwrap_or(EINVAL)),
             };
             let header = reply.header(request.id, error);
             // This fails if the caller has been killed meanwhile.
@@ -137,7 +135,9 @@ impl Server {
             operation::LOOKUP => self.look_up(request.node, request.name()?).map(|(_, reply)| reply),
             operation::GETATTR => self.get_attributes(request.node),
             operation::SETATTR => self.set_attributes(request),
-            operation::READLINK => Ok(Reply(files::read_link(&*self.nodes.file(request.node)?)?.into_vec())),
+            operation::READLINK => {
+                Ok(Reply(readlinkat(self.nodes.file(request.node)?, c"", [])?.into_bytes()))
+            }
             operation::SYMLINK | operation::MKNOD | operation::MKDIR | operation::LINK => {
                 self.add_entry(request)
             }
@@ -154,7 +154,7 @@ impl Server {
             }
             operation::RENAME | operation::RENAME2 => self.rename(request).map(done),
             operation::OPEN => {
-                let file = self.open_regular(request.node, &open_options(request.u32()?))?;
+                let file = self.open_regular(request.node, &open_options(request.open_flags()?))?;
                 self.add_handle(request.node, file, Reply::default())
             }
             operation::READ => self.read(request),
@@ -163,7 +163,8 @@ impl Server {
                 let file = self.open_file(request.u64()?)?;
                 let offset = request.u64()?;
                 let length = request.u64()?;
-                files::allocate(file, request.u32()?, offset, length).map(done)
+                fallocate(file, FallocateFlags::from_bits_retain(request.u32()?), offset, length)?;
+                Ok(Reply::default())
             }
             operation::FSYNC => self.open_file(request.u64()?)?.sync_all().map(done),
             operation::FSYNCDIR => {
@@ -183,11 +184,13 @@ impl Server {
                 Ok(Reply::default())
             }
             operation::STATFS => {
-                let found = files::file_system(self.nodes.file(request.node)?)?;
-                let sizes = [found.block_bytes, found.max_name_bytes, found.block_bytes];
-                Ok(Reply::default().u64s(found.counts).u32s(sizes).u32s([0; 7]))
+                let found = fstatvfs(self.nodes.file(request.node)?)?;
+                let sizes = [found.f_bsize, found.f_namemax, found.f_frsize].map(|size| size as u32);
+                let counts = [found.f_blocks, found.f_bfree, found.f_bavail, found.f_files, found.f_ffree];
+                Ok(Reply::default().u64s(counts).u32s(sizes).u32s([0; 7]))
             }
-            _ => Err(io::Error::from_raw_os_error(NOT_IMPLEMENTED)),
+            // The kernel then does without the operation: it keeps locks to itself, and refuses extended attributes.
+            _ => Err(Errno::NOSYS.into()),
         }
     }
 
@@ -228,8 +231,6 @@ impl Server {
         const SIZE: u32 = 1 << 3;
         const ACCESSED: u32 = 1 << 4;
         const MODIFIED: u32 = 1 << 5;
-        const UTIME_OMIT: i64 = (1 << 30) - 2;
-        const UTIME_NOW: i64 = (1 << 30) - 1;
         let changes = request.u32()?;
         let has = |change: u32| changes & change != 0;
         request.bytes(12)?;
@@ -258,11 +259,11 @@ impl Server {
         if has(ACCESSED | MODIFIED) {
             // The flag that asks for the present time is three bits above that of its time.
             let time = |index: usize, change: u32| match (has(change), has(change << 3)) {
-                (false, _) => [0, UTIME_OMIT],
-                (true, true) => [0, UTIME_NOW],
-                (true, false) => [seconds[index] as i64, i64::from(nanos[index])],
+                (false, _) => Timespec { tv_sec: 0, tv_nsec: UTIME_OMIT },
+                (true, true) => Timespec { tv_sec: 0, tv_nsec: UTIME_NOW },
+                (true, false) => Timespec { tv_sec: seconds[index] as i64, tv_nsec: i64::from(nanos[index]) },
             };
-            files::set_times(&path, [time(0, ACCESSED), time(1, MODIFIED)])?;
+            files::set_times(&path, time(0, ACCESSED), time(1, MODIFIED))?;
         }
         self.get_attributes(request.node)
     }
@@ -290,7 +291,9 @@ impl Server {
             operation::LINK => {
                 let old = self.nodes.file(request.u64()?)?;
                 name = request.name()?;
-                self.create(request, name, |path| files::link_target(&path_of(&old), path))?;
+                self.create(request, name, |path| {
+                    Ok(linkat(CWD, path_of(&old), CWD, path, AtFlags::SYMLINK_FOLLOW)?)
+                })?;
             }
             operation::MKDIR => {
                 let mode = request.u32()?;
@@ -302,8 +305,8 @@ impl Server {
                 let mode = request.u32()?;
                 request.bytes(12)?;
                 name = request.name()?;
-                if !matches!(mode & TYPE_BITS, REGULAR | FIFO | SOCKET) {
-                    return Err(io::Error::from_raw_os_error(NOT_PERMITTED));
+                if !matches!(mode & S_IFMT, S_IFREG | S_IFIFO | S_IFSOCK) {
+                    return Err(Errno::PERM.into());
                 }
                 self.create(request, name, |path| files::create_node(path, mode))?;
             }
@@ -312,15 +315,14 @@ impl Server {
     }
 
     fn create_and_open(&mut self, request: &mut Request<'_>) -> io::Result<Reply> {
-        const O_EXCL: u32 = 0o200;
-        let flags = request.u32()?;
+        let flags = request.open_flags()?;
         let mode = request.u32()?;
         request.bytes(8)?;
         let name = request.name()?;
-        match self.create(request, name, |path| files::create_node(path, REGULAR | (mode & !TYPE_BITS))) {
+        match self.create(request, name, |path| files::create_node(path, S_IFREG | (mode & !S_IFMT))) {
             // The job has just created the file, and the kernel has not checked its permissions.
-            Err(error) if error.kind() == io::ErrorKind::AlreadyExists && flags & O_EXCL == 0 => {
-                return Err(io::Error::from_raw_os_error(STALE));
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists && !flags.contains(OFlags::EXCL) => {
+                return Err(Errno::STALE.into());
             }
             created => created?,
         }
@@ -331,21 +333,20 @@ impl Server {
     }
 
     fn rename(&mut self, request: &mut Request<'_>) -> io::Result<()> {
-        const NOREPLACE_OR_EXCHANGE: u32 = 3;
         let new_parent = request.u64()?;
-        let mut flags = 0;
+        let mut flags = RenameFlags::empty();
         if request.operation == operation::RENAME2 {
-            flags = request.u32()?;
+            flags = RenameFlags::from_bits_retain(request.u32()?);
             request.bytes(4)?;
         }
-        if flags & !NOREPLACE_OR_EXCHANGE != 0 {
-            return Err(io::Error::from_raw_os_error(INVALID));
+        if !(RenameFlags::NOREPLACE | RenameFlags::EXCHANGE).contains(flags) {
+            return Err(Errno::INVAL.into());
         }
         let old_name = request.name()?;
         let new_name = request.name()?;
         let from = self.nodes.file(request.node)?;
         let to = self.nodes.file(new_parent)?;
-        files::rename(&path_of(&from).join(old_name), &path_of(&to).join(new_name), flags)?;
+        renameat_with(from, old_name, to, new_name, flags)?;
         self.nodes.note_place(request.node, old_name);
         self.nodes.note_place(new_parent, new_name);
         Ok(())
@@ -355,7 +356,7 @@ impl Server {
     fn open_regular(&mut self, node: u64, options: &OpenOptions) -> io::Result<File> {
         let file = self.nodes.file(node)?;
         if !file.metadata()?.is_file() {
-            return Err(io::Error::from_raw_os_error(NOT_PERMITTED));
+            return Err(Errno::PERM.into());
         }
         options.open(path_of(&file))
     }
@@ -367,7 +368,7 @@ impl Server {
     }
 
     fn open_file(&self, handle: u64) -> io::Result<&File> {
-        self.files.get(&handle).map(|open| &open.file).ok_or_else(|| io::Error::from_raw_os_error(BAD_HANDLE))
+        self.files.get(&handle).map(|open| &open.file).ok_or_else(|| Errno::BADF.into())
     }
 
     fn read(&self, request: &mut Request<'_>) -> io::Result<Reply> {
@@ -380,17 +381,16 @@ impl Server {
     }
 
     fn write(&self, request: &mut Request<'_>) -> io::Result<Reply> {
-        const O_APPEND: u32 = 0o2000;
         let file = self.open_file(request.u64()?)?;
         let offset = request.u64()?;
         let length = request.u32()?;
         request.bytes(12)?;
-        let flags = request.u32()?;
+        let flags = request.open_flags()?;
         request.bytes(4)?;
         let data = request.bytes(length as usize)?;
         // The kernel's offset misses what the job has appended. It writes mapped pages with the same handle, but
         // without the flag.
-        let written = if flags & O_APPEND == 0 {
+        let written = if !flags.contains(OFlags::APPEND) {
             file.write_at(data, offset)?
         } else {
             OpenOptions::new().append(true).open(path_of(file))?.write(data)?
@@ -403,7 +403,7 @@ impl Server {
         let handle = request.u64()?;
         let start = request.u64()? as usize;
         let max_bytes = request.u32()? as usize;
-        let open = self.folders.get_mut(&handle).ok_or_else(|| io::Error::from_raw_os_error(BAD_HANDLE))?;
+        let open = self.folders.get_mut(&handle).ok_or(Errno::BADF)?;
         if start == 0 || open.entries.is_empty() {
             open.entries = list(&open.folder, &mut self.inodes)?;
         }
@@ -439,18 +439,17 @@ fn valid_nanos(found: &Metadata) -> u32 {
     if found.is_dir() { 10_000_000 } else { 0 }
 }
 
-fn open_options(flags: u32) -> OpenOptions {
-    const O_WRONLY: u32 = 1;
-    const O_ACCMODE: u32 = 3;
+fn open_options(flags: OFlags) -> OpenOptions {
+    let access = flags & OFlags::RWMODE;
     let mut options = OpenOptions::new();
-    options.read(flags & O_ACCMODE != O_WRONLY).write(flags & O_ACCMODE != 0);
+    options.read(access != OFlags::WRONLY).write(access != OFlags::RDONLY);
     options
 }
 
 fn list(folder: &File, inodes: &mut InodeNumbers) -> io::Result<Vec<Entry>> {
     let own = folder.metadata()?;
     let inode = inodes.of(own.dev(), own.ino());
-    let dots = |name: &str| Entry { name: name.into(), inode, kind: DIRECTORY };
+    let dots = |name: &str| Entry { name: name.into(), inode, kind: S_IFDIR };
     let mut entries = vec![dots("."), dots("..")];
     for entry in fs::read_dir(path_of(folder))? {
         let entry = entry?;
@@ -463,11 +462,11 @@ fn list(folder: &File, inodes: &mut InodeNumbers) -> io::Result<Vec<Entry>> {
 /// Returns 0 for the rare types, about which programs then ask.
 fn type_bits(kind: FileType) -> u32 {
     match kind {
-        _ if kind.is_file() => REGULAR,
-        _ if kind.is_dir() => DIRECTORY,
-        _ if kind.is_symlink() => LINK,
-        _ if kind.is_fifo() => FIFO,
-        _ if kind.is_socket() => SOCKET,
+        _ if kind.is_file() => S_IFREG,
+        _ if kind.is_dir() => S_IFDIR,
+        _ if kind.is_symlink() => S_IFLNK,
+        _ if kind.is_fifo() => S_IFIFO,
+        _ if kind.is_socket() => S_IFSOCK,
         _ => 0,
     }
 }

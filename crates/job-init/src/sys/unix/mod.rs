@@ -1,7 +1,5 @@
 //! What Linux, macOS and FreeBSD have in common.
 
-#[cfg(target_os = "linux")]
-pub(super) mod linux_libc;
 mod processes;
 mod session;
 
@@ -13,29 +11,27 @@ use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
-#[cfg(not(target_os = "linux"))]
-use ::libc;
-#[cfg(target_os = "linux")]
-use linux_libc as libc;
+use rustix::io::{Errno, retry_on_intr};
+use rustix::process::{self, Pid, Resource, Rlimit, Signal, WaitId, WaitIdOptions};
+use rustix::time::{ClockId, clock_gettime};
+
 pub use processes::{JobProcesses, run_and_reap_orphans, spawn_detached};
 pub use session::Session;
 
 /// A clock that goes on while the machine sleeps.
 #[cfg(target_os = "linux")]
-use libc::CLOCK_BOOTTIME as SINCE_BOOT;
+const SINCE_BOOT: ClockId = ClockId::Boottime;
 #[cfg(not(target_os = "linux"))]
-use libc::CLOCK_MONOTONIC as SINCE_BOOT;
+const SINCE_BOOT: ClockId = ClockId::Monotonic;
 
-fn check(result: i32) -> io::Result<i32> {
-    if result < 0 { Err(io::Error::last_os_error()) } else { Ok(result) }
+fn to_pid(id: u32) -> Result<Pid, Errno> {
+    i32::try_from(id).ok().and_then(Pid::from_raw).ok_or(Errno::SRCH)
 }
 
-/// Returns the milliseconds since boot, including sleep. If the clock fails, the result is later than every permit.
+/// Returns the milliseconds since boot, including sleep.
 pub fn since_boot_ms() -> u64 {
-    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
-    // SAFETY: `time` lives through the call.
-    let succeeded = unsafe { libc::clock_gettime(SINCE_BOOT, &mut time) } == 0;
-    if succeeded { time.tv_sec as u64 * 1000 + time.tv_nsec as u64 / 1_000_000 } else { u64::MAX }
+    let time = clock_gettime(SINCE_BOOT);
+    time.tv_sec as u64 * 1000 + time.tv_nsec as u64 / 1_000_000
 }
 
 pub fn memory_bytes() -> u64 {
@@ -44,30 +40,12 @@ pub fn memory_bytes() -> u64 {
     factors.into_iter().map(|factor| u64::try_from(factor).unwrap_or(0)).product()
 }
 
-#[cfg(target_os = "linux")]
-pub fn disk_space(directory: &Path) -> io::Result<super::DiskSpace> {
-    let found = super::files::file_system(File::open(directory)?)?;
-    let [blocks, _, free_blocks, total_inodes, free_inodes] = found.counts;
-    let bytes = |blocks: u64| blocks.saturating_mul(found.block_bytes.into());
-    Ok(super::DiskSpace {
-        total_bytes: bytes(blocks),
-        free_bytes: bytes(free_blocks),
-        total_inodes,
-        free_inodes,
-    })
-}
-
-#[cfg(not(target_os = "linux"))]
 pub fn disk_space(directory: &Path) -> io::Result<super::DiskSpace> {
     /// The fields' types differ between systems. FreeBSD counts below zero once root's reserve is in use.
     fn count(field: impl TryInto<u64>) -> u64 {
         field.try_into().unwrap_or(0)
     }
-    let directory = File::open(directory)?;
-    // SAFETY: zeros are a valid statfs.
-    let mut found: libc::statfs = unsafe { std::mem::zeroed() };
-    // SAFETY: `directory` and `found` live through the call.
-    check(unsafe { libc::fstatfs(std::os::fd::AsRawFd::as_raw_fd(&directory), &mut found) })?;
+    let found = rustix::fs::statfs(directory)?;
     Ok(super::DiskSpace {
         total_bytes: count(found.f_blocks).saturating_mul(count(found.f_bsize)),
         free_bytes: count(found.f_bavail).saturating_mul(count(found.f_bsize)),
@@ -81,14 +59,9 @@ pub fn disk_space(directory: &Path) -> io::Result<super::DiskSpace> {
 pub fn raise_open_files_limit() {
     // macOS may refuse more than its `OPEN_MAX`, whatever the hard limit is.
     let wanted = if cfg!(target_os = "macos") { 10_240 } else { 65_536 };
-    let mut limits = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
-    // SAFETY: `limits` lives through the calls.
-    unsafe {
-        let is_known = libc::getrlimit(libc::RLIMIT_NOFILE, &mut limits) == 0;
-        if is_known && limits.rlim_cur < wanted && limits.rlim_max > wanted {
-            limits.rlim_cur = wanted;
-            libc::setrlimit(libc::RLIMIT_NOFILE, &limits);
-        }
+    let Rlimit { current, maximum } = process::getrlimit(Resource::Nofile);
+    if current.is_some_and(|soft| soft < wanted) && maximum.is_none_or(|hard| hard > wanted) {
+        let _raised = process::setrlimit(Resource::Nofile, Rlimit { current: Some(wanted), maximum });
     }
 }
 
@@ -119,34 +92,25 @@ impl ProcessGroup {
 
     /// Asks the processes to end.
     pub fn interrupt(&self) {
-        self.signal(libc::SIGTERM);
+        self.signal(Signal::TERM);
     }
 
     pub fn kill(&self) {
-        self.signal(libc::SIGKILL);
+        self.signal(Signal::KILL);
     }
 
-    fn signal(&self, which: i32) {
-        // SAFETY: kill touches no memory of ours.
-        unsafe { libc::kill(-(self.0 as i32), which) };
+    fn signal(&self, which: Signal) {
+        let _sent = to_pid(self.0).and_then(|group| process::kill_process_group(group, which));
     }
 
     /// Waits for the end of the first process without reaping it, so that no other group can get its id.
     pub fn wait_for_leader(&self) -> io::Result<()> {
-        loop {
-            // SAFETY: zeros are a valid siginfo_t.
-            let mut info: libc::siginfo_t = unsafe { std::mem::zeroed() };
-            // SAFETY: `info` lives through the call.
-            let result =
-                unsafe { libc::waitid(libc::P_PID, self.0 as _, &mut info, libc::WEXITED | libc::WNOWAIT) };
-            match check(result) {
-                // macOS also reports a process that is only paused.
-                Ok(_) if info.si_code == libc::CLD_STOPPED => {
-                    std::thread::park_timeout(Duration::from_millis(50))
-                }
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                result => return result.map(drop),
-            }
+        let leader = to_pid(self.0)?;
+        let wait = || process::waitid(WaitId::Pid(leader), WaitIdOptions::EXITED | WaitIdOptions::NOWAIT);
+        // macOS also reports a process that is only paused.
+        while retry_on_intr(wait)?.is_some_and(|status| status.stopped()) {
+            std::thread::park_timeout(Duration::from_millis(50));
         }
+        Ok(())
     }
 }

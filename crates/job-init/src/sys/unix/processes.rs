@@ -8,8 +8,11 @@ use std::collections::BTreeSet;
 use std::io;
 use std::process::{Command, Stdio};
 
+use rustix::io::{Errno, retry_on_intr};
+use rustix::process::{self, Pid, Signal, WaitOptions};
+
 use super::session::lead_session;
-use super::{check, libc};
+use super::to_pid;
 use crate::sys::ProcessAction;
 
 const MARK_VARIABLE: &str = "RUNNER_TRACKING_ID";
@@ -34,21 +37,10 @@ impl JobProcesses {
     /// Call in the process that [`spawn_detached`] has started, before it starts others.
     pub fn claim(machine: &str) -> io::Result<Self> {
         // Emulators lack this call. The mark then finds what it finds on macOS.
-        // SAFETY: the call takes only numbers.
         #[cfg(target_os = "linux")]
-        unsafe {
-            libc::prctl(libc::PR_SET_CHILD_SUBREAPER, 1_u64, 0_u64, 0_u64, 0_u64)
-        };
-        // SAFETY: this request takes no data.
+        let _adopts = process::set_child_subreaper(Some(process::getpid()));
         #[cfg(target_os = "freebsd")]
-        check(unsafe {
-            libc::procctl(
-                libc::P_PID,
-                std::process::id().into(),
-                libc::PROC_REAP_ACQUIRE,
-                std::ptr::null_mut(),
-            )
-        })?;
+        process::set_reaper_status(true)?;
         Ok(Self::open(machine))
     }
 
@@ -56,6 +48,7 @@ impl JobProcesses {
         let all = all_processes(&self.mark)?;
         let mut found = BTreeSet::from_iter(all.iter().filter(|one| one.has_mark).map(|one| one.id));
         loop {
+            // The `getsid` of rustix assumes that no session is 0, but that of a kernel thread is.
             // SAFETY: the call takes only a number.
             let session = |one: &Process| unsafe { libc::getsid(one.id as i32) } as u32;
             let is_new_child = |one: &&Process| {
@@ -72,15 +65,12 @@ impl JobProcesses {
     /// No error if a process has ended meanwhile.
     pub fn apply(&self, action: ProcessAction, processes: &BTreeSet<u32>) {
         let (signal, name) = match action {
-            ProcessAction::Suspend => (libc::SIGSTOP, "-STOP"),
-            ProcessAction::Resume => (libc::SIGCONT, "-CONT"),
-            ProcessAction::Kill => (libc::SIGKILL, "-KILL"),
+            ProcessAction::Suspend => (Signal::STOP, "-STOP"),
+            ProcessAction::Resume => (Signal::CONT, "-CONT"),
+            ProcessAction::Kill => (Signal::KILL, "-KILL"),
         };
-        let is_forbidden = |id: &&u32| {
-            // SAFETY: kill touches no memory of ours.
-            let sent = check(unsafe { libc::kill(**id as i32, signal) });
-            sent.is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied)
-        };
+        let is_forbidden =
+            |id: &&u32| to_pid(**id).and_then(|id| process::kill_process(id, signal)) == Err(Errno::PERM);
         let of_root = Vec::from_iter(processes.iter().filter(is_forbidden).map(u32::to_string));
         if !of_root.is_empty() {
             // The job has used sudo, so this process may too. What stays shows in the next list.
@@ -154,15 +144,9 @@ pub fn spawn_detached(mut command: Command, machine: &str, output: io::PipeWrite
 
 /// Runs a command to its end.
 pub fn run_and_reap_orphans(command: &mut Command) -> io::Result<()> {
-    let child = command.spawn()?;
-    loop {
-        // SAFETY: the call accepts a null pointer for the status.
-        match check(unsafe { libc::waitpid(-1, std::ptr::null_mut(), 0) }) {
-            Ok(id) if id as u32 == child.id() => return Ok(()),
-            Err(error) if error.kind() != io::ErrorKind::Interrupted => return Err(error),
-            _ => {}
-        }
-    }
+    let child = Pid::from_child(&command.spawn()?);
+    while retry_on_intr(|| process::wait(WaitOptions::empty()))?.is_none_or(|(ended, _)| ended != child) {}
+    Ok(())
 }
 
 #[cfg(test)]

@@ -1,18 +1,17 @@
 //! Runs the program of a shell in a session of its own, with pipes or with a terminal.
 
-use std::ffi::{CStr, OsStr};
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io;
-use std::os::fd::{AsRawFd, FromRawFd};
-use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::OpenOptionsExt;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::process::{Child, Command, Stdio};
-use std::sync::{Mutex, PoisonError};
 
-use job_init::shell::Size;
+use job_protocol::shell::Size;
+use rustix::fs::{Mode, OFlags};
+use rustix::process::{Signal, ioctl_tiocsctty, setsid};
+use rustix::pty::{self, OpenptFlags};
+use rustix::termios::{Winsize, tcsetwinsize};
 
-use super::{ProcessGroup, check, libc};
+use super::ProcessGroup;
 use crate::sys::SessionStreams;
 
 pub struct Session {
@@ -52,7 +51,7 @@ impl Session {
 
     /// Does what the loss of a terminal would. Call only while [`Self::exit_code`] has returned None.
     pub fn hang_up(&mut self) {
-        ProcessGroup(self.child.id()).signal(libc::SIGHUP);
+        ProcessGroup(self.child.id()).signal(Signal::HUP);
     }
 
     /// Call only while [`Self::exit_code`] has returned None.
@@ -64,28 +63,18 @@ impl Session {
 
 /// Returns the end that this process keeps, and the end for the program.
 fn open_terminal() -> io::Result<(File, File)> {
-    /// `ptsname` returns a buffer that all threads share.
-    static NAME_BUFFER: Mutex<()> = Mutex::new(());
-    let _locked = NAME_BUFFER.lock().unwrap_or_else(PoisonError::into_inner);
-    // SAFETY: the descriptor is new, so the file owns it. The name ends with a zero, and is valid while the lock is held.
-    let (own_end, name) = unsafe {
-        let own_end =
-            File::from_raw_fd(check(libc::posix_openpt(libc::O_RDWR | libc::O_NOCTTY | libc::O_CLOEXEC))?);
-        check(libc::grantpt(own_end.as_raw_fd()))?;
-        check(libc::unlockpt(own_end.as_raw_fd()))?;
-        let name = libc::ptsname(own_end.as_raw_fd());
-        if name.is_null() {
-            return Err(io::Error::last_os_error());
-        }
-        (own_end, OsStr::from_bytes(CStr::from_ptr(name).to_bytes()))
-    };
-    Ok((own_end, OpenOptions::new().read(true).write(true).custom_flags(libc::O_NOCTTY).open(name)?))
+    let flags = OFlags::RDWR | OFlags::NOCTTY | OFlags::CLOEXEC;
+    // `OpenptFlags` has no name for `CLOEXEC` on macOS.
+    let own_end = pty::openpt(OpenptFlags::from_bits_retain(flags.bits()))?;
+    pty::grantpt(&own_end)?;
+    pty::unlockpt(&own_end)?;
+    let other_end = rustix::fs::open(pty::ptsname(&own_end, [])?, flags, Mode::empty())?;
+    Ok((own_end.into(), other_end.into()))
 }
 
 fn resize(terminal: &File, size: Size) -> io::Result<()> {
-    let window = libc::winsize { ws_row: size.rows, ws_col: size.columns, ws_xpixel: 0, ws_ypixel: 0 };
-    // SAFETY: the request reads a winsize, which lives through the call.
-    check(unsafe { libc::ioctl(terminal.as_raw_fd(), libc::TIOCSWINSZ as _, &raw const window) }).map(drop)
+    let window = Winsize { ws_row: size.rows, ws_col: size.columns, ws_xpixel: 0, ws_ypixel: 0 };
+    Ok(tcsetwinsize(terminal, window)?)
 }
 
 /// Makes the command start a session. With `has_terminal`, its input becomes the terminal that sends it signals.
@@ -97,8 +86,11 @@ pub(super) fn lead_session(command: &mut Command, has_terminal: bool) {
             for which in [libc::SIGHUP, libc::SIGINT, libc::SIGQUIT] {
                 libc::signal(which, libc::SIG_DFL);
             }
-            check(libc::setsid())?;
-            if has_terminal { check(libc::ioctl(0, libc::TIOCSCTTY as _, 0_u64)).map(drop) } else { Ok(()) }
+            setsid()?;
+            if has_terminal {
+                ioctl_tiocsctty(rustix::stdio::stdin())?;
+            }
+            Ok(())
         });
     }
 }

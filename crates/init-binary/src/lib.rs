@@ -1,4 +1,6 @@
 //! Installs the embedded init where containers can mount it.
+//!
+//! Only `node` and tests depend on this crate, so that no other crate waits for the init or compiles again with it.
 
 use std::fs::{self, Permissions};
 use std::io::{self, Write};
@@ -7,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use sha2::{Digest, Sha256};
 
-const BYTES: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/troupe-init"));
+static BYTES: &[u8] = include_bytes!(env!("INIT_PROGRAM"));
 
 const DIRECTORY: &str = "bin";
 
@@ -35,4 +37,20 @@ pub fn install(data_dir: &Path) -> io::Result<PathBuf> {
     file.as_file().sync_all()?;
     file.persist(&path)?;
     Ok(path)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+
+    use super::*;
+
+    #[test]
+    fn installed_init_runs_without_a_dynamic_loader() -> io::Result<()> {
+        let data = tempfile::tempdir()?;
+        // With this variable, a loader would list the program's libraries instead of running it.
+        let output = Command::new(install(data.path())?).env("LD_TRACE_LOADED_OBJECTS", "1").output()?;
+        assert!(output.stderr.starts_with(b"troupe-init: usage:"), "{output:?}");
+        Ok(())
+    }
 }

@@ -3,11 +3,11 @@
 
 use std::fmt::Debug;
 
-use job_init::agent_wire::{
+use job_protocol::agent_wire::{
     Change, ChunkId, FileEntry, FileKind, Found, Instruction, JobStatus, MachineFacts, Request, SpoolPart,
     Written,
 };
-use job_init::message::{self, Bytes, Field};
+use job_protocol::message::{self, Bytes, Field};
 
 fn assert_released<T: Field + Debug + PartialEq>(name: &str, samples: &[T]) {
     let mut lines = Vec::new();

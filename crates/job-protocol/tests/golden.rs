@@ -2,8 +2,8 @@
 //! answers. Containers of one release may run under nodes of another, so the formats must not change.
 //! `golden/control.txt` has lines `NAME HEX`.
 
-use job_init::permit::Permit;
-use job_init::wire::{Frame, FrameKind, Order, Outcome, Plan, Work};
+use job_protocol::permit::Permit;
+use job_protocol::wire::{Frame, FrameKind, Order, Outcome, Plan, Work};
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 

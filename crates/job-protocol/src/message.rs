@@ -1,7 +1,7 @@
 //! Encodes the messages between a node and an agent.
 //!
 //! A message is `length: u32, body`. Numbers are little-endian, texts and lists begin with their length, and a choice
-//! begins with the tag of its variant. The init may use no library, so it cannot use `codec`.
+//! begins with the tag of its variant. `codec` would bring serde into the build of the init.
 
 use std::io::{self, Read, Write};
 

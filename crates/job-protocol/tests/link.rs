@@ -3,9 +3,9 @@
 use std::io::{self, Cursor, ErrorKind, Read, Write};
 use std::thread;
 
-use job_init::agent_wire::{Change, ChunkId, Instruction, Request, SpoolPart};
-use job_init::link::{Link, Side, WINDOW_BYTES};
-use job_init::message::{self, Bytes, Field};
+use job_protocol::agent_wire::{Change, ChunkId, Instruction, Request, SpoolPart};
+use job_protocol::link::{Link, Side, WINDOW_BYTES};
+use job_protocol::message::{self, Bytes, Field};
 
 #[test]
 fn unread_channel_holds_up_no_other_and_loses_nothing() -> io::Result<()> {

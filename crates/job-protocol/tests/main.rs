@@ -1,0 +1,7 @@
+//! The crate's tests, in one binary: each further binary would compile and link the same code again.
+
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
+
+mod agent_messages;
+mod golden;
+mod link;
