@@ -12,7 +12,7 @@ use common::system::System;
 use domain::{AttemptId, Fence};
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, stream};
-use job_init::message::Bytes;
+use job_protocol::message::Bytes;
 use machines::{Connection, Facts, Files, Instruction, JobEnd, ShellStream};
 use safe_fs::Folder;
 use storage::artifacts::SharedDirectory;

@@ -18,7 +18,7 @@ use common::system::System;
 pub(crate) use containers::{Error as MachineError, Exit};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
-use job_init::wire::Order;
+use job_protocol::wire::Order;
 use safe_fs::Folder;
 use storage::artifacts::SharedDirectory;
 use storage::logs::RemoteFiles;
@@ -197,7 +197,7 @@ pub(crate) struct ContainerStep {
     pub(crate) with: RawInputs,
 }
 
-/// Carries the messages of [`job_init::shell`] for one shell. Closing it hangs the shell up.
+/// Carries the messages of [`job_protocol::shell`] for one shell. Closing it hangs the shell up.
 pub(crate) struct ShellChannel {
     pub(crate) requests: Box<dyn AsyncWrite + Send + Unpin>,
     pub(crate) replies: Box<dyn AsyncRead + Send + Unpin>,

@@ -3,7 +3,7 @@
 use std::io::{self, Read};
 
 use domain::{Release, ResourceUse, Resources};
-use job_init::usage::Reading;
+use job_protocol::usage::Reading;
 use storage::traced::blocking;
 
 use super::RunningAttempt;
@@ -23,7 +23,7 @@ pub(super) async fn collect(running: &RunningAttempt, was_oom_killed: bool) -> O
     let directories = running.directories.clone();
     // A driver's machine has no such file.
     let read = move || {
-        io::read_to_string(directories.open_control_file(job_init::usage::FILE)?.take(MAX_FILE_BYTES))
+        io::read_to_string(directories.open_control_file(job_protocol::usage::FILE)?.take(MAX_FILE_BYTES))
     };
     let text = blocking(read).await.ok()?;
     let mut readings = Vec::from_iter(text.lines().filter_map(Reading::decode));

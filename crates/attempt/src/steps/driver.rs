@@ -7,7 +7,7 @@
 use std::cell::RefCell;
 
 use domain::{Annotation, Artifact, Outcome, ShellProgram, StepResult, Timestamp};
-use job_init::wire::{self, FrameKind};
+use job_protocol::wire::{self, FrameKind};
 use storage::logs::Event;
 use workflow::steps::{
     BuiltInResult, EnvironmentFiles, JobResult, Mode, NextAction, OrderResult, PostState, SequencerInput,

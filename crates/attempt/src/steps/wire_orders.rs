@@ -1,7 +1,7 @@
 //! Converts between the sequencer's orders and the init's messages. Pure.
 
 use domain::Outcome;
-use job_init::wire;
+use job_protocol::wire;
 use workflow::steps::{Mode, StepOrder, StepWork};
 
 pub(super) fn to_wire(order: &StepOrder, files: bool) -> wire::Order {
