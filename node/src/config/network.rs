@@ -6,7 +6,7 @@ use egress::NetworkSettings;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// The proxy and the private CAs of this node's network, for the node and its jobs (docs/operations/network.md).
+/// The proxy and the private CAs of this node's network, for the node and its jobs (docs/operations/proxy.md).
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct Network {

@@ -1,4 +1,4 @@
-//! Follows "Change addresses" in docs/operations/identity.md: all peers come back at new addresses.
+//! Follows "Change addresses" in docs/operations/clone-or-move.md: all peers come back at new addresses.
 
 use std::fs;
 

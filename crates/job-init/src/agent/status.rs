@@ -11,7 +11,7 @@ use super::chunks::ChunkStore;
 use super::directories::AgentDirectory;
 use crate::sys::{self, DiskSpace};
 
-/// Inodes count as on a node (docs/operations/headroom.md). The agent cannot use the crate that has that rule.
+/// Inodes count as on a node (docs/operations/resource-limits.md). The agent cannot use the crate that has that rule.
 const BYTES_PER_INODE: u64 = 16 * 1024;
 const MAX_FREE_INODES_DIVISOR: u64 = 20;
 
