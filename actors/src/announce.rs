@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use common::tasks::{Task, TaskBoard};
 use domain::settings::Values;
-use domain::{AnnounceKeys, AnnounceSettings, Command, NodeId, Reply};
+use domain::{NodeId, Reply};
 use secrets::Vault;
+use state_machine::{AnnounceKeys, AnnounceSettings, Command};
 use tokio::time::MissedTickBehavior;
 
 use crate::replica::Replica;

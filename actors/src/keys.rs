@@ -5,7 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use domain::{ClusterState, KeyId, NodeId};
+use cluster_state::ClusterState;
+use domain::{KeyId, NodeId};
 use secrets::{Purpose, sealing_key_id};
 
 use job_context::job_secrets::stored_secrets;

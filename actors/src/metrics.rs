@@ -4,8 +4,9 @@ use attempt::metrics::{
     ENGINE_BUDGET, ENGINE_USED, EVICTIONS, PREPARED_READY, PREPARED_REQUESTS, REPORTS_REFUSED, TRASH_DELETED,
     TRASH_WAITING,
 };
+use cluster_state::{ClusterState, JobCounts};
 use containers::eviction::{Kind, Reason};
-use domain::{ClusterState, JobCounts, Outcome, Timestamp};
+use domain::{Outcome, Timestamp};
 use forge::Forge;
 use metrics::{Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
 

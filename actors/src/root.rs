@@ -6,10 +6,11 @@ use std::convert::Infallible;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use domain::{BootId, Command, NodeId, Refusal, Reply};
+use domain::{BootId, NodeId, Refusal, Reply};
 use futures::future::BoxFuture;
 use ractor::ActorRef;
 use replication::ClusterStorage;
+use state_machine::Command;
 use tokio::task::JoinHandle;
 
 use crate::gateway::{self, Gateway, Handler, Outcome, PeerLinks, Request, WorkerHeartbeat};
@@ -244,7 +245,7 @@ impl Handle {
         async move {
             // Use the cluster's time, so that every node that applies this sees the deadline as already past.
             let until = requeue.then(|| replica.state().now);
-            let drain = Command::from(domain::SetDrain { node, drain: true, until, boot: life });
+            let drain = Command::from(state_machine::SetDrain { node, drain: true, until, boot: life });
             for left in (0..MAX_LEAVE_TRIES).rev() {
                 match replica.propose(drain.clone()).await {
                     Ok(Reply::Refused(refusal)) => return Err(refusal.into()),

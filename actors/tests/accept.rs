@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use actors::replica::Replica;
 use containers::{ContainerEngine, ContainerId, ContainerSpec, Error, Exit, FakeEngine, ListedContainer};
-use domain::{Command, JobState, Outcome, Reply, Requirements};
+use domain::{JobState, Outcome, Reply, Requirements};
 use futures::future::BoxFuture;
+use state_machine::Command;
 
 use crate::support::rig::{Kind, Rig, run, spec};
 
@@ -17,8 +18,11 @@ use crate::support::rig::{Kind, Rig, run, spec};
 async fn attempt_with_withdrawn_placement_does_not_start() {
     let rig = Rig::new(Kind::Processes, 41, &spec(vec![run("echo > ran")]));
     let reason = "its node was slow".to_owned();
-    let reply =
-        rig.copy.apply(Command::from(domain::Unplace { attempt: rig.attempt, fence: rig.fence, reason }));
+    let reply = rig.copy.apply(Command::from(state_machine::Unplace {
+        attempt: rig.attempt,
+        fence: rig.fence,
+        reason,
+    }));
     assert_eq!(reply, Reply::Done);
     let finished = rig.finish().await;
     assert_eq!(finished.outcome, Outcome::Lost, "{finished:?}");
@@ -33,8 +37,11 @@ async fn placement_cannot_be_withdrawn_once_its_container_may_run() {
     rig.appears("workspace/ready").await;
     assert_eq!(rig.copy.state().jobs.get(&rig.attempt.job).map(|job| job.state), Some(JobState::Running));
     let reason = "its node was slow".to_owned();
-    let reply =
-        rig.copy.apply(Command::from(domain::Unplace { attempt: rig.attempt, fence: rig.fence, reason }));
+    let reply = rig.copy.apply(Command::from(state_machine::Unplace {
+        attempt: rig.attempt,
+        fence: rig.fence,
+        reason,
+    }));
     assert!(matches!(reply, Reply::Refused(_)), "{reply:?}");
     running.kill.cancel();
     running.end().await;

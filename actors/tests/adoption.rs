@@ -10,12 +10,10 @@ use actors::runner::{self, WorkflowSources};
 use actors::supervisor::Policy;
 use actors::{gateway, queue};
 use attempt::work::{AttemptResult, Survivor, SurvivorsError, Task, Work};
-use domain::{
-    AttemptId, BootId, Capacity, Command, Fence, JobId, Labels, NodeId, NodeRegistration, Outcome, Placement,
-    Reply, Resources, RunId,
-};
+use domain::{AttemptId, BootId, Capacity, Fence, JobId, Labels, NodeId, Outcome, Reply, Resources, RunId};
 use futures::future::BoxFuture;
 use git::Mirrors;
+use state_machine::{Command, NodeRegistration, Placement};
 use tokio::sync::watch;
 
 use crate::support;
@@ -38,7 +36,7 @@ fn facts(boot: u64) -> NodeRegistration {
 
 fn place(copy: &OneCopy, attempt: AttemptId) -> Fence {
     let placement = Placement { job: attempt.job, number: attempt.number, node: ME };
-    let reply = copy.apply(Command::from(domain::Place { placements: vec![placement] }));
+    let reply = copy.apply(Command::from(state_machine::Place { placements: vec![placement] }));
     assert_eq!(reply, Reply::Placed { placed: 1, refused: Vec::new() });
     actors::replica::Replica::state(copy).attempts.get(&attempt).unwrap().fence
 }

@@ -4,7 +4,8 @@
 use std::sync::Arc;
 
 use attempt::work::{AttemptResult, Work};
-use domain::{Action, AnnotationLevel, ClusterState, Event, JobId, JobSpec, Outcome, RepoId, StepSpec};
+use cluster_state::ClusterState;
+use domain::{Action, AnnotationLevel, Event, JobId, JobSpec, Outcome, RepoId, StepSpec};
 use job_context::job_secrets::{JobSecrets, SecretError};
 use secrets::OpenError;
 

@@ -12,12 +12,14 @@ use actors::root::{self, ActorDependencies, Handle};
 use actors::runner::{self, WorkflowSources};
 use actors::supervisor::Policy;
 use attempt::work::{AttemptProgress, AttemptResult, Survivor, SurvivorsError, Task, Work};
+use cluster_state::ClusterState;
 use domain::{
-    AttemptId, BootId, Capacity, ClusterState, Command, Effect, Fence, JobId, JobState, LogIndex, NodeId,
-    NodeRegistration, Outcome, Reply, Resources, StepResult, Timestamp,
+    AttemptId, BootId, Capacity, Fence, JobId, JobState, LogIndex, NodeId, Outcome, Reply, Resources,
+    StepResult, Timestamp,
 };
 use futures::future::BoxFuture;
 use git::Mirrors;
+use state_machine::{Command, Effect, NodeRegistration};
 use tokio::sync::{broadcast, watch};
 
 use crate::support;
@@ -241,7 +243,7 @@ async fn running(heartbeat: Duration) -> (Arc<OneCopy>, Arc<Mute>, Handle, tempf
 async fn refused_report_ends_the_attempt() {
     // There are no more heartbeats, so only the refused report tells this node.
     let (copy, mute, handle, _dir) = running(Duration::from_secs(3600)).await;
-    assert_eq!(copy.apply(Command::from(domain::LoseNode { node: ME, boot: BootId(1) })), Reply::Done);
+    assert_eq!(copy.apply(Command::from(state_machine::LoseNode { node: ME, boot: BootId(1) })), Reply::Done);
     let at = Timestamp(1);
     let step = StepResult {
         exit_code: Some(0),
@@ -261,7 +263,7 @@ async fn refused_report_ends_the_attempt() {
 async fn attempt_lost_in_the_state_is_killed_without_a_leader() {
     let (copy, mute, handle, _dir) = running(Duration::from_millis(20)).await;
     copy.leadership.send_replace(Leadership { term: 2, leader: None, is_me: false });
-    assert_eq!(copy.apply(Command::from(domain::LoseNode { node: ME, boot: BootId(1) })), Reply::Done);
+    assert_eq!(copy.apply(Command::from(state_machine::LoseNode { node: ME, boot: BootId(1) })), Reply::Done);
     mute.killed().await;
     handle.shutdown().await;
 }

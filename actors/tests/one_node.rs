@@ -17,10 +17,11 @@ use actors::supervisor::Policy;
 use actors::{gateway, queue, runner};
 use attempt::work::AttemptResult;
 use domain::{
-    Artifact, AttemptId, BootId, Capacity, Command, DeliveryId, DeliveryState, Event, EventKind, Fence,
-    JobId, JobState, NodeId, NodeRegistration, Outcome, RepoId, Resources, RunId, Sealed,
+    Artifact, AttemptId, BootId, Capacity, DeliveryId, DeliveryState, Event, EventKind, Fence, JobId,
+    JobState, NodeId, Outcome, RepoId, Resources, RunId, Sealed,
 };
 use git::Mirrors;
+use state_machine::{Command, NodeRegistration};
 use storage::blobs::Blobs;
 use storage::logs::LogStore;
 
@@ -120,7 +121,7 @@ async fn first_job_of_a_cluster_ends_once_its_artifacts_can_be_signed() {
     let vault = secrets::Vault::read(&dir.path().join("key")).unwrap();
     (parts.runner.vault, parts.runner.facts.version) = (vault.clone(), "0.2.0".to_owned());
     copy.apply(Command::RegisterNode(NodeRegistration { boot: BootId(0), ..parts.runner.facts.clone() }));
-    copy.apply(domain::RaiseRelease { to: domain::Release::SECOND }.into());
+    copy.apply(state_machine::RaiseRelease { to: domain::Release::SECOND }.into());
     let node = root::start(parts).await.unwrap();
     let job = submit(&copy, 1, &[]);
     until_state(&copy, job, JobState::Running).await;
@@ -128,7 +129,7 @@ async fn first_job_of_a_cluster_ends_once_its_artifacts_can_be_signed() {
     // Starting another job takes longer than a report.
     until_state(&copy, submit(&copy, 2, &[]), JobState::Running).await;
     assert_eq!(copy.state().jobs.get(&job).unwrap().state, JobState::Running);
-    copy.apply(domain::AnnounceKeys { node: ME, keys: vault.key_ids() }.into());
+    copy.apply(state_machine::AnnounceKeys { node: ME, keys: vault.key_ids() }.into());
     until_state(&copy, job, JobState::Finished(Outcome::Succeeded)).await;
     node.shutdown().await;
 }
@@ -148,7 +149,7 @@ async fn job_frees_its_slot_while_it_waits_for_copies() {
         ..parts.runner.facts.clone()
     };
     copy.apply(Command::RegisterNode(other.clone()));
-    copy.apply(domain::RaiseRelease { to: domain::Release::SECOND }.into());
+    copy.apply(state_machine::RaiseRelease { to: domain::Release::SECOND }.into());
     let domain::Blob { size, digest } = parts.runner.storage.parts().blobs.put(&b"kept"[..]).unwrap();
     let node = root::start(parts).await.unwrap();
     let (job, next) = (submit(&copy, 1, &[]), submit(&copy, 2, &[]));
@@ -170,7 +171,7 @@ async fn cancelled_run_ends() {
     let node = start(&copy, &bench, dir.path(), 1).await;
     let job = submit(&copy, 1, &[]);
     until_state(&copy, job, JobState::Running).await;
-    copy.apply(Command::from(domain::CancelRun { run: job.run, force: false }));
+    copy.apply(Command::from(state_machine::CancelRun { run: job.run, force: false }));
     until_state(&copy, job, JobState::Finished(Outcome::Cancelled)).await;
     node.shutdown().await;
 }
@@ -215,8 +216,8 @@ async fn restarted_node_adopts_running_attempts_and_removes_ended_ones() {
     until_state(&copy, over, JobState::Running).await;
     node.shutdown().await;
     // While the node was away, one job was cancelled and the node was declared lost.
-    copy.apply(Command::from(domain::CancelRun { run: over.run, force: false }));
-    copy.apply(Command::from(domain::LoseNode { node: ME, boot: BootId(1) }));
+    copy.apply(Command::from(state_machine::CancelRun { run: over.run, force: false }));
+    copy.apply(Command::from(state_machine::LoseNode { node: ME, boot: BootId(1) }));
     let other = submit(&copy, 3, &[]);
     let node = start(&copy, &bench, dir.path(), 2).await;
     copy.until("its second attempt runs", |s| {
@@ -316,7 +317,7 @@ async fn unowned_files_are_removed_only_when_the_state_is_recent() {
     }
     looked_again(&copy).await;
     assert!(named.iter().chain([&young, &other]).all(|path| path.exists()), "{named:?} {young:?} {other:?}");
-    copy.apply(Command::from(domain::ForgetRuns { runs: vec![job.run] }));
+    copy.apply(Command::from(state_machine::ForgetRuns { runs: vec![job.run] }));
     for path in &named {
         until_gone(path).await;
     }
@@ -370,7 +371,7 @@ async fn delivery_that_cannot_be_expanded_waits_with_a_reason() {
     let (repo, id) = (RepoId(1), DeliveryId(1));
     let name = "a/b".parse().unwrap();
     let clone_url = "https://127.0.0.1:1/a/b.git".to_owned();
-    copy.apply(Command::from(domain::PutRepo::new(
+    copy.apply(Command::from(state_machine::PutRepo::new(
         repo,
         name,
         clone_url,
@@ -386,7 +387,7 @@ async fn delivery_that_cannot_be_expanded_waits_with_a_reason() {
         ..Event::new(EventKind::Push)
     };
     let only_path = String::new();
-    copy.apply(Command::from(domain::AcceptDelivery {
+    copy.apply(Command::from(state_machine::AcceptDelivery {
         id,
         repo,
         key: "k".to_owned(),
@@ -432,15 +433,15 @@ async fn attempt_ended_by_the_drain_deadline_is_queued_again_and_not_counted_as_
     until_state(&copy, cancelled, JobState::Running).await;
     let until = Some(copy.until("", |_| true).await.now);
     // Cancel one job and drain the node at once. The cancelled job must end as cancelled.
-    copy.apply(Command::from(domain::CancelRun { run: cancelled.run, force: false }));
-    copy.apply(Command::from(domain::SetDrain { node: ME, drain: true, until, boot: None }));
+    copy.apply(Command::from(state_machine::CancelRun { run: cancelled.run, force: false }));
+    copy.apply(Command::from(state_machine::SetDrain { node: ME, drain: true, until, boot: None }));
     until_state(&copy, job, JobState::Queued).await;
     until_state(&copy, cancelled, JobState::Finished(Outcome::Cancelled)).await;
     let state = copy.until("", |_| true).await;
     let (record, attempt) = (state.jobs.get(&job).unwrap(), state.attempts.get(&first(job)).unwrap());
     assert_eq!((record.losses, &*attempt.reason), (0, "its node drains"));
     assert_eq!(attempt.outcome, Some(Outcome::Lost));
-    copy.apply(Command::from(domain::SetDrain { node: ME, drain: false, until: None, boot: None }));
+    copy.apply(Command::from(state_machine::SetDrain { node: ME, drain: false, until: None, boot: None }));
     until_state(&copy, job, JobState::Running).await;
     node.shutdown().await;
 }

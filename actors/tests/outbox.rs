@@ -11,13 +11,13 @@ use actors::runner::{WorkflowSources, reaper};
 use actors::supervisor::Policy;
 use actors::{gateway, queue, runner};
 use domain::{
-    AttemptId, BootId, Capacity, CloneCredential, Command, DeliveryId, DeliveryState, Event, EventKind,
-    ForgeAccess, JobId, NewJob, NewRun, NodeId, NodeRegistration, Outcome, Reply, RepoId, Resources, RunId,
-    Sealed, SpecBytes, StatusApi,
+    AttemptId, BootId, Capacity, CloneCredential, DeliveryId, DeliveryState, Event, EventKind, ForgeAccess,
+    JobId, NewJob, NewRun, NodeId, Outcome, Reply, RepoId, Resources, RunId, Sealed, SpecBytes, StatusApi,
 };
 use fixtures::{CannedServer, MockForge, Told, Trouble};
 use git::Mirrors;
 use secrets::{Purpose, Vault};
+use state_machine::{Command, NodeRegistration};
 
 use crate::support;
 use crate::support::{Bench, BenchWork, OneCopy, PATIENCE};
@@ -115,11 +115,11 @@ impl World {
         let name = format!("team/app{number}");
         let token = Sealed(self.vault.seal(&name, Purpose::Statuses, TOKEN).unwrap().into());
         let status = StatusApi { forge: kind.to_owned(), api_url: forge.api_url(), token };
-        let put = Command::from(domain::PutRepo {
+        let put = Command::from(state_machine::PutRepo {
             access: ForgeAccess { clone: CloneCredential::Nobody, status: Some(status) },
             approve_forks: true,
             checks: checks.into(),
-            ..domain::PutRepo::new(
+            ..state_machine::PutRepo::new(
                 RepoId(number),
                 name.parse().unwrap(),
                 format!("https://git.example/{name}.git"),
@@ -147,7 +147,7 @@ impl World {
             ..facts(OTHER, "n2")
         }));
         let event = Event { commit: "c".repeat(40), ..event };
-        self.copy.apply(Command::from(domain::AcceptDelivery {
+        self.copy.apply(Command::from(state_machine::AcceptDelivery {
             id: delivery,
             repo: RepoId(repo),
             key: String::new(),
@@ -155,7 +155,7 @@ impl World {
             event,
             only_path: String::new(),
         }));
-        self.copy.apply(Command::from(domain::AssignExpansion { delivery, node: OTHER }));
+        self.copy.apply(Command::from(state_machine::AssignExpansion { delivery, node: OTHER }));
         let DeliveryState::Expanding { fence, .. } =
             self.copy.state().deliveries.get(&delivery).unwrap().state
         else {
@@ -163,7 +163,7 @@ impl World {
         };
         let commit = "c".repeat(40);
         let (git_ref, payload) = (String::new(), String::new());
-        let expand = Command::from(domain::ExpandDelivery {
+        let expand = Command::from(state_machine::ExpandDelivery {
             delivery,
             fence,
             commit,
@@ -180,7 +180,7 @@ impl World {
     }
 
     async fn end(&self, job: JobId, outcome: Outcome) {
-        let running = |s: &domain::ClusterState| s.jobs.get(&job).is_some_and(|j| j.started_at.0 > 0);
+        let running = |s: &cluster_state::ClusterState| s.jobs.get(&job).is_some_and(|j| j.started_at.0 > 0);
         self.copy.until("the job runs", running).await;
         self.bench.end(AttemptId { job, number: 1 }, outcome);
     }
@@ -244,7 +244,7 @@ async fn each_forge_gets_its_own_status_values_in_order() {
         let now = seen(told(&forge, move |told, _| begun(told, first)).await);
         assert_eq!(now[0].description, "waiting for approval");
         world.empty().await;
-        world.copy.apply(Command::from(domain::ApproveRun { run: job.run, sender: "ann".to_owned() }));
+        world.copy.apply(Command::from(state_machine::ApproveRun { run: job.run, sender: "ann".to_owned() }));
         world.empty().await;
         if kind == "gitlab" {
             let runs = ended.clone();
@@ -355,10 +355,10 @@ async fn undecryptable_token_is_retried_and_never_sent() {
     // The token of another repository.
     let token = Sealed(world.vault.seal("other", Purpose::Statuses, TOKEN).unwrap().into());
     repo.access.status.as_mut().unwrap().token = token;
-    world.copy.apply(Command::from(domain::PutRepo {
+    world.copy.apply(Command::from(state_machine::PutRepo {
         labels: repo.labels.clone(),
         access: repo.access.clone(),
-        ..domain::PutRepo::new(
+        ..state_machine::PutRepo::new(
             RepoId(1),
             repo.name.clone(),
             repo.clone_url.clone(),
@@ -384,7 +384,7 @@ async fn workflows_with_the_same_name_share_a_status_with_the_worst_result() {
     world.expand(1, DeliveryId(9), vec![at(1, "a.yml"), at(2, "b.yml")], false);
     world.end(JobId { run: RunId(1), index: 0 }, Outcome::Failed).await;
     world.end(JobId { run: RunId(2), index: 0 }, Outcome::Succeeded).await;
-    let is_over = |s: &domain::ClusterState| s.runs.iter().all(|(_, run)| run.outcome.is_some());
+    let is_over = |s: &cluster_state::ClusterState| s.runs.iter().all(|(_, run)| run.outcome.is_some());
     world.copy.until("all is sent", |s| is_over(s) && s.outbox.is_empty()).await;
     let told = told(&forge, |_, _| true).await;
     assert!(!told.iter().any(|one| one.context == "troupe / ci" && one.state == "success"), "{told:?}");
@@ -401,7 +401,7 @@ async fn each_job_can_have_a_status_of_its_own() {
     let forge = start_forge("github");
     let world = World::new(PATIENCE).await;
     world.copy.until("a registered node", |state| state.nodes.contains(&ME)).await;
-    world.copy.apply(domain::RaiseRelease { to: domain::Release::THIRD }.into());
+    world.copy.apply(state_machine::RaiseRelease { to: domain::Release::THIRD }.into());
     world.repo_with(
         1,
         "github",
@@ -412,7 +412,7 @@ async fn each_job_can_have_a_status_of_its_own() {
     run.jobs.push(NewJob { key: "deploy".to_owned(), needs: vec![0], ..run.jobs[0].clone() });
     world.expand(1, DeliveryId(1), vec![run], false);
     world.end(JobId { run: RunId(1), index: 0 }, Outcome::Failed).await;
-    let is_over = |s: &domain::ClusterState| s.runs.iter().all(|(_, run)| run.outcome.is_some());
+    let is_over = |s: &cluster_state::ClusterState| s.runs.iter().all(|(_, run)| run.outcome.is_some());
     world.copy.until("all is sent", |s| is_over(s) && s.outbox.is_empty() && s.job_outbox.is_empty()).await;
     let told = told(&forge, |_, _| true).await;
     let last: std::collections::BTreeMap<_, _> =
@@ -428,7 +428,7 @@ async fn merge_queue_has_the_status_name_of_pull_requests_unless_the_repository_
     let forge = start_forge("github");
     let world = World::new(PATIENCE).await;
     world.copy.until("a registered node", |state| state.nodes.contains(&ME)).await;
-    world.copy.apply(domain::RaiseRelease { to: domain::Release::THIRD }.into());
+    world.copy.apply(state_machine::RaiseRelease { to: domain::Release::THIRD }.into());
     for (id, shares_status_names, name) in [(1, true, "pull_request"), (2, false, "merge_group")] {
         world.repo_with(
             id,

@@ -83,7 +83,7 @@ async fn is_ended(kind: Kind, number: u64) {
         match wanted {
             Outcome::Lost => running.kill.cancel(),
             _ => {
-                rig.copy.apply(domain::Command::from(domain::CancelRun {
+                rig.copy.apply(state_machine::Command::from(state_machine::CancelRun {
                     run: rig.attempt.job.run,
                     force: false,
                 }));

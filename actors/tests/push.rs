@@ -21,16 +21,18 @@ use actors::{gateway, queue, runner};
 use attempt::PublishedActions;
 use attempt::nodejs::Runtimes;
 use attempt::{ContainerWork, Options};
+use cluster_state::ClusterState;
 use containers::{ContainerEngine, DockerEngine, FakeEngine};
 use domain::{
-    AttemptId, BootId, Capacity, ClusterState, Command, DeliveryId, DeliveryState, Event, EventKind, JobId,
-    NodeId, NodeRegistration, Outcome, RepoId, Resources, RunId, Sealed,
+    AttemptId, BootId, Capacity, DeliveryId, DeliveryState, Event, EventKind, JobId, NodeId, Outcome, RepoId,
+    Resources, RunId, Sealed,
 };
 use expansion::published::ActionRules;
 use fixtures::{GitServer, git};
 use futures::StreamExt;
 use git::Mirrors;
 use replication::ClusterStorage;
+use state_machine::{Command, NodeRegistration};
 use storage::logs::{Content, FrameRef};
 
 use crate::support;
@@ -171,10 +173,10 @@ fn register_trusting(
     checks: domain::CheckSettings,
     trust: domain::TrustSettings,
 ) {
-    node.copy.apply(Command::from(domain::PutRepo {
+    node.copy.apply(Command::from(state_machine::PutRepo {
         checks: checks.into(),
         trust: trust.into(),
-        ..domain::PutRepo::new(
+        ..state_machine::PutRepo::new(
             REPO,
             "team/demo".parse().unwrap(),
             clone_url,
@@ -195,7 +197,7 @@ fn repository(node: &Node, workflow: &str) -> (GitServer, String) {
 /// Expands a delivery of this event and returns its runs, or the reason why there are none.
 async fn expanded(node: &Node, id: u128, event: Event, workflow: &str) -> (Vec<RunId>, String) {
     let delivery = DeliveryId(id);
-    node.copy.apply(Command::from(domain::AcceptDelivery {
+    node.copy.apply(Command::from(state_machine::AcceptDelivery {
         id: delivery,
         repo: REPO,
         key: format!("k{id}"),
@@ -224,7 +226,7 @@ fn accept(node: &Node, delivery: DeliveryId, commit: String) {
         title: "change".to_owned(),
         ..Event::new(EventKind::Push)
     };
-    node.copy.apply(Command::from(domain::AcceptDelivery {
+    node.copy.apply(Command::from(state_machine::AcceptDelivery {
         id: delivery,
         repo: REPO,
         key: format!("k{delivery}"),
@@ -275,7 +277,7 @@ async fn pushed(docker: bool) {
 impl Node {
     async fn raise_release(&self) {
         self.copy.until("a registered node", |state| state.nodes.contains(&self.node)).await;
-        self.copy.apply(domain::RaiseRelease { to: domain::Release::THIRD }.into());
+        self.copy.apply(state_machine::RaiseRelease { to: domain::Release::THIRD }.into());
     }
 
     /// Pushes a commit to the default branch, and returns the output of its first job, which must succeed.

@@ -7,14 +7,13 @@ use actors::root::{self, ActorDependencies};
 use actors::runner::WorkflowSources;
 use actors::supervisor::Policy;
 use actors::{gateway, queue, runner};
-use domain::{
-    AttemptId, BootId, Capacity, JobId, JobState, Labels, NodeId, NodeRegistration, Outcome, Resources, RunId,
-};
+use domain::{AttemptId, BootId, Capacity, JobId, JobState, Labels, NodeId, Outcome, Resources, RunId};
 use fixtures::wait::{Wait, saw};
 use git::Mirrors;
 use raft_store::clock::SystemClock;
 use raft_store::disk::LocalDisk;
 use raft_store::{Compaction, LogSizes, Options, Store, Timings, Voting};
+use state_machine::NodeRegistration;
 use tokio_util::sync::CancellationToken;
 use transport::{Dialer, Identity, Limits, Port, Protocol, ca};
 

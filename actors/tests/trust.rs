@@ -4,15 +4,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use cluster_state::ClusterState;
 use containers::sidecar::Volume;
 use domain::{
-    Blob, BootId, CacheMode, Capacity, ClusterState, Command, Entry, Event, EventKind, Labels, Merge, NodeId,
-    NodeRegistration, Release, Reply, RepoId, Resource, Sealed, Timestamp, TrustLevel, TrustSettings,
-    VerifiedFacts,
+    Blob, BootId, CacheMode, Capacity, Event, EventKind, Labels, Merge, NodeId, Release, Reply, RepoId,
+    Resource, Sealed, Timestamp, TrustLevel, TrustSettings, VerifiedFacts,
 };
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
+use state_machine::{Command, Entry, NodeRegistration};
 use storage::caches::CacheAccess;
 
 const REFS: [&str; 5] =
@@ -84,10 +85,10 @@ impl History {
         let patterns =
             ["release/*", "next", "refs/tags/v*"].into_iter().filter(|_| self.random.random_bool(0.4));
         let protected_refs = patterns.map(str::to_owned).collect();
-        let reply = self.apply(Command::from(domain::PutRepo {
+        let reply = self.apply(Command::from(state_machine::PutRepo {
             trust: TrustSettings { protected_refs, separates_volumes: true, ..TrustSettings::default() }
                 .into(),
-            ..domain::PutRepo::new(
+            ..state_machine::PutRepo::new(
                 RepoId(u128::from(self.index)),
                 "app".parse().unwrap(),
                 format!("https://forge.example/team/app{}", self.source),
@@ -161,7 +162,11 @@ impl History {
             let (key, size, mut digest) = (self.pick(&KEYS), self.index, [0; 32]);
             digest[..8].copy_from_slice(&size.to_be_bytes());
             let entry = access.entry(key.to_owned(), VERSION, Blob { digest, size }, NODE);
-            self.apply(Command::from(domain::PutCache { repo: self.repo, entry, max_bytes: u64::MAX }));
+            self.apply(Command::from(state_machine::PutCache {
+                repo: self.repo,
+                entry,
+                max_bytes: u64::MAX,
+            }));
             self.caches.insert(size, me);
             let found = access.find(&self.state, VERSION, &[key.to_owned()]);
             let is_blocked = access.mode().restores() && found.is_none();

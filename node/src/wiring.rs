@@ -21,7 +21,7 @@ use containers::kernel::{KernelObstacle, OBSTACLE_ATTRIBUTE};
 use containers::{ContainerEngine, DockerEngine, DockerOptions, FakeEngine, Reachable};
 use domain::{
     ALL_JOBS_ATTRIBUTE, BootId, Capacity, DRIVER_ATTRIBUTE, FRESH_MACHINES, NodeId, NodeName, NodeProperties,
-    NodeRegistration, REUSED_MACHINES, Resources,
+    REUSED_MACHINES, Resources,
 };
 use expansion::isolation::Isolation;
 use expansion::published::ActionRules;
@@ -36,6 +36,7 @@ use replication::buckets::Bucket;
 use replication::bulk::{Client, Peers, WorkerLinks};
 use runner_image::{ImageServices, RunnerImages};
 use secrets::{SigningKey, Vault};
+use state_machine::NodeRegistration;
 use storage::artifacts::Limits;
 use storage::blobs::Blobs;
 use storage::caches;

@@ -24,8 +24,11 @@ async fn keep(node: &Alone, repo: &str, scope: &str, key: &str) {
         used_at: Timestamp(0),
         trust: None.into(),
     };
-    let kept =
-        node.store().propose(domain::PutCache { repo, entry, max_bytes: 1 << 20 }.into()).await.unwrap();
+    let kept = node
+        .store()
+        .propose(state_machine::PutCache { repo, entry, max_bytes: 1 << 20 }.into())
+        .await
+        .unwrap();
     assert_eq!(kept.reply, Reply::Done);
 }
 

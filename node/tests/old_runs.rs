@@ -251,7 +251,7 @@ async fn failed_tests_outlive_the_log() {
     project
         .node
         .store()
-        .propose(domain::ExpireHistory { segments: Vec::new(), outputs }.into())
+        .propose(state_machine::ExpireHistory { segments: Vec::new(), outputs }.into())
         .await
         .unwrap();
     assert_has(&project.troupe(&["logs", id(&run)]).await.stderr, &["has expired"]);

@@ -1,6 +1,7 @@
 //! What repositories of older editions keep. `scripts/dev/compare-releases` tries the same on the data of releases.
 
-use domain::{RunId, StatusResult};
+use cluster_state::StatusResult;
+use domain::RunId;
 
 use crate::github_support::{BOT, OnGitHub};
 use crate::project_support::assert_has;

@@ -2,9 +2,10 @@
 
 use std::fs;
 
-use domain::{ForgetRuns, NewSegment, ReplaceSegments, StatementSegment, Timestamp};
+use domain::{StatementSegment, Timestamp};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
+use state_machine::{ForgetRuns, NewSegment, ReplaceSegments};
 use tempfile::TempDir;
 
 use crate::cli_support::{Done, troupe};

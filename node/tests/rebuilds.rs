@@ -80,7 +80,7 @@ jobs:
     assert_eq!(differs.code, 1);
     assert_has(&(differs.text() + &differs.stderr), &["input/input: line 1", "not reproduced", "diffoscope"]);
     assert_eq!(team.node.get("/v1/runs").await.1["items"].as_array().unwrap().len(), 1);
-    domain::invariants::check_state(&team.node.store().state()).unwrap();
+    cluster_state::invariants::check_state(&team.node.store().state()).unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -141,7 +141,7 @@ jobs:
     team.push(MAIN).await.is("protected_ref", "succeeded");
     team.set("rebuild team/demo#1/build --any-node").await;
 
-    let mut state = domain::ClusterState::clone(&team.node.store().state());
+    let mut state = cluster_state::ClusterState::clone(&team.node.store().state());
     let input = state.artifacts.iter().next().unwrap().0.clone();
     state.artifacts.remove(&input);
     let refusal = state.check_rebuildable(domain::JobId { index: 1, ..input.0.job }).unwrap_err();

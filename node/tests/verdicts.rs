@@ -1,6 +1,7 @@
 //! Cases in which "green", "approved" or "built from main" could be false. `tests/verdict` has random histories of them.
 
-use domain::{JobState, Outcome, RunId, StatusResult};
+use cluster_state::StatusResult;
+use domain::{JobState, Outcome, RunId};
 use node::server::RunningNode as _;
 use reqwest::StatusCode;
 use serde_json::{Value, json};

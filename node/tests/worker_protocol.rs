@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use actors::gateway::{Rejection, WorkerHeartbeat};
-use domain::{AttemptId, AttemptReport, Command, Outcome, Progress, Reply, RepoId, TrustLevel};
+use domain::{AttemptId, Outcome, Reply, RepoId, TrustLevel};
 use fixtures::PrivateGit;
 use fixtures::wait::Wait;
 use git::{RelayRequest, RelayedObject};
@@ -13,6 +13,7 @@ use raft_store::replica::Replica as _;
 use raft_store::{JoinTicket, JoiningNode, ProposeError};
 use replication::bulk::{BulkRequest, FetchError, Peers as _};
 use serde_json::json;
+use state_machine::{AttemptReport, Command, Progress};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use transport::Protocol;
 use workers::protocol::Purpose;
@@ -146,8 +147,10 @@ async fn requests_reach_only_the_workers_open_attempts() {
     let heartbeat = WorkerHeartbeat { boot, holdings: Vec::new(), slots: 0 };
     let more: [Request; 9] = [
         requests::Heartbeat { heartbeat, obstacles: Vec::new() }.into(),
-        requests::Propose { command: Box::new(domain::RemoveWorker { node: other.worker.node }.into()) }
-            .into(),
+        requests::Propose {
+            command: Box::new(state_machine::RemoveWorker { node: other.worker.node }.into()),
+        }
+        .into(),
         requests::IncludeRun { attempt: own.attempt, run: other.attempt.job.run.to_string() }.into(),
         requests::CatchUp {}.into(),
         requests::RevokeForgeToken { token: "unknown".to_owned() }.into(),
@@ -206,7 +209,7 @@ async fn proposals_change_only_the_workers_own_jobs() {
     let [own_cache, cache] = [own.repo, other.repo]
         .map(|repo| domain::CacheEntry { node: me, ..state.caches_of(repo).next().unwrap().1.clone() });
     let (fence, pack) = (fence_of(attempt), state.artifacts_of(attempt).next().unwrap().1.pack);
-    let artifact = |attempt, node| domain::PutArtifact {
+    let artifact = |attempt, node| state_machine::PutArtifact {
         attempt,
         fence: fence_of(attempt),
         node,
@@ -217,13 +220,13 @@ async fn proposals_change_only_the_workers_own_jobs() {
         retention_days: None,
         quota: None,
     };
-    let save = |repo, entry| Command::from(domain::PutCache { repo, entry, max_bytes: u64::MAX });
+    let save = |repo, entry| Command::from(state_machine::PutCache { repo, entry, max_bytes: u64::MAX });
     let mut commands = vec![
         save(other.repo, own_cache.clone()),
-        domain::SetDrain { node: other.worker.node, drain: true, until: None, boot: None }.into(),
+        state_machine::SetDrain { node: other.worker.node, drain: true, until: None, boot: None }.into(),
         save(own.repo, domain::CacheEntry { scope: "refs/heads/release".to_owned(), ..own_cache.clone() }),
         save(own.repo, domain::CacheEntry { trust: Some(TrustLevel::Fork).into(), ..own_cache }),
-        domain::UseCache {
+        state_machine::UseCache {
             repo: other.repo,
             scope: cache.scope.clone(),
             key: cache.key.clone(),
@@ -235,22 +238,22 @@ async fn proposals_change_only_the_workers_own_jobs() {
         let report = AttemptReport { attempt, fence, node, what: Progress::finished(Outcome::Succeeded, "") };
         commands.extend::<[Command; _]>([
             report.clone().into(),
-            domain::FinishAttempt {
+            state_machine::FinishAttempt {
                 report: report.into(),
                 log: None,
                 copies: Vec::new(),
                 warning: String::new(),
             }
             .into(),
-            domain::FreeSlot { attempt, fence, node }.into(),
-            domain::KeepAttempt { attempt, fence, node }.into(),
-            domain::DeleteArtifact { attempt, fence, node, name: "artifact".into() }.into(),
+            state_machine::FreeSlot { attempt, fence, node }.into(),
+            state_machine::KeepAttempt { attempt, fence, node }.into(),
+            state_machine::DeleteArtifact { attempt, fence, node, name: "artifact".into() }.into(),
             artifact(attempt, node).into(),
-            domain::SetDrain { node, drain: false, until: None, boot: None }.into(),
-            domain::AnnounceKeys { node, keys: [].into() }.into(),
-            domain::AnnounceSettings { node, values: Default::default() }.into(),
-            domain::SealLogs { node, logs: Vec::new() }.into(),
-            domain::LinkWorker { worker: other.worker.node, peer: node, claim: None.into() }.into(),
+            state_machine::SetDrain { node, drain: false, until: None, boot: None }.into(),
+            state_machine::AnnounceKeys { node, keys: [].into() }.into(),
+            state_machine::AnnounceSettings { node, values: Default::default() }.into(),
+            state_machine::SealLogs { node, logs: Vec::new() }.into(),
+            state_machine::LinkWorker { worker: other.worker.node, peer: node, claim: None.into() }.into(),
         ]);
     }
     // That file has one of every command.
@@ -259,7 +262,7 @@ async fn proposals_change_only_the_workers_own_jobs() {
         .filter_map(|word| hex::decode(word).ok());
     let golden = Vec::from_iter(
         golden
-            .filter_map(|bytes| codec::decode::<domain::Entry>(&bytes, codec::MAX_BYTES).ok())
+            .filter_map(|bytes| codec::decode::<state_machine::Entry>(&bytes, codec::MAX_BYTES).ok())
             .map(|entry| (*entry.command).clone()),
     );
     assert!(BTreeSet::from_iter(golden.iter().map(Command::name)).len() > 120, "{}", golden.len());
@@ -269,7 +272,7 @@ async fn proposals_change_only_the_workers_own_jobs() {
 
     // Its own commands can neither claim blobs that it lacks, nor another pool.
     let traits = domain::NodeProperties { pool: "release".to_owned(), ..Default::default() }.into();
-    let moved = domain::AnnounceTraits { node: me, boot: state.nodes.get(&me).unwrap().boot, traits };
+    let moved = state_machine::AnnounceTraits { node: me, boot: state.nodes.get(&me).unwrap().boot, traits };
     for command in [artifact(own.attempt, me).into(), save(own.repo, cache), moved.into()] {
         let reply = own.worker.uplink.propose(command).await;
         assert!(matches!(reply, Ok(Reply::Refused(_))), "{reply:?}");

@@ -10,7 +10,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use domain::{ClusterId, Command, Entry, Labels, NewJob, NewRun, Resources, RunId, SpecBytes};
+use domain::{ClusterId, Labels, NewJob, NewRun, Resources, RunId, SpecBytes};
 use domain::{Timestamp, TokenId};
 use openraft::EntryPayload;
 use openraft::LogId;
@@ -20,6 +20,7 @@ use openraft::entry::RaftEntry;
 use openraft::storage::RaftStateMachine;
 use raft_store::disk::{LocalDisk, SharedDisk};
 use raft_store::{Proposal, StateMachine, TypeConfig};
+use state_machine::{Command, Entry};
 
 type Result<T = ()> = std::result::Result<T, Box<dyn Error>>;
 
@@ -51,7 +52,7 @@ impl Load {
 
 fn entry(index: u64, load: Load) -> EntryOf<TypeConfig> {
     let command = match index {
-        1 => Command::from(domain::InitCluster {
+        1 => Command::from(state_machine::InitCluster {
             cluster: ClusterId(1),
             token: TokenId(1),
             token_hash: [7; 32],
@@ -74,7 +75,7 @@ fn submit(index: u64, load: Load) -> Command {
     let run = NewRun::new(id, "a job of the bench", vec![job], specs);
     let mut digest = [0; 32];
     digest[..8].copy_from_slice(&index.to_le_bytes());
-    Command::from(domain::SubmitRun {
+    Command::from(state_machine::SubmitRun {
         key: format!("token:bench-{index:016x}"),
         digest,
         sender: "bench".to_owned(),

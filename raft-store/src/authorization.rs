@@ -4,8 +4,10 @@ use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use domain::{Authority, ClusterState, Command, Denial, NodeId, Release, SinceFormat, TokenId};
+use cluster_state::{ClusterState, Denial};
+use domain::{NodeId, Release, SinceFormat, TokenId};
 use serde::{Deserialize, Serialize};
+use state_machine::{Authority, Command};
 
 use crate::members::hash;
 

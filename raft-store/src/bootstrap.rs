@@ -10,10 +10,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use domain::{ClusterId, Command, Reply, TokenId};
+use domain::{ClusterId, Reply, TokenId};
 use openraft::errors::{InitializeError, RaftError};
 use rand::Rng;
 use sha2::{Digest, Sha256};
+use state_machine::Command;
 use tokio::sync::watch;
 
 use crate::clock::SharedClock;
@@ -218,7 +219,7 @@ impl Bootstrap {
         let secret = disk::blocking(&*self.disk, move || load_or_create_secret(&*disk, &file)).await?;
         let token_hash: [u8; 32] = Sha256::digest(&secret).into();
         let at = self.clock.now();
-        let command = Command::from(domain::InitCluster {
+        let command = Command::from(state_machine::InitCluster {
             cluster: ClusterId::from_parts(at, random()),
             token: TokenId::from_parts(at, random()),
             token_hash,

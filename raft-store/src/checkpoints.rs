@@ -4,7 +4,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use domain::{ClusterState, LogIndex};
+use cluster_state::ClusterState;
+use domain::LogIndex;
 
 /// Hashes are kept at multiples of these numbers. A small stride detects divergence quickly; a large stride
 /// allows comparing with nodes that lag behind.

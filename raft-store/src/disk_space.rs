@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use common::tasks::{Task, TaskBoard};
-use domain::Command;
+use state_machine::Command;
 use tokio::sync::watch;
 
 use crate::LogStore;
@@ -108,15 +108,15 @@ mod tests {
     #[test]
     fn low_space_refuses_new_work_and_a_full_disk_without_a_reserve_everything() {
         const LEAST: u64 = 4096;
-        let submit = Command::from(domain::Rerun {
+        let submit = Command::from(state_machine::Rerun {
             id: RunId(2),
             of: RunId(1),
             sender: "me".to_owned(),
             key: String::new(),
         });
         let others = [
-            Command::from(domain::RevokeToken { id: TokenId(1) }),
-            Command::from(domain::CancelRun { run: RunId(1), force: false }),
+            Command::from(state_machine::RevokeToken { id: TokenId(1) }),
+            Command::from(state_machine::CancelRun { run: RunId(1), force: false }),
         ];
         for (free, work, rest) in [
             (4096, true, true),

@@ -1,6 +1,7 @@
 //! Changes the store on behalf of a user with a token. The leader verifies the token again.
 
-use domain::{Command, NodeId};
+use domain::NodeId;
+use state_machine::Command;
 
 use crate::authorization::Bearer;
 use crate::members::{MembersError, MembersReply, MembersRequest};

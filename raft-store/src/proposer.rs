@@ -7,12 +7,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use domain::{ClusterState, Command, Entry, LogIndex, Reply, limits};
+use cluster_state::ClusterState;
+use domain::{LogIndex, Reply, limits};
 use futures::StreamExt;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::ClientWriteError;
 use openraft::raft::WriteOption;
 use openraft::{ReadPolicy, ServerState};
+use state_machine::{Command, Entry};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;

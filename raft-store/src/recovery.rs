@@ -12,7 +12,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use domain::{ClusterId, ClusterState, LogIndex, NodeId, NodeName, Timestamp};
+use cluster_state::ClusterState;
+use domain::{ClusterId, LogIndex, NodeId, NodeName, Timestamp};
 use futures::stream;
 use openraft::RaftLogReader;
 use openraft::alias::{LogIdOf, SnapshotMetaOf, StoredMembershipOf};

@@ -3,8 +3,10 @@
 
 use std::sync::Arc;
 
-use domain::{ClusterState, Command, Effect, LogIndex, Reply};
+use cluster_state::ClusterState;
+use domain::{LogIndex, Reply};
 use futures::future::BoxFuture;
+use state_machine::{Command, Effect};
 use tokio::sync::{broadcast, watch};
 
 use crate::Store;

@@ -12,7 +12,8 @@ use crate::disk::atomic_file::Cursor;
 use crate::disk::{Disk, DiskFile};
 use crate::quarantine::REPAIR_HINT;
 use crate::types::TypeConfig;
-use domain::{ClusterState, SinceFormat};
+use cluster_state::ClusterState;
+use domain::SinceFormat;
 use openraft::alias::SnapshotMetaOf;
 use serde::{Deserialize, Serialize};
 
@@ -152,7 +153,7 @@ macro_rules! records {
         }
     };
 }
-domain::tables!(records);
+cluster_state::tables!(records);
 
 #[derive(Serialize, Deserialize)]
 struct Scalars {

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use domain::ClusterState;
+use cluster_state::ClusterState;
 use openraft::alias::SnapshotMetaOf;
 
 use crate::disk::{DiskFile, SharedDisk};

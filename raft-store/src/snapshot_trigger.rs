@@ -5,7 +5,8 @@
 //! snapshots. Scaling the interval keeps the snapshot cost per entry constant, at about the cost of the entry
 //! itself. At startup, replaying the log then takes about as much work as loading the snapshot.
 
-use domain::{ClusterState, LogIndex};
+use cluster_state::ClusterState;
+use domain::LogIndex;
 use openraft::async_runtime::watch::WatchReceiver;
 
 use crate::state_machine::{RaftHandle, View};
@@ -43,7 +44,8 @@ fn is_due(applied: LogIndex, snapshot: LogIndex, min_entries: u64, state: &Clust
 
 #[cfg(test)]
 mod tests {
-    use domain::{Command, Entry, JobId, NewJob, NewRun, RunId, SpecBytes, Timestamp};
+    use domain::{JobId, NewJob, NewRun, RunId, SpecBytes, Timestamp};
+    use state_machine::{Command, Entry};
 
     use super::*;
 
@@ -53,7 +55,7 @@ mod tests {
         for number in 0..jobs {
             let id = RunId(u128::from(number) + 1);
             let run = NewRun::new(id, "", vec![NewJob::named("job")], vec![SpecBytes([][..].into())]);
-            let command = Command::from(domain::SubmitRun {
+            let command = Command::from(state_machine::SubmitRun {
                 key: String::new(),
                 digest: [0; 32],
                 sender: String::new(),

@@ -9,13 +9,15 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use cluster_state::ClusterState;
 use common::tasks::{Task, TaskBoard};
-use domain::{Change, ClusterState, Effect, LogIndex, Release, Reply};
+use domain::{Change, LogIndex, Release, Reply};
 use futures::{Stream, StreamExt};
 use openraft::alias::{LogIdOf, SnapshotMetaOf, SnapshotOf, StoredMembershipOf};
 use openraft::entry::EntryPayload;
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{OptionalSend, RaftSnapshotBuilder, Snapshot};
+use state_machine::Effect;
 use tokio::sync::{broadcast, watch};
 
 use crate::changes::ChangeRing;
@@ -206,9 +208,9 @@ impl StateMachine {
 fn check_invariants(
     before: &ClusterState,
     after: &ClusterState,
-) -> Result<(), domain::invariants::Violation> {
-    domain::invariants::check_step(before, after)?;
-    domain::invariants::check_state(after)
+) -> Result<(), cluster_state::invariants::Violation> {
+    cluster_state::invariants::check_step(before, after)?;
+    cluster_state::invariants::check_state(after)
 }
 
 impl RaftStateMachine<TypeConfig> for StateMachine {

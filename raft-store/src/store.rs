@@ -5,9 +5,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
-use domain::{ChangeId, ClusterState, Command, Effect, LogIndex, NodeId};
+use cluster_state::ClusterState;
+use domain::{ChangeId, LogIndex, NodeId};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{Config, Raft};
+use state_machine::{Command, Effect};
 use tokio::sync::{broadcast, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;

@@ -3,9 +3,10 @@
 use std::fmt;
 use std::sync::Arc;
 
-use domain::{Entry, Reply};
+use domain::Reply;
 use openraft::impls::leader_id_std;
 use serde::{Deserialize, Serialize};
+use state_machine::Entry;
 
 /// A command in the log. `Debug` and `Display` omit its content, which may hold secrets.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]

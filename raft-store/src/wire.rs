@@ -4,7 +4,7 @@
 use std::io;
 use std::sync::Arc;
 
-use domain::{BootId, ClusterId, Command, LogIndex, Release, Reply, SinceFormat, Timestamp};
+use domain::{BootId, ClusterId, LogIndex, Release, Reply, SinceFormat, Timestamp};
 use openraft::alias::{LogIdOf, SnapshotMetaOf, VoteOf};
 use openraft::raft::{
     AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest, VoteRequest,
@@ -12,6 +12,7 @@ use openraft::raft::{
 };
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use state_machine::Command;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use crate::authorization::{Bearer, CommandGroup};

@@ -5,11 +5,12 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
-use domain::{ClusterId, Command, NodeId, Progress};
+use domain::{ClusterId, NodeId};
 use openraft::storage::RaftLogStorage;
 use openraft::{EntryPayload, RaftLogReader};
 use raft_store::disk::LocalDisk;
 use raft_store::{LogSizes, LogStore, identity, joined_cluster};
+use state_machine::{Command, Progress};
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
-use domain::{ClusterId, Command, Entry, Timestamp, TokenId};
+use domain::{ClusterId, Timestamp, TokenId};
 use openraft::alias::{EntryOf, LogIdOf, SnapshotMetaOf, VoteOf};
 use openraft::entry::RaftEntry;
 use openraft::errors::ErrorSource;
@@ -15,6 +15,7 @@ use openraft::type_config::TypeConfigExt as _;
 use openraft::{EntryPayload, LogId, RaftLogReader, RaftSnapshotBuilder, StorageError};
 use raft_store::disk::{LocalDisk, SharedDisk};
 use raft_store::{LogSizes, LogStore, Proposal, StateMachine, TypeConfig};
+use state_machine::{Command, Entry};
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 
@@ -51,12 +52,12 @@ async fn openrafts_suite_passes() -> Result {
 
 fn entry(index: u64) -> EntryOf<TypeConfig> {
     let command = match index {
-        1 => Command::from(domain::InitCluster {
+        1 => Command::from(state_machine::InitCluster {
             cluster: ClusterId(1),
             token: TokenId(1),
             token_hash: [7; 32],
         }),
-        _ => Command::from(domain::CreateToken {
+        _ => Command::from(state_machine::CreateToken {
             id: TokenId(u128::from(index)),
             name: format!("token {index}"),
             hash: [index as u8; 32],
@@ -283,7 +284,7 @@ async fn settings_waits_and_reviews_are_in_a_snapshot() -> Result {
     let run = NewRun::new(RunId(7), "ci", jobs, vec![SpecBytes(Arc::from([1u8]))]);
     let job = JobId { run: RunId(7), index: 0 };
     let commands = vec![
-        Command::RegisterNode(domain::NodeRegistration {
+        Command::RegisterNode(state_machine::NodeRegistration {
             node,
             name: "n1".parse()?,
             boot: domain::BootId(1),
@@ -296,17 +297,17 @@ async fn settings_waits_and_reviews_are_in_a_snapshot() -> Result {
             },
             version: text("0.1.0"),
         }),
-        Command::from(domain::PutRepo {
+        Command::from(state_machine::PutRepo {
             approve_forks: true,
-            ..domain::PutRepo::new(
+            ..state_machine::PutRepo::new(
                 repo,
                 "o/r".parse()?,
                 text("https://example.com/o/r"),
                 domain::Sealed(Arc::from(&b"sealed"[..])),
             )
         }),
-        Command::from(domain::PutVariable { repo, name: text("TEAM"), value: text("blue") }),
-        Command::from(domain::PutEnvironment {
+        Command::from(state_machine::PutVariable { repo, name: text("TEAM"), value: text("blue") }),
+        Command::from(state_machine::PutEnvironment {
             repo,
             name: text("Live"),
             approval: true,
@@ -315,7 +316,7 @@ async fn settings_waits_and_reviews_are_in_a_snapshot() -> Result {
             wait_seconds: None.into(),
             reviewers: None.into(),
         }),
-        Command::from(domain::AcceptDelivery {
+        Command::from(state_machine::AcceptDelivery {
             id: delivery,
             repo,
             key: text("k"),
@@ -323,8 +324,8 @@ async fn settings_waits_and_reviews_are_in_a_snapshot() -> Result {
             event: domain::Event::new(domain::EventKind::Push),
             only_path: String::new(),
         }),
-        Command::from(domain::AssignExpansion { delivery, node }),
-        Command::from(domain::ExpandDelivery {
+        Command::from(state_machine::AssignExpansion { delivery, node }),
+        Command::from(state_machine::ExpandDelivery {
             delivery,
             fence: domain::Fence(6),
             commit: text("c"),
@@ -337,12 +338,14 @@ async fn settings_waits_and_reviews_are_in_a_snapshot() -> Result {
             merge: None.into(),
             verified: None.into(),
         }),
-        Command::from(domain::Place { placements: vec![domain::Placement { job, number: 1, node }] }),
-        Command::Report(domain::AttemptReport {
+        Command::from(state_machine::Place {
+            placements: vec![state_machine::Placement { job, number: 1, node }],
+        }),
+        Command::Report(state_machine::AttemptReport {
             attempt: domain::AttemptId { job, number: 1 },
             fence: domain::Fence(8),
             node,
-            what: domain::Progress::finished(domain::Outcome::Failed, ""),
+            what: state_machine::Progress::finished(domain::Outcome::Failed, ""),
         }),
     ];
     let entries = commands.into_iter().zip(1_u64..).map(|(command, index)| {
@@ -354,9 +357,9 @@ async fn settings_waits_and_reviews_are_in_a_snapshot() -> Result {
     assert_eq!((before.reviews.len(), before.backoffs.len()), (1, 1), "both jobs are held");
     machine.get_snapshot_builder().await.build_snapshot().await?;
     let after = StateMachine::open(disk(), &dir.path().join("a"))?.view().current().state.clone();
-    let of = |state: &domain::ClusterState| {
+    let of = |state: &cluster_state::ClusterState| {
         let variables: Vec<_> = state
-            .variables_in(&domain::ValueScope::Repo(repo))
+            .variables_in(&cluster_state::ValueScope::Repo(repo))
             .into_iter()
             .map(|(name, value)| format!("{name}={value}"))
             .collect();

@@ -1,7 +1,8 @@
 //! The messages between nodes and their encoding. Every request has one reply, which may be a refusal.
 
 use attempt::shells::{InputResult, ShellInput};
-use domain::{AttemptId, BootId, DeliveryId, Fence, HeldAttempt, NodeId, ShellId, UnavailableNodes};
+use cluster_state::UnavailableNodes;
+use domain::{AttemptId, BootId, DeliveryId, Fence, HeldAttempt, NodeId, ShellId};
 use serde::{Deserialize, Serialize};
 
 use crate::checkup::Checkup;

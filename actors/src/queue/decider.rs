@@ -7,8 +7,9 @@
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
+use cluster_state::ClusterState;
 use common::tasks::Task;
-use domain::{ClusterState, JobId, Reply, RepoId, Verdict};
+use domain::{JobId, Reply, RepoId, Verdict};
 use expansion::isolation;
 use expansion::isolation::tasks::Decide;
 use faults::Point;
@@ -48,7 +49,7 @@ pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<
                 }
             }
             effect = effects.recv() => match effect {
-                Ok((_, domain::Effect::WakeDecider)) | Err(RecvError::Lagged(_)) => {}
+                Ok((_, state_machine::Effect::WakeDecider)) | Err(RecvError::Lagged(_)) => {}
                 Ok(_) => continue,
                 Err(RecvError::Closed) => return Err("the store has closed".into()),
             },
@@ -97,11 +98,11 @@ async fn decide(queue: &QueueContext, job: JobId) -> bool {
         // Fail the job. Otherwise its evaluation would crash again and again without anybody noticing.
         Err(error) => Verdict::Fail { reason: format!("failed to decide the job: {error}") },
     };
-    let mut proposed = queue.propose(Task::Decisions, domain::DecideJob { job, verdict }.into()).await;
+    let mut proposed = queue.propose(Task::Decisions, state_machine::DecideJob { job, verdict }.into()).await;
     if let Err(error @ ProposeError::TooLarge { .. }) = &proposed {
         // Retrying cannot shrink the verdict, so fail the job with a reason that users can see.
         let verdict = Verdict::Fail { reason: format!("the decided job is too large: {error}") };
-        proposed = queue.propose(Task::Decisions, domain::DecideJob { job, verdict }.into()).await;
+        proposed = queue.propose(Task::Decisions, state_machine::DecideJob { job, verdict }.into()).await;
     }
     match proposed {
         Ok(Reply::Refused(refusal)) => tracing::debug!(%job, %refusal, "job was already decided"),
@@ -124,7 +125,7 @@ fn build_decide_task(state: &ClusterState, id: JobId) -> Result<Decide, Unreadab
     let (job, run) = (state.jobs.get(&id).ok_or_else(unknown)?, state.runs.get(&id.run).ok_or_else(unknown)?);
 
     let undecided =
-        codec::job_spec(state, id).map_err(|error| UnreadableJob::Spec { id, error })?.ok_or_else(unknown)?;
+        state.job_spec(id).map_err(|error| UnreadableJob::Spec { id, error })?.ok_or_else(unknown)?;
     let repo = run.repo.and_then(|repo| state.repos.get(&repo));
     let facts = RunFacts {
         variables: needs::variables(state, run.repo),

@@ -3,10 +3,13 @@
 
 use std::collections::HashSet;
 
+use cluster_state::ClusterState;
 use common::tasks::Task;
-use domain::{AttemptId, ClusterState, Correction, Effect, JobId, NodeId, Outcome};
+use domain::{AttemptId, JobId, NodeId, Outcome};
 use metrics::histogram;
+use planner::Correction;
 use ractor::ActorProcessingErr;
+use state_machine::Effect;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior};

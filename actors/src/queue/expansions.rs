@@ -4,12 +4,11 @@
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
+use cluster_state::ClusterState;
 use common::tasks::Task;
-use domain::{
-    ClusterState, Command, Delivery, DeliveryId, DeliveryState, Effect, EventKind, Fence, NodeId, Release,
-    Reply, Timestamp,
-};
+use domain::{Delivery, DeliveryId, DeliveryState, EventKind, Fence, NodeId, Release, Reply, Timestamp};
 use ractor::ActorProcessingErr;
+use state_machine::{Command, Effect};
 use tokio::sync::broadcast::error::RecvError;
 use tokio::task::JoinSet;
 use tokio::time::MissedTickBehavior;
@@ -125,7 +124,7 @@ fn plan_actions(
             let elapsed = now.millis_since(*since);
             is_busy |= elapsed <= MAX_BLOCKING.as_millis() as u64;
             if elapsed > options.expansion.as_millis() as u64 {
-                actions.push(Action::Propose(Box::new(Command::from(domain::DeferDelivery {
+                actions.push(Action::Propose(Box::new(Command::from(state_machine::DeferDelivery {
                     delivery: *id,
                     fence: *fence,
                     reason: format!("node {node} did not expand it within {:?}", options.expansion),
@@ -141,7 +140,7 @@ fn plan_actions(
             // Pick a node by the delivery's id and move to the next node on each retry, so that one node with
             // a bad disk cannot block a delivery.
             let node = live[(id.0 as usize).wrapping_add(usize::from(delivery.tries)) % live.len()];
-            actions.push(Action::Propose(Box::new(Command::from(domain::AssignExpansion {
+            actions.push(Action::Propose(Box::new(Command::from(state_machine::AssignExpansion {
                 delivery: id,
                 node,
             }))));
@@ -227,7 +226,7 @@ mod tests {
         let actions = plan_actions(state, &[NODE], &super::super::Options::default(), in_flight);
         let given = |action: Action| match action {
             Action::Propose(command) => match *command {
-                Command::AssignExpansion(domain::AssignExpansion { delivery, .. }) => delivery.0,
+                Command::AssignExpansion(state_machine::AssignExpansion { delivery, .. }) => delivery.0,
                 other => panic!("{other:?}"),
             },
             Action::Request { delivery, .. } => panic!("{delivery} is requested again"),

@@ -6,11 +6,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use common::tasks::Task;
-use domain::{
-    BootId, Command, Heartbeat, HeldAttempt, LeaseTable, NodeId, RenewError, Reply, UnacknowledgedPlacements,
-};
+use domain::{BootId, HeldAttempt, NodeId, Reply};
 use metrics::counter;
+use planner::{Heartbeat, LeaseTable, RenewError, UnacknowledgedPlacements};
 use ractor::ActorProcessingErr;
+use state_machine::Command;
 use tokio::sync::Notify;
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
@@ -104,7 +104,7 @@ async fn mark_expired_nodes_lost(queue: &QueueContext, stop: &CancellationToken)
     let state = queue.replica.state();
     for (node, boot) in queue.leases.with_table(|table, now| table.expire(&state, now)) {
         tracing::warn!(%node, "lease of a node expired");
-        let command = Command::from(domain::LoseNode { node, boot });
+        let command = Command::from(state_machine::LoseNode { node, boot });
         match stop.run_until_cancelled(queue.propose(Task::Leases, command)).await {
             // The node has registered again, or another leader was faster.
             Some(Ok(Reply::Refused(refusal))) => tracing::debug!(%node, %refusal, "node not marked as lost"),
@@ -128,7 +128,7 @@ async fn revoke_unacknowledged(
     let now = queue.leases.began.elapsed();
     for (node, attempt, fence) in unheld.find_overdue(now, acknowledge, &state, &queue.leases.heartbeats()) {
         let reason = format!("the node did not start it within {acknowledge:?}");
-        let command = Command::from(domain::Unplace { attempt, fence, reason });
+        let command = Command::from(state_machine::Unplace { attempt, fence, reason });
         match stop.run_until_cancelled(queue.propose(Task::Leases, command)).await {
             Some(Ok(reply)) => {
                 // Whatever prevents the node from starting this attempt would also prevent the next one.

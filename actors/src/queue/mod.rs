@@ -24,12 +24,13 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use cluster_state::{ClusterState, Retention};
 use common::tasks::{Task, TaskBoard};
-use domain::{
-    BootId, ClusterState, Command, HeldAttempt, NodeId, RenewError, Reply, Repo, RepoId, Retention,
-};
+use domain::{BootId, HeldAttempt, NodeId, Reply, Repo, RepoId};
 use forge_sync::Connector;
+use planner::RenewError;
 use replication::ClusterStorage;
+use state_machine::Command;
 
 use crate::gateway::{Answer, Gateway, GrantedLease, LeaseAnswer, Outcome, Rejection};
 use crate::providers::Providers;

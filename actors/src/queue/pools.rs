@@ -4,16 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster_state::PoolDemand;
 use common::tasks::Task;
-use domain::{
-    AddMachines, Command, Demand, ForgetMachine, Growth, MachineState, NodeId, NodeName, PoolDemand,
-    PoolSettings, Reply, ReportPool, RetireMachine, Scaler, Timestamp, machine_name,
-};
+use domain::{MachineState, NodeId, NodeName, PoolSettings, Reply, Timestamp};
 use futures::FutureExt as _;
 use futures::future::join_all;
 use metrics::{counter, gauge};
+use planner::{Demand, Growth, Scaler, machine_name};
 use ractor::ActorProcessingErr;
 use raft_store::JoinTicket;
+use state_machine::{AddMachines, Command, ForgetMachine, ReportPool, RetireMachine};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, sleep};

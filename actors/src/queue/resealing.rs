@@ -5,9 +5,11 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster_state::ClusterState;
 use common::tasks::Task;
-use domain::{ClusterState, Command, KeyId, Reseal, ResealShared, Sealed};
+use domain::{KeyId, Sealed};
 use ractor::ActorProcessingErr;
+use state_machine::{Command, Reseal, ResealShared};
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
@@ -125,9 +127,10 @@ mod tests {
     use std::fs;
 
     use domain::{
-        AnnounceKeys, BootId, Capacity, CloneCredential, Entry, ForgeAccess, Labels, NodeId,
-        NodeRegistration, NotificationRule, PutRule, Reply, RepoId, Resources, StatusApi, Timestamp,
+        BootId, Capacity, CloneCredential, ForgeAccess, Labels, NodeId, NotificationRule, Reply, RepoId,
+        Resources, StatusApi, Timestamp,
     };
+    use state_machine::{AnnounceKeys, Entry, NodeRegistration, PutRule};
 
     use super::*;
     use secrets::Purpose;
@@ -166,13 +169,13 @@ mod tests {
             api_url: "https://h".to_owned(),
             token: seal(Purpose::Statuses, "status")?,
         };
-        let put = Command::from(domain::PutRepo {
+        let put = Command::from(state_machine::PutRepo {
             access: ForgeAccess {
                 clone: CloneCredential::Token(seal(Purpose::Fetching, "clone")?),
                 status: Some(status),
             },
             approve_forks: true,
-            ..domain::PutRepo::new(
+            ..state_machine::PutRepo::new(
                 RepoId(1),
                 "app".parse()?,
                 "https://h/app".to_owned(),
@@ -180,7 +183,7 @@ mod tests {
             )
         });
         let secret = |name: &str, value| {
-            Command::from(domain::PutSecret { repo: RepoId(1), name: name.to_owned(), value })
+            Command::from(state_machine::PutSecret { repo: RepoId(1), name: name.to_owned(), value })
         };
         let odd = seal(Purpose::Jobs("OTHER"), "x")?;
         Ok([put, secret("A", seal(Purpose::Jobs("A"), "a")?), secret("ODD", odd)])

@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use common::tasks::Task;
 use domain::settings::MEMORY_SECONDS;
-use domain::{Command, ExpireArtifacts, ExpireLogs, ForgetRuns, Release, Reply};
+use domain::{Release, Reply};
 use faults::Point;
 use ractor::ActorProcessingErr;
+use state_machine::{Command, ExpireArtifacts, ExpireLogs, ForgetRuns};
 use storage::traced::blocking;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;

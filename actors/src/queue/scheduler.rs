@@ -4,10 +4,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use cluster_state::JobCounts;
 use common::tasks::Task;
-use domain::{Command, JobCounts, LogIndex, Placement, Plan, Planner, Reply, Reserve};
+use domain::{LogIndex, Reply};
 use metrics::{counter, gauge, histogram};
+use planner::{Plan, Planner};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
+use state_machine::{Command, Placement, Reserve};
 use tokio::time::Instant;
 
 use super::QueueContext;
@@ -185,7 +188,7 @@ async fn propose_plan(queue: &QueueContext, Plan { reservations, placements }: P
     if placements.is_empty() {
         return has_reserved;
     }
-    let reply = propose(queue, Command::from(domain::Place { placements: placements.clone() })).await;
+    let reply = propose(queue, Command::from(state_machine::Place { placements: placements.clone() })).await;
     let Some(Reply::Placed { placed, refused }) = reply else { return has_reserved };
     for Placement { job, node, .. } in placements {
         match refused.iter().find(|(other, _)| *other == job) {

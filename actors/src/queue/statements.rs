@@ -5,12 +5,14 @@ use std::convert::Infallible;
 use std::io;
 use std::time::Duration;
 
+use cluster_state::ClusterState;
 use common::tasks::Task;
+use domain::AttemptId;
 use domain::settings::PROVENANCE_DAYS;
-use domain::{AttemptId, ClusterState, CreateProvenanceKey};
 use provenance::compaction;
 use provenance::signer::{self, Signer};
 use ractor::ActorProcessingErr;
+use state_machine::CreateProvenanceKey;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 

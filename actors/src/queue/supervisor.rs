@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use common::tasks::TaskBoard;
-use domain::LeaseTable;
 use forge_sync::Connector;
 use futures::future::BoxFuture;
+use planner::LeaseTable;
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SupervisionEvent};
 use replication::ClusterStorage;
 use tokio::time::Instant;

@@ -11,12 +11,12 @@ use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 use chrono_tz::Tz;
+use cluster_state::ClusterState;
 use common::tasks::Task;
 use croner::Cron;
-use domain::{
-    ClusterState, Command, DeliveryId, Effect, ExpireJobs, JobId, Reply, RepoId, Schedule, Timestamp,
-};
+use domain::{DeliveryId, JobId, Reply, RepoId, Schedule, Timestamp};
 use ractor::ActorProcessingErr;
+use state_machine::{Command, Effect, ExpireJobs};
 use tokio::sync::broadcast::error::RecvError;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -60,7 +60,8 @@ pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<
         logged = invalid;
         for DueSchedule { repo, path, cron, zone, at } in due {
             let id = DeliveryId::from_parts(now, rand::random());
-            let command = Command::from(domain::Tick { id, repo, path: path.clone(), cron, zone, due: at });
+            let command =
+                Command::from(state_machine::Tick { id, repo, path: path.clone(), cron, zone, due: at });
             match stop.run_until_cancelled(queue.propose(Task::Timers, command)).await {
                 None => return Ok(()),
                 Some(Ok(Reply::Refused(refusal))) => {
@@ -75,7 +76,7 @@ pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<
         let backoffs = due_backoffs(&state, now);
         for job in backoffs.0 {
             match stop
-                .run_until_cancelled(queue.propose(Task::Timers, domain::EndBackoff { job }.into()))
+                .run_until_cancelled(queue.propose(Task::Timers, state_machine::EndBackoff { job }.into()))
                 .await
             {
                 None => return Ok(()),

@@ -4,8 +4,9 @@
 use std::sync::Arc;
 
 use attempt::work::{AttemptProgress, AttemptResult, StartRequest, Task};
-use domain::{AttemptId, AttemptReport, Fence};
+use domain::{AttemptId, Fence};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
+use state_machine::AttemptReport;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;

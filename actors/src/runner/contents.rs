@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use domain::AnnounceContents;
 use ractor::ActorProcessingErr;
+use state_machine::AnnounceContents;
 
 use super::context::RunnerContext;
 

@@ -6,9 +6,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use attempt::work::{AttemptResult, Work};
+use cluster_state::ClusterState;
 use common::tasks::TaskBoard;
-use domain::{AttemptId, ClusterState, Command, Fence, JobId, JobState, NodeId, Outcome, Release, Timestamp};
+use domain::{AttemptId, Fence, JobId, JobState, NodeId, Outcome, Release, Timestamp};
 use ractor::ActorProcessingErr;
+use state_machine::Command;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;

@@ -8,10 +8,11 @@ use std::time::Duration;
 
 use attempt::report::{ReportOutcome, propose, remove_stored, report, store};
 use attempt::work::{AttemptProgress, AttemptResult, Task};
-use domain::{AttemptId, AttemptReport, Command, Fence, FreeSlot, Outcome, Progress, Refusal};
+use domain::{AttemptId, Fence, Outcome, Refusal};
 use faults::{Bug, Point};
 use futures::FutureExt;
 use metrics::counter;
+use state_machine::{AttemptReport, Command, FreeSlot, Progress};
 use storage::traced::{blocking, spawn_blocking};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;

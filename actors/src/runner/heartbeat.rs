@@ -8,9 +8,10 @@
 use std::time::Duration;
 
 use common::tasks::Task;
-use domain::{Command, NodeId, Reply};
+use domain::{NodeId, Reply};
 use faults::Point;
 use ractor::ActorProcessingErr;
+use state_machine::Command;
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 

@@ -1,7 +1,8 @@
 //! The messages to the runner supervisor and to a runner.
 
 use attempt::work::Survivor;
-use domain::{AttemptId, AttemptReport, DeliveryId, Fence};
+use domain::{AttemptId, DeliveryId, Fence};
+use state_machine::AttemptReport;
 
 #[derive(Debug)]
 pub(super) enum SupervisorMessage {

@@ -4,8 +4,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use domain::{NodeProperties, NodeRegistration};
+use domain::NodeProperties;
 use secrets::Vault;
+use state_machine::NodeRegistration;
 
 use crate::fitness::Fitness;
 

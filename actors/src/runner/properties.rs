@@ -6,8 +6,8 @@
 
 use std::sync::Arc;
 
-use domain::{AnnounceTraits, NodeRegistration};
 use ractor::ActorProcessingErr;
+use state_machine::{AnnounceTraits, NodeRegistration};
 
 use super::context::RunnerContext;
 

@@ -12,10 +12,12 @@ use std::time::Duration;
 
 use attempt::report;
 use attempt::work::{Survivor, SurvivorsError};
+use cluster_state::ClusterState;
 use common::tasks::Task;
-use domain::{AttemptId, ClusterState, Progress};
+use domain::AttemptId;
 use faults::{Bug, Point};
 use ractor::ActorProcessingErr;
+use state_machine::Progress;
 use storage::artifacts::recorded_uploads;
 use storage::blobs::{Blobs, is_old};
 use tokio::time::MissedTickBehavior;

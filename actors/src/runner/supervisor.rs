@@ -5,11 +5,12 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use attempt::report;
 use attempt::work::{AttemptResult, Survivor};
 use common::tasks::Task;
-use domain::{AttemptId, AttemptReport, DeliveryId, Fence, JobState, Outcome};
+use domain::{AttemptId, DeliveryId, Fence, JobState, Outcome};
 use expansion::delivery::WorkflowSources;
 use faults::Point;
 use metrics::{counter, gauge};
 use ractor::{Actor, ActorId, ActorProcessingErr, ActorRef, SupervisionEvent};
+use state_machine::AttemptReport;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 

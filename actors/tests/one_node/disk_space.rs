@@ -41,7 +41,13 @@ async fn start_with_one_slot(copy: &Arc<OneCopy>, dir: &Path, boot: u64, is_slow
 
 fn submit_script(copy: &OneCopy, id: u128, script: &str) -> JobId {
     let (key, sender, run) = (id.to_string(), "t".to_owned(), new_run(RunId(id), &spec(vec![run(script)])));
-    copy.apply(Command::from(domain::SubmitRun { key, digest: [0; 32], sender, run, max_open_jobs: 9 }));
+    copy.apply(Command::from(state_machine::SubmitRun {
+        key,
+        digest: [0; 32],
+        sender,
+        run,
+        max_open_jobs: 9,
+    }));
     JobId { run: RunId(id), index: 0 }
 }
 
@@ -95,7 +101,7 @@ async fn slot_is_free_during_four_slow_cleanups_but_not_during_five() {
         bench.end(first(job), Outcome::Succeeded);
         until_state(&copy, job, JobState::Finished(Outcome::Succeeded)).await;
     }
-    let no_offer = Ok(gateway::Answer::Absences([(ME, domain::Unavailability::NoOffer)].into()));
+    let no_offer = Ok(gateway::Answer::Absences([(ME, cluster_state::Unavailability::NoOffer)].into()));
     let is_withdrawn = async || node.gateway().call(ME, gateway::Request::Absences).await == no_offer;
     support::until("the node offers no slot", is_withdrawn).await;
     let next = submit(&copy, 2, &[]);

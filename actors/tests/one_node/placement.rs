@@ -5,10 +5,8 @@ use std::time::Duration;
 
 use actors::replica::Replica;
 use actors::root::{self, ActorDependencies, Handle};
-use domain::{
-    AnnounceTraits, AttemptId, BootId, Command, JobId, JobState, NodeContents, NodeProperties, Outcome,
-    Placement, Requirements,
-};
+use domain::{AttemptId, BootId, JobId, JobState, NodeContents, NodeProperties, Outcome, Requirements};
+use state_machine::{AnnounceTraits, Command, Placement};
 
 use super::{ME, first, parts, until_state};
 use crate::support::{Bench, OneCopy, PATIENCE, preempt, preemptible, raise_release, submit, submit_with};
@@ -45,8 +43,9 @@ impl Node {
     }
 
     fn place(&self, job: JobId) {
-        self.copy
-            .apply(Command::from(domain::Place { placements: vec![Placement { job, number: 1, node: ME }] }));
+        self.copy.apply(Command::from(state_machine::Place {
+            placements: vec![Placement { job, number: 1, node: ME }],
+        }));
         assert_eq!(self.copy.state().jobs.get(&job).unwrap().state, JobState::Placed);
     }
 

@@ -3,15 +3,16 @@
 use std::sync::Arc;
 
 use actors::replica::Replica;
+use cluster_state::ClusterState;
 use domain::{
-    ClusterState, Command, DeliveryId, Event, EventKind, NodeId, NotificationRule, NotificationTarget,
-    PutRule, Reply, RuleRecord, limits,
+    DeliveryId, Event, EventKind, NodeId, NotificationRule, NotificationTarget, Reply, RuleRecord, limits,
 };
 use expansion::published::ActionRules;
 use fixtures::{GitServer, MailServer, Webhook, WebhookServer};
 use notify::{MailSettings, Mailer, Settings};
 use secrets::Vault;
 use serde_json::Value;
+use state_machine::{Command, PutRule};
 use tokio::task::block_in_place;
 
 use super::{Node, REPO, accept, expanded, repository, start_on};
@@ -87,7 +88,7 @@ impl World {
         let state = self.node.copy.state();
         let due = state.triggers.get(&REPO).unwrap().schedules[0].last.plus_millis(1);
         let [path, cron, zone] = [PATH, CRON, ""].map(str::to_owned);
-        self.node.copy.apply(Command::from(domain::Tick {
+        self.node.copy.apply(Command::from(state_machine::Tick {
             id: DeliveryId(due.0.into()),
             repo: REPO,
             path,
@@ -158,7 +159,7 @@ async fn next_leader_repeats_a_message_that_had_no_answer() {
     received(&chat, 1);
     let copy = Arc::clone(&world.node.copy);
     world.node.handle.shutdown().await;
-    copy.apply(Command::from(domain::ForgetRuns {
+    copy.apply(Command::from(state_machine::ForgetRuns {
         runs: copy.state().runs.iter().map(|(id, _)| *id).collect(),
     }));
     world.node =
@@ -193,14 +194,14 @@ async fn old_message_is_given_up_and_the_rule_says_so() {
     world.rule("team", world.settings.mail_target(&to).unwrap());
     world.night().await;
     let state = world.node.copy.until("the receiver has refused", has_error).await;
-    world
-        .node
-        .copy
-        .apply_at(state.now.plus_millis(3600 * 1000), Command::from(domain::ForgetRuns { runs: Vec::new() }));
+    world.node.copy.apply_at(
+        state.now.plus_millis(3600 * 1000),
+        Command::from(state_machine::ForgetRuns { runs: Vec::new() }),
+    );
     assert!(world.drained("team").await.last_error.unwrap().1.contains("busy@example.com"));
     assert_eq!((world.mail.received(1).unwrap().len(), world.node.copy.state().notifications.len()), (1, 1));
     let later = state.now.plus_millis(limits::NOTIFICATION_MILLIS);
-    world.node.copy.apply_at(later, Command::from(domain::ForgetRuns { runs: Vec::new() }));
+    world.node.copy.apply_at(later, Command::from(state_machine::ForgetRuns { runs: Vec::new() }));
     let record = world.drained("chat").await;
     assert_eq!((record.dropped, record.last_sent_at), (1, None));
     assert!(record.last_error.unwrap().1.starts_with("gave up on team/demo#1: the receiver answered 500"));

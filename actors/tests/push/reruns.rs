@@ -1,6 +1,8 @@
 //! A partial rerun of a real workflow.
 
-use domain::{AttemptId, Command, DeliveryId, JobId, Outcome, Reply, RerunJobs, RerunScope, RunId};
+use cluster_state::RerunScope;
+use domain::{AttemptId, DeliveryId, JobId, Outcome, Reply, RunId};
+use state_machine::{Command, RerunJobs};
 
 use super::{Node, accept, fit_workflow, repository, start};
 
@@ -96,7 +98,7 @@ async fn reruns_take_over_outputs_artifacts_and_logs_of_removed_runs() {
         let rerun =
             RerunJobs { id, of, scope: RerunScope::Failed, sender: "ada".to_owned(), key: String::new() };
         assert!(matches!(node.copy.apply(rerun.into()), Reply::Run { .. }));
-        node.copy.apply(Command::from(domain::ForgetRuns { runs: vec![of] }));
+        node.copy.apply(Command::from(state_machine::ForgetRuns { runs: vec![of] }));
         assert_eq!(finished(&node).await, (id, outcome, ran.to_owned()));
         of = id;
     }

@@ -13,13 +13,14 @@ use attempt::work::{AttemptProgress, AttemptResult, StartRequest, Task, Work};
 use attempt::{ContainerWork, DeviceKind, LocalPeer, Options, SecretSource};
 use containers::{ContainerEngine, Device, DockerEngine, FakeEngine, ListedContainer};
 use domain::{
-    Action, AttemptId, AttemptReport, BootId, BuiltinAction, Capacity, Command, DeliveryId, DeliveryState,
-    Event, EventKind, Fence, JobId, JobSpec, Labels, NewJob, NewRun, NodeId, NodeRegistration, Placement,
-    Progress, RepoId, Resources, RunId, Sealed, SpecBytes, StepSpec, Triggers,
+    Action, AttemptId, BootId, BuiltinAction, Capacity, DeliveryId, DeliveryState, Event, EventKind, Fence,
+    JobId, JobSpec, Labels, NewJob, NewRun, NodeId, RepoId, Resources, RunId, Sealed, SpecBytes, StepSpec,
+    Triggers,
 };
 use futures::StreamExt;
 use git::Mirrors;
 use replication::ClusterStorage;
+use state_machine::{AttemptReport, Command, NodeRegistration, Placement, Progress};
 use storage::artifacts::Limits;
 use storage::blobs::Blobs;
 use storage::logs::{Content, LogStore, follow};
@@ -257,7 +258,8 @@ impl Cluster {
 
     pub fn add_repo(&self, clone_url: String) {
         let secret = Sealed(Arc::from(&b"a sealed secret"[..]));
-        self.copy.apply(domain::PutRepo::new(REPO, "team/demo".parse().unwrap(), clone_url, secret).into());
+        self.copy
+            .apply(state_machine::PutRepo::new(REPO, "team/demo".parse().unwrap(), clone_url, secret).into());
     }
 
     /// `executor` gets the node's id and the path of the init.
@@ -292,7 +294,7 @@ impl Cluster {
 
     /// Ends a rolling upgrade. Until then, nodes store only what the first release can read.
     pub fn upgrade(&self) {
-        self.copy.apply(domain::RaiseRelease { to: domain::Release::SECOND }.into());
+        self.copy.apply(state_machine::RaiseRelease { to: domain::Release::SECOND }.into());
         assert!(self.copy.state().replicates_blobs());
     }
 
@@ -320,7 +322,7 @@ impl Cluster {
         let delivery = DeliveryId(n.into());
         let git_ref = event.git_ref.clone();
         let payload = event.payload.clone();
-        let accept = Command::from(domain::AcceptDelivery {
+        let accept = Command::from(state_machine::AcceptDelivery {
             id: delivery,
             repo: REPO,
             key: n.to_string(),
@@ -329,13 +331,13 @@ impl Cluster {
             only_path: String::new(),
         });
         self.copy.apply(accept);
-        self.copy.apply(Command::from(domain::AssignExpansion { delivery, node: self.nodes[0].id }));
+        self.copy.apply(Command::from(state_machine::AssignExpansion { delivery, node: self.nodes[0].id }));
         let state = self.copy.state();
         let DeliveryState::Expanding { fence, .. } = state.deliveries.get(&delivery).unwrap().state else {
             panic!("not given to the node: {:?}", state.deliveries.get(&delivery));
         };
         let commit = "c".repeat(40);
-        self.copy.apply(Command::from(domain::ExpandDelivery {
+        self.copy.apply(Command::from(state_machine::ExpandDelivery {
             delivery,
             fence,
             commit,
@@ -354,7 +356,7 @@ impl Cluster {
     pub fn place(&self, run: RunId, index: u16, node: usize) -> Given {
         let attempt = AttemptId { job: JobId { run, index }, number: 1 };
         let placement = Placement { job: attempt.job, number: 1, node: self.nodes[node].id };
-        self.copy.apply(Command::from(domain::Place { placements: vec![placement] }));
+        self.copy.apply(Command::from(state_machine::Place { placements: vec![placement] }));
         let fence = self.copy.state().attempts.get(&attempt).unwrap().fence;
         Given { attempt, fence, node }
     }

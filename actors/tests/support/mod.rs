@@ -13,15 +13,16 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use actors::replica::{Leadership, NodeAddress, ProposeError, Replica, SharedReplica};
 use attempt::work::{AttemptResult, Survivor, SurvivorsError, Task, Work};
+use cluster_state::ClusterState;
 use domain::{
-    AttemptId, ClusterState, Command, Condition, Effect, Entry, Fence, JobId, LogIndex, NewJob, NewRun,
-    NodeContents, NodeId, Outcome, Policy, PutPolicy, RaiseRelease, Release, Reply, Requirements, Reserve,
-    Resources, RunId, SpecBytes, Timestamp,
+    AttemptId, Condition, Fence, JobId, LogIndex, NewJob, NewRun, NodeContents, NodeId, Outcome, Policy,
+    Release, Reply, Requirements, Resources, RunId, SpecBytes, Timestamp,
 };
 use fixtures::wait::{Wait, saw};
 use futures::future::BoxFuture;
 use replication::ClusterStorage;
 use replication::bulk::{BulkRequest, BulkService, FetchError, Peers};
+use state_machine::{Command, Effect, Entry, PutPolicy, RaiseRelease, Reserve};
 use storage::blobs::{Blobs, ByteStream};
 use storage::logs::LogStore;
 use tokio::sync::{broadcast, watch};
@@ -51,7 +52,7 @@ pub fn submission(id: u128, labels: &[&str]) -> Command {
         ..NewJob::named("job")
     };
     let run = NewRun::new(RunId(id), "x", vec![job], vec![SpecBytes(Arc::from([1u8]))]);
-    Command::from(domain::SubmitRun {
+    Command::from(state_machine::SubmitRun {
         key: String::new(),
         digest: [0; 32],
         sender: "t".to_owned(),
@@ -71,7 +72,7 @@ pub fn submit_with(copy: &OneCopy, id: u128, requirements: Requirements) -> JobI
 
 fn submit_changed(copy: &OneCopy, id: u128, change: impl FnOnce(&mut NewJob)) -> JobId {
     let mut command = submission(id, &[]);
-    if let Command::SubmitRun(domain::SubmitRun { run, .. }) = &mut command {
+    if let Command::SubmitRun(state_machine::SubmitRun { run, .. }) = &mut command {
         change(&mut run.jobs[0]);
     }
     assert!(matches!(copy.apply(command), Reply::Run { .. }));
@@ -183,8 +184,8 @@ impl OneCopy {
         let index = *self.applied.borrow() + 1;
         let mut next = (**state).clone();
         let (reply, effects) = next.apply(index, &Entry::new(at, command));
-        domain::invariants::check_state(&next).unwrap();
-        domain::invariants::check_step(&state, &next).unwrap();
+        cluster_state::invariants::check_state(&next).unwrap();
+        cluster_state::invariants::check_step(&state, &next).unwrap();
         *state = Arc::new(next);
         self.applied.send_replace(index);
         for effect in effects {

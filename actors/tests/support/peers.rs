@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use actors::gateway::{Answer, CallError, Gateway, Handler, Options, PeerLinks, Rejection, Request};
 use actors::supervisor::{Child, Policy, Supervisor};
-use domain::{BootId, Capacity, Command, Labels, NodeId, NodeRegistration};
+use domain::{BootId, Capacity, Labels, NodeId};
 use fixtures::wait::saw;
+use state_machine::{Command, NodeRegistration};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio_util::sync::CancellationToken;
 use transport::{Dialer, Identity, Limits, Port, Protocol, ca};

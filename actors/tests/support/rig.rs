@@ -8,12 +8,13 @@ use std::time::Duration;
 use attempt::work::AttemptResult;
 use containers::{ContainerEngine, ContainerId, ListedState};
 use domain::{
-    AnnounceTraits, AttemptId, BootId, Capacity, Command, Event, Fence, JobSpec, NewJob, NewRun, NodeId,
-    NodeProperties, NodeRegistration, Outcome, Requirements, Resources, RunId, SpecBytes, StepSpec,
+    AttemptId, BootId, Capacity, Event, Fence, JobSpec, NewJob, NewRun, NodeId, NodeProperties, Outcome,
+    Requirements, Resources, RunId, SpecBytes, StepSpec,
 };
 use fixtures::SshHost;
 use futures::StreamExt;
 use job_context::job_secrets::JobSecrets;
+use state_machine::{AnnounceTraits, Command, NodeRegistration};
 use storage::logs::{Content, Frame, follow};
 
 use crate::support::cluster::{self, Cluster, Given, Node, NodePlan};
@@ -74,7 +75,7 @@ impl Rig {
         plan.registration.version = "test".to_owned();
         let mut cluster = Cluster::led_by(node);
         let run = RunId(u128::from(node.0));
-        cluster.copy.apply(Command::from(domain::SubmitRun {
+        cluster.copy.apply(Command::from(state_machine::SubmitRun {
             key: String::new(),
             digest: [0; 32],
             sender: "t".to_owned(),
@@ -121,7 +122,7 @@ impl Rig {
     /// Gives these secrets to the node's jobs.
     pub fn with_secrets(self, secrets: &'static [(&'static str, &'static str)]) -> Self {
         let all = |(name, value): &(&str, &str)| ((*name).to_owned(), Ok((*value).to_owned()));
-        let given = move |_: &domain::ClusterState, _, _, _: &Event| JobSecrets {
+        let given = move |_: &cluster_state::ClusterState, _, _, _: &Event| JobSecrets {
             repository: secrets.iter().map(all).collect(),
             ..JobSecrets::default()
         };

@@ -10,7 +10,8 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use domain::{AttemptId, Blob, ClusterState, CopyLocation, JobId};
+use cluster_state::ClusterState;
+use domain::{AttemptId, Blob, CopyLocation, JobId};
 use futures::StreamExt;
 use raft_store::backup::{Backup, Contents, Writer};
 use replication::ClusterStorage;

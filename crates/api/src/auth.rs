@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clock::now;
-use domain::{ClusterState, Denial, Permissions, PersonId, Right, Subject, TokenId};
+use cluster_state::{ClusterState, Denial, Permissions};
+use domain::{PersonId, Right, Subject, TokenId};
 use forge_sync::Renewal;
 use raft_store::Bearer;
 use warp::http::Method;

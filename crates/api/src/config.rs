@@ -143,8 +143,8 @@ impl Default for Queue {
 
 impl Queue {
     #[must_use]
-    pub fn retention(&self) -> domain::Retention {
-        domain::Retention {
+    pub fn retention(&self) -> cluster_state::Retention {
+        cluster_state::Retention {
             run_hours: self.retention_hours,
             log_days: self.log_days,
             artifact_days: self.artifact_days,

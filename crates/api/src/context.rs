@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
-use domain::{
-    AttemptId, Authority, Command, JobId, NodeId, PersonId, Reply, RepoId, RepoName, Right, RunId, Subject,
-    ValueScope,
-};
+use cluster_state::ValueScope;
+use domain::{AttemptId, JobId, NodeId, PersonId, Reply, RepoId, RepoName, Right, RunId, Subject};
+use state_machine::{Authority, Command};
 
 use crate::auth::Caller;
 use crate::problem::{Code, OrProblem as _, Problem, expect_done};

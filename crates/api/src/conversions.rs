@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use actors::health::{Actor, ActorStatus};
 use actors::runner::RunnerStatus;
-use domain::{ClusterState, KeyId, Node, NodeId, Schedule, Timestamp, WorkflowSummary};
+use cluster_state::ClusterState;
+use domain::{KeyId, Node, NodeId, Schedule, Timestamp, WorkflowSummary};
 use job_context::job_secrets::stored_secrets;
 use provenance::files::FilePair;
 use provenance::{IndexEntry, Summary};

@@ -1,8 +1,9 @@
 //! Creates a token for root on a peer's machine, who presents none (docs/adr/0057). No HTTP request leads here.
 
 use clock::now;
-use domain::{CreateLocalToken, CreateToken, NodeId, RecordAction, Release, TokenId};
+use domain::{NodeId, Release, TokenId};
 use raft_store::{Bearer, Store};
+use state_machine::{CreateLocalToken, CreateToken, RecordAction};
 
 use crate::auth;
 use crate::dto::{CreatedToken, NewToken};

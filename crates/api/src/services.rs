@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use actors::gateway;
 use clock::now;
+use cluster_state::{Permissions, UnavailableNodes};
 use common::text::count;
-use domain::{Command, JobId, Permissions, Refusal, Reply, RunId, RunKey, UnavailableNodes, settings};
+use domain::{JobId, Refusal, Reply, RunId, RunKey, settings};
 use raft_store::Space;
 use secrets::Vault;
+use state_machine::Command;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;

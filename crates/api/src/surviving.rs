@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 
-use domain::{AttemptId, Blob, ClusterState, CopyLocation, Digest, LostOutput};
+use cluster_state::{ClusterState, LostOutput};
+use domain::{AttemptId, Blob, CopyLocation, Digest};
 use storage::blobs::Blobs;
 use storage::logs::LogStore;
 

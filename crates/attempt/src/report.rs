@@ -6,9 +6,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use common::Backoff;
-use domain::{AttemptId, AttemptReport, Command, Refusal, Reply};
+use domain::{AttemptId, Refusal, Reply};
 use metrics::counter;
 use raft_store::replica::{ProposeError, SharedReplica};
+use state_machine::{AttemptReport, Command};
 
 use crate::metrics::REPORTS_REFUSED;
 
@@ -120,7 +121,8 @@ pub fn read_stored(root: &Path) -> io::Result<(Vec<AttemptReport>, usize)> {
 mod tests {
     use super::*;
     use crate::golden;
-    use domain::{Fence, JobId, NodeId, Outcome, Progress, RunId};
+    use domain::{Fence, JobId, NodeId, Outcome, RunId};
+    use state_machine::Progress;
 
     #[test]
     fn result_is_stored_until_removed() -> io::Result<()> {

@@ -4,9 +4,10 @@
 //! must consume every byte. Wire types are not recursive. Each record declares which format version added a
 //! field (`domain::SinceFormat`).
 
+use cluster_state::JobView;
 /// The newest format version that this build reads and writes.
 pub use domain::FORMAT as VERSION;
-use domain::{FIRST_FORMAT, JobId, JobView, limits, with_format_version, write_in_lowest_format};
+use domain::{FIRST_FORMAT, JobId, limits, with_format_version, write_in_lowest_format};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

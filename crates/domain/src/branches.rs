@@ -2,10 +2,11 @@
 
 use common::pattern::Dialect;
 
-use crate::allow_list::{AllowListError, MAX_PATTERN_BYTES};
+use crate::AllowListError;
+use crate::allow_list::MAX_PATTERN_BYTES;
 
 /// Validates a ref pattern.
-pub(crate) fn check(pattern: &str) -> Result<(), AllowListError> {
+pub fn check(pattern: &str) -> Result<(), AllowListError> {
     if pattern.len() > MAX_PATTERN_BYTES || matches!(pattern, "" | "!") {
         return Err(AllowListError::RefPatternLength);
     }
@@ -17,7 +18,7 @@ pub(crate) fn check(pattern: &str) -> Result<(), AllowListError> {
 
 /// Returns whether the patterns include a full ref. The last matching pattern decides. If none matches, the
 /// ref is included only if the list is empty or begins with an exclusion.
-pub(crate) fn include(patterns: &[String], git_ref: &str) -> bool {
+pub fn include(patterns: &[String], git_ref: &str) -> bool {
     let decides = |pattern: &&String| {
         let pattern = pattern.strip_prefix('!').unwrap_or(pattern);
         let prefix = if pattern.starts_with("refs/") { "" } else { "refs/heads/" };

@@ -8,7 +8,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{CheckSettings, JobView, Release, Repo, RepoId, RepoName, TrustSettings};
+use crate::{CheckSettings, Release, Repo, RepoName, TrustSettings};
 
 /// The variant order is part of the stored format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -405,20 +405,5 @@ impl Repo {
         let after = self.in_edition(edition);
         let all = NewDefault::ALL.into_iter().map(|default| (default, default.is_in_effect(&after)));
         all.filter(|(default, is_on)| default.is_in_effect(self) != *is_on).collect()
-    }
-}
-
-impl JobView {
-    /// Returns false for a repository that is not there.
-    #[must_use]
-    pub fn repo_has(&self, repo: RepoId, default: NewDefault) -> bool {
-        self.repos().get(&repo).is_some_and(|repo| repo.edition().has(default))
-    }
-
-    /// Returns the edition that new repositories get.
-    #[must_use]
-    pub fn edition(&self) -> Edition {
-        let unrecorded = Edition::newest_in(self.release().min(Release::THIRD));
-        self.recorded_edition().get(&()).copied().unwrap_or(unrecorded)
     }
 }

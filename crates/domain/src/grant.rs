@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{AllowListError, ClusterState, DeliveryId, RepoId, RunId, names};
+use crate::{AllowListError, DeliveryId, RepoId, RunId, names};
 
 /// The repositories for which a token or a role has its right.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -47,29 +47,5 @@ impl Grant {
     /// Returns whether the grant covers every name that begins with `prefix`.
     pub(crate) fn covers_prefix(&self, prefix: &str) -> bool {
         self.repos.iter().filter_map(|pattern| pattern.strip_suffix('*')).any(|own| prefix.starts_with(own))
-    }
-}
-
-impl ClusterState {
-    /// Replaces a run or a delivery with its owner. Returns None if the run or delivery does not exist.
-    pub(crate) fn resolve_subject(&self, subject: Subject) -> Option<Subject> {
-        match subject {
-            Subject::Run(id) => Some(Subject::owner(self.runs.get(&id)?.repo)),
-            Subject::Delivery(id) => Some(Subject::Repo(self.deliveries.get(&id)?.repo)),
-            other => Some(other),
-        }
-    }
-
-    /// Returns whether a grant covers a resolved subject. A repository that does not exist is not covered, so
-    /// that a hidden one cannot be told from a missing one.
-    pub(crate) fn covers(&self, grant: &Grant, subject: Subject) -> bool {
-        match subject {
-            Subject::Own => true,
-            Subject::AdHocJobs => grant.ad_hoc,
-            Subject::Repo(id) => self.repos.get(&id).is_some_and(|repo| {
-                grant.repos.iter().any(|pattern| names::matches(pattern, repo.name.as_str()))
-            }),
-            Subject::Cluster | Subject::Operations | Subject::Run(_) | Subject::Delivery(_) => false,
-        }
     }
 }

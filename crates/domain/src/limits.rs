@@ -38,7 +38,7 @@ pub const MAX_WAIT_SECONDS: u32 = 30 * 24 * 3600;
 /// Maximum length of an allow-list of refs, repositories, events or workflow files.
 pub const MAX_LIST_ENTRIES: usize = 100;
 
-pub(crate) fn check_list<T>(list: &[T]) -> Result<(), AllowListError> {
+pub fn check_list<T>(list: &[T]) -> Result<(), AllowListError> {
     match list.len() {
         ..=MAX_LIST_ENTRIES => Ok(()),
         found => Err(AllowListError::TooManyEntries { found }),

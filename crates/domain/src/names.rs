@@ -1,7 +1,7 @@
 //! Patterns for repository names: an exact name, or a prefix followed by `*`.
 
-use crate::allow_list::{AllowListError, MAX_PATTERN_BYTES};
-use crate::limits;
+use crate::allow_list::MAX_PATTERN_BYTES;
+use crate::{AllowListError, limits};
 
 /// Matches every name.
 pub const ANY: &str = "*";
@@ -12,7 +12,7 @@ pub fn matches(pattern: &str, name: &str) -> bool {
 }
 
 /// Validates a list of name patterns.
-pub(crate) fn check_patterns(patterns: &[String]) -> Result<(), AllowListError> {
+pub fn check_patterns(patterns: &[String]) -> Result<(), AllowListError> {
     limits::check_list(patterns)?;
     let is_wrong = |pattern: &&String| {
         let start = pattern.strip_suffix('*').unwrap_or(pattern);

@@ -41,7 +41,7 @@ mod bugs {
         LIFTED.set(rule);
     }
 
-    pub(crate) fn is_lifted(rule: Rule) -> bool {
+    pub fn is_lifted(rule: Rule) -> bool {
         LIFTED.get() == Some(rule)
     }
 
@@ -54,7 +54,7 @@ mod bugs {
         DIVERGING.store(diverging, Relaxed);
     }
 
-    pub(crate) fn diverging() -> bool {
+    pub fn diverging() -> bool {
         DIVERGING.load(Relaxed)
     }
 
@@ -65,36 +65,36 @@ mod bugs {
         AGAIN.store(again, Relaxed);
     }
 
-    pub(crate) fn unfenced() -> bool {
+    pub fn unfenced() -> bool {
         UNFENCED.load(Relaxed)
     }
 
-    pub(crate) fn again() -> bool {
+    pub fn again() -> bool {
         AGAIN.load(Relaxed)
     }
 }
 
 #[cfg(feature = "test-faults")]
-pub(crate) use bugs::{again, diverging, is_lifted, unfenced};
+pub use bugs::{again, diverging, is_lifted, unfenced};
 #[cfg(feature = "test-faults")]
 pub use bugs::{lift_rule, plant, plant_divergence};
 
 #[cfg(not(feature = "test-faults"))]
-pub(crate) const fn unfenced() -> bool {
+pub const fn unfenced() -> bool {
     false
 }
 
 #[cfg(not(feature = "test-faults"))]
-pub(crate) const fn again() -> bool {
+pub const fn again() -> bool {
     false
 }
 
 #[cfg(not(feature = "test-faults"))]
-pub(crate) const fn diverging() -> bool {
+pub const fn diverging() -> bool {
     false
 }
 
 #[cfg(not(feature = "test-faults"))]
-pub(crate) const fn is_lifted(_: Rule) -> bool {
+pub const fn is_lifted(_: Rule) -> bool {
     false
 }

@@ -1,8 +1,8 @@
-//! Why a run exists, and what follows from that. Ask here rather than reading the tables that record it.
+//! Why a run exists, and what follows from that.
 
 use serde::{Deserialize, Serialize};
 
-use crate::{AttemptId, ClusterState, JobId, JobView, RunId};
+use crate::{AttemptId, JobId};
 
 /// A rerun has the purpose of the run that it repeats.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -78,42 +78,4 @@ pub struct RerunOptions {
     pub is_fresh: bool,
     /// Turns on debug logging, and keeps each failed attempt for this many seconds (docs/adr/0042).
     pub debug_seconds: Option<u32>,
-}
-
-impl JobView {
-    /// Returns [`RunPurpose::Build`] for a run that is not there.
-    #[must_use]
-    pub fn purpose(&self, run: RunId) -> RunPurpose {
-        if let Some(job) = self.snapshot_builders().get(&run) {
-            RunPurpose::Snapshot(*job)
-        } else if let Some(attempt) = self.rebuild_origins().get(&run) {
-            RunPurpose::Rebuild(*attempt)
-        } else if self.runs().get(&run).is_some_and(|run| run.event.is_trial()) {
-            RunPurpose::Trial
-        } else if self.runs().get(&run).is_some_and(|run| run.event.shadow().is_some()) {
-            RunPurpose::Shadow
-        } else {
-            RunPurpose::Build
-        }
-    }
-
-    /// Returns the default options for a run that is no rerun.
-    #[must_use]
-    pub fn rerun_options(&self, run: RunId) -> RerunOptions {
-        RerunOptions {
-            is_fresh: self.fresh_runs().contains(&run),
-            debug_seconds: self.debug_runs().get(&run).copied(),
-        }
-    }
-}
-
-impl ClusterState {
-    pub(crate) fn set_rerun_options(&mut self, run: RunId, options: RerunOptions) {
-        if options.is_fresh {
-            self.fresh_runs.insert(run, ());
-        }
-        if let Some(seconds) = options.debug_seconds {
-            self.debug_runs.insert(run, seconds);
-        }
-    }
 }

@@ -9,6 +9,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+pub const SHA1_DIGITS: usize = 40;
+
 /// A release, without its patch number. Patches do not change anything that other nodes see.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Release {
@@ -43,6 +45,13 @@ impl Release {
             (Some(Ok(major)), Some(Ok(minor))) => Self { major, minor },
             _ => Self::FIRST,
         }
+    }
+
+    /// Returns the earliest release that a worker may have in a cluster that has agreed on this one. A worker of 0.3
+    /// reports no influences, so the peers would sign false statements about its jobs.
+    #[must_use]
+    pub fn oldest_worker(self) -> Self {
+        self.min(Self::FOURTH)
     }
 }
 

@@ -24,7 +24,7 @@ pub enum Reply {
         /// True if the repository was registered before.
         existed: bool,
     },
-    /// The result of [`crate::Place`].
+    /// The result of [`state_machine::Place`].
     Placed {
         /// Number of jobs that were placed.
         placed: u32,
@@ -70,4 +70,16 @@ pub enum Refusal {
     TooManyOpen { scope: String, open: u32, more: u32, limit: u32 },
     #[error("cannot rebuild job {job:?}: {why}")]
     NotRebuildable { job: String, why: String },
+}
+
+pub fn not_found(what: &str, id: impl std::fmt::Display) -> Refusal {
+    Refusal::NotFound { what: what.to_owned(), id: id.to_string() }
+}
+
+pub fn invalid(field: &str, why: impl std::fmt::Display) -> Refusal {
+    Refusal::Invalid { field: field.to_owned(), why: why.to_string() }
+}
+
+pub fn wrong_state(what: impl std::fmt::Display, state: impl std::fmt::Display, wanted: &str) -> Refusal {
+    Refusal::WrongState { what: what.to_string(), state: state.to_string(), wanted: wanted.to_owned() }
 }

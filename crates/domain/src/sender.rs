@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::{JobView, Token, TokenId};
+use crate::{Token, TokenId};
 
 const TOKEN_PREFIX: &str = "token:";
 
@@ -37,14 +37,5 @@ impl Token {
     #[must_use]
     pub fn qualified_name(&self) -> String {
         format!("{TOKEN_PREFIX}{}", self.name)
-    }
-}
-
-impl JobView {
-    /// Returns None if the stored sender is a person, or if its token was removed.
-    #[must_use]
-    pub fn token_of_sender(&self, stored: &str) -> Option<&Token> {
-        let Sender::Token(id) = Sender::from_stored(stored) else { return None };
-        self.tokens().get(&id)
     }
 }

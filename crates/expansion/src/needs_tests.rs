@@ -3,13 +3,15 @@
 use std::sync::Arc;
 
 use domain::{
-    AttemptId, AttemptReport, BootId, Capacity, Command, DeliveryId, Entry, Event, EventKind, Fence, NodeId,
-    NodeRegistration, Placement, Progress, Reply, Resources, RunId, Sealed, Timestamp,
+    AttemptId, BootId, Capacity, DeliveryId, Event, EventKind, Fence, NodeId, Reply, Resources, RunId,
+    Sealed, Timestamp,
 };
+use state_machine::{AttemptReport, Command, Entry, NodeRegistration, Placement, Progress};
 use workflow::ExpansionInput;
 use workflow::model::Files;
 
-use domain::{ClusterState, JobId, Outcome, RepoId};
+use cluster_state::ClusterState;
+use domain::{JobId, Outcome, RepoId};
 use job_context::contexts::needs::context;
 use workflow::contexts::RunFacts;
 
@@ -55,7 +57,7 @@ impl Cluster {
             version: String::new(),
         }));
         cluster.done(
-            domain::PutRepo::new(
+            state_machine::PutRepo::new(
                 REPO,
                 "o/r".parse().expect("a good name"),
                 "https://example.com/o/r".to_owned(),
@@ -64,7 +66,7 @@ impl Cluster {
             .into(),
         );
         let (repo, name, value) = (REPO, "V".to_owned(), "of the repository".to_owned());
-        cluster.done(domain::PutVariable { repo, name, value }.into());
+        cluster.done(state_machine::PutVariable { repo, name, value }.into());
         let git_ref = "refs/heads/main".to_owned();
         let event = Event { git_ref: git_ref.clone(), ..Event::new(EventKind::Push) };
         let (facts, changed) = (RunFacts::default(), || None);
@@ -77,11 +79,12 @@ impl Cluster {
         cluster.run = runs[0].id;
         let (delivery, key, only_path) = (DeliveryId(1), "k".to_owned(), String::new());
         cluster.done(
-            domain::AcceptDelivery { id: delivery, repo, key, digest: [1; 32], event, only_path }.into(),
+            state_machine::AcceptDelivery { id: delivery, repo, key, digest: [1; 32], event, only_path }
+                .into(),
         );
-        cluster.done(domain::AssignExpansion { delivery, node: NODE }.into());
+        cluster.done(state_machine::AssignExpansion { delivery, node: NODE }.into());
         cluster.done(
-            domain::ExpandDelivery {
+            state_machine::ExpandDelivery {
                 delivery,
                 fence: Fence(cluster.index),
                 commit: "c".repeat(40),
@@ -106,7 +109,7 @@ impl Cluster {
 
     fn finish(&mut self, key: &str, outcome: Outcome, told: &[(&str, &str)]) {
         let job = self.job(key);
-        self.done(domain::Place { placements: vec![Placement { job, number: 1, node: NODE }] }.into());
+        self.done(state_machine::Place { placements: vec![Placement { job, number: 1, node: NODE }] }.into());
         let fence = self.state.jobs.get(&job).expect("it is there").fence;
         let mut what = Progress::finished(outcome, "");
         if let Progress::Finished { outputs, .. } = &mut what {

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use domain::{
-    ActionDenial, ActionSource, AllowedActions, Event, JobView, RepoName, is_same_source, settings,
-};
+use cluster_state::JobView;
+use domain::{ActionDenial, ActionSource, AllowedActions, Event, RepoName, is_same_source, settings};
 use egress::Trust;
 use git::{ActionRepository, CloneUrl, InvalidCloneUrl, Mirrors};
 use workflow::Remote;

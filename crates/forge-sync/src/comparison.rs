@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use domain::{
-    ClusterState, DEPENDABOT, Delivery, Event, EventKind, MoveRefs, RECOVERED_PUSH, RefMove, RepoId,
-};
+use cluster_state::{ClusterState, RefMove};
+use domain::{DEPENDABOT, Delivery, Event, EventKind, RECOVERED_PUSH, RepoId};
 use forge::{Deliveries, Person};
 use serde_json::json;
+use state_machine::MoveRefs;
 use workflow::contexts;
 
 use crate::deliveries::Admission;

@@ -3,13 +3,15 @@
 use std::sync::Arc;
 
 use clock::now;
-use domain::{ClusterState, Command, ConnectionSettings, ContactKind, Reply, RepoId, ReportContact, Sealed};
+use cluster_state::ClusterState;
+use domain::{ConnectionSettings, ContactKind, Reply, RepoId, Sealed};
 use forge_api::ForgeClient;
 use forge_api::github::App;
 use raft_store::replica::SharedReplica;
 use secrets::{CLUSTER_SCOPE, Purpose};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use state_machine::{Command, ReportContact};
 use tokio::sync::OnceCell;
 use tokio_util::task::TaskTracker;
 

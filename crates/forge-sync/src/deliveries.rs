@@ -4,12 +4,11 @@ use std::ops::Bound;
 use std::time::Duration;
 
 use clock::now;
-use domain::{
-    AcceptDelivery, AcceptForgeDispatch, ClosePullRequest, ClusterState, Command, DeliveryId, Event,
-    EventKind, NewDefault, ONLY_TRIGGERS, Release, RepoId, RunId, Timestamp,
-};
+use cluster_state::ClusterState;
+use domain::{DeliveryId, Event, EventKind, NewDefault, ONLY_TRIGGERS, Release, RepoId, RunId, Timestamp};
 use forge::{Deliveries, Delivery};
 use sha2::{Digest, Sha256};
+use state_machine::{AcceptDelivery, AcceptForgeDispatch, ClosePullRequest, Command};
 use workflow::contexts::payload_text;
 
 use crate::{Connector, Error};

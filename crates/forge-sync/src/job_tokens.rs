@@ -4,8 +4,9 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use cluster_state::ClusterState;
 use common::lock;
-use domain::{AttemptId, ClusterState, ConnectionKind, NewDefault, Repo, RepoId};
+use domain::{AttemptId, ConnectionKind, NewDefault, Repo, RepoId};
 use forge::Person;
 use forge::github::Permissions;
 use forge_api::Error::{RateLimited, Unavailable};

@@ -5,13 +5,12 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use clock::now;
-use domain::{
-    EventKind, NewDefault, ONLY_TRIGGERS, RefMove, Release, RepoId, SetProtectedBranches, Timestamp,
-    UpdateLinkedRepo,
-};
+use cluster_state::RefMove;
+use domain::{EventKind, NewDefault, ONLY_TRIGGERS, Release, RepoId, Timestamp};
 use forge::{Deliveries, Forge, Person};
 use forge_api::{ForgeApi, ForgeRepo, OpenPullRequest};
 use serde_json::json;
+use state_machine::{SetProtectedBranches, UpdateLinkedRepo};
 use tokio::time::Instant;
 
 use crate::comparison::{Handled, Refs, announcements, found_id, found_push, pusher_of};

@@ -6,9 +6,11 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use clock::now;
-use domain::{ClusterState, Command, EventKind, Refusal, RepoId, Timestamp, UpdateLinkedRepo};
+use cluster_state::ClusterState;
+use domain::{EventKind, Refusal, RepoId, Timestamp};
 use forge::Forge;
 use forge_api::github::{self, App, AppDelivery};
+use state_machine::{Command, UpdateLinkedRepo};
 
 use crate::{Error, Server, rerun_commands};
 
@@ -128,7 +130,10 @@ async fn accept(server: &Server, app: &App, repo: RepoId, delivery: &AppDelivery
         }
         None if may_repeat => {
             let deliveries = server.connector.admit(repo, webhook.deliveries()).await?.deliveries;
-            deliveries.into_iter().map(|accept| domain::AcceptPossibleRepeat(accept.into()).into()).collect()
+            deliveries
+                .into_iter()
+                .map(|accept| state_machine::AcceptPossibleRepeat(accept.into()).into())
+                .collect()
         }
         Some(rerun) => {
             rerun_commands(&server.connector.state(), repo, rerun, &webhook.key).unwrap_or_default()

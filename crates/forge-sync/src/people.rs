@@ -8,15 +8,13 @@ use std::time::Duration;
 use clock::now;
 use common::lock;
 use domain::limits::{MAX_GROUPS, MAX_NAME_BYTES};
-use domain::{
-    BindGroups, Digest, Fence, Person, PersonId, Profile, Refusal, Release, RenewPerson, ReplaceCredentials,
-    Sealed, SignIn, TokenId,
-};
+use domain::{Digest, Fence, Person, PersonId, Profile, Refusal, Release, Sealed, TokenId};
 use forge_api::Error::{Rejected, Unavailable};
 use forge_api::ForgeRepo;
 use secrets::Purpose;
 use sha2::{Digest as _, Sha256};
 use sign_in::{Challenge, Credentials, Identity};
+use state_machine::{BindGroups, RenewPerson, ReplaceCredentials, SignIn};
 use tokio::time::Instant;
 
 use crate::{Connector, Error, Server};

@@ -4,15 +4,17 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use clock::now;
+use cluster_state::ForgeFacts;
 use domain::{
-    AcceptDelivery, CloneCredential, ContactKind, DeliveryId, EnableRepo, Event, EventKind, ForgeAccess,
-    ForgeFacts, NewDefault, ONLY_TRIGGERS, Refusal, Repo, RepoId, Right, Shadow, StatusApi, UpdateLinkedRepo,
+    CloneCredential, ContactKind, DeliveryId, Event, EventKind, ForgeAccess, NewDefault, ONLY_TRIGGERS,
+    Refusal, Repo, RepoId, Right, Shadow, StatusApi,
 };
 use forge_api::ForgeRepo;
 use forge_api::actions::OwnActions;
 use git::{AccessError, CloneUrl, CredentialCheckError};
 use secrets::Purpose;
 use sha2::{Digest, Sha256};
+use state_machine::{AcceptDelivery, EnableRepo, UpdateLinkedRepo};
 
 use crate::{Connector, Error, Server};
 

@@ -3,8 +3,10 @@
 use std::collections::HashSet;
 
 use clock::now;
-use domain::{ClusterState, Command, JobId, RepoId, RerunOptions, RerunScope, RunId, StartRerun};
+use cluster_state::{ClusterState, RerunScope};
+use domain::{JobId, RepoId, RerunOptions, RunId};
 use forge_api::github::{RerunRequest, RerunTarget};
+use state_machine::{Command, StartRerun};
 
 #[derive(Debug, thiserror::Error)]
 pub enum NoRerun {

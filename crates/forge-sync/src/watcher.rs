@@ -7,13 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clock::now;
+use cluster_state::ClusterState;
 use common::tasks::{Task, TaskBoard};
-use domain::{
-    ClusterState, ContactKind, Fence, Reply, RepoId, ReportConnection, SetPublic, Timestamp, UpdateLinkedRepo,
-};
+use domain::{ContactKind, Fence, Reply, RepoId, Timestamp};
 use forge::Forge;
 use forge_api::Error::{RateLimited, Unavailable};
 use forge_api::ForgeRepo;
+use state_machine::{ReportConnection, SetPublic, UpdateLinkedRepo};
 use tokio::time::Instant;
 
 use crate::missed_changes::{Findings, MissedChanges};

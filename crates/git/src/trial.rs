@@ -2,7 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use domain::{Event, JobView, RepoId};
+use cluster_state::JobView;
+use domain::{Event, RepoId};
 
 use super::git::Git;
 use super::{Error, Mirrors, Source};

@@ -1,7 +1,8 @@
 //! The blob that holds the records of a segment: the magic `TRH1`, then for each group of runs the size of its frame in
 //! four bytes, little endian, and that frame. A frame is an encoded [`ArchivedGroup`], compressed by zstd with a checksum.
 
-use domain::{Blob, OutputKind, RunGroup};
+use cluster_state::RunGroup;
+use domain::{Blob, OutputKind};
 use serde::{Deserialize, Serialize};
 
 use crate::Error;

@@ -5,13 +5,16 @@
 use std::collections::BTreeSet;
 use std::fs;
 
+use cluster_state::ClusterState;
 use domain::{
-    AcceptDelivery, AssignExpansion, Blob, BootId, Capacity, ClusterState, Command, DeliveryId, Entry, Event,
-    EventKind, ExpandDelivery, Fence, Labels, NewRun, NodeId, NodeRegistration, PutRepo, Release, Reply,
+    Blob, BootId, Capacity, DeliveryId, Event, EventKind, Fence, Labels, NewRun, NodeId, Release, Reply,
     RepoId, Resources, RunId, Sealed, Timestamp,
 };
 use history::segment::{self, ArchivedGroup};
 use history::{Condition, Contents, Entries, Index, KeyMatch, Repos, RunFilter, RunQuery, RunSearch, Source};
+use state_machine::{
+    AcceptDelivery, AssignExpansion, Command, Entry, ExpandDelivery, NodeRegistration, PutRepo,
+};
 
 const RUNS: u128 = 120;
 const REFS: [&str; 4] = ["refs/heads/main", "refs/tags/main", "refs/heads/Größe", "refs/pull/7/head"];

@@ -1,13 +1,12 @@
 //! Issues the identity tokens of jobs, as an OpenID Connect provider (docs/adr/0045).
 
+use cluster_state::JobView;
 use domain::settings::{ISSUER, PUBLIC_URL, Setting};
-use domain::{
-    AttemptId, CreateIdentityKey, Fence, IdentityKey, Influence, InfluenceCause, JobView, Refusal, Release,
-    Reply, Sealed,
-};
+use domain::{AttemptId, Fence, IdentityKey, Influence, InfluenceCause, Refusal, Release, Reply, Sealed};
 use raft_store::replica::{ProposeError, SharedReplica};
 use secrets::{CLUSTER_SCOPE, NoKey, OpenError, Purpose, RsaKeyError, SigningKey, Vault};
 use serde_json::json;
+use state_machine::CreateIdentityKey;
 use storage::traced::spawn_blocking;
 
 use crate::contexts::identity_claims;

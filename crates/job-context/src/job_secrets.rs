@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cluster_state::{ClusterState, Secret, ValueScope};
 use domain::{
-    CloneCredential, ClusterState, Event, JobId, NotificationTarget, Release, Repo, RepoId, Resource, Sealed,
-    Secret, SecretLimits, SinceFormat, ValueScope,
+    CloneCredential, Event, JobId, NotificationTarget, Release, Repo, RepoId, Resource, Sealed, SecretLimits,
+    SinceFormat,
 };
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -226,7 +227,8 @@ fn repository_secrets(id: RepoId, repo: &Repo) -> impl Iterator<Item = StoredSec
 mod tests {
     use std::fs;
 
-    use domain::{Command, Entry, EventKind, Reply, Sealed, Timestamp};
+    use domain::{EventKind, Reply, Sealed, Timestamp};
+    use state_machine::{Command, Entry};
 
     use super::*;
 
@@ -251,9 +253,9 @@ mod tests {
             state.apply(index, &Entry::new(Timestamp(1), command)).0
         };
         for (id, name) in [(1, "app"), (2, "other")] {
-            let put = Command::from(domain::PutRepo {
+            let put = Command::from(state_machine::PutRepo {
                 approve_forks: true,
-                ..domain::PutRepo::new(
+                ..state_machine::PutRepo::new(
                     RepoId(id),
                     name.parse()?,
                     "https://example.com/x".to_owned(),
@@ -266,7 +268,8 @@ mod tests {
             [(1, "app", "A", "1"), (1, "app", "B_2", "two\nlines"), (2, "other", "A", "not it")]
         {
             let value = Sealed(vault.seal(repo_name, Purpose::Jobs(name), value)?.into());
-            let put = Command::from(domain::PutSecret { repo: RepoId(repo), name: name.to_owned(), value });
+            let put =
+                Command::from(state_machine::PutSecret { repo: RepoId(repo), name: name.to_owned(), value });
             assert_eq!(apply(put), Reply::Done);
         }
         let push = Event::new(EventKind::Push);
@@ -279,7 +282,7 @@ mod tests {
         // A secret sealed with another key is missing, with the reason. The others are present.
         let other = self::vault("b")?;
         let value = Sealed(other.seal("app", Purpose::Jobs("A"), "new")?.into());
-        let put = Command::from(domain::PutSecret { repo: RepoId(1), name: "A".to_owned(), value });
+        let put = Command::from(state_machine::PutSecret { repo: RepoId(1), name: "A".to_owned(), value });
         state.apply(index + 1, &Entry::new(Timestamp(1), put));
         let given = secrets(&other, &state, RepoId(1), &push);
         assert_eq!(given["A"], Ok("new".to_owned()));

@@ -5,7 +5,8 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use domain::{AttemptId, Blob, CacheEntry, Fence, JobView, Material};
+use cluster_state::JobView;
+use domain::{AttemptId, Blob, CacheEntry, Fence, Material};
 use replication::ClusterStorage;
 use storage::blobs::Blobs;
 use storage::caches::CacheAccess;
@@ -108,7 +109,7 @@ impl Job {
             .storage
             .parts()
             .replica
-            .propose(domain::UseCache { repo: self.caches.repo(), scope, key, version }.into());
+            .propose(state_machine::UseCache { repo: self.caches.repo(), scope, key, version }.into());
         if let Ok(Err(error)) = tokio::time::timeout(MARK_TIMEOUT, mark).await {
             tracing::debug!(%error, "cannot record the use of a cache");
         }

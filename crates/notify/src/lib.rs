@@ -81,7 +81,7 @@ const NO_MAILER: &str = "this node has no mail server; set mail.url and mail.fro
 impl Settings {
     /// Returns a copy that uses the cluster-wide public URL as `base_url`, if one is set.
     #[must_use]
-    pub fn with_cluster_settings(&self, state: &domain::ClusterState) -> Self {
+    pub fn with_cluster_settings(&self, state: &cluster_state::ClusterState) -> Self {
         let agreed = state.agreed_setting(&domain::settings::PUBLIC_URL).filter(|url| !url.is_empty());
         Self { base_url: agreed.unwrap_or_else(|| self.base_url.clone()), ..self.clone() }
     }

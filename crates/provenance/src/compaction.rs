@@ -4,8 +4,9 @@ use std::io;
 use std::ops::Range;
 use std::time::Duration;
 
-use domain::{NewSegment, ReplaceSegments, StatementSegment, Timestamp};
+use domain::{StatementSegment, Timestamp};
 use replication::ClusterStorage;
+use state_machine::{NewSegment, ReplaceSegments};
 use storage::blobs::Source as _;
 use storage::traced::blocking;
 

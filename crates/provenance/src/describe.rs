@@ -1,7 +1,8 @@
 //! Describes an attempt from the replicated state, for its statements. Pure.
 
+use cluster_state::ClusterState;
 use common::text::rfc3339;
-use domain::{AttemptId, ClusterState, Material, MaterialKind, Materials, Run};
+use domain::{AttemptId, Material, MaterialKind, Materials, Run};
 use serde_json::Value;
 
 use crate::statement::{

@@ -3,8 +3,8 @@
 use std::io;
 use std::sync::Arc;
 
-use domain::{ReplaceSegments, StatementsErased};
 use replication::ClusterStorage;
+use state_machine::{ReplaceSegments, StatementsErased};
 use storage::blobs::Source as _;
 use storage::traced::blocking;
 

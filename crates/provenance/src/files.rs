@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
-use domain::{AttemptId, ClusterState};
+use cluster_state::ClusterState;
+use domain::AttemptId;
 use futures::TryStreamExt;
 use replication::ClusterStorage;
 use storage::artifacts::catalog::{self, ListedArtifact};

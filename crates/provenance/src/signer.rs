@@ -2,9 +2,11 @@
 
 use std::io;
 
-use domain::{AddStatements, AttemptId, ClusterState, FileCounts, Outcome, ProvenanceKey, Sealed, Timestamp};
+use cluster_state::ClusterState;
+use domain::{AttemptId, FileCounts, Outcome, ProvenanceKey, Sealed, Timestamp};
 use replication::ClusterStorage;
 use secrets::{CLUSTER_SCOPE, EcdsaKey, Purpose, Vault};
+use state_machine::AddStatements;
 use storage::artifacts::Entry;
 use storage::artifacts::catalog::ListedArtifact;
 use storage::artifacts::named::base_name;

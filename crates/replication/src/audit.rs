@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use common::tasks::Task;
 use domain::limits::AUDIT_ARCHIVE_RECORDS;
-use domain::{ArchiveAudit, AuditRecord, Blob, LogIndex, Reply};
+use domain::{AuditRecord, Blob, LogIndex, Reply};
 use history::{Entries, KeyMatch};
+use state_machine::ArchiveAudit;
 use storage::blobs::Source as _;
 use storage::traced::blocking;
 

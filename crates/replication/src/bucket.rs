@@ -72,7 +72,7 @@ impl BucketListing {
 
     /// Returns the digests of all blobs but those that the state knows to be incomplete.
     #[must_use]
-    pub fn whole_blobs(&self, state: &domain::ClusterState) -> std::collections::BTreeSet<Digest> {
+    pub fn whole_blobs(&self, state: &cluster_state::ClusterState) -> std::collections::BTreeSet<Digest> {
         let is_whole = |digest: &Digest| {
             state
                 .copies

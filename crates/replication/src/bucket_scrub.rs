@@ -5,10 +5,12 @@
 use std::io::{self, ErrorKind};
 use std::ops::Range;
 
-use domain::{AddCopies, Blob, ClusterState, CopyLocation, DropObjects, Timestamp};
+use cluster_state::ClusterState;
+use domain::{Blob, CopyLocation, Timestamp};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use metrics::counter;
 use sha2::{Digest as _, Sha256};
+use state_machine::{AddCopies, DropObjects};
 use storage::traced::blocking;
 
 use crate::maintenance::BATCH_SIZE;

@@ -4,12 +4,11 @@ use std::convert::Infallible;
 use std::io;
 use std::time::Duration;
 
+use cluster_state::{ReplicaPolicy, RoomSamples};
 use common::tasks::Task;
-use domain::{
-    AddCopies, Blob, CopyLocation, DropCopies, Release, ReliefStep, RelieveDisk, ReplicaPolicy, RoomSamples,
-    Timestamp,
-};
+use domain::{Blob, CopyLocation, Release, Timestamp};
 use metrics::counter;
+use state_machine::{AddCopies, DropCopies, ReliefStep, RelieveDisk};
 use storage::blobs::{Blobs, DiskSpace};
 use storage::traced::blocking;
 

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::io;
 use std::time::Duration;
 
-use domain::{
-    AttemptReport, Blob, Command, CopyLocation, Digest, FinishAttempt, NodeId, Progress, ReplicaPolicy,
-};
+use cluster_state::ReplicaPolicy;
+use domain::{Blob, CopyLocation, Digest, NodeId};
 use futures::{StreamExt, TryStreamExt, stream};
 use metrics::counter;
+use state_machine::{AttemptReport, Command, FinishAttempt, Progress};
 use tokio::time::Instant;
 
 use crate::ClusterStorage;

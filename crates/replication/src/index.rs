@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use domain::{Blob, CacheEntry, Command, PutArtifact, Refusal, Reply, RepoId};
+use domain::{Blob, CacheEntry, Refusal, Reply, RepoId};
 use raft_store::ProposeError;
+use state_machine::{Command, PutArtifact};
 
 use crate::ClusterStorage;
 
@@ -40,13 +41,13 @@ impl ClusterStorage {
         most_bytes: u64,
     ) -> Result<(), IndexError> {
         let blob = entry.blob();
-        self.propose_and_apply(domain::PutCache { repo, entry, max_bytes: most_bytes }.into()).await?;
+        self.propose_and_apply(state_machine::PutCache { repo, entry, max_bytes: most_bytes }.into()).await?;
         self.copy_soon(blob);
         Ok(())
     }
 
     /// Adds a runner image whose blob is on this node. Its copies are made in the background.
-    pub async fn add_runner_image(&self, report: domain::ReportImage) -> Result<(), IndexError> {
+    pub async fn add_runner_image(&self, report: state_machine::ReportImage) -> Result<(), IndexError> {
         let blob = report.blob();
         self.propose_and_apply(report.into()).await?;
         blob.into_iter().for_each(|blob| self.copy_soon(blob));
@@ -69,7 +70,7 @@ impl ClusterStorage {
         fence: domain::Fence,
         influences: Vec<domain::Influence>,
     ) -> Result<(), IndexError> {
-        let command = domain::AddInfluences { attempt, fence, node: self.parts.node, influences };
+        let command = state_machine::AddInfluences { attempt, fence, node: self.parts.node, influences };
         let Some(command) = command.only_new(&self.parts.replica.state()) else { return Ok(()) };
         self.propose_and_apply(command.into()).await
     }

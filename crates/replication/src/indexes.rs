@@ -7,8 +7,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster_state::ClusterState;
 use common::tasks::Task;
-use domain::{Blob, ClusterState, LogIndex};
+use domain::{Blob, LogIndex};
 use history::{Contents, Entries, Index, KeyMatch, Source};
 use metrics::gauge;
 use storage::blobs::Source as _;

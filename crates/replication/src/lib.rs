@@ -28,7 +28,8 @@ use std::time::{Duration, SystemTime};
 use common::lock;
 
 use crate::buckets::Bucket;
-use domain::{Blob, ClusterState, CopyLocation, NodeId, Release, settings};
+use cluster_state::ClusterState;
+use domain::{Blob, CopyLocation, NodeId, Release, settings};
 use raft_store::replica::SharedReplica;
 use storage::blobs::Blobs;
 use storage::logs::LogStore;

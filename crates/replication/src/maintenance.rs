@@ -5,9 +5,10 @@ use std::io;
 use std::time::Duration;
 
 use common::tasks::Task;
-use domain::{AddCopies, Blob, Command, CopyLocation, DropCopies};
+use domain::{Blob, CopyLocation};
 use futures::{StreamExt, stream};
 use metrics::{counter, gauge};
+use state_machine::{AddCopies, Command, DropCopies};
 use storage::blobs::is_old;
 use storage::traced::blocking;
 use tokio::time::{Instant, sleep, sleep_until};

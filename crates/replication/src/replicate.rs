@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
+use cluster_state::ReplicaPolicy;
 use common::tasks::Task;
-use domain::{AddCopies, Blob, CopyLocation, Digest, NodeId, ReplicaPolicy};
+use domain::{Blob, CopyLocation, Digest, NodeId};
 use futures::TryStreamExt;
 use metrics::counter;
+use state_machine::AddCopies;
 use storage::blobs::ByteStream;
 
 use crate::bulk::{BulkRequest, COPIED, FetchError};

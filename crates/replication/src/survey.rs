@@ -3,7 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use domain::{Blob, ClusterState, Copies, CopyLocation, Digest, NodeId, ReplicaPolicy, Timestamp};
+use cluster_state::{ClusterState, ReplicaPolicy};
+use domain::{Blob, Copies, CopyLocation, Digest, NodeId, Timestamp};
 
 use crate::ClusterStorage;
 

@@ -5,10 +5,11 @@ use std::fs;
 use std::io::ErrorKind;
 use std::time::{Duration, SystemTime};
 
-use domain::{Artifact, Blob, Command, CopyLocation, NodeId, Progress, RunId};
+use domain::{Artifact, Blob, CopyLocation, NodeId, RunId};
 use futures::TryStreamExt;
 use replication::buckets::Bucket;
 use replication::{AtRisk, StorageParts};
+use state_machine::{Command, Progress};
 use storage::blobs::{BLOCK_BYTES, Source};
 
 use crate::support::Cluster;
@@ -83,7 +84,7 @@ async fn copies_are_made_again_after_a_loss_and_trimmed_after_a_return() {
     let kept = holders(&cluster, blob);
     assert_eq!(kept.len(), 2);
     assert!((1..=3).all(|n| is_garbage(&cluster, n, blob) != kept.contains(&n)));
-    cluster.apply(Command::from(domain::ForgetRuns { runs: vec![run] }));
+    cluster.apply(Command::from(state_machine::ForgetRuns { runs: vec![run] }));
     assert!((1..=3).all(|n| is_garbage(&cluster, n, blob)));
 }
 
@@ -149,7 +150,12 @@ async fn job_ends_with_a_warning_if_no_node_takes_a_copy() {
 async fn draining_node_gives_its_only_copy_away() {
     let cluster = Cluster::with(2, |parts| parts.replicas = 1);
     let (blob, _) = produce(&cluster).await;
-    cluster.apply(Command::from(domain::SetDrain { node: NodeId(1), drain: true, until: None, boot: None }));
+    cluster.apply(Command::from(state_machine::SetDrain {
+        node: NodeId(1),
+        drain: true,
+        until: None,
+        boot: None,
+    }));
     let at_risk = || cluster.node(2).at_risk(&cluster.state(), NodeId(1));
     let before = at_risk();
     assert_eq!(before.artifacts, 1);
@@ -209,7 +215,7 @@ async fn bucket_keeps_a_blob_until_nothing_uses_it() {
     let damaged = cluster.node(2).read_to_vec(blob, BLOCK_BYTES..BLOCK_BYTES + 9).await.unwrap_err();
     assert!(damaged.to_string().contains("is damaged"), "{damaged}");
 
-    cluster.apply(Command::from(domain::ForgetRuns { runs: vec![run] }));
+    cluster.apply(Command::from(state_machine::ForgetRuns { runs: vec![run] }));
     assert_eq!(collect(&cluster, 2, Duration::from_secs(3600)).await.unwrap(), 0);
     assert_eq!(collect(&cluster, 2, Duration::ZERO).await.unwrap(), 2);
 }
@@ -244,7 +250,7 @@ async fn damaged_object_is_replaced_or_counts_as_lost_until_it_is_put_back() {
     damage_and_scrub().await;
     assert!(bucket.get(&name).await.unwrap() == content());
 
-    cluster.apply(domain::DropCopies { node: NodeId(1), digests: vec![blob.digest], keep: None });
+    cluster.apply(state_machine::DropCopies { node: NodeId(1), digests: vec![blob.digest], keep: None });
     fs::remove_file(node.parts().blobs.path(&blob.digest)).unwrap();
     damage_and_scrub().await;
     node.look_for_lost_objects().await.unwrap();

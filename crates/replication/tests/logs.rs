@@ -6,10 +6,11 @@ use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use domain::{AttemptId, Command, CopyLocation, NodeId, Timestamp};
+use domain::{AttemptId, CopyLocation, NodeId, Timestamp};
 use futures::future::BoxFuture;
 use futures::{FutureExt, TryStreamExt};
 use replication::bulk::{BulkRequest, FetchError, Peers};
+use state_machine::Command;
 use storage::blobs::ByteStream;
 use storage::logs::{Content, FrameRef, LogStore, Selection, SpoolCopier};
 use tokio::task::JoinSet;
@@ -178,7 +179,7 @@ async fn copy_replaces_an_original_that_has_less() {
 async fn copy_brings_back_a_sealed_log_whose_only_node_is_lost() {
     // No value is adopted, so each node uses its own.
     let cluster = Cluster::of_first_release(3, |_| {});
-    cluster.apply(domain::RaiseRelease { to: domain::Release::THIRD });
+    cluster.apply(state_machine::RaiseRelease { to: domain::Release::THIRD });
     cluster.start(1, |parts| parts.replicas = 1);
     let (_others, mut job) = (keep(&cluster, &[2, 3]), Job::start(&cluster));
     job.write(0, "a");

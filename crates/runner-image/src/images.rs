@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use cluster_state::ClusterState;
 use containers::ContainerEngine;
-use domain::{ClusterState, Labels};
+use domain::Labels;
 use futures::future::join_all;
 use replication::ClusterStorage;
 

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clock::now;
+use cluster_state::ClusterState;
 use common::tasks::Task;
 use containers::runner_images::ImageBuilder;
-use domain::{
-    BuiltImage, ClusterState, ImageKey, ImageReport, MissingTool, NodeName, ReportImage, Timestamp,
-};
+use domain::{BuiltImage, ImageKey, MissingTool, NodeName, Timestamp};
 use replication::IndexError;
+use state_machine::{ImageReport, ReportImage};
 use tokio::sync::{Notify, watch};
 
 use crate::comparison::Predecessor;

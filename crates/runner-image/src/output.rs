@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use common::text::shorten;
-use domain::ReportImage;
+use state_machine::ReportImage;
 
 /// How many of the last lines explain a failure that the definition has not explained.
 const LAST_LINES: usize = 3;

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use domain::{BuiltImage, ClusterState, ImageBuild, ImageKey, MissingTool, NodeId, RunnerImage, Timestamp};
+use cluster_state::ClusterState;
+use domain::{BuiltImage, ImageBuild, ImageKey, MissingTool, NodeId, RunnerImage, Timestamp};
 
 use crate::recipe::version_numbers;
 use crate::settings::Settings;

@@ -1,6 +1,7 @@
 //! Packs the traces of several runs, or a part of a large one, into one request. Does no I/O.
 
-use domain::{ChangeId, ClusterState};
+use cluster_state::ClusterState;
+use domain::ChangeId;
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::common::v1::InstrumentationScope;
 use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span};

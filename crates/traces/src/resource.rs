@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use domain::{ClusterState, Event, Repo, Run, RunId, RunPurpose};
+use cluster_state::ClusterState;
+use domain::{Event, Repo, Run, RunId, RunPurpose};
 use opentelemetry_proto::tonic::resource::v1::Resource;
 
 use crate::attributes::Attributes;

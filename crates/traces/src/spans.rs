@@ -2,10 +2,8 @@
 //!
 //! Spans contain no reasons, annotations or outputs, because those can quote what a job has printed.
 
-use domain::{
-    Attempt, AttemptId, ClusterState, Job, JobForm, JobId, JobSpec, Outcome, Run, RunId, StepResult,
-    Timestamp,
-};
+use cluster_state::ClusterState;
+use domain::{Attempt, AttemptId, Job, JobForm, JobId, JobSpec, Outcome, Run, RunId, StepResult, Timestamp};
 use opentelemetry_proto::tonic::trace::v1::span::{Link, SpanKind};
 use opentelemetry_proto::tonic::trace::v1::status::StatusCode;
 use opentelemetry_proto::tonic::trace::v1::{Span, Status};
@@ -93,7 +91,7 @@ impl RunTrace<'_> {
 
     /// Returns the names in the job's specification. Without them, steps are named by their numbers.
     fn written_step_names(&self, job: JobId) -> Vec<String> {
-        let spec = codec::job_spec::<JobSpec>(self.state, job).ok().flatten().unwrap_or_default();
+        let spec = self.state.job_spec::<JobSpec>(job).ok().flatten().unwrap_or_default();
         spec.steps.into_iter().map(|step| step.name).collect()
     }
 

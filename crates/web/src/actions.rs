@@ -5,8 +5,9 @@ use api::dto::Drain;
 use api::operations::{jobs, nodes, rebuilds, runs, shells};
 use api::query::{Queries, RunQueries};
 use api::{Answer, Problem};
+use cluster_state::RerunScope;
 use common::text::count;
-use domain::{JobId, NodeName, RerunScope, Right, Run, RunId, Subject};
+use domain::{JobId, NodeName, Right, Run, RunId, Subject};
 use maud::{Markup, html};
 
 use crate::deletion::{self, Part};

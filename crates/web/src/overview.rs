@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use api::Problem;
 use api::query::{Condition, RunList, RunSearch};
-use domain::{Timestamp, UnavailableNodes};
+use cluster_state::UnavailableNodes;
+use domain::Timestamp;
 use maud::{Markup, html};
 use tokio::time::timeout;
 

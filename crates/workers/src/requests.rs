@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 
 use actors::fitness::Obstacle;
 use actors::gateway::{LeaseAnswer, WorkerHeartbeat};
-use domain::{AttemptId, Command, Reply, RepoId, Timestamp};
+use domain::{AttemptId, Reply, RepoId, Timestamp};
 use job_context::job_secrets::JobSecrets;
 use job_context::run_api::{RunAnswer, RunRequest};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use state_machine::Command;
 
 /// One kind of request.
 pub trait Call: Into<Request> + Clone + Send + Sync + 'static {

@@ -3,8 +3,9 @@
 use std::path::Path;
 use std::time::Duration;
 
+use cluster_state::ClusterState;
 use common::tasks::Task;
-use domain::{BackupFailure, BackupFile, BackupFolder, ClusterId, ClusterState, CopyLocation, Edition};
+use domain::{BackupFailure, BackupFile, BackupFolder, ClusterId, CopyLocation, Edition};
 use raft_store::Store;
 use raft_store::backup::CapturedState;
 use replication::ClusterStorage;

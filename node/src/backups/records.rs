@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use domain::{BackupFailure, BackupFolder, CopyLocation, NodeId, Release, ReportBackups, settings};
+use domain::{BackupFailure, BackupFolder, CopyLocation, NodeId, Release, settings};
 use raft_store::Store;
+use state_machine::ReportBackups;
 
 const MAX_FAILURE_CHARS: usize = 500;
 

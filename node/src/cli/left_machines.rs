@@ -6,7 +6,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use actors::providers::Provider;
-use domain::{ClusterState, NodeName};
+use cluster_state::ClusterState;
+use domain::NodeName;
 use serde::Serialize;
 
 use super::{Failure, output, table};

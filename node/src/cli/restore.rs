@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use client::host::RestoreArgs;
+use cluster_state::ClusterState;
 use domain::settings::{BUCKET, LOG_DAYS, RETENTION_HOURS, Value};
-use domain::{ClusterState, Digest, NodeId, RestoreOptions};
+use domain::{Digest, NodeId};
 use job_context::job_secrets::stored_secrets;
 use raft_store::backup::{BackupError, RestoreSummary};
 use raft_store::{NodeAddress, TOKEN_FILE};
@@ -14,6 +15,7 @@ use replication::BucketListing;
 use replication::buckets::{Bucket, InvalidBucket};
 use secrets::Vault;
 use serde_json::json;
+use state_machine::RestoreOptions;
 
 use super::backup::{to_fields, to_json};
 use super::backup_source::{Backup, Source};

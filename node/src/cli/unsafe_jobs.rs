@@ -1,6 +1,7 @@
 //! Names the jobs that a restored or recovered cluster leaves to a person.
 
-use domain::{ClusterState, JobId, JobState};
+use cluster_state::ClusterState;
+use domain::{JobId, JobState};
 use serde::Serialize;
 
 use super::{Failure, output, table};

@@ -241,7 +241,7 @@ impl Config {
         for (field, days) in
             [("queue.log_days", self.queue.log_days), ("queue.artifact_days", self.queue.artifact_days)]
         {
-            if days > run_days && days != domain::Retention::WITH_RUN {
+            if days > run_days && days != cluster_state::Retention::WITH_RUN {
                 return invalid(
                     field,
                     &days,
@@ -314,8 +314,8 @@ impl Config {
                 domain::limits::SNAPSHOT_MILLIS / 1000,
             ),
             ("queue.retention_hours", self.queue.retention_hours, 0, 876_000),
-            ("queue.log_days", self.queue.log_days, 0, domain::Retention::WITH_RUN),
-            ("queue.artifact_days", self.queue.artifact_days, 0, domain::Retention::WITH_RUN),
+            ("queue.log_days", self.queue.log_days, 0, cluster_state::Retention::WITH_RUN),
+            ("queue.artifact_days", self.queue.artifact_days, 0, cluster_state::Retention::WITH_RUN),
             ("queue.memory_seconds", self.queue.memory_seconds, 1, 365 * 86_400),
         ]
     }

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use domain::{ClusterState, LogIndex, NewDefault};
+use cluster_state::ClusterState;
+use domain::{LogIndex, NewDefault};
 use tokio::sync::watch;
 
 /// Ends at once if the edition makes no difference in this node's network.

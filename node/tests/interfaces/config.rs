@@ -20,7 +20,8 @@ fn every_key_of_a_release_is_there_and_has_its_default() {
     for (commit, text) in baseline::files("reference.toml") {
         let mut defaults = Config::default();
         // This default depends on the edition, which is an earlier one in the clusters of those releases.
-        let of_old_cluster = defaults.queue.retention().with_defaults(&domain::ClusterState::default());
+        let of_old_cluster =
+            defaults.queue.retention().with_defaults(&cluster_state::ClusterState::default());
         let then = load(&text);
         if then.queue.retention_hours != 0 {
             defaults.queue.retention_hours = of_old_cluster.run_hours;

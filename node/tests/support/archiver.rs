@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use domain::{ClusterState, RunId};
+use cluster_state::ClusterState;
+use domain::RunId;
 use futures::FutureExt as _;
 use node::server::Server;
 use raft_store::Store;

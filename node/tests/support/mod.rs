@@ -2,7 +2,7 @@
 
 mod archiver;
 
-use domain::ClusterState;
+use cluster_state::ClusterState;
 use fixtures::SshHost;
 use fixtures::wait::{Wait, saw, until};
 use hmac::{Hmac, KeyInit, Mac};

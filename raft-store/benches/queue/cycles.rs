@@ -6,8 +6,9 @@ use std::cell::Cell;
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
-use domain::{AttemptId, Command, Fence};
+use domain::{AttemptId, Fence};
 use raft_store::Client;
+use state_machine::Command;
 use tokio::task::JoinSet;
 
 use crate::scheduler::Scheduler;
@@ -44,8 +45,13 @@ async fn submit_until(client: Client, until: Instant) -> Result<usize> {
     let mut submitted = 0;
     while Instant::now() < until {
         let (key, sender, run) = (String::new(), "bench".to_owned(), jobs::new_run(1));
-        let submit =
-            Command::from(domain::SubmitRun { key, digest: [0; 32], sender, run, max_open_jobs: u32::MAX });
+        let submit = Command::from(state_machine::SubmitRun {
+            key,
+            digest: [0; 32],
+            sender,
+            run,
+            max_open_jobs: u32::MAX,
+        });
         client.propose(submit).await?.accepted()?;
         submitted += 1;
     }

@@ -1,12 +1,13 @@
 //! The jobs, the simulated runner that reports them, and the check that each one ran once.
 
+use cluster_state::ClusterState;
 use domain::{
-    AttemptId, AttemptReport, Blob, BootId, Capacity, ClusterState, Command, CopyLocation, Fence,
-    FinishAttempt, Labels, LogIndex, NewJob, NewRun, NodeId, NodeRegistration, Outcome, Progress, Resources,
-    RunId, SealedLog, SpecBytes, StepResult, Timestamp,
+    AttemptId, Blob, BootId, Capacity, CopyLocation, Fence, Labels, LogIndex, NewJob, NewRun, NodeId,
+    Outcome, Resources, RunId, SealedLog, SpecBytes, StepResult, Timestamp,
 };
 use raft_store::Store;
 use raft_store::clock::{Clock, SystemClock};
+use state_machine::{AttemptReport, Command, FinishAttempt, NodeRegistration, Progress};
 
 use crate::Result;
 

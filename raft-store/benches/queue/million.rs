@@ -4,9 +4,10 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use domain::{AttemptId, Command, DeliveryId, Event, EventKind, Fence, NodeId, RepoId, Sealed};
+use domain::{AttemptId, DeliveryId, Event, EventKind, Fence, NodeId, RepoId, Sealed};
 use futures::{StreamExt, TryStreamExt, stream};
 use raft_store::Store;
+use state_machine::Command;
 use tokio::task::JoinSet;
 
 use crate::jobs::{self, SPEC_BYTES, commit};
@@ -142,7 +143,7 @@ fn repo_id(number: usize) -> RepoId {
 }
 
 async fn put_repo(store: &Store, number: usize) -> Result {
-    let command = Command::from(domain::PutRepo::new(
+    let command = Command::from(state_machine::PutRepo::new(
         repo_id(number),
         format!("bench/repo-{number}").parse()?,
         format!("https://example.invalid/repo-{number}"),
@@ -155,7 +156,7 @@ async fn put_repo(store: &Store, number: usize) -> Result {
 async fn push(store: &Store, load: Load, number: usize) -> Result {
     let delivery = DeliveryId::from_parts(jobs::now(), rand::random());
     let (sha, git_ref) = (format!("{number:040x}"), "refs/heads/main".to_owned());
-    let accept = Command::from(domain::AcceptDelivery {
+    let accept = Command::from(state_machine::AcceptDelivery {
         id: delivery,
         repo: repo_id(number % REPOS),
         key: format!("github:{delivery}"),
@@ -166,10 +167,10 @@ async fn push(store: &Store, load: Load, number: usize) -> Result {
     commit(store, accept).await?;
     let assigned = commit(
         store,
-        Command::from(domain::AssignExpansion { delivery, node: node_id(number % load.nodes) }),
+        Command::from(state_machine::AssignExpansion { delivery, node: node_id(number % load.nodes) }),
     )
     .await?;
-    let expand = Command::from(domain::ExpandDelivery {
+    let expand = Command::from(state_machine::ExpandDelivery {
         delivery,
         fence: Fence(assigned),
         commit: sha,

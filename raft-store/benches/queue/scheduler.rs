@@ -4,8 +4,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use domain::{Fence, NodeId, Placement, Planner, Reply};
+use domain::{Fence, NodeId, Reply};
+use planner::Planner;
 use raft_store::Store;
+use state_machine::Placement;
 
 use crate::{Result, jobs};
 
@@ -43,7 +45,7 @@ impl Scheduler {
                 continue;
             }
             let committed =
-                self.store.propose(domain::Place { placements: placements.clone() }.into()).await?;
+                self.store.propose(state_machine::Place { placements: placements.clone() }.into()).await?;
             return match committed.reply {
                 Reply::Placed { refused, .. } if refused.is_empty() => {
                     Ok((placements, Fence(committed.index)))

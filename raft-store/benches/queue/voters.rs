@@ -9,7 +9,8 @@ use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
-use domain::{ClusterState, NodeId, Release};
+use cluster_state::ClusterState;
+use domain::{NodeId, Release};
 use raft_store::clock::SystemClock;
 use raft_store::disk::LocalDisk;
 use raft_store::{

@@ -5,8 +5,10 @@ use std::io::{BufReader, Read};
 use std::path::Path;
 use std::sync::Arc;
 
-use domain::{ClusterId, ClusterState, NodeId, NodeName, Release, RestoreOptions};
+use cluster_state::ClusterState;
+use domain::{ClusterId, NodeId, NodeName, Release};
 use openraft::LogId;
+use state_machine::RestoreOptions;
 
 use super::file::PartFile;
 use super::{BackupError, Contents, Part, STATE, file};

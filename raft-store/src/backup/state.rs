@@ -5,7 +5,8 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use domain::{ClusterState, Timestamp};
+use cluster_state::ClusterState;
+use domain::Timestamp;
 use openraft::LogId;
 use openraft::alias::{SnapshotMetaOf, StoredMembershipOf};
 use openraft::async_runtime::watch::WatchReceiver;

@@ -4,7 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
-use domain::{Command, Entry, RunId, Timestamp};
+use domain::{RunId, Timestamp};
+use state_machine::{Command, Entry};
 
 use super::*;
 use crate::wire::{Request, Response};
@@ -42,7 +43,7 @@ pub(crate) fn membership() -> RaftMembership<u64, NodeAddress> {
 
 /// One entry of each kind.
 pub(crate) fn entries() -> [(&'static str, EntryOf<TypeConfig>); 3] {
-    let command = Command::from(domain::CancelRun { run: RunId(5), force: true });
+    let command = Command::from(state_machine::CancelRun { run: RunId(5), force: true });
     let proposal = Proposal::new(Entry::new(Timestamp(11), command));
     let entry = |index, payload| EntryOf::<TypeConfig> { log_id: log_id(3, index), payload };
     [

@@ -4,7 +4,8 @@
 use std::collections::BTreeSet;
 
 use common::tasks::Task;
-use domain::{AdoptSettings, Command, Entry, NodeId, RaiseRelease, Reply};
+use domain::{NodeId, Reply};
+use state_machine::{AdoptSettings, Command, Entry, RaiseRelease};
 
 use super::Members;
 use super::rules::LeaderView;

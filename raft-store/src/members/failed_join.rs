@@ -1,9 +1,10 @@
 //! Removes nodes that were admitted but never started. This happens when a join is interrupted and is not
 //! repeated before its token expires.
 
+use cluster_state::ClusterState;
 use common::tasks::Task;
 use domain::limits::KEY_WINDOW_MILLIS;
-use domain::{ClusterState, NodeId, Timestamp};
+use domain::{NodeId, Timestamp};
 
 use super::Members;
 use super::rules::{LeaderView, VotingRules};
@@ -54,7 +55,8 @@ mod tests {
     use std::collections::{BTreeMap, BTreeSet};
     use std::time::Duration;
 
-    use domain::{Command, Entry, TokenId};
+    use domain::TokenId;
+    use state_machine::{Command, Entry};
 
     use super::super::Voting;
     use super::super::rules::Peer;
@@ -67,8 +69,9 @@ mod tests {
         let mut state = ClusterState::default();
         let name: domain::NodeName = "late".parse().expect("a good name");
         let (id, expires_at, cluster_addr) = (TokenId(1), Timestamp(60_000), "h:1".to_owned());
-        let made = Command::from(domain::CreateJoinToken { id, name: "t".to_owned(), hash, expires_at });
-        let join = Command::from(domain::Join {
+        let made =
+            Command::from(state_machine::CreateJoinToken { id, name: "t".to_owned(), hash, expires_at });
+        let join = Command::from(state_machine::Join {
             token_hash: hash,
             node: NodeId(late),
             name,

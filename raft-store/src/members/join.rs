@@ -7,9 +7,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use domain::{ClusterId, Command, NodeId, NodeName, Refusal, Reply, SinceFormat};
+use domain::{ClusterId, NodeId, NodeName, Refusal, Reply, SinceFormat};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
+use state_machine::Command;
 use tokio::sync::mpsc;
 use transport::ca::{CERTIFICATE_DAYS, Signer};
 use transport::join::JoinConnection;
@@ -280,7 +281,7 @@ async fn answer(store: &Store, join_request: &JoinRequest, keys: &KeySource) -> 
     };
     let request = Sha256::digest(&join_request.csr_pem).into();
     let cluster_addr = join_request.cluster_addr.clone();
-    let join = Command::from(domain::Join {
+    let join = Command::from(state_machine::Join {
         token_hash,
         node: join_request.node,
         name: name.clone(),

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use domain::{Command, Denial, NodeId, NodeName, Reply, Right};
+use cluster_state::Denial;
+use domain::{NodeId, NodeName, Reply, Right};
+use state_machine::Command;
 
 use tokio::time::Instant;
 
@@ -201,7 +203,7 @@ impl Members {
         if let Some(why) = removal_objection(&observed, &self.effective_rules(), node.0) {
             return Err(refused(why));
         }
-        let command = Command::from(domain::RemoveMember { node, name });
+        let command = Command::from(state_machine::RemoveMember { node, name });
         let deadline = Instant::now() + self.timings.propose * 9 / 10;
         let (view, clock) = (&self.view, &*self.clock);
         let groups = vec![(bearer.cloned(), vec![Arc::new(command)])];

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use domain::ClusterState;
+use cluster_state::ClusterState;
 use domain::settings::{DEAD_AFTER_MS, MAX_VOTERS};
 
 use crate::types::NodeAddress;

@@ -4,8 +4,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use domain::{Release, SetTime, Timestamp};
+use domain::{Release, Timestamp};
 use futures::future::join_all;
+use state_machine::SetTime;
 use tokio::time::{Instant, timeout};
 
 use super::Members;

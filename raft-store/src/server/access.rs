@@ -4,7 +4,9 @@
 
 use std::sync::Arc;
 
-use domain::{ClusterState, Command, NodeId, Right, RunId, TokenId};
+use cluster_state::ClusterState;
+use domain::{NodeId, Right, RunId, TokenId};
+use state_machine::Command;
 use tokio::io::AsyncReadExt;
 use transport::{Dialer, Identity, Protocol, ca};
 
@@ -51,7 +53,7 @@ async fn check(link: &mut Channel, secret: Option<&str>, command: Command, expec
 
 fn new_token(name: &str, secret: &str, right: Right) -> Command {
     let id = TokenId(secret.len() as u128);
-    Command::from(domain::CreateToken {
+    Command::from(state_machine::CreateToken {
         id,
         name: name.to_owned(),
         hash: hash(secret),
@@ -62,7 +64,7 @@ fn new_token(name: &str, secret: &str, right: Right) -> Command {
 }
 
 fn cancel() -> Command {
-    Command::from(domain::CancelRun { run: RunId(1), force: false })
+    Command::from(state_machine::CancelRun { run: RunId(1), force: false })
 }
 
 /// A cluster with a build node, an admin token and a submit token.
@@ -96,7 +98,7 @@ async fn a_build_node_speaks_for_itself_and_for_people_who_show_a_token() -> Res
     for (secret, command, expected) in [
         (None, report(PEER), Written),
         (None, register(PEER, "peer", "0.2.0"), Written),
-        (None, Command::from(domain::Place { placements: Vec::new() }), Denied("only the leader")),
+        (None, Command::from(state_machine::Place { placements: Vec::new() }), Denied("only the leader")),
         (None, new_token("evil", "troupe_evil", Right::Admin), Denied("needs a token with the right admin")),
         (Some("troupe_guess"), new_token("evil", "troupe_evil", Right::Admin), Denied("is unknown")),
         (Some(SUBMIT), new_token("evil", "troupe_evil", Right::Admin), Denied("has the right submit")),

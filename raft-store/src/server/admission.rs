@@ -5,8 +5,9 @@
 
 use std::sync::Arc;
 
-use domain::{Command, NodeId};
+use domain::NodeId;
 use openraft::async_runtime::watch::WatchReceiver;
+use state_machine::Command;
 use tokio::time::Instant;
 
 use super::Server;

@@ -3,10 +3,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use domain::{
-    AttemptId, AttemptReport, BootId, Capacity, Command, Fence, JobId, NodeId, NodeRegistration, Progress,
-    Resources, RunId, Timestamp, TokenId,
-};
+use domain::{AttemptId, BootId, Capacity, Fence, JobId, NodeId, Resources, RunId, Timestamp, TokenId};
+use state_machine::{AttemptReport, Command, NodeRegistration, Progress};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -89,14 +87,14 @@ impl Alone {
     pub(crate) async fn admit(&self, node: u64, name: &str) -> Result {
         let (token_hash, state) = ([node as u8; 32], self.store.state());
         let (id, expires_at) = (TokenId(node.into()), state.now.plus_millis(60_000));
-        let made = Command::from(domain::CreateJoinToken {
+        let made = Command::from(state_machine::CreateJoinToken {
             id,
             name: name.to_owned(),
             hash: token_hash,
             expires_at,
         });
         let (node, cluster_addr) = (NodeId(node), "127.0.0.1:1".to_owned());
-        let join = Command::from(domain::Join {
+        let join = Command::from(state_machine::Join {
             token_hash,
             node,
             name: name.parse()?,

@@ -1,7 +1,8 @@
 //! Tests that a command which an older node does not know never enters the log, whoever proposes it: neither
 //! a store that knows of the old node, nor a caller that does not.
 
-use domain::{Command, Refusal, Release, Reply, RepoId, Reseal, Sealed};
+use domain::{Refusal, Release, Reply, RepoId, Sealed};
+use state_machine::{Command, Reseal};
 
 use super::alone::{Alone, ME, Result, caller, register};
 use super::*;

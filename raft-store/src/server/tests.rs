@@ -1,11 +1,12 @@
 //! Tests snapshots over a real link, good and bad ones. A bad snapshot is answered with an error, is not
 //! installed, and does not stop the node.
 
-use domain::{ClusterId, Command, Entry, Timestamp, TokenId};
+use domain::{ClusterId, Timestamp, TokenId};
 use openraft::alias::{EntryOf, SnapshotMetaOf, VoteOf};
 use openraft::entry::RaftEntry;
 use openraft::storage::RaftStateMachine;
 use openraft::{EntryPayload, LogId, RaftSnapshotBuilder};
+use state_machine::{Command, Entry};
 
 use super::alone::{Alone, ME, Result, caller, identity};
 use super::*;
@@ -65,8 +66,11 @@ impl Receiver {
 /// A snapshot made by another node, of a cluster with one token.
 async fn snapshot_elsewhere(dir: &std::path::Path) -> Result<(SnapshotMetaOf<TypeConfig>, Vec<u8>)> {
     let mut machine = StateMachine::open(Arc::new(LocalDisk), dir)?;
-    let command =
-        Command::from(domain::InitCluster { cluster: ClusterId(5), token: TokenId(1), token_hash: [7; 32] });
+    let command = Command::from(state_machine::InitCluster {
+        cluster: ClusterId(5),
+        token: TokenId(1),
+        token_hash: [7; 32],
+    });
     let payload = EntryPayload::Normal(Proposal::new(Entry::new(Timestamp(1), command)));
     let entry = EntryOf::<TypeConfig>::new(LogId::new_term_index(1, 9), payload);
     machine.apply(Box::pin(futures::stream::iter([Ok((entry, None))]))).await?;

@@ -6,16 +6,17 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
 
-use domain::invariants::check_state;
+use cluster_state::ClusterState;
+use cluster_state::invariants::check_state;
 use domain::{
-    AttemptId, AttemptReport, BootId, CacheEntry, Capacity, ClusterId, ClusterState, Command, DeliveryId,
-    Entry, Event, EventKind, Fence, ForgeAccess, JobId, JobState, NewJob, NewRun, NodeId, NodeRegistration,
-    Outcome, Placement, Progress, Reply, RepoId, Resources, RunId, Sealed, SpecBytes, StatusApi, Timestamp,
-    TokenId,
+    AttemptId, BootId, CacheEntry, Capacity, ClusterId, DeliveryId, Event, EventKind, Fence, ForgeAccess,
+    JobId, JobState, NewJob, NewRun, NodeId, Outcome, Reply, RepoId, Resources, RunId, Sealed, SpecBytes,
+    StatusApi, Timestamp, TokenId,
 };
 use raft_store::backup::{Backup, BackupError, CapturedState, RestoreSummary};
 use raft_store::recovery::RecoverError;
 use raft_store::{AppliedState, NodeAddress};
+use state_machine::{AttemptReport, Command, Entry, NodeRegistration, Placement, Progress};
 
 use super::nodes::{Nodes, Result};
 
@@ -47,7 +48,7 @@ fn sealed() -> Sealed {
 
 fn submit(run: u64) -> Command {
     let (id, specs) = (job(run).run, vec![SpecBytes(Arc::from([1_u8; 512]))]);
-    Command::from(domain::SubmitRun {
+    Command::from(state_machine::SubmitRun {
         key: format!("token:{run}"),
         digest: [run as u8; 32],
         sender: "somebody".to_owned(),
@@ -57,7 +58,7 @@ fn submit(run: u64) -> Command {
 }
 
 fn place(run: u64, node: NodeId) -> Command {
-    Command::from(domain::Place { placements: vec![Placement { job: job(run), number: 1, node }] })
+    Command::from(state_machine::Place { placements: vec![Placement { job: job(run), number: 1, node }] })
 }
 
 /// Writes a backup of a cluster with `runs` finished runs.
@@ -70,7 +71,7 @@ fn write_filled(runs: u64, file: &Path) -> Result {
             _ => Ok(Fence(index)),
         }
     };
-    apply(Command::from(domain::InitCluster {
+    apply(Command::from(state_machine::InitCluster {
         cluster: ClusterId(1),
         token: TokenId(1),
         token_hash: [7; 32],
@@ -108,7 +109,7 @@ async fn restore(nodes: &mut Nodes, n: usize, backup: &Backup, has: &[u8; 32]) -
     let data_dir = nodes.data_dir(n);
     let node = Backup::claim(&data_dir)?;
     let me = NodeAddress { name: format!("n{n}"), cluster_addr: nodes.addr(n).to_owned() };
-    let options = domain::RestoreOptions { at: LATER, on_disk: [*has].into(), ..Default::default() };
+    let options = state_machine::RestoreOptions { at: LATER, on_disk: [*has].into(), ..Default::default() };
     let restored = backup.restore(&data_dir, node, me, &options).await?;
     nodes.start(n).await?;
     nodes.sees(n, "itself lead", |store| store.leadership().borrow().is_me).await?;
@@ -179,7 +180,7 @@ fn cache(key: &str, node: NodeId, digest: [u8; 32]) -> Command {
         used_at: Timestamp(0),
         trust: None.into(),
     };
-    Command::from(domain::PutCache { repo: REPO, entry, max_bytes: 100 })
+    Command::from(state_machine::PutCache { repo: REPO, entry, max_bytes: 100 })
 }
 
 /// Commands in order, for the entries from `next` on. One push has become a finished run whose status is not
@@ -187,7 +188,7 @@ fn cache(key: &str, node: NodeId, digest: [u8; 32]) -> Command {
 fn underway(node: NodeId, next: u64) -> Vec<Command> {
     let status = StatusApi { forge: "gitea".to_owned(), api_url: "http://x".to_owned(), token: sealed() };
     let accept = |id: DeliveryId, key: &str| {
-        Command::from(domain::AcceptDelivery {
+        Command::from(state_machine::AcceptDelivery {
             id,
             repo: REPO,
             key: key.to_owned(),
@@ -199,10 +200,10 @@ fn underway(node: NodeId, next: u64) -> Vec<Command> {
     let failed =
         NewRun { error: Some("ci.yml:1:1: no".to_owned()), ..NewRun::new(RunId(9), "ci", vec![], vec![]) };
     vec![
-        Command::from(domain::PutRepo {
+        Command::from(state_machine::PutRepo {
             access: ForgeAccess { status: Some(status), ..ForgeAccess::default() },
             approve_forks: true,
-            ..domain::PutRepo::new(
+            ..state_machine::PutRepo::new(
                 REPO,
                 "o/r".parse().expect("a good name"),
                 "https://example.com/o/r".to_owned(),
@@ -210,8 +211,8 @@ fn underway(node: NodeId, next: u64) -> Vec<Command> {
             )
         }),
         accept(PUSHED, "gitea:1"),
-        Command::from(domain::AssignExpansion { delivery: PUSHED, node }),
-        Command::from(domain::ExpandDelivery {
+        Command::from(state_machine::AssignExpansion { delivery: PUSHED, node }),
+        Command::from(state_machine::ExpandDelivery {
             delivery: PUSHED,
             fence: Fence(next + 2),
             commit: "c".to_owned(),
@@ -225,7 +226,7 @@ fn underway(node: NodeId, next: u64) -> Vec<Command> {
             verified: None.into(),
         }),
         accept(WAITS, "gitea:2"),
-        Command::from(domain::AssignExpansion { delivery: WAITS, node }),
+        Command::from(state_machine::AssignExpansion { delivery: WAITS, node }),
         submit(1),
         place(1, node),
         submit(2),

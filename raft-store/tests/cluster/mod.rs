@@ -10,14 +10,15 @@ mod vouched;
 
 use std::collections::BTreeSet;
 
-use domain::{ChangeId, Command, Reply, Right, TokenId};
+use domain::{ChangeId, Reply, Right, TokenId};
 use nodes::{Nodes, Result};
 use raft_store::{ProposeError, TOKEN_FILE};
 use sha2::{Digest, Sha256};
+use state_machine::Command;
 
 fn token(n: u128) -> Command {
     let name = format!("token {n}");
-    Command::from(domain::CreateToken {
+    Command::from(state_machine::CreateToken {
         id: TokenId(n),
         name,
         hash: [n as u8; 32],
@@ -34,7 +35,7 @@ fn submit(spec: usize, label: usize) -> Command {
     let specs = vec![domain::SpecBytes(vec![0; spec].into())];
     let run = domain::NewRun::new(domain::RunId(1), "", vec![job], specs);
     let (key, sender) = (String::new(), String::new());
-    Command::from(domain::SubmitRun { key, digest: [0; 32], sender, run, max_open_jobs: 10 })
+    Command::from(state_machine::SubmitRun { key, digest: [0; 32], sender, run, max_open_jobs: 10 })
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,12 +4,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use domain::{ClusterState, Command, NodeId, TokenId};
+use cluster_state::ClusterState;
+use domain::{NodeId, TokenId};
 use fixtures::wait::{self, Wait};
 use raft_store::clock::SystemClock;
 use raft_store::disk::LocalDisk;
 use raft_store::{Compaction, LogSizes, Options, Store, Timings, Voting, identity};
 use sha2::{Digest, Sha256};
+use state_machine::Command;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use transport::{Dialer, Files, Identity, Limits, Port, Protocol, ca};
@@ -102,7 +104,7 @@ impl Nodes {
         std::fs::write(data_dir.join("joined"), format!("{cluster}\n"))?;
         let hash = Sha256::digest(name).into();
         let expires_at = store.state().now.plus_millis(60_000);
-        let token = Command::from(domain::CreateJoinToken {
+        let token = Command::from(state_machine::CreateJoinToken {
             id: TokenId(n as u128),
             name: name.to_owned(),
             hash,
@@ -110,7 +112,8 @@ impl Nodes {
         });
         store.propose(token).await?.accepted()?;
         let (name, request) = (name.parse()?, [1; 32]);
-        let join = Command::from(domain::Join { token_hash: hash, node, name, cluster_addr: addr, request });
+        let join =
+            Command::from(state_machine::Join { token_hash: hash, node, name, cluster_addr: addr, request });
         store.propose(join).await?.accepted()?;
         Ok(n)
     }

@@ -141,7 +141,11 @@ fn report(what: Progress) -> Command {
 fn first_commands() -> Result<Vec<Command>> {
     let artifacts = vec![Artifact { name: "n".to_owned(), path: "a".to_owned(), size: 4, digest: [4; 32] }];
     Ok(vec![
-        Command::from(domain::InitCluster { cluster: ClusterId(1), token: TokenId(2), token_hash: [3; 32] }),
+        Command::from(state_machine::InitCluster {
+            cluster: ClusterId(1),
+            token: TokenId(2),
+            token_hash: [3; 32],
+        }),
         Command::RegisterNode(NodeRegistration {
             node: NodeId(1),
             name: "n1".parse()?,
@@ -152,14 +156,14 @@ fn first_commands() -> Result<Vec<Command>> {
             capacity: Capacity { resources: Resources { cpu_millis: 1, memory_mib: 2 }, slots: 3 },
             version: "0.1.0".to_owned(),
         }),
-        Command::from(domain::SetDrain {
+        Command::from(state_machine::SetDrain {
             node: NodeId(1),
             drain: true,
             until: Some(Timestamp(2)),
             boot: Some(BootId(3)),
         }),
-        Command::from(domain::LoseNode { node: NodeId(1), boot: BootId(2) }),
-        Command::from(domain::PutRepo {
+        Command::from(state_machine::LoseNode { node: NodeId(1), boot: BootId(2) }),
+        Command::from(state_machine::PutRepo {
             id: RepoId(1),
             name: "o/r".parse()?,
             clone_url: "https://h/o/r".to_owned(),
@@ -178,8 +182,8 @@ fn first_commands() -> Result<Vec<Command>> {
             rootless_docker: None.into(),
             poll_seconds: Default::default(),
         }),
-        Command::from(domain::RemoveRepo { id: RepoId(1) }),
-        Command::from(domain::CreateToken {
+        Command::from(state_machine::RemoveRepo { id: RepoId(1) }),
+        Command::from(state_machine::CreateToken {
             id: TokenId(1),
             name: "t".to_owned(),
             hash: [1; 32],
@@ -187,8 +191,8 @@ fn first_commands() -> Result<Vec<Command>> {
             expires_at: Some(Timestamp(7)),
             grant: None.into(),
         }),
-        Command::from(domain::RevokeToken { id: TokenId(1) }),
-        Command::from(domain::AcceptDelivery {
+        Command::from(state_machine::RevokeToken { id: TokenId(1) }),
+        Command::from(state_machine::AcceptDelivery {
             id: DeliveryId(1),
             repo: RepoId(2),
             key: "github:1".to_owned(),
@@ -196,8 +200,8 @@ fn first_commands() -> Result<Vec<Command>> {
             event: event(),
             only_path: "p".to_owned(),
         }),
-        Command::from(domain::AssignExpansion { delivery: DeliveryId(1), node: NodeId(2) }),
-        Command::from(domain::ExpandDelivery {
+        Command::from(state_machine::AssignExpansion { delivery: DeliveryId(1), node: NodeId(2) }),
+        Command::from(state_machine::ExpandDelivery {
             delivery: DeliveryId(1),
             fence: Fence(2),
             commit: "c".to_owned(),
@@ -210,28 +214,30 @@ fn first_commands() -> Result<Vec<Command>> {
             merge: None.into(),
             verified: None.into(),
         }),
-        Command::from(domain::DeferDelivery {
+        Command::from(state_machine::DeferDelivery {
             delivery: DeliveryId(1),
             fence: Fence(2),
             reason: "r".to_owned(),
             not_before: Timestamp(3),
         }),
-        Command::from(domain::SubmitRun {
+        Command::from(state_machine::SubmitRun {
             key: "k".to_owned(),
             digest: [1; 32],
             sender: "s".to_owned(),
             run: new_run(),
             max_open_jobs: 1000,
         }),
-        Command::from(domain::Rerun {
+        Command::from(state_machine::Rerun {
             id: RunId(1),
             of: RunId(2),
             sender: "s".to_owned(),
             key: String::new(),
         }),
-        Command::from(domain::CancelRun { run: RunId(1), force: false }),
-        Command::from(domain::Place { placements: vec![Placement { job: JOB, number: 1, node: NodeId(1) }] }),
-        Command::from(domain::Unplace { attempt: ATTEMPT, fence: Fence(1), reason: "r".to_owned() }),
+        Command::from(state_machine::CancelRun { run: RunId(1), force: false }),
+        Command::from(state_machine::Place {
+            placements: vec![Placement { job: JOB, number: 1, node: NodeId(1) }],
+        }),
+        Command::from(state_machine::Unplace { attempt: ATTEMPT, fence: Fence(1), reason: "r".to_owned() }),
         report(Progress::Started { at: Timestamp(1) }),
         report(Progress::Steps { steps: steps() }),
         report(Progress::Finished {
@@ -244,46 +250,46 @@ fn first_commands() -> Result<Vec<Command>> {
             annotations: vec![],
             details: None.into(),
         }),
-        Command::from(domain::NoticeSent { run: RunId(1), fence: Fence(2) }),
-        Command::from(domain::ForgetRuns { runs: vec![RunId(1)] }),
-        Command::from(domain::CreateJoinToken {
+        Command::from(state_machine::NoticeSent { run: RunId(1), fence: Fence(2) }),
+        Command::from(state_machine::ForgetRuns { runs: vec![RunId(1)] }),
+        Command::from(state_machine::CreateJoinToken {
             id: TokenId(1),
             name: "t".to_owned(),
             hash: [1; 32],
             expires_at: Timestamp(7),
         }),
-        Command::from(domain::Join {
+        Command::from(state_machine::Join {
             token_hash: [1; 32],
             node: NodeId(1),
             name: "n1".parse()?,
             cluster_addr: "h:1".to_owned(),
             request: [2; 32],
         }),
-        Command::from(domain::RemoveMember { node: NodeId(1), name: "n1".parse()? }),
-        Command::from(domain::PauseRun { run: RunId(1), sender: "s".to_owned() }),
-        Command::from(domain::ResumeRun { run: RunId(1) }),
+        Command::from(state_machine::RemoveMember { node: NodeId(1), name: "n1".parse()? }),
+        Command::from(state_machine::PauseRun { run: RunId(1), sender: "s".to_owned() }),
+        Command::from(state_machine::ResumeRun { run: RunId(1) }),
         report(Progress::Paused { at: Timestamp(1) }),
         report(Progress::Resumed),
-        Command::from(domain::DecideJob {
+        Command::from(state_machine::DecideJob {
             job: JOB,
             verdict: Verdict::Become { jobs: new_run().jobs, specs: vec![SpecBytes(Arc::from([7]))] },
         }),
-        Command::from(domain::ApproveRun { run: RunId(1), sender: "s".to_owned() }),
-        Command::from(domain::PutSecret { repo: RepoId(1), name: "N".to_owned(), value: sealed() }),
-        Command::from(domain::RemoveSecret { repo: RepoId(1), name: "N".to_owned() }),
-        Command::from(domain::PutCache { repo: RepoId(1), entry: cache(), max_bytes: 9 }),
-        Command::from(domain::UseCache {
+        Command::from(state_machine::ApproveRun { run: RunId(1), sender: "s".to_owned() }),
+        Command::from(state_machine::PutSecret { repo: RepoId(1), name: "N".to_owned(), value: sealed() }),
+        Command::from(state_machine::RemoveSecret { repo: RepoId(1), name: "N".to_owned() }),
+        Command::from(state_machine::PutCache { repo: RepoId(1), entry: cache(), max_bytes: 9 }),
+        Command::from(state_machine::UseCache {
             repo: RepoId(1),
             scope: "s".to_owned(),
             key: "k".to_owned(),
             version: [2; 32],
         }),
-        Command::from(domain::RemoveCaches {
+        Command::from(state_machine::RemoveCaches {
             repo: RepoId(1),
             scope: "s".to_owned(),
             key_prefix: "k".to_owned(),
         }),
-        Command::from(domain::Tick {
+        Command::from(state_machine::Tick {
             id: DeliveryId(1),
             repo: RepoId(1),
             path: "p".to_owned(),
@@ -291,9 +297,13 @@ fn first_commands() -> Result<Vec<Command>> {
             zone: "Z".to_owned(),
             due: Timestamp(3),
         }),
-        Command::from(domain::PutVariable { repo: RepoId(1), name: "N".to_owned(), value: "v".to_owned() }),
-        Command::from(domain::RemoveVariable { repo: RepoId(1), name: "N".to_owned() }),
-        Command::from(domain::PutEnvironment {
+        Command::from(state_machine::PutVariable {
+            repo: RepoId(1),
+            name: "N".to_owned(),
+            value: "v".to_owned(),
+        }),
+        Command::from(state_machine::RemoveVariable { repo: RepoId(1), name: "N".to_owned() }),
+        Command::from(state_machine::PutEnvironment {
             repo: RepoId(1),
             name: "live".to_owned(),
             approval: true,
@@ -302,9 +312,9 @@ fn first_commands() -> Result<Vec<Command>> {
             wait_seconds: None.into(),
             reviewers: None.into(),
         }),
-        Command::from(domain::RemoveEnvironment { repo: RepoId(1), name: "live".to_owned() }),
-        Command::from(domain::ReviewJob { job: JOB, approve: true, sender: "s".to_owned() }),
-        Command::from(domain::EndBackoff { job: JOB }),
+        Command::from(state_machine::RemoveEnvironment { repo: RepoId(1), name: "live".to_owned() }),
+        Command::from(state_machine::ReviewJob { job: JOB, approve: true, sender: "s".to_owned() }),
+        Command::from(state_machine::EndBackoff { job: JOB }),
         RaiseRelease { to: Release { major: 0, minor: 2 } }.into(),
         Reseal { repo: RepoId(1), old: sealed(), new: Sealed::default() }.into(),
         AnnounceKeys { node: NodeId(1), keys: Arc::from([KeyId([1, 2, 3, 4])]) }.into(),
@@ -365,7 +375,7 @@ fn commands_of_people() -> Result<Vec<Command>> {
             .into(),
         CloseSession { key: [1; 32] }.into(),
         RerunJobs { id: RunId(1), of: RunId(2), scope: RerunScope::Job(3), sender, key }.into(),
-        domain::CancelDelivery { delivery: DeliveryId(1), sender: "s".to_owned() }.into(),
+        state_machine::CancelDelivery { delivery: DeliveryId(1), sender: "s".to_owned() }.into(),
         PutRule { name: "n".into(), rule }.into(),
         RemoveRule { name: "n".into() }.into(),
         ResealShared { old: sealed(), new: Sealed::default() }.into(),
@@ -423,7 +433,7 @@ fn commands_of_health() -> Vec<Command> {
 }
 
 fn commands_of_repair() -> Vec<Command> {
-    vec![domain::ForgetLostOutput.into()]
+    vec![state_machine::ForgetLostOutput.into()]
 }
 
 fn commands_like_github() -> Vec<Command> {
@@ -431,11 +441,16 @@ fn commands_like_github() -> Vec<Command> {
     let (environment, name) = ("e".to_owned(), "N".to_owned());
     let value = "v".to_owned();
     vec![
-        domain::ExpireJobs { jobs: vec![job] }.into(),
-        domain::JobStatusSent { job, fence: Fence(4) }.into(),
-        domain::PutEnvironmentVariable { repo, environment: environment.clone(), name: name.clone(), value }
-            .into(),
-        domain::RemoveEnvironmentVariable { repo, environment, name }.into(),
+        state_machine::ExpireJobs { jobs: vec![job] }.into(),
+        state_machine::JobStatusSent { job, fence: Fence(4) }.into(),
+        state_machine::PutEnvironmentVariable {
+            repo,
+            environment: environment.clone(),
+            name: name.clone(),
+            value,
+        }
+        .into(),
+        state_machine::RemoveEnvironmentVariable { repo, environment, name }.into(),
     ]
 }
 
@@ -444,7 +459,8 @@ fn commands_of_trust() -> Vec<Command> {
     let limits = domain::SecretLimits { refs, events: vec![EventKind::Release], workflows };
     let (environment, name) = (Some("e".to_owned()), "N".to_owned());
     vec![
-        domain::PutLimitedSecret { repo: RepoId(1), environment, name, value: Some(sealed()), limits }.into(),
+        state_machine::PutLimitedSecret { repo: RepoId(1), environment, name, value: Some(sealed()), limits }
+            .into(),
     ]
 }
 
@@ -475,7 +491,7 @@ fn commands_of_teams() -> Result<Vec<Command>> {
     });
     let (address, repos_version) = (Some([192, 0, 2, 1].into()), Fence(4));
     let grant = Arc::new(Grant { repos: vec![text()], ad_hoc: true });
-    let token = domain::CreateToken {
+    let token = state_machine::CreateToken {
         id: TokenId(5),
         name: text(),
         hash: [6; 32],
@@ -483,7 +499,7 @@ fn commands_of_teams() -> Result<Vec<Command>> {
         expires_at: Some(Timestamp(7)),
         grant: None.into(),
     };
-    let facts = domain::ForgeFacts {
+    let facts = cluster_state::ForgeFacts {
         id: 8,
         owner_id: 9,
         name: "a/b".parse()?,
@@ -492,19 +508,20 @@ fn commands_of_teams() -> Result<Vec<Command>> {
         is_archived: false.into(),
     };
     let access = domain::ForgeAccess { clone: domain::CloneCredential::Token(sealed()), status: None };
-    let rerun = domain::Rerun { id: RunId(1), of: RunId(2), sender: text(), key: text() };
+    let rerun = state_machine::Rerun { id: RunId(1), of: RunId(2), sender: text(), key: text() };
     let (blob, places) = (domain::Blob { digest: [1; 32], size: 2 }, vec![domain::CopyLocation::Bucket]);
     Ok(vec![
-        domain::PutConnection { name: name.clone(), settings, expected_version: Some(Fence(1)) }.into(),
-        domain::RemoveConnection { name: name.clone() }.into(),
-        domain::ReportConnection {
+        state_machine::PutConnection { name: name.clone(), settings, expected_version: Some(Fence(1)) }
+            .into(),
+        state_machine::RemoveConnection { name: name.clone() }.into(),
+        state_machine::ReportConnection {
             name: name.clone(),
             version: Fence(1),
             problem: Some(text()),
             is_down: true,
         }
         .into(),
-        domain::SignIn {
+        state_machine::SignIn {
             person,
             connection: name.clone(),
             subject: "s".into(),
@@ -516,19 +533,19 @@ fn commands_of_teams() -> Result<Vec<Command>> {
             address,
         }
         .into(),
-        domain::RenewPerson { person, profile: Some(profile), repos_version }.into(),
-        domain::ReplaceCredentials { person, old: sealed(), new: Sealed::default() }.into(),
-        domain::RemovePerson { person }.into(),
-        domain::CreateOwnToken(token).into(),
-        domain::RevokeOwnToken { id: TokenId(5) }.into(),
-        domain::PutRole {
+        state_machine::RenewPerson { person, profile: Some(profile), repos_version }.into(),
+        state_machine::ReplaceCredentials { person, old: sealed(), new: Sealed::default() }.into(),
+        state_machine::RemovePerson { person }.into(),
+        state_machine::CreateOwnToken(token).into(),
+        state_machine::RevokeOwnToken { id: TokenId(5) }.into(),
+        state_machine::PutRole {
             principal: Principal::Group { connection: name.clone(), name: text() },
             role: Role::Maintainer,
             grant,
         }
         .into(),
-        domain::RemoveRole { principal: Principal::Person(person), role: Role::Administrator }.into(),
-        domain::EnableRepo {
+        state_machine::RemoveRole { principal: Principal::Person(person), role: Role::Administrator }.into(),
+        state_machine::EnableRepo {
             disabled_workflows: Default::default(),
             shadow: Default::default(),
             id: repo,
@@ -539,8 +556,8 @@ fn commands_of_teams() -> Result<Vec<Command>> {
             expected_version: Some(Fence(1)),
         }
         .into(),
-        domain::DisableRepo { repo }.into(),
-        domain::UpdateLinkedRepo {
+        state_machine::DisableRepo { repo }.into(),
+        state_machine::UpdateLinkedRepo {
             repo,
             facts: Some(facts),
             is_missing: false,
@@ -548,37 +565,42 @@ fn commands_of_teams() -> Result<Vec<Command>> {
             pushes_checked_until: Some(Timestamp(1)),
         }
         .into(),
-        domain::SetPublic { repo, is_public: true }.into(),
-        domain::ReportContact {
+        state_machine::SetPublic { repo, is_public: true }.into(),
+        state_machine::ReportContact {
             repo,
             kind: ContactKind::Status,
             error: Some(text()),
             is_of_connection: true,
         }
         .into(),
-        domain::RerunFromForge { rerun: rerun.clone(), scope: Some(domain::RerunScope::Job(1)) }.into(),
-        domain::PutPrefixSecret {
+        state_machine::RerunFromForge {
+            rerun: rerun.clone(),
+            scope: Some(cluster_state::RerunScope::Job(1)),
+        }
+        .into(),
+        state_machine::PutPrefixSecret {
             prefix: text(),
             name: text(),
             value: Some(sealed()),
             limits: Some(Default::default()),
         }
         .into(),
-        domain::RemovePrefixSecret { prefix: text(), name: text() }.into(),
-        domain::PutPrefixVariable { prefix: text(), name: text(), value: text() }.into(),
-        domain::RemovePrefixVariable { prefix: text(), name: text() }.into(),
-        domain::RecordAction {
+        state_machine::RemovePrefixSecret { prefix: text(), name: text() }.into(),
+        state_machine::PutPrefixVariable { prefix: text(), name: text(), value: text() }.into(),
+        state_machine::RemovePrefixVariable { prefix: text(), name: text() }.into(),
+        state_machine::RecordAction {
             action: text(),
             target: text(),
             repo: "a/b".parse().ok(),
             refusal: Some(text()),
         }
         .into(),
-        domain::RecordRefusedSignIn { connection: name, name: text(), address, refusal: text() }.into(),
-        domain::RecordJobSecrets { node, attempt: ATTEMPT, names: vec![text()] }.into(),
-        domain::ArchiveAudit { node, first: 1, last: 2, blob, places }.into(),
-        domain::RerunFresh { rerun, scope: None }.into(),
-        domain::AcceptTrial {
+        state_machine::RecordRefusedSignIn { connection: name, name: text(), address, refusal: text() }
+            .into(),
+        state_machine::RecordJobSecrets { node, attempt: ATTEMPT, names: vec![text()] }.into(),
+        state_machine::ArchiveAudit { node, first: 1, last: 2, blob, places }.into(),
+        state_machine::RerunFresh { rerun, scope: None }.into(),
+        state_machine::AcceptTrial {
             repo: RepoId(1),
             trial: domain::Trial { delivery: DeliveryId(2), base: text(), has_secrets: true },
             event: domain::Event::new(domain::EventKind::Push).into(),
@@ -590,15 +612,16 @@ fn commands_of_teams() -> Result<Vec<Command>> {
 }
 
 fn commands_of_shells() -> Vec<Command> {
-    let rerun = domain::Rerun { id: RunId(1), of: RunId(2), sender: "t".to_owned(), key: "t".to_owned() };
+    let rerun =
+        state_machine::Rerun { id: RunId(1), of: RunId(2), sender: "t".to_owned(), key: "t".to_owned() };
     let size = domain::TerminalSize { rows: 24, columns: 80 };
     let terminal = Some(domain::Terminal { kind: "xterm".to_owned(), size });
     let program = domain::ShellProgram { command: vec!["sh".to_owned()], terminal };
     vec![
-        domain::RerunDebug { rerun, scope: None, is_fresh: true, keep_seconds: 60 }.into(),
-        domain::KeepAttempt { attempt: ATTEMPT, fence: Fence(3), node: NodeId(1) }.into(),
-        domain::ReleaseJob { job: JOB }.into(),
-        domain::EnterJob { id: domain::ShellId(4), attempt: ATTEMPT, program }.into(),
+        state_machine::RerunDebug { rerun, scope: None, is_fresh: true, keep_seconds: 60 }.into(),
+        state_machine::KeepAttempt { attempt: ATTEMPT, fence: Fence(3), node: NodeId(1) }.into(),
+        state_machine::ReleaseJob { job: JOB }.into(),
+        state_machine::EnterJob { id: domain::ShellId(4), attempt: ATTEMPT, program }.into(),
     ]
 }
 
@@ -607,15 +630,18 @@ fn commands_of_provenance() -> Vec<Command> {
         domain::ProvenanceKey { public: [1].into(), private: Sealed([2].into()), created_at: Timestamp(3) };
     let (blob, job) = (domain::Blob { digest: [4; 32], size: 5 }, JobId { run: RunId(6), index: 7 });
     let segment = domain::StatementSegment { blob, statements: 8, signed_at: Timestamp(9) };
-    let segment =
-        Some(domain::NewSegment { segment, node: NodeId(10), places: vec![domain::CopyLocation::Bucket] });
+    let segment = Some(state_machine::NewSegment {
+        segment,
+        node: NodeId(10),
+        places: vec![domain::CopyLocation::Bucket],
+    });
     let attempts = vec![(AttemptId { job, number: 1 }, Some(domain::FileCounts { same: 11, different: 12 }))];
     vec![
-        domain::CreateProvenanceKey(key.clone()).into(),
-        domain::RotateProvenanceKey(key).into(),
-        domain::AddStatements { attempts, segment: segment.clone() }.into(),
-        domain::ReplaceSegments { old: vec![(13, blob)], merged: segment }.into(),
-        domain::RebuildJob {
+        state_machine::CreateProvenanceKey(key.clone()).into(),
+        state_machine::RotateProvenanceKey(key).into(),
+        state_machine::AddStatements { attempts, segment: segment.clone() }.into(),
+        state_machine::ReplaceSegments { old: vec![(13, blob)], merged: segment }.into(),
+        state_machine::RebuildJob {
             id: RunId(14),
             job,
             with_secrets: true,
@@ -628,8 +654,8 @@ fn commands_of_provenance() -> Vec<Command> {
 }
 
 fn commands_of_workers() -> Vec<Command> {
-    let (pool, name) = (|| "pool".to_owned(), || domain::machine_name("pool", 1).expect("a name"));
-    let token = domain::CreateJoinToken {
+    let (pool, name) = (|| "pool".to_owned(), || planner::machine_name("pool", 1).expect("a name"));
+    let token = state_machine::CreateJoinToken {
         id: TokenId(2),
         name: "t".to_owned(),
         hash: [3; 32],
@@ -649,16 +675,19 @@ fn commands_of_workers() -> Vec<Command> {
         chosen_trust: None.into(),
     };
     vec![
-        domain::CreateWorkerToken { token, grant: domain::WorkerGrant { pool: pool(), is_reusable: true } }
-            .into(),
-        domain::LinkWorker { worker: NodeId(13), peer: NodeId(14), claim: None.into() }.into(),
-        domain::RemoveWorker { node: NodeId(15) }.into(),
-        domain::PutPool(settings.into()).into(),
-        domain::RemovePool { name: pool(), is_forced: true }.into(),
-        domain::AddMachines { pool: pool(), counted: 16, machines: vec![(name(), [17; 32])] }.into(),
-        domain::RetireMachine { name: name(), failure: Some("late".to_owned()) }.into(),
-        domain::ForgetMachine { name: name() }.into(),
-        domain::ReportPool { pool: pool(), why: "quota".to_owned() }.into(),
+        state_machine::CreateWorkerToken {
+            token,
+            grant: domain::WorkerGrant { pool: pool(), is_reusable: true },
+        }
+        .into(),
+        state_machine::LinkWorker { worker: NodeId(13), peer: NodeId(14), claim: None.into() }.into(),
+        state_machine::RemoveWorker { node: NodeId(15) }.into(),
+        state_machine::PutPool(settings.into()).into(),
+        state_machine::RemovePool { name: pool(), is_forced: true }.into(),
+        state_machine::AddMachines { pool: pool(), counted: 16, machines: vec![(name(), [17; 32])] }.into(),
+        state_machine::RetireMachine { name: name(), failure: Some("late".to_owned()) }.into(),
+        state_machine::ForgetMachine { name: name() }.into(),
+        state_machine::ReportPool { pool: pool(), why: "quota".to_owned() }.into(),
     ]
 }
 
@@ -674,12 +703,21 @@ fn commands_of_machines() -> Vec<Command> {
     let image =
         domain::ImageKey { name: "ubuntu-latest".into(), arch: "amd64".into(), pool: Some("a".into()) };
     vec![
-        domain::SwitchEdition { to: domain::Edition::V0_4, includes_cluster: true, repos: vec![RepoId(1)] }
-            .into(),
-        domain::ReportImage { node: NodeId(1), image, report: domain::ImageReport::Built(built) }.into(),
-        domain::RefreshImages.into(),
-        domain::SetTime { to: Timestamp(7) }.into(),
-        domain::StartRerun {
+        state_machine::SwitchEdition {
+            to: domain::Edition::V0_4,
+            includes_cluster: true,
+            repos: vec![RepoId(1)],
+        }
+        .into(),
+        state_machine::ReportImage {
+            node: NodeId(1),
+            image,
+            report: state_machine::ImageReport::Built(built),
+        }
+        .into(),
+        state_machine::RefreshImages.into(),
+        state_machine::SetTime { to: Timestamp(7) }.into(),
+        state_machine::StartRerun {
             id: RunId(1),
             of: RunId(2),
             scope: Some(RerunScope::Job(3)),
@@ -689,21 +727,29 @@ fn commands_of_machines() -> Vec<Command> {
             key: "k".to_owned(),
         }
         .into(),
-        domain::StoreSecret {
-            scope: domain::ValueScope::Environment(RepoId(1), "live".to_owned()),
+        state_machine::StoreSecret {
+            scope: cluster_state::ValueScope::Environment(RepoId(1), "live".to_owned()),
             name: "N".to_owned(),
             value: Some(sealed()),
             limits: Some(domain::SecretLimits::default()),
         }
         .into(),
-        domain::DeleteSecret { scope: domain::ValueScope::Repo(RepoId(1)), name: "N".to_owned() }.into(),
-        domain::StoreVariable {
-            scope: domain::ValueScope::Prefix("acme/".to_owned()),
+        state_machine::DeleteSecret {
+            scope: cluster_state::ValueScope::Repo(RepoId(1)),
+            name: "N".to_owned(),
+        }
+        .into(),
+        state_machine::StoreVariable {
+            scope: cluster_state::ValueScope::Prefix("acme/".to_owned()),
             name: "N".to_owned(),
             value: "v".to_owned(),
         }
         .into(),
-        domain::DeleteVariable { scope: domain::ValueScope::Repo(RepoId(1)), name: "N".to_owned() }.into(),
+        state_machine::DeleteVariable {
+            scope: cluster_state::ValueScope::Repo(RepoId(1)),
+            name: "N".to_owned(),
+        }
+        .into(),
     ]
 }
 
@@ -742,10 +788,10 @@ fn commands_of_proofs() -> Vec<Command> {
         is_enforced: true,
     };
     vec![
-        domain::CreateIdentityKey(key.clone()).into(),
-        domain::RotateIdentityKey { key, delay_seconds: 4, revokes: true }.into(),
-        domain::PutWorkflowPolicy { repos: "*".to_owned(), policy: policy.into() }.into(),
-        domain::RemoveWorkflowPolicy { repos: "*".to_owned() }.into(),
+        state_machine::CreateIdentityKey(key.clone()).into(),
+        state_machine::RotateIdentityKey { key, delay_seconds: 4, revokes: true }.into(),
+        state_machine::PutWorkflowPolicy { repos: "*".to_owned(), policy: policy.into() }.into(),
+        state_machine::RemoveWorkflowPolicy { repos: "*".to_owned() }.into(),
     ]
 }
 
@@ -755,14 +801,14 @@ fn commands_of_verdicts() -> Vec<Command> {
         level: domain::TrustLevel::Branch,
     };
     vec![
-        domain::AddInfluences {
+        state_machine::AddInfluences {
             attempt: ATTEMPT,
             fence: Fence(9),
             node: NodeId(1),
             influences: vec![influence],
         }
         .into(),
-        domain::MountVolumes {
+        state_machine::MountVolumes {
             attempt: ATTEMPT,
             fence: Fence(9),
             node: NodeId(1),
@@ -772,7 +818,7 @@ fn commands_of_verdicts() -> Vec<Command> {
             }),
         }
         .into(),
-        domain::AcceptForgeDispatch(Box::new(domain::AcceptDelivery {
+        state_machine::AcceptForgeDispatch(Box::new(state_machine::AcceptDelivery {
             id: DeliveryId(1),
             repo: RepoId(1),
             key: "github:1".to_owned(),
@@ -781,28 +827,33 @@ fn commands_of_verdicts() -> Vec<Command> {
             only_path: "ci.yml".to_owned(),
         }))
         .into(),
-        domain::BindGroups { connection: "forge".into(), ids: [("acme".to_owned(), 7)].into() }.into(),
-        domain::SwitchRepo { repo: RepoId(1), is_enabled: false }.into(),
-        domain::SwitchWorkflow { repo: RepoId(1), path: "ci.yml".into(), is_enabled: false }.into(),
-        domain::MoveRefs {
+        state_machine::BindGroups { connection: "forge".into(), ids: [("acme".to_owned(), 7)].into() }.into(),
+        state_machine::SwitchRepo { repo: RepoId(1), is_enabled: false }.into(),
+        state_machine::SwitchWorkflow { repo: RepoId(1), path: "ci.yml".into(), is_enabled: false }.into(),
+        state_machine::MoveRefs {
             repo: RepoId(1),
-            moves: vec![domain::RefMove::end_of_first_list()],
+            moves: vec![cluster_state::RefMove::end_of_first_list()],
             deliveries: Vec::new(),
         }
         .into(),
-        domain::SetProtectedBranches { repo: RepoId(1), names: vec!["release".to_owned()] }.into(),
-        domain::SetShadow { repo: RepoId(1), shadow: Some(domain::Shadow { has_secrets: true }) }.into(),
-        domain::ContinueRunNumbers { repo: RepoId(1), path: "ci.yml".to_owned(), last: 41 }.into(),
-        domain::DeleteRun { run: RunId(1) }.into(),
-        domain::DeleteLogs { run: RunId(1), job: Some(2) }.into(),
-        domain::DeleteRunArtifact { run: RunId(1), name: "a".into() }.into(),
-        domain::ChooseMail { address: Some("a@b".to_owned()), on_failure: Some(false), on_approval: None }
+        state_machine::SetProtectedBranches { repo: RepoId(1), names: vec!["release".to_owned()] }.into(),
+        state_machine::SetShadow { repo: RepoId(1), shadow: Some(domain::Shadow { has_secrets: true }) }
             .into(),
-        domain::ClosePullRequest { runs: vec![RunId(1)] }.into(),
-        domain::DeploymentSent {
+        state_machine::ContinueRunNumbers { repo: RepoId(1), path: "ci.yml".to_owned(), last: 41 }.into(),
+        state_machine::DeleteRun { run: RunId(1) }.into(),
+        state_machine::DeleteLogs { run: RunId(1), job: Some(2) }.into(),
+        state_machine::DeleteRunArtifact { run: RunId(1), name: "a".into() }.into(),
+        state_machine::ChooseMail {
+            address: Some("a@b".to_owned()),
+            on_failure: Some(false),
+            on_approval: None,
+        }
+        .into(),
+        state_machine::ClosePullRequest { runs: vec![RunId(1)] }.into(),
+        state_machine::DeploymentSent {
             job: domain::JobId { run: RunId(1), index: 2 },
             fence: Fence(3),
-            result: domain::DeploymentResult::Refused("why".to_owned()),
+            result: state_machine::DeploymentResult::Refused("why".to_owned()),
         }
         .into(),
     ]

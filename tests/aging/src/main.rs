@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use clap::Parser;
-use domain::ClusterState;
+use cluster_state::ClusterState;
 use fixtures::wait::Wait;
 use raft_store::AppliedState;
 use raft_store::backup::{Backup, CapturedState};

@@ -6,17 +6,21 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use cluster_state::{ClusterState, Retention};
 use domain::limits::DAY_MILLIS;
 use domain::settings::MEMORY_SECONDS;
 use domain::{
-    AcceptDelivery, AssignExpansion, AttemptDetails, AttemptId, AttemptReport, ClusterState, Command,
-    CopyLocation, DecideJob, DeliveryId, Entry, Event, ExpandDelivery, Fence, JobId, JobSpec, JobState,
-    LogIndex, Material, MaterialKind, Materials, NewRun, NodeId, Outcome, Phase, Place, Placement, Progress,
-    Reply, RepoId, ResourceUse, Resources, Retention, RunId, SealLogs, StepResult, Timestamp, Verdict,
+    AttemptDetails, AttemptId, CopyLocation, DeliveryId, Event, Fence, JobId, JobSpec, JobState, LogIndex,
+    Material, MaterialKind, Materials, NewRun, NodeId, Outcome, Phase, Reply, RepoId, ResourceUse, Resources,
+    RunId, StepResult, Timestamp, Verdict,
 };
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use replication::SegmentBuilder;
+use state_machine::{
+    AcceptDelivery, AssignExpansion, AttemptReport, Command, DecideJob, Entry, ExpandDelivery, Place,
+    Placement, Progress, SealLogs,
+};
 use storage::blobs::Blobs;
 
 use crate::logs::Logs;
@@ -202,7 +206,7 @@ impl Past {
     }
 
     fn steps(&self, job: JobId, began: Timestamp, outcome: Outcome) -> Result<Vec<StepResult>> {
-        let specs = codec::job_spec::<JobSpec>(&self.state, job)?.context("a job has no steps")?.steps;
+        let specs = self.state.job_spec::<JobSpec>(job)?.context("a job has no steps")?.steps;
         let (count, millis) = (specs.len() as u64, self.millis_per_job / specs.len().max(1) as u64);
         let result = |(number, spec): (u64, domain::StepSpec)| {
             let outcome = if number + 1 == count { outcome } else { Outcome::Succeeded };

@@ -1,12 +1,13 @@
 //! Changes of the storage, in the form in which the workload reports them to the model.
 
-use domain::{ClusterId, Command, Entry, Right, Timestamp, TokenId};
+use domain::{ClusterId, Right, Timestamp, TokenId};
 use openraft::EntryPayload;
 use openraft::LogId;
 use openraft::alias::{EntryOf, LogIdOf};
 use openraft::entry::RaftEntry;
 use raft_store::{Proposal, TypeConfig};
 use serde::{Deserialize, Serialize};
+use state_machine::{Command, Entry};
 
 /// A log id: term and index.
 pub type Id = (u64, u64);
@@ -61,12 +62,12 @@ pub fn entry(term: u64, index: u64, salt: u64) -> EntryOf<TypeConfig> {
         _ => mixed >> 57,
     };
     let command = match index {
-        1 => Command::from(domain::InitCluster {
+        1 => Command::from(state_machine::InitCluster {
             cluster: ClusterId(1),
             token: TokenId(1),
             token_hash: [7; 32],
         }),
-        _ => Command::from(domain::CreateToken {
+        _ => Command::from(state_machine::CreateToken {
             id: TokenId(u128::from(mixed)),
             // Use letters, so that no sector of the content consists of zeros.
             name: format!("{mixed:x}").chars().cycle().take(length as usize).collect(),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use domain::ClusterState;
+use cluster_state::ClusterState;
 use openraft::alias::LogIdOf;
 use openraft::entry::EntryPayload;
 use openraft::storage::{RaftLogReader, RaftLogStorage, RaftStateMachine};

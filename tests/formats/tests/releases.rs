@@ -21,7 +21,7 @@ macro_rules! table_rows {
         }
     };
 }
-domain::tables!(table_rows);
+cluster_state::tables!(table_rows);
 
 fn assert_unchanged(file: &str, forms_of: fn(u8) -> Forms) {
     let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released");
@@ -45,12 +45,12 @@ fn assert_unchanged(file: &str, forms_of: fn(u8) -> Forms) {
 fn stored_records_keep_their_bytes() {
     assert_unchanged("stored.txt", |format| {
         Forms::new(format)
-            .with::<domain::Entry>("Entry")
+            .with::<state_machine::Entry>("Entry")
             .with::<TableRow>("TableRow")
             .with::<domain::JobSpec>("JobSpec")
             .with::<domain::GroupSpec>("GroupSpec")
             .with::<domain::UndecidedSpec>("UndecidedSpec")
-            .with::<domain::AttemptReport>("AttemptReport")
+            .with::<state_machine::AttemptReport>("AttemptReport")
             .with::<domain::AuditRecord>("AuditRecord")
             .with::<domain::TestResults>("TestResults")
             .with::<provenance::Summary>("StatementSummary")

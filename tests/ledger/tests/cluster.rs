@@ -5,11 +5,11 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
+use cluster_state::{ClusterState, Retention, invariants};
 use common::lock;
 use domain::limits::DAY_MILLIS;
 use domain::{
-    BootId, Capacity, ClusterState, Command, Effect, Entry, Labels, LogIndex, NodeId, NodeRegistration,
-    Reply, Resources, Retention, RunId, RunKey, Timestamp, invariants, settings,
+    BootId, Capacity, Labels, LogIndex, NodeId, Reply, Resources, RunId, RunKey, Timestamp, settings,
 };
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -18,6 +18,7 @@ use raft_store::replica::{Leadership, ProposeError, Replica};
 use replication::buckets::Bucket;
 use replication::bulk::{BulkRequest, BulkService as _, FetchError, Peers};
 use replication::{ClusterStorage, StorageParts};
+use state_machine::{Command, Effect, Entry, NodeRegistration};
 use storage::blobs::{Blobs, ByteStream};
 use storage::logs::LogStore;
 use tokio::sync::{broadcast, watch};
@@ -49,17 +50,17 @@ impl Cluster {
         let bucket = has_bucket.then(Bucket::in_memory);
         let mut cluster =
             Self { shared, bucket, indexers: BTreeMap::new(), tasks: JoinSet::new(), last_node: 0, dir };
-        cluster.apply(domain::InitCluster {
+        cluster.apply(state_machine::InitCluster {
             cluster: domain::ClusterId(1),
             token: domain::TokenId(1),
             token_hash: [1; 32],
         });
         let nodes = [(); 3].map(|()| cluster.start(cluster.new_disk()));
-        cluster.apply(domain::RaiseRelease { to: domain::Release::current() });
+        cluster.apply(state_machine::RaiseRelease { to: domain::Release::current() });
         let mut values = cluster.state().with_default_retention(Retention::default().to_values());
         values.extend([settings::REPLICAS.with(2), settings::BUCKET.with(String::new())]);
-        cluster.apply(domain::AnnounceSettings { node: nodes[0], values: Arc::new(values) });
-        cluster.apply(domain::AdoptSettings { nodes: vec![nodes[0]] });
+        cluster.apply(state_machine::AnnounceSettings { node: nodes[0], values: Arc::new(values) });
+        cluster.apply(state_machine::AdoptSettings { nodes: vec![nodes[0]] });
         cluster
     }
 
@@ -148,7 +149,7 @@ impl Cluster {
     pub fn pass(&self, millis: u64) {
         let to = self.now().plus_millis(millis);
         *lock(&self.shared.now) = to;
-        self.apply(domain::SetTime { to });
+        self.apply(state_machine::SetTime { to });
     }
 
     pub fn apply(&self, command: impl Into<Command>) {
@@ -165,8 +166,8 @@ impl Cluster {
         self.survey().await;
         let state = self.state();
         let keep = Retention::default().agreed_in(&state);
-        self.apply(domain::ExpireArtifacts { artifacts: state.expired_artifacts(now) });
-        self.apply(domain::ExpireLogs { runs: state.runs_with_expired_logs(keep, now) });
+        self.apply(state_machine::ExpireArtifacts { artifacts: state.expired_artifacts(now) });
+        self.apply(state_machine::ExpireLogs { runs: state.runs_with_expired_logs(keep, now) });
         self.apply(state.expired_history(keep, now));
         for day in self.state().runs_to_archive(now, 30 * DAY_MILLIS) {
             peers[0].archive_runs(day).await.unwrap();

@@ -3,14 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use cluster_state::{ClusterState, RefMove};
 use domain::limits::DAY_MILLIS;
-use domain::{
-    BackupFile, BackupFolder, ClusterId, ClusterState, CopyLocation, LogIndex, NodeId, RECOVERED_PUSH,
-    RefMove, RestoreOptions,
-};
+use domain::{BackupFile, BackupFolder, ClusterId, CopyLocation, LogIndex, NodeId, RECOVERED_PUSH};
 use futures::TryStreamExt as _;
 use rand::RngExt as _;
 use replication::BucketListing;
+use state_machine::RestoreOptions;
 use storage::blobs::DiskSpace;
 
 use crate::ledger::{Entries, Violation};
@@ -57,7 +56,7 @@ impl Year {
             is_damaged: false,
         });
         let folder = Arc::new(BackupFolder { files: files.collect(), ..BackupFolder::default() });
-        self.cluster.apply(domain::ReportBackups { node: peer.parts().node, is_bucket: true, folder });
+        self.cluster.apply(state_machine::ReportBackups { node: peer.parts().node, is_bucket: true, folder });
     }
 
     /// With a bucket, all disks are lost. Without one, their blobs survive, and the new peers are reseeded.
@@ -94,13 +93,13 @@ impl Year {
         for _ in 0..2 {
             self.cluster.start(disks.pop().unwrap_or_else(|| self.cluster.new_disk()));
         }
-        self.cluster.apply(domain::SealLogs { node, logs });
+        self.cluster.apply(state_machine::SealLogs { node, logs });
         self.ledger.entries = entries;
         self.ledger.permitted.clear();
         if self.ledger.entries.last_commit < self.head {
             self.deliver(&format!("git:{RECOVERED_PUSH}"))?;
         }
-        self.cluster.apply(domain::MoveRefs {
+        self.cluster.apply(state_machine::MoveRefs {
             repo: REPO,
             moves: vec![RefMove::end_of_catching_up()],
             deliveries: Vec::new(),
@@ -125,7 +124,8 @@ impl Year {
                 self.ledger.destroyed += &String::from_utf8_lossy(&std::fs::read(disk.path(digest)).unwrap());
             }
         }
-        self.cluster.apply(domain::RemoveMember { node, name: state.member_name(node).unwrap().clone() });
+        self.cluster
+            .apply(state_machine::RemoveMember { node, name: state.member_name(node).unwrap().clone() });
         self.cluster.start(self.cluster.new_disk());
         self.cluster.keep_up().await;
         self.compare().await

@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use domain::limits::DAY_MILLIS;
 use domain::{
-    AttemptId, AttemptReport, Blob, CacheEntry, Concurrency, DeliveryId, Event, EventKind, Fence, JobId,
-    NewJob, NewRun, NodeId, Outcome, Pack, Placement, Progress, RunId, RunKey, SealedLog, SpecBytes,
+    AttemptId, Blob, CacheEntry, Concurrency, DeliveryId, Event, EventKind, Fence, JobId, NewJob, NewRun,
+    NodeId, Outcome, Pack, RunId, RunKey, SealedLog, SpecBytes,
 };
 use rand::RngExt as _;
+use state_machine::{AttemptReport, Placement, Progress};
 
 use crate::ledger::{Output, Violation};
 use crate::year::{REPO, Year};
@@ -28,7 +29,7 @@ impl Year {
         let git_ref = "refs/heads/main".to_owned();
         let event = Event { commit: commit.clone(), git_ref: git_ref.clone(), ..Event::new(EventKind::Push) };
         let key = format!("{key}{id}");
-        self.cluster.apply(domain::AcceptDelivery {
+        self.cluster.apply(state_machine::AcceptDelivery {
             id,
             repo: REPO,
             key,
@@ -37,7 +38,7 @@ impl Year {
             only_path: String::new(),
         });
         let node = self.any_peer().parts().node;
-        self.cluster.apply(domain::AssignExpansion { delivery: id, node });
+        self.cluster.apply(state_machine::AssignExpansion { delivery: id, node });
         let deploy = NewJob {
             needs: vec![0],
             environment: Some("production".to_owned()),
@@ -50,7 +51,7 @@ impl Year {
         };
         let new =
             NewRun::new(run, "ci", vec![NewJob::named("build"), deploy], vec![SpecBytes(Arc::from([1]))]);
-        self.cluster.apply(domain::ExpandDelivery {
+        self.cluster.apply(state_machine::ExpandDelivery {
             delivery: id,
             fence: Fence(self.cluster.index()),
             commit,
@@ -86,7 +87,7 @@ impl Year {
         for job in state.queue.iter().map(|(key, ())| key.job) {
             let number = state.jobs.get(&job).unwrap().attempts + 1;
             let placements = vec![Placement { job, number, node: self.any_peer().parts().node }];
-            self.cluster.apply(domain::Place { placements });
+            self.cluster.apply(state_machine::Place { placements });
             self.cluster.apply(self.report(job, Progress::Started { at: self.cluster.now() }));
             if job.index == DEPLOY {
                 self.count("deployment");
@@ -108,7 +109,7 @@ impl Year {
             if job.index != DEPLOY {
                 let days = [7, 90, 365][self.random.random_range(0..3)];
                 let [manifest, data] = self.write(attempt, node, [100, 4000], days);
-                self.cluster.apply(domain::PutArtifact {
+                self.cluster.apply(state_machine::PutArtifact {
                     attempt,
                     fence,
                     node,
@@ -123,7 +124,7 @@ impl Year {
             }
             let [blob] = self.write(attempt, node, [500], 90);
             let log = Some(SealedLog { blob, frame_bytes: blob.size });
-            self.cluster.apply(domain::FinishAttempt {
+            self.cluster.apply(state_machine::FinishAttempt {
                 report: report.into(),
                 log,
                 copies: Vec::new(),
@@ -170,7 +171,7 @@ impl Year {
             used_at: now,
             trust: None.into(),
         };
-        self.cluster.apply(domain::PutCache { repo: REPO, entry, max_bytes: 5 * size });
+        self.cluster.apply(state_machine::PutCache { repo: REPO, entry, max_bytes: 5 * size });
     }
 
     pub fn review_jobs(&mut self) {
@@ -179,7 +180,7 @@ impl Year {
                 self.count("review");
                 let approve = self.random.random_bool(0.5);
                 self.ledger.permitted.extend(approve.then_some(job.run));
-                self.cluster.apply(domain::ReviewJob { job: *job, approve, sender: "ada".to_owned() });
+                self.cluster.apply(state_machine::ReviewJob { job: *job, approve, sender: "ada".to_owned() });
             }
         }
     }
@@ -200,7 +201,7 @@ impl Year {
     pub async fn rerun(&mut self) -> Result<(), Violation> {
         let Some(of) = self.choose_finished_run("old run rerun").await else { return Ok(()) };
         let id = self.new_run_id();
-        self.cluster.apply(domain::StartRerun {
+        self.cluster.apply(state_machine::StartRerun {
             id,
             of,
             scope: None,
@@ -216,10 +217,10 @@ impl Year {
     pub async fn delete(&mut self) {
         let Some(run) = self.choose_finished_run("old run deleted").await else { return };
         if self.random.random_bool(0.5) {
-            self.cluster.apply(domain::DeleteRun { run });
+            self.cluster.apply(state_machine::DeleteRun { run });
             self.ledger.deleted_runs.insert(self.ledger.entries.runs[&run]);
         } else {
-            self.cluster.apply(domain::DeleteLogs { run, job: None });
+            self.cluster.apply(state_machine::DeleteLogs { run, job: None });
             self.ledger.deleted_logs.insert(run);
         }
     }

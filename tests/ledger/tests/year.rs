@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use domain::limits::DAY_MILLIS;
-use domain::{PutRepo, RepoId, Sealed};
+use domain::{RepoId, Sealed};
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use replication::ClusterStorage;
+use state_machine::PutRepo;
 
 use crate::cluster::Cluster;
 use crate::faults::Backup;
@@ -119,7 +120,7 @@ impl Year {
             self.count("loss named");
             self.ledger.named.insert(output.mark);
         }
-        self.cluster.apply(domain::ForgetLostOutput);
+        self.cluster.apply(state_machine::ForgetLostOutput);
         Ok(())
     }
 }

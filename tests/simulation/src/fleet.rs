@@ -2,15 +2,19 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
+use cluster_state::ClusterState;
 use domain::{
-    AddMachines, BootId, Capacity, ClusterState, Command, CreateJoinToken, CreateWorkerToken, DEFAULT_POOL,
-    ForgetMachine, Join, Labels, LinkWorker, MachineState, NodeId, NodeName, NodeRegistration, PoolSettings,
-    PutPool, RaiseRelease, Release, RemoveWorker, Reply, Resources, RetireMachine, TokenId, WorkerGrant,
-    machine_name,
+    BootId, Capacity, DEFAULT_POOL, Labels, MachineState, NodeId, NodeName, PoolSettings, Release, Reply,
+    Resources, TokenId, WorkerGrant,
 };
+use planner::machine_name;
 use rand::rngs::SmallRng;
 use rand::seq::IteratorRandom;
 use rand::{Rng, RngExt, SeedableRng};
+use state_machine::{
+    AddMachines, Command, CreateJoinToken, CreateWorkerToken, ForgetMachine, Join, LinkWorker,
+    NodeRegistration, PutPool, RaiseRelease, RemoveWorker, RetireMachine,
+};
 
 use crate::counts::Counts;
 use crate::node::SimNode;

@@ -4,11 +4,12 @@
 
 use std::sync::Arc;
 
-use domain::{Command, NodeId, Reply, Timestamp, TokenId};
+use domain::{NodeId, Reply, Timestamp, TokenId};
 use raft_store::Store;
 use raft_store::clock::Clock;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
+use state_machine::Command;
 
 use crate::counts::Counts;
 use crate::network::SimNetwork;
@@ -143,14 +144,14 @@ impl Operator {
 
 async fn let_in(store: &Store, index: usize, node: NodeId, number: u64, at: Timestamp) -> Option<Reply> {
     let hash = [number as u8; 32];
-    let token = Command::from(domain::CreateJoinToken {
+    let token = Command::from(state_machine::CreateJoinToken {
         id: TokenId(u128::from(number)),
         name: format!("token {number}"),
         hash,
         expires_at: at.plus_millis(TOKEN),
     });
     store.propose(token).await.ok()?;
-    let join = Command::from(domain::Join {
+    let join = Command::from(state_machine::Join {
         token_hash: hash,
         node,
         name: SimNetwork::name(index).parse().ok()?,

@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use domain::{ClusterState, Reply};
+use cluster_state::ClusterState;
+use domain::Reply;
 use raft_store::{Committed, ProposeError};
 
 use crate::history::{self, Done, Job, JobOp, Once, OnceOp, Register, RegisterOp};

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use cluster_state::ClusterState;
 use domain::{
-    AttemptId, AttemptReport, BootId, Capacity, ClusterState, Command, Condition, Fence, JobId, Labels,
-    NewJob, NewRun, NodeId, NodeRegistration, Outcome, Placement, Progress, Reply, RepoId, Resources, RunId,
-    Sealed, SpecBytes, Timestamp,
+    AttemptId, BootId, Capacity, Condition, Fence, JobId, Labels, NewJob, NewRun, NodeId, Outcome, Reply,
+    RepoId, Resources, RunId, Sealed, SpecBytes, Timestamp,
 };
 use raft_store::{Committed, ProposeError, Store};
+use state_machine::{AttemptReport, Command, NodeRegistration, Placement, Progress};
 
 use crate::history::JobState;
 
@@ -125,20 +126,20 @@ impl Request {
         };
         Some(match *self {
             Self::Register => Command::RegisterNode(worker()?),
-            Self::Write { key, value } => Command::from(domain::PutRepo::new(
+            Self::Write { key, value } => Command::from(state_machine::PutRepo::new(
                 RepoId(u128::from(value)),
                 repo_name(key).parse().ok()?,
                 format!("v:{value}"),
                 Sealed(Arc::from(&b"a sealed secret"[..])),
             )),
-            Self::Submit { key, run } => Command::from(domain::SubmitRun {
+            Self::Submit { key, run } => Command::from(state_machine::SubmitRun {
                 key: format!("k{key}"),
                 digest: [7; 32],
                 sender: "client".to_owned(),
                 run: new_run(run),
                 max_open_jobs: u32::MAX,
             }),
-            Self::Place { run, number } => Command::from(domain::Place {
+            Self::Place { run, number } => Command::from(state_machine::Place {
                 placements: vec![Placement { job: job(run), number, node: WORKER }],
             }),
             Self::Start { run, number, fence } => {
@@ -163,7 +164,7 @@ impl Request {
                     },
                 )
             }
-            Self::Unplace { run, number, fence } => Command::from(domain::Unplace {
+            Self::Unplace { run, number, fence } => Command::from(state_machine::Unplace {
                 attempt: AttemptId { job: job(run), number },
                 fence: Fence(fence),
                 reason: "taken back".to_owned(),

@@ -21,7 +21,7 @@ fn check_workers(store: &Store, seen: LogIndex, counts: &Counts) -> Result<(), S
     if seen == 0 || status.snapshot > seen {
         counts.add(if seen == 0 { "workers: restart" } else { "workers: snapshot installed" });
         // The index of peers is rebuilt on loading, and no hash covers it.
-        domain::invariants::check_state(&state).map_err(|violation| violation.to_string())?;
+        cluster_state::invariants::check_state(&state).map_err(|violation| violation.to_string())?;
     }
     Ok(())
 }
@@ -113,7 +113,7 @@ impl InvariantChecker {
             }
             Some((_, who)) if who != index => self.compared += 1,
             Some(_) => {}
-            None => domain::invariants::check_state(&view.state)
+            None => cluster_state::invariants::check_state(&view.state)
                 .map_err(|violation| format!("n{index} at index {}: {violation}", view.index))?,
         }
         match (self.cluster, view.state.cluster) {

@@ -5,7 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use domain::{ClusterState, Release};
+use cluster_state::ClusterState;
+use domain::Release;
 use raft_store::{Compaction, LogSizes, Store, Timings, Voting};
 use rand::rngs::SmallRng;
 use rand::{Rng, RngExt, SeedableRng};

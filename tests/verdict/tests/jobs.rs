@@ -3,10 +3,12 @@
 use std::sync::Arc;
 
 use domain::{
-    AddInfluences, ApproveRun, AttemptDetails, AttemptId, AttemptReport, Blob, CancelRun, DecideJob,
-    EnterJob, Influence, InfluenceCause, Job, JobId, JobState, MountVolumes, MountedVolumes, Outcome, Pack,
-    PauseRun, Place, Placement, Progress, PutArtifact, PutCache, ResumeRun, ReviewJob, Sender, ShellId,
-    ShellProgram, SpecBytes, Timestamp, TrustLevel, Verdict, VolumeScope,
+    AttemptDetails, AttemptId, Blob, Influence, InfluenceCause, Job, JobId, JobState, MountedVolumes,
+    Outcome, Pack, Sender, ShellId, ShellProgram, SpecBytes, Timestamp, TrustLevel, Verdict, VolumeScope,
+};
+use state_machine::{
+    AddInfluences, ApproveRun, AttemptReport, CancelRun, DecideJob, EnterJob, MountVolumes, PauseRun, Place,
+    Placement, Progress, PutArtifact, PutCache, ResumeRun, ReviewJob,
 };
 use storage::caches::CacheAccess;
 

@@ -13,7 +13,8 @@ mod world;
 
 use std::collections::BTreeSet;
 
-use domain::{Command, Rule, lift_rule};
+use domain::{Rule, lift_rule};
+use state_machine::Command;
 
 use model::Violation;
 use world::World;

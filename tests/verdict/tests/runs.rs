@@ -3,11 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use cluster_state::RerunScope;
 use domain::{
-    AcceptDelivery, AcceptTrial, AssignExpansion, AttemptId, Condition, DeliveryId, DeliveryState, Event,
-    EventKind, ExpandDelivery, ForgetRuns, JobForm, Labels, Merge, NewJob, NewRun, RebuildJob, RerunOptions,
-    RerunScope, RunId, SpecBytes, StartRerun, TokenId, Trial, Triggers, TrustLevel, VerifiedFacts,
+    AttemptId, Condition, DeliveryId, DeliveryState, Event, EventKind, JobForm, Labels, Merge, NewJob,
+    NewRun, RerunOptions, RunId, SpecBytes, TokenId, Trial, Triggers, TrustLevel, VerifiedFacts,
     WorkflowRunTrigger,
+};
+use state_machine::{
+    AcceptDelivery, AcceptTrial, AssignExpansion, ExpandDelivery, ForgetRuns, RebuildJob, StartRerun,
 };
 
 use crate::model::{MAIN, RunModel, Start, Violation};

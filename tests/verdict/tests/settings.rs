@@ -2,10 +2,14 @@
 
 use std::sync::Arc;
 
+use cluster_state::ForgeFacts;
 use domain::{
-    Capacity, DisableRepo, EnableRepo, ForgeAccess, ForgeFacts, Labels, NodeProperties, Policy, PoolSettings,
-    Principal, PutEnvironment, PutPolicy, PutPool, PutRepo, RemoveEnvironment, RemovePool, Resources, Sealed,
-    StatusApi, SwitchRepo, SwitchWorkflow, TrustLevel, TrustSettings, UpdateLinkedRepo,
+    Capacity, ForgeAccess, Labels, NodeProperties, Policy, PoolSettings, Principal, Resources, Sealed,
+    StatusApi, TrustLevel, TrustSettings,
+};
+use state_machine::{
+    DisableRepo, EnableRepo, PutEnvironment, PutPolicy, PutPool, PutRepo, RemoveEnvironment, RemovePool,
+    SwitchRepo, SwitchWorkflow, UpdateLinkedRepo,
 };
 
 use crate::model::Violation;

@@ -3,14 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use domain::invariants::{check_state, check_step};
+use cluster_state::invariants::{check_state, check_step};
+use cluster_state::{ClusterState, status_name};
 use domain::{
-    AnnounceTraits, BootId, Capacity, ClusterId, ClusterState, Command, ConnectionKind, ConnectionSettings,
-    CreateToken, Entry, JobId, JobStatusSent, KeyId, Labels, NodeId, NodeProperties, NodeRegistration,
-    NoticeSent, PutConnection, RaiseRelease, Release, Reply, RepoId, Resources, Right, RunId, Sealed,
-    Timestamp, TokenId, TrustLevel, status_name,
+    BootId, Capacity, ClusterId, ConnectionKind, ConnectionSettings, JobId, KeyId, Labels, NodeId,
+    NodeProperties, Release, Reply, RepoId, Resources, Right, RunId, Sealed, Timestamp, TokenId, TrustLevel,
 };
 use rand::prelude::*;
+use state_machine::{
+    AnnounceTraits, Command, CreateToken, Entry, JobStatusSent, NodeRegistration, NoticeSent, PutConnection,
+    RaiseRelease,
+};
 
 use crate::model::{Model, Violation};
 

@@ -4,17 +4,16 @@
 
 use std::time::Duration;
 
+use cluster_state::ClusterState;
 use common::tasks::Task;
-use domain::{
-    ClusterState, ContactKind, DeploymentResult, DeploymentSent, Effect, Fence, JobId, JobSpec, Outcome,
-    Repo, RepoId, StatusApi, TrustLevel,
-};
+use domain::{ContactKind, Fence, JobId, JobSpec, Outcome, Repo, RepoId, StatusApi, TrustLevel};
 use forge::Forge;
 use forge::status::State;
 use forge_api::{Deployment, Error, FailedCall, ForgeApi, ForgeClient};
 use job_context::contexts::urls::name_at_forge;
 use ractor::ActorProcessingErr;
 use secrets::Purpose;
+use state_machine::{DeploymentResult, DeploymentSent, Effect};
 
 use super::{
     Failure, Lanes, MessageKind, Queued, QueuedMessage, SEALED_TOKEN_DELAY, SendOutcome, Sending,
@@ -120,7 +119,7 @@ impl Message {
             Some(Outcome::Cancelled | Outcome::Skipped) => State::Cancelled,
             Some(Outcome::Lost) => State::Error,
         };
-        let spec = codec::job_spec::<JobSpec>(state, id).ok().flatten();
+        let spec = state.job_spec::<JobSpec>(id).ok().flatten();
         if spec.is_some_and(|spec| *spec.skips_deployment) || !forge_api::takes_deployment(forge, result) {
             return None;
         }

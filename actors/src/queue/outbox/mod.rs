@@ -13,9 +13,11 @@ use std::hash::Hash;
 use std::pin::Pin;
 use std::time::Duration;
 
-use domain::{ClusterState, ContactKind, Effect, RepoId, ReportContact};
+use cluster_state::ClusterState;
+use domain::{ContactKind, RepoId};
 use faults::Point;
 use ractor::ActorProcessingErr;
+use state_machine::{Effect, ReportContact};
 use tokio::sync::broadcast::error::RecvError;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior};

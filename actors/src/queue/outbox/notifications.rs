@@ -4,13 +4,13 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster_state::ClusterState;
 use common::tasks::Task;
 use domain::limits::NOTIFICATION_MILLIS;
-use domain::{
-    ClusterState, Effect, Notification, NotificationId, NotificationTarget, ReportNotification, SendResult,
-};
+use domain::{Notification, NotificationId, NotificationTarget};
 use metrics::{counter, gauge};
 use notify::DeliveredAddresses;
+use state_machine::{Effect, ReportNotification, SendResult};
 
 use super::{Failure, Lanes, MessageKind, Queued, QueuedMessage, SendOutcome, Sending};
 use crate::metrics::{NOTIFICATIONS_OLDEST, NOTIFICATIONS_PENDING, NOTIFICATIONS_SENT, age_seconds};

@@ -1,6 +1,7 @@
 //! Attempts, their steps, artifacts and annotations as the API shows them.
 
-use domain::{Attempt, AttemptId, ClusterState, JobForm, JobId, JobSpec};
+use cluster_state::ClusterState;
+use domain::{Attempt, AttemptId, JobForm, JobId, JobSpec};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -119,7 +120,8 @@ pub fn step_specs(state: &ClusterState, job: JobId) -> Vec<domain::StepSpec> {
     if state.jobs.get(&job).is_some_and(|job| job.form != JobForm::Job) {
         return Vec::new();
     }
-    let spec = codec::job_spec::<JobSpec>(state, job)
+    let spec = state
+        .job_spec::<JobSpec>(job)
         .inspect_err(|error| tracing::warn!(%job, %error, "cannot decode the specification of a job"));
     spec.ok().flatten().map(|spec| spec.steps).unwrap_or_default()
 }

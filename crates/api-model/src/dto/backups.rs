@@ -1,6 +1,7 @@
 //! Scheduled backups as the API shows them.
 
-use domain::{BackupFile, BackupFolder, ClusterState, CopyLocation};
+use cluster_state::ClusterState;
+use domain::{BackupFile, BackupFolder, CopyLocation};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

@@ -3,7 +3,8 @@
 use std::fmt;
 use std::str::FromStr;
 
-use domain::{CacheEntry, CacheId, ClusterState, RepoId};
+use cluster_state::ClusterState;
+use domain::{CacheEntry, CacheId, RepoId};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use domain::{ClusterState, Connection, ConnectionKind, ContactKind, RepoId};
+use cluster_state::ClusterState;
+use domain::{Connection, ConnectionKind, ContactKind, RepoId};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

@@ -1,6 +1,7 @@
 //! Deliveries as the API shows them.
 
-use domain::{ClusterState, Delivery, DeliveryId, DeliveryState};
+use cluster_state::ClusterState;
+use domain::{Delivery, DeliveryId, DeliveryState};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

@@ -1,6 +1,7 @@
 //! Editions, and what switching to one changes.
 
-use domain::{ClusterState, Edition, NewDefault, Repo};
+use cluster_state::ClusterState;
+use domain::{Edition, NewDefault, Repo};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

@@ -1,8 +1,9 @@
 //! Changes of runs, jobs and nodes as the API shows them.
 
+use cluster_state::ClusterState;
 use domain::{
-    Change, ChangeId, ChangeSubject, ClusterState, JobChange, JobState, NodeChange, NodeId, RepoId,
-    RunChange, RunId, Timestamp,
+    Change, ChangeId, ChangeSubject, JobChange, JobState, NodeChange, NodeId, RepoId, RunChange, RunId,
+    Timestamp,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -2,7 +2,8 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use domain::{ClusterState, IdentityKey, Timestamp};
+use cluster_state::ClusterState;
+use domain::{IdentityKey, Timestamp};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

@@ -1,6 +1,7 @@
 //! The runner images, as the API shows them.
 
-use domain::{ClusterState, ImageKey, NodeId, RunnerImage, Timestamp};
+use cluster_state::ClusterState;
+use domain::{ImageKey, NodeId, RunnerImage, Timestamp};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

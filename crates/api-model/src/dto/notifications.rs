@@ -1,7 +1,8 @@
 //! Notification rules as the API shows them. No answer contains the URL of a webhook or a stored secret.
 
+use cluster_state::ClusterState;
 use domain::limits::MAX_RULE_ITEMS;
-use domain::{ClusterState, NotificationTarget, RuleRecord, WebhookFormat};
+use domain::{NotificationTarget, RuleRecord, WebhookFormat};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

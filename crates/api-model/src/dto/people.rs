@@ -1,6 +1,7 @@
 //! People and roles as the API shows them.
 
-use domain::{ClusterState, Grant, Person, PersonId, Role, Timestamp};
+use cluster_state::ClusterState;
+use domain::{Grant, Person, PersonId, Role, Timestamp};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -110,7 +111,7 @@ impl PersonView {
                 .collect(),
             forge_repos: person.profile.roles.len() as u64,
             blocked: state.admitted_person(id, now).err().map(|denial| match denial {
-                domain::Denial::NotAdmitted(_) => "in no listed organisation or group".to_owned(),
+                cluster_state::Denial::NotAdmitted(_) => "in no listed organisation or group".to_owned(),
                 _ => "the sign-in has ended".to_owned(),
             }),
             signed_in_at: person.signed_in_at.0,

@@ -2,10 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use domain::{
-    Capacity, ClusterState, FORKS_LABEL, MachineState, NodeProperties, PoolDemand, PoolSettings, Resources,
-    TrustLevel,
-};
+use cluster_state::{ClusterState, PoolDemand};
+use domain::{Capacity, FORKS_LABEL, MachineState, NodeProperties, PoolSettings, Resources, TrustLevel};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

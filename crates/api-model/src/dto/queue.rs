@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use domain::{ClusterState, Meter, RunId, Scope, ScopeUsage, Timestamp, UnavailableNodes, WaitExplainer};
+use cluster_state::{ClusterState, ScopeUsage, UnavailableNodes, WaitExplainer};
+use domain::{Meter, RunId, Scope, Timestamp};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

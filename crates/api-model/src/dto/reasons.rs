@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use domain::{AttemptId, ClusterState, Condition, HoldReason, Job, JobId, JobState, Outcome, WaitExplainer};
+use cluster_state::{ClusterState, HoldReason, WaitExplainer};
+use domain::{AttemptId, Condition, Job, JobId, JobState, Outcome};
 
 /// Explains why a job is waiting or, once it has finished, why it did not succeed.
 pub(super) fn explain(

@@ -1,7 +1,8 @@
 //! Rebuilds and their results.
 
+use cluster_state::ClusterState;
 use common::text::count;
-use domain::{AttemptId, ClusterState, JobId, Outcome, RunId};
+use domain::{AttemptId, JobId, Outcome, RunId};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

@@ -1,6 +1,7 @@
 //! Repositories as the API shows them. No answer contains a secret or a credential.
 
-use domain::{CloneCredential, ClusterState, Repo, RepoId};
+use cluster_state::ClusterState;
+use domain::{CloneCredential, Repo, RepoId};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

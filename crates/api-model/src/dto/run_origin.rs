@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use domain::{ClusterState, Event, EventKind, JobForm, Run, RunId};
+use cluster_state::ClusterState;
+use domain::{Event, EventKind, JobForm, Run, RunId};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use domain::{Attempt, ClusterState, Job, JobId, PinnedAction, Run, RunId, Timestamp, WaitExplainer};
+use cluster_state::{ClusterState, WaitExplainer};
+use domain::{Attempt, Job, JobId, PinnedAction, Run, RunId, Timestamp};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -293,7 +294,7 @@ impl RunView {
         }
         // Not before, because clients that watch a run ask for it again and again.
         if run.outcome.is_some() {
-            let earlier = domain::EarlierJobs::before(state, id, run.repo, &run.path);
+            let earlier = cluster_state::EarlierJobs::before(state, id, run.repo, &run.path);
             for (view, (id, job)) in view.jobs.iter_mut().zip(state.jobs_of(id)) {
                 view.time = time_parts(state, &earlier, id, job);
             }

@@ -114,7 +114,7 @@ pub struct EnvironmentView {
 
 impl EnvironmentView {
     #[must_use]
-    pub fn from_state(state: &domain::ClusterState, environment: &Environment) -> Self {
+    pub fn from_state(state: &cluster_state::ClusterState, environment: &Environment) -> Self {
         Self {
             name: environment.name.to_string(),
             approval: environment.approval,

@@ -1,6 +1,7 @@
 //! Shells in jobs: what opens one, and what goes in and out.
 
-use domain::{AttemptId, ClusterState, Job, JobId, ShellProgram, Terminal, TerminalSize};
+use cluster_state::ClusterState;
+use domain::{AttemptId, Job, JobId, ShellProgram, Terminal, TerminalSize};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

@@ -76,7 +76,7 @@ pub struct LostItem {
 impl LostOutputView {
     /// Counts all lost output, and lists the newest `limit` logs and artifacts.
     #[must_use]
-    pub fn new(lost: &domain::LostOutput, limit: usize) -> Self {
+    pub fn new(lost: &cluster_state::LostOutput, limit: usize) -> Self {
         let logs = lost.logs.iter().map(|id| (*id, None));
         let mut all: Vec<_> = logs.chain(lost.artifacts.iter().map(|(id, name)| (*id, Some(name)))).collect();
         all.sort_by_key(|(id, name)| (std::cmp::Reverse(*id), *name));

@@ -1,7 +1,8 @@
 //! Where a job's time went, and whether it reused its set-up.
 
+use cluster_state::{ClusterState, EarlierJobs, USUAL_TIME_SAMPLES};
 use common::duration;
-use domain::{Attempt, ClusterState, EarlierJobs, Job, JobId, Phase, Reuse, StepSpec, USUAL_TIME_SAMPLES};
+use domain::{Attempt, Job, JobId, Phase, Reuse, StepSpec};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

@@ -1,8 +1,7 @@
 //! What a job waits for, or would wait for, as the API shows it.
 
-use domain::{
-    ClusterState, Explanation, HoldReason, Job, JobId, JobState, NodeId, WaitExplainer, WaitReason,
-};
+use cluster_state::{ClusterState, Explanation, HoldReason, WaitExplainer, WaitReason};
+use domain::{Job, JobId, JobState, NodeId};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

@@ -1,7 +1,8 @@
 //! Health checks of elastic pools. Does no I/O.
 
+use cluster_state::{RefusedJobs, WaitExplainer};
 use common::text::{count, relative};
-use domain::{Pool, RefusedJobs, WaitExplainer};
+use domain::Pool;
 
 use super::verdict::Severity::Warning;
 use super::verdict::{Facts, Finding};

@@ -5,10 +5,12 @@ use std::sync::Arc;
 use actors::checkup::{Checkup, TaskReport, TraceFailure, TraceStatus};
 use actors::fitness::Obstacle;
 use actors::keys::{may_seal, missing_key};
+use cluster_state::ClusterState;
 use domain::{
-    BootId, Capacity, ClusterId, ClusterState, Command, DeliveryId, Entry, Event, EventKind, KeyId, Labels,
-    NodeId, NodeRegistration, Reply, RepoId, ReportStatus, Resources, Sealed, Timestamp,
+    BootId, Capacity, ClusterId, DeliveryId, Event, EventKind, KeyId, Labels, NodeId, Reply, RepoId,
+    Resources, Sealed, Timestamp,
 };
+use state_machine::{Command, Entry, NodeRegistration, ReportStatus};
 
 use super::verdict::{Facts, MemberFacts, Verdict};
 
@@ -55,7 +57,7 @@ fn well(voters: u64) -> Facts {
             checkup: Some(checkup),
         });
     }
-    apply(&mut facts, domain::RecordBackup { node: NodeId(1), index: None.into() });
+    apply(&mut facts, state_machine::RecordBackup { node: NodeId(1), index: None.into() });
     facts
 }
 
@@ -65,10 +67,10 @@ fn checkup(facts: &mut Facts, member: usize) -> &mut Checkup {
 
 /// Registers the repository `app-NUMBER`, whose webhook secret is sealed with this key.
 fn put_repo(facts: &mut Facts, number: u128, key: KeyId) {
-    let command = Command::from(domain::PutRepo {
+    let command = Command::from(state_machine::PutRepo {
         approve_forks: true,
         trust: domain::TrustSettings { separates_volumes: true, ..Default::default() }.into(),
-        ..domain::PutRepo::new(
+        ..state_machine::PutRepo::new(
             RepoId(number),
             format!("app-{number}").parse().unwrap(),
             "https://forge/app".to_owned(),
@@ -81,7 +83,7 @@ fn put_repo(facts: &mut Facts, number: u128, key: KeyId) {
 fn with_keys(keys: &[&[KeyId]], sealing: &[KeyId]) -> Facts {
     let mut facts = well(keys.len() as u64);
     for (node, keys) in (1..).zip(keys) {
-        apply(&mut facts, domain::AnnounceKeys { node: NodeId(node), keys: (*keys).into() });
+        apply(&mut facts, state_machine::AnnounceKeys { node: NodeId(node), keys: (*keys).into() });
     }
     (1..).zip(sealing).for_each(|(number, key)| put_repo(&mut facts, number, *key));
     facts
@@ -191,7 +193,7 @@ fn wrong_clocks_and_jumps_of_the_time_are_named() {
     for (days, severity) in [(3, "notice"), (40, "warning")] {
         let mut facts = Facts { now: Timestamp(START + days * DAY), ..facts.clone() };
         let to = facts.now;
-        apply(&mut facts, domain::SetTime { to });
+        apply(&mut facts, state_machine::SetTime { to });
         let skipped =
             format!("the cluster's time skipped {days}d00h just now, by the clock of n1, n2 and n3");
         assert_eq!(of_clocks(&facts), [format!("{severity} clocks: {skipped}")]);
@@ -252,7 +254,7 @@ fn report_backups(
     facts: &mut Facts,
     node: u64,
     times: &[u64],
-    change: impl FnOnce(&mut domain::ReportBackups),
+    change: impl FnOnce(&mut state_machine::ReportBackups),
 ) {
     let file = |at: &u64| domain::BackupFile {
         name: format!("{at}.backup"),
@@ -267,11 +269,12 @@ fn report_backups(
         files: times.iter().map(file).collect(),
         failure: None,
     };
-    let mut report = domain::ReportBackups { node: NodeId(node), is_bucket: false, folder: folder.into() };
+    let mut report =
+        state_machine::ReportBackups { node: NodeId(node), is_bucket: false, folder: folder.into() };
     change(&mut report);
     apply(facts, report);
     let values = Arc::new([domain::settings::BACKUP_INTERVAL_SECONDS.with(3600)].into());
-    apply(facts, domain::AnnounceSettings { node: NodeId(node), values });
+    apply(facts, state_machine::AnnounceSettings { node: NodeId(node), values });
 }
 
 #[test]

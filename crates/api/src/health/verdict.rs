@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use actors::checkup::Checkup;
 use actors::fitness::Obstacle;
-use domain::{ClusterState, LogIndex, NodeId, Timestamp};
+use cluster_state::ClusterState;
+use domain::{LogIndex, NodeId, Timestamp};
 
 /// Maximum number of names that a finding's text lists. The rest become "and N more".
 const MAX_LISTED_NAMES: usize = 5;

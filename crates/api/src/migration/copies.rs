@@ -4,8 +4,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use domain::{Command, ContinueRunNumbers, Principal, PutEnvironment, RepoId, StoreVariable, ValueScope};
+use cluster_state::ValueScope;
+use domain::{Principal, RepoId};
 use forge_api::actions::{ForgeEnvironment, RefRule, Reviewer};
+use state_machine::{Command, ContinueRunNumbers, PutEnvironment, StoreVariable};
 
 use super::facts::Facts;
 use crate::query::Queries;

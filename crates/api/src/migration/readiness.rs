@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use domain::{RepoId, ValueScope};
+use cluster_state::ValueScope;
+use domain::RepoId;
 use expansion::isolation::tasks::SurveyedWorkflow;
 use workflow::prerequisites::{GitHubFeature, Prerequisite};
 

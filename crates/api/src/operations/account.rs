@@ -1,6 +1,7 @@
 //! Tells callers who they are, and lets people manage their own tokens.
 
-use domain::{CreateOwnToken as Create, TokenId};
+use domain::TokenId;
+use state_machine::CreateOwnToken as Create;
 
 use super::tokens;
 use crate::auth;
@@ -64,6 +65,6 @@ endpoint!(RevokeOwnToken => revoke_own_token);
 async fn revoke_own_token(call: &Call<'_, RevokeOwnToken>) -> Result<TokenRevoked, Problem> {
     call.person()?;
     let id: TokenId = call.request.path_param("token")?;
-    call.commit(domain::RevokeOwnToken { id }.into()).await?;
+    call.commit(state_machine::RevokeOwnToken { id }.into()).await?;
     Ok(TokenRevoked { revoked: id.to_string() })
 }

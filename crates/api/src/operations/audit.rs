@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use clock::now;
-use domain::{AuditRecord, LogIndex, RecordAction, RecordRefusedSignIn, Release, Timestamp};
+use domain::{AuditRecord, LogIndex, Release, Timestamp};
 use replication::AuditKey;
+use state_machine::{RecordAction, RecordRefusedSignIn};
 
 use crate::auth::Caller;
 use crate::call::Call;

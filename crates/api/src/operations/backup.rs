@@ -4,10 +4,11 @@ use std::io::{self, BufWriter, Write};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use domain::{LogIndex, RecordAction, RecordBackup, Release};
+use domain::{LogIndex, Release};
 use futures::StreamExt;
 use raft_store::backup::CapturedState;
 use replication::ClusterStorage;
+use state_machine::{RecordAction, RecordBackup};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;

@@ -1,6 +1,7 @@
 //! Lists and removes caches of repositories.
 
-use domain::{CacheId, Command};
+use domain::CacheId;
+use state_machine::Command;
 
 use crate::call::Call;
 use crate::dto::{CacheCursor, CacheView, CachesRemoved};
@@ -52,8 +53,11 @@ async fn remove_caches(call: &Call<'_, RemoveCaches>) -> Result<CachesRemoved, P
     call.api.store.linearizable().await.or_problem()?;
     let repo = call.path_repo()?;
     let removed = call.queries().caches(repo).filter(|(id, _)| selection.matches(id)).count();
-    let command =
-        Command::from(domain::RemoveCaches { repo, scope: selection.scope, key_prefix: selection.key });
+    let command = Command::from(state_machine::RemoveCaches {
+        repo,
+        scope: selection.scope,
+        key_prefix: selection.key,
+    });
     call.commit(command).await?;
     Ok(CachesRemoved { removed })
 }

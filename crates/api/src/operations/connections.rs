@@ -53,8 +53,12 @@ async fn put_connection(call: &mut Call<'_, PutConnection>) -> Result<PutConnect
     let (app_url, expected_version) =
         (settings.app_url.clone(), before.as_ref().map(|before| before.version));
     call.commit(
-        domain::PutConnection { name: Arc::clone(&name), settings: Arc::new(settings), expected_version }
-            .into(),
+        state_machine::PutConnection {
+            name: Arc::clone(&name),
+            settings: Arc::new(settings),
+            expected_version,
+        }
+        .into(),
     )
     .await?;
     Ok(PutConnectionReply {
@@ -243,7 +247,7 @@ endpoint!(RemoveConnection => remove_connection);
 
 async fn remove_connection(call: &Call<'_, RemoveConnection>) -> Result<ConnectionRemoved, Problem> {
     let name = call.request.path_values.get("connection");
-    call.commit(domain::RemoveConnection { name: name.into() }.into()).await?;
+    call.commit(state_machine::RemoveConnection { name: name.into() }.into()).await?;
     Ok(ConnectionRemoved { removed: name.to_owned() })
 }
 

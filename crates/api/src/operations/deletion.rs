@@ -13,7 +13,7 @@ async fn delete_run(call: &Call<'_, DeleteRun>) -> Result<Deleted, Problem> {
     call.api.store.linearizable().await.or_problem()?;
     let deleted =
         call.runs().find(run.into()).await?.runs_deleted_with(run).iter().map(ToString::to_string).collect();
-    call.commit(domain::DeleteRun { run }.into()).await?;
+    call.commit(state_machine::DeleteRun { run }.into()).await?;
     Ok(Deleted { deleted })
 }
 
@@ -25,7 +25,7 @@ async fn delete_logs(call: &Call<'_, DeleteLogs>) -> Result<Deleted, Problem> {
     if let Some(job) = job.filter(|job| job.run != run) {
         return Err(Problem::invalid("job", format!("{job} is not a job of run {run}")));
     }
-    let command = domain::DeleteLogs { run, job: job.map(|job| job.index) };
+    let command = state_machine::DeleteLogs { run, job: job.map(|job| job.index) };
     call.commit(command.clone().into()).await?;
     let queries = call.runs().find(run.into()).await?;
     Ok(Deleted { deleted: queries.logs_deleted_by(&command).iter().map(ToString::to_string).collect() })
@@ -36,6 +36,6 @@ endpoint!(DeleteArtifact => delete_artifact);
 async fn delete_artifact(call: &Call<'_, DeleteArtifact>) -> Result<Deleted, Problem> {
     let (run, _) = call.path_run().await?;
     let name = call.request.param::<String>("name")?.unwrap_or_default();
-    call.commit(domain::DeleteRunArtifact { run, name: name.as_str().into() }.into()).await?;
+    call.commit(state_machine::DeleteRunArtifact { run, name: name.as_str().into() }.into()).await?;
     Ok(Deleted { deleted: vec![name] })
 }

@@ -41,6 +41,6 @@ async fn cancel_delivery(call: &Call<'_, CancelDelivery>) -> Result<DeliveryCanc
     if !call.runs().find_catching_up(named, |queries| queries.may_name(named)).await?.may_name(named) {
         return Err(Problem::not_found("delivery", &delivery));
     }
-    call.commit(domain::CancelDelivery { delivery, sender: call.caller.sender() }.into()).await?;
+    call.commit(state_machine::CancelDelivery { delivery, sender: call.caller.sender() }.into()).await?;
     Ok(DeliveryCancelled { cancelled: delivery.to_string() })
 }

@@ -7,10 +7,11 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clock::now;
 use common::text::shorten;
-use domain::{AcceptTrial, Command, DeliveryId, DeliveryState, Event, EventKind, Reply, RepoName, limits};
+use domain::{DeliveryId, DeliveryState, Event, EventKind, Reply, RepoName, limits};
 use git::{check_ref, is_commit_id};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
+use state_machine::{AcceptTrial, Command};
 
 use crate::call::Call;
 use crate::context::Context;
@@ -188,7 +189,7 @@ async fn accept(
     let digest =
         Sha256::new_with_prefix(unique).chain_update([0]).chain_update(identity.body).finalize().into();
     let key = if identity.key.is_empty() { identity.key } else { format!("api:{}", identity.key) };
-    let command = Command::from(domain::AcceptDelivery { id, repo, key, digest, event, only_path });
+    let command = Command::from(state_machine::AcceptDelivery { id, repo, key, digest, event, only_path });
     match call.propose(command).await? {
         Reply::Delivery { id, duplicate } => Ok((id, duplicate)),
         other => Err(Problem::unexpected_reply(other)),

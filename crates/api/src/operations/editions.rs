@@ -51,7 +51,7 @@ async fn switch_edition(call: &mut Call<'_, SwitchEdition>) -> Result<EditionSwi
     let includes_cluster = input.repos.is_empty() && queries.edition() != to;
     let cluster_from = includes_cluster.then(|| queries.edition().to_string());
     if !input.dry_run && (includes_cluster || !ids.is_empty()) {
-        call.commit(domain::SwitchEdition { to, includes_cluster, repos: ids }.into()).await?;
+        call.commit(state_machine::SwitchEdition { to, includes_cluster, repos: ids }.into()).await?;
     }
     Ok(EditionSwitchView { to: to.to_string(), cluster_from, repos })
 }

@@ -1,6 +1,7 @@
 //! Lists, stores and removes the environments of a repository.
 
-use domain::{Command, JobId, Outcome};
+use domain::{JobId, Outcome};
+use state_machine::Command;
 
 use crate::call::Call;
 use crate::dto;
@@ -46,7 +47,7 @@ async fn put_environment(call: &mut Call<'_, PutEnvironment>) -> Result<PutEnvir
     }
     let (approval, known) = (approval.or(has_reviewers.then_some(true)), stored.map(|known| known.approval));
     let existed = known.is_some();
-    let command = Command::from(domain::PutEnvironment {
+    let command = Command::from(state_machine::PutEnvironment {
         repo,
         name: name.clone(),
         approval: approval.or(known).unwrap_or(false),
@@ -72,7 +73,7 @@ async fn remove_environment(call: &Call<'_, RemoveEnvironment>) -> Result<Enviro
     let repo = call.path_repo()?;
     let name: String = call.request.path_param("environment")?;
     let ready = call.queries().ready_jobs_of_environment(repo, &name);
-    call.commit(Command::from(domain::RemoveEnvironment { repo, name: name.clone() })).await?;
+    call.commit(Command::from(state_machine::RemoveEnvironment { repo, name: name.clone() })).await?;
     let queries = call.queries().open_work();
     let failed = ready
         .into_iter()

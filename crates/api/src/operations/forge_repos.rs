@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use domain::{Inactivity, PersonId, Reply, RepoName, Right, Shadow, Subject};
+use cluster_state::Inactivity;
+use domain::{PersonId, Reply, RepoName, Right, Shadow, Subject};
 use forge_api::ForgeRepo;
 use forge_sync::Server;
 
@@ -178,7 +179,7 @@ async fn disable_repo(call: &Call<'_, DisableRepo>) -> Result<RepoDisabled, Prob
         let why = "until all nodes run release 0.4, this would delete its secrets and settings; finish the upgrade first";
         return Err(Problem::new(Code::Conflict, why));
     }
-    call.commit(domain::DisableRepo { repo }.into()).await?;
+    call.commit(state_machine::DisableRepo { repo }.into()).await?;
     let mut warnings = Vec::from_iter(remove_webhook(call, connection, repo, name).await);
     let edition = call.queries().repo(repo).map(domain::Repo::edition);
     // Release 0.3 has removed the repository here, and its programs must not believe that the secrets are gone.

@@ -1,8 +1,9 @@
 //! Receives the one webhook that a GitHub App has for all its repositories.
 
-use domain::{Command, ConnectionKind, Reply, RepoId, RunId};
+use domain::{ConnectionKind, Reply, RepoId, RunId};
 use forge::{Forge, Webhook};
 use forge_api::github::{self, RerunRequest};
+use state_machine::Command;
 
 use super::hooks;
 use crate::dto::DeliveryReceipt;

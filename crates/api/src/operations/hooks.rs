@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use clock::now;
-use domain::{Command, ContactKind, Reply, RepoId, RepoName};
+use domain::{ContactKind, Reply, RepoId, RepoName};
 use forge::{Deliveries, Webhook, WebhookError};
 use secrets::Purpose;
+use state_machine::Command;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use warp::http::HeaderMap;
 

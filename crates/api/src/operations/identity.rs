@@ -62,6 +62,6 @@ async fn rotate_key(call: &mut Call<'_, RotateIdentityKey>) -> Result<IdentityVi
     let key =
         call.api.issuer.new_key().await.map_err(|error| Problem::new(Code::Conflict, error.to_string()))?;
     let delay_seconds = delay_seconds.unwrap_or(DEFAULT_DELAY_SECONDS);
-    call.commit(domain::RotateIdentityKey { key, delay_seconds, revokes: revoke }.into()).await?;
+    call.commit(state_machine::RotateIdentityKey { key, delay_seconds, revokes: revoke }.into()).await?;
     Ok(call.queries().identity_view(issuer))
 }

@@ -16,6 +16,6 @@ async fn list_images(call: &Call<'_, ListImages>) -> Result<Page<ImageView>, Pro
 endpoint!(RefreshImages => refresh_images);
 
 async fn refresh_images(call: &Call<'_, RefreshImages>) -> Result<ImagesRefreshed, Problem> {
-    call.commit(domain::RefreshImages.into()).await?;
+    call.commit(state_machine::RefreshImages.into()).await?;
     Ok(ImagesRefreshed { images: call.queries().image_views().len() })
 }

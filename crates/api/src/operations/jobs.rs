@@ -1,8 +1,9 @@
 //! Lists and shows jobs and their attempts, and approves or rejects jobs that wait for a review.
 
 use clock::now;
-use domain::{Attempt, AttemptId, Command, JobId};
+use domain::{Attempt, AttemptId, JobId};
 use futures::future::join_all;
+use state_machine::Command;
 
 use super::artifacts;
 use crate::call::Call;
@@ -73,6 +74,7 @@ async fn reject_job(call: &Call<'_, RejectJob>) -> Result<ReviewReply, Problem> 
 async fn review(call: &Context<'_>, approve: bool) -> Result<ReviewReply, Problem> {
     let job = call.visible_path_job().await?;
     call.runs().check_reviewer(job, approve).await?;
-    call.commit(Command::from(domain::ReviewJob { job, approve, sender: call.caller.sender() })).await?;
+    call.commit(Command::from(state_machine::ReviewJob { job, approve, sender: call.caller.sender() }))
+        .await?;
     Ok(ReviewReply { job: job.to_string(), approved: approve })
 }

@@ -28,7 +28,7 @@ async fn remove_member(call: &Call<'_, RemoveMember>) -> Result<MemberRemoved, P
     let worker = call.queries().find_worker(text);
     if let Some((node, name)) = worker {
         let storage = storage::at_risk(call, node).await?;
-        call.commit(domain::RemoveMember { node, name: name.clone() }.into()).await?;
+        call.commit(state_machine::RemoveMember { node, name: name.clone() }.into()).await?;
         return Ok(MemberRemoved { removed: node.to_string(), name: name.to_string(), storage });
     }
     let member = find_member(call, text).await?;
@@ -50,7 +50,7 @@ async fn transfer_leader(call: &mut Call<'_, TransferLeader>) -> Result<NewLeade
     let target =
         leader.as_ref().ok().or(to.as_ref()).and_then(|id| queries.member_name(*id)).map(ToString::to_string);
     let refusal = leader.as_ref().err().map(ToString::to_string);
-    let record = domain::RecordAction {
+    let record = state_machine::RecordAction {
         action: "leader.transfer".to_owned(),
         target: target.unwrap_or_default(),
         repo: None,

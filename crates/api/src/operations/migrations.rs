@@ -1,8 +1,9 @@
 //! Plans and makes the move of a repository from its forge's own Actions.
 
-use domain::{ConnectionKind, Release, RepoId, SetShadow, Shadow};
+use domain::{ConnectionKind, Release, RepoId, Shadow};
 use forge_api::ForgeRepo;
 use forge_sync::Server;
+use state_machine::SetShadow;
 use workflow::prerequisites::Prerequisite;
 
 use super::forge_repos::{enable, open_repo};
@@ -95,7 +96,7 @@ impl<'a, 'b> Migration<'a, 'b> {
         }
         let (mut copied, mut lacks_rules) = (Vec::new(), self.has_unknown_environments(id));
         for Copy { what, command } in self.plan_copies() {
-            let has_rules = matches!(command, domain::Command::PutEnvironment(_));
+            let has_rules = matches!(command, state_machine::Command::PutEnvironment(_));
             match call.commit(command).await {
                 Ok(()) => copied.push(what),
                 Err(problem) if problem.code == Code::Invalid || problem.code == Code::NotFound => {

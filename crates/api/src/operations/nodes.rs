@@ -1,7 +1,7 @@
 //! Lists and drains nodes, and reports the cluster's state and health.
 
 use clock::now;
-use domain::Command;
+use state_machine::Command;
 
 use crate::call::Call;
 use crate::conversions;
@@ -49,7 +49,8 @@ async fn drain_node(call: &mut Call<'_, DrainNode>) -> Result<Drain, Problem> {
         Some(seconds) => Some(now().plus_millis(u64::from(seconds) * 1000)),
         None => None,
     };
-    call.commit(Command::from(domain::SetDrain { node, drain: setting.drain, until, boot: None })).await?;
+    call.commit(Command::from(state_machine::SetDrain { node, drain: setting.drain, until, boot: None }))
+        .await?;
     Ok(setting)
 }
 

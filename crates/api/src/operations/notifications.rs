@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use domain::{
-    NotificationRule, NotificationTarget, RemoveRule, RepoId, Right, Subject, WebhookFormat, repo_rule_name,
+    NotificationRule, NotificationTarget, RepoId, Right, Subject, WebhookFormat, repo_rule_name,
     split_rule_name,
 };
 use secrets::{NOTIFICATION_RULES_SCOPE, Purpose};
+use state_machine::RemoveRule;
 
 use crate::call::Call;
 use crate::context::Context;
@@ -75,7 +76,7 @@ async fn put_notification_rule(call: &mut Call<'_, PutNotificationRule>) -> Resu
         on_approval: input.on.as_ref().is_some_and(|on| on.contains(&NotifyOn::Approval)).into(),
         target,
     };
-    call.commit(domain::PutRule { name: Arc::clone(&name), rule }.into()).await?;
+    call.commit(state_machine::PutRule { name: Arc::clone(&name), rule }.into()).await?;
     Ok(PutRuleReply { name: split_rule_name(&name).1.to_owned(), existed, secret })
 }
 

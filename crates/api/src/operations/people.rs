@@ -26,7 +26,7 @@ async fn remove_person(call: &Call<'_, RemovePerson>) -> Result<PersonRemoved, P
     let (Principal::Person(person), removed) = path_principal(call).await? else {
         return Err(Problem::invalid("who", "expected a person"));
     };
-    call.commit(domain::RemovePerson { person }.into()).await?;
+    call.commit(state_machine::RemovePerson { person }.into()).await?;
     Ok(PersonRemoved { removed })
 }
 
@@ -60,7 +60,8 @@ async fn put_role(call: &mut Call<'_, PutRole>) -> Result<PutRoleReply, Problem>
     if !call.queries().has_members(&principal) {
         warnings.push(format!("nobody who has signed in is in {who}"));
     }
-    call.commit(domain::PutRole { principal, role, grant: Arc::new(Grant { repos, ad_hoc }) }.into()).await?;
+    call.commit(state_machine::PutRole { principal, role, grant: Arc::new(Grant { repos, ad_hoc }) }.into())
+        .await?;
     Ok(PutRoleReply { who, warnings })
 }
 
@@ -68,6 +69,6 @@ endpoint!(RemoveRole => remove_role);
 
 async fn remove_role(call: &Call<'_, RemoveRole>) -> Result<RoleRemoved, Problem> {
     let (role, (principal, who)) = (path_role(call)?, path_principal(call).await?);
-    call.commit(domain::RemoveRole { principal, role: role.into() }.into()).await?;
+    call.commit(state_machine::RemoveRole { principal, role: role.into() }.into()).await?;
     Ok(RoleRemoved { who, role })
 }

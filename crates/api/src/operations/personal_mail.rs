@@ -1,6 +1,6 @@
 //! Lets people choose which mail they get about their own runs and reviews.
 
-use domain::ChooseMail;
+use state_machine::ChooseMail;
 
 use crate::call::Call;
 use crate::context::Context;

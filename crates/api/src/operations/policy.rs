@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use domain::{Machine, Policy, PutPolicy};
+use domain::{Machine, Policy};
+use state_machine::PutPolicy;
 
 use crate::call::Call;
 use crate::dto::{PutPolicyReply, QueuePolicy};

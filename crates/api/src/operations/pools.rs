@@ -39,7 +39,7 @@ async fn put_pool(call: &mut Call<'_, PutPool>) -> Result<PoolReply, Problem> {
     if let Some(provider) = &settings.provider {
         call.api.providers.check(provider).await.map_err(|why| Problem::invalid("provider", why))?;
     }
-    call.commit(domain::PutPool(Arc::new(settings.into_settings(name.clone())?)).into()).await?;
+    call.commit(state_machine::PutPool(Arc::new(settings.into_settings(name.clone())?)).into()).await?;
     Ok(PoolReply { name })
 }
 
@@ -48,6 +48,6 @@ endpoint!(RemovePool => remove_pool);
 async fn remove_pool(call: &Call<'_, RemovePool>) -> Result<PoolReply, Problem> {
     let name: String = call.request.path_param("pool")?;
     let is_forced = call.request.param("force")?.unwrap_or(false);
-    call.commit(domain::RemovePool { name: name.clone(), is_forced }.into()).await?;
+    call.commit(state_machine::RemovePool { name: name.clone(), is_forced }.into()).await?;
     Ok(PoolReply { name })
 }

@@ -1,7 +1,8 @@
 //! Shows the queue, and explains why jobs wait or would wait. Changes nothing.
 
 use clock::now;
-use domain::{Denial, JobId, NewJob, Release, RepoId, RepoName, Subject};
+use cluster_state::Denial;
+use domain::{JobId, NewJob, Release, RepoId, RepoName, Subject};
 use raft_store::ProposeError;
 
 use super::runs::new_run;

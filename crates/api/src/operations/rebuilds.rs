@@ -19,7 +19,7 @@ endpoint!(RebuildJob => rebuild_job);
 async fn rebuild_job(call: &Call<'_, RebuildJob>) -> Result<CreatedRun, Problem> {
     let job = call.visible_path_job().await?;
     call.api.admit_new_jobs()?;
-    let command = domain::RebuildJob {
+    let command = state_machine::RebuildJob {
         id: RunId::from_parts(now(), rand::random()),
         job,
         with_secrets: call.request.param("with_secrets")?.unwrap_or(false),

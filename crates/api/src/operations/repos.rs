@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use clock::now;
-use domain::{Command, Labels, Node, Release, Reply, RepoId, RepoName, ValueScope};
+use cluster_state::ValueScope;
+use domain::{Labels, Node, Release, Reply, RepoId, RepoName};
+use state_machine::Command;
 
 use super::registration;
 use crate::call::Call;
@@ -97,7 +99,7 @@ async fn put_repo(call: &mut Call<'_, PutRepo>) -> Result<PutRepoReply, Problem>
     };
     let registration = registration::merge(call.api, &name, input, before.as_ref())?;
     let is_polled = registration.poll_seconds > 0;
-    let command = Command::from(domain::PutRepo {
+    let command = Command::from(state_machine::PutRepo {
         labels,
         access: registration.access,
         approve_forks: registration.approve_forks,
@@ -111,7 +113,7 @@ async fn put_repo(call: &mut Call<'_, PutRepo>) -> Result<PutRepoReply, Problem>
         trust: registration.trust.into(),
         renamed,
         expected_version: before.map(|repo| repo.version),
-        ..domain::PutRepo::new(
+        ..state_machine::PutRepo::new(
             RepoId::from_parts(now(), rand::random()),
             name.clone(),
             registration.clone_url,
@@ -168,7 +170,7 @@ async fn remove_repo(call: &Call<'_, RemoveRepo>) -> Result<RepoRemoved, Problem
     let name: RepoName = call.request.path_param("repo")?;
     let repo = call.queries().resolve_repo(&name)?;
     let link = call.queries().repo_link(repo).cloned();
-    call.commit(Command::from(domain::RemoveRepo { id: repo })).await?;
+    call.commit(Command::from(state_machine::RemoveRepo { id: repo })).await?;
     if let Some(link) = link
         && let Some(warning) =
             super::forge_repos::remove_webhook(call, &link.connection, repo, name.as_str()).await
@@ -183,7 +185,7 @@ endpoint!(PutVisibility => put_visibility);
 async fn put_visibility(call: &mut Call<'_, PutVisibility>) -> Result<Visibility, Problem> {
     let repo = call.path_repo()?;
     let visibility: Visibility = call.body().await?;
-    call.commit(domain::SetPublic { repo, is_public: visibility.public }.into()).await?;
+    call.commit(state_machine::SetPublic { repo, is_public: visibility.public }.into()).await?;
     Ok(visibility)
 }
 
@@ -194,7 +196,8 @@ async fn switch_repo(call: &mut Call<'_, SwitchRepo>) -> Result<RepoSwitch, Prob
     let switch: RepoSwitch = call.body().await?;
     if let Some(name) = &switch.workflow {
         let path = find_workflow(call, repo, name)?;
-        let command = domain::SwitchWorkflow { repo, path: path.as_str().into(), is_enabled: switch.enabled };
+        let command =
+            state_machine::SwitchWorkflow { repo, path: path.as_str().into(), is_enabled: switch.enabled };
         call.commit(command.into()).await?;
         return Ok(RepoSwitch { workflow: Some(path), ..switch });
     }
@@ -203,7 +206,7 @@ async fn switch_repo(call: &mut Call<'_, SwitchRepo>) -> Result<RepoSwitch, Prob
             format!("it has a webhook from the connection {}; enable or disable it there", link.connection);
         return Err(Problem::new(Code::Conflict, why));
     }
-    call.commit(domain::SwitchRepo { repo, is_enabled: switch.enabled }.into()).await?;
+    call.commit(state_machine::SwitchRepo { repo, is_enabled: switch.enabled }.into()).await?;
     Ok(switch)
 }
 

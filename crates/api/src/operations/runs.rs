@@ -4,11 +4,13 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use clock::now;
+use cluster_state::RerunScope;
 use domain::{
-    Action, Command, Container, JobSpec, NewJob, NewRun, Release, Reply, RerunOptions, RerunScope, Resources,
-    RunId, SpecBytes, StartRerun, StepSpec, limits,
+    Action, Container, JobSpec, NewJob, NewRun, Release, Reply, RerunOptions, Resources, RunId, SpecBytes,
+    StepSpec, limits,
 };
 use sha2::{Digest, Sha256};
+use state_machine::{Command, StartRerun};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use warp::Reply as _;
@@ -67,7 +69,7 @@ async fn submit_run(call: &mut Call<'_, SubmitRun>) -> Result<CreatedRun, Proble
     let image = workflow::image_hint(&input.image).filter(|_| call.queries().release() >= Release::SECOND);
     let mut run = new_run(input)?;
     run.jobs[0].image = image.into();
-    let command = Command::from(domain::SubmitRun {
+    let command = Command::from(state_machine::SubmitRun {
         key,
         digest: Sha256::digest(&body.bytes).into(),
         sender: call.caller.sender(),
@@ -174,7 +176,7 @@ endpoint!(CancelRun => cancel_run);
 async fn cancel_run(call: &Call<'_, CancelRun>) -> Result<CancelReply, Problem> {
     let (run, _) = call.path_run().await?;
     let force = call.request.param("force")?.unwrap_or(false);
-    call.commit(Command::from(domain::CancelRun { run, force })).await?;
+    call.commit(Command::from(state_machine::CancelRun { run, force })).await?;
     Ok(CancelReply { cancelling: run.to_string() })
 }
 
@@ -182,7 +184,7 @@ endpoint!(PauseRun => pause_run);
 
 async fn pause_run(call: &Call<'_, PauseRun>) -> Result<PauseReply, Problem> {
     let (run, _) = call.path_run().await?;
-    call.commit(Command::from(domain::PauseRun { run, sender: call.caller.sender() })).await?;
+    call.commit(Command::from(state_machine::PauseRun { run, sender: call.caller.sender() })).await?;
     Ok(PauseReply { pausing: run.to_string() })
 }
 
@@ -190,7 +192,7 @@ endpoint!(ResumeRun => resume_run);
 
 async fn resume_run(call: &Call<'_, ResumeRun>) -> Result<ResumeReply, Problem> {
     let (run, _) = call.path_run().await?;
-    call.commit(Command::from(domain::ResumeRun { run })).await?;
+    call.commit(Command::from(state_machine::ResumeRun { run })).await?;
     Ok(ResumeReply { resuming: run.to_string() })
 }
 
@@ -198,7 +200,7 @@ endpoint!(ApproveRun => approve_run);
 
 async fn approve_run(call: &Call<'_, ApproveRun>) -> Result<ApproveReply, Problem> {
     let (run, _) = call.path_run().await?;
-    call.commit(Command::from(domain::ApproveRun { run, sender: call.caller.sender() })).await?;
+    call.commit(Command::from(state_machine::ApproveRun { run, sender: call.caller.sender() })).await?;
     Ok(ApproveReply { approving: run.to_string() })
 }
 

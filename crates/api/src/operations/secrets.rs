@@ -3,7 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use domain::{DeleteSecret, StoreSecret, ValueScope};
+use cluster_state::ValueScope;
+use state_machine::{DeleteSecret, StoreSecret};
 
 use super::registration;
 use crate::call::Call;

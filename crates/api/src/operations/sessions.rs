@@ -5,7 +5,8 @@ use std::net::IpAddr;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use clock::now;
-use domain::{CloseSession, Digest, OpenSession, Session, Timestamp};
+use domain::{Digest, Session, Timestamp};
+use state_machine::{CloseSession, OpenSession};
 
 use crate::auth;
 use crate::auth::Caller;

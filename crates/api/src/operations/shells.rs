@@ -7,9 +7,10 @@ use actors::shells::{self, InputResult, MAX_INPUT_BYTES, ShellEvent};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clock::now;
-use domain::{AttemptId, EnterJob, JobId, JobState, NodeId, ShellId};
+use domain::{AttemptId, JobId, JobState, NodeId, ShellId};
 use futures::StreamExt;
 use futures::stream::BoxStream;
+use state_machine::EnterJob;
 use tokio::sync::mpsc;
 
 use crate::call::Call;
@@ -158,7 +159,7 @@ endpoint!(ReleaseJob => release_job);
 
 async fn release_job(call: &Call<'_, ReleaseJob>) -> Result<ReleaseReply, Problem> {
     let job = call.visible_path_job().await?;
-    call.commit(domain::ReleaseJob { job }.into()).await?;
+    call.commit(state_machine::ReleaseJob { job }.into()).await?;
     Ok(ReleaseReply { releasing: job.to_string() })
 }
 

@@ -5,8 +5,10 @@ use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use domain::{Denial, Digest, RecordRefusedSignIn};
+use cluster_state::Denial;
+use domain::Digest;
 use sign_in::Challenge;
+use state_machine::RecordRefusedSignIn;
 
 use super::{audit, sessions};
 use crate::auth;
@@ -87,7 +89,7 @@ async fn verify(
     challenge: &str,
     request: &Request,
     hash: Digest,
-) -> Result<(domain::SignIn, Vec<String>), Problem> {
+) -> Result<(state_machine::SignIn, Vec<String>), Problem> {
     let parsed = URL_SAFE_NO_PAD.decode(challenge).ok().and_then(|json| serde_json::from_slice(&json).ok());
     // One provider's code must never be sent to another.
     let Some((_, challenge)): Option<(String, Challenge)> =

@@ -81,7 +81,7 @@ async fn rotate_key(call: &Call<'_, RotateProvenanceKey>) -> Result<ProvenanceKe
     let key = provenance::signer::new_key(&call.api.vault, now())
         .map_err(|error| Problem::new(Code::Conflict, error.to_string()))?;
     let view = ProvenanceKeyView::from(&key);
-    call.commit(domain::RotateProvenanceKey(key).into()).await.map(|()| view)
+    call.commit(state_machine::RotateProvenanceKey(key).into()).await.map(|()| view)
 }
 
 endpoint!(FindFile => find_file);

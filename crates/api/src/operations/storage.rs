@@ -40,7 +40,7 @@ endpoint!(ForgetLostOutput => forget_lost_output);
 
 async fn forget_lost_output(call: &Call<'_, ForgetLostOutput>) -> Result<LostOutputView, Problem> {
     let lost = lost_output(call).await?;
-    call.commit(domain::ForgetLostOutput.into()).await?;
+    call.commit(state_machine::ForgetLostOutput.into()).await?;
     Ok(lost)
 }
 

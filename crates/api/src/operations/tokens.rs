@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use clock::now;
-use domain::{Command, CreateWorkerToken, DEFAULT_POOL, Grant, TokenId, WorkerGrant};
+use domain::{DEFAULT_POOL, Grant, TokenId, WorkerGrant};
 use raft_store::{JoinTicket, Role};
+use state_machine::{Command, CreateWorkerToken};
 
 use crate::auth;
 use crate::call::Call;
@@ -58,7 +59,7 @@ pub(crate) fn check(input: &NewToken) -> Result<(), Problem> {
 pub(super) fn new_api_token(
     call: &Context<'_>,
     input: NewToken,
-) -> Result<(domain::CreateToken, CreatedToken), Problem> {
+) -> Result<(state_machine::CreateToken, CreatedToken), Problem> {
     check(&input)?;
     let right =
         input.right.api_right().ok_or_else(|| Problem::invalid("right", "expected read, submit or admin"))?;
@@ -66,7 +67,7 @@ pub(super) fn new_api_token(
     let repos = input.repos.unwrap_or_default();
     let warnings = call.queries().unmatched_patterns(&repos);
     let (id, secret) = (TokenId::from_parts(now(), rand::random()), auth::new_secret());
-    let command = domain::CreateToken {
+    let command = state_machine::CreateToken {
         id,
         name: input.name,
         hash: auth::hash(&secret),
@@ -99,7 +100,7 @@ async fn create_join(call: &Context<'_>, input: NewToken) -> Result<CreatedToken
     let id = TokenId::from_parts(now(), rand::random());
     let expires_at = now().plus_millis(seconds.saturating_mul(1000));
     let (name, hash) = (input.name, ticket.hash());
-    let token = domain::CreateJoinToken { id, name, hash, expires_at };
+    let token = state_machine::CreateJoinToken { id, name, hash, expires_at };
     let grant = WorkerGrant {
         pool: input.pool.unwrap_or_else(|| DEFAULT_POOL.to_owned()),
         is_reusable: input.reusable,
@@ -123,6 +124,6 @@ endpoint!(RevokeToken => revoke_token);
 
 async fn revoke_token(call: &Call<'_, RevokeToken>) -> Result<TokenRevoked, Problem> {
     let id: TokenId = call.request.path_param("token")?;
-    call.commit(Command::from(domain::RevokeToken { id })).await?;
+    call.commit(Command::from(state_machine::RevokeToken { id })).await?;
     Ok(TokenRevoked { revoked: id.to_string() })
 }

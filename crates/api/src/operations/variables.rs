@@ -1,7 +1,7 @@
 //! Lists, stores and removes the variables of repositories, environments and name prefixes. Workflows read them
 //! as `vars`. They are not secret.
 
-use domain::{DeleteVariable, StoreVariable};
+use state_machine::{DeleteVariable, StoreVariable};
 
 use super::secrets::{explain_missing, setting_name};
 use crate::call::Call;

@@ -26,7 +26,8 @@ async fn put_policy(call: &mut Call<'_, PutWorkflowPolicy>) -> Result<WorkflowPo
         || policy.actions.is_some()
         || policy.needs_pins
         || policy.permissions.is_some();
-    call.commit(domain::PutWorkflowPolicy { repos: repos.clone(), policy: Arc::new(policy) }.into()).await?;
+    call.commit(state_machine::PutWorkflowPolicy { repos: repos.clone(), policy: Arc::new(policy) }.into())
+        .await?;
     let mut warnings = call.queries().unmatched_patterns(std::slice::from_ref(&repos));
     if !has_limits {
         warnings.push("the policy has no rules, so it allows everything".to_owned());
@@ -38,6 +39,6 @@ endpoint!(RemoveWorkflowPolicy => remove_policy);
 
 async fn remove_policy(call: &Call<'_, RemoveWorkflowPolicy>) -> Result<WorkflowPolicyReply, Problem> {
     let repos: String = call.request.path_param("repos")?;
-    call.commit(domain::RemoveWorkflowPolicy { repos: repos.clone() }.into()).await?;
+    call.commit(state_machine::RemoveWorkflowPolicy { repos: repos.clone() }.into()).await?;
     Ok(WorkflowPolicyReply { repos, warnings: Vec::new() })
 }

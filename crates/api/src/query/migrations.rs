@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use domain::{Labels, Person, PersonId, RepoId, Shadow, ValueScope};
+use cluster_state::ValueScope;
+use domain::{Labels, Person, PersonId, RepoId, Shadow};
 
 use super::Queries;
 

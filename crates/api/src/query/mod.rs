@@ -21,7 +21,9 @@ mod views;
 use std::sync::Arc;
 
 use clock::now;
-use domain::{ClusterState, Command, Entry, LogIndex, Permissions, Reply, Right, RunId, Subject, TokenId};
+use cluster_state::{ClusterState, Permissions};
+use domain::{LogIndex, Reply, Right, RunId, Subject, TokenId};
+use state_machine::{Command, Entry};
 use tokio::sync::Semaphore;
 
 use crate::problem::Problem;
@@ -82,7 +84,7 @@ impl Queries {
 
     /// Names the protections that a command of the caller would lift as the log's entry `index`.
     pub(crate) fn lifted_protections(&self, index: LogIndex, command: Command) -> Vec<String> {
-        domain::lifted_protections(&self.state, &self.try_command(index, command).1)
+        cluster_state::lifted_protections(&self.state, &self.try_command(index, command).1)
     }
 
     /// Returns whether the caller has a right for all repositories whose names begin with `prefix`.

@@ -1,8 +1,9 @@
 //! Queries that return domain records from the replicated state.
 
+use cluster_state::ValueScope;
 use domain::{
     CacheEntry, CacheId, ClusterId, Environment, Node, NodeId, NodeName, NodeProperties, NotificationRule,
-    Release, Repo, RepoId, RepoName, Resources, Subject, Timestamp, Token, TokenId, Triggers, ValueScope,
+    Release, Repo, RepoId, RepoName, Resources, Subject, Timestamp, Token, TokenId, Triggers,
 };
 
 use super::Queries;

@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 
-use domain::{ChangeId, ClusterState, Command, LogIndex, NodeId, TokenId};
+use cluster_state::ClusterState;
+use domain::{ChangeId, LogIndex, NodeId, TokenId};
 use raft_store::backup::CapturedState;
 use raft_store::{AuthorizedStore, Bearer, Changes, Committed, Member, ProposeError, Space, Status, Store};
+use state_machine::Command;
 use tokio::sync::watch;
 
 use super::Queries;

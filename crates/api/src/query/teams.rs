@@ -67,7 +67,7 @@ impl Queries {
         !self.state.public_repos.is_empty()
     }
 
-    pub fn inactivity(&self, repo: domain::RepoId) -> Option<domain::Inactivity> {
+    pub fn inactivity(&self, repo: domain::RepoId) -> Option<cluster_state::Inactivity> {
         self.state.inactivity(repo)
     }
 

@@ -3,9 +3,9 @@
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
+use cluster_state::{UnavailableNodes, ValueScope, WaitExplainer};
 use domain::{
     CacheEntry, Environment, NewJob, Node, NodeId, Repo, RepoId, RepoName, Right, Scope, Subject, Timestamp,
-    UnavailableNodes, ValueScope, WaitExplainer,
 };
 use raft_store::Status;
 use replication::{AtRisk, ClusterStorage, Health};
@@ -81,7 +81,7 @@ impl Queries {
     }
 
     /// Cost: O(queue + nodes).
-    pub fn pool_views(&self, absences: &domain::UnavailableNodes) -> Vec<PoolView> {
+    pub fn pool_views(&self, absences: &cluster_state::UnavailableNodes) -> Vec<PoolView> {
         let pools = self.state.demand(absences, clock::now()).pools;
         pools.into_iter().map(|(name, demand)| PoolView::from_state(&self.state, name, demand)).collect()
     }

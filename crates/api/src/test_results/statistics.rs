@@ -15,7 +15,7 @@ use crate::query::{Queries, RunSearch};
 use crate::services::Api;
 
 /// How many of a repository's latest runs are compared.
-const SEARCHED_RUNS: usize = domain::RUNS_IN_MEMORY;
+const SEARCHED_RUNS: usize = cluster_state::RUNS_IN_MEMORY;
 const MAX_LISTED: usize = 20;
 const MAX_TIMES: usize = 40;
 /// Limits the blobs that are read for the flaky tests, and those for the slow ones.

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
-use domain::{Artifact, ArtifactEntry, AttemptId, Fence, PutArtifact, Refusal};
+use domain::{Artifact, ArtifactEntry, AttemptId, Fence, Refusal};
 use replication::IndexError;
+use state_machine::PutArtifact;
 use storage::artifacts::catalog::{self, ListedArtifact};
 use storage::artifacts::{Contents, Error, ProgressCallback, Selection, record_uploads};
 use storage::traced::spawn_blocking;

@@ -4,8 +4,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster_state::JobView;
 use common::system::System;
-use domain::{BuiltinAction, CacheEntry, JobView, Material, MaterialKind, RepoId};
+use domain::{BuiltinAction, CacheEntry, Material, MaterialKind, RepoId};
 use futures::FutureExt;
 use job_context::contexts;
 use serde::{Deserialize, Serialize};
@@ -163,7 +164,7 @@ async fn find_and_restore(ctx: &StepContext, with: &RawInputs) -> Result<(Builti
 /// removed first.
 pub(crate) async fn record_use(node: &NodeServices, repo: RepoId, entry: &CacheEntry) {
     let CacheEntry { scope, key, version, .. } = entry.clone();
-    let proposal = node.replica.propose(domain::UseCache { repo, scope, key, version }.into());
+    let proposal = node.replica.propose(state_machine::UseCache { repo, scope, key, version }.into());
     if let Ok(Err(error)) = tokio::time::timeout(PROPOSE_TIMEOUT, proposal).await {
         tracing::debug!(%error, "cannot record the use of a cache");
     }

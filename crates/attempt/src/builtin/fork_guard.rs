@@ -3,7 +3,8 @@
 //! The published action checks only the event's pull request. This check also covers commits that no event
 //! names, such as a commit requested in a comment.
 
-use domain::{Event, EventKind, JobView, TrustLevel};
+use cluster_state::JobView;
+use domain::{Event, EventKind, TrustLevel};
 use git::{Mirrors, Source};
 use workflow::contexts;
 

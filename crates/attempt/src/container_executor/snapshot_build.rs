@@ -5,9 +5,10 @@ use std::io::{self, Read, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use cluster_state::JobView;
 use containers::ContainerId;
 use containers::prepared::ContainerChanges;
-use domain::{Blob, CacheEntry, JobView, Outcome, RunId};
+use domain::{Blob, CacheEntry, Outcome, RunId};
 use futures::TryStreamExt;
 use job_context::contexts;
 use job_protocol::trace::{self, Access};

@@ -4,10 +4,10 @@ use std::io::Read;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster_state::JobView;
 use domain::limits::MAX_NAME_BYTES;
 use domain::{
-    CacheEntry, JobId, JobView, Material, MaterialKind, Release, RepoId, Reuse, RunId, SetupReport,
-    SnapshotKey,
+    CacheEntry, JobId, Material, MaterialKind, Release, RepoId, Reuse, RunId, SetupReport, SnapshotKey,
 };
 use git::Listing;
 use job_context::contexts;

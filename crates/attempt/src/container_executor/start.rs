@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use containers::{ContainerId, ContainerSpec, ListedContainer, ListedState, Mount};
 use domain::{
-    Influence, InfluenceCause, Material, MaterialKind, MountVolumes, MountedVolumes, Phase, Release,
-    TrustLevel, VolumeScope,
+    Influence, InfluenceCause, Material, MaterialKind, MountedVolumes, Phase, Release, TrustLevel,
+    VolumeScope,
 };
 use faults::Point;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use job_protocol::wire::START_LINE;
+use state_machine::MountVolumes;
 use storage::traced::blocking;
 use tokio::time::Instant;
 use workflow::contexts::payload_text;

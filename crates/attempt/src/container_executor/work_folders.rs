@@ -143,7 +143,7 @@ impl Drop for WorkFolders {
 fn are_shared(RunningAttempt { node, task, inputs, .. }: &RunningAttempt) -> bool {
     let state = node.replica.view();
     let origin = state.purpose(task.attempt.job.run).snapshot_origin();
-    let whole = origin.and_then(|job| codec::job_spec(&state, job).ok().flatten());
+    let whole = origin.and_then(|job| state.job_spec(job).ok().flatten());
     let docker = inputs.repo.as_ref().map(|(_, repo)| repo.docker_access(&inputs.event));
     // An action of the workspace is taken to be as in the commit. Only one that the commit lacks is unknown.
     let needs_container = |step: &StepSpec| {

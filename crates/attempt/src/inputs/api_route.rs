@@ -90,7 +90,7 @@ pub(super) async fn settle(
 async fn reads_runs(node: &NodeServices, attempt: AttemptId, root: &Path) -> io::Result<bool> {
     let state = node.replica.view();
     let job = state.purpose(attempt.job.run).repeated_job().unwrap_or(attempt.job);
-    let Ok(Some(spec)) = codec::job_spec::<JobSpec>(&state, job) else { return Ok(false) };
+    let Ok(Some(spec)) = state.job_spec::<JobSpec>(job) else { return Ok(false) };
     let signs = RunReadSigns::find(&spec, &state.stated_permissions(job).unwrap_or_default());
     drop(state);
     if signs.reads_runs || signs.scripts.is_empty() {

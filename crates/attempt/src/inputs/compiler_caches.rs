@@ -1,6 +1,7 @@
 //! Chooses the compilers that a job's init connects to the build cache (docs/reference/caches.md).
 
-use domain::{JobId, JobView, NewDefault};
+use cluster_state::JobView;
+use domain::{JobId, NewDefault};
 
 use crate::shortcuts::{self, Shortcut};
 

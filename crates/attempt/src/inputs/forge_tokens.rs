@@ -7,8 +7,9 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
+use cluster_state::JobView;
 use common::Backoff;
-use domain::{Action, AttemptId, BuiltinAction, JobId, JobSpec, JobView, RepoId, Timestamp};
+use domain::{Action, AttemptId, BuiltinAction, JobId, JobSpec, RepoId, Timestamp};
 use job_context::contexts::TOKEN;
 use job_protocol::wire;
 use serde::{Deserialize, Serialize};
@@ -51,7 +52,7 @@ pub(crate) struct ForgeTokens {
 /// Returns how long a job waits for its token during an outage. None if no step can get the token.
 pub(super) fn patience(state: &JobView, own: JobId) -> Option<Duration> {
     let job = state.purpose(own.run).repeated_job().unwrap_or(own);
-    let spec = codec::job_spec::<JobSpec>(state, job).ok()??;
+    let spec = state.job_spec::<JobSpec>(job).ok()??;
     let is_foreign =
         |action: &Action| !matches!(action, Action::Run { .. } | Action::Wait { .. } | Action::Native { .. });
     let is_checkout =

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster_state::JobView;
 use domain::{
-    Action, AttemptId, BuiltinAction, DockerAccess, Edition, Event, Influence, JobId, JobSpec, JobView,
-    Material, MaterialKind, NewDefault, Release, Repo, RepoId, Resource, RunPurpose, Shadow, TrustLevel,
-    Variables,
+    Action, AttemptId, BuiltinAction, DockerAccess, Edition, Event, Influence, JobId, JobSpec, Material,
+    MaterialKind, NewDefault, Release, Repo, RepoId, Resource, RunPurpose, Shadow, TrustLevel, Variables,
 };
 use job_context::contexts::identity_claims;
 use job_context::contexts::{self, JobFacts, Platform, environment};
@@ -124,7 +124,8 @@ impl JobInputs {
         let unknown = || InputsError::UnknownJob(attempt.job);
         let job = state.jobs().get(&attempt.job).ok_or_else(unknown)?;
         let run = state.runs().get(&attempt.job.run).ok_or_else(unknown)?;
-        let spec: Arc<JobSpec> = codec::job_spec(&state, attempt.job)
+        let spec: Arc<JobSpec> = state
+            .job_spec(attempt.job)
             .map_err(|source| InputsError::Specification { job: attempt.job, source })?
             .map(Arc::new)
             .ok_or_else(unknown)?;

@@ -1,6 +1,7 @@
 //! Decides what a job's tokens may do, from its workflow file, its trust level and the policies.
 
-use domain::{Event, IDENTITY_PERMISSION, JobId, JobView, PolicyViolation, Resource};
+use cluster_state::JobView;
+use domain::{Event, IDENTITY_PERMISSION, JobId, PolicyViolation, Resource};
 use forge::github::Permissions;
 use job_context::contexts::identity_claims;
 

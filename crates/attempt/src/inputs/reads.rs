@@ -1,12 +1,13 @@
 //! Lists what the expressions of a stored job may read.
 
-use domain::{JobId, JobSpec, JobView};
+use cluster_state::JobView;
+use domain::{JobId, JobSpec};
 use serde_json::Value;
 use workflow::ContextReads;
 
 /// What cannot be decoded reads nothing: such a job fails before its first step.
 pub(super) fn job_reads(state: &JobView, job: JobId) -> ContextReads {
-    let spec = codec::job_spec::<JobSpec>(state, job).ok().flatten();
+    let spec = state.job_spec::<JobSpec>(job).ok().flatten();
     let mut reads = spec.as_ref().map(ContextReads::from_job).unwrap_or_default();
     if let Some(contexts) =
         state.contexts().get(&job).and_then(|json| serde_json::from_str::<Value>(json).ok())

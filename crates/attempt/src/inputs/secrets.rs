@@ -1,6 +1,7 @@
 //! Decides which secrets a job gets, and hides them in errors. Pure.
 
-use domain::{Event, JobId, JobSpec, JobView, RepoId, Resource};
+use cluster_state::JobView;
+use domain::{Event, JobId, JobSpec, RepoId, Resource};
 use job_context::contexts::TOKEN;
 use job_context::job_secrets::JobSecrets;
 
@@ -27,7 +28,7 @@ pub(crate) fn origin(state: &JobView, job: JobId) -> Option<(RepoId, &Event)> {
     let repo = run.repo.filter(|repo| state.repos().contains(repo))?;
     let gets_secrets = state.purpose(job.run).may_get_credentials()
         && !state.is_rebuild_without_secrets(job.run)
-        && codec::job_spec::<JobSpec>(state, job).ok()??.expressions;
+        && state.job_spec::<JobSpec>(job).ok()??.expressions;
     gets_secrets.then_some((repo, &*run.event))
 }
 

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use domain::{JobId, JobView, Material, MaterialKind, Variables};
+use cluster_state::JobView;
+use domain::{JobId, Material, MaterialKind, Variables};
 use job_context::contexts::needs;
 use sha2::{Digest, Sha256};
 

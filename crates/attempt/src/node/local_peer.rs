@@ -4,12 +4,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use cluster_state::{ClusterState, JobView};
 use containers::kernel::OBSTACLE_ATTRIBUTE;
 use domain::settings::CACHES_REPOSITORY_MIB;
-use domain::{
-    AttemptId, ClusterState, Event, Fence, JobId, JobState, JobView, RecordJobSecrets, Release, RepoId,
-    Resource,
-};
+use domain::{AttemptId, Event, Fence, JobId, JobState, Release, RepoId, Resource};
 use forge_api::JobToken;
 use forge_sync::{Connector, NoToken};
 use futures::FutureExt;
@@ -19,6 +17,7 @@ use job_context::identity::Issuer;
 use job_context::job_secrets::JobSecrets;
 use job_context::run_api::{self, RunAnswer, RunRequest};
 use replication::ClusterStorage;
+use state_machine::RecordJobSecrets;
 
 use super::peer::{IssuedToken, PeerAnswer, PeerError, PeerServices, TokenAnswer};
 use crate::inputs::permissions::JobPermissions;

@@ -3,7 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use domain::{AttemptId, Fence, JobView, RepoId};
+use cluster_state::JobView;
+use domain::{AttemptId, Fence, RepoId};
 use futures::future::BoxFuture;
 use job_context::identity::IssueError;
 use job_context::job_secrets::JobSecrets;

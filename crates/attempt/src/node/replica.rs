@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
-use domain::{Command, JobView, LogIndex, Reply};
+use cluster_state::JobView;
+use domain::{LogIndex, Reply};
 use raft_store::replica::{ProposeError, SharedReplica};
+use state_machine::Command;
 use tokio::sync::watch;
 
 /// A replica that shows only what a worker has too. Ask [`super::peer::PeerServices`] for anything else.

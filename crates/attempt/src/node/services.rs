@@ -5,10 +5,11 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use cluster_state::JobView;
 use common::tasks::TaskBoard;
 use containers::Device;
 use domain::settings::{ARTIFACT_FILES, ARTIFACT_MIB, ARTIFACTS_REPOSITORY_MIB, PUBLIC_URL};
-use domain::{AttemptId, Event, JobId, JobView, Labels, NewDefault, Repo, Resource};
+use domain::{AttemptId, Event, JobId, Labels, NewDefault, Repo, Resource};
 use git::Mirrors;
 use replication::ClusterStorage;
 use runner_image::RunnerImages;

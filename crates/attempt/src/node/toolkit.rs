@@ -10,7 +10,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use domain::{AttemptId, Fence, JobView, NewDefault, RunId};
+use cluster_state::JobView;
+use domain::{AttemptId, Fence, NewDefault, RunId};
 use job_context::contexts::urls;
 use job_context::run_api::RunAnswer;
 use job_protocol::selinux::with_sockets_for_containers;

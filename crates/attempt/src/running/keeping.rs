@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use common::duration;
-use domain::{KeepAttempt, Outcome, Reply};
+use domain::{Outcome, Reply};
+use state_machine::KeepAttempt;
 use tokio::task::JoinSet;
 use tracing::Instrument;
 

@@ -1,6 +1,7 @@
 //! Which jobs may take which shortcuts.
 
-use domain::{Event, EventKind, JobId, JobView, Resource, TrustLevel};
+use cluster_state::JobView;
+use domain::{Event, EventKind, JobId, Resource, TrustLevel};
 use job_context::contexts;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use cluster_state::JobView;
 use containers::sidecar::Volume;
-use domain::{AttemptId, JobView, Timestamp};
+use domain::{AttemptId, Timestamp};
 use job_context::job_secrets::JobSecrets;
 use sha2::{Digest, Sha256};
 

@@ -3,8 +3,9 @@
 //!
 //! Once the cluster confirms, the placement cannot be withdrawn until the node's lease ends.
 
-use domain::{AttemptId, AttemptReport, Fence, NodeId, Progress, Refusal};
+use domain::{AttemptId, Fence, NodeId, Refusal};
 use raft_store::replica::SharedReplica;
+use state_machine::{AttemptReport, Progress};
 
 use crate::error::AttemptError;
 use crate::report::{ReportOutcome, report};

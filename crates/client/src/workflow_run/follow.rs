@@ -5,7 +5,8 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use domain::{AttemptId, ClusterState, JobId, JobSpec, RunId, StepSpec};
+use cluster_state::ClusterState;
+use domain::{AttemptId, JobId, JobSpec, RunId, StepSpec};
 use futures::StreamExt as _;
 use futures::stream::{FuturesUnordered, try_unfold};
 use tokio::sync::watch;
@@ -101,7 +102,7 @@ pub async fn follow(
 
 /// Returns a job's steps, or an empty list if they cannot be read. They are needed only for headings.
 fn read_steps(state: &ClusterState, job: JobId) -> Vec<StepSpec> {
-    match codec::job_spec::<JobSpec>(state, job) {
+    match state.job_spec::<JobSpec>(job) {
         Ok(spec) => spec.map(|spec| spec.steps).unwrap_or_default(),
         Err(error) => {
             output::notice(&format!("cannot read the steps of job {job}: {error}"));

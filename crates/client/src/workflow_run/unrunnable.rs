@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use domain::{
-    ClusterState, HoldReason, Job, JobForm, JobId, JobState, Node, Release, RunId, WaitExplainer, WaitReason,
-};
+use cluster_state::{ClusterState, HoldReason, WaitExplainer, WaitReason};
+use domain::{Job, JobForm, JobId, JobState, Node, Release, RunId};
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct UnrunnableJobs {

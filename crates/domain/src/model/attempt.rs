@@ -60,6 +60,14 @@ impl Attempt {
             &self.annotations.iter().rfind(|one| one.title == Annotation::ENVIRONMENT_URL_TITLE)?.message;
         (url.starts_with("https://") || url.starts_with("http://")).then_some(url)
     }
+
+    /// Removes what the record quotes of its log.
+    pub(crate) fn remove_excerpts(&mut self) {
+        self.annotations = Arc::default();
+        if let Some(tests) = self.details.as_mut().and_then(|details| Arc::make_mut(details).tests.as_mut()) {
+            tests.first_failed.clear();
+        }
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

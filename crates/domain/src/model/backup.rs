@@ -59,3 +59,13 @@ impl BackupFailure {
         why
     }
 }
+
+/// The cluster's last restore or recovery.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Restore {
+    pub at: Timestamp,
+    /// The old cluster lives on, so this one must have no effect outside its machine.
+    pub is_drill: bool,
+    /// If false, nobody knows which objects later backups of the old cluster name.
+    pub has_listed_bucket: bool,
+}

@@ -66,7 +66,7 @@ pub type ArtifactKey = (AttemptId, Arc<str>);
 pub struct ArtifactEntry {
     /// Index of the log entry that added the artifact, so it is unique in the cluster.
     pub id: LogIndex,
-    /// See [`crate::PutArtifact::upload`].
+    /// See [`state_machine::PutArtifact::upload`].
     pub upload: u64,
     pub pack: Pack,
     pub created_at: Timestamp,
@@ -99,4 +99,14 @@ impl CacheEntry {
     pub fn blob(&self) -> Blob {
         Blob { digest: self.digest, size: self.size }
     }
+}
+
+/// A blob whose contents have moved into another one. Backups from before the move still name it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct ReplacedBlob {
+    /// No state before this entry names the blob.
+    pub used_from: LogIndex,
+    /// The entry that replaced it. Equal to `used_from` for a replacement that is still in use.
+    pub replaced_by: LogIndex,
+    pub at: Timestamp,
 }

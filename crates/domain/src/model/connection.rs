@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Fence, Sealed, SinceFormat, Timestamp};
+use crate::limits::{MAX_NAME_BYTES, MAX_SEALED_BYTES, check_list};
+use crate::{Fence, Refusal, Sealed, SinceFormat, Timestamp, invalid};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum ConnectionKind {
@@ -67,6 +68,46 @@ impl ConnectionSettings {
         let owner = |name: &str| name.split('/').next().unwrap_or_default().to_lowercase();
         self.groups.iter().any(|group| owner(group) == owner(repo))
     }
+
+    /// Checks everything that does not need the server.
+    pub fn check(&self) -> Result<(), Refusal> {
+        let is_bad = |text: &String| text.len() > MAX_NAME_BYTES || text.contains(char::is_control);
+        for (field, list) in
+            [("groups", &self.groups), ("enable_all", &self.enable_all), ("scopes", &self.scopes)]
+        {
+            check_list(list).map_err(|why| invalid(field, why))?;
+            if list.iter().any(|entry| entry.is_empty() || is_bad(entry)) {
+                return Err(invalid(field, format!("expected 1 to {MAX_NAME_BYTES} bytes in each entry")));
+            }
+        }
+        let texts = [("url", &self.url), ("api_url", &self.api_url), ("client_id", &self.client_id)];
+        let more = [("groups_claim", &self.groups_claim), ("app_url", &self.app_url)];
+        if let Some((field, _)) = texts.into_iter().chain(more).find(|(_, text)| is_bad(text)) {
+            return Err(invalid(field, format!("expected one line of at most {MAX_NAME_BYTES} bytes")));
+        }
+        if self.groups.is_empty() {
+            return Err(invalid(
+                "groups",
+                "name at least one organisation or group whose members may sign in",
+            ));
+        }
+        if self.kind == ConnectionKind::Oidc && !self.enable_all.is_empty() {
+            return Err(invalid("enable_all", "an identity provider has no repositories"));
+        }
+        if self.secrets.0.len() > MAX_SEALED_BYTES {
+            return Err(invalid("token", format!("the secrets have more than {MAX_SEALED_BYTES} bytes")));
+        }
+        Ok(())
+    }
+
+    /// Refuses another server, because the ids of people and repositories would mean others there, and it would
+    /// get the stored tokens.
+    pub fn check_same_server(&self, new: &Self) -> Result<(), Refusal> {
+        if (self.kind, &self.url, &self.api_url) == (new.kind, &new.url, &new.api_url) {
+            return Ok(());
+        }
+        Err(invalid("url", "a connection keeps its kind and addresses; remove it and add it again"))
+    }
 }
 
 /// Ties a repository to the forge that it was enabled in.
@@ -104,4 +145,16 @@ pub struct Contact {
     pub error: Option<Arc<str>>,
     /// True if the request was the connection's own: creating the webhook, or looking the repository up.
     pub is_of_connection: bool,
+}
+
+/// Checks a connection's name, which appears in URLs and before the names of its people.
+pub fn check_connection_name(name: &str) -> Result<(), Refusal> {
+    let is_plain = name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-');
+    let is_reserved = ["group", "token", "node", "connection", "new"].contains(&name);
+    if name.len() <= 30 && is_plain && name.starts_with(|c: char| c.is_ascii_lowercase()) && !is_reserved {
+        return Ok(());
+    }
+    let why = "expected 1 to 30 characters of a-z 0-9 -, the first a letter, and not group, token, node, \
+               connection or new";
+    Err(invalid("name", why))
 }

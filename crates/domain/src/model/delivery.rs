@@ -6,6 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::{DeliveryId, Event, Fence, LogIndex, NodeId, RepoId, RunId, SinceFormat, Timestamp, TokenId};
 
+/// The delivery id of an event that Troupe has found itself, and that no webhook has brought, begins with this text.
+pub const RECOVERED_PUSH: &str = "feed-";
+
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum DeliveryState {
     /// Waits to be given to a node for expansion.

@@ -1,5 +1,6 @@
 //! The record of a job.
 
+use std::cmp::Reverse;
 use std::hash::{Hash, Hasher};
 use std::ops::Deref;
 use std::sync::Arc;
@@ -10,8 +11,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use super::split_record::split_record;
 use crate::queue::NO_REQUIREMENTS;
 use crate::{
-    AttemptId, Concurrency, Condition, Fence, JobForm, JobId, Labels, NodeId, Outcome, Requirements,
-    Resources, Retry, SinceFormat, Sizing, Timestamp,
+    AttemptId, ChangeSubject, Concurrency, Condition, Fence, JobChange, JobForm, JobId, Labels, NodeId,
+    Outcome, Requirements, Resources, Retry, SinceFormat, Sizing, Timestamp,
 };
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -154,4 +155,44 @@ impl Job {
             _ => None,
         }
     }
+
+    pub(crate) fn to_change(&self, job: JobId, how: JobChange) -> ChangeSubject {
+        ChangeSubject::Job { job, state: self.state, attempt: self.attempts, node: self.node, how }
+    }
+
+    pub(crate) fn queue_key(&self, job: JobId) -> QueueKey {
+        let rank = (127 - i16::from(self.priority)) as u8;
+        let since = if self.waits_since.0 == Timestamp(0) {
+            self.queued_at
+        } else {
+            self.queued_at.min(*self.waits_since)
+        };
+        QueueKey { rank, back: u8::from(self.attempts == 0), since, job }
+    }
+
+    pub(crate) fn victim_key(&self, id: JobId) -> VictimKey {
+        (self.priority, Reverse(self.placed_at), id)
+    }
 }
+
+/// Sorts jobs for preemption: the lowest priority first, then the most recently placed, which loses the least
+/// work.
+pub type VictimKey = (i8, Reverse<Timestamp>, JobId);
+
+/// A job's key in the stored queue. Sorts by priority, then puts retried jobs first, then sorts by age and
+/// id.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct QueueKey {
+    /// 127 - priority, so that a higher priority comes first.
+    pub rank: u8,
+    /// 0 for jobs that were queued again after an attempt, 1 for all others.
+    pub back: u8,
+    pub since: Timestamp,
+    pub job: JobId,
+}
+
+/// Names and values that a job hands to later jobs.
+pub type Outputs = Arc<[(String, String)]>;
+
+/// The devices assigned to a job, as pairs of kind and id.
+pub type Devices = Arc<[(Arc<str>, Arc<str>)]>;

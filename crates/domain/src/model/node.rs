@@ -2,7 +2,14 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::limits::DAY_MILLIS;
 use crate::{BootId, Capacity, Labels, NodeName, Timestamp};
+
+/// Prefix of the label that names a node's zone.
+const ZONE_LABEL_PREFIX: &str = "zone=";
+
+/// History is shortened only after health has warned for this long.
+pub const LASTING_MILLIS: u64 = DAY_MILLIS;
 
 /// A node as the state machine knows it.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -53,5 +60,29 @@ impl Node {
     pub fn is_past_drain_deadline(&self, now: Timestamp) -> bool {
         let untils = [self.drain_until, self.leave.and_then(|leave| leave.until)];
         untils.into_iter().flatten().any(|until| until <= now)
+    }
+
+    fn zone(&self) -> Option<&str> {
+        self.labels.iter().find_map(|label| label.strip_prefix(ZONE_LABEL_PREFIX))
+    }
+
+    fn shares_zone(&self, other: &Self) -> bool {
+        self.zone().is_some_and(|zone| other.zone() == Some(zone))
+    }
+}
+
+/// What the cluster knows of a peer whose disk is too small, or has been.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct DiskPressure {
+    /// None once the pressure has ended.
+    pub since: Option<Timestamp>,
+    pub shortened_at: Option<Timestamp>,
+}
+
+impl DiskPressure {
+    /// Returns from when history may be shortened.
+    #[must_use]
+    pub fn deadline(&self) -> Option<Timestamp> {
+        self.since.map(|since| since.plus_millis(LASTING_MILLIS))
     }
 }

@@ -39,7 +39,7 @@ pub struct PersonalMail {
 /// A person's messages wait under this character and the person's id, in place of a rule's name.
 const PERSON_MARK: char = '@';
 
-pub(crate) fn person_as_rule(person: PersonId) -> Arc<str> {
+pub fn person_as_rule(person: PersonId) -> Arc<str> {
     format!("{PERSON_MARK}{person}").into()
 }
 

@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Fence, PersonId, RepoId, Right, Sealed, SinceFormat, Timestamp, TokenId};
+use crate::limits::{MAX_GROUPS, MAX_NAME_BYTES};
+use crate::{
+    Fence, PersonId, Refusal, Release, RepoId, Right, Sealed, SinceFormat, Timestamp, TokenId, invalid,
+};
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Person {
@@ -37,6 +40,29 @@ impl Profile {
     #[must_use]
     pub fn right_for(&self, repo: RepoId) -> Option<Right> {
         self.roles.binary_search_by_key(&repo, |(id, _)| *id).ok().map(|at| self.roles[at].1)
+    }
+
+    fn since(&self) -> Release {
+        if self.mail.is_empty() { Release::THIRD } else { Release::FOURTH }
+    }
+
+    fn check(&self) -> Result<(), Refusal> {
+        // Names with a colon could pass for `token:NAME` in runs and in the audit log.
+        if !(1..=MAX_NAME_BYTES).contains(&self.name.len())
+            || self.name.contains(|c: char| c == ':' || c.is_control())
+        {
+            return Err(invalid("name", format!("expected 1 to {MAX_NAME_BYTES} bytes without a colon")));
+        }
+        if self.groups.len() > MAX_GROUPS {
+            return Err(invalid(
+                "groups",
+                format!("there are {}, the limit is {MAX_GROUPS}", self.groups.len()),
+            ));
+        }
+        if !self.roles.is_sorted_by(|one, next| one.0 < next.0) {
+            return Err(invalid("roles", "they are not sorted"));
+        }
+        Ok(())
     }
 }
 

@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Edition, Fence, ForgeAccess, Labels, RepoName, RootlessDocker, Sealed, SinceFormat, Timestamp,
-    TrustSettings,
+    CloneCredential, Edition, Fence, ForgeAccess, Labels, RepoName, RootlessDocker, Sealed, SinceFormat,
+    Timestamp, TrustSettings,
 };
 
 #[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -57,6 +57,16 @@ impl Repo {
     #[must_use]
     pub fn sealing_name(&self) -> &str {
         self.first_name.as_ref().unwrap_or(&self.name).as_str()
+    }
+
+    /// Returns all sealed values in the repository's record.
+    fn sealed_mut(&mut self) -> impl Iterator<Item = &mut Sealed> {
+        let clone = match &mut self.access.clone {
+            CloneCredential::Nobody => None,
+            CloneCredential::Token(sealed) | CloneCredential::Key(sealed) => Some(sealed),
+        };
+        let status = self.access.status.as_mut().map(|status| &mut status.token);
+        [Some(&mut self.webhook_secret), clone, status].into_iter().flatten()
     }
 }
 

@@ -56,7 +56,7 @@ pub struct Labels(Arc<BTreeSet<String>>);
 impl Labels {
     /// Shares the other set's memory if both are equal.
     pub(crate) fn share(&mut self, other: &Labels) {
-        crate::sharing::share(&mut self.0, &other.0);
+        crate::share(&mut self.0, &other.0);
     }
 
     #[cfg(test)]

@@ -99,3 +99,19 @@ pub struct Pause {
     pub at: Timestamp,
     pub sender: String,
 }
+
+impl Run {
+    /// Returns the run's number within its workflow (`github.run_number`).
+    #[must_use]
+    pub fn workflow_run_number(&self) -> u64 {
+        if *self.counted == 0 { self.number } else { *self.counted }
+    }
+
+    /// Returns the run's `github.run_id`. For a rerun, `first` is the original run, whose id is used.
+    #[must_use]
+    pub fn github_id(&self, id: RunId, first: Option<&FirstRun>) -> String {
+        let first = first.map_or(id, |first| first.id);
+        let number = first.numeric().filter(|_| *self.has_github_id_and_paths);
+        number.map_or_else(|| first.to_string(), |number| number.to_string())
+    }
+}

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{EventKind, SinceFormat};
+use crate::limits;
+use crate::{EventKind, Refusal, SinceFormat, check_refs, invalid};
 
 /// Encrypted bytes. Must never be shown or logged.
 #[derive(Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -71,4 +72,23 @@ pub struct PrefixSecret {
     pub limits: SecretLimits,
     /// The prefix that the value is sealed for, if its organisation was renamed since.
     pub first_prefix: SinceFormat<4, Option<Arc<str>>>,
+}
+
+impl SecretLimits {
+    pub(crate) fn check(&self) -> Result<(), Refusal> {
+        check_refs(&self.refs).map_err(|why| invalid("limits.refs", why))?;
+        limits::check_list(&self.events).map_err(|why| invalid("limits.events", why))?;
+        limits::check_list(&self.workflows).map_err(|why| invalid("limits.workflows", why))?;
+        let is_file = |path: &str| {
+            let is_plain = path.len() <= 255 && !path.contains(|c: char| c.is_control() || "*,".contains(c));
+            is_plain && (path.ends_with(".yml") || path.ends_with(".yaml"))
+        };
+        match self.workflows.iter().find(|path| !is_file(path)) {
+            Some(wrong) => Err(invalid(
+                "limits.workflows",
+                format!("expected one file such as deploy.yml, found {wrong:.80?}"),
+            )),
+            None => Ok(()),
+        }
+    }
 }

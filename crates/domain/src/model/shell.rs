@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Timestamp, TokenId};
+use crate::limits::MAX_SHELL_COMMAND_BYTES;
+use crate::{Refusal, Timestamp, TokenId, invalid};
+
+const MAX_TERMINAL_KIND_BYTES: usize = 64;
 
 /// What somebody asks to run in a job.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -44,4 +47,24 @@ pub struct KeptAttempt {
     pub until: Timestamp,
     /// Somebody has asked the node to end the attempt now.
     pub is_released: bool,
+}
+
+impl ShellProgram {
+    fn check(&self) -> Result<(), Refusal> {
+        let bytes: usize = self.command.iter().map(|word| word.len() + 1).sum();
+        if bytes > MAX_SHELL_COMMAND_BYTES {
+            let why =
+                format!("{bytes} bytes, the limit is {MAX_SHELL_COMMAND_BYTES}; send a script as input");
+            return Err(invalid("command", why));
+        }
+        if self.command.iter().any(|word| word.contains('\0')) {
+            return Err(invalid("command", "it contains NUL"));
+        }
+        let kind = self.terminal.as_ref().map_or("", |terminal| &terminal.kind);
+        if kind.len() > MAX_TERMINAL_KIND_BYTES || !kind.bytes().all(|byte| byte.is_ascii_graphic()) {
+            let why = format!("expected at most {MAX_TERMINAL_KIND_BYTES} visible characters");
+            return Err(invalid("terminal.term", why));
+        }
+        Ok(())
+    }
 }

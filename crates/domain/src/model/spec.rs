@@ -8,6 +8,12 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::{ActionSource, DeferredAction, Outcome, Program, SinceFormat};
 
+/// The key under which a job's contexts name the called workflow that defines it.
+pub const CALLED_WORKFLOW: &str = "called-workflow";
+
+/// The permission that lets a job ask for identity tokens.
+pub const IDENTITY_PERMISSION: &str = "id-token";
+
 /// An encoded specification. Shared, so that cloning the state is cheap.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SpecBytes(pub Arc<[u8]>);

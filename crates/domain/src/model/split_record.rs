@@ -87,6 +87,7 @@ macro_rules! split_record {
         }
     };
 }
+
 pub(crate) use split_record;
 
 #[cfg(test)]

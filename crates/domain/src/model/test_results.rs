@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Attempt, AttemptId, Blob, ClusterState, Job, JobId, Outcome, RunId};
+use crate::{Attempt, Blob};
 
 /// The name under which an attempt lists the blob with its [`TestResults`]. No upload can have a name with a colon.
 pub const TEST_RESULTS: &str = ":tests";
@@ -57,22 +57,5 @@ impl Attempt {
     #[must_use]
     pub fn test_results(&self) -> Option<Blob> {
         self.artifacts.iter().find(|file| file.name == TEST_RESULTS).map(crate::Artifact::blob)
-    }
-}
-
-impl ClusterState {
-    /// Returns the first failed test of an attempt.
-    #[must_use]
-    pub fn failed_test(&self, id: AttemptId) -> Option<&str> {
-        Some(self.attempts.get(&id)?.test_summary()?.first_failed.as_str()).filter(|name| !name.is_empty())
-    }
-
-    /// Returns the first failed test of the earliest job that has failed the run and names one.
-    #[must_use]
-    pub fn first_failed_test(&self, run: RunId) -> Option<&str> {
-        let failed = self.jobs_of(run).filter(|(_, job)| job.result().is_some_and(Outcome::is_failure));
-        let with_test =
-            |(id, job): (JobId, &Job)| Some((job.finished_at, self.failed_test(job.attempt_id(id))?));
-        failed.filter_map(with_test).min_by_key(|(at, _)| *at).map(|(_, name)| name)
     }
 }

@@ -107,10 +107,3 @@ pub struct Session {
     /// Set only for a sign-in link. The link can be exchanged for a session once, before this time.
     pub link_until: Option<Timestamp>,
 }
-
-impl Session {
-    #[must_use]
-    pub fn is_valid(&self, state: &crate::ClusterState, now: Timestamp) -> bool {
-        now < state.credential_end(self.expires_at) && self.link_until.is_none_or(|until| now < until)
-    }
-}

@@ -1,13 +1,30 @@
 //! Records of workers, of pools, and of the machines that pools create (docs/adr/0049, 0050).
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use common::Backoff;
 use serde::{Deserialize, Serialize};
 
+use crate::limits::MAX_WORKERS;
 use crate::{
-    BootId, Capacity, FORKS_LABEL, Labels, NodeId, NodeName, NodeProperties, SinceFormat, Timestamp,
-    TrustLevel,
+    BootId, Capacity, Job, Labels, NodeId, NodeName, NodeProperties, Refusal, Run, SinceFormat, Timestamp,
+    TrustLevel, check_identifier, invalid,
 };
+
+/// The same for machines that were paid for. A pool that cannot work thus ends at four machines a day.
+const WASTE_BACKOFF: Backoff = Backoff::new(Duration::from_secs(5), Duration::from_secs(6 * 3600));
+
+/// The pause after a failed round. It doubles with each further one.
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(5), Duration::from_secs(300));
+
+const DAY_SECONDS: u32 = 24 * 3600;
+
+/// Leaves room for the rest of a machine's name.
+const MAX_POOL_NAME_BYTES: usize = 40;
+
+/// While a pool has this label, every job of a fork asks for it.
+pub const FORKS_LABEL: &str = "troupe-forks";
 
 /// A node that only runs jobs. Once it has registered, it also has a [`crate::Node`].
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -131,6 +148,23 @@ impl Pool {
     pub fn is_failing(&self) -> bool {
         self.failed_rounds > 0 || *self.wasted_rounds > 0
     }
+
+    /// Returns when the pool may add machines again.
+    #[must_use]
+    pub fn next_growth(&self) -> Timestamp {
+        let pause = |backoff: Backoff, rounds: u32| {
+            rounds.checked_sub(1).map_or(0, |doublings| backoff.delay(doublings).as_millis() as u64)
+        };
+        let cooldown = u64::from(self.settings.cooldown_seconds) * 1000;
+        let after_round = self.grown_at.plus_millis(cooldown.max(pause(BACKOFF, self.failed_rounds)));
+        after_round.max(self.wasted_at.plus_millis(pause(WASTE_BACKOFF, *self.wasted_rounds)))
+    }
+
+    /// Returns whether failures keep the pool from adding machines.
+    #[must_use]
+    pub fn is_paused(&self, now: Timestamp) -> bool {
+        self.is_failing() && self.next_growth() > now
+    }
 }
 
 impl PoolMachine {
@@ -156,5 +190,65 @@ impl PoolSettings {
         (&self.labels, self.capacity, &self.properties, self.is_single_job)
             == (&other.labels, other.capacity, &other.properties, other.is_single_job)
             && self.trust() == other.trust()
+    }
+
+    fn check(&self) -> Result<(), Refusal> {
+        if self.name().len() > MAX_POOL_NAME_BYTES || self.name().parse::<NodeName>().is_err() {
+            return Err(invalid(
+                "the pool's name",
+                format!("use 1 to {MAX_POOL_NAME_BYTES} characters of a-z, 0-9 and -"),
+            ));
+        }
+        self.properties.check().map_err(|why| invalid("the pool", why))?;
+        self.provider
+            .iter()
+            .try_for_each(|name| check_identifier("provider", name))
+            .map_err(|why| invalid("provider", why))?;
+        if self.is_single_job && self.provider.is_none() {
+            return Err(invalid("single_job", "name a provider, which deletes each machine after its job"));
+        }
+        if self.is_single_job && self.capacity.slots > 1 {
+            return Err(invalid("slots", "a machine for a single job has 1 slot"));
+        }
+        if *self.chosen_trust == Some(TrustLevel::OutsideEvent) {
+            return Err(invalid(
+                "trust",
+                "outside events get the secrets of a protected ref; use protected_ref",
+            ));
+        }
+        let ranges = [
+            ("max", self.max, 0, MAX_WORKERS as u32),
+            ("min", self.min, 0, self.max),
+            ("slots", self.capacity.slots.into(), 1, 1024),
+            ("cpu_millis", self.capacity.resources.cpu_millis, 100, 4_096_000),
+            ("memory_mib", self.capacity.resources.memory_mib, 16, 1 << 26),
+            ("cooldown_seconds", self.cooldown_seconds, 0, DAY_SECONDS),
+            ("idle_seconds", self.idle_seconds, 1, DAY_SECONDS),
+            ("start_seconds", self.start_seconds, 1, DAY_SECONDS),
+        ];
+        let wrong = ranges.into_iter().find(|(_, value, from, to)| !(from..=to).contains(&value));
+        wrong.map_or(Ok(()), |(field, value, from, to)| {
+            Err(invalid(field, format!("it is {value}, expected {from} to {to}")))
+        })
+    }
+
+    /// Returns the administrator's choice. Without one, machines that run the jobs of forks one after another have their
+    /// level, and all others are trusted fully.
+    #[must_use]
+    pub fn trust(&self) -> TrustLevel {
+        let keeps_code_of_forks = self.takes_forks() && !self.is_single_job;
+        self.chosen_trust.unwrap_or(if keeps_code_of_forks {
+            TrustLevel::Fork
+        } else {
+            TrustLevel::ProtectedRef
+        })
+    }
+}
+
+/// Returns the level that a machine must have for a job. An environment's secrets may be meant for few refs.
+pub fn needed_trust(run: &Run, job: &Job) -> TrustLevel {
+    match run.event.privilege() {
+        TrustLevel::Branch if job.environment.is_some() => TrustLevel::ProtectedRef,
+        level => level,
     }
 }

@@ -23,11 +23,11 @@ pub struct ShareHistory {
 
 /// Returns what a job costs its fair share, in thousandths of a CPU. A job costs at least one CPU, because
 /// even a small job takes a slot.
-pub(crate) fn size_of_job(job: &JobDefinition) -> u64 {
+pub fn size_of_job(job: &JobDefinition) -> u64 {
     job.resources.cpu_millis.max(1000).into()
 }
 
-pub(super) fn to_fixed_point(size: u64) -> u64 {
+pub fn to_fixed_point(size: u64) -> u64 {
     size.saturating_mul(1 << FRACTION_BITS)
 }
 

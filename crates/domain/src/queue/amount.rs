@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use super::Sign;
 use crate::JobDefinition;
 
 /// Resources that jobs use, or a node's total or free resources. Free resources can be negative, because a
@@ -116,4 +115,10 @@ impl Amount {
     pub(crate) fn covers(&self, wanted: &Self) -> bool {
         self.shortage(wanted).is_none()
     }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Sign {
+    Plus = 1,
+    Minus = -1,
 }

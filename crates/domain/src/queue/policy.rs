@@ -208,6 +208,12 @@ impl Policy {
             .filter_map(|group| Some((group.1.repos.iter().filter_map(exactness).max()?, group)));
         matches.max_by_key(|(exactness, _)| *exactness).map(|(_, group)| group)
     }
+
+    /// Returns how long after a job with this priority is queued later jobs can still overtake it.
+    #[must_use]
+    pub fn wait_bound_millis(&self, priority: i8) -> u64 {
+        (100 - i64::from(priority)).max(0) as u64 * u64::from(self.aging_seconds) * 1000
+    }
 }
 
 impl Limits {

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use domain::{ClusterState, Command, Delivery, DeliveryId, Event, Fence, NewRun, RepoId, Timestamp};
+use cluster_state::ClusterState;
+use domain::{Delivery, DeliveryId, Event, Fence, NewRun, RepoId, Timestamp};
+use state_machine::Command;
 
 use super::failure::{self, ExpansionError, FailureAction};
 use super::runs::{CreatedRuns, ExpansionInputs, next_run_number};
@@ -17,7 +19,7 @@ pub(super) async fn expansion_command(
     let ExpansionInputs { event, workflows, triggers } = read.as_ref().map_err(ExpansionError::clone)?;
     let CreatedRuns { mut runs, reason, uses_run_numbers } = workflows.create_runs(state, repo).await?;
     runs.iter_mut().for_each(|run| state.estimate_paths(repo, run));
-    Ok(Command::from(domain::ExpandDelivery {
+    Ok(Command::from(state_machine::ExpandDelivery {
         delivery,
         fence,
         commit: event.commit.clone(),
@@ -47,7 +49,7 @@ pub(super) fn failure_command(
         FailureAction::NoRun(reason) => (Vec::new(), reason),
     };
     let Event { commit, git_ref, payload, .. } = (*delivery.event).clone();
-    Ok(Command::from(domain::ExpandDelivery {
+    Ok(Command::from(state_machine::ExpandDelivery {
         delivery: id,
         fence,
         commit,
@@ -65,7 +67,7 @@ pub(super) fn failure_command(
 /// Returns a function that builds a copy of an `ExpandDelivery` command with a single replacement run. Used
 /// as a fallback when the original command is too large.
 pub(super) fn single_run_fallback(command: &Command) -> Option<impl FnOnce(NewRun) -> Command + use<>> {
-    let Command::ExpandDelivery(domain::ExpandDelivery {
+    let Command::ExpandDelivery(state_machine::ExpandDelivery {
         delivery,
         fence,
         commit,
@@ -81,7 +83,7 @@ pub(super) fn single_run_fallback(command: &Command) -> Option<impl FnOnce(NewRu
     let (commit, git_ref, payload) = (commit.clone(), git_ref.clone(), payload.clone());
     let verified = verified.clone();
     Some(move |run| {
-        Command::from(domain::ExpandDelivery {
+        Command::from(state_machine::ExpandDelivery {
             delivery,
             fence,
             commit,

@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
-use domain::{ClusterState, Command, Delivery, DeliveryId, DeliveryState, Fence, Refusal, Reply, Timestamp};
+use cluster_state::ClusterState;
+use domain::{Delivery, DeliveryId, DeliveryState, Fence, Refusal, Reply, Timestamp};
 use raft_store::replica::{ProposeError, SharedReplica};
+use state_machine::Command;
 use tracing::{Instrument, error_span};
 
 use super::commands::{expansion_command, failure_command, single_run_fallback};
@@ -104,7 +106,7 @@ async fn defer(
 ) {
     tracing::warn!(%delivery, reason, "a delivery cannot be expanded now");
     let not_before = now(replica).plus_millis(retry_delay(record.tries).as_millis() as u64);
-    let command = Command::from(domain::DeferDelivery { delivery, fence, reason, not_before });
+    let command = Command::from(state_machine::DeferDelivery { delivery, fence, reason, not_before });
     match replica.propose(command).await {
         Ok(Reply::Refused(refusal)) => {
             tracing::warn!(%delivery, %refusal, "the deferral of a delivery was refused")

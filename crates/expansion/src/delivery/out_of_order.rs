@@ -4,7 +4,8 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use domain::{ClusterState, Delivery, EventKind, ONLY_TRIGGERS};
+use cluster_state::ClusterState;
+use domain::{Delivery, EventKind, ONLY_TRIGGERS};
 use workflow::contexts;
 
 /// How many of the latest deliveries are searched.
@@ -58,7 +59,8 @@ pub(super) fn possibly_newer_commits<'a>(
 
 #[cfg(test)]
 mod tests {
-    use domain::{Command, DeliveryId, Entry, Event, Release, Reply, RepoId, Sealed, Timestamp};
+    use domain::{DeliveryId, Event, Release, Reply, RepoId, Sealed, Timestamp};
+    use state_machine::{Command, Entry};
 
     use super::*;
 
@@ -72,9 +74,9 @@ mod tests {
         };
         apply(
             1,
-            Command::from(domain::PutRepo {
+            Command::from(state_machine::PutRepo {
                 approve_forks: true,
-                ..domain::PutRepo::new(
+                ..state_machine::PutRepo::new(
                     RepoId(1),
                     "app".parse()?,
                     "https://example.com/x".to_owned(),
@@ -98,7 +100,7 @@ mod tests {
                 commit: commit.to_owned(),
                 ..Event::new(EventKind::Push)
             };
-            let accept = Command::from(domain::AcceptDelivery {
+            let accept = Command::from(state_machine::AcceptDelivery {
                 id: DeliveryId::from_parts(Timestamp(at), 1),
                 repo: RepoId(1),
                 key: at.to_string(),

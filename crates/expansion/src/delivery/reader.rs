@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use cluster_state::ClusterState;
 use common::text::shorten;
 use domain::{
-    ClusterState, Delivery, Event, EventKind, MAX_CHAIN_LENGTH, ONLY_TRIGGERS, Release, Repo, Triggers,
-    VerifiedFacts,
+    Delivery, Event, EventKind, MAX_CHAIN_LENGTH, ONLY_TRIGGERS, Release, Repo, Triggers, VerifiedFacts,
 };
 use git::{CloneUrl, Error, Mirrors, Source};
 use serde_json::json;

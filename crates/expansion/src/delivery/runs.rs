@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use domain::{ClusterState, Event, EventKind, NewRun, Release, RepoId, RepoName, Triggers};
+use cluster_state::ClusterState;
+use domain::{Event, EventKind, NewRun, Release, RepoId, RepoName, Triggers};
 
 use super::capacity::Reservation;
 use super::commit_files::CommitFiles;

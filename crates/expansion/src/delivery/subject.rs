@@ -3,7 +3,8 @@
 
 use std::time::Instant;
 
-use domain::{ClusterState, Event, EventKind};
+use cluster_state::ClusterState;
+use domain::{Event, EventKind};
 use git::{Error, Mirrors, ResolvedRef, Source, is_commit_id};
 use workflow::contexts;
 

@@ -1,9 +1,8 @@
 //! Gathers the facts that decide an event's trust level, from the git server and the state.
 
+use cluster_state::ClusterState;
 use common::text::shorten;
-use domain::{
-    ClusterState, Event, EventKind, PullRequest, Release, Repo, TrustLevel, TrustSettings, VerifiedFacts,
-};
+use domain::{Event, EventKind, PullRequest, Release, Repo, TrustLevel, TrustSettings, VerifiedFacts};
 use git::{Error, Mirrors, Source};
 use workflow::contexts;
 use workflow::expression::Value;

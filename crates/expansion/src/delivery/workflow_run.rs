@@ -1,7 +1,8 @@
 //! Builds the payload of a `workflow_run` event: GitHub's fields for the run that triggered it, as far as
 //! they are known.
 
-use domain::{ClusterState, RunId};
+use cluster_state::ClusterState;
+use domain::RunId;
 use job_context::run_api::{conclusion, head_branch, workflow_id};
 use serde_json::json;
 

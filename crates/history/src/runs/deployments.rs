@@ -1,6 +1,7 @@
 //! Says which jobs are deployments, for those in the state and those in the index alike.
 
-use domain::{ClusterState, Job, JobForm, JobId, JobSpec, JobState, Outcome};
+use cluster_state::ClusterState;
+use domain::{Job, JobForm, JobId, JobSpec, JobState, Outcome};
 
 /// Leaves out what was skipped or reused, what has not reached its environment yet, and what only uses it.
 #[must_use]
@@ -10,5 +11,5 @@ pub fn is_deployment(state: &ClusterState, id: JobId, job: &Job) -> bool {
         && !matches!(job.state, JobState::Waiting(_) | JobState::Finished(Outcome::Skipped))
         && !state.reused.contains(&id)
         && state.purpose(id.run).may_get_credentials()
-        && !codec::job_spec::<JobSpec>(state, id).ok().flatten().is_some_and(|spec| *spec.skips_deployment)
+        && !state.job_spec::<JobSpec>(id).ok().flatten().is_some_and(|spec| *spec.skips_deployment)
 }

@@ -3,7 +3,8 @@
 
 use std::ops::RangeInclusive;
 
-use domain::{ClusterState, DeliveryId, JobId, RepoId, Run, RunId, RunKey};
+use cluster_state::ClusterState;
+use domain::{DeliveryId, JobId, RepoId, Run, RunId, RunKey};
 
 use super::rows::artifact_list;
 use crate::RunFilter;

@@ -1,6 +1,7 @@
 //! Adds the groups of a segment to the index.
 
-use domain::{ClusterState, Outcome, Run, RunId};
+use cluster_state::ClusterState;
+use domain::{Outcome, Run, RunId};
 use rusqlite::{Connection, params};
 
 use super::deployments::is_deployment;

@@ -130,7 +130,7 @@ mod tests {
             ..JobSpec::default()
         };
         let attempt = AttemptId { job: JobId { run: RunId(1), index: 0 }, number: 2 };
-        let state = domain::ClusterState::default();
+        let state = cluster_state::ClusterState::default();
         let facts = JobFacts {
             state: &state,
             run: &run,

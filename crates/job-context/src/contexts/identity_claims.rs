@@ -1,6 +1,7 @@
 //! Builds the claims of a job's identity token. Rules: GitHub, "OpenID Connect reference".
 
-use domain::{AttemptId, ClusterState, Event, JobView, Resource, Timestamp, TrustLevel};
+use cluster_state::{ClusterState, JobView};
+use domain::{AttemptId, Event, Resource, Timestamp, TrustLevel};
 use serde_json::{Map, Value as Json};
 use workflow::contexts::{self, CALLED_WORKFLOW};
 use workflow::expression::Value;

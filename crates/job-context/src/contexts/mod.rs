@@ -3,10 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cluster_state::{ClusterState, JobView};
 use common::system::{System, github_architecture};
-use domain::{
-    AttemptId, CacheMode, ClusterState, FirstRun, JobId, JobView, Repo, RepoId, Run, RunId, Variables,
-};
+use domain::{AttemptId, CacheMode, FirstRun, JobId, Repo, RepoId, Run, RunId, Variables};
 use forge::Forge;
 use serde_json::{Map, Value as Json, json};
 use storage::caches::CacheAccess;

@@ -4,7 +4,8 @@
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use domain::{Event, GroupSpec, Job, JobForm, JobId, JobView, Outcome, RepoId, Variables};
+use cluster_state::JobView;
+use domain::{Event, GroupSpec, Job, JobForm, JobId, Outcome, RepoId, Variables};
 use serde::{Deserialize, Serialize};
 use workflow::contexts::RunFacts;
 use workflow::expression::{Object, Value};
@@ -124,7 +125,7 @@ fn owner_of_needs(state: &JobView, id: JobId) -> JobId {
 
 fn group_spec(state: &JobView, id: JobId) -> Option<GroupSpec> {
     matches!(state.jobs().get(&id)?.form, JobForm::Group { .. }).then_some(())?;
-    let spec = codec::job_spec(state, id);
+    let spec = state.job_spec(id);
     spec.inspect_err(|error| tracing::warn!(job = %id, %error, "cannot read the specification of a job"))
         .ok()?
 }

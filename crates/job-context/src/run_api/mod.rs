@@ -7,7 +7,8 @@ mod readers;
 
 use std::ops::Bound;
 
-use domain::{ClusterState, NewDefault, Repo, RepoId, Resource, Run, RunId, RunKey};
+use cluster_state::ClusterState;
+use domain::{NewDefault, Repo, RepoId, Resource, Run, RunId, RunKey};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use url::form_urlencoded;

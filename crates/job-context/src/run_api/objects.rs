@@ -1,9 +1,10 @@
 //! Describes runs, jobs and artifacts in the form of GitHub's API.
 
+use cluster_state::ClusterState;
 use common::text::rfc3339;
 use domain::{
-    ArtifactEntry, ClusterState, Event, EventKind, JobForm, JobId, JobSpec, JobState, NewDefault, Outcome,
-    Repo, RepoId, Run, RunId, StepResult, Timestamp,
+    ArtifactEntry, Event, EventKind, JobForm, JobId, JobSpec, JobState, NewDefault, Outcome, Repo, RepoId,
+    Run, RunId, StepResult, Timestamp,
 };
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -167,7 +168,7 @@ impl Objects<'_> {
     pub(super) fn job(&self, id: JobId) -> Option<Value> {
         let job = self.state.jobs.get(&id).filter(|job| !matches!(job.form, JobForm::Group { .. }))?;
         let (run, attempt) = (self.state.runs.get(&id.run)?, self.state.attempts.get(&job.attempt_id(id)));
-        let spec = attempt.and_then(|_| codec::job_spec::<JobSpec>(self.state, id).ok()?);
+        let spec = attempt.and_then(|_| self.state.job_spec::<JobSpec>(id).ok()?);
         let step = |(index, step): (usize, &StepResult)| {
             let written =
                 spec.as_ref().and_then(|spec| spec.steps.get(index)).map_or("", |written| &written.name);

@@ -1,6 +1,7 @@
 //! Says which of the runs that have left memory a request of a job is about.
 
-use domain::{ClusterState, EventKind, Outcome, RunId, RunKey};
+use cluster_state::ClusterState;
+use domain::{EventKind, Outcome, RunId, RunKey};
 use history::{Condition, RunFilter, RunQuery, RunSearch};
 
 use super::{RunRequest, conclusion, split_path, workflow_id};

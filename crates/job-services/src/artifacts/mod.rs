@@ -7,13 +7,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chrono::{DateTime, Utc};
-use domain::{ArtifactEntry, AttemptId, DeleteArtifact, JobView, Material, PutArtifact, Refusal, RunId};
+use cluster_state::JobView;
+use domain::{ArtifactEntry, AttemptId, Material, Refusal, RunId};
 use futures::{StreamExt, TryStreamExt, stream};
 use http::header::CONTENT_DISPOSITION;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use replication::IndexError;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use state_machine::{DeleteArtifact, PutArtifact};
 use storage::artifacts::named::check_name;
 use storage::artifacts::stream_zip;
 use storage::traced::blocking;

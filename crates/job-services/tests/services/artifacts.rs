@@ -2,12 +2,11 @@
 
 use std::io::{Cursor, Write};
 
-use domain::{
-    AttemptId, Command, DeliveryId, DeliveryState, JobId, NewJob, NewRun, NodeId, Placement, RerunJobs,
-    RerunScope, RunId, SpecBytes,
-};
+use cluster_state::RerunScope;
+use domain::{AttemptId, DeliveryId, DeliveryState, JobId, NewJob, NewRun, NodeId, RunId, SpecBytes};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
+use state_machine::{Command, Placement, RerunJobs};
 
 use crate::client::{Answer, Client, REPO, cluster, fork, push};
 use crate::support::Cluster;
@@ -134,7 +133,7 @@ async fn new_forms_are_not_stored_during_an_upgrade() {
 fn push_two_jobs(cluster: &Cluster) {
     let (delivery, event) = (DeliveryId(1), push("main"));
     let [key, only_path, commit, git_ref, payload, reason] = Default::default();
-    cluster.apply(Command::from(domain::AcceptDelivery {
+    cluster.apply(Command::from(state_machine::AcceptDelivery {
         id: delivery,
         repo: REPO,
         key,
@@ -142,7 +141,7 @@ fn push_two_jobs(cluster: &Cluster) {
         event,
         only_path,
     }));
-    cluster.apply(Command::from(domain::AssignExpansion { delivery, node: NodeId(1) }));
+    cluster.apply(Command::from(state_machine::AssignExpansion { delivery, node: NodeId(1) }));
     let DeliveryState::Expanding { fence, .. } = cluster.state().deliveries.get(&delivery).unwrap().state
     else {
         panic!("not assigned")
@@ -150,7 +149,7 @@ fn push_two_jobs(cluster: &Cluster) {
     let runs =
         vec![NewRun::new(RunId(1), "ci", ["a", "b"].map(NewJob::named).into(), vec![SpecBytes([1].into())])];
     let (triggers, numbers_from) = (None, None);
-    cluster.apply(Command::from(domain::ExpandDelivery {
+    cluster.apply(Command::from(state_machine::ExpandDelivery {
         delivery,
         fence,
         commit,
@@ -171,7 +170,7 @@ async fn partial_rerun_has_the_artifacts_of_reused_jobs_after_their_run_is_gone(
     push_two_jobs(&cluster);
     let start = |run, index, node| {
         let job = JobId { run: RunId(run), index };
-        cluster.apply(Command::from(domain::Place {
+        cluster.apply(Command::from(state_machine::Place {
             placements: vec![Placement { job, number: 1, node: NodeId(node) }],
         }));
         let fence = cluster.state().jobs.get(&job).unwrap().fence;
@@ -184,7 +183,7 @@ async fn partial_rerun_has_the_artifacts_of_reused_jobs_after_their_run_is_gone(
     }
     let (sender, key) = Default::default();
     cluster.apply(RerunJobs { id: RunId(2), of: RunId(1), scope: RerunScope::Job(1), sender, key });
-    cluster.apply(Command::from(domain::ForgetRuns { runs: vec![RunId(1)] }));
+    cluster.apply(Command::from(state_machine::ForgetRuns { runs: vec![RunId(1)] }));
     let again = start(2, 1, 2);
     again.upload(json!({ "name": "report" }), &zip(&["new"])).await.is(200, "");
     assert_eq!([again.file("dist", "old").await, again.file("report", "new").await], ["old", "new"]);

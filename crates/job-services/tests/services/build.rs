@@ -1,7 +1,8 @@
 //! The build cache.
 
-use domain::{CacheEntry, Command, RepoId, limits};
+use domain::{CacheEntry, RepoId, limits};
 use sha2::{Digest, Sha256};
+use state_machine::Command;
 
 use crate::client::{Client, LIMITS, REPO, cluster, fork, push};
 use crate::support::Cluster;
@@ -122,7 +123,11 @@ async fn small_segments_are_merged_and_evict_only_each_other() {
     let merged = segments(&cluster).remove(16);
     for n in 1..limits::MAX_SEGMENTS {
         let entry = CacheEntry { scope: format!("refs/heads/{n}"), ..merged.clone() };
-        cluster.apply(Command::from(domain::PutCache { repo: REPO, entry, max_bytes: LIMITS.caches_quota }));
+        cluster.apply(Command::from(state_machine::PutCache {
+            repo: REPO,
+            entry,
+            max_bytes: LIMITS.caches_quota,
+        }));
     }
     assert_eq!(segments(&cluster)[0], merged);
     for name in &names {
@@ -143,7 +148,7 @@ async fn merging_neither_hides_newer_objects_nor_brings_back_removed_ones() {
             job.get(&job.object(&name)).await.is(200, "old");
         }
         let (status, content) = if is_removed {
-            cluster.apply(Command::from(domain::RemoveCaches {
+            cluster.apply(Command::from(state_machine::RemoveCaches {
                 repo: REPO,
                 scope: String::new(),
                 key_prefix: String::new(),

@@ -5,11 +5,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use domain::{AttemptId, Command, Event, EventKind, Fence, RepoId, Sealed};
+use domain::{AttemptId, Event, EventKind, Fence, RepoId, Sealed};
 use http_body_util::{BodyExt, Full};
 use hyper_util::rt::TokioIo;
 use job_services::{Access, Job, Limits, Server};
 use serde_json::Value;
+use state_machine::Command;
 use storage::caches::CacheAccess;
 use tokio::net::UnixStream;
 use tokio::task::JoinSet;
@@ -27,7 +28,7 @@ pub const LIMITS: Limits = Limits {
 /// Two nodes and a repository.
 pub fn cluster() -> Cluster {
     let cluster = Cluster::new(2);
-    cluster.apply(Command::from(domain::PutRepo::new(
+    cluster.apply(Command::from(state_machine::PutRepo::new(
         REPO,
         "demo".parse().unwrap(),
         "https://forge.example/team/demo.git".to_owned(),

@@ -1,6 +1,7 @@
 //! Decides where to look for an attempt's log, and in which order.
 
-use domain::{AttemptId, Blob, ClusterState, CopyLocation, NodeId};
+use cluster_state::ClusterState;
+use domain::{AttemptId, Blob, CopyLocation, NodeId};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Holder {

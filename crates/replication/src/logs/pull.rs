@@ -6,7 +6,8 @@ use std::io;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use domain::{AttemptId, ClusterState, NodeId};
+use cluster_state::ClusterState;
+use domain::{AttemptId, NodeId};
 use futures::StreamExt;
 use storage::blobs::ByteStream;
 use storage::logs::Cursor;

@@ -9,7 +9,8 @@ use std::io::{self, ErrorKind};
 use std::time::Duration;
 
 use bytes::Bytes;
-use domain::{AttemptId, ClusterState, CopyLocation, LogRemoval};
+use cluster_state::ClusterState;
+use domain::{AttemptId, CopyLocation, LogRemoval};
 use futures::{StreamExt, TryStreamExt, stream};
 use storage::blobs::ByteStream;
 use storage::logs::{Cursor, FrameRef, Outline, OutlineBuilder, SealedReader, Selection};

@@ -6,8 +6,10 @@ use std::convert::Infallible;
 use std::io;
 use std::time::Duration;
 
+use cluster_state::{ClusterState, ReplicaPolicy};
 use common::tasks::Task;
-use domain::{AddCopies, AttemptId, ClusterState, CopyLocation, ReplicaPolicy, SealLogs, SealedLog};
+use domain::{AttemptId, CopyLocation, SealedLog};
+use state_machine::{AddCopies, SealLogs};
 use storage::logs::{LogFile, LogStore};
 use storage::traced::blocking;
 use tokio::time::{Instant, sleep};

@@ -4,13 +4,12 @@ use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::sync::Arc;
 
+use cluster_state::{ReplicaPolicy, RunGroup};
 use domain::limits::MAX_HISTORY_COMMAND_BYTES;
-use domain::{
-    ArchiveRuns, ArchivedOutput, Blob, CopyLocation, Digest, HistorySegment, OutputKind, ReplicaPolicy,
-    RunGroup, RunId, Timestamp,
-};
+use domain::{ArchivedOutput, Blob, CopyLocation, Digest, HistorySegment, OutputKind, RunId, Timestamp};
 use history::segment::{self, ArchivedGroup, BundledBlob};
 use metrics::counter;
+use state_machine::ArchiveRuns;
 use storage::blobs::{Blobs, Source as _};
 use storage::traced::blocking;
 

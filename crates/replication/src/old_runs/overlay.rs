@@ -5,7 +5,8 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use domain::{AttemptId, Blob, ClusterState, HistorySegment, LogIndex, LogRemoval, Timestamp};
+use cluster_state::ClusterState;
+use domain::{AttemptId, Blob, HistorySegment, LogIndex, LogRemoval, Timestamp};
 use history::RunQuery;
 use history::segment::ArchivedGroup;
 use storage::traced::blocking;

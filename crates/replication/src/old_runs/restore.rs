@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 use std::io;
 
-use domain::{Blob, ClusterState, OutputKind, RestoreRuns, RunKey};
+use cluster_state::ClusterState;
+use domain::{Blob, OutputKind, RunKey};
 use history::RunQuery;
 use history::segment::{self, ArchivedGroup, BundledBlob};
+use state_machine::RestoreRuns;
 use storage::blobs::{Blobs, Source as _, damaged_blob_error};
 use storage::traced::blocking;
 

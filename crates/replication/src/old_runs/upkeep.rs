@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::io;
 
-use domain::{Blob, ClusterState};
+use cluster_state::ClusterState;
+use domain::Blob;
 use history::Entries;
 use sha2::{Digest as _, Sha256};
 use storage::blobs::Source as _;

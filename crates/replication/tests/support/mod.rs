@@ -5,16 +5,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use cluster_state::{ClusterState, invariants};
 use domain::{
-    AttemptId, AttemptReport, BootId, Capacity, ClusterId, ClusterState, Command, Effect, Entry, Fence,
-    JobId, Labels, LogIndex, NewJob, NewRun, NodeId, NodeRegistration, Outcome, Placement, Progress,
-    RaiseRelease, Release, Reply, Resources, RunId, SpecBytes, Timestamp, TokenId, invariants,
+    AttemptId, BootId, Capacity, ClusterId, Fence, JobId, Labels, LogIndex, NewJob, NewRun, NodeId, Outcome,
+    Release, Reply, Resources, RunId, SpecBytes, Timestamp, TokenId,
 };
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
 use raft_store::replica::{Leadership, ProposeError, Replica};
 use replication::bulk::{BulkRequest, BulkService, FetchError, Peers};
 use replication::{ClusterStorage, StorageParts};
+use state_machine::{
+    AttemptReport, Command, Effect, Entry, NodeRegistration, Placement, Progress, RaiseRelease,
+};
 use storage::blobs::{Blobs, ByteStream};
 use storage::logs::LogStore;
 use tokio::sync::{broadcast, watch};
@@ -49,7 +52,7 @@ impl Cluster {
 
     pub fn of_first_release(nodes: u64, change: impl Fn(&mut StorageParts)) -> Self {
         let cluster = Self { dir: tempfile::tempdir().unwrap(), shared: Arc::default() };
-        cluster.apply(Command::from(domain::InitCluster {
+        cluster.apply(Command::from(state_machine::InitCluster {
             cluster: ClusterId(1),
             token: TokenId(1),
             token_hash: [1; 32],
@@ -71,8 +74,8 @@ impl Cluster {
     fn adopt_replicas_of(&self, n: u64) {
         let replicas = domain::settings::REPLICAS.with(self.node(n).parts().replicas.into());
         let values = [replicas, domain::settings::BUCKET.with(String::new())];
-        self.apply(domain::AnnounceSettings { node: NodeId(n), values: Arc::new(values.into()) });
-        self.apply(domain::AdoptSettings { nodes: vec![NodeId(n)] });
+        self.apply(state_machine::AnnounceSettings { node: NodeId(n), values: Arc::new(values.into()) });
+        self.apply(state_machine::AdoptSettings { nodes: vec![NodeId(n)] });
     }
 
     /// Starts a node, or starts it again with the files that it had.
@@ -123,12 +126,12 @@ impl Cluster {
 
     pub fn lose(&self, n: u64) {
         self.cut_off(n);
-        self.apply(Command::from(domain::LoseNode { node: NodeId(n), boot: BootId(n) }));
+        self.apply(Command::from(state_machine::LoseNode { node: NodeId(n), boot: BootId(n) }));
     }
 
     pub fn remove(&self, n: u64) {
         self.cut_off(n);
-        self.apply(Command::from(domain::RemoveMember {
+        self.apply(Command::from(state_machine::RemoveMember {
             node: NodeId(n),
             name: format!("n{n}").parse().unwrap(),
         }));
@@ -138,14 +141,14 @@ impl Cluster {
     pub fn place(&self, n: u64) -> (AttemptId, Fence) {
         let job = JobId { run: RunId(u128::from(*self.shared.applied.borrow())), index: 0 };
         let run = NewRun::new(job.run, "ci", vec![NewJob::named("build")], vec![SpecBytes(Arc::from([1]))]);
-        self.apply(Command::from(domain::SubmitRun {
+        self.apply(Command::from(state_machine::SubmitRun {
             key: String::new(),
             digest: [0; 32],
             sender: "t".to_owned(),
             run,
             max_open_jobs: 1000,
         }));
-        self.apply(Command::from(domain::Place {
+        self.apply(Command::from(state_machine::Place {
             placements: vec![Placement { job, number: 1, node: NodeId(n) }],
         }));
         let attempt = AttemptId { job, number: 1 };

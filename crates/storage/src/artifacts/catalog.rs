@@ -3,7 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use domain::{Artifact, ArtifactEntry, AttemptId, JobId, JobView, RunId, TEST_RESULTS};
+use cluster_state::JobView;
+use domain::{Artifact, ArtifactEntry, AttemptId, JobId, RunId, TEST_RESULTS};
 
 use super::Contents;
 use super::named::SUMMARY;

@@ -294,8 +294,9 @@ mod tests {
 
     #[test]
     fn the_largest_list_fits_into_one_report() -> Result<(), Box<dyn std::error::Error>> {
-        use domain::{AttemptId, AttemptReport, Command, Fence, JobId, NodeId, Outcome, Progress, RunId};
+        use domain::{AttemptId, Fence, JobId, NodeId, Outcome, RunId};
         use domain::{StepResult, Timestamp, limits};
+        use state_machine::{AttemptReport, Command, Progress};
         let files = MAX_LOOSE_FILES;
         let path = "x".repeat(MAX_LIST_BYTES / files - ENTRY_BYTES);
         let artifacts =

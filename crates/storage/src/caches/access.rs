@@ -2,9 +2,10 @@
 
 use std::cmp::Reverse;
 
+use cluster_state::JobView;
 use domain::{
-    AttemptId, Blob, CacheEntry, CacheId, CacheMode, Event, EventKind, Influence, JobView, NodeId, Release,
-    RepoId, Resource, Timestamp, TrustLevel,
+    AttemptId, Blob, CacheEntry, CacheId, CacheMode, Event, EventKind, Influence, NodeId, Release, RepoId,
+    Resource, Timestamp, TrustLevel,
 };
 
 /// Why a job may not save caches.
@@ -209,12 +210,11 @@ impl CacheAccess {
 
 #[cfg(test)]
 mod tests {
-    use domain::ClusterState;
+    use cluster_state::ClusterState;
 
     use super::*;
-    use domain::{
-        BootId, Capacity, Command, Entry, Labels, LogIndex, NodeId, NodeRegistration, Resources, Timestamp,
-    };
+    use domain::{BootId, Capacity, Labels, LogIndex, NodeId, Resources, Timestamp};
+    use state_machine::{Command, Entry, NodeRegistration};
 
     const REPO: RepoId = RepoId(1);
 
@@ -328,9 +328,9 @@ mod tests {
         let newest = CacheEntry { node: NodeId(2), ..entry(MAIN, "a-2", 2) };
         let (mut state, push) = (state(&[entry(MAIN, "a-1", 1), newest]), event(EventKind::Push, MAIN, ""));
         assert_eq!(find(&state, &push, &["a-2", "a-"]), found("a-2", true));
-        apply(&mut state, 3, Command::from(domain::LoseNode { node: NodeId(2), boot: BootId(1) }));
+        apply(&mut state, 3, Command::from(state_machine::LoseNode { node: NodeId(2), boot: BootId(1) }));
         assert_eq!(find(&state, &push, &["a-2", "a-"]), found("a-1", false));
-        apply(&mut state, 4, Command::from(domain::LoseNode { node: NodeId(1), boot: BootId(1) }));
+        apply(&mut state, 4, Command::from(state_machine::LoseNode { node: NodeId(1), boot: BootId(1) }));
         assert_eq!(find(&state, &push, &["a-2", "a-"]), None);
     }
 

@@ -2,14 +2,16 @@
 
 use std::sync::Arc;
 
+use cluster_state::ClusterState;
 use domain::{
-    AttemptReport, BootId, Capacity, Change, ClusterState, Command, DeliveryId, Entry, Event, EventKind,
-    Fence, JobId, JobSpec, Labels, NewJob, NewRun, NodeId, NodeRegistration, Outcome, Placement, Progress,
-    Release, Reply, RepoId, Resources, RunId, Sealed, SpecBytes, StepResult, StepSpec, Timestamp,
+    BootId, Capacity, Change, DeliveryId, Event, EventKind, Fence, JobId, JobSpec, Labels, NewJob, NewRun,
+    NodeId, Outcome, Release, Reply, RepoId, Resources, RunId, Sealed, SpecBytes, StepResult, StepSpec,
+    Timestamp,
 };
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::trace::v1::ResourceSpans;
 use prost::Message as _;
+use state_machine::{AttemptReport, Command, Entry, NodeRegistration, Placement, Progress};
 
 use crate::{Backlog, Batch, Origin};
 
@@ -45,9 +47,9 @@ impl Cluster {
             capacity: Capacity { resources: Resources { cpu_millis: 9000, memory_mib: 9000 }, slots: 99 },
             version: "0.4.0".to_owned(),
         }));
-        cluster.apply(domain::RaiseRelease { to: Release::FOURTH });
+        cluster.apply(state_machine::RaiseRelease { to: Release::FOURTH });
         let url = "https://forge.example/team/app".to_owned();
-        cluster.apply(domain::PutRepo::new(
+        cluster.apply(state_machine::PutRepo::new(
             REPO,
             "team/app".parse().unwrap(),
             url,
@@ -79,7 +81,7 @@ impl Cluster {
         let spec = JobSpec { steps: ["build", "test", "upload"].map(step).into(), ..JobSpec::default() };
         let specs = vec![SpecBytes(codec::encode(&spec).unwrap().into())];
         let delivery = DeliveryId(run);
-        self.apply(domain::AcceptDelivery {
+        self.apply(state_machine::AcceptDelivery {
             id: delivery,
             repo: REPO,
             key: run.to_string(),
@@ -87,8 +89,8 @@ impl Cluster {
             event: Event::new(EventKind::Push),
             only_path: String::new(),
         });
-        self.apply(domain::AssignExpansion { delivery, node: NODE });
-        self.apply(domain::ExpandDelivery {
+        self.apply(state_machine::AssignExpansion { delivery, node: NODE });
+        self.apply(state_machine::ExpandDelivery {
             delivery,
             fence: Fence(self.index),
             commit: "c0ffee".to_owned(),
@@ -112,7 +114,7 @@ impl Cluster {
 
     pub fn start(&mut self, job: JobId) {
         let number = self.state.jobs.get(&job).unwrap().attempts + 1;
-        self.apply(domain::Place { placements: vec![Placement { job, number, node: NODE }] });
+        self.apply(state_machine::Place { placements: vec![Placement { job, number, node: NODE }] });
         self.report(job, Progress::Started { at: Timestamp(self.now) });
     }
 

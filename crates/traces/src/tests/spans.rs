@@ -2,13 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use cluster_state::RerunScope;
 use domain::Outcome::{Failed, Lost, Skipped, Succeeded};
-use domain::{JobForm, NewJob, RerunOptions, RerunScope, RunId, StartRerun, StepResult};
+use domain::{JobForm, NewJob, RerunOptions, RunId, StepResult};
 use opentelemetry_proto::tonic::common::v1::KeyValue;
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::trace::v1::span::SpanKind;
 use opentelemetry_proto::tonic::trace::v1::status::StatusCode;
 use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, Span};
+use state_machine::StartRerun;
 
 use super::cluster::{Cluster, decode, job, step};
 

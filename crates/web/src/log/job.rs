@@ -2,8 +2,9 @@
 
 use api::dto::WhyView;
 use api::query::RunQueries;
+use cluster_state::RerunScope;
 use common::text::shorten;
-use domain::{Attempt, AttemptId, Job, JobForm, JobId, RerunScope, Run};
+use domain::{Attempt, AttemptId, Job, JobForm, JobId, Run};
 use maud::{Markup, html};
 
 use crate::deletion::{self, Part};

@@ -156,7 +156,7 @@ impl RunPage<'_> {
         let (queries, view) = (self.queries, &self.view);
         let reviews = queries
             .jobs_of(self.id)
-            .filter(|(id, _)| queries.hold_reason(*id) == Some(domain::HoldReason::Review));
+            .filter(|(id, _)| queries.hold_reason(*id) == Some(cluster_state::HoldReason::Review));
         html! {
             @if let Some(error) = &view.error { div.notice.failed { div { h2 { "This workflow cannot run" } pre { (error) } } } }
             (self.newer_run_notice())

@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use api::Problem;
 use api::dto::{EnvironmentView, SecretLimitsView};
 use api::query::Queries;
+use cluster_state::ValueScope;
 use common::duration;
 use common::text::shorten;
-use domain::{Right, ValueScope};
+use domain::Right;
 use maud::{Markup, html};
 
 use super::{Dialog, Repository, Settings, notifications, repository};

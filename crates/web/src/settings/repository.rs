@@ -24,7 +24,7 @@ pub(super) const DISABLE_WORKFLOW: &str = "disable-workflow";
 
 pub(super) fn cards(visit: &Visit, repo: &Repository) -> Markup {
     let (connection, queries) = (repo.view.connection.as_deref(), visit.queries());
-    let is_disabled = queries.inactivity(repo.id) == Some(domain::Inactivity::Disabled);
+    let is_disabled = queries.inactivity(repo.id) == Some(cluster_state::Inactivity::Disabled);
     let forge = html! {
         (contacts::facts(visit, &repo.view))
         div.more.actions {

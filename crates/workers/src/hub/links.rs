@@ -5,7 +5,8 @@ use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use domain::{ClusterState, NodeId};
+use cluster_state::ClusterState;
+use domain::NodeId;
 use futures::FutureExt as _;
 use raft_store::ProposeError;
 use tokio::sync::{Semaphore, mpsc};

@@ -5,8 +5,10 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use actors::gateway::{Answer, Request};
-use domain::{BootId, ClusterState, LinkWorker, NodeId, Reply};
+use cluster_state::ClusterState;
+use domain::{BootId, NodeId, Reply};
 use futures::stream::{FuturesUnordered, StreamExt as _};
+use state_machine::LinkWorker;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 

@@ -2,13 +2,16 @@
 
 use std::sync::Arc;
 
+use cluster_state::ClusterState;
 use domain::{
-    AddCopies, AttemptDetails, AttemptId, AttemptReport, Authority, Blob, ClusterState, Command, Entry,
-    FORKS_LABEL, FinishAttempt, NodeId, NodeRegistration, Outcome, Progress, PutCache, Refusal, Reply, Reuse,
-    RunId, SealLogs, SinceFormat,
+    AttemptDetails, AttemptId, Blob, FORKS_LABEL, NodeId, Outcome, Refusal, Reply, Reuse, RunId, SinceFormat,
 };
 use job_context::contexts::cache_access;
 use raft_store::ProposeError;
+use state_machine::{
+    AddCopies, AttemptReport, Authority, Command, Entry, FinishAttempt, NodeRegistration, Progress, PutCache,
+    SealLogs,
+};
 
 use super::requests::own_fence;
 use super::uploads::Failure;

@@ -4,7 +4,8 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use domain::{ClusterState, NodeId, Repo};
+use cluster_state::ClusterState;
+use domain::{NodeId, Repo};
 use futures::future::BoxFuture;
 use git::{CloneUrl, RelayRequest};
 use replication::bulk::{self, BulkRequest, BulkService, FetchError};

@@ -5,9 +5,11 @@ use std::sync::atomic::Ordering;
 use actors::fitness::Obstacle;
 use actors::gateway::LeaseAnswer;
 use attempt::PeerServices;
-use domain::{AttemptId, ClusterState, Fence, NodeId, RecordJobSecrets, Resource};
+use cluster_state::ClusterState;
+use domain::{AttemptId, Fence, NodeId, Resource};
 use job_context::job_secrets::JobSecrets;
 use raft_store::ProposeError;
+use state_machine::RecordJobSecrets;
 
 use super::{Hub, LinkedWorker, denied};
 use crate::lock;

@@ -13,9 +13,10 @@ use std::time::Duration;
 
 use actors::fitness::Fitness;
 use attempt::work::Work;
+use cluster_state::ClusterState;
 use common::Backoff;
 use common::tasks::TaskBoard;
-use domain::{BootId, ClusterState, LogIndex, NodeId};
+use domain::{BootId, LogIndex, NodeId};
 use raft_store::clock::{ClusterClock, SystemClock};
 use raft_store::{CopyNotice, Leadership, ProposeError};
 use replication::bulk::BulkService;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use actors::checkup::{CaStatus, TaskReport};
 use attempt::shells::InputResult;
-use domain::ClusterState;
+use cluster_state::ClusterState;
 use futures::future::BoxFuture;
 use raft_store::replica::Replica as _;
 use raft_store::{Leadership, NodeAddress};

@@ -1,10 +1,11 @@
-//! The records of the [`domain::JobView`] that one worker has, and how changes to them are sent. Pure.
+//! The records of the [`cluster_state::JobView`] that one worker has, and how changes to them are sent. Pure.
 
 mod select;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use domain::{AttemptId, CacheEntry, ClusterState, Digest, Edition, Release, RunId};
+use cluster_state::ClusterState;
+use domain::{AttemptId, CacheEntry, Digest, Edition, Release, RunId};
 use serde::{Deserialize, Serialize};
 
 /// Runs whose artifacts an attempt has asked for.
@@ -45,7 +46,7 @@ macro_rules! view {
     };
 }
 
-domain::job_view_tables!(view);
+cluster_state::job_view_tables!(view);
 
 impl View {
     #[must_use]
@@ -89,8 +90,9 @@ mod tests {
         let words =
             Vec::from_iter(code.flat_map(|line| line.split(|c: char| !c.is_alphanumeric() && c != '_')));
         // A worker gets the variables of prefixes as those of its repositories.
-        for table in
-            domain::job_view_tables!(table_names).into_iter().filter(|name| *name != "prefix_variables")
+        for table in cluster_state::job_view_tables!(table_names)
+            .into_iter()
+            .filter(|name| *name != "prefix_variables")
         {
             assert!(words.contains(&table), "select.rs chooses no records of {table}");
         }

@@ -1,10 +1,11 @@
-//! Chooses the records that a worker's jobs need, for each table of the [`domain::JobView`].
+//! Chooses the records that a worker's jobs need, for each table of the [`cluster_state::JobView`].
 
 use std::sync::Arc;
 
+use cluster_state::{ClusterState, ValueScope};
 use domain::{
-    AttemptId, Blob, CloneCredential, ClusterState, ForgeAccess, JobForm, JobId, NodeId, Repo, RepoId, Run,
-    RunId, Sealed, Sender, StatusApi, Token, ValueScope, names,
+    AttemptId, Blob, CloneCredential, ForgeAccess, JobForm, JobId, NodeId, Repo, RepoId, Run, RunId, Sealed,
+    Sender, StatusApi, Token, names,
 };
 use git::CloneUrl;
 use job_context::contexts::{cache_access, needs};

@@ -4,10 +4,11 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use domain::{Command, NewRun, Reply, RunId};
+use domain::{NewRun, Reply, RunId};
 use futures::future::try_join_all;
 use hyper::{HeaderMap, StatusCode, Version, header};
 use sha2::{Digest, Sha256};
+use state_machine::Command;
 
 use super::connection::Connection;
 use super::workload::KeyedSubmit;
@@ -192,7 +193,7 @@ impl Submitter {
             }
             Self::Links(client) => {
                 let committed = client
-                    .propose(domain::CancelRun { run, force: false }.into())
+                    .propose(state_machine::CancelRun { run, force: false }.into())
                     .await
                     .map_err(|e| Failure::Problem(api::IntoProblem::into_problem(e)))?;
                 committed.accepted().map(drop).map_err(|refusal| Failure::Problem(refusal.into()))
@@ -211,7 +212,7 @@ impl Submitter {
 
 async fn submit_over_links(client: &raft_store::Client, keyed: &KeyedSubmit) -> Result<RunId, SubmitError> {
     let run = NewRun { id: RunId::from_parts(api::now(), rand::random()), ..(*keyed.run).clone() };
-    let command = Command::from(domain::SubmitRun {
+    let command = Command::from(state_machine::SubmitRun {
         digest: Sha256::digest(&keyed.body).into(),
         key: keyed.key.clone(),
         sender: "bench".to_owned(),

@@ -12,8 +12,9 @@ mod trigger;
 use std::rc::Rc;
 
 use client::workflow_run::{Args, artifacts, follow, print_result, reduce_to_job, secrets, working_tree};
-use domain::{Command, DeliveryId, DeliveryState, Event, Reply, RepoName, RunId, Timestamp};
+use domain::{DeliveryId, DeliveryState, Event, Reply, RepoName, RunId, Timestamp};
 use sha2::{Digest as _, Sha256};
+use state_machine::Command;
 
 use super::interrupts::Interrupts;
 use super::lint;
@@ -197,7 +198,7 @@ async fn deliver(
     let (repo, _) = known.ok_or_else(|| not_created("its repository is unknown".to_owned()))?;
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
     let id = DeliveryId::from_parts(Timestamp(now.as_millis() as u64), rand::random());
-    let command = Command::from(domain::AcceptDelivery {
+    let command = Command::from(state_machine::AcceptDelivery {
         id,
         repo: *repo,
         key: String::new(),

@@ -2,7 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use domain::{ClusterState, Edition};
+use cluster_state::ClusterState;
+use domain::Edition;
 use job_context::job_secrets::stored_secrets;
 use secrets::Vault;
 

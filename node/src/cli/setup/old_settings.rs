@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use domain::ClusterState;
+use cluster_state::ClusterState;
 use domain::settings::{self, Value};
 
 use super::config_file::ConfigFile;

@@ -19,8 +19,12 @@ async fn ticket(alone: &Alone, number: u8) -> Result<JoinTicket> {
     let ticket = JoinTicket::new([number; 32], alone.mine.ca_fingerprint(), [alone.addr.clone()]);
     let expires_at = alone.store.state().now.plus_millis(60_000);
     let id = TokenId(u128::from(number));
-    let made =
-        Command::from(domain::CreateJoinToken { id, name: "t".to_owned(), hash: ticket.hash(), expires_at });
+    let made = Command::from(state_machine::CreateJoinToken {
+        id,
+        name: "t".to_owned(),
+        hash: ticket.hash(),
+        expires_at,
+    });
     alone.store.propose(made).await?.accepted()?;
     Ok(ticket)
 }

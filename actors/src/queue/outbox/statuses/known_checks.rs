@@ -3,7 +3,8 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use domain::{ClusterState, Run, Timestamp};
+use cluster_state::ClusterState;
+use domain::{Run, Timestamp};
 use forge_api::github::KnownCheck;
 use tokio::sync::Mutex;
 

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use cluster_state::{ClusterState, StatusResult};
 use common::duration;
 use common::text::count;
 use domain::{
-    Annotation, ClusterState, Event, Job, JobId, JobState, Outcome, Repo, RepoId, Review, Run, RunId, Sealed,
-    StatusApi, StatusResult,
+    Annotation, Event, Job, JobId, JobState, Outcome, Repo, RepoId, Review, Run, RunId, Sealed, StatusApi,
 };
 use forge::Forge;
 use forge::status::State;

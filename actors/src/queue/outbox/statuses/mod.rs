@@ -10,11 +10,10 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use cluster_state::ClusterState;
 use common::lock;
 use common::tasks::Task;
-use domain::{
-    ClusterState, Command, ContactKind, Effect, Fence, JobId, JobStatusSent, RepoId, ReportStatus, RunId,
-};
+use domain::{ContactKind, Fence, JobId, RepoId, RunId};
 use forge::Forge;
 use forge::status::{RetryDecision, State, Status};
 use forge_api::github::KnownCheck;
@@ -23,6 +22,7 @@ use history::{Condition, RunFilter, RunQuery, RunSearch};
 use metrics::{counter, gauge};
 use ractor::ActorProcessingErr;
 use secrets::Purpose;
+use state_machine::{Command, Effect, JobStatusSent, ReportStatus};
 
 use self::known_checks::{KnownChecks, SharedCheck};
 use self::message::{Check, Message};
@@ -191,7 +191,7 @@ fn jobs_with_pending_status(state: &ClusterState, run: RunId) -> impl Iterator<I
 /// Builds the command that removes a status from the outbox.
 fn mark_sent_command(run: RunId, job: Option<u16>, fence: Fence) -> Command {
     match job {
-        None => Command::from(domain::NoticeSent { run, fence }),
+        None => Command::from(state_machine::NoticeSent { run, fence }),
         Some(index) => JobStatusSent { job: JobId { run, index }, fence }.into(),
     }
 }

@@ -1,9 +1,10 @@
 //! Decides what depends on all runs of a commit: who may review it, and what a forge's request runs again.
 
-use domain::{Command, JobId, RepoId};
+use domain::{JobId, RepoId};
 use forge_api::github::{RerunRequest, RerunTarget};
 use forge_sync::NoRerun;
 use history::{Condition, RunQuery, RunSearch};
+use state_machine::Command;
 
 use super::{Named, Runs};
 use crate::problem::Problem;

@@ -20,9 +20,10 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use clock::now;
-use domain::{Authority, Command, DeliveryId, JobId, Reply, RunId, RunKey, Subject};
+use domain::{DeliveryId, JobId, Reply, RunId, RunKey, Subject};
 use history::RunQuery;
 use replication::Overlay;
+use state_machine::{Authority, Command};
 
 use super::Queries;
 use crate::problem::{OrProblem as _, Problem};

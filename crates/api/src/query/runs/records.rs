@@ -1,9 +1,9 @@
 //! Reads single runs, jobs, attempts and deliveries, and builds their views.
 
+use cluster_state::{HoldReason, RerunScope, UnavailableNodes, WaitExplainer};
 use domain::{
-    Attempt, AttemptId, Change, Delivery, DeliveryId, HoldReason, Job, JobId, NodeId, RepoId, RerunScope,
-    Right, Run, RunId, RunKey, ShellId, StepSpec, Subject, Timestamp, TokenId, UnavailableNodes,
-    WaitExplainer,
+    Attempt, AttemptId, Change, Delivery, DeliveryId, Job, JobId, NodeId, RepoId, Right, Run, RunId, RunKey,
+    ShellId, StepSpec, Subject, Timestamp, TokenId,
 };
 use replication::ClusterStorage;
 use storage::artifacts::catalog::{self, ListedArtifact};
@@ -74,7 +74,7 @@ impl RunQueries {
         self.state.runs_deleted_with(id)
     }
 
-    pub(crate) fn logs_deleted_by(&self, command: &domain::DeleteLogs) -> Vec<AttemptId> {
+    pub(crate) fn logs_deleted_by(&self, command: &state_machine::DeleteLogs) -> Vec<AttemptId> {
         self.state.logs_deleted_by(command).unwrap_or_default()
     }
 

@@ -1,7 +1,8 @@
 //! Compares a run with the available earlier runs of its workflow: how long its jobs take, and when it will end.
 
 use clock::now;
-use domain::{AttemptId, EarlierJobs, JobId, JobState, Run, RunId, USUAL_TIME_SAMPLES};
+use cluster_state::{EarlierJobs, USUAL_TIME_SAMPLES};
+use domain::{AttemptId, JobId, JobState, Run, RunId};
 
 use super::RunQueries;
 use super::search::same_workflow;

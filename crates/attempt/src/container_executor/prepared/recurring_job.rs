@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use domain::{Job, JobForm, JobId, JobState, JobView, RepoId};
+use cluster_state::JobView;
+use domain::{Job, JobForm, JobId, JobState, RepoId};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct RecurringJob {

@@ -1,0 +1,83 @@
+//! Checks that the sender of a command has the authority that the command needs.
+
+use std::sync::Arc;
+
+use domain::{DeliveryId, DeliveryState, NodeId, Release, Right, Role, Subject, TokenId};
+
+use crate::ClusterState;
+
+/// From this release on, a node that forwards a person's command also sends that person's token.
+pub const FORWARDS_TOKENS_SINCE: Release = Release::SECOND;
+
+/// Who sends a command to the leader. Created by [`ClusterState::requester`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Requester {
+    member: Option<NodeId>,
+    secret: Option<[u8; 32]>,
+    token: Option<TokenId>,
+}
+
+/// Why a command is not accepted into the log.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Denial {
+    #[error("only a member of the cluster may propose this")]
+    NoMember,
+    #[error("node {0} was removed from this cluster")]
+    Removed(NodeId),
+    #[error("a node reports and registers in its own name alone; this is about node {0}")]
+    OfAnother(NodeId),
+    #[error("the delivery {0} was given to another node")]
+    GivenToAnother(DeliveryId),
+    #[error("only the leader decides this; it is not accepted from another node")]
+    LeaderOnly,
+    #[error("this needs a token with the right {}, and none was sent", .0.as_str())]
+    NoToken(Right),
+    #[error("the secret of the join token was not sent")]
+    NoJoinToken,
+    #[error("the token is unknown: it was revoked or has expired")]
+    UnknownToken,
+    #[error("the token has the right {}, and this needs {}", .has.as_str(), .needed.as_str())]
+    Beyond { has: Right, needed: Right },
+    #[error("the token is limited to some repositories, and does not cover this")]
+    OutsideGrant,
+    #[error(
+        "the token is limited to some repositories; ad hoc jobs need a token that was created with --ad-hoc"
+    )]
+    NoAdHocJobs,
+    #[error("this needs the role {}", .0.as_str())]
+    NoRole(Role),
+    #[error("the sign-in with {0} has ended; sign in again on the web page")]
+    SignInExpired(Arc<str>),
+    #[error("you are in none of the organisations or groups that may sign in with {0}")]
+    NotAdmitted(Arc<str>),
+}
+
+impl ClusterState {
+    /// Identifies the sender of a command. `member` is None for a sender outside the cluster. `secret` is the
+    /// SHA-256 of the token secret that came with the command.
+    #[must_use]
+    pub fn requester(&self, member: Option<NodeId>, secret: Option<[u8; 32]>) -> Requester {
+        let token = secret.and_then(|hash| self.find_token(&hash)).map(|(token, _)| token);
+        Requester { member, secret, token }
+    }
+
+    /// Returns whether every member sends the person's token with the commands it forwards. Nodes of release
+    /// 0.1 do not, so forwarded commands without a token are accepted until the cluster is upgraded.
+    #[must_use]
+    pub fn forwards_tokens(&self) -> bool {
+        self.release >= FORWARDS_TOKENS_SINCE
+    }
+
+    /// Checks that the token exists, has not expired by the replicated time, and has the needed right for
+    /// the subject.
+    pub fn token_allows(&self, token: TokenId, needed: Right, subject: Subject) -> Result<(), Denial> {
+        self.allows(&self.permissions(token, self.now)?, needed, subject)
+    }
+
+    /// Returns false if no node is expanding the delivery. Such a command is left to the fence check in
+    /// `apply`.
+    pub fn is_assigned_elsewhere(&self, delivery: DeliveryId, member: NodeId) -> bool {
+        let state = self.deliveries.get(&delivery).map(|delivery| &delivery.state);
+        matches!(state, Some(DeliveryState::Expanding { node, .. }) if *node != member)
+    }
+}

@@ -1,0 +1,49 @@
+//! Looks up environments, and whether a job may use its environment yet.
+
+use std::sync::Arc;
+
+use domain::planted_bugs::{Rule, is_lifted};
+use domain::{Environment, Job, JobId, JobState, Release, RepoId, Run, shared_str};
+
+use crate::ClusterState;
+
+/// Returns an environment's key in the `environments` table. Names are case-insensitive.
+pub fn environment_key(repo: RepoId, name: &str) -> (RepoId, Arc<str>) {
+    (repo, name.to_lowercase().into())
+}
+
+impl ClusterState {
+    /// Returns the job's environment, or None if the job names no registered environment.
+    pub fn environment_of(&self, job: &Job, run: &Run) -> Option<&Environment> {
+        self.environments.get(&environment_key(run.repo?, job.environment.as_deref()?))
+    }
+
+    /// Returns a repository's environments, sorted by name.
+    pub fn environments_of(&self, repo: RepoId) -> impl Iterator<Item = &Environment> {
+        let all = self.environments.range((repo, shared_str(""))..);
+        all.take_while(move |((of, _), _)| *of == repo).map(|(_, environment)| environment)
+    }
+
+    /// Returns whether a job lacks an approval that its environment or a restore requires.
+    pub(crate) fn waits_for_review(&self, id: JobId, job: &Job, run: &Run) -> bool {
+        let is_required =
+            self.environment_of(job, run).is_some_and(|rule| rule.approval) || self.is_risky_repeat(id);
+        match self.reviews.get(&id) {
+            None => is_required,
+            // A review that was asked for outlasts the rule that asked for it.
+            Some(review) => {
+                review.is_open()
+                    && (is_required || self.release >= Release::FOURTH && !is_lifted(Rule::OnlyApprovals))
+            }
+        }
+    }
+
+    /// Returns the environment whose secrets a job may use, or None while the job still needs a review.
+    #[must_use]
+    pub fn granted_environment(&self, id: JobId) -> Option<&str> {
+        let (job, run) = (self.jobs.get(&id)?, self.runs.get(&id.run)?);
+        // A placed job had every approval that was required when it was placed.
+        let is_placed = matches!(job.state, JobState::Placed | JobState::Running);
+        job.environment.as_deref().filter(|_| is_placed || !self.waits_for_review(id, job, run))
+    }
+}

@@ -1,0 +1,88 @@
+//! The invariants of limits, counters, reservations and devices.
+
+use std::collections::BTreeSet;
+
+use domain::{Amount, JobState};
+
+use super::{Check, is_held, violation};
+use crate::{ClusterState, NodeProfile};
+
+/// C-3: the incrementally updated counters and the indexes of tokens and runs equal a fresh recount.
+pub(super) fn tally_matches_recount(state: &ClusterState) -> Check {
+    let mut loaded = state.clone();
+    loaded.recount();
+    if state.token_index != loaded.token_index {
+        return violation("C-3", "the index of tokens differs from their table".to_owned());
+    }
+    if state.run_index != loaded.run_index {
+        return violation("C-3", "the index of runs differs from their table".to_owned());
+    }
+    if state.tally.agrees_with(&loaded.tally) {
+        return Ok(());
+    }
+    violation("C-3", format!("counted {:?}, but the tables give {:?}", state.tally, loaded.tally))
+}
+
+/// a reservation belongs to a queued job, and its node suits the job and has no other reservation. Only
+/// placed or running jobs can be preempted.
+pub(super) fn reservations_are_usable(state: &ClusterState) -> Check {
+    let mut nodes = BTreeSet::new();
+    for (id, on) in state.reservations.iter() {
+        let is_usable = state.jobs.get(id).zip(state.nodes.get(on)).is_some_and(|(job, node)| {
+            job.state == JobState::Queued
+                && NodeProfile::from_state(state, *on, node)
+                    .mismatch(job, &Amount::required_by(job))
+                    .is_none()
+        });
+        if !is_usable || !nodes.insert(on) {
+            return violation("Q-5", format!("job {id} has a reservation on node {on}"));
+        }
+    }
+    match state.preempted.iter().find(|(id, _)| !is_held(state, id)) {
+        Some((id, _)) => violation("Q-5", format!("job {id} is being preempted, but no node holds it")),
+        None => Ok(()),
+    }
+}
+
+/// N-4: every job that occupies a slot has the devices it requested, no other job has devices, and no device
+/// is assigned twice.
+pub(super) fn devices_have_one_job(state: &ClusterState) -> Check {
+    let mut taken = BTreeSet::new();
+    for ((node, id), ()) in state.held.iter().filter(|((_, id), ())| !state.copying.contains(id)) {
+        let wanted: i64 = state.jobs.get(id).map_or(0, |job| Amount::required_by(job).devices.values().sum());
+        let own = state.devices.get(id).map_or(&[][..], |own| own);
+        if own.len() as i64 != wanted || !own.iter().all(|device| taken.insert((node, device))) {
+            return violation(
+                "N-4",
+                format!("job {id} asked for {wanted} devices of its own, and has {own:?}"),
+            );
+        }
+    }
+    let assigned: usize = state.devices.iter().map(|(_, devices)| devices.len()).sum();
+    if assigned == taken.len() { Ok(()) } else { violation("N-4", "a job that takes no room has devices") }
+}
+
+/// L-1: no entry raises a count or a rate above its limit. (A new policy may lower a limit below the count.)
+pub(super) fn limits_are_never_exceeded(before: &ClusterState, after: &ClusterState) -> Check {
+    if before.policy() != after.policy() || before.repo_names.len() != after.repo_names.len() {
+        return Ok(());
+    }
+    let exceeds = |was: u32, is: u32, limit: Option<u32>| limit.is_some_and(|limit| is > limit && is > was);
+    for (scope, is) in after.tally.scopes.iter() {
+        let (was, limits) = (before.tally.count(scope), after.allowance(scope).limits);
+        if exceeds(was.active, is.active, limits.jobs_at_once) || exceeds(was.open, is.open, limits.open_jobs)
+        {
+            return violation("L-1", format!("{scope:?} has {is:?} with {limits:?}"));
+        }
+    }
+    for meter in after.metered.iter().map(|((meter, _), _)| meter).collect::<BTreeSet<_>>() {
+        let [was, is] = [before, after].map(|state| state.recent_events(meter, after.now));
+        if exceeds(was, is, after.rate_limit(meter)) {
+            return violation(
+                "L-1",
+                format!("{meter:?} has {is} events, the limit is {:?}", after.rate_limit(meter)),
+            );
+        }
+    }
+    Ok(())
+}

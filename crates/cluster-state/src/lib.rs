@@ -1,0 +1,95 @@
+//! The replicated state: its tables and indexes, the questions that it answers, and its invariants.
+//!
+//! Never reads a clock, a random source, a file or a socket. Time, ids and randomness are parameters.
+
+// `record.rs` takes one step for each table.
+#![recursion_limit = "256"]
+
+mod agreed_settings;
+mod archiving;
+mod artifacts;
+mod authorization;
+mod caches;
+mod chains;
+mod commit_status;
+mod copies;
+mod disk_pressure;
+mod environments;
+mod holds;
+mod influence;
+pub mod invariants;
+mod job_view;
+mod kept_blobs;
+mod machine_trust;
+mod members;
+mod missing_labels;
+mod notifications;
+mod older_workers;
+mod own_code;
+mod ownership;
+mod permissions;
+mod pools;
+mod principals;
+mod protections;
+mod purpose;
+mod query;
+mod queue;
+mod rebuilds;
+mod record;
+mod repeats;
+mod repetition;
+mod replicas;
+mod repo_names;
+mod repos;
+mod rerun_plan;
+mod retention;
+mod reviewers;
+mod run_group;
+mod run_index;
+mod runs;
+mod secrets;
+mod sharing;
+mod shells;
+mod signing;
+mod state;
+mod stated;
+mod table;
+mod time;
+mod token_index;
+mod unavailable_nodes;
+mod usual_times;
+mod value_scopes;
+mod workflow_policies;
+
+pub use archiving::*;
+pub use authorization::*;
+pub use commit_status::*;
+pub use copies::*;
+pub use disk_pressure::*;
+pub use environments::*;
+pub use holds::*;
+pub use job_view::*;
+pub use members::*;
+pub use ownership::*;
+pub use permissions::*;
+pub use pools::*;
+pub use principals::*;
+pub use protections::*;
+pub use query::*;
+pub use queue::*;
+pub use rebuilds::*;
+pub use record::*;
+pub use replicas::*;
+pub use repos::*;
+pub use rerun_plan::*;
+pub use retention::*;
+pub use run_group::*;
+pub use run_index::*;
+pub use secrets::*;
+pub use state::*;
+pub use table::*;
+pub use time::*;
+pub use token_index::*;
+pub use unavailable_nodes::*;
+pub use usual_times::*;
+pub use value_scopes::*;

@@ -1,0 +1,63 @@
+//! Lets workers stay behind the agreed release, and decides which jobs they get (docs/adr/0079).
+
+use std::sync::Arc;
+
+use domain::{Node, NodeId, Release, Repo, Run, SHA1_DIGITS, WorkerKind};
+
+use crate::ClusterState;
+
+impl ClusterState {
+    /// Returns the earliest release with which a node may register.
+    pub fn release_required_of(&self, node: NodeId) -> Release {
+        if !self.is_worker(node) {
+            return self.release;
+        }
+        // An earlier release cannot take over the attempts that a later one has begun.
+        let busy = self.nodes.get(&node).filter(|_| self.held_jobs(node).next().is_some());
+        let begun_with = busy.map(|node| Release::from_version(&node.version).min(self.release));
+        begun_with.unwrap_or_default().max(self.release.oldest_worker())
+    }
+
+    /// Returns whether the cluster may agree on a release without this node. A worker that starts from an image would
+    /// otherwise hold the agreement up for as long as that image is used.
+    pub(crate) fn may_stay_behind(&self, id: NodeId, node: &Node) -> bool {
+        self.workers.get(&id).is_some_and(|worker| worker.kind != WorkerKind::Permanent)
+            && Release::from_version(&node.version) >= Release::FIFTH.oldest_worker()
+    }
+
+    /// Returns a node's release if it is earlier than the agreed one.
+    #[must_use]
+    pub fn older_release_of(&self, node: &Node) -> Option<Release> {
+        Some(Release::from_version(&node.version))
+            .filter(|own| self.release >= Release::FIFTH && *own < self.release)
+    }
+
+    /// Returns the release that a node needs for the jobs of a run. None if every worker can run them.
+    pub(crate) fn release_needed_for(&self, run: &Run) -> Option<Release> {
+        if self.release < Release::FIFTH {
+            return None;
+        }
+        let edition =
+            run.repo.and_then(|repo| self.repos.get(&repo)).map_or_else(|| self.edition(), Repo::edition);
+        // A run keeps such actions when its repository goes back to an earlier edition.
+        let has_committed_actions =
+            run.event.verified.as_ref().is_some_and(|facts| *facts.has_committed_actions);
+        let of_run =
+            (has_committed_actions || run.event.commit.len() > SHA1_DIGITS).then_some(Release::FIFTH);
+        of_run.max(Some(edition.release())).filter(|needed| *needed > self.release.oldest_worker())
+    }
+
+    /// Applies changed editions to the jobs that may still be placed.
+    pub fn refresh_needed_releases(&mut self) {
+        let before = self.clone();
+        for (id, run) in before.runs.iter().filter(|(_, run)| run.open_jobs > 0) {
+            let needed = before.release_needed_for(run);
+            for (id, job) in before.jobs_of(*id) {
+                if job.outcome().is_none() && *job.needed_release != needed {
+                    self.jobs.update(&id, |job| *Arc::make_mut(&mut job.kind).needed_release = needed);
+                    self.reservations.remove(&id);
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,172 @@
+//! Finds the protections that a change of settings lifts, by comparing the states before and after it. So no command
+//! needs to know what it lifts.
+
+use domain::{Environment, Repo, RepoId, RootlessDocker, SecretLimits, WorkflowPolicy};
+
+use crate::{ClusterState, ValueScope};
+
+/// Returns a sentence for each protection that `before` has and `after` lacks. What goes with its repository or its secret
+/// protects nothing any more, and is left out. Cost: O(repositories + their settings).
+#[must_use]
+pub fn lifted_protections(before: &ClusterState, after: &ClusterState) -> Vec<String> {
+    let mut lifted = Vec::new();
+    let mut add = |subject: String, changes: Vec<&str>| {
+        lifted.extend(changes.into_iter().map(|change| format!("{subject} {change}")));
+    };
+    let name = |repo: &RepoId| after.repos.get(repo).map(|repo| &repo.name);
+    for (key, old) in before.environments.iter() {
+        if let Some(repo) = name(&key.0).filter(|_| after.environments.get(key) != Some(old)) {
+            add(
+                format!("the environment {} of {repo}", old.name),
+                of_environment(old, after.environments.get(key)),
+            );
+        }
+    }
+    // Only before release 0.4 does a change of settings start such jobs.
+    for (id, _) in
+        before.reviews.iter().filter(|(id, review)| review.is_open() && !after.reviews.contains(id))
+    {
+        let starts = after.jobs.get(id).is_some_and(|job| job.outcome().is_none());
+        add(
+            format!("job {id}"),
+            those_that_apply([(starts, "starts without the approval that it waits for")]),
+        );
+    }
+    for ((repo, environment, secret), old) in before.secret_limits.iter() {
+        let scope = ValueScope::in_repo(*repo, Some(environment.to_string()).filter(|name| !name.is_empty()));
+        if let Some(repo) = name(repo) {
+            add(
+                format!("the secret {} of {repo}", scope.qualify(secret)),
+                of_secret(old, after, &scope, secret),
+            );
+        }
+    }
+    for ((prefix, secret), old) in before.prefix_secrets.iter() {
+        let scope = ValueScope::Prefix(prefix.to_string());
+        add(format!("the secret {}", scope.qualify(secret)), of_secret(&old.limits, after, &scope, secret));
+    }
+    for (repos, old) in before.workflow_policies.iter().filter(|(_, old)| old.is_enforced) {
+        // Only a rename moves a policy to another name.
+        if before.repo_names.content_hash() == after.repo_names.content_hash() {
+            add(
+                format!("the policy for {repos}"),
+                of_policy(old, after.workflow_policies.get(repos).map(|new| &**new)),
+            );
+        }
+    }
+    for (id, old) in before.repos.iter() {
+        if let Some(new) = after.repos.get(id).filter(|new| new.version != old.version) {
+            add(new.name.to_string(), of_repo(old, new));
+        }
+    }
+    for (pool, old) in before.pools.iter() {
+        let has_fork_pools = after.pools.iter().any(|(_, pool)| pool.settings.takes_forks());
+        let changes = [
+            (
+                after.pool_trust(pool) > old.settings.trust(),
+                "takes more trusted jobs, on machines that may have run less trusted ones",
+            ),
+            (
+                old.settings.takes_forks() && !has_fork_pools,
+                "no longer keeps the jobs of forks from other machines",
+            ),
+        ];
+        add(format!("the pool {pool}"), those_that_apply(changes));
+    }
+    for (pool, old) in before.policy().pool_repos.iter() {
+        let is_wider = allows_more(Some(old), after.policy().pool_repos.get(pool));
+        add(format!("the pool {pool}"), those_that_apply([(is_wider, "serves other repositories")]));
+    }
+    lifted
+}
+
+fn those_that_apply<const N: usize>(changes: [(bool, &'static str); N]) -> Vec<&'static str> {
+    changes.into_iter().filter_map(|(applies, change)| applies.then_some(change)).collect()
+}
+
+/// Compares two lists of what is allowed. None allows everything.
+fn allows_more<T: PartialEq>(old: Option<&Vec<T>>, new: Option<&Vec<T>>) -> bool {
+    old.is_some_and(|old| new.is_none_or(|new| new.iter().any(|entry| !old.contains(entry))))
+}
+
+/// For lists that allow everything if they are empty.
+fn listed<T>(list: &Vec<T>) -> Option<&Vec<T>> {
+    (!list.is_empty()).then_some(list)
+}
+
+/// Compares two lists of patterns, of which those with `!` exclude.
+fn matches_more(old: &[String], new: &[String]) -> bool {
+    new.iter().any(|pattern| !pattern.starts_with('!') && !old.contains(pattern))
+        || !new.is_empty() && old.iter().any(|pattern| pattern.starts_with('!') && !new.contains(pattern))
+}
+
+fn allows_more_refs(old: &[String], new: &[String]) -> bool {
+    !old.is_empty() && (new.is_empty() || matches_more(old, new))
+}
+
+fn of_environment(old: &Environment, new: Option<&Environment>) -> Vec<&'static str> {
+    let Some(new) = new else {
+        return those_that_apply([(
+            old.has_rules(),
+            "loses its rules, so waiting jobs fail and later jobs start at once",
+        )]);
+    };
+    let keeps_approval = old.approval && new.approval;
+    those_that_apply([
+        (old.approval && !new.approval, "needs no approval for later jobs"),
+        (keeps_approval && *old.prevent_self_review && !*new.prevent_self_review, "allows self-review"),
+        (
+            keeps_approval && allows_more(listed(&old.reviewers), listed(&new.reviewers)),
+            "gets other reviewers",
+        ),
+        (allows_more_refs(&old.refs, &new.refs), "can be used by other refs"),
+        (*new.wait_seconds < *old.wait_seconds, "holds its jobs for less time"),
+    ])
+}
+
+fn of_secret(old: &SecretLimits, after: &ClusterState, scope: &ValueScope, name: &str) -> Vec<&'static str> {
+    let Some(secret) = after.secrets_in(scope).into_iter().find(|secret| secret.name == name) else {
+        return Vec::new();
+    };
+    let unlimited = SecretLimits::default();
+    let new = secret.limits.unwrap_or(&unlimited);
+    those_that_apply([
+        (allows_more_refs(&old.refs, &new.refs), "goes to other refs"),
+        (allows_more(listed(&old.events), listed(&new.events)), "goes to other events"),
+        (allows_more(listed(&old.workflows), listed(&new.workflows)), "goes to other workflows"),
+    ])
+}
+
+fn of_policy(old: &WorkflowPolicy, new: Option<&WorkflowPolicy>) -> Vec<&'static str> {
+    let Some(new) = new.filter(|new| new.is_enforced) else { return vec!["is no longer enforced"] };
+    let gives_more = old.permissions.as_ref().is_some_and(|old| {
+        new.permissions
+            .as_ref()
+            .is_none_or(|new| new.iter().any(|(name, may_write)| old.get(name) < Some(may_write)))
+    });
+    those_that_apply([
+        (allows_more(old.events.as_ref(), new.events.as_ref()), "allows other events"),
+        (allows_more(old.actions.as_ref(), new.actions.as_ref()), "allows other actions"),
+        (old.needs_pins && !new.needs_pins, "allows actions that are not pinned"),
+        (gives_more, "allows other permissions"),
+    ])
+}
+
+fn of_repo(old: &Repo, new: &Repo) -> Vec<&'static str> {
+    let is_for_all = |repo: &Repo| repo.rootless_docker() == RootlessDocker::All;
+    those_that_apply([
+        (old.approve_forks && !new.approve_forks, "runs the pull requests of forks without approval"),
+        (!*old.docker && *new.docker, "lets its jobs become root on their nodes"),
+        (!is_for_all(old) && is_for_all(new), "gives a Docker engine to forks and outside events"),
+        (
+            old.trust.separates_volumes && !new.trust.separates_volumes,
+            "shares volumes between branches and protected refs",
+        ),
+        (
+            matches_more(&old.trust.protected_refs, &new.trust.protected_refs),
+            "trusts other refs like its default branch",
+        ),
+        (*old.trust.forbids_shells && !*new.trust.forbids_shells, "allows shells"),
+        (*old.trust.forbids_trials && !*new.trust.forbids_trials, "allows trials"),
+    ])
+}

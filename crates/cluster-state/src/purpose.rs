@@ -1,0 +1,44 @@
+//! Finds out why a run exists. Ask here rather than reading the tables that record it.
+
+use domain::{RerunOptions, RunId, RunPurpose};
+use serde::{Deserialize, Serialize};
+
+use crate::{ClusterState, JobView};
+
+impl JobView {
+    /// Returns [`RunPurpose::Build`] for a run that is not there.
+    #[must_use]
+    pub fn purpose(&self, run: RunId) -> RunPurpose {
+        if let Some(job) = self.snapshot_builders().get(&run) {
+            RunPurpose::Snapshot(*job)
+        } else if let Some(attempt) = self.rebuild_origins().get(&run) {
+            RunPurpose::Rebuild(*attempt)
+        } else if self.runs().get(&run).is_some_and(|run| run.event.is_trial()) {
+            RunPurpose::Trial
+        } else if self.runs().get(&run).is_some_and(|run| run.event.shadow().is_some()) {
+            RunPurpose::Shadow
+        } else {
+            RunPurpose::Build
+        }
+    }
+
+    /// Returns the default options for a run that is no rerun.
+    #[must_use]
+    pub fn rerun_options(&self, run: RunId) -> RerunOptions {
+        RerunOptions {
+            is_fresh: self.fresh_runs().contains(&run),
+            debug_seconds: self.debug_runs().get(&run).copied(),
+        }
+    }
+}
+
+impl ClusterState {
+    pub fn set_rerun_options(&mut self, run: RunId, options: RerunOptions) {
+        if options.is_fresh {
+            self.fresh_runs.insert(run, ());
+        }
+        if let Some(seconds) = options.debug_seconds {
+            self.debug_runs.insert(run, seconds);
+        }
+    }
+}

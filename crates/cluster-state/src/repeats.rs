@@ -1,0 +1,57 @@
+//! Finds the jobs that may have run before a restore, and are not safe to run twice.
+
+use domain::planted_bugs::{Rule, is_lifted};
+use domain::{Job, JobForm, JobId, Outcome, RepoId, Timestamp};
+
+use crate::{ClusterState, RefMove};
+
+impl ClusterState {
+    /// Returns whether a job needs a person's approval, because it may have run already.
+    #[must_use]
+    pub fn is_risky_repeat(&self, id: JobId) -> bool {
+        self.possible_repeats.get(&id.run) == Some(&false) && self.needs_person_to_repeat(id)
+    }
+
+    /// Returns the open jobs that a restore of this state would leave to a person. Cost: O(jobs).
+    pub fn open_unsafe_jobs(&self) -> impl Iterator<Item = JobId> {
+        let open = self.jobs.iter().filter(|(_, job)| job.outcome().is_none() && !job.cancel_requested);
+        open.map(|(id, _)| *id).filter(|id| self.needs_person_to_repeat(*id))
+    }
+
+    fn needs_person_to_repeat(&self, id: JobId) -> bool {
+        let runs_steps = self.jobs.get(&id).is_some_and(|job| !matches!(job.form, JobForm::Group { .. }));
+        // A rollback must not answer a deployment that was only rejected, or lost in the restore.
+        let was_cut_off = |needed: JobId| {
+            self.jobs.get(&needed).and_then(Job::outcome).is_some_and(Outcome::is_failure)
+                && !self.reviews.contains(&needed)
+                && !self.is_repeatable(needed)
+        };
+        let is_unsafe = || {
+            !self.is_repeatable(id)
+                || self.needed_jobs(id).into_iter().flat_map(|id| self.with_members(id)).any(was_cut_off)
+        };
+        runs_steps && is_unsafe() && !is_lifted(Rule::RepeatsWait)
+    }
+
+    fn with_members(&self, group: JobId) -> impl Iterator<Item = JobId> {
+        let jobs = self.jobs_of(group.run).map(|(id, _)| id);
+        jobs.filter(move |id| self.job_and_enclosing_groups(*id).any(|one| one == group))
+    }
+
+    /// Returns whether something that happened at this time may have reached the old cluster.
+    #[must_use]
+    pub fn is_before_restore(&self, at: Timestamp) -> bool {
+        self.restore.get(&()).is_some_and(|restore| at <= restore.at)
+    }
+
+    /// Returns whether the changes that comparing finds may be from before the restore.
+    #[must_use]
+    pub fn is_catching_up(&self, repo: RepoId) -> bool {
+        self.seen_refs.contains(&(repo, RefMove::end_of_catching_up().git_ref))
+    }
+
+    #[must_use]
+    pub fn is_drill(&self) -> bool {
+        self.restore.get(&()).is_some_and(|restore| restore.is_drill)
+    }
+}

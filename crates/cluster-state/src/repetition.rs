@@ -1,0 +1,65 @@
+//! Which jobs are safe to run twice, and which must not run again unless somebody asks (docs/adr/0054).
+
+use domain::{Amount, Job, JobId, JobState, NewDefault, NodeId, RunId};
+
+use crate::{ClusterState, NodeProfile};
+
+impl ClusterState {
+    /// Returns whether two attempts of a job may run at the same time. Such a job goes on while its node has no lease.
+    #[must_use]
+    pub fn is_safe_to_run_twice(&self, id: JobId) -> bool {
+        self.run_has(id.run, NewDefault::SafeJobsGoOn) && self.is_repeatable(id)
+    }
+
+    /// Returns whether nothing in a job's definition speaks against running it twice.
+    pub(crate) fn is_repeatable(&self, id: JobId) -> bool {
+        let Some((run, job)) = self.runs.get(&id.run).zip(self.jobs.get(&id)) else { return false };
+        let mut job_and_groups = self.job_and_enclosing_groups(id).filter_map(|id| self.jobs.get(&id));
+        job.retry.lost
+            && run.concurrency.is_none()
+            && job_and_groups.all(|job| job.environment.is_none() && job.concurrency.is_none())
+    }
+
+    /// Returns whether a job is a deployment that has started, and must end if its attempt is lost.
+    pub fn ends_if_lost(&self, id: JobId, job: &Job) -> bool {
+        let asks_for_retry = *job.retry.is_explicit && job.retry.lost;
+        job.state == JobState::Running
+            && job.environment.is_some()
+            && !asks_for_retry
+            && self.run_has(id.run, NewDefault::LostDeploymentsEnd)
+    }
+
+    /// Returns whether giving up a silent node would only throw work away. That is so if all its jobs go on without
+    /// it, and neither one of the `others` nor a pool could take any of them.
+    pub fn is_worth_waiting_for(&self, node: NodeId, others: &[NodeId]) -> bool {
+        let has_other_host = |job: &Job| {
+            let of_nodes =
+                others.iter().filter_map(|id| Some(NodeProfile::from_state(self, *id, self.nodes.get(id)?)));
+            let of_pools = self.pools.iter().map(|(_, pool)| NodeProfile::of_pool(self, &pool.settings));
+            let wanted = Amount::required_by(job);
+            of_nodes.chain(of_pools).any(|host| host.mismatch(job, &wanted).is_none())
+        };
+        let mut jobs = self.held_jobs(node).peekable();
+        jobs.peek().is_some()
+            && !self.is_expanding(node)
+            && jobs.all(|(id, job)| self.goes_on_alone(id, job) && !has_other_host(job))
+    }
+
+    /// Returns whether a job can still succeed although its node is silent.
+    pub fn goes_on_alone(&self, id: JobId, job: &Job) -> bool {
+        job.state == JobState::Running && !self.must_stop(id) && self.is_safe_to_run_twice(id)
+    }
+
+    fn is_expanding(&self, node: NodeId) -> bool {
+        let mut pending = self.pending_deliveries.iter().filter_map(|(id, ())| self.deliveries.get(id));
+        pending.any(|delivery| matches!(delivery.state, domain::DeliveryState::Expanding { node: on, .. } if on == node))
+    }
+
+    /// Ad hoc runs have the cluster's edition.
+    pub fn run_has(&self, run: RunId, default: NewDefault) -> bool {
+        match self.repo_of(run) {
+            Some(repo) => self.repo_has(repo, default),
+            None => self.edition().has(default),
+        }
+    }
+}

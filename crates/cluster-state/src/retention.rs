@@ -1,0 +1,152 @@
+//! How long runs, logs and artifacts are kept, and what is past that time.
+
+use domain::limits::DAY_MILLIS;
+use domain::settings::{ARTIFACT_DAYS, LOG_DAYS, RETENTION_HOURS, Setting, Values};
+use domain::{Edition, Release, RunId, Timestamp};
+
+use crate::ClusterState;
+
+/// Keeps a command small.
+pub const MAX_EXPIRED: usize = 256;
+
+/// The three settings. In each, 0 stands for the cluster's default.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Retention {
+    pub run_hours: u64,
+    pub log_days: u64,
+    pub artifact_days: u64,
+}
+
+/// The times that hold in a cluster. None if nothing may be deleted, because the voters have not agreed on one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct AgreedRetention {
+    pub run_millis: Option<u64>,
+    pub log_millis: Option<u64>,
+}
+
+impl Retention {
+    /// The number of days that means "as long as the run".
+    pub const WITH_RUN: u64 = 36_500;
+    const BEFORE_0_4: Self =
+        Self { run_hours: 30 * 24, log_days: Self::WITH_RUN, artifact_days: Self::WITH_RUN };
+    const SINCE_0_4: Self = Self { run_hours: 400 * 24, log_days: 90, artifact_days: 90 };
+
+    fn read(value: impl Fn(&Setting<u64>) -> Option<u64>) -> Self {
+        let [run_hours, log_days, artifact_days] =
+            [RETENTION_HOURS, LOG_DAYS, ARTIFACT_DAYS].map(|setting| value(&setting).unwrap_or(0));
+        Self { run_hours, log_days, artifact_days }
+    }
+
+    #[must_use]
+    pub fn to_values(self) -> Values {
+        [
+            RETENTION_HOURS.with(self.run_hours),
+            LOG_DAYS.with(self.log_days),
+            ARTIFACT_DAYS.with(self.artifact_days),
+        ]
+        .into()
+    }
+
+    /// Returns the time of runs in the edition whose default is the longest.
+    #[must_use]
+    pub fn longest_run_hours(self) -> u64 {
+        if self.run_hours == 0 { Self::SINCE_0_4.run_hours } else { self.run_hours }
+    }
+
+    /// Replaces each 0. Whoever has chosen a time for runs keeps their output that long, too.
+    #[must_use]
+    pub fn with_defaults(self, state: &ClusterState) -> Self {
+        // Going back to an earlier edition must not delete a year of runs.
+        let is_new = state.edition() >= Edition::V0_4
+            || state.adopted_retention().run_hours == Self::SINCE_0_4.run_hours;
+        let default = if is_new && self.run_hours == 0 { Self::SINCE_0_4 } else { Self::BEFORE_0_4 };
+        let choose = |own, default| if own == 0 { default } else { own };
+        Self {
+            run_hours: choose(self.run_hours, default.run_hours),
+            log_days: choose(self.log_days, default.log_days),
+            artifact_days: choose(self.artifact_days, default.artifact_days),
+        }
+    }
+
+    /// Returns the longest time that this node or any other asks for.
+    #[must_use]
+    pub fn longest_in(self, state: &ClusterState) -> Self {
+        let (own, others) =
+            (self.with_defaults(state), Self::read(|setting| Some(state.largest_setting(setting))));
+        Self {
+            run_hours: own.run_hours.max(others.run_hours),
+            log_days: own.log_days.max(others.log_days),
+            artifact_days: own.artifact_days.max(others.artifact_days),
+        }
+    }
+
+    #[must_use]
+    pub fn agreed_in(self, state: &ClusterState) -> AgreedRetention {
+        let longest = self.longest_in(state);
+        let agreed = |setting, count: u64, unit| {
+            state.is_agreed_for_deletion(setting).then(|| count.saturating_mul(unit))
+        };
+        AgreedRetention {
+            run_millis: agreed(&RETENTION_HOURS, longest.run_hours, DAY_MILLIS / 24),
+            log_millis: agreed(&LOG_DAYS, longest.log_days, DAY_MILLIS),
+        }
+    }
+}
+
+impl ClusterState {
+    /// Returns a node's settings as it announces them, with the defaults of this cluster.
+    #[must_use]
+    pub fn with_default_retention(&self, mut values: Values) -> Values {
+        let own = Retention::read(|setting| u64::from_value(values.get(setting.name)?));
+        values.extend(own.with_defaults(self).to_values());
+        values
+    }
+
+    /// Returns whether nobody has chosen the times. Only then may history give way to a small disk.
+    #[must_use]
+    pub fn has_default_retention(&self) -> bool {
+        self.adopted_retention() == Retention::SINCE_0_4
+    }
+
+    fn adopted_retention(&self) -> Retention {
+        Retention::read(|setting| u64::from_value(self.settings.get(&setting.name.into())?))
+    }
+
+    /// Returns for how many days an artifact is kept that names no time. None keeps it as long as its run.
+    pub fn default_artifact_days(&self) -> Option<u64> {
+        // The voters may have adopted it while another peer still runs a release that ignores it.
+        let days = (self.release >= Release::FOURTH).then(|| self.adopted_retention().artifact_days);
+        days.filter(|days| (1..Retention::WITH_RUN).contains(days))
+    }
+
+    pub fn is_older(&self, at: Timestamp, millis: Option<u64>, now: Timestamp) -> bool {
+        at.0 > 0 && millis.is_some_and(|millis| self.has_passed(at.plus_millis(millis), now))
+    }
+
+    fn finished_before(&self, millis: Option<u64>, now: Timestamp) -> impl Iterator<Item = RunId> {
+        self.runs
+            .iter()
+            .filter(move |(_, run)| self.is_older(run.finished_at, millis, now))
+            .map(|(id, _)| *id)
+    }
+
+    /// Returns some of the state's runs that are past their time.
+    #[must_use]
+    pub fn expired_runs(&self, keep: AgreedRetention, now: Timestamp) -> Vec<RunId> {
+        self.finished_before(keep.run_millis, now).take(MAX_EXPIRED).collect()
+    }
+
+    #[must_use]
+    pub fn runs_with_expired_logs(&self, keep: AgreedRetention, now: Timestamp) -> Vec<RunId> {
+        self.finished_before(keep.log_millis, now).filter(|id| self.has_logs(*id)).take(MAX_EXPIRED).collect()
+    }
+
+    #[must_use]
+    pub fn expired_artifacts(&self, now: Timestamp) -> Vec<domain::ArtifactKey> {
+        let expired = self
+            .artifacts
+            .iter()
+            .filter(|(_, entry)| entry.expires_at.is_some_and(|at| self.has_passed(at, now)));
+        expired.map(|(key, _)| key.clone()).take(MAX_EXPIRED).collect()
+    }
+}

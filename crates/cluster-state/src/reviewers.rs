@@ -1,0 +1,197 @@
+//! Decides who may review a job for its environment.
+
+use domain::{
+    ConnectionKind, Environment, EventKind, InfluenceCause, JobId, NewDefault, Person, PersonId, Principal,
+    Refusal, Release, RepoId, Run, RunId, Sender, TokenId, is_same_server,
+};
+
+use crate::{ClusterState, principals_of};
+
+impl ClusterState {
+    /// Checks that the token's holder is one of the environment's reviewers. If the environment prevents self-review, an
+    /// approver must also be none of the job's authors.
+    pub fn check_reviewer(&self, id: JobId, by: TokenId, approve: bool) -> Result<(), Refusal> {
+        let Some((job, run)) = self.jobs.get(&id).zip(self.runs.get(&id.run)) else { return Ok(()) };
+        let Some(environment) = self.environment_of(job, run) else { return Ok(()) };
+        let refuse = |state: &str, wanted: &str| {
+            Err(Refusal::WrongState {
+                what: format!("job {id}"),
+                state: state.to_owned(),
+                wanted: wanted.to_owned(),
+            })
+        };
+        let person = self.person_of_token(by);
+        if !environment.reviewers.is_empty() && !self.is_listed_reviewer(environment, by) {
+            let names: Vec<_> = environment.reviewers.iter().map(|one| self.principal_name(one)).collect();
+            return refuse(
+                &format!("for an environment with the reviewers {}", names.join(", ")),
+                "a review by anybody else",
+            );
+        }
+        if !approve || !*environment.prevent_self_review {
+            return Ok(());
+        }
+        let state = "for an environment that prevents self-review";
+        if self.has_started_run(by, id.run) {
+            return refuse(
+                state,
+                if person.is_some() { "approving it yourself" } else { "approving it with the same token" },
+            );
+        }
+        if self.has_had_shell(by, id.run) {
+            return refuse(state, "approval by somebody who had a shell in its run");
+        }
+        let Some(repo) = run.repo.filter(|_| self.was_started_in_forge(id.run)) else { return Ok(()) };
+        let is_strict =
+            self.repos.get(&repo).is_some_and(|repo| repo.edition().has(NewDefault::KnownReviewers));
+        match person {
+            Some((_, person)) if is_strict && !self.has_name_of_forge(&person.connection, repo) => {
+                let wanted = format!(
+                    "approval by somebody who cannot be told from the pusher; if the people of {0} have the same names in \
+                     the forge, an administrator can say so with `troupe connection add {0} --forge-names true`",
+                    person.connection
+                );
+                refuse(state, &wanted)
+            }
+            None if is_strict && environment.reviewers.is_empty() => {
+                refuse(state, "approval by a service token that may be the pusher's; list it as a reviewer")
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn is_listed_reviewer(&self, environment: &Environment, token: TokenId) -> bool {
+        match self.person_of_token(token) {
+            Some((id, person)) => principals_of(id, person).any(|one| environment.reviewers.contains(&one)),
+            None => environment.reviewers.contains(&Principal::Token(token)),
+        }
+    }
+
+    /// Returns whether both tokens are one, or belong to one person. `other` may have been removed.
+    fn is_same_holder(&self, token: TokenId, other: TokenId) -> bool {
+        token == other
+            || self.person_of_token(token).is_some_and(|(person, _)| other.for_person(person) == other)
+    }
+
+    /// Returns whether the token, or its person, pushed, dispatched or reran the run or its cause.
+    fn has_started_run(&self, token: TokenId, id: RunId) -> bool {
+        let Some(run) = self.runs.get(&id) else { return false };
+        let is_asker =
+            |run: RunId| self.askers.get(&run).is_some_and(|asker| self.is_same_holder(token, *asker));
+        // A rerun repeats the inputs that somebody else may have chosen.
+        let first = self.first_runs.get(&id).filter(|_| self.release >= Release::FOURTH);
+        if is_asker(id) || first.is_some_and(|first| is_asker(first.id)) {
+            return true;
+        }
+        let Some((_, person)) = self.person_of_token(token) else { return false };
+        let rerun_by = self.run_and_causes(id).filter_map(|(_, run)| run.rerun_by.as_deref());
+        // Somebody else may have started a run of their pull request, as with a label.
+        let is_of_request = |other: &&Run| {
+            self.release >= Release::FOURTH
+                && run.event.concerns_pull_request()
+                && other.number < run.number
+                && (other.event.kind == EventKind::Push || other.event.git_ref == run.event.git_ref)
+        };
+        let earlier = self.runs_of_same_commit(run).map(|(_, other)| other).filter(is_of_request);
+        rerun_by
+            .chain([run].into_iter().chain(earlier).map(|run| run.event.sender.as_str()))
+            .any(|sender| sender.eq_ignore_ascii_case(&person.profile.name))
+            || self.run_and_causes(id).any(|(_, run)| self.has_id_of_sender(person, run))
+    }
+
+    /// Returns whether the person has pushed, dispatched or rerun the run or its cause. Of a rerun, only the last
+    /// request counts.
+    #[must_use]
+    pub fn is_started_by(&self, id: RunId, person: PersonId, record: &Person) -> bool {
+        let mut chain = self.run_and_causes(id);
+        let Some((id, run)) = chain.find(|(_, run)| run.rerun_by.is_some() || run.event.cause.is_none())
+        else {
+            return false;
+        };
+        if let Some(asker) = self.askers.get(&id) {
+            return asker.for_person(person) == *asker;
+        }
+        let sender = run.rerun_by.as_deref().unwrap_or(&run.event.sender);
+        let has_id = run.rerun_by.is_none()
+            && run.event.verified.as_ref().is_some_and(|facts| !facts.sender_id.is_empty());
+        let is_of_forge = |repo| self.is_forge_of(&record.connection, repo);
+        match run.repo {
+            Some(repo) if has_id && is_of_forge(repo) => self.has_id_of_sender(record, run),
+            Some(repo) => {
+                sender.eq_ignore_ascii_case(&record.profile.name)
+                    && self.has_name_of_forge(&record.connection, repo)
+            }
+            None => false,
+        }
+    }
+
+    fn has_id_of_sender(&self, person: &Person, run: &Run) -> bool {
+        run.event
+            .verified
+            .as_ref()
+            .is_some_and(|facts| !facts.sender_id.is_empty() && **facts.sender_id == *person.subject)
+            && run.repo.is_some_and(|repo| self.is_forge_of(&person.connection, repo))
+    }
+
+    fn has_had_shell(&self, token: TokenId, run: RunId) -> bool {
+        self.influences_around(run).iter().any(|influence| match influence.cause {
+            InfluenceCause::Shell { token: other, .. } => self.is_same_holder(token, other),
+            _ => false,
+        })
+    }
+
+    /// Returns whether only a webhook says who has started the run.
+    fn was_started_in_forge(&self, id: RunId) -> bool {
+        let Some((_, first)) = self.run_and_causes(id).last() else { return false };
+        let is_rerun_by_forge =
+            |(id, run): (RunId, &Run)| run.rerun_by.is_some() && !self.askers.contains(&id);
+        let delivery = first.delivery.and_then(|id| self.deliveries.get(&id));
+        // Before release 0.2, a delivery named no token.
+        let is_forge_dispatch = delivery.is_some_and(|one| one.by.is_none() && *one.accepted > 0);
+        let is_from_within = first.event.is_trial()
+            || first.event.kind == EventKind::Schedule
+            || first.event.kind.is_dispatch() && !is_forge_dispatch;
+        !is_from_within || self.run_and_causes(id).any(is_rerun_by_forge)
+    }
+
+    fn is_forge_of(&self, connection: &str, repo: RepoId) -> bool {
+        let settings = self.connections.get(&connection.into()).map(|one| &one.settings);
+        let is_its_server = settings.zip(self.repos.get(&repo)).is_some_and(|(settings, repo)| {
+            settings.kind != ConnectionKind::Oidc && is_same_server(&settings.url, &repo.clone_url)
+        });
+        self.repo_links.get(&repo).map_or(is_its_server, |link| *link.connection == *connection)
+    }
+
+    /// Returns whether a repository's webhooks name the people of a connection as that connection does.
+    #[must_use]
+    pub fn has_name_of_forge(&self, connection: &str, repo: RepoId) -> bool {
+        self.is_forge_of(connection, repo)
+            || self.connections.get(&connection.into()).is_some_and(|one| *one.settings.has_forge_names)
+    }
+
+    /// Returns the connections whose people cannot be told from those who push to a repository.
+    pub fn connections_with_other_names(&self, repo: RepoId) -> impl Iterator<Item = &str> {
+        self.connections
+            .iter()
+            .map(|(name, _)| &**name)
+            .filter(move |name| !self.has_name_of_forge(name, repo))
+    }
+
+    /// Returns whether the token's holder has approved a job that can still get files from this run, and that its
+    /// environment keeps its authors from approving.
+    pub(crate) fn has_approved_open_job(&self, token: TokenId, entered: RunId) -> bool {
+        if self.release < Release::FOURTH {
+            return false;
+        }
+        let is_holder = |approver: &str| match Sender::from_stored(approver) {
+            Sender::Token(other) => other == token,
+            Sender::Name(name) => self.holder_name(token).is_some_and(|own| *own == *name),
+        };
+        self.reviews.iter().filter(|(_, review)| is_holder(&review.by)).any(|(id, _)| {
+            let Some((job, run)) = self.jobs.get(id).zip(self.runs.get(&id.run)) else { return false };
+            job.outcome().is_none()
+                && self.environment_of(job, run).is_some_and(|environment| *environment.prevent_self_review)
+                && self.run_and_causes(id.run).any(|(run, _)| run == entered)
+        })
+    }
+}

@@ -1,0 +1,167 @@
+//! Finds runs by their numbers, the runs that belong together, and facts about their jobs.
+
+use std::sync::Arc;
+
+use domain::{
+    AttemptId, Job, JobDefinition, JobId, JobState, NewJob, Outcome, Refusal, Release, RepoId, Run, RunId,
+    RunKey, Sizing, Timestamp, not_found, shared_list, shared_str, wrong_state,
+};
+
+use crate::{ClusterState, JobView, RerunScope};
+
+impl ClusterState {
+    /// Returns a run, its reruns and the run that they repeat, and the side runs of all these. They print the same.
+    #[must_use]
+    pub fn runs_deleted_with(&self, id: RunId) -> Vec<RunId> {
+        // Reruns of ad hoc runs, and of runs from before release 0.3, have no family.
+        let repeated = |id: &RunId| self.runs.get(id)?.rerun_of.filter(|of| self.runs.contains(of));
+        let first = std::iter::successors(Some(id), repeated).last().unwrap_or(id);
+        let mut runs = Vec::from_iter(self.run_family(first).into_iter().map(|(run, _)| run));
+        for (later, run) in self.runs.range(first..) {
+            if run.rerun_of.is_some_and(|of| runs.contains(&of)) && !runs.contains(later) {
+                runs.push(*later);
+            }
+        }
+        runs.extend(Some(id).filter(|id| !runs.contains(id)));
+        let side_runs = Vec::from_iter(self.side_runs_of(|job| runs.contains(&job.run)));
+        runs.extend(side_runs);
+        runs
+    }
+
+    pub fn attempts_of_run(&self, run: RunId) -> impl Iterator<Item = AttemptId> {
+        self.jobs_of(run).flat_map(|(job, _)| self.attempts_of(job)).map(|(id, _)| *id)
+    }
+
+    pub fn side_runs_of(&self, is_repeated: impl Fn(JobId) -> bool) -> impl Iterator<Item = RunId> {
+        let builders = self.snapshot_builders.iter().map(|(run, job)| (*run, *job));
+        let rebuilds = self.rebuild_origins.iter().map(|(run, attempt)| (*run, attempt.job));
+        builders.chain(rebuilds).filter(move |(_, job)| is_repeated(*job)).map(|(run, _)| run)
+    }
+
+    /// Returns the runs of a run's family that are still kept, oldest first. Cost: O(reruns).
+    #[must_use]
+    pub fn run_family(&self, id: RunId) -> Vec<(RunId, &Run)> {
+        let first = self.first_runs.get(&id).map_or(id, |first| first.id);
+        let reruns = self.first_runs.iter().filter(|(_, other)| other.id == first).map(|(id, _)| *id);
+        let mut all = Vec::from_iter(reruns.chain([first]).filter_map(|id| Some((id, self.runs.get(&id)?))));
+        // Ids come from the clocks of different nodes.
+        all.sort_by_key(|(_, run)| run.number);
+        all
+    }
+
+    /// Moves a partial rerun to the newest run of the family, so that the results of several add up.
+    pub fn on_newest_run(&self, of: RunId, scope: RerunScope) -> Result<(RunId, RerunScope), Refusal> {
+        let newest = self.run_family(of).pop();
+        let Some((id, run)) = newest.filter(|(id, _)| *id != of && self.release >= Release::THIRD) else {
+            return Ok((of, scope));
+        };
+        if run.outcome.is_none() {
+            let state = format!("being run again as {id} (wait for its end, or cancel it)");
+            return Err(wrong_state(format!("run {of}"), state, "another partial rerun"));
+        }
+        let RerunScope::Job(index) = scope else { return Ok((id, scope)) };
+        let job = JobId { run: of, index };
+        let key = &self.jobs.get(&job).ok_or_else(|| not_found("job", job))?.key;
+        // A matrix that was decided again may have other members, or another order.
+        match self.jobs_of(id).find(|(_, other)| other.key == *key) {
+            Some((same, _)) => Ok((id, RerunScope::Job(same.index))),
+            None => {
+                let state = format!("not a part of the newest rerun, {id}");
+                Err(wrong_state(format!("job {key:?}"), state, "running it again alone"))
+            }
+        }
+    }
+
+    /// Returns the `github.run_number` that the workflow's next run will get.
+    #[must_use]
+    pub fn next_workflow_run_number(&self, repo: RepoId, path: &str) -> u64 {
+        let last = |path| self.workflow_runs.get(&(repo, shared_str(path))).copied();
+        last(path).or_else(|| last("")).unwrap_or(0) + 1
+    }
+
+    /// Builds a new job's record. Adds the repository's labels, and takes the size from the policy if the job
+    /// requests none.
+    pub fn new_job_record(&self, new: &NewJob, repo: Option<RepoId>) -> Job {
+        let repo = repo.and_then(|repo| self.repos.get(&repo));
+        let labels = match repo.map(|repo| &repo.labels) {
+            Some(extra) if !extra.is_empty() => new.labels.iter().chain(extra.iter()).collect(),
+            _ => new.labels.clone(),
+        };
+        let (resources, sizing) = match *new.is_unsized {
+            true => self.policy().machine(repo.map(|repo| &repo.name), &labels).size(),
+            false => (new.resources, Sizing::default()),
+        };
+        let kind = JobDefinition {
+            key: shared_str(&new.key),
+            name: shared_str(&new.name),
+            group: new.group,
+            form: new.form,
+            may_fail: new.may_fail,
+            concurrency: new.concurrency.clone().map(Arc::new),
+            priority: new.priority,
+            condition: new.condition,
+            survives_cancel: new.survives_cancel,
+            retry: new.retry,
+            spread: new.spread,
+            environment: new.environment.as_deref().map(shared_str),
+            labels,
+            requirements: new.requirements.clone(),
+            image: new.image.clone(),
+            resources,
+            sizing: sizing.into(),
+            closed_pools: self.policy().closed_pools(repo.map(|repo| &repo.name)).into(),
+            needs: shared_list(&new.needs),
+            is_of_fork: false.into(),
+            needed_release: None.into(),
+        };
+        let before = new.needs.len() as u16 + u16::from(new.group.is_some());
+        // A millisecond for each second orders the jobs of one run, and hardly lets them overtake those of another.
+        let path = u64::from(*new.path_seconds);
+        let waits_since = Timestamp(if path == 0 { 0 } else { self.now.0.saturating_sub(path) }).into();
+        Job { state: JobState::Waiting(before), waits_since, ..Job::new(kind) }
+    }
+
+    /// Returns the first failed test of an attempt.
+    #[must_use]
+    pub fn failed_test(&self, id: AttemptId) -> Option<&str> {
+        Some(self.attempts.get(&id)?.test_summary()?.first_failed.as_str()).filter(|name| !name.is_empty())
+    }
+
+    /// Returns the first failed test of the earliest job that has failed the run and names one.
+    #[must_use]
+    pub fn first_failed_test(&self, run: RunId) -> Option<&str> {
+        let failed = self.jobs_of(run).filter(|(_, job)| job.result().is_some_and(Outcome::is_failure));
+        let with_test =
+            |(id, job): (JobId, &Job)| Some((job.finished_at, self.failed_test(job.attempt_id(id))?));
+        failed.filter_map(with_test).min_by_key(|(at, _)| *at).map(|(_, name)| name)
+    }
+}
+
+impl JobView {
+    /// Returns whether a job's attempt must stop, because the job was cancelled or preempted.
+    #[must_use]
+    pub fn must_stop(&self, id: JobId) -> bool {
+        self.preempted().contains(&id) || self.jobs().get(&id).is_some_and(|job| job.cancel_requested)
+    }
+
+    /// Resolves a run key to a run id. A numeric key resolves to the run's latest rerun, if there is one.
+    #[must_use]
+    pub fn find_run(&self, key: RunKey) -> Option<RunId> {
+        let number = match key {
+            RunKey::Id(id) => return Some(id),
+            RunKey::Number(number) => number,
+        };
+        let reruns = self.first_runs().iter().filter(|(_, first)| first.id.numeric() == Some(number));
+        let latest = reruns.max_by_key(|(_, first)| first.attempts).map(|(id, _)| *id);
+        latest.or_else(|| self.find_by_numeric_id(number))
+    }
+
+    /// Finds the workflow run whose own id has this numeric form. Ignores reruns and ad hoc runs.
+    pub fn find_by_numeric_id(&self, number: u64) -> Option<RunId> {
+        let same = self
+            .runs()
+            .range(RunId::lowest_with_number(number)..)
+            .take_while(|(id, _)| id.numeric() == Some(number));
+        same.filter(|(_, run)| run.repo.is_some() && run.rerun_of.is_none()).map(|(id, _)| *id).next()
+    }
+}

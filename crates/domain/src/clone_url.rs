@@ -1,0 +1,69 @@
+//! Compares clone URLs.
+
+/// Returns whether two clone URLs lead to the same repository, regardless of protocol and user.
+pub fn is_same_source(one: &str, other: &str) -> bool {
+    let (one, other) = (RepoLocation::from_url(one), RepoLocation::from_url(other));
+    let is_same = |web: &RepoLocation, ssh: &RepoLocation| {
+        web.is_web && !ssh.is_web && web.path_after_scm() == Some(&ssh.path)
+    };
+    one.host == other.host && (one.path == other.path || is_same(&one, &other) || is_same(&other, &one))
+}
+
+pub fn is_same_server(one: &str, other: &str) -> bool {
+    RepoLocation::from_url(one).host == RepoLocation::from_url(other).host
+}
+
+/// A clone URL, normalized for comparison. The port is dropped, because it differs between HTTP and SSH.
+struct RepoLocation {
+    is_web: bool,
+    host: String,
+    path: String,
+}
+
+impl RepoLocation {
+    fn from_url(url: &str) -> Self {
+        let (scheme, rest) = url.split_once("://").unwrap_or(("", url));
+        let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
+        let host = authority.rsplit('@').next().unwrap_or(authority);
+        let is_port = |port: &str| !port.is_empty() && port.bytes().all(|b| b.is_ascii_digit());
+        let host = host.rsplit_once(':').filter(|(_, port)| is_port(port)).map_or(host, |(host, _)| host);
+        let path = path.trim_matches('/');
+        let path = path.strip_suffix(".git").unwrap_or(path);
+        Self { is_web: scheme.starts_with("http"), host: host.to_lowercase(), path: path.to_lowercase() }
+    }
+
+    /// Returns the part after `scm/` in a Bitbucket Data Center HTTP path, which equals the repository's SSH
+    /// path.
+    fn path_after_scm(&self) -> Option<&str> {
+        self.path.strip_prefix("scm/").or_else(|| self.path.split_once("/scm/").map(|(_, path)| path))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_same_source;
+
+    #[test]
+    fn clone_urls_are_compared_without_protocol_and_user() {
+        let one = "https://git.example/Team/App.git";
+        for same in [
+            "https://git.example/team/app",
+            "http://git.example:80/team/app/",
+            "ssh://git@git.example/team/app.git",
+            "ssh://git@git.example:2222/team/app.git",
+        ] {
+            assert!(is_same_source(one, same), "{same}");
+        }
+        for other in [
+            "https://git.example/team/app2",
+            "https://git.example/evil/app",
+            "https://other.example/team/app",
+            "https://git.example@other.example/team/app",
+        ] {
+            assert!(!is_same_source(one, other), "{other}");
+        }
+        let data_center = "https://git.example/bitbucket/scm/team/app.git";
+        assert!(is_same_source(data_center, "ssh://git@git.example:7999/team/app.git"));
+        assert!(!is_same_source("https://git.example/scm/app", "https://git.example/app"));
+    }
+}

@@ -1,0 +1,80 @@
+//! Ends attempts, and requeues jobs whose attempt was lost.
+
+use domain::{JobId, JobState, Outcome};
+
+use super::machine_lessons::{note_lost_job, note_work};
+use super::usage::count_usage;
+use super::{ApplyContext, truncate_reason};
+use crate::Effect;
+
+/// A faulty worker could drain itself and start again without end.
+const MAX_DRAINED_ATTEMPTS: u16 = 100;
+
+impl ApplyContext<'_> {
+    /// Ends an attempt because its node is gone or in trouble. The job returns to the front of the queue,
+    /// unless it was cancelled or has been lost too often. (A job that is lost often may itself be what
+    /// breaks the nodes.)
+    ///
+    /// An attempt that a node ends at its drain deadline does not count as a loss, because the job did not
+    /// cause it. This cannot repeat forever, because a draining node takes no new jobs.
+    ///
+    /// A deployment that has started ends here, because nobody knows how far it got.
+    pub(super) fn lose_attempt(&mut self, id: JobId, reason: &str) {
+        let (fence, now) = (self.fence, self.state.now);
+        let job = self.state.jobs.get(&id);
+        let node = job.and_then(|job| self.state.nodes.get(&job.node));
+        let is_endless =
+            job.is_some_and(|job| job.attempts >= MAX_DRAINED_ATTEMPTS && self.state.is_worker(job.node));
+        let counts = is_endless || !node.is_some_and(|node| node.is_past_drain_deadline(now));
+        let is_deployment = job.is_some_and(|job| self.state.ends_if_lost(id, job));
+        let Some((node, losses, cancelled, lost_too_often)) = self.state.jobs.update(&id, |job| {
+            job.losses += u16::from(counts);
+            job.fence = fence;
+            let again = !counts || job.retry.should_retry(Outcome::Lost, job.losses + job.failures);
+            (job.node, job.losses, job.cancel_requested, !again)
+        }) else {
+            return;
+        };
+        if is_deployment && !cancelled {
+            let reason = format!(
+                "{reason}; a deployment that has started is not tried again: check what it has done, then rerun it"
+            );
+            self.end_attempt(id, Outcome::Lost, &reason);
+        } else if lost_too_often && !cancelled {
+            let reason = format!(
+                "lost {losses} times, on whichever node it was tried, and not tried again; last: {reason}"
+            );
+            self.end_attempt(id, Outcome::Lost, &reason);
+        } else {
+            self.end_attempt(id, Outcome::Lost, reason);
+        }
+        if counts {
+            self.effects.push(Effect::AttemptLost { node });
+            note_lost_job(self.state, node);
+        }
+        match (cancelled, lost_too_often || is_deployment) {
+            (true, _) => self.move_job(id, JobState::Finished(Outcome::Cancelled)),
+            (false, true) => self.move_job(id, JobState::Finished(Outcome::Lost)),
+            (false, false) => self.admit(id),
+        }
+        self.settle(id.run);
+    }
+
+    /// Records the outcome of the job's current attempt. Does not change the job's state.
+    pub(super) fn end_attempt(&mut self, id: JobId, outcome: Outcome, reason: &str) {
+        let Some(attempt) = self.state.jobs.get(&id).map(|job| job.attempt_id(id)) else { return };
+        let now = self.state.now;
+        self.state.paused_attempts.remove(&attempt);
+        self.state.kept_attempts.remove(&attempt);
+        if let Some(node) = self.state.jobs.get(&id).filter(|_| outcome != Outcome::Lost).map(|job| job.node)
+        {
+            note_work(self.state, node);
+        }
+        self.state.attempts.update(&attempt, |attempt| {
+            attempt.outcome = Some(outcome);
+            attempt.finished_at = now;
+            attempt.reason = truncate_reason(reason);
+        });
+        count_usage(self.state, attempt);
+    }
+}

@@ -1,0 +1,131 @@
+//! The five commands that [`StartRerun`] has replaced.
+
+use cluster_state::RerunScope;
+use domain::{Release, RerunOptions, RunId};
+use serde::{Deserialize, Serialize};
+
+use crate::apply::ApplyCommand;
+use crate::{Command, StartRerun};
+
+/// Reruns all jobs.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rerun {
+    pub id: RunId,
+    pub of: RunId,
+    pub sender: String,
+    pub key: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RerunJobs {
+    pub id: RunId,
+    pub of: RunId,
+    pub scope: RerunScope,
+    pub sender: String,
+    pub key: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RerunFromForge {
+    pub rerun: Rerun,
+    pub scope: Option<RerunScope>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RerunFresh {
+    pub rerun: Rerun,
+    pub scope: Option<RerunScope>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RerunDebug {
+    pub rerun: Rerun,
+    pub scope: Option<RerunScope>,
+    pub is_fresh: bool,
+    pub keep_seconds: u32,
+}
+
+impl From<Rerun> for StartRerun {
+    fn from(Rerun { id, of, sender, key }: Rerun) -> Self {
+        Self { id, of, scope: None, options: RerunOptions::default(), sender, is_from_forge: false, key }
+    }
+}
+
+impl From<RerunJobs> for StartRerun {
+    fn from(RerunJobs { id, of, scope, sender, key }: RerunJobs) -> Self {
+        Self { scope: Some(scope), ..Rerun { id, of, sender, key }.into() }
+    }
+}
+
+impl From<RerunFromForge> for StartRerun {
+    fn from(RerunFromForge { rerun, scope }: RerunFromForge) -> Self {
+        Self { scope, is_from_forge: true, ..rerun.into() }
+    }
+}
+
+impl From<RerunFresh> for StartRerun {
+    fn from(RerunFresh { rerun, scope }: RerunFresh) -> Self {
+        Self { scope, options: RerunOptions { is_fresh: true, debug_seconds: None }, ..rerun.into() }
+    }
+}
+
+impl From<RerunDebug> for StartRerun {
+    fn from(RerunDebug { rerun, scope, is_fresh, keep_seconds }: RerunDebug) -> Self {
+        Self { scope, options: RerunOptions { is_fresh, debug_seconds: Some(keep_seconds) }, ..rerun.into() }
+    }
+}
+
+apply_as!(StartRerun: Rerun, RerunJobs, RerunFromForge, RerunFresh, RerunDebug);
+
+impl StartRerun {
+    /// Returns this command in the form that all nodes of a cluster with this release can read.
+    #[must_use]
+    pub fn for_release(self, release: Release) -> Command {
+        if release >= Release::FOURTH {
+            return self.into();
+        }
+        let Self {
+            id,
+            of,
+            scope,
+            options: RerunOptions { is_fresh, debug_seconds },
+            sender,
+            is_from_forge,
+            key,
+        } = self;
+        let rerun = Rerun { id, of, sender, key };
+        match (debug_seconds, scope) {
+            _ if is_from_forge => RerunFromForge { rerun, scope }.into(),
+            (Some(keep_seconds), _) => RerunDebug { rerun, scope, is_fresh, keep_seconds }.into(),
+            _ if is_fresh => RerunFresh { rerun, scope }.into(),
+            (None, Some(scope)) => RerunJobs { id, of, scope, sender: rerun.sender, key: rerun.key }.into(),
+            (None, None) => rerun.into(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::apply::released::tests::assert_same_meaning;
+
+    #[test]
+    fn every_rerun_means_the_same_in_its_released_form() {
+        let plain =
+            StartRerun::from(Rerun { id: RunId(2), of: RunId(1), sender: "ada".into(), key: "k".into() });
+        for scope in [None, Some(RerunScope::Failed), Some(RerunScope::Job(3))] {
+            let mut all = vec![StartRerun { scope, is_from_forge: true, ..plain.clone() }];
+            for (is_fresh, debug_seconds) in [(false, None), (true, None), (false, Some(9)), (true, Some(9))]
+            {
+                all.push(StartRerun {
+                    scope,
+                    options: RerunOptions { is_fresh, debug_seconds },
+                    ..plain.clone()
+                });
+            }
+            for rerun in all {
+                assert_same_meaning(rerun, StartRerun::for_release);
+            }
+        }
+    }
+}

@@ -1,0 +1,203 @@
+//! The seven commands that [`StoreSecret`] and [`DeleteSecret`] have replaced.
+
+use cluster_state::ValueScope;
+use domain::limits::MAX_SEALED_BYTES;
+use domain::{Release, RepoId, Sealed, SecretLimits, invalid, not_found};
+use serde::{Deserialize, Serialize};
+
+use crate::apply::value_scopes::check_name;
+use crate::apply::{ApplyCommand, ApplyContext, ApplyResult};
+use crate::{Authority, Command, DeleteSecret, StoreSecret};
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PutSecret {
+    pub repo: RepoId,
+    pub name: String,
+    pub value: Sealed,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PutEnvironmentSecret {
+    pub repo: RepoId,
+    pub environment: String,
+    pub name: String,
+    pub value: Sealed,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PutLimitedSecret {
+    pub repo: RepoId,
+    pub environment: Option<String>,
+    pub name: String,
+    pub value: Option<Sealed>,
+    pub limits: SecretLimits,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PutPrefixSecret {
+    pub prefix: String,
+    pub name: String,
+    pub value: Option<Sealed>,
+    pub limits: Option<SecretLimits>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RemoveSecret {
+    pub repo: RepoId,
+    pub name: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RemoveEnvironmentSecret {
+    pub repo: RepoId,
+    pub environment: String,
+    pub name: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RemovePrefixSecret {
+    pub prefix: String,
+    pub name: String,
+}
+
+impl From<PutSecret> for StoreSecret {
+    fn from(PutSecret { repo, name, value }: PutSecret) -> Self {
+        Self { scope: ValueScope::Repo(repo), name, value: Some(value), limits: None }
+    }
+}
+
+impl From<PutEnvironmentSecret> for StoreSecret {
+    fn from(PutEnvironmentSecret { repo, environment, name, value }: PutEnvironmentSecret) -> Self {
+        Self { scope: ValueScope::Environment(repo, environment), name, value: Some(value), limits: None }
+    }
+}
+
+impl From<PutLimitedSecret> for StoreSecret {
+    fn from(PutLimitedSecret { repo, environment, name, value, limits }: PutLimitedSecret) -> Self {
+        Self { scope: ValueScope::in_repo(repo, environment), name, value, limits: Some(limits) }
+    }
+}
+
+impl From<PutPrefixSecret> for StoreSecret {
+    fn from(PutPrefixSecret { prefix, name, value, limits }: PutPrefixSecret) -> Self {
+        Self { scope: ValueScope::Prefix(prefix), name, value, limits }
+    }
+}
+
+impl From<RemoveSecret> for DeleteSecret {
+    fn from(RemoveSecret { repo, name }: RemoveSecret) -> Self {
+        Self { scope: ValueScope::Repo(repo), name }
+    }
+}
+
+impl From<RemoveEnvironmentSecret> for DeleteSecret {
+    fn from(RemoveEnvironmentSecret { repo, environment, name }: RemoveEnvironmentSecret) -> Self {
+        Self { scope: ValueScope::Environment(repo, environment), name }
+    }
+}
+
+impl From<RemovePrefixSecret> for DeleteSecret {
+    fn from(RemovePrefixSecret { prefix, name }: RemovePrefixSecret) -> Self {
+        Self { scope: ValueScope::Prefix(prefix), name }
+    }
+}
+
+apply_as!(StoreSecret: PutSecret, PutEnvironmentSecret, PutLimitedSecret);
+apply_as!(DeleteSecret: RemoveSecret, RemoveEnvironmentSecret, RemovePrefixSecret);
+
+impl ApplyCommand for PutPrefixSecret {
+    const ADDS_WORK: bool = StoreSecret::ADDS_WORK;
+
+    fn authority(&self) -> Authority {
+        StoreSecret::from(self.clone()).authority()
+    }
+
+    /// Release 0.3 checks a prefix's secret in another order and with other words, and the audit log has the refusal's
+    /// text.
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let store = StoreSecret::from(self.clone());
+        context.check_scope_right(&store.scope)?;
+        check_name(&store.name)?;
+        let exists = context.state.secrets_in(&store.scope).iter().any(|secret| secret.name == store.name);
+        if store.value.is_none() && !exists {
+            return Err(not_found("secret", &store.name));
+        }
+        store.limits.iter().try_for_each(SecretLimits::check)?;
+        if store.value.as_ref().is_some_and(|value| value.0.len() > MAX_SEALED_BYTES) {
+            return Err(invalid("value", format!("more than {MAX_SEALED_BYTES} bytes when sealed")));
+        }
+        store.apply(context)
+    }
+}
+
+impl StoreSecret {
+    /// Returns this command in the form that all nodes of a cluster with this release can read. One that changes nothing has no
+    /// such form, and is returned as it is.
+    #[must_use]
+    pub fn for_release(self, release: Release) -> Command {
+        if release >= Release::FOURTH || self.value.is_none() && self.limits.is_none() {
+            return self.into();
+        }
+        let Self { scope, name, value, limits } = self;
+        let (repo, environment) = match scope {
+            ValueScope::Prefix(prefix) => return PutPrefixSecret { prefix, name, value, limits }.into(),
+            ValueScope::Repo(repo) => (repo, None),
+            ValueScope::Environment(repo, environment) => (repo, Some(environment)),
+        };
+        match (value, limits, environment) {
+            (Some(value), None, None) => PutSecret { repo, name, value }.into(),
+            (Some(value), None, Some(environment)) => {
+                PutEnvironmentSecret { repo, environment, name, value }.into()
+            }
+            (value, limits, environment) => {
+                PutLimitedSecret { repo, environment, name, value, limits: limits.unwrap_or_default() }.into()
+            }
+        }
+    }
+}
+
+impl DeleteSecret {
+    /// Returns this command in the form that all nodes of a cluster with this release can read.
+    #[must_use]
+    pub fn for_release(self, release: Release) -> Command {
+        if release >= Release::FOURTH {
+            return self.into();
+        }
+        let Self { scope, name } = self;
+        match scope {
+            ValueScope::Prefix(prefix) => RemovePrefixSecret { prefix, name }.into(),
+            ValueScope::Repo(repo) => RemoveSecret { repo, name }.into(),
+            ValueScope::Environment(repo, environment) => {
+                RemoveEnvironmentSecret { repo, environment, name }.into()
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::apply::released::tests::assert_same_meaning;
+
+    #[test]
+    fn every_change_of_a_secret_means_the_same_in_its_released_form() {
+        let value = Some(Sealed([1].into()));
+        let limits = Some(SecretLimits { refs: vec!["main".into()], ..SecretLimits::default() });
+        for scope in [
+            ValueScope::Prefix("acme/".into()),
+            ValueScope::Repo(RepoId(1)),
+            ValueScope::Environment(RepoId(1), "Live".into()),
+        ] {
+            for (value, limits) in [(&value, &None), (&None, &limits), (&value, &limits)] {
+                let store = StoreSecret {
+                    scope: scope.clone(),
+                    name: "A".into(),
+                    value: value.clone(),
+                    limits: limits.clone(),
+                };
+                assert_same_meaning(store, StoreSecret::for_release);
+            }
+            assert_same_meaning(DeleteSecret { scope, name: "A".into() }, DeleteSecret::for_release);
+        }
+    }
+}

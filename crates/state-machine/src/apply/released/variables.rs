@@ -1,0 +1,143 @@
+//! The six commands that [`StoreVariable`] and [`DeleteVariable`] have replaced.
+
+use cluster_state::ValueScope;
+use domain::{Release, RepoId};
+use serde::{Deserialize, Serialize};
+
+use crate::apply::ApplyCommand;
+use crate::{Command, DeleteVariable, StoreVariable};
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PutVariable {
+    pub repo: RepoId,
+    pub name: String,
+    pub value: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PutEnvironmentVariable {
+    pub repo: RepoId,
+    pub environment: String,
+    pub name: String,
+    pub value: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PutPrefixVariable {
+    pub prefix: String,
+    pub name: String,
+    pub value: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RemoveVariable {
+    pub repo: RepoId,
+    pub name: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RemoveEnvironmentVariable {
+    pub repo: RepoId,
+    pub environment: String,
+    pub name: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RemovePrefixVariable {
+    pub prefix: String,
+    pub name: String,
+}
+
+impl From<PutVariable> for StoreVariable {
+    fn from(PutVariable { repo, name, value }: PutVariable) -> Self {
+        Self { scope: ValueScope::Repo(repo), name, value }
+    }
+}
+
+impl From<PutEnvironmentVariable> for StoreVariable {
+    fn from(PutEnvironmentVariable { repo, environment, name, value }: PutEnvironmentVariable) -> Self {
+        Self { scope: ValueScope::Environment(repo, environment), name, value }
+    }
+}
+
+impl From<PutPrefixVariable> for StoreVariable {
+    fn from(PutPrefixVariable { prefix, name, value }: PutPrefixVariable) -> Self {
+        Self { scope: ValueScope::Prefix(prefix), name, value }
+    }
+}
+
+impl From<RemoveVariable> for DeleteVariable {
+    fn from(RemoveVariable { repo, name }: RemoveVariable) -> Self {
+        Self { scope: ValueScope::Repo(repo), name }
+    }
+}
+
+impl From<RemoveEnvironmentVariable> for DeleteVariable {
+    fn from(RemoveEnvironmentVariable { repo, environment, name }: RemoveEnvironmentVariable) -> Self {
+        Self { scope: ValueScope::Environment(repo, environment), name }
+    }
+}
+
+impl From<RemovePrefixVariable> for DeleteVariable {
+    fn from(RemovePrefixVariable { prefix, name }: RemovePrefixVariable) -> Self {
+        Self { scope: ValueScope::Prefix(prefix), name }
+    }
+}
+
+apply_as!(StoreVariable: PutVariable, PutEnvironmentVariable, PutPrefixVariable);
+apply_as!(DeleteVariable: RemoveVariable, RemoveEnvironmentVariable, RemovePrefixVariable);
+
+impl StoreVariable {
+    /// Returns this command in the form that all nodes of a cluster with this release can read.
+    #[must_use]
+    pub fn for_release(self, release: Release) -> Command {
+        if release >= Release::FOURTH {
+            return self.into();
+        }
+        let Self { scope, name, value } = self;
+        match scope {
+            ValueScope::Prefix(prefix) => PutPrefixVariable { prefix, name, value }.into(),
+            ValueScope::Repo(repo) => PutVariable { repo, name, value }.into(),
+            ValueScope::Environment(repo, environment) => {
+                PutEnvironmentVariable { repo, environment, name, value }.into()
+            }
+        }
+    }
+}
+
+impl DeleteVariable {
+    /// Returns this command in the form that all nodes of a cluster with this release can read.
+    #[must_use]
+    pub fn for_release(self, release: Release) -> Command {
+        if release >= Release::FOURTH {
+            return self.into();
+        }
+        let Self { scope, name } = self;
+        match scope {
+            ValueScope::Prefix(prefix) => RemovePrefixVariable { prefix, name }.into(),
+            ValueScope::Repo(repo) => RemoveVariable { repo, name }.into(),
+            ValueScope::Environment(repo, environment) => {
+                RemoveEnvironmentVariable { repo, environment, name }.into()
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::apply::released::tests::assert_same_meaning;
+
+    #[test]
+    fn every_change_of_a_variable_means_the_same_in_its_released_form() {
+        for scope in [
+            ValueScope::Prefix("acme/".into()),
+            ValueScope::Repo(RepoId(1)),
+            ValueScope::Environment(RepoId(1), "Live".into()),
+        ] {
+            let store = StoreVariable { scope: scope.clone(), name: "A".into(), value: "1".into() };
+            assert_same_meaning(store, StoreVariable::for_release);
+            assert_same_meaning(DeleteVariable { scope, name: "A".into() }, DeleteVariable::for_release);
+        }
+    }
+}

@@ -1,0 +1,269 @@
+//! Registers, changes and removes repositories.
+
+use cluster_state::Owner;
+use domain::{
+    CheckSettings, CloneCredential, Fence, ForgeAccess, Labels, Release, Reply, Repo, RepoId, RepoName,
+    Right, RootlessDocker, Sealed, SinceFormat, Subject, TrustSettings, invalid, is_same_source, limits,
+    not_found, wrong_state,
+};
+use serde::{Deserialize, Serialize};
+
+use super::policy::refresh_scopes;
+use super::{ApplyCommand, ApplyContext, ApplyResult, environments};
+use crate::Authority;
+
+/// Registers a repository, or changes the one with this name.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PutRepo {
+    /// Used only if the repository is new, or if its clone URL now points to a different repository.
+    pub id: RepoId,
+    pub name: RepoName,
+    pub clone_url: String,
+    /// HMAC key of the webhooks.
+    pub webhook_secret: Sealed,
+    /// Added to the labels of each job.
+    pub labels: Labels,
+    /// Credentials for the forge and the git server.
+    pub access: ForgeAccess,
+    /// If true, runs of pull requests from forks wait for an approval.
+    pub approve_forks: bool,
+    /// If true, each job of the repository gets a Docker engine of its own, and can become root on its node.
+    pub docker: SinceFormat<2, bool>,
+    /// If true, other repositories may use this repository's actions and workflows.
+    pub shares_actions: SinceFormat<2, bool>,
+    /// If true, badges can be read without a token.
+    pub public_badges: SinceFormat<2, bool>,
+    pub checks: SinceFormat<3, CheckSettings>,
+    pub trust: SinceFormat<3, TrustSettings>,
+    /// If true, a changed clone URL is treated as a rename, so the repository keeps its id and its data.
+    pub renamed: SinceFormat<3, bool>,
+    pub reuses_setup: SinceFormat<3, bool>,
+    /// None follows the repository's edition.
+    pub rootless_docker: SinceFormat<4, Option<RootlessDocker>>,
+    pub poll_seconds: SinceFormat<4, u32>,
+    /// For optimistic locking: the version of the record from which unchanged fields were copied. The command
+    /// is refused if the repository has changed since. None skips the check.
+    pub expected_version: Option<Fence>,
+}
+
+impl PutRepo {
+    /// Creates the command with default values for all other settings.
+    #[must_use]
+    pub fn new(id: RepoId, name: RepoName, clone_url: String, webhook_secret: Sealed) -> Self {
+        let (
+            labels,
+            access,
+            approve_forks,
+            docker,
+            shares_actions,
+            public_badges,
+            checks,
+            trust,
+            renamed,
+            over,
+        ) = Default::default();
+        Self {
+            id,
+            name,
+            clone_url,
+            webhook_secret,
+            labels,
+            access,
+            approve_forks,
+            docker,
+            shares_actions,
+            public_badges,
+            checks,
+            trust,
+            renamed,
+            reuses_setup: false.into(),
+            rootless_docker: None.into(),
+            poll_seconds: 0.into(),
+            expected_version: over,
+        }
+    }
+}
+
+impl ApplyCommand for PutRepo {
+    const ADDS_WORK: bool = true;
+
+    fn since(&self) -> Release {
+        if self.rootless_docker.is_some()
+            || *self.trust.forbids_shells
+            || *self.trust.forbids_trials
+            || *self.poll_seconds > 0
+        {
+            Release::FOURTH
+        } else if *self.trust != TrustSettings::default()
+            || *self.renamed
+            || *self.reuses_setup
+            || *self.checks != CheckSettings::default()
+        {
+            Release::THIRD
+        } else if *self.docker || *self.shares_actions || *self.public_badges {
+            Release::SECOND
+        } else {
+            Release::FIRST
+        }
+    }
+
+    fn authority(&self) -> Authority {
+        Authority::Person(Right::Admin, Subject::Cluster)
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let known = context.state.find_repo(&self.name).map(|(_, known)| known);
+        // Record an existing repository's edition too, because a new list of submodules would change the guess.
+        let edition = known.map_or(context.state.edition(), Repo::edition);
+        let repo = Repo {
+            name: self.name.clone(),
+            clone_url: self.clone_url.clone(),
+            webhook_secret: self.webhook_secret.clone(),
+            access: self.access.clone(),
+            approve_forks: self.approve_forks,
+            labels: self.labels.clone(),
+            next_number: 1,
+            created_at: context.state.now,
+            version: context.fence,
+            docker: self.docker,
+            shares_actions: self.shares_actions,
+            public_badges: self.public_badges,
+            checks: self.checks,
+            trust: self.trust.clone(),
+            reuses_setup: self.reuses_setup,
+            first_name: known.and_then(|known| known.first_name.0.clone()).into(),
+            recorded_edition: (context.state.release >= Release::FOURTH).then_some(edition).into(),
+            chosen_rootless_docker: self.rootless_docker,
+            poll_seconds: self.poll_seconds,
+        };
+        context.put_repo(self.id, repo, self.expected_version, *self.renamed)
+    }
+}
+
+/// Removes a repository. Its runs stay.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RemoveRepo {
+    pub id: RepoId,
+}
+
+impl ApplyCommand for RemoveRepo {
+    fn authority(&self) -> Authority {
+        Authority::Person(Right::Admin, Subject::Cluster)
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let name = context.state.repos.get(&self.id).map(|repo| repo.name.clone());
+        context.remove_repo(self.id)?;
+        if let Some(name) = name.filter(|_| context.has_release_0_4()) {
+            context.end_queue_entries_of(&name);
+        }
+        Ok(Reply::Done)
+    }
+}
+
+impl ApplyContext<'_> {
+    /// Registers a repository, or changes the one with this name. If `over` is set, the repository must still
+    /// have that version.
+    pub(super) fn put_repo(
+        &mut self,
+        id: RepoId,
+        new: Repo,
+        over: Option<Fence>,
+        renamed: bool,
+    ) -> ApplyResult {
+        if new.clone_url.is_empty() || new.clone_url.len() > 2048 {
+            return Err(invalid("clone_url", "1 to 2048 bytes are allowed"));
+        }
+        let clone = match &new.access.clone {
+            CloneCredential::Nobody => None,
+            CloneCredential::Token(sealed) | CloneCredential::Key(sealed) => {
+                Some(("clone credential", sealed))
+            }
+        };
+        let status = new.access.status.as_ref().map(|status| ("status token", &status.token));
+        for (field, sealed) in
+            [("webhook_secret", &new.webhook_secret)].into_iter().chain(clone).chain(status)
+        {
+            if !(1..=limits::MAX_SEALED_BYTES).contains(&sealed.0.len()) {
+                let why = format!(
+                    "{} bytes when sealed, 1 to {} are allowed",
+                    sealed.0.len(),
+                    limits::MAX_SEALED_BYTES
+                );
+                return Err(invalid(field, why));
+            }
+        }
+        new.trust.check().map_err(|(field, why)| invalid(field, why))?;
+        let existing = self.state.repo_names.get(&new.name).copied();
+        let target = existing.unwrap_or(id);
+        if existing.is_none() && self.state.repos.contains(&id) {
+            return Err(invalid("id", "belongs to another repository"));
+        }
+        let before = self.state.repos.get(&target);
+        if over.is_some() && before.map(|repo| repo.version) != over {
+            let what = format!("repository {}", new.name);
+            return Err(wrong_state(
+                what,
+                "not any more what it was",
+                "keeping what was left out; ask again",
+            ));
+        }
+        let next_number = before.map_or(new.next_number, |repo| repo.next_number);
+        let created_at = before.map_or(new.created_at, |repo| repo.created_at);
+        let moved = !renamed && before.is_some_and(|repo| !is_same_source(&repo.clone_url, &new.clone_url));
+        if moved && self.has_release_0_3() {
+            return self.replace_repo(target, id, new);
+        }
+        if moved && self.has_release_0_2() {
+            // Otherwise anyone who can push to the new source could read the secrets.
+            self.remove_all_secrets(target);
+        }
+        if *new.poll_seconds == 0 && !self.state.repo_links.contains(&target) {
+            self.forget_seen_refs(target);
+        }
+        // Clear the forge's last refusal, because this update may have corrected the token or the URL.
+        self.state.refused_statuses.remove(&target);
+        self.state.repo_names.insert(new.name.clone(), target);
+        self.state.repos.insert(target, Repo { next_number, created_at, ..new });
+        if existing.is_none() && self.state.is_counted(target) {
+            self.state.recount_scopes();
+        }
+        self.retry_with_new_credentials(target);
+        Ok(Reply::Repo { id: target, existed: existing.is_some() })
+    }
+
+    /// Replaces a repository whose clone URL points to a different source. With its new id, it cannot reach
+    /// the old mirrors, caches, volumes and runs.
+    fn replace_repo(&mut self, old: RepoId, id: RepoId, new: Repo) -> ApplyResult {
+        if id != old && self.state.repos.contains(&id) {
+            return Err(invalid("id", "belongs to another repository"));
+        }
+        // Keep the environments, so that deployments still require their reviews. Their rules grant nothing,
+        // so this is safe.
+        let environments: Vec<_> = self.state.environments_of(old).cloned().collect();
+        self.remove_repo(old)?;
+        self.put_repo(id, new, None, false)?;
+        for environment in environments {
+            self.state
+                .environments
+                .insert(cluster_state::environment_key(id, &environment.name), environment);
+        }
+        Ok(Reply::Repo { id, existed: true })
+    }
+
+    pub(super) fn remove_repo(&mut self, id: RepoId) -> ApplyResult {
+        let repo = self.state.repos.remove(&id).ok_or_else(|| not_found("repository", id))?;
+        refresh_scopes(self.state);
+        self.cancel_unreviewed(id);
+        self.state.repo_names.remove(&repo.name);
+        self.forget_pending_deliveries(id);
+        self.forget_rules(id);
+        if self.has_release_0_4() {
+            self.end_grants_of(&repo.name);
+        }
+        self.unlink_repo(id);
+        self.remove_caches(id, "", "")?;
+        self.state.remove_records_of(Owner::Repo(id));
+        Ok(Reply::Done)
+    }
+}

@@ -1,0 +1,195 @@
+//! Decides whether a requester may propose a command.
+
+use std::sync::Arc;
+
+use cluster_state::{ClusterState, Denial, Requester};
+use domain::{Refusal, TokenId};
+
+use crate::{Authority, Command, Entry};
+
+/// Checks that `asker` may propose the command. Returns the API token that allows it, if the command
+/// needs a token.
+pub fn authorise(
+    state: &ClusterState,
+    asker: &Requester,
+    command: &Command,
+) -> Result<Option<TokenId>, Denial> {
+    if let Some(member) = asker.member.filter(|member| state.removed.contains(member)) {
+        return Err(Denial::Removed(member));
+    }
+    let authority = command.authority();
+    if let Authority::Person(needed, subject) = authority {
+        if asker.secret.is_none() {
+            return Err(Denial::NoToken(needed));
+        }
+        let token = asker.token.ok_or(Denial::UnknownToken)?;
+        return state.token_allows(token, needed, subject).map(|()| Some(token));
+    }
+    let member = asker.member.ok_or(Denial::NoMember)?;
+    match authority {
+        Authority::Node(node) if node != member && !state.is_worker(node) => Err(Denial::OfAnother(node)),
+        Authority::Expander(delivery) if state.is_assigned_elsewhere(delivery, member) => {
+            Err(Denial::GivenToAnother(delivery))
+        }
+        Authority::JoinToken(hash) if asker.secret != Some(hash) => Err(Denial::NoJoinToken),
+        Authority::Leader => Err(Denial::LeaderOnly),
+        _ => Ok(None),
+    }
+}
+
+/// Checks the entry's API token again at apply time. The token may have been revoked since the entry was
+/// proposed.
+pub(crate) fn recheck_token(state: &ClusterState, entry: &Entry) -> Result<(), Refusal> {
+    let (Some(token), Authority::Person(needed, subject)) = (*entry.by, entry.command.authority()) else {
+        return Ok(());
+    };
+    state.token_allows(token, needed, subject).map_err(|denial| Refusal::WrongState {
+        what: format!("token {token}"),
+        state: denial.to_string(),
+        wanted: "this any more".to_owned(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use cluster_state::FORWARDS_TOKENS_SINCE;
+    use domain::{DeliveryId, NodeId, Right, Subject};
+
+    use domain::{
+        AttemptId, BootId, Event, EventKind, Fence, JobId, Outcome, Reply, RepoId, RunId, Timestamp,
+    };
+
+    use crate::{AttemptReport, Progress};
+
+    const ME: NodeId = NodeId(1);
+    const OTHER: NodeId = NodeId(2);
+    const GONE: NodeId = NodeId(3);
+    const ADMIN: [u8; 32] = [1; 32];
+    const SUBMIT: [u8; 32] = [2; 32];
+    const JOIN: [u8; 32] = [3; 32];
+
+    fn token(id: u128, hash: [u8; 32], right: Right, expires_at: Option<Timestamp>) -> Command {
+        Command::from(crate::CreateToken {
+            id: TokenId(id),
+            name: "t".to_owned(),
+            hash,
+            right,
+            expires_at,
+            grant: None.into(),
+        })
+    }
+
+    fn state() -> ClusterState {
+        let mut state = ClusterState { release: FORWARDS_TOKENS_SINCE, ..ClusterState::default() };
+        let gone =
+            Command::from(crate::RemoveMember { node: GONE, name: "gone".parse().expect("a good name") });
+        let made =
+            [token(1, ADMIN, Right::Admin, None), token(2, SUBMIT, Right::Submit, Some(Timestamp(9))), gone];
+        for (index, command) in made.into_iter().enumerate() {
+            state.apply(index as u64 + 1, &Entry::new(Timestamp(1), command));
+        }
+        state
+    }
+
+    fn report(node: NodeId) -> Command {
+        let attempt = AttemptId { job: JobId { run: RunId(1), index: 0 }, number: 1 };
+        let what = Progress::finished(Outcome::Succeeded, "");
+        Command::Report(AttemptReport { attempt, fence: Fence(1), node, what })
+    }
+
+    fn accept(kind: EventKind) -> Command {
+        let (id, repo, event) = (DeliveryId(1), RepoId(1), Event::new(kind));
+        let (key, only_path) = Default::default();
+        Command::from(crate::AcceptDelivery { id, repo, key, digest: [0; 32], event, only_path })
+    }
+
+    fn drain(life: Option<BootId>) -> Command {
+        Command::from(crate::SetDrain { node: ME, drain: true, until: None, boot: life })
+    }
+
+    #[test]
+    fn asker_may_propose_only_commands_within_its_authority() {
+        let state = state();
+        let join = || {
+            Command::from(crate::Join {
+                token_hash: JOIN,
+                node: OTHER,
+                name: "new".parse().expect("a good name"),
+                cluster_addr: String::new(),
+                request: [0; 32],
+            })
+        };
+        let cancel = || Command::from(crate::CancelRun { run: RunId(1), force: false });
+        let (node, stranger) = (Some(ME), None);
+        let by = |token| Ok(Some(TokenId(token)));
+        for (number, (member, secret, command, expected)) in [
+            // A node with nothing but its certificate.
+            (node, None, report(ME), Ok(None)),
+            (node, None, report(OTHER), Err(Denial::OfAnother(OTHER))),
+            (node, None, drain(Some(BootId(1))), Ok(None)),
+            (node, None, drain(None), Err(Denial::NoToken(Right::Admin))),
+            (node, None, accept(EventKind::Push), Ok(None)),
+            (node, None, accept(EventKind::WorkflowDispatch), Err(Denial::NoToken(Right::Dispatch))),
+            (node, None, accept(EventKind::Schedule), Err(Denial::LeaderOnly)),
+            (node, None, Command::from(crate::Place { placements: Vec::new() }), Err(Denial::LeaderOnly)),
+            (node, None, token(9, [9; 32], Right::Admin, None), Err(Denial::NoToken(Right::Admin))),
+            (
+                node,
+                None,
+                Command::from(crate::RemoveRepo { id: RepoId(1) }),
+                Err(Denial::NoToken(Right::Admin)),
+            ),
+            (node, None, join(), Err(Denial::NoJoinToken)),
+            (node, Some(JOIN), join(), Ok(None)),
+            // The same node, forwarding for a person.
+            (node, Some(ADMIN), token(9, [9; 32], Right::Admin, None), by(1)),
+            (node, Some(SUBMIT), cancel(), by(2)),
+            (
+                node,
+                Some(SUBMIT),
+                token(9, [9; 32], Right::Admin, None),
+                Err(Denial::Beyond { has: Right::Submit, needed: Right::Admin }),
+            ),
+            (node, Some([9; 32]), cancel(), Err(Denial::UnknownToken)),
+            // A sender outside the cluster.
+            (stranger, None, report(ME), Err(Denial::NoMember)),
+            (stranger, None, cancel(), Err(Denial::NoToken(Right::Submit))),
+            (stranger, Some(SUBMIT), cancel(), by(2)),
+            (stranger, Some(ADMIN), report(ME), Err(Denial::NoMember)),
+            (stranger, Some(JOIN), join(), Err(Denial::NoMember)),
+            // A node that was removed.
+            (Some(GONE), None, report(GONE), Err(Denial::Removed(GONE))),
+        ]
+        .into_iter()
+        .enumerate()
+        {
+            let found = authorise(state, &state.requester(member, secret), &command);
+            assert_eq!(found, expected, "case {number}: {member:?} with {command:?}");
+        }
+    }
+
+    #[test]
+    fn entry_is_refused_if_its_token_was_revoked_before_it_is_applied() {
+        let mut state = state();
+        let made = |hash: u8| token(hash.into(), [hash; 32], Right::Read, None);
+        let by_admin = |command| Entry { by: Some(TokenId(1)).into(), ..Entry::new(Timestamp(1), command) };
+        assert_eq!(state.apply(10, &by_admin(made(10))).0, Reply::Done);
+        state.remove_token(TokenId(1));
+        let (reply, _) = state.apply(11, &by_admin(made(11)));
+        assert!(matches!(reply, Reply::Refused(Refusal::WrongState { .. })), "{reply:?}");
+        assert!(!state.tokens.contains(&TokenId(11)));
+    }
+
+    #[test]
+    fn a_token_allows_nothing_once_it_is_revoked_or_expired() {
+        let mut state = state();
+        assert_eq!(state.token_allows(TokenId(2), Right::Submit, Subject::Cluster), Ok(()));
+        state.now = Timestamp(9);
+        assert_eq!(
+            state.token_allows(TokenId(2), Right::Submit, Subject::Cluster),
+            Err(Denial::UnknownToken)
+        );
+        assert_eq!(state.token_allows(TokenId(3), Right::Read, Subject::Cluster), Err(Denial::UnknownToken));
+    }
+}

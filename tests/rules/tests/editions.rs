@@ -1,0 +1,150 @@
+//! Which defaults clusters and repositories have, and how they get newer ones.
+
+use domain::{DockerAccess, DockerDenial, Edition, Event, NewDefault, Release, Repo, RepoId, RootlessDocker};
+use state_machine::{PutRepo, RaiseRelease, SwitchEdition};
+
+use crate::support::workers::job_for;
+use crate::support::{
+    Cluster, NODE, REPO, START, job, node_facts, push_to_main, put_named_repo, put_repo, run,
+};
+
+const OTHER: RepoId = RepoId(2);
+
+fn upgraded(mut cluster: Cluster) -> Cluster {
+    cluster.upgrade_to_fourth_release();
+    cluster
+}
+
+fn repo(cluster: &Cluster, id: RepoId) -> &Repo {
+    cluster.state.repos.get(&id).expect("it is registered")
+}
+
+fn change_repo(cluster: &mut Cluster, change: impl FnOnce(&mut PutRepo)) {
+    let state_machine::Command::PutRepo(mut put) = put_repo(REPO, "https://example.com/o/r", None) else {
+        panic!()
+    };
+    change(&mut put);
+    cluster.reply(put.into());
+}
+
+#[test]
+fn new_cluster_has_the_newest_edition() {
+    let mut cluster = upgraded(Cluster::default());
+    cluster.reply(put_named_repo(OTHER, "o/new"));
+    assert_eq!((cluster.state.edition(), repo(&cluster, OTHER).edition()), (Edition::V0_4, Edition::V0_4));
+    assert_eq!(repo(&cluster, OTHER).docker_access(&push_to_main()), DockerAccess::Rootless);
+}
+
+#[test]
+fn upgraded_cluster_keeps_its_defaults_also_for_new_repositories() {
+    for old in [Cluster::new(), Cluster::of_second_release(), Cluster::of_third_release()] {
+        let mut cluster = upgraded(old);
+        cluster.reply(put_named_repo(OTHER, "o/new"));
+        assert_eq!([REPO, OTHER].map(|id| repo(&cluster, id).edition()), [Edition::V0_2, Edition::V0_3]);
+        let access = repo(&cluster, OTHER).docker_access(&push_to_main());
+        assert!(matches!(access, DockerAccess::Denied(DockerDenial::OldEdition { .. })), "{access:?}");
+    }
+}
+
+#[test]
+fn switch_gives_the_defaults_of_every_later_edition_and_keeps_lists() {
+    let mut cluster = upgraded(Cluster::of_third_release());
+    change_repo(&mut cluster, |put| {
+        put.trust.submodules = Some(vec!["o/lib".to_owned()]);
+        put.shares_actions = true.into();
+    });
+    let announced = repo(&cluster, REPO).changes_in_edition(Edition::V0_4);
+    let expected = NewDefault::ALL
+        .into_iter()
+        .filter(|one| Edition::V0_4.has(*one) && *one != NewDefault::ListedSubmodules);
+    assert_eq!(announced, Vec::from_iter(expected.map(|one| (one, true))));
+    cluster.done(SwitchEdition { to: Edition::V0_4, includes_cluster: false, repos: vec![REPO] });
+    let switched = repo(&cluster, REPO);
+    assert!(switched.checks.builds_merge && switched.trust.separates_volumes);
+    assert_eq!(switched.trust.submodules, Some(vec!["o/lib".to_owned()]));
+    assert_eq!(switched.trust.action_users, Some(vec!["o/*".to_owned()]));
+    assert_eq!(cluster.state.edition(), Edition::V0_3);
+}
+
+#[test]
+fn edition_waits_for_its_release_and_then_for_a_switch() {
+    let mut cluster = Cluster::of_fourth_release();
+    let switch = SwitchEdition { to: Edition::V0_5, includes_cluster: true, repos: vec![REPO] };
+    assert_eq!(cluster.state.check_release(&switch.clone().into()), Err((Release::FIFTH, Release::FOURTH)));
+    cluster.register(node_facts(NODE.0, "0.5.0"));
+    cluster.done(RaiseRelease { to: Release::FIFTH });
+    assert_eq!([cluster.state.edition(), repo(&cluster, REPO).edition()], [Edition::V0_4; 2]);
+    assert_eq!(cluster.state.check_release(&switch.clone().into()), Ok(()));
+    cluster.done(switch);
+    assert_eq!([cluster.state.edition(), repo(&cluster, REPO).edition()], [Edition::V0_5; 2]);
+}
+
+#[test]
+fn going_back_keeps_stored_settings() {
+    let mut cluster = upgraded(Cluster::of_third_release());
+    let switch = |to| SwitchEdition { to, includes_cluster: true, repos: vec![REPO] };
+    cluster.done(switch(Edition::V0_4));
+    let lost = [
+        NewDefault::RunnerImage,
+        NewDefault::RootlessDocker,
+        NewDefault::SafeJobsGoOn,
+        NewDefault::LostDeploymentsEnd,
+        NewDefault::TokensReadNoSecrets,
+        NewDefault::KnownReviewers,
+        NewDefault::NetworkInJobs,
+        NewDefault::ForgeStateCounts,
+        NewDefault::ForgeTokens,
+        NewDefault::RunApiInJobs,
+        NewDefault::ChainsStop,
+        NewDefault::LongestPathFirst,
+        NewDefault::CompilerCaches,
+        NewDefault::PersonalMail,
+        NewDefault::ForgeDeployments,
+        NewDefault::BranchesLowerTrust,
+        NewDefault::QuietJobTokens,
+        NewDefault::StatusesOfRefs,
+        NewDefault::OneStatusPerName,
+        NewDefault::MachineInLog,
+        NewDefault::ProxyFirst,
+    ]
+    .map(|default| (default, false));
+    assert_eq!(repo(&cluster, REPO).changes_in_edition(Edition::V0_3), lost);
+    cluster.done(switch(Edition::V0_3));
+    assert!(repo(&cluster, REPO).trust.separates_volumes);
+    assert!(cluster.refused(switch(Edition::V0_2)).contains("lift protections"));
+}
+
+#[test]
+fn forks_get_an_engine_only_if_an_administrator_allows_it_and_never_one_with_root() {
+    let mut cluster = upgraded(Cluster::default());
+    let fork = Event { from_fork: true, ..push_to_main() };
+    for (has_root, chosen, expected) in [
+        (false, None, "Rootless LowTrust"),
+        (false, Some(RootlessDocker::Off), "TurnedOff LowTrust"),
+        (false, Some(RootlessDocker::All), "Rootless Rootless"),
+        (true, None, "Rootful LowTrust"),
+        (true, Some(RootlessDocker::All), "Rootful Rootless"),
+    ] {
+        change_repo(&mut cluster, |put| {
+            put.docker = has_root.into();
+            put.rootless_docker = chosen.into();
+        });
+        for (event, word) in [push_to_main(), fork.clone()].iter().zip(expected.split(' ')) {
+            let access = format!("{:?}", repo(&cluster, REPO).docker_access(event));
+            assert!(access.contains(word), "{has_root} {chosen:?}: {access}");
+        }
+    }
+}
+
+#[test]
+fn job_of_the_oldest_edition_waits_for_its_labels_for_ever() {
+    let mut cluster = upgraded(Cluster::of_third_release());
+    cluster.push(vec![run(1, vec![job_for("windows")])]);
+    let due = domain::Timestamp(START + domain::limits::MISSING_LABELS_MILLIS);
+    assert_eq!(cluster.state.expired_jobs(due), [job(1, 0)], "logs of 0.4 must replay alike");
+    cluster.register(node_facts(NODE.0, "0.5.0"));
+    cluster.done(RaiseRelease { to: Release::FIFTH });
+    assert_eq!(cluster.state.expired_jobs(due), []);
+    cluster.done(SwitchEdition { to: Edition::V0_3, includes_cluster: false, repos: vec![REPO] });
+    assert_eq!(cluster.state.expired_jobs(due), [job(1, 0)]);
+}

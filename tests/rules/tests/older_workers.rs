@@ -1,0 +1,92 @@
+//! Workers of release 0.4 in a cluster that has agreed on 0.5.
+
+use domain::{Edition, JobState, NodeId, Release};
+use state_machine::{NodeRegistration, PutPool, RaiseRelease, SwitchEdition};
+
+use crate::support::workers::{announcement, job_for, join, pool, registration, worker_token};
+use crate::support::{Cluster, NODE, REPO, job, node_facts, push_to_main, run};
+
+fn worker(number: u64, version: &str) -> NodeRegistration {
+    NodeRegistration { version: version.to_owned(), ..registration(number, &pool("a", 1)) }
+}
+
+fn boot(cluster: &mut Cluster, number: u64, version: &str) {
+    cluster.add_machines("a", &[number]);
+    cluster.done(join(number, number));
+    cluster.register(worker(number, version));
+    cluster.done(announcement(number, &pool("a", 1)));
+}
+
+fn with_upgraded_peer() -> Cluster {
+    let mut cluster = Cluster::of_fourth_release();
+    cluster.done(PutPool(pool("a", 1).into()));
+    cluster.register(node_facts(NODE.0, "0.5.0"));
+    cluster
+}
+
+/// The worker 2 joins after the agreement.
+fn with_older_worker() -> Cluster {
+    let mut cluster = with_upgraded_peer();
+    cluster.done(RaiseRelease { to: Release::FIFTH });
+    boot(&mut cluster, 2, "0.4.0");
+    cluster
+}
+
+fn switch(to: Edition) -> SwitchEdition {
+    SwitchEdition { to, includes_cluster: false, repos: vec![REPO] }
+}
+
+#[test]
+fn only_a_permanent_worker_delays_the_agreement() {
+    let mut cluster = with_upgraded_peer();
+    boot(&mut cluster, 2, "0.4.0");
+    assert_eq!(cluster.state.next_release(), Some(Release::FIFTH));
+    cluster.done(worker_token(9, "own", false));
+    cluster.done(join(3, 9));
+    cluster.register(node_facts(3, "0.4.0"));
+    assert_eq!(cluster.state.next_release(), None);
+}
+
+#[test]
+fn older_peer_and_worker_of_the_third_release_are_refused() {
+    let mut cluster = with_older_worker();
+    for node in [node_facts(NODE.0, "0.4.0"), worker(2, "0.3.0")] {
+        assert!(cluster.refused(node).contains("agreed on release 0.5"));
+    }
+}
+
+#[test]
+fn queued_job_follows_the_edition_of_its_repository() {
+    let mut cluster = with_older_worker();
+    cluster.push(vec![run(1, vec![job_for("cloud")])]);
+    cluster.done(switch(Edition::V0_5));
+    cluster.place_all();
+    assert_eq!(cluster.states(1), [JobState::Queued]);
+    let why = cluster.why(job(1, 0)).expect("it waits").to_string();
+    assert!(why.contains("a release before 0.5"), "{why}");
+
+    cluster.done(switch(Edition::V0_4));
+    cluster.place_all();
+    assert_eq!(cluster.state.held_jobs(NodeId(2)).count(), 1);
+    // The worker can restart with its job, also after another switch.
+    cluster.done(switch(Edition::V0_5));
+    cluster.register(worker(2, "0.4.0"));
+}
+
+#[test]
+fn commit_with_sha256_waits_for_a_newer_worker() {
+    let mut cluster = with_older_worker();
+    let delivery = cluster.accept(1, push_to_main());
+    let mut command =
+        crate::support::expanded(cluster.assign(delivery), vec![run(1, vec![job_for("cloud")])], None, None);
+    if let state_machine::Command::ExpandDelivery(expansion) = &mut command {
+        expansion.commit = "a".repeat(64);
+    }
+    cluster.done(command);
+    cluster.place_all();
+    assert_eq!(cluster.states(1), [JobState::Queued]);
+    cluster.register(worker(2, "0.5.0"));
+    cluster.place_all();
+    assert_eq!(cluster.state.held_jobs(NodeId(2)).count(), 1);
+    assert!(cluster.refused(worker(2, "0.4.0")).contains("agreed on release 0.5"));
+}

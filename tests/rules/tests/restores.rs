@@ -1,0 +1,145 @@
+//! What waits for a person after a restore, and what a drill refuses.
+
+use cluster_state::RefMove;
+use cluster_state::invariants::check_state;
+use domain::{ClusterId, Concurrency, JobState, NewJob, NewRun, Outcome, RunId, Timestamp, Triggers};
+use state_machine::{ApproveRun, MoveRefs, RestoreOptions, ReviewJob};
+
+use crate::support::{Cluster, NODE, REPO, accept, job, push_to_main, put_environment, run, submit};
+
+fn restore(cluster: &mut Cluster, is_drill: bool) {
+    cluster.now += 3_600_000;
+    let at = Timestamp(cluster.now);
+    cluster.state.prepare_restore(
+        cluster.index,
+        NODE,
+        &RestoreOptions { at, is_drill, ..Default::default() },
+    );
+    cluster.index += 1;
+    cluster.state.recover(cluster.index, at, ClusterId(2), NODE, &[]);
+    assert_eq!(check_state(&cluster.state), Ok(()));
+}
+
+fn group() -> Concurrency {
+    Concurrency { group: "g".to_owned(), cancel_in_progress: false, queue_all: false }
+}
+
+fn deployment(id: u128) -> Vec<NewRun> {
+    vec![run(id, vec![NewJob { environment: Some("live".to_owned()), ..NewJob::named("deploy") }])]
+}
+
+#[test]
+fn unsafe_jobs_wait_without_blocking_newer_ones_until_their_run_is_approved() {
+    let mut cluster = Cluster::of_fourth_release();
+    let grouped = || NewJob { concurrency: Some(group()), ..NewJob::named("publish") };
+    cluster.push(vec![run(1, vec![NewJob::named("test"), grouped()])]);
+    restore(&mut cluster, false);
+    assert_eq!(cluster.states(1), [JobState::Queued, JobState::Held]);
+    cluster.push(vec![run(2, vec![grouped()])]);
+    cluster.finish(job(2, 0), Outcome::Succeeded);
+    assert_eq!(cluster.states(1), [JobState::Queued, JobState::Held]);
+    cluster.done(ApproveRun { run: RunId(1), sender: "ada".to_owned() });
+    assert_eq!(cluster.states(1), [JobState::Queued; 2]);
+}
+
+#[test]
+fn approval_from_before_the_backup_is_asked_for_again() {
+    let mut cluster = Cluster::of_fourth_release();
+    cluster.done(put_environment("live", true, None));
+    cluster.push(deployment(1));
+    let approve = || ReviewJob { job: job(1, 0), approve: true, sender: "ada".to_owned() };
+    cluster.done(approve());
+    restore(&mut cluster, false);
+    cluster.done(ApproveRun { run: RunId(1), sender: "bob".to_owned() });
+    assert_eq!(cluster.states(1), [JobState::Held]);
+    cluster.done(approve());
+    assert_eq!(cluster.states(1), [JobState::Queued]);
+}
+
+#[test]
+fn pending_pushes_and_those_of_the_first_comparison_wait() {
+    let mut cluster = Cluster::of_fourth_release();
+    cluster.state.repos.update(&REPO, |repo| *repo.poll_seconds = 60);
+    let pending = cluster.accept(101, push_to_main());
+    restore(&mut cluster, false);
+    cluster.expand(pending, deployment(1), None);
+    let find = |cluster: &mut Cluster, id: u128| {
+        let event = domain::Event { commit: id.to_string(), ..push_to_main() };
+        cluster.reply(accept(id, &format!("git:feed-{id}"), id as u8, event));
+        cluster.expand(domain::DeliveryId(id), deployment(id), None);
+    };
+    find(&mut cluster, 2);
+    cluster.done(MoveRefs { repo: REPO, moves: vec![RefMove::end_of_catching_up()], deliveries: Vec::new() });
+    find(&mut cluster, 3);
+    assert_eq!(
+        [1, 2, 3].map(|run| cluster.states(run)[0]),
+        [JobState::Held, JobState::Held, JobState::Queued]
+    );
+}
+
+#[test]
+fn missed_schedule_and_follower_of_an_open_run_wait() {
+    let mut cluster = Cluster::of_fourth_release();
+    let schedule =
+        domain::Schedule { path: "s".into(), cron: "c".into(), zone: "".into(), last: Timestamp(0) };
+    let follow = domain::WorkflowRunTrigger {
+        path: "f".into(),
+        workflows: vec!["ci".into()],
+        requested: false,
+        completed: true,
+    };
+    let triggers = Triggers { schedules: [schedule].into(), follows: [follow].into(), ..Triggers::default() };
+    cluster.event(push_to_main(), vec![run(1000, vec![NewJob::named("build")])], Some(triggers));
+    restore(&mut cluster, false);
+    let expand = |cluster: &mut Cluster, id| {
+        cluster.expand(*cluster.state.pending_deliveries.first().unwrap().0, deployment(id), None);
+        cluster.states(id)[0]
+    };
+    cluster.done(ApproveRun { run: RunId(1000), sender: "ada".to_owned() });
+    cluster.finish(job(1000, 0), Outcome::Succeeded);
+    assert_eq!(expand(&mut cluster, 2000), JobState::Held);
+    for (id, due, expected) in
+        [(3000, cluster.now - 1, JobState::Held), (4000, cluster.now + 1, JobState::Queued)]
+    {
+        let tick = state_machine::Tick {
+            id: domain::DeliveryId(id),
+            repo: REPO,
+            path: "s".into(),
+            cron: "c".into(),
+            zone: "".into(),
+            due: Timestamp(due),
+        };
+        cluster.reply(tick.into());
+        assert_eq!(expand(&mut cluster, id), expected);
+    }
+}
+
+#[test]
+fn drill_takes_and_places_no_work_until_it_is_restored_in_earnest() {
+    let mut cluster = Cluster::of_fourth_release();
+    cluster.push(vec![run(1, vec![NewJob::named("test")])]);
+    restore(&mut cluster, true);
+    assert!(!cluster.try_place(job(1, 0)));
+    assert!(cluster.refused(submit(run(2, vec![NewJob::named("a")]))).contains("a drill"));
+    restore(&mut cluster, false);
+    cluster.place(job(1, 0));
+}
+
+#[test]
+fn rollback_after_a_rejected_deployment_waits_too() {
+    let mut cluster = Cluster::of_fourth_release();
+    let mut runs = deployment(1);
+    runs[0].jobs.push(NewJob {
+        needs: vec![0],
+        condition: domain::Condition::Failure,
+        ..NewJob::named("rollback")
+    });
+    restore(&mut cluster, false);
+    let state_machine::Command::AcceptDelivery(fetched) = accept(1, "github:1", 1, push_to_main()) else {
+        panic!()
+    };
+    cluster.reply(state_machine::AcceptPossibleRepeat(fetched.into()).into());
+    cluster.expand(domain::DeliveryId(1), runs, None);
+    cluster.done(ReviewJob { job: job(1, 0), approve: false, sender: "ada".to_owned() });
+    assert_eq!(cluster.states(1), [JobState::Finished(Outcome::Failed), JobState::Held]);
+}

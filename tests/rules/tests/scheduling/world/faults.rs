@@ -1,0 +1,156 @@
+//! What users, operators and broken machines do to the cluster.
+
+use domain::{CacheEntry, NewJob, NodeId, RepoId};
+use state_machine::{AnnounceContents, Command, PutPolicy};
+
+use super::{LEASE, World};
+use crate::scheduling::draw::REPOS;
+use crate::scheduling::seen::Fact;
+use crate::scheduling::{HOUR, SECOND};
+use crate::support::{MAIN, put_named_repo, run, submit};
+
+impl World {
+    fn new_job(&mut self, index: u16) -> NewJob {
+        let example = self.draw.within(0..=self.examples.len() as u64 - 1) as usize;
+        NewJob {
+            priority: self.draw.pick(&[-100, 0, 0, 50, 90, 100, 100]),
+            needs: index.checked_sub(1).filter(|_| self.draw.one_in(10)).into_iter().collect(),
+            ..self.examples[example].clone()
+        }
+    }
+
+    pub(super) fn submit(&mut self) {
+        if self.draw.one_in(6) {
+            let job = self.new_job(0);
+            self.log.apply(submit(run(self.log.index.into(), vec![job])));
+            return;
+        }
+        let (repo, count) = (self.draw.pick(&self.repos), (self.draw.within(1..=5) * self.scale) as usize);
+        let most = domain::limits::jobs_per_run(domain::Release::THIRD);
+        for first in (0..count).step_by(most) {
+            let jobs = (0..most.min(count - first) as u16).map(|index| self.new_job(index)).collect();
+            self.log.push(repo, jobs);
+        }
+    }
+
+    pub(super) fn fault(&mut self) {
+        match self.draw.within(0..=25) {
+            0..=1 => self.change_leader(),
+            2..=3 => self.change_policy(),
+            4 => self.log.reload(&mut self.leader.planner),
+            5 => self.replace_repo(),
+            6 => {
+                // Ends near the edge of the windows of an hour.
+                self.jumped += HOUR - self.draw.within(0..=100 * SECOND);
+                self.log.seen.note(Fact::ClockJump);
+            }
+            7 => {
+                self.add_runner();
+                self.log.seen.note(Fact::Join);
+            }
+            8..=10 => self.disturb_run(),
+            11..=12 => {
+                if let Some((_, &node)) = self.log.state.reservations.first() {
+                    self.on_runner(node, |runner, world| runner.full_until = world.now + 2 * LEASE);
+                }
+            }
+            _ => (0..self.scale.isqrt()).for_each(|_| self.disturb_node()),
+        }
+    }
+
+    pub(super) fn change_policy(&mut self) {
+        self.log.must_apply(PutPolicy { policy: self.draw.policy(self.scale as u32) }.into());
+        self.log.seen.note(Fact::PolicyChanged);
+    }
+
+    /// The jobs of the removed repository stay, and a new one takes its name.
+    fn replace_repo(&mut self) {
+        let at = self.draw.within(0..=REPOS.len() as u64 - 1) as usize;
+        self.log
+            .try_apply(Command::from(state_machine::RemoveRepo { id: self.repos[at] }), Fact::RepoRemoved);
+        self.repos[at] = RepoId(self.log.index.into());
+        self.log.must_apply(put_named_repo(self.repos[at], REPOS[at]));
+    }
+
+    fn disturb_run(&mut self) {
+        let runs: Vec<_> = self.log.state.runs.iter().map(|(id, _)| *id).collect();
+        if runs.is_empty() {
+            return;
+        }
+        let run = self.draw.pick(&runs);
+        if self.draw.one_in(2) {
+            self.log.try_apply(Command::from(state_machine::CancelRun { run, force: false }), Fact::Cancel);
+        } else if self.log.state.paused_runs.contains(&run) {
+            self.log.must_apply(Command::from(state_machine::ResumeRun { run }));
+        } else {
+            self.log.try_apply(
+                Command::from(state_machine::PauseRun { run, sender: String::new() }),
+                Fact::Pause,
+            );
+        }
+    }
+
+    fn disturb_node(&mut self) {
+        let node = self.draw.pick(&self.runners.keys().copied().collect::<Vec<_>>());
+        let (until, repo) = (self.now + self.draw.within(SECOND..=2 * LEASE), self.draw.pick(&self.repos));
+        match self.draw.within(0..=9) {
+            0 => {
+                self.on_runner(node, |runner, world| runner.crash(world, until));
+                self.log.seen.note(Fact::Crash);
+            }
+            1..=2 => {
+                self.on_runner(node, |runner, _| runner.cut_until = until);
+                self.log.seen.note(Fact::Partition);
+                // The leader is on the same side as the node.
+                if self.draw.one_in(3 * self.scale) {
+                    self.change_leader();
+                }
+            }
+            3 => self.on_runner(node, |runner, _| runner.stuck_until = until),
+            4 => self.on_runner(node, |runner, world| {
+                runner.traits = world.draw.traits();
+                world.log.try_apply(runner.announcement(), Fact::TraitsChanged);
+            }),
+            5 => {
+                let drain = self.log.state.nodes.get(&node).is_some_and(|node| !node.drain);
+                self.log.try_apply(
+                    Command::from(state_machine::SetDrain { node, drain, until: None, boot: None }),
+                    Fact::Drain,
+                );
+            }
+            6 if self.runners.len() > 1 => {
+                let name = self.runners[&node].facts.name.clone();
+                if self
+                    .log
+                    .try_apply(Command::from(state_machine::RemoveMember { node, name }), Fact::Removal)
+                {
+                    self.runners.remove(&node);
+                }
+            }
+            7 => self.save_cache(node, repo),
+            _ => {
+                let contents = self.draw.contents(repo);
+                self.log.try_apply(AnnounceContents { node, contents }.into(), Fact::ContentsChanged);
+            }
+        }
+    }
+
+    fn save_cache(&mut self, node: NodeId, repo: RepoId) {
+        let (index, now) = (self.log.index, self.log.now());
+        let entry = CacheEntry {
+            scope: MAIN.to_owned(),
+            key: index.to_string(),
+            version: [0; 32],
+            size: 1,
+            digest: [index as u8; 32],
+            node,
+            created_at: now,
+            used_at: now,
+            trust: None.into(),
+        };
+        self.log.try_apply(
+            Command::from(state_machine::PutCache { repo, entry, max_bytes: 2 }),
+            Fact::CacheSaved,
+        );
+    }
+}
