@@ -36,7 +36,10 @@ pub async fn keep_announced(
             ("settings", has_settings, AnnounceSettings { node, values: settings }.into()),
         ];
         for (what, is_known, command) in announcements {
-            if !is_known && state.nodes.contains(&node) && state.check_release(&command).is_ok() {
+            if !is_known
+                && state.nodes.contains(&node)
+                && state_machine::check_release(&state, &command).is_ok()
+            {
                 announce(replica, tasks, what, command).await;
             }
         }

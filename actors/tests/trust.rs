@@ -13,7 +13,7 @@ use domain::{
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
-use state_machine::{Command, Entry, NodeRegistration};
+use state_machine::{Apply, Command, Entry, NodeRegistration};
 use storage::caches::CacheAccess;
 
 const REFS: [&str; 5] =

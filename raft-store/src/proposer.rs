@@ -172,7 +172,8 @@ fn check_admission(
     space: Space,
     (command, checked): CheckedCommand,
 ) -> Result<AuthorizedCommand, ProposalResult> {
-    state.check_release(&command).map_err(|(needed, release)| ProposalResult::NotYet { needed, release })?;
+    state_machine::check_release(&state, &command)
+        .map_err(|(needed, release)| ProposalResult::NotYet { needed, release })?;
     match checked {
         Err(denial) => Err(ProposalResult::Denied(denial.to_string())),
         Ok(_) if !space.allows(&command) => Err(ProposalResult::NoSpace),

@@ -165,7 +165,7 @@ impl Recovery {
         // The recovery takes the next log index, so the new snapshot supersedes the whole old log.
         let last = LogId { index: self.last.index + 1, ..self.last };
         let mut state = (*self.machine.view().current().state).clone();
-        state.recover(last.index, at, cluster, self.node, &others);
+        state_machine::recover(&mut state, last.index, at, cluster, self.node, &others);
         let data_dir = &self.data_dir;
         if joined_cluster(data_dir).map_err(failed(data_dir, "cannot read the mark"))?.is_some() {
             mark_joined(data_dir, cluster).map_err(failed(data_dir, "cannot write the mark"))?;

@@ -45,7 +45,7 @@ fn is_due(applied: LogIndex, snapshot: LogIndex, min_entries: u64, state: &Clust
 #[cfg(test)]
 mod tests {
     use domain::{JobId, NewJob, NewRun, RunId, SpecBytes, Timestamp};
-    use state_machine::{Command, Entry};
+    use state_machine::{Apply, Command, Entry};
 
     use super::*;
 

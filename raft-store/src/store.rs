@@ -279,8 +279,7 @@ impl Store {
         command: Command,
     ) -> Result<Committed, ProposeError> {
         // Check here as well, because the leader may run an older release that cannot decode the command.
-        self.state()
-            .check_release(&command)
+        state_machine::check_release(&self.state(), &command)
             .map_err(|(needed, release)| ProposeError::NotYet { needed, release })?;
         let release = self.state().release;
         self.inner.proposals.propose(bearer, command, release).await

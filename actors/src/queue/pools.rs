@@ -82,7 +82,7 @@ impl Pools {
         let (absences, now) =
             (self.queue.leases.with_table(|table, now| table.unavailable_nodes(&state, now)), self.now());
         let (demand, state) =
-            tokio::task::spawn_blocking(move || (state.demand(&absences, now), state)).await?;
+            tokio::task::spawn_blocking(move || (planner::demand(&state, &absences, now), state)).await?;
         self.gauges.record(&demand);
         let shrinking = self.scaler.shrink(&state, &demand, now);
         join_all(shrinking.into_iter().map(|command| shrink(&self.queue, command))).await;
@@ -207,14 +207,13 @@ impl Pools {
             Finished::List(pool, listed) => {
                 self.listed_at.insert(pool.name().clone(), Some(Instant::now()));
                 let (Some((asked, names)), state) = (listed, self.queue.replica.state()) else { return };
-                state
-                    .stray_machines(pool.name(), &names)
+                planner::stray_machines(&state, pool.name(), &names)
                     .into_iter()
                     .for_each(|name| self.delete(&pool, name));
                 let created_at = |name: &NodeName| {
                     if self.busy.contains(name) { Some(asked) } else { self.created_at.get(name).copied() }
                 };
-                let unlisted = state.unlisted_machines(pool.name(), &names, asked, created_at);
+                let unlisted = planner::unlisted_machines(&state, pool.name(), &names, asked, created_at);
                 join_all(unlisted.into_iter().map(|retire| commit(&self.queue, retire.into()))).await;
             }
         }

@@ -130,7 +130,7 @@ mod tests {
         BootId, Capacity, CloneCredential, ForgeAccess, Labels, NodeId, NotificationRule, Reply, RepoId,
         Resources, StatusApi, Timestamp,
     };
-    use state_machine::{AnnounceKeys, Entry, NodeRegistration, PutRule};
+    use state_machine::{AnnounceKeys, Apply, Entry, NodeRegistration, PutRule};
 
     use super::*;
     use secrets::Purpose;

@@ -30,14 +30,17 @@ async fn delete_regularly(queue: &QueueContext) -> Infallible {
         let (state, now) = (queue.replica.state(), clock::now());
         let keep = queue.options.retention.agreed_in(&state);
         let (runs, artifacts) = (state.expired_runs(keep, now), state.expired_artifacts(now));
-        let (logs, history) = (state.runs_with_expired_logs(keep, now), state.expired_history(keep, now));
+        let (logs, history) =
+            (state.runs_with_expired_logs(keep, now), state_machine::expired_history(&state, keep, now));
         let mut deletions = vec![
             ("finished runs", runs.len(), keep.run_millis, Command::from(ForgetRuns { runs })),
             ("expired artifacts", artifacts.len(), None, ExpireArtifacts { artifacts }.into()),
             ("the logs of runs", logs.len(), keep.log_millis, ExpireLogs { runs: logs }.into()),
             ("segments and bundles of old runs", history.len(), None, history.into()),
         ];
-        deletions.retain(|(_, count, _, command)| *count > 0 && state.check_release(command).is_ok());
+        deletions.retain(|(_, count, _, command)| {
+            *count > 0 && state_machine::check_release(&state, command).is_ok()
+        });
         drop(state);
         let mut result = Ok(());
         for (what, count, millis, command) in deletions {

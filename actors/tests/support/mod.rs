@@ -22,7 +22,7 @@ use fixtures::wait::{Wait, saw};
 use futures::future::BoxFuture;
 use replication::ClusterStorage;
 use replication::bulk::{BulkRequest, BulkService, FetchError, Peers};
-use state_machine::{Command, Effect, Entry, PutPolicy, RaiseRelease, Reserve};
+use state_machine::{Apply, Command, Effect, Entry, PutPolicy, RaiseRelease, Reserve};
 use storage::blobs::{Blobs, ByteStream};
 use storage::logs::LogStore;
 use tokio::sync::{broadcast, watch};

@@ -12,9 +12,9 @@ pub const FORWARDS_TOKENS_SINCE: Release = Release::SECOND;
 /// Who sends a command to the leader. Created by [`ClusterState::requester`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Requester {
-    member: Option<NodeId>,
-    secret: Option<[u8; 32]>,
-    token: Option<TokenId>,
+    pub member: Option<NodeId>,
+    pub secret: Option<[u8; 32]>,
+    pub token: Option<TokenId>,
 }
 
 /// Why a command is not accepted into the log.

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, VecDeque};
 use domain::limits::DAY_MILLIS;
 use domain::planted_bugs::{Rule, is_lifted};
 use domain::{Blob, CacheId, CopyLocation, DiskPressure, LASTING_MILLIS, NodeId, Timestamp};
-use serde::{Deserialize, Serialize};
 
 use crate::ClusterState;
 
@@ -59,7 +58,7 @@ pub struct FreedBytes<'a> {
 }
 
 impl FreedBytes<'_> {
-    fn by(&self, blobs: impl Iterator<Item = Blob>) -> u64 {
+    pub fn by(&self, blobs: impl Iterator<Item = Blob>) -> u64 {
         let mut uses = BTreeMap::<Blob, u32>::new();
         blobs.for_each(|blob| *uses.entry(blob).or_default() += 1);
         let is_freed = |blob: &Blob, uses: u32| {

@@ -2,11 +2,7 @@
 //!
 //! Caches, statements, stable URLs, identity tokens and reviews all ask here.
 
-use std::fmt;
-use std::sync::Arc;
-
 use domain::{AttemptId, Influence, InfluenceCause, JobId, Outcome, RunId, TrustLevel};
-use serde::{Deserialize, Serialize};
 
 use crate::{ClusterState, JobView};
 

@@ -3,7 +3,6 @@
 use domain::limits::DAY_MILLIS;
 use domain::planted_bugs::{Rule, is_lifted};
 use domain::{Digest, LogIndex, Release, ReplacedBlob, Timestamp};
-use serde::{Deserialize, Serialize};
 
 use crate::ClusterState;
 

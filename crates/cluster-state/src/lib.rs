@@ -73,7 +73,6 @@ pub use members::*;
 pub use ownership::*;
 pub use permissions::*;
 pub use pools::*;
-pub use principals::*;
 pub use protections::*;
 pub use query::*;
 pub use queue::*;

@@ -114,7 +114,7 @@ macro_rules! ownership {
     ($($(#[$doc:meta])* $table:ident: $record:ident($key:ty => $value:ty) of $owner:ident $(naming $named:ident)?,)*) => {
         impl ClusterState {
             /// Removes the owner's records from all tables. Release first what they hold, such as blobs.
-            pub(crate) fn remove_records_of(&mut self, owner: Owner) {
+            pub fn remove_records_of(&mut self, owner: Owner) {
                 $(if_owned!($owner, if let Owner::$owner(id) = owner {
                     remove_owned(&mut self.$table, id);
                 });)*
@@ -131,12 +131,12 @@ macro_rules! ownership {
             }
 
             /// Changes each list that gives access by the names of repositories. Cost: O(tables that name repositories).
-            pub(crate) fn update_granted_repos(&mut self, change: &dyn Fn(&mut Vec<String>)) {
+            pub fn update_granted_repos(&mut self, change: &dyn Fn(&mut Vec<String>)) {
                 $($(if_naming!($named, self.$table.update_all(|value| value.granted_repos().into_iter().for_each(change)););)?)*
             }
 
             /// Renames a repository in the values of all tables that name repositories. Cost: O(those tables).
-            pub(crate) fn rename_repo_in_values(&mut self, old: &RepoName, new: &RepoName) {
+            pub fn rename_repo_in_values(&mut self, old: &RepoName, new: &RepoName) {
                 $($(if_naming!($named, self.$table.update_all(|value| value.rename_repo(old, new)););)?)*
             }
         }

@@ -106,7 +106,7 @@ impl ClusterState {
         match self.right_for(permissions, subject) {
             Some(has) if has >= needed => Ok(()),
             Some(has) if has == permissions.right => Err(Denial::Beyond { has, needed }),
-            _ if permissions.grant.is_none() => Err(Denial::NoRole(Role::needed_for(needed, subject))),
+            _ if permissions.grant.is_none() => Err(Denial::NoRole(role_needed_for(needed, subject))),
             _ if subject == Subject::AdHocJobs => Err(Denial::NoAdHocJobs),
             _ => Err(Denial::OutsideGrant),
         }

@@ -51,11 +51,11 @@ impl ClusterState {
             Subject::Cluster | Subject::Operations | Subject::Run(_) | Subject::Delivery(_) => false,
         }
     }
-}
 
-#[must_use]
-pub fn is_session_valid(session: &Session, state: &crate::ClusterState, now: Timestamp) -> bool {
-    now < state.credential_end(session.expires_at) && session.link_until.is_none_or(|until| now < until)
+    #[must_use]
+    pub fn is_session_valid(&self, session: &Session, now: Timestamp) -> bool {
+        now < self.credential_end(session.expires_at) && session.link_until.is_none_or(|until| now < until)
+    }
 }
 
 impl JobView {

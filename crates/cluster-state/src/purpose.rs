@@ -1,7 +1,6 @@
 //! Finds out why a run exists. Ask here rather than reading the tables that record it.
 
 use domain::{RerunOptions, RunId, RunPurpose};
-use serde::{Deserialize, Serialize};
 
 use crate::{ClusterState, JobView};
 

@@ -22,7 +22,7 @@ pub struct ForgeFacts {
 }
 
 impl ForgeFacts {
-    fn since(&self) -> Release {
+    pub fn since(&self) -> Release {
         if *self.is_archived { Release::FOURTH } else { Release::THIRD }
     }
 }

@@ -1,6 +1,7 @@
 //! How long runs, logs and artifacts are kept, and what is past that time.
 
 use domain::limits::DAY_MILLIS;
+use domain::settings::SettingType;
 use domain::settings::{ARTIFACT_DAYS, LOG_DAYS, RETENTION_HOURS, Setting, Values};
 use domain::{Edition, Release, RunId, Timestamp};
 

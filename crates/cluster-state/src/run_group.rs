@@ -17,7 +17,7 @@ pub struct RunGroup {
 
 /// Something that puts all runs which have it into one group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) enum Link {
+pub enum Link {
     Run(RunId),
     Delivery(DeliveryId),
 }
@@ -37,7 +37,7 @@ impl RunGroup {
     }
 
     /// Returns a blob for each reference, so blobs can repeat.
-    pub(crate) fn blob_uses(&self) -> Vec<(OutputKind, Blob)> {
+    pub fn blob_uses(&self) -> Vec<(OutputKind, Blob)> {
         let mut all = Vec::new();
         for record in &self.records {
             match record {

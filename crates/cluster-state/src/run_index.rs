@@ -38,7 +38,7 @@ impl RunIndex {
         }
     }
 
-    pub(crate) fn remove(&mut self, id: RunId, run: &Run) {
+    pub fn remove(&mut self, id: RunId, run: &Run) {
         if let Some(repo) = run.repo {
             self.by_repo.remove(&(repo, id));
         }

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use domain::{
-    AttemptId, Job, JobDefinition, JobId, JobState, NewJob, Outcome, Refusal, Release, RepoId, Run, RunId,
-    RunKey, Sizing, Timestamp, not_found, shared_list, shared_str, wrong_state,
+    AttemptId, Event, Job, JobDefinition, JobId, JobState, NewJob, Outcome, Refusal, Release, RepoId, Run,
+    RunId, RunKey, Sizing, Timestamp, limits, not_found, shared_list, shared_str, wrong_state,
 };
+use serde::de::DeserializeOwned;
 
 use crate::{ClusterState, JobView, RerunScope};
 
@@ -138,10 +139,22 @@ impl ClusterState {
 }
 
 impl JobView {
+    /// Decodes a job's specification. `T` must match the job's [`domain::JobForm`]. Returns None if the state has
+    /// no specification for the job.
+    pub fn job_spec<T: DeserializeOwned>(&self, job: JobId) -> Result<Option<T>, codec::Error> {
+        self.specs().get(&job).map(|spec| codec::decode(&spec.0, limits::MAX_SPEC_BYTES)).transpose()
+    }
+
     /// Returns whether a job's attempt must stop, because the job was cancelled or preempted.
     #[must_use]
     pub fn must_stop(&self, id: JobId) -> bool {
         self.preempted().contains(&id) || self.jobs().get(&id).is_some_and(|job| job.cancel_requested)
+    }
+
+    /// Returns the git pack with a trial's changes, if the event is a trial and its pack is still kept.
+    #[must_use]
+    pub fn trial_pack(&self, event: &Event) -> Option<&[u8]> {
+        self.trial_packs().get(&event.trial.as_ref()?.delivery).map(|pack| &**pack)
     }
 
     /// Resolves a run key to a run id. A numeric key resolves to the run's latest rerun, if there is one.

@@ -1,6 +1,5 @@
 //! Looks up secrets and variables, in one scope or as a job sees them.
 
-use domain::limits;
 use domain::{PrefixSecret, RepoId, Sealed, SecretLimits};
 
 use crate::value_scopes::{of_environment, of_prefix, of_repo};

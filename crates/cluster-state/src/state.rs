@@ -1,7 +1,6 @@
 //! The replicated state, on which all nodes agree. Only `apply` changes it.
 
 use std::hash::{Hash, Hasher};
-use std::sync::Arc;
 
 use domain::{ClusterId, NodeId, Release, Timestamp};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};

@@ -4,7 +4,6 @@
 //! counts towards no deadline.
 
 use domain::{LogIndex, MAX_CREDENTIAL_DELAY_MILLIS, MAX_STEP_MILLIS, Release, TimeJump, Timestamp};
-use serde::{Deserialize, Serialize};
 
 use crate::ClusterState;
 

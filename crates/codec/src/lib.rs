@@ -4,10 +4,9 @@
 //! must consume every byte. Wire types are not recursive. Each record declares which format version added a
 //! field (`domain::SinceFormat`).
 
-use cluster_state::JobView;
 /// The newest format version that this build reads and writes.
 pub use domain::FORMAT as VERSION;
-use domain::{FIRST_FORMAT, JobId, limits, with_format_version, write_in_lowest_format};
+use domain::{FIRST_FORMAT, with_format_version, write_in_lowest_format};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -127,12 +126,6 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8], limit: usize) -> Result<T, Erro
         0 => Ok(value),
         left => Err(Error::Trailing { what, left }),
     }
-}
-
-/// Decodes a job's specification. `T` must match the job's [`domain::JobForm`]. Returns None if the state has
-/// no specification for the job.
-pub fn job_spec<T: DeserializeOwned>(state: &JobView, job: JobId) -> Result<Option<T>, Error> {
-    state.specs().get(&job).map(|spec| decode(&spec.0, limits::MAX_SPEC_BYTES)).transpose()
 }
 
 #[cfg(test)]

@@ -1,7 +1,5 @@
 //! Limits how many runs may start each other in a row (docs/adr/0064).
 
-use std::ops::Bound;
-
 use crate::Event;
 
 /// The run after this many in a row waits for an approval. That stops a loop, and costs a person one click.
@@ -20,7 +18,7 @@ impl Event {
         self.chain_length() >= MAX_CHAIN_LENGTH
     }
 
-    fn chain_length(&self) -> u8 {
+    pub fn chain_length(&self) -> u8 {
         self.verified.as_ref().map_or(0, |facts| *facts.chain_length)
     }
 }

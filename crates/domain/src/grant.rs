@@ -37,7 +37,7 @@ impl Subject {
 }
 
 impl Grant {
-    pub(crate) fn check(&self) -> Result<(), AllowListError> {
+    pub fn check(&self) -> Result<(), AllowListError> {
         if self.repos.is_empty() && !self.ad_hoc {
             return Err(AllowListError::EmptyGrant);
         }
@@ -45,7 +45,7 @@ impl Grant {
     }
 
     /// Returns whether the grant covers every name that begins with `prefix`.
-    pub(crate) fn covers_prefix(&self, prefix: &str) -> bool {
+    pub fn covers_prefix(&self, prefix: &str) -> bool {
         self.repos.iter().filter_map(|pattern| pattern.strip_suffix('*')).any(|own| prefix.starts_with(own))
     }
 }

@@ -136,7 +136,7 @@ impl RunId {
     }
 
     /// Returns the lowest id with this numeric form.
-    pub(crate) fn lowest_with_number(number: u64) -> Self {
+    pub fn lowest_with_number(number: u64) -> Self {
         Self(u128::from(number) << NON_NUMERIC_BITS)
     }
 }

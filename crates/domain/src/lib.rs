@@ -4,7 +4,7 @@
 
 mod allow_list;
 mod allowed_actions;
-mod branches;
+pub mod branches;
 mod chains;
 mod change;
 mod clone_url;
@@ -31,7 +31,6 @@ mod trust;
 
 pub use allow_list::*;
 pub use allowed_actions::*;
-pub use branches::*;
 pub use chains::*;
 pub use change::*;
 pub use clone_url::*;

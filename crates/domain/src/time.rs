@@ -20,13 +20,13 @@ pub struct TimeJump {
 
 impl TimeJump {
     /// Gives a deadline that this jump has skipped the time that it had left.
-    fn postpone(self, deadline: Timestamp) -> Timestamp {
+    pub fn postpone(self, deadline: Timestamp) -> Timestamp {
         let was_skipped = self.from < deadline && deadline <= self.to;
         if was_skipped { self.to.plus_millis(deadline.millis_since(self.from)) } else { deadline }
     }
 
     /// Returns the time from which this jump no longer matters.
-    fn end(self) -> Timestamp {
+    pub fn end(self) -> Timestamp {
         self.to.plus_millis(self.to.millis_since(self.from).max(DAY_MILLIS))
     }
 }

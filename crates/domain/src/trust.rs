@@ -161,7 +161,7 @@ pub struct VerifiedFacts {
 
 impl VerifiedFacts {
     /// Returns the facts of an event of which nothing could be checked.
-    pub(crate) fn none() -> Self {
+    pub fn none() -> Self {
         Self {
             level: TrustLevel::Fork,
             is_protected: false,
@@ -220,7 +220,7 @@ impl Event {
         }
     }
 
-    pub(crate) fn has_conflict(&self) -> bool {
+    pub fn has_conflict(&self) -> bool {
         self.verified.as_ref().is_some_and(|verified| *verified.has_conflict)
     }
 
@@ -259,7 +259,7 @@ impl Event {
         self.from_fork && self.kind.builds_pull_request()
     }
 
-    pub(crate) fn concerns_pull_request(&self) -> bool {
+    pub fn concerns_pull_request(&self) -> bool {
         self.kind.builds_pull_request() || self.kind == EventKind::PullRequestTarget || self.from_fork
     }
 
@@ -369,7 +369,7 @@ impl TrustSettings {
     }
 
     /// Validates the settings. The error holds the name of the invalid field and the reason.
-    pub(crate) fn check(&self) -> Result<(), (&'static str, AllowListError)> {
+    pub fn check(&self) -> Result<(), (&'static str, AllowListError)> {
         let names = |list: &Option<Vec<String>>| names::check_patterns(list.as_deref().unwrap_or_default());
         check_refs(&self.protected_refs).map_err(|why| ("protected_refs", why))?;
         if let Some(wrong) =

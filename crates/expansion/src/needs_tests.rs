@@ -6,7 +6,7 @@ use domain::{
     AttemptId, BootId, Capacity, DeliveryId, Event, EventKind, Fence, NodeId, Reply, Resources, RunId,
     Sealed, Timestamp,
 };
-use state_machine::{AttemptReport, Command, Entry, NodeRegistration, Placement, Progress};
+use state_machine::{Apply, AttemptReport, Command, Entry, NodeRegistration, Placement, Progress};
 use workflow::ExpansionInput;
 use workflow::model::Files;
 

@@ -2,7 +2,6 @@
 
 use std::path::{Path, PathBuf};
 
-use cluster_state::JobView;
 use domain::{Event, RepoId};
 
 use super::git::Git;
@@ -30,15 +29,15 @@ pub(super) fn is_incomplete(mirror: &Path, commit: &str) -> bool {
 
 impl Mirrors {
     /// Makes sure that the mirror has the commit of a trial. Does nothing for other events. `repo` identifies the
-    /// repository.
+    /// repository, and `pack` has the trial's changes unless they are no longer kept.
     ///
     /// # Errors
     /// [`Error::Trial`], or git's failure.
-    pub async fn ensure_trial(&self, state: &JobView, event: &Event, repo: Source) -> Result<(), Error> {
-        self.run_operation(|| self.unpack_trial(state, event, repo.clone())).await
+    pub async fn ensure_trial(&self, pack: Option<&[u8]>, event: &Event, repo: Source) -> Result<(), Error> {
+        self.run_operation(|| self.unpack_trial(pack, event, repo.clone())).await
     }
 
-    async fn unpack_trial(&self, state: &JobView, event: &Event, repo: Source) -> Result<(), Error> {
+    async fn unpack_trial(&self, pack: Option<&[u8]>, event: &Event, repo: Source) -> Result<(), Error> {
         let Some(trial) = &*event.trial else { return Ok(()) };
         let (dir, marker) = (self.dir(repo.repo), self.trial_marker(repo.repo, &event.commit));
         let own = Source { git_ref: String::new(), commit: event.commit.clone(), ..repo.clone() };
@@ -48,7 +47,6 @@ impl Mirrors {
         {
             return Ok(());
         }
-        let pack = state.trial_packs().get(&trial.delivery);
         let pack = pack.ok_or_else(|| refused("they are no longer kept; send them again"))?;
         match self.ensure_commit(&Source { git_ref: String::new(), commit: trial.base.clone(), ..repo }).await
         {

@@ -13,7 +13,7 @@ use domain::{
 use history::segment::{self, ArchivedGroup};
 use history::{Condition, Contents, Entries, Index, KeyMatch, Repos, RunFilter, RunQuery, RunSearch, Source};
 use state_machine::{
-    AcceptDelivery, AssignExpansion, Command, Entry, ExpandDelivery, NodeRegistration, PutRepo,
+    AcceptDelivery, Apply, AssignExpansion, Command, Entry, ExpandDelivery, NodeRegistration, PutRepo,
 };
 
 const RUNS: u128 = 120;

@@ -228,7 +228,7 @@ mod tests {
     use std::fs;
 
     use domain::{EventKind, Reply, Sealed, Timestamp};
-    use state_machine::{Command, Entry};
+    use state_machine::{Apply, Command, Entry};
 
     use super::*;
 

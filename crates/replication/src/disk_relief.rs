@@ -85,7 +85,7 @@ impl ClusterStorage {
         }
         let state = self.parts.replica.state();
         let lasting_excess = stored.saturating_sub(lock(&self.activity.disk).room.lasting());
-        let removal = state.history_to_shorten(node, lasting_excess);
+        let removal = state_machine::history_to_shorten(&state, node, lasting_excess);
         let removals = removal.len();
         if removals > 0 && state.has_lasting_pressure(node, now) {
             take(ReliefStep::ShortenHistory(removal)).await?;

@@ -9,7 +9,7 @@ use domain::{
     split_rule_name,
 };
 
-use crate::apply::linked_repos::update_action;
+use crate::apply::update_action;
 use crate::history_expiry::describe_removal;
 use crate::{AcceptTrial, Authority, Command, Entry, PutEnvironment, ReliefStep, RelieveDisk};
 

@@ -1,7 +1,5 @@
 //! Decides whether a requester may propose a command.
 
-use std::sync::Arc;
-
 use cluster_state::{ClusterState, Denial, Requester};
 use domain::{Refusal, TokenId};
 
@@ -60,7 +58,7 @@ mod tests {
         AttemptId, BootId, Event, EventKind, Fence, JobId, Outcome, Reply, RepoId, RunId, Timestamp,
     };
 
-    use crate::{AttemptReport, Progress};
+    use crate::{Apply, AttemptReport, Progress};
 
     const ME: NodeId = NodeId(1);
     const OTHER: NodeId = NodeId(2);
@@ -164,7 +162,7 @@ mod tests {
         .into_iter()
         .enumerate()
         {
-            let found = authorise(state, &state.requester(member, secret), &command);
+            let found = authorise(&state, &state.requester(member, secret), &command);
             assert_eq!(found, expected, "case {number}: {member:?} with {command:?}");
         }
     }

@@ -12,7 +12,7 @@ pub fn history_to_shorten(state: &ClusterState, node: NodeId, bytes: u64) -> Exp
     if !state.has_default_retention() {
         return ExpireHistory::default();
     }
-    let freed = FreedBytes { state: state, node };
+    let freed = FreedBytes { state, node };
     let mut segments = Vec::from_iter(state.history.iter());
     segments.retain(|(_, one)| state.has_passed(one.finished_at.plus_millis(MIN_HISTORY_MILLIS), state.now));
     segments.sort_by_key(|(_, segment)| segment.finished_at);

@@ -118,8 +118,8 @@ impl Backup {
         // restart at 0.
         let last = LogId::new_term_index(0, self.contents.about.index + 1);
         let mut state = before.clone();
-        state.prepare_restore(self.contents.about.index, node, options);
-        state.recover(last.index, options.at, cluster, node, &others);
+        state_machine::prepare_restore(&mut state, self.contents.about.index, node, options);
+        state_machine::recover(&mut state, last.index, options.at, cluster, node, &others);
         let disk: SharedDisk = Arc::new(LocalDisk);
         let log = LogStore::open(Arc::clone(&disk), &data_dir.join("log"), LogSizes::default())
             .map_err(recovery::failed(data_dir, "cannot make the log"))?;

@@ -56,7 +56,7 @@ mod tests {
     use std::time::Duration;
 
     use domain::TokenId;
-    use state_machine::{Command, Entry};
+    use state_machine::{Apply, Command, Entry};
 
     use super::super::Voting;
     use super::super::rules::Peer;

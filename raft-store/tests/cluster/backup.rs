@@ -16,7 +16,7 @@ use domain::{
 use raft_store::backup::{Backup, BackupError, CapturedState, RestoreSummary};
 use raft_store::recovery::RecoverError;
 use raft_store::{AppliedState, NodeAddress};
-use state_machine::{AttemptReport, Command, Entry, NodeRegistration, Placement, Progress};
+use state_machine::{Apply, AttemptReport, Command, Entry, NodeRegistration, Placement, Progress};
 
 use super::nodes::{Nodes, Result};
 

@@ -18,7 +18,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use replication::SegmentBuilder;
 use state_machine::{
-    AcceptDelivery, AssignExpansion, AttemptReport, Command, DecideJob, Entry, ExpandDelivery, Place,
+    AcceptDelivery, Apply, AssignExpansion, AttemptReport, Command, DecideJob, Entry, ExpandDelivery, Place,
     Placement, Progress, SealLogs,
 };
 use storage::blobs::Blobs;
@@ -269,7 +269,11 @@ impl Past {
             }
             self.archive(builder)?;
         }
-        let expired = self.state.expired_history(Retention::default().agreed_in(&self.state), self.state.now);
+        let expired = state_machine::expired_history(
+            &self.state,
+            Retention::default().agreed_in(&self.state),
+            self.state.now,
+        );
         let segments =
             expired.outputs.iter().filter_map(|(id, kind)| self.state.history.get(id)?.outputs.get(kind));
         for bundle in segments.filter_map(|output| output.bundle) {

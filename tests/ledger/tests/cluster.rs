@@ -18,7 +18,7 @@ use raft_store::replica::{Leadership, ProposeError, Replica};
 use replication::buckets::Bucket;
 use replication::bulk::{BulkRequest, BulkService as _, FetchError, Peers};
 use replication::{ClusterStorage, StorageParts};
-use state_machine::{Command, Effect, Entry, NodeRegistration};
+use state_machine::{Apply, Command, Effect, Entry, NodeRegistration};
 use storage::blobs::{Blobs, ByteStream};
 use storage::logs::LogStore;
 use tokio::sync::{broadcast, watch};
@@ -168,7 +168,7 @@ impl Cluster {
         let keep = Retention::default().agreed_in(&state);
         self.apply(state_machine::ExpireArtifacts { artifacts: state.expired_artifacts(now) });
         self.apply(state_machine::ExpireLogs { runs: state.runs_with_expired_logs(keep, now) });
-        self.apply(state.expired_history(keep, now));
+        self.apply(state_machine::expired_history(&state, keep, now));
         for day in self.state().runs_to_archive(now, 30 * DAY_MILLIS) {
             peers[0].archive_runs(day).await.unwrap();
         }
@@ -215,7 +215,7 @@ impl Shared {
         let mut state = lock(&self.state);
         let index = *self.applied.borrow() + 1;
         let mut next = ClusterState::clone(&state);
-        next.check_release(&command).unwrap();
+        state_machine::check_release(&next, &command).unwrap();
         let (reply, _) = next.apply(index, &Entry::new(*lock(&self.now), command));
         invariants::check_state(&next).unwrap();
         invariants::check_step(&state, &next).unwrap();

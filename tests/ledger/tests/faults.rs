@@ -85,8 +85,8 @@ impl Year {
             RestoreOptions { at, is_drill: false, run_number_gap, on_disk: disk.list().unwrap(), in_bucket };
         let node = self.cluster.next_node();
         let mut state = Arc::unwrap_or_clone(state);
-        state.prepare_restore(index, node, &options);
-        state.recover(index + 1, at, ClusterId(node.0.into()), node, &[]);
+        state_machine::prepare_restore(&mut state, index, node, &options);
+        state_machine::recover(&mut state, index + 1, at, ClusterId(node.0.into()), node, &[]);
         let logs = Vec::from_iter(state.open_logs.iter().map(|(attempt, _)| (*attempt, None)));
         self.cluster.replace_state(state, index + 1);
         self.cluster.start(disk);

@@ -22,8 +22,8 @@ use domain::{
 };
 use planner::Planner;
 use state_machine::{
-    AnnounceContents, AnnounceTraits, AttemptReport, Command, Entry, NodeRegistration, Placement, Progress,
-    PutPolicy,
+    AnnounceContents, AnnounceTraits, Apply, AttemptReport, Command, Entry, NodeRegistration, Placement,
+    Progress, PutPolicy,
 };
 
 type Result<T = ()> = std::result::Result<T, Box<dyn Error>>;

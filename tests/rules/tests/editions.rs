@@ -70,11 +70,14 @@ fn switch_gives_the_defaults_of_every_later_edition_and_keeps_lists() {
 fn edition_waits_for_its_release_and_then_for_a_switch() {
     let mut cluster = Cluster::of_fourth_release();
     let switch = SwitchEdition { to: Edition::V0_5, includes_cluster: true, repos: vec![REPO] };
-    assert_eq!(cluster.state.check_release(&switch.clone().into()), Err((Release::FIFTH, Release::FOURTH)));
+    assert_eq!(
+        state_machine::check_release(&cluster.state, &switch.clone().into()),
+        Err((Release::FIFTH, Release::FOURTH))
+    );
     cluster.register(node_facts(NODE.0, "0.5.0"));
     cluster.done(RaiseRelease { to: Release::FIFTH });
     assert_eq!([cluster.state.edition(), repo(&cluster, REPO).edition()], [Edition::V0_4; 2]);
-    assert_eq!(cluster.state.check_release(&switch.clone().into()), Ok(()));
+    assert_eq!(state_machine::check_release(&cluster.state, &switch.clone().into()), Ok(()));
     cluster.done(switch);
     assert_eq!([cluster.state.edition(), repo(&cluster, REPO).edition()], [Edition::V0_5; 2]);
 }

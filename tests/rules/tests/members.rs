@@ -159,7 +159,14 @@ fn recovery_keeps_the_state_under_a_new_id_and_removes_all_others() {
     let never_seen = (NodeId(4), "four".parse().expect("a good name"));
     let mut again = cluster.state.clone();
     for state in [&mut cluster.state, &mut again] {
-        state.recover(100, Timestamp(50), ClusterId(2), NodeId(1), std::slice::from_ref(&never_seen));
+        state_machine::recover(
+            &mut state,
+            100,
+            Timestamp(50),
+            ClusterId(2),
+            NodeId(1),
+            std::slice::from_ref(&never_seen),
+        );
         assert_eq!(invariants::check_state(state), Ok(()));
     }
     let state = &cluster.state;

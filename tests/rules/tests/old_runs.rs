@@ -163,7 +163,7 @@ fn new_cluster_keeps_logs_for_90_days_and_runs_for_400() {
     adopt(&mut cluster, Retention::default());
     let expired = |cluster: &mut Cluster, day| {
         let now = on_day(cluster, day);
-        cluster.state.expired_history(Retention::default().agreed_in(&cluster.state), now)
+        state_machine::expired_history(&cluster.state, Retention::default().agreed_in(&cluster.state), now)
     };
     assert!(expired(&mut cluster, 89).is_empty());
     let logs = expired(&mut cluster, 90);
@@ -206,14 +206,17 @@ fn small_disk_costs_logs_before_runs_unless_somebody_chose_the_times() {
     switch(&mut cluster, Edition::V0_4);
     adopt(&mut cluster, Retention::default());
     on_day(&mut cluster, 29);
-    assert!(cluster.state.history_to_shorten(NODE, 200).is_empty());
+    assert!(state_machine::history_to_shorten(&cluster.state, NODE, 200).is_empty());
     on_day(&mut cluster, 30);
     adopt(&mut cluster, Retention { log_days: 91, ..Retention::default() });
-    assert!(cluster.state.history_to_shorten(NODE, 200).is_empty());
+    assert!(state_machine::history_to_shorten(&cluster.state, NODE, 200).is_empty());
 
     adopt(&mut cluster, Retention::default());
-    assert!(cluster.state.history_to_shorten(domain::NodeId(2), 200).is_empty(), "that frees no room there");
-    let first = cluster.state.history_to_shorten(NODE, 200);
+    assert!(
+        state_machine::history_to_shorten(&cluster.state, domain::NodeId(2), 200).is_empty(),
+        "that frees no room there"
+    );
+    let first = state_machine::history_to_shorten(&cluster.state, NODE, 200);
     assert_eq!(first, ExpireHistory { segments: Vec::new(), outputs: vec![(segment, OutputKind::Logs)] });
     let shorten = RelieveDisk { node: NODE, step: ReliefStep::ShortenHistory(first) };
     cluster.done(RelieveDisk { node: NODE, step: ReliefStep::Warn });
@@ -222,8 +225,8 @@ fn small_disk_costs_logs_before_runs_unless_somebody_chose_the_times() {
     cluster.done(shorten);
     let record = cluster.state.audit.get(&cluster.index).unwrap();
     assert_eq!(*record.target, format!("logs of 1 run of 1970-01-01, up to {}", RunId(1)));
-    assert!(cluster.state.history_to_shorten(NODE, 0).is_empty());
-    assert_eq!(cluster.state.history_to_shorten(NODE, 200).segments, [segment]);
+    assert!(state_machine::history_to_shorten(&cluster.state, NODE, 0).is_empty());
+    assert_eq!(state_machine::history_to_shorten(&cluster.state, NODE, 200).segments, [segment]);
 }
 
 #[test]

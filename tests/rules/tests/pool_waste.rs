@@ -68,7 +68,7 @@ fn report_on(cluster: &mut Cluster, number: u64, what: Progress) {
 fn failures(cluster: &Cluster, scaler: &mut Scaler, absence: Option<Unavailability>) -> Vec<Option<String>> {
     let absences = UnavailableNodes::from_iter(absence.map(|absence| (NodeId(2), absence)));
     let now = Timestamp(cluster.now);
-    let commands = scaler.shrink(&cluster.state, &cluster.state.demand(&absences, now), now);
+    let commands = scaler.shrink(&cluster.state, &planner::demand(&cluster.state, &absences, now), now);
     let failure = |command| match command {
         Command::RetireMachine(retire) => retire.failure,
         other => panic!("{other:?}"),
@@ -182,7 +182,7 @@ fn unfit_machine_is_no_room_and_is_replaced() {
         boot(&mut cluster, 2, "amd64");
         queue(&mut cluster, 1, &job_for("a"));
         let absences = UnavailableNodes::from([(NodeId(2), Unavailability::NoOffer)]);
-        assert_eq!(cluster.state.demand(&absences, Timestamp(START)).pools["a"].unmet_jobs, 1);
+        assert_eq!(planner::demand(&cluster.state, &absences, Timestamp(START)).pools["a"].unmet_jobs, 1);
         // A short trouble is forgotten, and silence ends none.
         let course = [(0, Some(absence)), (9, None), (10, Some(absence)), (19, Some(Unavailability::Silent))];
         for (second, absence) in course {

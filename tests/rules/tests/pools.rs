@@ -17,7 +17,7 @@ pub fn queue(cluster: &mut Cluster, count: usize, job: &NewJob) {
 }
 
 fn demand(cluster: &Cluster) -> Demand {
-    cluster.state.demand(&UnavailableNodes::new(), Timestamp(cluster.now))
+    planner::demand(&cluster.state, &UnavailableNodes::new(), Timestamp(cluster.now))
 }
 
 /// A pool's unmet jobs, missing workers and wanted workers.

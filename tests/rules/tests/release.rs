@@ -52,7 +52,7 @@ fn lost_and_unregistered_nodes_hold_the_release_back() {
 fn the_release_rises_once_all_have_it_and_never_falls() {
     let mut cluster = registered(&["0.2.0", "0.1.0"]);
     let before = cluster.state.hash();
-    assert_eq!(cluster.state.check_release(&later()), Err((SECOND, Release::FIRST)));
+    assert_eq!(state_machine::check_release(&cluster.state, &later()), Err((SECOND, Release::FIRST)));
     let raise = |to| RaiseRelease { to };
     assert!(matches!(cluster.apply(raise(SECOND)), Reply::Refused(Refusal::WrongState { .. })));
     assert_eq!((cluster.state.release, cluster.state.hash()), (Release::FIRST, before));
@@ -62,7 +62,10 @@ fn the_release_rises_once_all_have_it_and_never_falls() {
     assert!(matches!(cluster.apply(raise(Release { major: 0, minor: 3 })), Reply::Refused(_)));
     cluster.done(raise(SECOND));
     assert_ne!(cluster.state.hash(), before);
-    assert_eq!((cluster.state.release, cluster.state.check_release(&later())), (SECOND, Ok(())));
+    assert_eq!(
+        (cluster.state.release, state_machine::check_release(&cluster.state, &later())),
+        (SECOND, Ok(()))
+    );
     assert!(matches!(cluster.apply(raise(SECOND)), Reply::Refused(_)));
 
     // A node of an earlier release could no longer read the log.

@@ -173,9 +173,9 @@ fn only_lasting_jobs_of_a_begun_run_are_announced_to_outlive_a_cancel() {
     ];
     let mut cluster = pushed(jobs.clone());
     cluster.start(job(1, 0));
-    assert_eq!(cluster.state.jobs_surviving_cancel(RunId(1)), [job(1, 1)]);
+    assert_eq!(state_machine::jobs_surviving_cancel(&cluster.state, RunId(1)), [job(1, 1)]);
     cluster.event(Event { from_fork: true, ..push_to_main() }, vec![run(2, jobs)], None);
-    assert_eq!(cluster.state.jobs_surviving_cancel(RunId(2)), []);
+    assert_eq!(state_machine::jobs_surviving_cancel(&cluster.state, RunId(2)), []);
 }
 
 #[test]

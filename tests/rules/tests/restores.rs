@@ -10,13 +10,14 @@ use crate::support::{Cluster, NODE, REPO, accept, job, push_to_main, put_environ
 fn restore(cluster: &mut Cluster, is_drill: bool) {
     cluster.now += 3_600_000;
     let at = Timestamp(cluster.now);
-    cluster.state.prepare_restore(
+    state_machine::prepare_restore(
+        &mut cluster.state,
         cluster.index,
         NODE,
         &RestoreOptions { at, is_drill, ..Default::default() },
     );
     cluster.index += 1;
-    cluster.state.recover(cluster.index, at, ClusterId(2), NODE, &[]);
+    state_machine::recover(&mut cluster.state, cluster.index, at, ClusterId(2), NODE, &[]);
     assert_eq!(check_state(&cluster.state), Ok(()));
 }
 

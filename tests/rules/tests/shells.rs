@@ -78,7 +78,10 @@ fn repeated_report_does_not_keep_a_job_longer() {
 fn shells_and_debug_runs_wait_until_all_nodes_know_them() {
     let cluster = Cluster::of_second_release();
     for command in [enter(job(1, 0), 1), debug(2, 1), ReleaseJob { job: job(1, 0) }.into()] {
-        assert_eq!(cluster.state.check_release(&command), Err((Release::THIRD, Release::SECOND)));
+        assert_eq!(
+            state_machine::check_release(&cluster.state, &command),
+            Err((Release::THIRD, Release::SECOND))
+        );
     }
 }
 

@@ -17,7 +17,10 @@ fn only_a_peer_creates_a_local_token_and_only_in_its_own_name() {
     let mut cluster = with_peer_and_worker();
     for (sender, is_allowed) in [(Some(PEER), true), (Some(WORKER), false), (None, false)] {
         let requester = cluster.state.requester(sender, None);
-        assert_eq!(cluster.state.authorise(&requester, &local_token(PEER).into()).is_ok(), is_allowed);
+        assert_eq!(
+            state_machine::authorise(&cluster.state, &requester, &local_token(PEER).into()).is_ok(),
+            is_allowed
+        );
     }
     assert!(cluster.refused(local_token(WORKER)).contains("a worker"));
 }

@@ -138,7 +138,7 @@ fn recovery_removes_workers_and_machines_and_keeps_pools() {
     cluster.add_machines("a", &[4, 5]);
     cluster.done(join(4, 4));
     cluster.index += 1;
-    cluster.state.recover(cluster.index, Timestamp(START), ClusterId(2), NODE, &[]);
+    state_machine::recover(&mut cluster.state, cluster.index, Timestamp(START), ClusterId(2), NODE, &[]);
     let state = &cluster.state;
     assert_eq!(check_state(state), Ok(()));
     assert_eq!([state.workers.len(), state.machines.len(), state.pools.len()], [0, 0, 1]);

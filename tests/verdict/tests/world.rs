@@ -11,8 +11,8 @@ use domain::{
 };
 use rand::prelude::*;
 use state_machine::{
-    AnnounceTraits, Command, CreateToken, Entry, JobStatusSent, NodeRegistration, NoticeSent, PutConnection,
-    RaiseRelease,
+    AnnounceTraits, Apply, Command, CreateToken, Entry, JobStatusSent, NodeRegistration, NoticeSent,
+    PutConnection, RaiseRelease,
 };
 
 use crate::model::{Model, Violation};

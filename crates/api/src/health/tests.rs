@@ -10,7 +10,7 @@ use domain::{
     BootId, Capacity, ClusterId, DeliveryId, Event, EventKind, KeyId, Labels, NodeId, Reply, RepoId,
     Resources, Sealed, Timestamp,
 };
-use state_machine::{Command, Entry, NodeRegistration, ReportStatus};
+use state_machine::{Apply, Command, Entry, NodeRegistration, ReportStatus};
 
 use super::verdict::{Facts, MemberFacts, Verdict};
 

@@ -23,7 +23,7 @@ use std::sync::Arc;
 use clock::now;
 use cluster_state::{ClusterState, Permissions};
 use domain::{LogIndex, Reply, Right, RunId, Subject, TokenId};
-use state_machine::{Command, Entry};
+use state_machine::{Apply, Command, Entry};
 use tokio::sync::Semaphore;
 
 use crate::problem::Problem;

@@ -70,7 +70,7 @@ impl Queries {
     }
 
     pub(crate) fn valid_session(&self, key: &domain::Digest) -> Option<&domain::Session> {
-        self.state.sessions.get(key).filter(|session| session.is_valid(&self.state, clock::now()))
+        self.state.sessions.get(key).filter(|session| self.state.is_session_valid(session, clock::now()))
     }
 
     /// Returns the URL of the issuer of identity tokens, or why there is none.

@@ -82,7 +82,7 @@ impl Queries {
 
     /// Cost: O(queue + nodes).
     pub fn pool_views(&self, absences: &cluster_state::UnavailableNodes) -> Vec<PoolView> {
-        let pools = self.state.demand(absences, clock::now()).pools;
+        let pools = planner::demand(&self.state, absences, clock::now()).pools;
         pools.into_iter().map(|(name, demand)| PoolView::from_state(&self.state, name, demand)).collect()
     }
 

@@ -195,7 +195,7 @@ pub(super) async fn run(ctx: &StepContext, with: &RawInputs) -> Result<BuiltinOu
     let source = Source { repo: *id, url, git_ref: wanted_ref, commit: wanted_commit };
     let since = Instant::now();
     // The mirror may have been made again since the job's start.
-    node.mirrors.ensure_trial(&node.replica.view(), &ctx.event, source.clone()).await?;
+    node.mirrors.ensure_trial(node.replica.view().trial_pack(&ctx.event), &ctx.event, source.clone()).await?;
     let ResolvedRef { git_ref, commit } = match merge {
         Some(merge) => {
             node.mirrors.ensure_merge(&source, merge).await?;

@@ -220,7 +220,7 @@ impl<'a> WaitExplainer<'a> {
     fn offers(&self) -> &[(PoolOffer, Option<PoolObstacle>)] {
         self.pools.get_or_init(|| {
             let pools = self.state.pools.iter();
-            pools.map(|(_, pool)| (PoolOffer::from_state(self.state, pool), pool.obstacle())).collect()
+            pools.map(|(_, pool)| (PoolOffer::from_state(self.state, pool), obstacle_of(pool))).collect()
         })
     }
 

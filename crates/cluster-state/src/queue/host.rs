@@ -94,7 +94,7 @@ pub struct NodeProfile {
     lost: bool,
     drains: bool,
     pub(crate) traits: Arc<NodeProperties>,
-    pub(crate) total: Amount,
+    pub total: Amount,
 }
 
 impl ClusterState {
@@ -121,7 +121,7 @@ impl ClusterState {
 }
 
 impl NodeProfile {
-    pub(crate) fn from_state(state: &ClusterState, id: NodeId, node: &Node) -> Self {
+    pub fn from_state(state: &ClusterState, id: NodeId, node: &Node) -> Self {
         Self::new(state, node, Arc::clone(state.node_properties(id)))
     }
 
@@ -177,7 +177,7 @@ impl NodeProfile {
     }
 
     /// Returns why the node could not take the job even if it were idle. `wanted` is the job's [`Amount`].
-    pub(crate) fn mismatch<'a>(&'a self, job: &'a JobDefinition, wanted: &'a Amount) -> Option<Mismatch<'a>> {
+    pub fn mismatch<'a>(&'a self, job: &'a JobDefinition, wanted: &'a Amount) -> Option<Mismatch<'a>> {
         let (more, pool) = (job.requirements(), &self.traits.pool);
         let taint = || self.traits.taints.difference(&more.tolerate).next().map(String::as_str);
         let shortage = || self.total.shortage(wanted).filter(|it| *it != Shortage::Slots);

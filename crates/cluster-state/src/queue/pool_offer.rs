@@ -34,7 +34,7 @@ pub enum Prospect<'a> {
 }
 
 impl PoolOffer {
-    pub(crate) fn from_state(state: &ClusterState, pool: &Pool) -> Self {
+    pub fn from_state(state: &ClusterState, pool: &Pool) -> Self {
         let sampled = pool.samples.iter().map(|sample| {
             NodeProfile::unnamed(state, &sample.labels, sample.capacity, Arc::clone(&sample.properties))
                 .named_like(&sample.name)
@@ -57,7 +57,7 @@ impl PoolOffer {
     }
 
     /// Returns the kinds of workers to expect. Never empty.
-    pub(crate) fn expected(&self) -> &[NodeProfile] {
+    pub fn expected(&self) -> &[NodeProfile] {
         if self.sampled.is_empty() { std::slice::from_ref(&self.promised) } else { &self.sampled }
     }
 

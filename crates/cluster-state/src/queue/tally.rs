@@ -2,7 +2,6 @@
 //! capacity needs no scan of the jobs. They are neither stored nor hashed, but recomputed when a state is
 //! loaded.
 
-use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -13,11 +12,11 @@ use crate::Tree;
 #[derive(Debug, Clone, Default)]
 pub struct Tally {
     /// The resources that each node's jobs occupy.
-    pub(crate) nodes: Tree<NodeId, Amount>,
+    pub nodes: Tree<NodeId, Amount>,
     /// Job counts per scope. A label has counts only if the policy names it.
     pub(crate) scopes: Tree<Scope, JobCount>,
     /// The jobs that may be preempted.
-    pub(crate) preemptible: Tree<VictimKey, NodeId>,
+    pub preemptible: Tree<VictimKey, NodeId>,
     /// Caches each repository's share and limits from the policy. Covers at least the repositories with open
     /// jobs.
     pub(super) tenants: Tree<Option<RepoId>, Arc<Tenant>>,
@@ -38,10 +37,10 @@ pub struct JobCount {
 #[derive(Debug)]
 pub struct Tenant {
     /// The repository's group if it has one, otherwise the repository itself.
-    pub(crate) share: Scope,
+    pub share: Scope,
     pub(crate) weight: u32,
     /// The limits of the repository, of its group if any, and of the cluster.
-    pub(crate) scopes: Vec<(Scope, Limits)>,
+    pub scopes: Vec<(Scope, Limits)>,
 }
 
 static NOTHING: Amount = Amount {
@@ -69,7 +68,7 @@ impl Tally {
 
     /// Adds a job's resources to its node's usage, or subtracts them. Also updates the index of preemptible
     /// jobs.
-    pub(crate) fn count_resources(&mut self, sign: Sign, id: JobId, job: &Job) {
+    pub fn count_resources(&mut self, sign: Sign, id: JobId, job: &Job) {
         self.nodes.upsert(&job.node, |used| used.change(sign, &Amount::required_by(job)));
         // Only first attempts can be preempted, so that every job finishes.
         if job.requirements().preemptible && job.attempts == 1 {

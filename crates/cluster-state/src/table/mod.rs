@@ -11,7 +11,7 @@ use serde::ser::SerializeSeq;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 pub(crate) use hashing::record_hash;
-pub(crate) use tree::Tree;
+pub use tree::Tree;
 
 /// A map of records. Cloning is O(1), and clones share nodes.
 #[derive(Debug, Clone)]
@@ -66,7 +66,7 @@ impl<K: Ord + Clone + Hash, V: Clone + Hash> Table<K, V> {
     }
 
     /// Changes every record. Records that stay the same are still shared with clones.
-    pub(crate) fn update_all(&mut self, change: impl Fn(&mut V))
+    pub fn update_all(&mut self, change: impl Fn(&mut V))
     where
         V: PartialEq,
     {
@@ -91,7 +91,7 @@ impl<K: Ord + Clone + Hash, V: Clone + Hash> Table<K, V> {
 
     /// Returns a batch of consecutive records, starting at the first key that is at least `key`. The batch is
     /// empty only if there is no such key.
-    pub(crate) fn leaf_from(&self, key: &K) -> &[(K, V)] {
+    pub fn leaf_from(&self, key: &K) -> &[(K, V)] {
         self.map.leaf_from(Bound::Included(key))
     }
 

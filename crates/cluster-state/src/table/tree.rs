@@ -14,7 +14,7 @@ use slots::Slots;
 
 /// An ordered map. Cloning is O(1), and clones share nodes.
 #[derive(Debug, Clone)]
-pub(crate) struct Tree<K, V> {
+pub struct Tree<K, V> {
     root: Node<K, V>,
     len: usize,
 }
@@ -30,7 +30,7 @@ impl<K: Ord + Clone, V: Clone> Tree<K, V> {
         self.len
     }
 
-    pub(crate) fn get(&self, key: &K) -> Option<&V> {
+    pub fn get(&self, key: &K) -> Option<&V> {
         self.get_entry(key).map(|(_, value)| value)
     }
 
@@ -107,7 +107,7 @@ impl<K: Ord + Clone, V: Clone> Tree<K, V> {
     }
 
     /// Returns the old value, if there was one. Copies nothing if the key is missing.
-    pub(crate) fn remove(&mut self, key: &K) -> Option<V> {
+    pub fn remove(&mut self, key: &K) -> Option<V> {
         self.get(key)?;
         let old = self.root.remove(key)?;
         self.len -= 1;
@@ -136,7 +136,7 @@ impl<K: Ord + Clone, V: Clone> Tree<K, V> {
 }
 
 /// An iterator over a tree. It does not allocate, but looks up each next leaf from the root.
-pub(crate) struct Entries<'a, K, V> {
+pub struct Entries<'a, K, V> {
     root: &'a Node<K, V>,
     /// The next entry and the rest of its leaf. Empty at the end.
     front: &'a [(K, V)],

@@ -62,7 +62,7 @@ impl Attempt {
     }
 
     /// Removes what the record quotes of its log.
-    pub(crate) fn remove_excerpts(&mut self) {
+    pub fn remove_excerpts(&mut self) {
         self.annotations = Arc::default();
         if let Some(tests) = self.details.as_mut().and_then(|details| Arc::make_mut(details).tests.as_mut()) {
             tests.first_failed.clear();

@@ -27,7 +27,7 @@ pub struct Environment {
 
 impl Environment {
     /// Returns whether it can keep a job from starting.
-    pub(crate) fn has_rules(&self) -> bool {
+    pub fn has_rules(&self) -> bool {
         self.approval || !self.refs.is_empty() || *self.wait_seconds > 0
     }
 }

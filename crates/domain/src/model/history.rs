@@ -81,7 +81,7 @@ impl HistorySegment {
     }
 
     /// Adds what the blobs hold for which `is_counted` is true.
-    pub(crate) fn count_into(&self, counts: &mut HistoryCounts, is_counted: impl Fn(Blob) -> bool) {
+    pub fn count_into(&self, counts: &mut HistoryCounts, is_counted: impl Fn(Blob) -> bool) {
         counts.runs += if is_counted(self.records) { self.runs.into() } else { 0 };
         for (kind, output) in &self.outputs {
             let bundled = if output.bundle.is_some_and(&is_counted) { output.bundled.into() } else { 0 };

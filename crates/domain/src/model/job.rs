@@ -156,11 +156,11 @@ impl Job {
         }
     }
 
-    pub(crate) fn to_change(&self, job: JobId, how: JobChange) -> ChangeSubject {
+    pub fn to_change(&self, job: JobId, how: JobChange) -> ChangeSubject {
         ChangeSubject::Job { job, state: self.state, attempt: self.attempts, node: self.node, how }
     }
 
-    pub(crate) fn queue_key(&self, job: JobId) -> QueueKey {
+    pub fn queue_key(&self, job: JobId) -> QueueKey {
         let rank = (127 - i16::from(self.priority)) as u8;
         let since = if self.waits_since.0 == Timestamp(0) {
             self.queued_at
@@ -170,7 +170,7 @@ impl Job {
         QueueKey { rank, back: u8::from(self.attempts == 0), since, job }
     }
 
-    pub(crate) fn victim_key(&self, id: JobId) -> VictimKey {
+    pub fn victim_key(&self, id: JobId) -> VictimKey {
         (self.priority, Reverse(self.placed_at), id)
     }
 }

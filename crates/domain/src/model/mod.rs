@@ -75,7 +75,6 @@ pub use secret::*;
 pub use shell::*;
 pub use signing::*;
 pub use spec::*;
-pub use split_record::*;
 pub use test_results::*;
 pub use token::*;
 pub use trigger::*;

@@ -66,7 +66,7 @@ impl Node {
         self.labels.iter().find_map(|label| label.strip_prefix(ZONE_LABEL_PREFIX))
     }
 
-    fn shares_zone(&self, other: &Self) -> bool {
+    pub fn shares_zone(&self, other: &Self) -> bool {
         self.zone().is_some_and(|zone| other.zone() == Some(zone))
     }
 }

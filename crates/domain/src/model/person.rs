@@ -42,11 +42,11 @@ impl Profile {
         self.roles.binary_search_by_key(&repo, |(id, _)| *id).ok().map(|at| self.roles[at].1)
     }
 
-    fn since(&self) -> Release {
+    pub fn since(&self) -> Release {
         if self.mail.is_empty() { Release::THIRD } else { Release::FOURTH }
     }
 
-    fn check(&self) -> Result<(), Refusal> {
+    pub fn check(&self) -> Result<(), Refusal> {
         // Names with a colon could pass for `token:NAME` in runs and in the audit log.
         if !(1..=MAX_NAME_BYTES).contains(&self.name.len())
             || self.name.contains(|c: char| c == ':' || c.is_control())

@@ -60,7 +60,7 @@ impl Repo {
     }
 
     /// Returns all sealed values in the repository's record.
-    fn sealed_mut(&mut self) -> impl Iterator<Item = &mut Sealed> {
+    pub fn sealed_mut(&mut self) -> impl Iterator<Item = &mut Sealed> {
         let clone = match &mut self.access.clone {
             CloneCredential::Nobody => None,
             CloneCredential::Token(sealed) | CloneCredential::Key(sealed) => Some(sealed),

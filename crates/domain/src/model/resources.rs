@@ -55,12 +55,12 @@ pub struct Labels(Arc<BTreeSet<String>>);
 
 impl Labels {
     /// Shares the other set's memory if both are equal.
-    pub(crate) fn share(&mut self, other: &Labels) {
+    pub fn share(&mut self, other: &Labels) {
         crate::share(&mut self.0, &other.0);
     }
 
-    #[cfg(test)]
-    pub(crate) fn is_shared_with(&self, other: &Labels) -> bool {
+    #[must_use]
+    pub fn is_shared_with(&self, other: &Labels) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
 

@@ -48,7 +48,7 @@ impl Retry {
 
     /// Returns whether to retry after an attempt that ended with `outcome`. `counted` is the number of
     /// unsuccessful attempts, including that attempt.
-    pub(crate) fn should_retry(&self, outcome: Outcome, counted: u16) -> bool {
+    pub fn should_retry(&self, outcome: Outcome, counted: u16) -> bool {
         let covered = match outcome {
             Outcome::Lost => self.lost,
             Outcome::Failed => self.failed,
@@ -59,7 +59,7 @@ impl Retry {
     }
 
     /// Returns the backoff after the given number of failures, which is at least 1.
-    pub(crate) fn backoff_millis(&self, failures: u16) -> u64 {
+    pub fn backoff_millis(&self, failures: u16) -> u64 {
         let [first, limit] = [self.backoff_seconds, limits::MAX_BACKOFF_SECONDS]
             .map(|seconds| Duration::from_secs(seconds.into()));
         Backoff::new(first, limit).delay(failures.saturating_sub(1).into()).as_millis() as u64

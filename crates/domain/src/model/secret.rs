@@ -75,7 +75,7 @@ pub struct PrefixSecret {
 }
 
 impl SecretLimits {
-    pub(crate) fn check(&self) -> Result<(), Refusal> {
+    pub fn check(&self) -> Result<(), Refusal> {
         check_refs(&self.refs).map_err(|why| invalid("limits.refs", why))?;
         limits::check_list(&self.events).map_err(|why| invalid("limits.events", why))?;
         limits::check_list(&self.workflows).map_err(|why| invalid("limits.workflows", why))?;

@@ -50,7 +50,7 @@ pub struct KeptAttempt {
 }
 
 impl ShellProgram {
-    fn check(&self) -> Result<(), Refusal> {
+    pub fn check(&self) -> Result<(), Refusal> {
         let bytes: usize = self.command.iter().map(|word| word.len() + 1).sum();
         if bytes > MAX_SHELL_COMMAND_BYTES {
             let why =

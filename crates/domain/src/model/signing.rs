@@ -25,7 +25,7 @@ pub struct ScheduledKey {
 }
 
 impl IdentityKey {
-    fn check(&self) -> Result<(), Refusal> {
+    pub fn check(&self) -> Result<(), Refusal> {
         let is_small = self.modulus.len() + self.exponent.len() <= MAX_PUBLIC_BYTES;
         match is_small && self.private.0.len() <= MAX_SEALED_BYTES {
             true => Ok(()),

@@ -15,7 +15,7 @@ pub enum VolumeScope {
 
 impl VolumeScope {
     /// Returns whether later jobs must not find what a job with this influence leaves in the volumes.
-    fn is_spoiled_by(self, influence: &Influence) -> bool {
+    pub fn is_spoiled_by(self, influence: &Influence) -> bool {
         match self {
             Self::Job => false,
             Self::Branches => influence.level < TrustLevel::Branch,

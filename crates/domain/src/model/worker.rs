@@ -169,7 +169,7 @@ impl Pool {
 
 impl PoolMachine {
     /// Returns whether the time within which it must be able to work is over.
-    pub(crate) fn is_overdue(&self, now: Timestamp) -> bool {
+    pub fn is_overdue(&self, now: Timestamp) -> bool {
         now.millis_since(self.added_at) >= u64::from(self.settings.start_seconds) * 1000
     }
 }
@@ -186,13 +186,13 @@ impl PoolSettings {
     }
 
     /// Returns whether both describe the same machines.
-    pub(crate) fn has_same_machines(&self, other: &Self) -> bool {
+    pub fn has_same_machines(&self, other: &Self) -> bool {
         (&self.labels, self.capacity, &self.properties, self.is_single_job)
             == (&other.labels, other.capacity, &other.properties, other.is_single_job)
             && self.trust() == other.trust()
     }
 
-    fn check(&self) -> Result<(), Refusal> {
+    pub fn check(&self) -> Result<(), Refusal> {
         if self.name().len() > MAX_POOL_NAME_BYTES || self.name().parse::<NodeName>().is_err() {
             return Err(invalid(
                 "the pool's name",

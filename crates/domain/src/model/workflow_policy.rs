@@ -29,7 +29,7 @@ pub struct PolicyViolation {
 }
 
 impl WorkflowPolicy {
-    fn check(&self) -> Result<(), Refusal> {
+    pub fn check(&self) -> Result<(), Refusal> {
         let actions = self.actions.as_deref().unwrap_or_default();
         limits::check_list(actions).map_err(|why| invalid("actions", why))?;
         match AllowedActions::malformed_pattern(actions) {
@@ -41,7 +41,7 @@ impl WorkflowPolicy {
     }
 
     /// Returns an enforced policy that allows only what both allow.
-    fn intersect(&self, other: &Self) -> Self {
+    pub fn intersect(&self, other: &Self) -> Self {
         fn both<T: Clone>(one: &Option<T>, other: &Option<T>, common: impl Fn(&T, &T) -> T) -> Option<T> {
             one.as_ref()
                 .zip(other.as_ref())
@@ -72,7 +72,7 @@ impl WorkflowPolicy {
     }
 
     /// Completes "the policy does not allow ..." for `REPOSITORY@REF`.
-    fn forbidden_action(&self, uses: &str) -> Option<String> {
+    pub fn forbidden_action(&self, uses: &str) -> Option<String> {
         let (repository, git_ref) = uses.rsplit_once('@')?;
         let allowed = AllowedActions { repositories: self.actions.as_deref(), needs_pins: self.needs_pins };
         Some(match allowed.check(repository, git_ref).err()? {
@@ -84,7 +84,7 @@ impl WorkflowPolicy {
         })
     }
 
-    fn violation(&self, repos: &str, what: &str) -> PolicyViolation {
+    pub fn violation(&self, repos: &str, what: &str) -> PolicyViolation {
         let verb = if self.is_enforced { "does not allow" } else { "only reports, but would not allow" };
         PolicyViolation {
             message: format!("the policy for {repos} {verb} {what}"),

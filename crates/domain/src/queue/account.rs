@@ -15,8 +15,8 @@ const DECAY: u128 = (1 << 48) - 13_548_860;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ShareHistory {
     /// The decaying average of the share's `JobCount::size`, as of the time `at`.
-    pub(super) average: u64,
-    pub(crate) at: Timestamp,
+    pub average: u64,
+    pub at: Timestamp,
     /// When a job of this share last went ahead of all shares.
     pub out_of_turn_at: Timestamp,
 }
@@ -33,7 +33,7 @@ pub fn to_fixed_point(size: u64) -> u64 {
 
 impl ShareHistory {
     /// Returns the average at `now`, assuming that the share's usage has been `size` since the last update.
-    pub(super) fn average_at(&self, now: Timestamp, size: u64) -> u64 {
+    pub fn average_at(&self, now: Timestamp, size: u64) -> u64 {
         let (mut left, mut factor, mut millis) = (1_u128 << 48, DECAY, now.millis_since(self.at));
         while millis > 0 {
             if millis & 1 == 1 {

@@ -46,7 +46,7 @@ impl fmt::Display for Shortage<'_> {
 }
 
 impl Amount {
-    pub(crate) fn required_by(job: &JobDefinition) -> Self {
+    pub fn required_by(job: &JobDefinition) -> Self {
         let mut amount = Self {
             slots: 1,
             cpu_millis: job.resources.cpu_millis.into(),
@@ -61,7 +61,7 @@ impl Amount {
         amount
     }
 
-    pub(crate) fn change(&mut self, sign: Sign, other: &Self) {
+    pub fn change(&mut self, sign: Sign, other: &Self) {
         let sign = sign as i64;
         self.slots += sign * other.slots;
         self.cpu_millis += sign * other.cpu_millis;
@@ -83,7 +83,7 @@ impl Amount {
         jobs.memory_mib + jobs.fair_parts * self.fair_extra_mib
     }
 
-    pub(crate) fn minus(&self, other: &Self) -> Self {
+    pub fn minus(&self, other: &Self) -> Self {
         let mut rest = self.clone();
         rest.change(Sign::Minus, other);
         rest
@@ -92,7 +92,7 @@ impl Amount {
     /// Returns the first resource of which there is less than `wanted`. Checks disk space and devices only if
     /// they are requested.
     #[inline]
-    pub(crate) fn shortage<'a>(&self, wanted: &'a Self) -> Option<Shortage<'a>> {
+    pub fn shortage<'a>(&self, wanted: &'a Self) -> Option<Shortage<'a>> {
         if self.cpu_millis < wanted.cpu_millis {
             return Some(Shortage::Cpu);
         }
@@ -112,7 +112,7 @@ impl Amount {
     }
 
     #[inline]
-    pub(crate) fn covers(&self, wanted: &Self) -> bool {
+    pub fn covers(&self, wanted: &Self) -> bool {
         self.shortage(wanted).is_none()
     }
 }

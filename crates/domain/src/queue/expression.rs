@@ -46,7 +46,7 @@ enum Term {
 type Attributes<'a> = &'a dyn Fn(&str, &dyn Fn(&str) -> bool) -> bool;
 
 impl Expression {
-    pub(super) fn is_true(&self, attributes: Attributes<'_>) -> bool {
+    pub fn is_true(&self, attributes: Attributes<'_>) -> bool {
         self.root.is_true(attributes)
     }
 }

@@ -39,7 +39,7 @@ pub struct MissingLabels {
 
 impl Machine {
     /// Returns the resources that a job reserves, and whether it may use more CPU or memory than that.
-    pub(crate) fn size(&self) -> (Resources, Sizing) {
+    pub fn size(&self) -> (Resources, Sizing) {
         let resources = Resources {
             cpu_millis: self.cpu_millis.unwrap_or(Resources::DEFAULT.cpu_millis),
             memory_mib: self.memory_mib.unwrap_or(Resources::DEFAULT.memory_mib),
@@ -80,7 +80,7 @@ impl Machines {
 impl MissingLabels {
     /// Returns the first of `labels` that is listed, and the outcome for its job. `fail` takes precedence
     /// over `skip`.
-    pub(crate) fn find<'a>(&self, labels: &'a Labels) -> Option<(&'a str, Outcome)> {
+    pub fn find<'a>(&self, labels: &'a Labels) -> Option<(&'a str, Outcome)> {
         let listed = |patterns: &BTreeSet<String>| {
             labels.iter().find(|label| patterns.iter().any(|pattern| matches(pattern, label)))
         };
@@ -114,7 +114,7 @@ fn matches(pattern: &str, label: &str) -> bool {
 
 impl Policy {
     /// Returns whether both policies give every job the same image. An image is code that runs with the job's secrets.
-    pub(crate) fn chooses_same_images(&self, other: &Self) -> bool {
+    pub fn chooses_same_images(&self, other: &Self) -> bool {
         // Operators may change the other settings. Nothing is left out here, so that a new one needs a decision.
         let images = |policy: &Self| {
             let Self {

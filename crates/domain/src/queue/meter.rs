@@ -15,7 +15,7 @@ pub enum Meter {
 }
 
 impl Meter {
-    pub(super) fn is_recent(&self, at: Timestamp, now: Timestamp) -> bool {
+    pub fn is_recent(&self, at: Timestamp, now: Timestamp) -> bool {
         let window = match self {
             Self::Starts(_) => 60_000,
             Self::Preemptions => 3_600_000,
@@ -23,7 +23,7 @@ impl Meter {
         now.millis_since(at) < window
     }
 
-    pub(super) fn events(&self) -> RangeInclusive<(Self, u64)> {
+    pub fn events(&self) -> RangeInclusive<(Self, u64)> {
         (self.clone(), 0)..=(self.clone(), u64::MAX)
     }
 }

@@ -185,7 +185,7 @@ impl Policy {
     }
 
     /// Returns the pools that do not serve a repository, or ad hoc jobs. None if all pools do.
-    pub(crate) fn closed_pools(&self, repo: Option<&RepoName>) -> Option<Arc<[String]>> {
+    pub fn closed_pools(&self, repo: Option<&RepoName>) -> Option<Arc<[String]>> {
         let serves = |patterns: &[String]| {
             repo.is_some_and(|repo| {
                 patterns.iter().any(|pattern| crate::names::matches(pattern, repo.as_str()))
@@ -228,7 +228,7 @@ impl Allowance {
         self.limits.check(at)
     }
 
-    pub(super) fn or(self, other: Self) -> Self {
+    pub fn or(self, other: Self) -> Self {
         let limits = Limits {
             jobs_at_once: self.limits.jobs_at_once.or(other.limits.jobs_at_once),
             starts_per_minute: self.limits.starts_per_minute.or(other.limits.starts_per_minute),

@@ -79,7 +79,7 @@ pub struct NodeContents {
 }
 
 impl NodeContents {
-    pub(crate) fn check(&self) -> Result<(), PropertyError> {
+    pub fn check(&self) -> Result<(), PropertyError> {
         check_count("images", self.images.len(), MAX_CONTENTS)?;
         check_count("repositories", self.sources.len(), MAX_CONTENTS)?;
         self.images

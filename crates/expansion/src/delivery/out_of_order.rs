@@ -60,7 +60,7 @@ pub(super) fn possibly_newer_commits<'a>(
 #[cfg(test)]
 mod tests {
     use domain::{DeliveryId, Event, Release, Reply, RepoId, Sealed, Timestamp};
-    use state_machine::{Command, Entry};
+    use state_machine::{Apply, Command, Entry};
 
     use super::*;
 

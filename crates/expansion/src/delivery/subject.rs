@@ -56,7 +56,7 @@ pub(super) async fn resolve_trial(
     event: &Event,
     repo: Source,
 ) -> Result<EventCommit, ExpansionError> {
-    match mirrors.ensure_trial(state, event, repo).await {
+    match mirrors.ensure_trial(state.trial_pack(event), event, repo).await {
         Ok(()) => {
             Ok(EventCommit { git_ref: event.git_ref.clone(), commit: event.commit.clone(), is_own: true })
         }

@@ -16,7 +16,7 @@ use raft_store::replica::{Leadership, ProposeError, Replica};
 use replication::bulk::{BulkRequest, BulkService, FetchError, Peers};
 use replication::{ClusterStorage, StorageParts};
 use state_machine::{
-    AttemptReport, Command, Effect, Entry, NodeRegistration, Placement, Progress, RaiseRelease,
+    Apply, AttemptReport, Command, Effect, Entry, NodeRegistration, Placement, Progress, RaiseRelease,
 };
 use storage::blobs::{Blobs, ByteStream};
 use storage::logs::LogStore;
@@ -200,7 +200,7 @@ impl Shared {
     fn apply(&self, command: Command) -> Reply {
         let mut state = self.state.lock().unwrap();
         let (index, mut next) = (*self.applied.borrow() + 1, (**state).clone());
-        next.check_release(&command).unwrap();
+        state_machine::check_release(&next, &command).unwrap();
         let (reply, _) = next.apply(index, &Entry::new(Timestamp(index), command));
         invariants::check_state(&next).unwrap();
         invariants::check_step(&state, &next).unwrap();

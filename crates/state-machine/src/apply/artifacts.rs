@@ -1,7 +1,6 @@
 //! Adds and removes artifacts. If two uploads use the same name, their order in the Raft log decides which
 //! wins.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cluster_state::ClusterState;

@@ -8,7 +8,7 @@ use domain::{
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult};
-use crate::{Authority, Effect, Entry};
+use crate::{Apply, Authority, Effect, Entry};
 
 /// Cancels a run. Jobs that have not started finish as cancelled, and running jobs are told to stop. Jobs
 /// with `survives_cancel` continue.

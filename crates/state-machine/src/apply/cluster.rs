@@ -81,7 +81,7 @@ pub fn recover(
     }
     gone.extend(others.iter().cloned());
     let mut context = ApplyContext {
-        state: state,
+        state,
         fence: Fence(index),
         effects: Vec::new(),
         changes: &mut Vec::new(),

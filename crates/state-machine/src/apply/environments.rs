@@ -1,7 +1,5 @@
 //! Adds, changes and removes the environments of repositories.
 
-use std::sync::Arc;
-
 use cluster_state::{ValueScope, environment_key};
 use domain::planted_bugs::{Rule, is_lifted};
 use domain::{

@@ -1,7 +1,5 @@
 //! The keys that sign the identity tokens of jobs, and their rotation (docs/adr/0045).
 
-use std::sync::Arc;
-
 use domain::limits::{MAX_IDENTITY_KEYS, MAX_KEY_DELAY_SECONDS};
 use domain::{IdentityKey, Reply, Right, ScheduledKey, Subject, invalid};
 use serde::{Deserialize, Serialize};

@@ -1,7 +1,5 @@
 //! Finds the logs, artifacts and caches whose bytes are gone, and forgets them.
 
-use std::collections::BTreeSet;
-
 use domain::{Reply, Right, Subject};
 use serde::{Deserialize, Serialize};
 

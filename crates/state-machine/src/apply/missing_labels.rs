@@ -1,8 +1,6 @@
 //! Ends workflow jobs whose labels no member has. A job ends at once if the policy lists one of its labels as
 //! missing, and otherwise after a day. Ad hoc jobs wait until they are cancelled.
 
-use std::collections::BTreeMap;
-
 use domain::{JobForm, JobId, JobState, MissingLabels, Outcome, Reply};
 use serde::{Deserialize, Serialize};
 

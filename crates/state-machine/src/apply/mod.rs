@@ -199,16 +199,26 @@ use crate::{Effect, Entry};
 /// Maximum number of old keys that one entry removes, so that no entry is slow.
 const KEYS_FORGOTTEN_PER_ENTRY: usize = 16;
 
-impl ClusterState {
+/// Lets the state apply the entries of the Raft log.
+pub trait Apply {
     /// Applies one committed entry. Deterministic in `(self, index, entry)`. Never fails: a command that
     /// cannot be done returns [`Reply::Refused`]. It then changes only the replicated time, the remembered
     /// keys and the audit log.
-    pub fn apply(&mut self, index: LogIndex, entry: &Entry) -> (Reply, Vec<Effect>) {
+    fn apply(&mut self, index: LogIndex, entry: &Entry) -> (Reply, Vec<Effect>) {
         self.apply_with_changes(index, entry, &mut Vec::new())
     }
 
     /// Like [`Self::apply`], but also appends the changes to runs, jobs and nodes to `changes`.
-    pub fn apply_with_changes(
+    fn apply_with_changes(
+        &mut self,
+        index: LogIndex,
+        entry: &Entry,
+        changes: &mut Vec<Change>,
+    ) -> (Reply, Vec<Effect>);
+}
+
+impl Apply for ClusterState {
+    fn apply_with_changes(
         &mut self,
         index: LogIndex,
         entry: &Entry,

@@ -6,13 +6,13 @@ use cluster_state::ClusterState;
 use domain::limits::{MAX_RULE_ITEMS, MAX_RULES, MAX_RULES_PER_REPO, MAX_SEALED_BYTES};
 use domain::{
     NotificationRule, NotificationTarget, Refusal, Release, Reply, RepoId, Right, RuleRecord, Subject,
-    WebhookFormat, invalid, not_found, repo_rule_name, split_rule_name,
+    WebhookFormat, branches, invalid, not_found, repo_rule_name, split_rule_name,
 };
 use serde::{Deserialize, Serialize};
 
 use super::notifications::forget_messages_of;
 use super::{ApplyCommand, ApplyContext, ApplyResult};
-use crate::{Authority, Effect, branches};
+use crate::{Authority, Effect};
 
 /// Adds or replaces a notification rule. A replaced rule's pending notifications go to the new target.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -6,14 +6,14 @@ use cluster_state::ClusterState;
 use domain::limits::{MAX_NOTIFICATIONS, MAX_SERIES, MAX_WORKFLOW_RUN_DEPTH};
 use domain::{
     Event, EventKind, Job, JobForm, JobId, LatestResult, Notification, NotificationId, NotificationRule,
-    Outcome, Reply, RepoId, RepoName, Review, Run, RunId, RunSeries, Token, WaitingJob, person_as_rule,
-    person_of_rule,
+    Outcome, Reply, RepoId, RepoName, Review, Run, RunId, RunSeries, Token, WaitingJob, branches,
+    person_as_rule, person_of_rule,
 };
 use serde::{Deserialize, Serialize};
 
 use super::personal_mail::{people_told_of_failure, people_told_of_review, record_personal_send};
 use super::{ApplyCommand, ApplyContext, ApplyResult, truncate_reason};
-use crate::{Authority, Effect, branches};
+use crate::{Authority, Effect};
 
 /// Maximum number of jobs that a message lists.
 const MAX_NAMED_JOBS: usize = 10;
@@ -250,7 +250,7 @@ fn rules_for(
     wants: impl Fn(&NotificationRule) -> bool,
 ) -> Vec<Arc<str>> {
     let rules = state.rules_of(None).chain(state.rules_of(Some(repo)));
-    let rules = rules.filter(|(_, one)| wants(&one.rule) && one.rule.covers(name, event));
+    let rules = rules.filter(|(_, one)| wants(&one.rule) && rule_covers(&one.rule, name, event));
     rules.map(|(rule, _)| Arc::clone(rule)).collect()
 }
 

@@ -1,6 +1,5 @@
 //! Passes the outcomes of jobs on to the jobs that need them, to their groups and to their run.
 
-use std::collections::BTreeSet;
 use std::ops::Range;
 
 use cluster_state::ClusterState;

@@ -1,7 +1,6 @@
 //! Rebuilds: side runs that repeat an attempt from its materials, to see whether the same files come out
 //! (docs/adr/0047).
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cluster_state::{ClusterState, NodeProfile, PoolOffer, refused};

@@ -9,7 +9,7 @@ use domain::{
 use serde::{Deserialize, Serialize};
 
 use super::policy::refresh_scopes;
-use super::{ApplyCommand, ApplyContext, ApplyResult, environments};
+use super::{ApplyCommand, ApplyContext, ApplyResult};
 use crate::Authority;
 
 /// Registers a repository, or changes the one with this name.

@@ -6,7 +6,6 @@ use std::collections::BTreeSet;
 use cluster_state::{ClusterState, Table};
 use domain::planted_bugs::{Rule, is_lifted};
 use domain::{CopyLocation, Digest, LogIndex, NodeId, Refusal, Restore, Timestamp, shared_str, wrong_state};
-use serde::{Deserialize, Serialize};
 
 use super::copies::{add_copy, drop_copy};
 use crate::Command;

@@ -1,6 +1,5 @@
 //! Records which encryption keys for secrets each node has. The state contains only the key ids.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use domain::limits::MAX_KEYS;

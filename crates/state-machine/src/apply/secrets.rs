@@ -1,10 +1,11 @@
 //! Secrets for jobs. They are already sealed when they arrive here.
 
 use cluster_state::{ClusterState, EnvironmentKey, ValueScope, key_in_environment, prefix_key};
-use domain::limits::{self, MAX_SEALED_BYTES, MAX_SECRETS};
+use domain::limits::{MAX_SEALED_BYTES, MAX_SECRETS};
 use domain::{PrefixSecret, Reply, RepoId, Sealed, SecretLimits, invalid, not_found, shared_str};
 use serde::{Deserialize, Serialize};
 
+use super::value_scopes::authority_over;
 use super::value_scopes::{check_name, insert_for_prefix};
 use super::{ApplyCommand, ApplyContext, ApplyResult};
 use crate::Authority;
@@ -33,7 +34,7 @@ impl ApplyCommand for StoreSecret {
     const ADDS_WORK: bool = true;
 
     fn authority(&self) -> Authority {
-        self.scope.authority()
+        authority_over(&self.scope)
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
@@ -82,7 +83,7 @@ impl ApplyCommand for StoreSecret {
 
 impl ApplyCommand for DeleteSecret {
     fn authority(&self) -> Authority {
-        self.scope.authority()
+        authority_over(&self.scope)
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {

@@ -73,7 +73,8 @@ impl ApplyCommand for CloseSession {
 impl ApplyContext<'_> {
     fn own_session(&self, key: &Digest) -> Option<&Session> {
         let session = self.state.sessions.get(key)?;
-        (Some(session.token) == self.token && session.is_valid(self.state, self.state.now)).then_some(session)
+        (Some(session.token) == self.token && self.state.is_session_valid(session, self.state.now))
+            .then_some(session)
     }
 
     fn end_sessions(
@@ -91,11 +92,11 @@ impl ApplyContext<'_> {
     /// session.
     fn evict_sessions(&mut self, token: TokenId) {
         let now = self.state.now;
-        self.end_sessions(token, |state, session| !session.is_valid(state, now));
+        self.end_sessions(token, |state, session| !state.is_session_valid(session, now));
         // Release 0.2 removes those of all tokens here, and all nodes must reach the same state.
         if !self.has_release_0_3() {
             for (key, session) in self.state.sessions.clone().iter() {
-                if !session.is_valid(self.state, now) || !self.state.tokens.contains(&session.token) {
+                if !self.state.is_session_valid(session, now) || !self.state.tokens.contains(&session.token) {
                     self.state.remove_session(key);
                 }
             }

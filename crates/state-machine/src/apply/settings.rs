@@ -1,6 +1,5 @@
 //! Announces and adopts the settings that concern the whole cluster.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use domain::settings::Values;

@@ -65,7 +65,7 @@ fn is_limited_secret(state: &ClusterState, repo: RepoId, name: &str) -> bool {
 fn check_enterable(state: &ClusterState, attempt: AttemptId) -> Result<(), Refusal> {
     let id = attempt.job;
     let job = state.jobs.get(&id).ok_or_else(|| not_found("job", id))?;
-    let state = match job.state {
+    let obstacle = match job.state {
         JobState::Running if job.attempts != attempt.number => "in another attempt".to_owned(),
         JobState::Running if matches!(state.purpose(id.run), RunPurpose::Snapshot(_)) => {
             "building a snapshot".to_owned()
@@ -80,5 +80,5 @@ fn check_enterable(state: &ClusterState, attempt: AttemptId) -> Result<(), Refus
         JobState::Running => return Ok(()),
         other => other.as_str().to_owned(),
     };
-    Err(wrong_state(format!("job {id}"), state, "opening a shell"))
+    Err(wrong_state(format!("job {id}"), obstacle, "opening a shell"))
 }

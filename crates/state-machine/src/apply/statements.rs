@@ -1,7 +1,5 @@
 //! Tracks which attempts still need statements, and the blobs that hold the signed ones (docs/adr/0046).
 
-use std::sync::Arc;
-
 use cluster_state::ClusterState;
 use domain::{
     AttemptId, Blob, CopyLocation, FileCounts, LogIndex, NodeId, Refusal, Release, Reply, StatementScope,

@@ -3,7 +3,6 @@
 
 use cluster_state::{ClusterState, WorkerClaim};
 use domain::{NodeId, Refusal, not_found, wrong_state};
-use serde::{Deserialize, Serialize};
 
 /// Of two copies that link at the same time, only one passes.
 pub(super) fn check_claim(state: &ClusterState, worker: NodeId, claim: &WorkerClaim) -> Result<(), Refusal> {

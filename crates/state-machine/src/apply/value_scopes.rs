@@ -1,12 +1,10 @@
 //! What secrets and variables belong to, and the checks that both have in common.
 
 use std::hash::Hash;
-use std::sync::Arc;
 
 use cluster_state::{PrefixKey, Table, ValueScope, environment_key};
 use domain::limits::MAX_PREFIX_SETTINGS;
 use domain::{Refusal, Right, Subject, invalid, names, not_found};
-use serde::{Deserialize, Serialize};
 
 use super::ApplyContext;
 use crate::Authority;

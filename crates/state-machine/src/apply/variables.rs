@@ -4,6 +4,7 @@ use cluster_state::{ClusterState, ValueScope, key_in_environment, prefix_key};
 use domain::{Refusal, Reply, invalid, limits, not_found, shared_str};
 use serde::{Deserialize, Serialize};
 
+use super::value_scopes::authority_over;
 use super::value_scopes::{check_name, insert_for_prefix};
 use super::{ApplyCommand, ApplyContext, ApplyResult};
 use crate::Authority;
@@ -28,7 +29,7 @@ impl ApplyCommand for StoreVariable {
     const ADDS_WORK: bool = true;
 
     fn authority(&self) -> Authority {
-        self.scope.authority()
+        authority_over(&self.scope)
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
@@ -79,7 +80,7 @@ impl StoreVariable {
 
 impl ApplyCommand for DeleteVariable {
     fn authority(&self) -> Authority {
-        self.scope.authority()
+        authority_over(&self.scope)
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {

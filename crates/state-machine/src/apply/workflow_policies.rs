@@ -1,6 +1,5 @@
 //! Policies that limit the events, actions and permissions of the workflows of some repositories.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use domain::limits::MAX_WORKFLOW_POLICIES;

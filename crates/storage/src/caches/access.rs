@@ -214,7 +214,7 @@ mod tests {
 
     use super::*;
     use domain::{BootId, Capacity, Labels, LogIndex, NodeId, Resources, Timestamp};
-    use state_machine::{Command, Entry, NodeRegistration};
+    use state_machine::{Apply, Command, Entry, NodeRegistration};
 
     const REPO: RepoId = RepoId(1);
 

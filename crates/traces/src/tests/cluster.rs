@@ -11,7 +11,7 @@ use domain::{
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::trace::v1::ResourceSpans;
 use prost::Message as _;
-use state_machine::{AttemptReport, Command, Entry, NodeRegistration, Placement, Progress};
+use state_machine::{Apply, AttemptReport, Command, Entry, NodeRegistration, Placement, Progress};
 
 use crate::{Backlog, Batch, Origin};
 

@@ -9,8 +9,8 @@ use domain::{
 use job_context::contexts::cache_access;
 use raft_store::ProposeError;
 use state_machine::{
-    AddCopies, AttemptReport, Authority, Command, Entry, FinishAttempt, NodeRegistration, Progress, PutCache,
-    SealLogs,
+    AddCopies, Apply, AttemptReport, Authority, Command, Entry, FinishAttempt, NodeRegistration, Progress,
+    PutCache, SealLogs,
 };
 
 use super::requests::own_fence;

@@ -6,7 +6,7 @@ use cluster_state::ClusterState;
 use cluster_state::invariants::{check_state, check_step};
 use domain::{DeliveryId, Fence, LogIndex, NewJob, NodeId, Reply, RepoId, RunId, Timestamp};
 use planner::{Plan, Planner};
-use state_machine::{Command, Effect, Entry};
+use state_machine::{Apply, Command, Effect, Entry};
 
 use crate::scheduling::oracle::Oracle;
 use crate::scheduling::seen::{Fact, Seen};

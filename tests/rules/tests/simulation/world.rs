@@ -17,7 +17,7 @@ use domain::{
     AttemptId, BootId, Capacity, ClusterId, Condition, DeliveryState, Event, EventKind, Fence, JobId, Labels,
     NewJob, NewRun, NodeId, Outcome, Refusal, Reply, Resources, RunId, SpecBytes, Timestamp, TokenId,
 };
-use state_machine::{AttemptReport, Command, Effect, Entry, NodeRegistration, Placement, Progress};
+use state_machine::{Apply, AttemptReport, Command, Effect, Entry, NodeRegistration, Placement, Progress};
 
 use crate::simulation::moves::{Kind, Move};
 use crate::simulation::observer::Observer;

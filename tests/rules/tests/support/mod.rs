@@ -14,7 +14,7 @@ use domain::{
     TokenId, Triggers,
 };
 use planner::{Plan, Planner};
-use state_machine::{AttemptReport, Command, Entry, NodeRegistration, Placement, Progress, RerunJobs};
+use state_machine::{Apply, AttemptReport, Command, Entry, NodeRegistration, Placement, Progress, RerunJobs};
 
 pub const NODE: NodeId = NodeId(1);
 pub const REPO: RepoId = RepoId(1);

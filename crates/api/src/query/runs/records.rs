@@ -75,7 +75,7 @@ impl RunQueries {
     }
 
     pub(crate) fn logs_deleted_by(&self, command: &state_machine::DeleteLogs) -> Vec<AttemptId> {
-        self.state.logs_deleted_by(command).unwrap_or_default()
+        state_machine::logs_deleted_by(&self.state, command).unwrap_or_default()
     }
 
     pub fn is_side_run(&self, id: RunId) -> bool {
@@ -92,7 +92,7 @@ impl RunQueries {
 
     /// Returns the jobs that may still run after the run is cancelled.
     pub fn jobs_after_cancel(&self, run: RunId) -> Vec<JobId> {
-        self.state.jobs_surviving_cancel(run)
+        state_machine::jobs_surviving_cancel(&self.state, run)
     }
 
     pub fn jobs_to_rerun(&self, run: RunId, scope: RerunScope) -> Result<Vec<JobId>, Problem> {

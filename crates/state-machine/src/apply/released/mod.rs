@@ -11,11 +11,11 @@ macro_rules! apply_as {
         $(impl ApplyCommand for $released {
             const ADDS_WORK: bool = $current::ADDS_WORK;
 
-            fn authority(&self) -> Authority {
+            fn authority(&self) -> $crate::Authority {
                 $current::from(self.clone()).authority()
             }
 
-            fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+            fn apply(&self, context: &mut $crate::apply::ApplyContext<'_>) -> $crate::apply::ApplyResult {
                 $current::from(self.clone()).apply(context)
             }
         })*

@@ -115,7 +115,7 @@ impl World {
         // The scheduler and the scaler decide side by side, so either may act on an old state.
         let (state, now, leader) = (&self.log.state, self.wall_clock(), &mut self.leader);
         let plan = leader.planner.plan(state, &leader.leases.candidates(state, clock), now);
-        let demand = state.demand(&leader.leases.unavailable_nodes(state, clock), now);
+        let demand = planner::demand(&state, &leader.leases.unavailable_nodes(state, clock), now);
         let (shrinking, growth) = (leader.scaler.shrink(state, &demand, now), demand.growth(state, now));
         let has_refusals = !WaitExplainer::new(state, now).refused_jobs().is_empty();
         self.log.note_if(has_refusals, "job refused by a pool");
@@ -208,14 +208,14 @@ impl World {
         asked: Timestamp,
         names: &BTreeSet<NodeName>,
     ) -> Result<(), Deposed> {
-        for name in self.log.state.stray_machines(pool, names) {
+        for name in planner::stray_machines(&self.log.state, pool, names) {
             self.log.note("stray");
             self.delete(pool, name);
         }
         let Leader { busy, created_at, .. } = &self.leader;
         let created_at =
             |name: &NodeName| if busy.contains(name) { Some(asked) } else { created_at.get(name).copied() };
-        for retire in self.log.state.unlisted_machines(pool, names, asked, created_at) {
+        for retire in planner::unlisted_machines(&self.log.state, pool, names, asked, created_at) {
             self.log.note("unlisted");
             self.propose(retire)?;
         }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use cluster_state::ClusterState;
 use cluster_state::invariants::{check_state, check_step};
 use domain::{JobId, LogIndex, NodeId, Reply, Timestamp};
-use state_machine::{Command, Effect, Entry};
+use state_machine::{Apply, Command, Effect, Entry};
 
 use super::POOLS;
 

@@ -63,7 +63,8 @@ impl World {
                 FinishAttempt { report, log, copies, warning: "late".to_owned() }.into()
             }
         };
-        if self.state.check_release(&command).is_ok() && self.apply(command)? == Reply::Done {
+        if state_machine::check_release(&self.state, &command).is_ok() && self.apply(command)? == Reply::Done
+        {
             self.seen.output += u64::from(self.state.replicates_blobs());
         }
         Ok(())
