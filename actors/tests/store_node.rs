@@ -60,7 +60,7 @@ async fn run_is_placed_and_finishes_with_the_real_store() {
     };
     let incoming = port.incoming(Protocol::Actors).unwrap();
     let (stop, mut tasks) = (CancellationToken::new(), tokio::task::JoinSet::new());
-    tasks.spawn(port.run(stop.clone()));
+    tasks.spawn(port.run(stop.clone(), Default::default()));
     let store = Store::open(options).await.unwrap();
     let bench = Arc::<Bench>::default();
     let facts = NodeRegistration {

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use api::dto::{CreatedToken, NewToken};
 use api::{Code, Problem};
+use common::tasks::{Task, TaskBoard};
 use domain::NodeId;
 use raft_store::Store;
 use serde::Serialize;
@@ -49,12 +50,16 @@ impl AdminSocket {
     }
 
     /// Runs until the future is dropped.
-    pub(crate) async fn serve(self, store: Store, node: NodeId) {
+    pub(crate) async fn serve(self, store: Store, node: NodeId, board: TaskBoard) {
         loop {
-            let served = async { answer(self.listener.accept().await?.0, &store, node).await };
-            if let Err(error) = served.await {
-                tracing::warn!(%error, "cannot answer a request for a local token");
+            let accepted = self.listener.accept().await;
+            board.record_for(Task::Listeners, "admin.sock", &accepted);
+            let Ok((stream, _)) = accepted else {
                 tokio::time::sleep(ACCEPT_PAUSE).await;
+                continue;
+            };
+            if let Err(error) = answer(stream, &store, node).await {
+                tracing::warn!(%error, "cannot answer a request for a local token");
             }
         }
     }

@@ -295,7 +295,12 @@ pub(crate) fn local_peer(
         storage: storage.clone(),
         secrets: secret_selector(notify.vault.clone()),
         issuer: issuer(config, notify.vault.clone()),
-        connector: Some(forge_sync::Connector::new(replica, notify.clone(), github_app(&config.github_app)?)),
+        connector: Some(forge_sync::Connector::new(
+            replica,
+            notify.clone(),
+            github_app(&config.github_app)?,
+            storage.parts().tasks.clone(),
+        )),
     })
 }
 
@@ -391,6 +396,7 @@ fn attempt_options(
         name,
         attempts,
         budget: disk_budget(config),
+        retention: config.queue.retention(),
         default_image: config.runner.default_image.clone(),
         engine_image: config.runner.engine_image.clone(),
         reachable: reachable(config),

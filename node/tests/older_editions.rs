@@ -111,3 +111,33 @@ jobs:
     team.push(MAIN).await.says(0, "got <> <>");
     team.node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn named_branch_reaches_the_statement_of_a_later_job_but_not_its_caches() {
+    let workflow = "on: push
+jobs:
+  read:
+    runs-on: linux
+    outputs: { word: hello }
+    steps:
+      - { uses: actions/checkout@v4, with: { ref: gh-pages } }
+  publish:
+    runs-on: linux
+    needs: read
+    steps:
+      - run: echo ${{ needs.read.outputs.word }} >NOTE
+      - { uses: actions/cache/save@v4, with: { path: NOTE, key: k } }
+      - { uses: actions/upload-artifact@v4, with: { name: dist, path: NOTE } }";
+    let team = Team::start(workflow, configure).await;
+    team.commit_at("refs/heads/gh-pages", "site");
+    team.set("edition upgrade --to 0.3").await;
+    let ended = team.push(MAIN).await;
+    ended.is("protected_ref", "succeeded").says(1, "Cache saved").says(1, "artifacts count as untrusted: ");
+    let run = id(&ended).parse().unwrap();
+    for index in [0, 1] {
+        let attempt = domain::AttemptId { job: domain::JobId { run, index }, number: 1 };
+        assert_eq!(team.node.store().state().attempt_trust(attempt), Some(domain::TrustLevel::Branch));
+    }
+    assert_eq!(Download::of(&team, &id(&ended)).await.verify("dist", "--ref main").await.code, 1);
+    team.node.stop().await;
+}

@@ -127,6 +127,12 @@ async fn roles_follow_the_forge_and_outlast_its_outage() {
     forge.set_down(true);
     let_roles_age(node).await;
     assert_eq!(statuses().await, [200, 403, 401, 401]);
+    fixtures::wait::until("the failed renewal is on the board", async || {
+        let health = node.get("/v1/health").await.1;
+        let mut tasks = health["tasks"].as_array()?.iter();
+        tasks.any(|task| task["name"] == "role_renewal" && !task["failing_since"].is_null()).then_some(())
+    })
+    .await;
     forge.set_down(false);
     let warnings =
         node.put("/v1/connections/forge", json!({ "groups": ["acmee"] })).await.1["warnings"].to_string();

@@ -74,7 +74,9 @@ pub(crate) async fn watch(
 ) {
     while !sender.is_closed() {
         let (task_disk, at) = (SharedDisk::clone(&disk), dir.clone());
-        let reading = blocking(&*disk, move || Reading::take(&*task_disk, &at, min_free)).await;
+        let reading = tasks
+            .watch(Task::DiskSpace, blocking(&*disk, move || Reading::take(&*task_disk, &at, min_free)))
+            .await;
         tasks.record(Task::DiskSpace, &reading);
         if let Ok(Reading { free, usable, copies_on_write }) = reading {
             metrics::gauge!(crate::metrics::DISK_FREE).set(crate::metrics::to_f64(free));

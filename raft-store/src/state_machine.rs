@@ -342,7 +342,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
                 let file = snapshots.write(&meta, &state)?;
                 Ok(Snapshot { meta: file.meta()?, snapshot: file })
             };
-            let written = blocking(&**self.snapshots.disk(), write).await;
+            let written = self.tasks.watch(Task::Snapshots, blocking(&**self.snapshots.disk(), write)).await;
             self.tasks.record(Task::Snapshots, &written);
             match written {
                 // Do not return this error: Raft would stop for good. The incomplete file is already removed,

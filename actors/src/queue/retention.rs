@@ -60,7 +60,8 @@ async fn archive_regularly(queue: &QueueContext) -> Infallible {
     loop {
         let agreed = queue.replica.state().agreed_setting(&MEMORY_SECONDS);
         let memory = agreed.map_or(queue.options.memory, Duration::from_secs);
-        queue.tasks().record(Task::RunArchiving, &archive(queue, memory).await);
+        let archived = queue.tasks().watch(Task::RunArchiving, archive(queue, memory)).await;
+        queue.tasks().record(Task::RunArchiving, &archived);
         // A new leader may not know the agreed time yet.
         sleep(queue.options.retention_every.min(memory).min(queue.options.memory)).await;
     }

@@ -84,7 +84,10 @@ async fn sign(
 async fn compact_regularly(queue: &QueueContext) -> Infallible {
     loop {
         let keep = statement_retention(&queue.replica.state(), &queue.options);
-        let step = compaction::step(&queue.storage, clock::now(), keep).await;
+        let step = queue
+            .tasks()
+            .watch(Task::StatementCompaction, compaction::step(&queue.storage, clock::now(), keep))
+            .await;
         queue.tasks().record(Task::StatementCompaction, &step);
         match step {
             Ok(true) => {}

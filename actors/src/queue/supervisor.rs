@@ -184,6 +184,7 @@ impl State {
                 Arc::clone(&arguments.replica),
                 arguments.options.outbox.clone(),
                 arguments.options.github_app.clone(),
+                arguments.storage.parts().tasks.clone(),
             ),
         };
         let supervisor = Supervisor::new(arguments.policy.clone());

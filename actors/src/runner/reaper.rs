@@ -62,7 +62,7 @@ pub(super) async fn run(runners: Runners, stop: CancellationToken) -> Result<(),
         if !*runners.ready.borrow() {
             continue;
         }
-        match stop.run_until_cancelled(sweep(&runners)).await {
+        match stop.run_until_cancelled(runners.context.tasks().watch(Task::Cleanup, sweep(&runners))).await {
             // Other checks name a node that reaches no leader, and the next sweep is minutes away.
             Some(Err(error @ Error::Behind(_))) => tracing::debug!(%error, "nothing removed in this sweep"),
             Some(swept) => runners.context.tasks().record(Task::Cleanup, &swept),

@@ -103,6 +103,7 @@ impl NodePlan {
             cache: storage::caches::Limits { entries: 1000, bytes: 1 << 30, ratio: 1000 },
             caches_bytes: 1 << 20,
             budget: containers::eviction::Budget::default(),
+            retention: cluster_state::Retention::default(),
             public_url: "https://ci.example".to_owned(),
             preparation: attempt::Preparation::default(),
             snapshot_lifetime: Duration::from_millis(domain::limits::SNAPSHOT_MILLIS),

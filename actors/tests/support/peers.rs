@@ -50,7 +50,7 @@ pub fn port_child(port: Port) -> Child {
     Child::task("port", move |stop: CancellationToken| {
         let port = port.lock().unwrap().take().unwrap();
         Box::pin(async move {
-            port.run(stop).await;
+            port.run(stop, Default::default()).await;
             Ok(())
         })
     })

@@ -222,9 +222,14 @@ impl<'a, W: Write> Packer<'a, W> {
             let node = match places.first() {
                 Some(CopyLocation::Node(node)) => *node,
                 Some(CopyLocation::Bucket) => return "the bucket".to_owned(),
-                None => return "a removed node".to_owned(),
+                // The state does not say who has lost the last copy: a bucket, a disk or a removed node.
+                None => return "the cluster".to_owned(),
             };
             self.state.last_name_of(node).map_or_else(|| node.to_string(), ToString::to_string)
+        };
+        let why = match places {
+            [] => format!("no node or bucket has a copy; see `troupe cluster forget-lost` ({why})"),
+            _ => why,
         };
         let missing = self.missing.entry(places.first().copied());
         let missing = missing.or_insert_with(|| MissingData { node: name(), why, logs: 0, files: 0 });
@@ -311,5 +316,24 @@ fn expected_digest(state: &ClusterState, part: &str) -> Option<[u8; 32]> {
     match part.strip_prefix(LOG_PREFIX) {
         Some(log) => Some(state.logs.get(&parse_attempt_id(log.strip_suffix(SEALED_SUFFIX)?)?)?.blob.digest),
         None => hex::FromHex::from_hex(part.strip_prefix(FILE_PREFIX)?).ok(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn file_without_any_copy_is_blamed_on_no_node() -> io::Result<()> {
+        let runtime = tokio::runtime::Builder::new_current_thread().build()?;
+        let _entered = runtime.enter();
+        let state = ClusterState::default();
+        let mut out = Writer::new(Vec::new())?;
+        let mut packer = Packer::new(&state, &mut out);
+        packer.add("file", &[], async { Err(io::ErrorKind::NotFound.into()) })?;
+        let missing = &packer.missing[&None];
+        assert_eq!(missing.node, "the cluster");
+        assert!(missing.why.starts_with("no node or bucket has a copy"), "{}", missing.why);
+        Ok(())
     }
 }

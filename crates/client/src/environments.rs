@@ -170,7 +170,9 @@ async fn report_kept_approval(client: &Client, repo: &str, name: &str) -> Result
     let message = format!(
         "the environment {name} keeps its approval; add --no-approval to turn it off, or --approval to keep it"
     );
-    let edition = client.get(&GetRepo { repo: repo.to_owned() }).await?.edition;
+    let repo = client.get(&GetRepo { repo: repo.to_owned() }).await?;
+    // Editions have the names of their releases.
+    let edition = repo.kept_release.unwrap_or(repo.edition);
     if edition.is_empty() || edition.parse().is_ok_and(|edition: Edition| edition < Edition::V0_4) {
         return Err(Problem::new(Code::Conflict, message).into());
     }

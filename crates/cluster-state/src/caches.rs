@@ -56,7 +56,7 @@ impl JobView {
         let Some((run, id)) = run.and_then(|run| Some((run, run.repo?))) else { return VolumeSet::OF_JOB };
         let scope = self.repos().get(&id).map_or(VolumeScope::Job, |repo| repo.volume_scope(&run.event));
         let is_rebuild = self.purpose(attempt.job.run).rebuild_origin().is_some();
-        if is_rebuild || self.influences_on(attempt).iter().any(|one| scope.is_spoiled_by(one)) {
+        if is_rebuild || self.restricting_influences(attempt).any(|one| scope.is_spoiled_by(one)) {
             return VolumeSet::OF_JOB;
         }
         VolumeSet { scope, generation: self.volume_generation(id, node, scope) }

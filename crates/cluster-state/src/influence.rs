@@ -2,7 +2,7 @@
 //!
 //! Caches, statements, stable URLs, identity tokens and reviews all ask here.
 
-use domain::{AttemptId, Influence, InfluenceCause, JobId, Outcome, RunId, TrustLevel};
+use domain::{AttemptId, Influence, InfluenceCause, JobId, NewDefault, Outcome, RunId, TrustLevel};
 
 use crate::{ClusterState, JobView};
 
@@ -10,6 +10,19 @@ impl JobView {
     #[must_use]
     pub fn influences_on(&self, attempt: AttemptId) -> &[Influence] {
         self.influences().get(&attempt).map_or(&[], |all| all)
+    }
+
+    /// Returns whether an influence counts for the identity, caches and volumes of a run's jobs. Every influence counts
+    /// for their artifacts.
+    #[must_use]
+    pub fn is_restricted_by(&self, run: RunId, influence: &Influence) -> bool {
+        let repo = || self.repos().get(&self.runs().get(&run)?.repo?);
+        !influence.is_named_ref()
+            || repo().is_none_or(|repo| self.has_default(repo, NewDefault::BranchesLowerTrust))
+    }
+
+    pub fn restricting_influences(&self, attempt: AttemptId) -> impl Iterator<Item = &Influence> {
+        self.influences_on(attempt).iter().filter(move |one| self.is_restricted_by(attempt.job.run, one))
     }
 
     /// Returns the lowest level among the attempt's run and all that has reached the attempt.
@@ -23,7 +36,7 @@ impl JobView {
     #[must_use]
     pub fn foreign_influence(&self, attempt: AttemptId) -> Option<&Influence> {
         let event = &self.runs().get(&attempt.job.run)?.event;
-        self.influences_on(attempt).iter().find(|one| one.is_foreign_to(event))
+        self.restricting_influences(attempt).find(|one| one.is_foreign_to(event))
     }
 
     /// Returns whether later attempts may take what this one leaves on its node.

@@ -19,7 +19,10 @@ impl ClusterState {
     pub(crate) fn expires_without_labels(&self, repo: Option<RepoId>) -> bool {
         let Some(repo) = repo else { return false };
         self.release < Release::FIFTH
-            || self.repos.get(&repo).is_none_or(|repo| repo.edition().has(NewDefault::MissingLabelsExpire))
+            || self
+                .repos
+                .get(&repo)
+                .is_none_or(|repo| self.has_default(repo, NewDefault::MissingLabelsExpire))
     }
 
     /// Returns the job's labels if it is a workflow job that has been queued for at least 24 hours.

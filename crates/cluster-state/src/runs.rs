@@ -88,10 +88,15 @@ impl ClusterState {
             Some(extra) if !extra.is_empty() => new.labels.iter().chain(extra.iter()).collect(),
             _ => new.labels.clone(),
         };
-        let (resources, sizing) = match *new.is_unsized {
+        let (resources, mut sizing) = match *new.is_unsized {
             true => self.policy().machine(repo.map(|repo| &repo.name), &labels).size(),
             false => (new.resources, Sizing::default()),
         };
+        if self.release >= domain::Release::FIFTH
+            && repo.is_some_and(|repo| !self.has_default(repo, domain::NewDefault::FairSize))
+        {
+            sizing = Sizing { is_unsized: sizing.is_unsized, ..Sizing::default() };
+        }
         let kind = JobDefinition {
             key: shared_str(&new.key),
             name: shared_str(&new.name),

@@ -140,6 +140,19 @@ pub struct Eviction {
     pub reason: Reason,
 }
 
+/// What one pass of eviction must keep, and where it reports.
+#[derive(Clone, Copy)]
+pub struct EvictionPass<'a> {
+    pub needed_images: &'a [String],
+    /// The volumes of these repositories stay, and do not count towards the budget.
+    pub keeps_volumes: &'a (dyn Fn(domain::RepoId) -> bool + Sync),
+    /// These count towards the same budget.
+    pub mirror_bytes: u64,
+    pub removed: &'a (dyn Fn(Eviction) + Sync),
+    /// Gets the failures after which the pass goes on.
+    pub tasks: &'a common::tasks::TaskBoard,
+}
+
 /// The disk usage of a node's images and volumes, and their budget, in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Usage {

@@ -13,7 +13,7 @@ use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use tokio::net::UnixStream;
 
-use super::eviction::{Eviction, Usage};
+use super::eviction::{EvictionPass, Usage};
 use super::job_client::JobClient;
 use super::options::{self, ContainerOptions};
 use super::{ContainerId, Device, Error, Exit, Lease, Mount, Rights};
@@ -206,14 +206,8 @@ pub trait SidecarEngine: Send + Sync {
     ) -> BoxFuture<'a, Result<(), Error>>;
     fn settings<'a>(&'a self, id: &'a ContainerId) -> BoxFuture<'a, Result<ContainerSettings, Error>>;
     /// Removes images and volumes that this node created, least recently used first, while they exceed the
-    /// budget or disk space is low. Calls `removed` for each. Keeps items in use, the images in `needed` and
-    /// the configured images. `mirror_bytes` count towards the same budget.
-    fn evict<'a>(
-        &'a self,
-        needed: &'a [String],
-        mirror_bytes: u64,
-        removed: &'a (dyn Fn(Eviction) + Sync),
-    ) -> BoxFuture<'a, Result<Usage, Error>>;
+    /// budget or disk space is low. Keeps items in use and the configured images.
+    fn evict<'a>(&'a self, pass: EvictionPass<'a>) -> BoxFuture<'a, Result<Usage, Error>>;
     /// Removes the volumes of every repository for which `used` returns false.
     fn forget_volumes<'a>(
         &'a self,

@@ -7,7 +7,7 @@ use std::process::Command;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use containers::eviction::{Budget, Eviction, Kind, Reason};
+use containers::eviction::{Budget, Eviction, EvictionPass, Kind, Reason};
 use containers::sidecar::Volume;
 use containers::{ContainerEngine, ContainerRole, DockerEngine, DockerOptions, Error, SidecarEngine};
 use domain::{RepoId, Resources};
@@ -36,9 +36,14 @@ impl Bench {
 
     async fn evict(&self, needed: &[String]) -> Result<Vec<Eviction>> {
         let removed = Mutex::new(Vec::new());
-        self.executor
-            .evict(needed, 0, &|one| removed.lock().into_iter().for_each(|mut all| all.push(one.clone())))
-            .await?;
+        let pass = EvictionPass {
+            needed_images: needed,
+            keeps_volumes: &|_| false,
+            mirror_bytes: 0,
+            removed: &|one| removed.lock().into_iter().for_each(|mut all| all.push(one.clone())),
+            tasks: &Default::default(),
+        };
+        self.executor.evict(pass).await?;
         // Some engines count a few KiB for an image's metadata.
         let rounded = |one: Eviction| Eviction { bytes: one.bytes - one.bytes % SIZE, ..one };
         Ok(removed.into_inner()?.into_iter().map(rounded).collect())

@@ -1,6 +1,8 @@
 //! Tests the Docker executor with a misbehaving engine: a stub on its own socket that gives the answers that
 //! a test sets.
 
+mod upkeep;
+
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::path::PathBuf;

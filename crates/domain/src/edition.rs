@@ -129,6 +129,11 @@ pub enum NewDefault {
     MachineInLog,
     ProxyFirst,
     TokenAliases,
+    FairSize,
+    TokenNames,
+    PullRequestBranches,
+    VolumeEviction,
+    WarmContainers,
 }
 
 /// The settings of a repository that an edition sets.
@@ -140,7 +145,7 @@ struct Switches<'a> {
 }
 
 impl NewDefault {
-    pub const ALL: [Self; 41] = [
+    pub const ALL: [Self; 46] = [
         Self::BuildMerge,
         Self::ShareStatusNames,
         Self::SeparateVolumes,
@@ -182,6 +187,11 @@ impl NewDefault {
         Self::MachineInLog,
         Self::ProxyFirst,
         Self::TokenAliases,
+        Self::FairSize,
+        Self::TokenNames,
+        Self::PullRequestBranches,
+        Self::VolumeEviction,
+        Self::WarmContainers,
     ];
 
     #[must_use]
@@ -193,7 +203,12 @@ impl NewDefault {
             | Self::ListedSubmodules
             | Self::ListedActionUsers
             | Self::DefaultBranchDispatch
-            | Self::MissingLabelsExpire => Edition::V0_3,
+            | Self::MissingLabelsExpire
+            | Self::FairSize
+            | Self::TokenNames
+            | Self::PullRequestBranches
+            | Self::VolumeEviction
+            | Self::WarmContainers => Edition::V0_3,
             Self::RunnerImage
             | Self::RootlessDocker
             | Self::SafeJobsGoOn
@@ -229,6 +244,26 @@ impl NewDefault {
             | Self::CommittedActions
             | Self::TokenAliases => Edition::V0_5,
         }
+    }
+
+    /// Returns whether this release, one before 0.5, has given the default to all editions, so that its users may rely
+    /// on it. `BranchesLowerTrust` and `OneStatusPerName` are left out, because they only took something away.
+    fn is_imposed_by(self, release: Release) -> bool {
+        let was_for_all = matches!(
+            self,
+            Self::DefaultBranchDispatch
+                | Self::MissingLabelsExpire
+                | Self::FairSize
+                | Self::TokenNames
+                | Self::PullRequestBranches
+                | Self::VolumeEviction
+                | Self::WarmContainers
+                | Self::QuietJobTokens
+                | Self::StatusesOfRefs
+                | Self::MachineInLog
+                | Self::ProxyFirst
+        );
+        was_for_all && (self.since().release()..Release::FIFTH).contains(&release)
     }
 
     /// Returns the name used in the API. Clients depend on these names.
@@ -276,6 +311,11 @@ impl NewDefault {
             Self::MachineInLog => "machine_in_log",
             Self::ProxyFirst => "proxy_first",
             Self::TokenAliases => "token_aliases",
+            Self::FairSize => "fair_size",
+            Self::TokenNames => "token_names",
+            Self::PullRequestBranches => "pull_request_branches",
+            Self::VolumeEviction => "volume_eviction",
+            Self::WarmContainers => "warm_containers",
         }
     }
 
@@ -323,7 +363,12 @@ impl NewDefault {
             | Self::OneStatusPerName
             | Self::MachineInLog
             | Self::ProxyFirst
-            | Self::TokenAliases => {}
+            | Self::TokenAliases
+            | Self::FairSize
+            | Self::TokenNames
+            | Self::PullRequestBranches
+            | Self::VolumeEviction
+            | Self::WarmContainers => {}
         }
     }
 
@@ -367,7 +412,12 @@ impl NewDefault {
             | Self::OneStatusPerName
             | Self::MachineInLog
             | Self::ProxyFirst
-            | Self::TokenAliases => repo.edition().has(self),
+            | Self::TokenAliases
+            | Self::FairSize
+            | Self::TokenNames
+            | Self::PullRequestBranches
+            | Self::VolumeEviction
+            | Self::WarmContainers => repo.has(self),
             Self::JobStatuses => repo.checks.has_job_statuses,
             Self::RootlessDocker => !*repo.docker && repo.rootless_docker() != crate::RootlessDocker::Off,
         }
@@ -382,11 +432,18 @@ impl Repo {
         self.recorded_edition.unwrap_or(unrecorded)
     }
 
+    /// Callers use [`JobView::has_default`], which also knows about an unfinished upgrade.
+    fn has(&self, default: NewDefault) -> bool {
+        self.edition().has(default) || self.kept_release.is_some_and(|release| default.is_imposed_by(release))
+    }
+
     /// Returns the repository in another edition. It gets the defaults of every edition after its own. Going back
     /// keeps the stored settings, because they may be protections.
     #[must_use]
     pub fn in_edition(&self, edition: Edition) -> Self {
         let mut repo = Self { recorded_edition: Some(edition).into(), ..self.clone() };
+        // Whoever chooses an older edition gets exactly its defaults.
+        repo.kept_release = self.kept_release.filter(|kept| *kept <= edition.release()).into();
         let is_new = |default: &NewDefault| edition.has(*default) && !self.edition().has(*default);
         for default in NewDefault::ALL.into_iter().filter(is_new) {
             default.set(Switches {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Event, TokenId, TrustLevel};
+use crate::{Event, Release, TokenId, TrustLevel};
 
 /// Something that has reached an attempt, directly or through another one, and is not its run's own code.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -33,9 +33,27 @@ pub enum InfluenceCause {
     SharedVolume,
     /// A machine of this pool.
     Pool(Arc<str>),
+    /// Like `Source`, for a step that has named an unprotected branch or tag. Since release 0.5.
+    NamedRef(Arc<str>),
 }
 
 impl Influence {
+    /// Returns the influence as the nodes of a release can read it.
+    #[must_use]
+    pub fn for_release(&self, release: Release) -> Self {
+        match &self.cause {
+            InfluenceCause::NamedRef(commit) if release < Release::FIFTH => {
+                Self { cause: InfluenceCause::Source(Arc::clone(commit)), level: self.level }
+            }
+            _ => self.clone(),
+        }
+    }
+
+    #[must_use]
+    pub fn is_named_ref(&self) -> bool {
+        matches!(self.cause, InfluenceCause::NamedRef(_))
+    }
+
     /// Returns whether whoever chose it could not have chosen the code of this event's runs, or has left no commit.
     #[must_use]
     pub fn is_foreign_to(&self, event: &Event) -> bool {
@@ -52,7 +70,7 @@ impl fmt::Display for Influence {
             InfluenceCause::Shell { by, .. } => {
                 write!(f, "{by} had a shell in it, or in a job whose files or outputs it has got")
             }
-            InfluenceCause::Source(commit) => {
+            InfluenceCause::Source(commit) | InfluenceCause::NamedRef(commit) => {
                 write!(f, "it depends on a checkout of {commit}, which is not on its own ref")
             }
             InfluenceCause::OtherRun(name) => {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use reqwest::redirect::Policy;
-use reqwest::{Certificate, Client, ClientBuilder, NoProxy, Proxy, Response, Url};
+use reqwest::{Client, ClientBuilder, NoProxy, Proxy, Response, Url};
 
 use crate::{Refused, Route, Trust, network, resolve};
 
@@ -26,10 +26,7 @@ impl Resolve for EgressResolver {
 }
 
 fn trusting_private_cas() -> ClientBuilder {
-    // This fails only if a TLS crypto provider is already installed, which is fine.
-    drop(rustls::crypto::ring::default_provider().install_default());
-    let pem = network().private_cas(true).unwrap_or_default();
-    Client::builder().tls_certs_merge(Certificate::from_pem_bundle(pem.as_bytes()).unwrap_or_default())
+    crate::tls::trusting(network().private_cas(true).unwrap_or_default())
 }
 
 /// Begins a client for a server that a node's own configuration names, for downloads or for traces. It follows

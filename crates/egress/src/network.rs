@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 use hyper_util::client::proxy::matcher::Matcher;
 use reqwest::{Certificate, Url};
 
+use crate::probe::DirectProbes;
 use crate::{AddressClass, Refused, Trust, classify, resolve};
 
 /// Where Debian, Red Hat, SUSE and Alpine keep the CAs that the machine trusts.
@@ -34,6 +34,7 @@ const CA_VARIABLES: [&str; 8] = [
 /// Behind a proxy, the name servers often do not answer for outside names at all.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 const LOOKUP_PAUSE: Duration = Duration::from_secs(300);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 static NETWORK: OnceLock<Network> = OnceLock::new();
 
@@ -64,6 +65,9 @@ pub enum Route {
     Proxy(String),
 }
 
+/// Returns whether direct routes come first.
+pub type RoutePreference = dyn Fn() -> bool + Send + Sync;
+
 pub struct Network {
     pub(crate) http_proxy: Option<Url>,
     pub(crate) https_proxy: Option<Url>,
@@ -72,9 +76,10 @@ pub struct Network {
     /// Whether the configuration names the proxy, and not the environment.
     pub(crate) is_proxy_configured: bool,
     /// See [`Self::prefer_direct_routes`].
-    prefers_direct_routes: AtomicBool,
+    preference: Mutex<Option<Weak<RoutePreference>>>,
+    probes: DirectProbes,
     private_cas: Option<PrivateCas>,
-    /// When looking up each name, or connecting to each address, has timed out.
+    /// When looking up each name has timed out.
     slow_names: Mutex<BTreeMap<String, Instant>>,
     /// The names that were last reached directly. A failed lookup must not send their tokens to the proxy.
     inside_names: Mutex<BTreeSet<String>>,
@@ -171,7 +176,8 @@ impl Network {
             exceptions: exceptions(&no_proxy),
             no_proxy,
             is_proxy_configured: false,
-            prefers_direct_routes: AtomicBool::new(false),
+            preference: Mutex::default(),
+            probes: DirectProbes::new(PROBE_TIMEOUT),
             private_cas: (!pems.is_empty()).then(|| PrivateCas { pem: pems.concat(), is_configured: false }),
             slow_names: Mutex::default(),
             inside_names: Mutex::default(),
@@ -202,7 +208,7 @@ impl Network {
             }
             Some(Ok(found)) => {
                 inside_names().remove(host);
-                if self.bypasses_proxy(&found).await {
+                if self.bypasses_proxy(url, &found).await {
                     return Ok(Route::Direct(found));
                 }
             }
@@ -217,32 +223,19 @@ impl Network {
         Ok(Route::Proxy(proxy_text(proxy)))
     }
 
-    /// Returns whether there is a proxy that only the environment names.
-    #[must_use]
-    pub fn has_proxy_from_variables(&self) -> bool {
-        !self.is_proxy_configured && (self.http_proxy.is_some() || self.https_proxy.is_some())
-    }
-
-    /// If true, a proxy that only the environment names is used only for servers that take no direct connection.
-    pub fn prefer_direct_routes(&self, is_preferred: bool) {
-        self.prefers_direct_routes.store(is_preferred && self.has_proxy_from_variables(), Ordering::Relaxed);
+    /// While `preference` lives and returns true, a proxy that only the environment names is used only for servers that
+    /// do not answer directly.
+    pub fn prefer_direct_routes(&self, preference: &Arc<RoutePreference>) {
+        *self.preference.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::downgrade(preference));
     }
 
     /// The addresses must have been checked, because this may connect to them.
-    async fn bypasses_proxy(&self, addresses: &[SocketAddr]) -> bool {
-        if !self.prefers_direct_routes.load(Ordering::Relaxed) {
-            return false;
-        }
-        // Often only one of the two families has a route.
-        let of_family = |is_v4| addresses.iter().copied().filter(|one| one.is_ipv4() == is_v4).min();
-        for address in [of_family(true), of_family(false)] {
-            let Some(address) = address else { continue };
-            let connecting = tokio::net::TcpStream::connect(address);
-            if matches!(self.unless_slow(&address.to_string(), connecting).await, Some(Ok(_))) {
-                return true;
-            }
-        }
-        false
+    async fn bypasses_proxy(&self, url: &Url, addresses: &[SocketAddr]) -> bool {
+        let preference =
+            self.preference.lock().unwrap_or_else(PoisonError::into_inner).as_ref().and_then(Weak::upgrade);
+        let is_preferred =
+            preference.is_some_and(|prefers_direct| !self.is_proxy_configured && prefers_direct());
+        is_preferred && self.probes.answers(url, addresses, self.private_cas(true).unwrap_or_default()).await
     }
 
     fn is_inside(&self, address: SocketAddr) -> bool {
@@ -388,19 +381,31 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn older_edition_bypasses_the_proxy_of_variables_if_the_server_answers() {
-        let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let open = [server.local_addr().unwrap()];
-        let deaf = tokio::net::TcpSocket::new_v4().unwrap();
-        deaf.bind("127.0.0.1:0".parse().unwrap()).unwrap();
-        let by_variable = from("", &[("https_proxy", PROXY)]);
-        assert!(!by_variable.bypasses_proxy(&open).await);
-        by_variable.prefer_direct_routes(true);
-        assert!(by_variable.bypasses_proxy(&open).await);
-        assert!(!by_variable.bypasses_proxy(&[deaf.local_addr().unwrap()]).await);
+    async fn older_edition_bypasses_the_proxy_of_variables_only_if_the_server_answers() {
+        use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let open = [listener.local_addr().unwrap()];
+        let mut server = tokio::task::JoinSet::new();
+        server.spawn(async move {
+            while let Ok((mut stream, _)) = listener.accept().await {
+                if stream.read(&mut [0; 4096]).await.is_ok_and(|bytes| bytes > 0) {
+                    drop(stream.write_all(b"HTTP/1.1 404 Not Found\r\n\r\n").await);
+                }
+            }
+        });
+        let [http, https] =
+            ["http", "https"].map(|scheme| Url::parse(&format!("{scheme}://{}/a", open[0])).unwrap());
+        let mut by_variable = from("", &[("https_proxy", PROXY)]);
+        by_variable.probes = DirectProbes::new(Duration::from_secs(60));
+        assert!(!by_variable.bypasses_proxy(&http, &open).await);
+        let always: Arc<RoutePreference> = Arc::new(|| true);
+        by_variable.prefer_direct_routes(&always);
+        assert!(by_variable.bypasses_proxy(&http, &open).await);
+        assert!(!by_variable.bypasses_proxy(&https, &open).await, "TCP connects, but TLS fails");
         let configured = from(PROXY, &[]);
-        configured.prefer_direct_routes(true);
-        assert!(!configured.bypasses_proxy(&open).await);
+        configured.prefer_direct_routes(&always);
+        assert!(!configured.bypasses_proxy(&http, &open).await);
     }
 
     #[test]

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use clock::now;
 use cluster_state::ClusterState;
+use common::tasks::TaskBoard;
 use domain::{ConnectionSettings, ContactKind, Reply, RepoId, Sealed};
 use forge_api::ForgeClient;
 use forge_api::github::App;
@@ -35,11 +36,17 @@ pub(crate) struct Shared {
     pub(crate) installation_tokens: InstallationTokens,
     pub(crate) bot_logins: BotLogins,
     pub(crate) tasks: TaskTracker,
+    pub(crate) board: TaskBoard,
 }
 
 impl Connector {
     #[must_use]
-    pub fn new(replica: SharedReplica, settings: notify::Settings, configured_app: Option<App>) -> Self {
+    pub fn new(
+        replica: SharedReplica,
+        settings: notify::Settings,
+        configured_app: Option<App>,
+        board: TaskBoard,
+    ) -> Self {
         let (client, renewals, installation_tokens, bot_logins, tasks) = Default::default();
         Self(Arc::new(Shared {
             replica,
@@ -50,6 +57,7 @@ impl Connector {
             installation_tokens,
             bot_logins,
             tasks,
+            board,
         }))
     }
 

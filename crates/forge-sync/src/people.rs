@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use clock::now;
 use common::lock;
+use common::tasks::Task;
 use domain::limits::{MAX_GROUPS, MAX_NAME_BYTES};
 use domain::{Digest, Fence, Person, PersonId, Profile, Refusal, Release, Sealed, TokenId};
 use forge_api::Error::{Rejected, Unavailable};
@@ -270,11 +271,12 @@ impl Connector {
         if let Some((_, renewal)) = last.as_ref().filter(|(until, _)| Instant::now() < *until) {
             return renewal.clone();
         }
-        let (delay, renewal) = match self.renew_or_sign_out(id, max_age).await {
+        let renewed = self.renew_or_sign_out(id, max_age).await;
+        self.0.board.record_for(Task::RoleRenewal, id, &renewed);
+        let (delay, renewal) = match renewed {
             Ok(true) => (Duration::ZERO, Renewal::Settled),
             Ok(false) => (RETRY_DELAY, Renewal::Settled),
             Err(error) => {
-                tracing::info!(person = %id, %error, "cannot renew the roles of a person");
                 // An outage may be limited to the requests that a renewal needs.
                 let is_refused = matches!(&error, Error::Server(error) if !matches!(error, Unavailable(_)));
                 match is_refused && self.works_for_others(id).await {

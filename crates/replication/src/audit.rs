@@ -77,7 +77,7 @@ impl ClusterStorage {
 
     pub(crate) async fn archive_audit_regularly(&self) -> Infallible {
         loop {
-            let archived = self.archive_audit().await;
+            let archived = self.parts.tasks.watch(Task::AuditArchiving, self.archive_audit()).await;
             self.parts.tasks.record(Task::AuditArchiving, &archived);
             if matches!(archived, Ok(true)) {
                 continue;

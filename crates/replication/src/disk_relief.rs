@@ -48,7 +48,9 @@ impl ClusterStorage {
         loop {
             let blobs = self.parts.blobs.clone();
             let relieved = match blocking(move || blobs.disk_space()).await {
-                Ok(space) => self.relieve_disk(space, clock::now()).await,
+                Ok(space) => {
+                    self.parts.tasks.watch(Task::DiskRelief, self.relieve_disk(space, clock::now())).await
+                }
                 Err(error) => Err(error),
             };
             self.parts.tasks.record(Task::DiskRelief, &relieved);

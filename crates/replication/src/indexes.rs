@@ -151,8 +151,12 @@ impl ClusterStorage {
                 None => is_behind || index.file.is_broken() || may_retry && !progress.missing.is_empty(),
             };
             if is_due {
-                let progress =
-                    self.update_index(kind, read_entries, tried_at.is_none()).await.unwrap_or_else(|error| {
+                let progress = self
+                    .parts
+                    .tasks
+                    .watch(kind.task(), self.update_index(kind, read_entries, tried_at.is_none()))
+                    .await
+                    .unwrap_or_else(|error| {
                         let pending = kind.sources(&self.parts.replica.state()).len();
                         Progress { failure: Some(error.to_string()), pending, ..Progress::default() }
                     });

@@ -67,7 +67,8 @@ impl ClusterStorage {
         };
         loop {
             let before = nodes();
-            self.parts.tasks.record(Task::CopySurvey, &self.survey().await);
+            let surveyed = self.parts.tasks.watch(Task::CopySurvey, self.survey()).await;
+            self.parts.tasks.record(Task::CopySurvey, &surveyed);
             let changed = async {
                 while nodes() == before {
                     sleep(STATE_POLL_INTERVAL).await;
@@ -232,7 +233,8 @@ impl ClusterStorage {
             let own = blocking(move || Ok(storage.local_blobs(&storage.parts.replica.state()))).await;
             let mut scrubbed = Ok(());
             for blob in own.unwrap_or_default() {
-                scrubbed = scrubbed.and(self.repair(blob, self.local_place()).await);
+                let repair = self.repair(blob, self.local_place());
+                scrubbed = scrubbed.and(self.parts.tasks.watch(Task::DiskScrub, repair).await);
                 sleep(Duration::from_secs_f64(
                     blob.size.max(SCRUB_MIN_BYTES) as f64 / SCRUB_BYTES_PER_SECOND,
                 ))
@@ -262,14 +264,22 @@ impl ClusterStorage {
             if is_doubted {
                 earliest = Instant::now() + MIN_BUCKET_SCRUB_INTERVAL;
             }
-            let listing = async { crate::BucketListing::read(self.bucket()?).await }.await;
+            let listing = tasks
+                .watch(Task::BucketScrub, async { crate::BucketListing::read(self.bucket()?).await })
+                .await;
             let Ok(listing) = listing else {
                 tasks.record(Task::BucketScrub, &listing);
                 continue;
             };
-            tasks.record(Task::BucketScrub, &self.scrub_bucket(&listing, clock::now()).await);
+            let scrubbed = tasks.watch(Task::BucketScrub, self.scrub_bucket(&listing, clock::now())).await;
+            tasks.record(Task::BucketScrub, &scrubbed);
             if leads && self.uses_bucket(&self.parts.replica.state()) {
-                let deleted = self.collect_bucket(&listing, COLLECTION_INTERVAL, clock::now()).await;
+                let deleted = tasks
+                    .watch(
+                        Task::BucketCollection,
+                        self.collect_bucket(&listing, COLLECTION_INTERVAL, clock::now()),
+                    )
+                    .await;
                 tasks.record(Task::BucketCollection, &deleted);
                 if let Ok(objects @ 1..) = deleted {
                     tracing::info!(objects, "deleted unused objects in the bucket");

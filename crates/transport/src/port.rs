@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use common::tasks::{Task, TaskBoard};
 use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
@@ -182,7 +183,7 @@ impl Port {
     }
 
     /// Accepts connections until `shutdown`, then aborts unfinished handshakes.
-    pub async fn run(self, shutdown: CancellationToken) {
+    pub async fn run(self, shutdown: CancellationToken, board: TaskBoard) {
         // Drop the receivers that nobody took, so that links for those protocols are closed at once.
         drop(self.receivers);
         let mut handshakes = JoinSet::new();
@@ -192,6 +193,7 @@ impl Port {
                 Some(_) = handshakes.join_next() => continue,
                 accepted = self.listener.accept() => accepted,
             };
+            board.record_for(Task::Listeners, "cluster port", &accepted);
             match accepted {
                 Ok((tcp, remote)) => match Arc::clone(&self.shared.handshakes).try_acquire_owned() {
                     Ok(permit) => {
@@ -209,11 +211,40 @@ impl Port {
                     }
                 },
                 // The process is probably out of file descriptors. Pause to avoid a busy loop.
-                Err(error) => {
-                    tracing::warn!(%error, "failed to accept a connection on the cluster port");
-                    tokio::time::sleep(Duration::from_millis(50)).await;
-                }
+                Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
             }
         }
+    }
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use std::os::fd::AsFd;
+
+    use super::*;
+    use crate::ca;
+
+    #[tokio::test]
+    async fn failed_accept_reaches_the_board() -> Result<(), Box<dyn std::error::Error>> {
+        let dir = tempfile::tempdir()?;
+        let authority = dir.path().join("ca");
+        ca::init(&authority)?;
+        let files = ca::issue(&authority, &dir.path().join("a"), &"a".parse()?, 30)?;
+        let port = Port::bind("127.0.0.1:0", Identity::load(files)?, Limits::default()).await?;
+        // Linux fails every accept on a listener that is shut down.
+        let socket = std::net::TcpStream::from(port.listener.as_fd().try_clone_to_owned()?);
+        socket.shutdown(std::net::Shutdown::Read)?;
+        let board = TaskBoard::default();
+        let mut running = JoinSet::new();
+        running.spawn(port.run(CancellationToken::new(), board.clone()));
+        let reported = async {
+            while board.statuses().is_empty() {
+                tokio::task::yield_now().await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(60), reported).await?;
+        let status = board.statuses().remove(0);
+        assert!(status.task == Task::Listeners && status.outage.is_some(), "{status:?}");
+        Ok(())
     }
 }

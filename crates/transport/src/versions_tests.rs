@@ -39,7 +39,7 @@ impl Server {
             Protocol::ALL.into_iter().map(|p| port.incoming(p)).collect::<std::result::Result<_, _>>()?;
         let counters = Box::new(port.counters());
         let mut run = JoinSet::new();
-        run.spawn(port.run(CancellationToken::new()));
+        run.spawn(port.run(CancellationToken::new(), Default::default()));
         Ok(Self { addr, links, counters, _run: run })
     }
 }

@@ -40,7 +40,7 @@ impl Member {
         let raft = port.incoming(Protocol::Raft)?;
         let counters = Box::new(port.counters());
         let mut run = JoinSet::new();
-        run.spawn(port.run(CancellationToken::new()));
+        run.spawn(port.run(CancellationToken::new(), Default::default()));
         Ok(Self { addr, fingerprint, strangers, raft, counters, _run: run })
     }
 

@@ -37,7 +37,7 @@ impl Server {
         let counters = Box::new(port.counters());
         let stop = CancellationToken::new();
         let mut run = tokio::task::JoinSet::new();
-        run.spawn(port.run(stop.clone()));
+        run.spawn(port.run(stop.clone(), Default::default()));
         Ok(Self { addr, raft, others, counters, _run: run, _stop: stop.drop_guard() })
     }
 

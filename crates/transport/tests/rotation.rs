@@ -40,7 +40,7 @@ impl Node {
         let port = Port::bind("127.0.0.1:0", identity.clone(), Limits::default()).await?;
         let (addr, raft) = (port.local_addr()?.to_string(), Mutex::new(port.incoming(Protocol::Raft)?));
         let (now, mut tasks) = (Arc::new(Notify::new()), JoinSet::new());
-        tasks.spawn(port.run(CancellationToken::new()));
+        tasks.spawn(port.run(CancellationToken::new(), Default::default()));
         let watched = (identity.clone(), Arc::clone(&now));
         tasks.spawn(async move {
             watched.0.watch(every, &watched.1, &CancellationToken::new(), &Default::default()).await

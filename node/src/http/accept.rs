@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use common::tasks::{Task, TaskBoard};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -53,6 +54,7 @@ pub async fn serve(
     to: Destination,
     shutdown: CancellationToken,
     grace: Duration,
+    board: TaskBoard,
 ) {
     let (open, tasks) = (Arc::new(ConnectionCounts::new(&limits)), TaskTracker::new());
     let timeout = Duration::from_millis(limits.header_timeout_ms);
@@ -61,6 +63,7 @@ pub async fn serve(
             () = shutdown.cancelled() => break,
             accepted = listener.accept() => accepted,
         };
+        board.record_for(Task::Listeners, "HTTP port", &accepted);
         match accepted {
             Ok((stream, remote)) => match open.try_reserve(remote.ip()) {
                 Some(slot) => {
@@ -82,9 +85,8 @@ pub async fn serve(
                     drop(stream);
                 }
             },
-            Err(error) => {
+            Err(_) => {
                 // The process has probably run out of file descriptors. Wait for connections to close.
-                tracing::warn!(%error, "cannot accept an HTTP connection");
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
         }

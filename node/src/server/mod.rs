@@ -113,7 +113,7 @@ impl Server {
         let (shutdown, tasks, streams) =
             (process.shutdown.clone(), process.tasks.clone(), TaskTracker::new());
         let links = Arc::new(port.counters());
-        tasks.spawn(port.run(shutdown.child_token()));
+        tasks.spawn(port.run(shutdown.child_token(), board.clone()));
         let store = Box::pin(Store::open(Options {
             data_dir: config.node.data_dir.clone(),
             node,
@@ -148,7 +148,7 @@ impl Server {
         let mailer = mailer.filter(|_| !is_drill);
         let trace_destination = trace_destination.filter(|_| !is_drill);
         let followed = store.clone();
-        process.spawn(proxy::follow_edition(store.applied(), move || followed.state()));
+        process.spawn(proxy::follow_edition(move || followed.state()));
         store.accept_joins(strangers, signer, managed_keys::source(config));
         if let Some(renewal) = renewal {
             process.spawn(renewal.repeat());
@@ -215,6 +215,7 @@ impl Server {
                 Arc::new(store.clone()),
                 notify.clone(),
                 wiring::github_app(&config.github_app)?,
+                process.board.clone(),
             ),
             mirrors: mirrors.clone(),
             sources,
@@ -245,7 +246,7 @@ impl Server {
             process.spawn(exporter.run(actors.gateway().clone()));
         }
         match AdminSocket::bind(&config.node.data_dir) {
-            Ok(socket) => process.spawn(socket.serve(store.clone(), node)),
+            Ok(socket) => process.spawn(socket.serve(store.clone(), node, process.board.clone())),
             Err(error) => {
                 tracing::warn!(%error, "cannot open admin.sock, so `troupe login --local` will fail")
             }

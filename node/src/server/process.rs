@@ -110,7 +110,15 @@ impl Process {
 
     pub(super) fn serve_http(&self, config: &Config, listener: TcpListener, to: Destination) {
         let (https, stop) = (self.https.clone(), self.shutdown.clone());
-        self.tasks.spawn(crate::http::serve(listener, https, config.http.clone(), to, stop, SHUTDOWN_GRACE));
+        self.tasks.spawn(crate::http::serve(
+            listener,
+            https,
+            config.http.clone(),
+            to,
+            stop,
+            SHUTDOWN_GRACE,
+            self.board.clone(),
+        ));
     }
 
     pub(super) async fn wait_for_tasks(&self) {

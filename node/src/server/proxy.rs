@@ -3,22 +3,21 @@
 use std::sync::Arc;
 
 use cluster_state::ClusterState;
-use domain::{LogIndex, NewDefault};
-use tokio::sync::watch;
+use domain::NewDefault;
+use egress::RoutePreference;
 
-/// Ends at once if the edition makes no difference in this node's network.
-pub(super) async fn follow_edition(
-    mut applied: watch::Receiver<LogIndex>,
-    state: impl Fn() -> Arc<ClusterState>,
-) {
-    // A new cluster and an idle worker have no repositories, and know no edition yet.
-    let is_older =
-        |state: &ClusterState| !state.repos.is_empty() && !state.edition().has(NewDefault::ProxyFirst);
-    let network = egress::network();
-    while network.has_proxy_from_variables() {
-        network.prefer_direct_routes(is_older(&state()));
-        if applied.changed().await.is_err() {
-            return;
-        }
+/// Takes effect at once, and until the returned future is dropped. The process's network must not keep a store open.
+pub(super) fn follow_edition(
+    state: impl Fn() -> Arc<ClusterState> + Send + Sync + 'static,
+) -> impl Future<Output = ()> {
+    let preference: Arc<RoutePreference> = Arc::new(move || {
+        let state = state();
+        // A new cluster and an idle worker have no repositories, and know no edition yet.
+        !state.repos.is_empty() && !state.cluster_has(NewDefault::ProxyFirst)
+    });
+    egress::network().prefer_direct_routes(&preference);
+    async move {
+        let _kept = preference;
+        std::future::pending().await
     }
 }

@@ -51,7 +51,7 @@ impl Worker {
         clock::follow(uplink.clock());
         process.spawn(Arc::clone(&uplink).run());
         let followed = Arc::clone(&uplink);
-        process.spawn(super::proxy::follow_edition(uplink.applied(), move || followed.state()));
+        process.spawn(super::proxy::follow_edition(move || followed.state()));
         let (started, link) = (Arc::new(OnceLock::new()), Arc::clone(&uplink));
         let parts = Arc::clone(&started);
         let readiness = Box::new(move || readiness(node, &link, parts.get()));

@@ -117,7 +117,7 @@ impl Voter {
         let port = Port::bind(&seeds[number], certified.clone(), Limits::default()).await?;
         let incoming = Box::new(port.incoming(Protocol::Raft)?);
         let mut tasks = JoinSet::new();
-        tasks.spawn(port.run(CancellationToken::new()));
+        tasks.spawn(port.run(CancellationToken::new(), Default::default()));
         let id = identity::load_or_create(&LocalDisk, &data_dir)?;
         let options = Options {
             data_dir: data_dir.clone(),

@@ -44,7 +44,7 @@ impl Alone {
         let (of_actors, strangers) = (port.incoming(Protocol::Actors)?, port.join_connections()?);
         let signer = ca::Signer::load(&dir.join("ca/ca.pem"), &dir.join("ca/ca-key.pem"))?;
         let mut tasks = JoinSet::new();
-        tasks.spawn(port.run(CancellationToken::new()));
+        tasks.spawn(port.run(CancellationToken::new(), Default::default()));
         let store = Store::open(Options {
             data_dir: dir.join("data"),
             node: NodeId(ME),

@@ -233,7 +233,7 @@ async fn start(
     let incoming = port.incoming(Protocol::Raft)?;
     let stop = CancellationToken::new();
     let mut tasks = JoinSet::new();
-    tasks.spawn(port.run(stop.clone()));
+    tasks.spawn(port.run(stop.clone(), Default::default()));
     let opened = Store::open(Options {
         data_dir: data_dir.to_owned(),
         node: identity::load_or_create(&LocalDisk, data_dir)?,

@@ -104,3 +104,33 @@ def token_keeps_its_right(project: Project) -> Steps:
     yield None
     codes = [project.cluster.try_cli(f"{words} --token {token}").returncode for words in ("runs", "submit true")]
     yield {"reads": codes[0], "submits": codes[1] == 0, "refusal": codes[1]}
+
+
+@documented("0.4", code=0, branch="main")
+def older_edition_keeps_what_its_last_release_did(project: Project) -> Steps:
+    project.register(workflow(test=job("true")), reports_to="gitlab")
+    project.cli("edition upgrade REPO --to 0.3")
+    project.cli("environment set REPO live --approval")
+    yield None
+    done = project.cluster.try_cli(f"environment set {project.name} live")
+    yield project.build("new") | {"code": done.returncode, "branch": project.final_status("troupe / CI").get("ref")}
+
+
+@documented("0.1 0.2", has_name=False)
+@documented("0.3 0.4", has_name=True)
+def token_is_the_actor(project: Project) -> Steps:
+    project.register(workflow("workflow_dispatch", say=job("echo saw actor=$GITHUB_ACTOR")))
+    token = project.cli("token create starter --right submit")
+    yield None
+    [run] = project.runs_of(project.cli(f"dispatch REPO ci.yml --token {token}"))
+    yield {"has_name": project.effects(run)["actor"] == "token:starter"}
+
+
+@documented("0.2", finds_pull_request=False)
+@documented("0.3 0.4", finds_pull_request=True)
+def runs_are_filtered_by_branch(project: Project) -> Steps:
+    project.register(workflow("pull_request", test=job("true")))
+    yield None
+    [run] = project.open_pull_request("topic")
+    found = project.cluster.get(f"runs?repo={project.name}&branch=topic")["items"]
+    yield {"finds_pull_request": run in [one["id"] for one in found]}

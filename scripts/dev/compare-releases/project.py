@@ -66,11 +66,23 @@ class Project:
             "before": before,
             "after": commit,
             "head_commit": {"id": commit, "message": note},
-            "repository": self.cluster.forge.describe(self.folder.name),
-            "sender": {"login": "ann"},
         }
+        return self.send_webhook("push", commit, body)
+
+    def open_pull_request(self, branch: str) -> list[str]:
+        repo = self.cluster.forge.describe(self.folder.name)
+        base = {"ref": "main", "sha": self.git("rev-parse", "HEAD"), "repo": repo}
+        commit = self.commit("NOTE", branch)
+        self.git("branch", branch)
+        self.git("update-ref", "refs/pull/1/head", commit)
+        self.git("reset", "--quiet", "--hard", "HEAD~")
+        request = {"number": 1, "title": branch, "base": base, "head": {"ref": branch, "sha": commit, "repo": repo}}
+        return self.send_webhook("pull_request", commit, {"action": "opened", "number": 1, "pull_request": request})
+
+    def send_webhook(self, event: str, key: str, fields: dict[str, Any]) -> list[str]:
+        body = fields | {"repository": self.cluster.forge.describe(self.folder.name), "sender": {"login": "ann"}}
         signature = hmac.new(WEBHOOK_SECRET.encode(), json.dumps(body).encode(), "sha256").hexdigest()
-        headers = {"X-GitHub-Event": "push", "X-GitHub-Delivery": commit, "X-Hub-Signature-256": f"sha256={signature}"}
+        headers = {"X-GitHub-Event": event, "X-GitHub-Delivery": key, "X-Hub-Signature-256": f"sha256={signature}"}
         return self.runs_of(json.loads(self.cluster.request("POST", f"/v1/hooks/{self.name}", body, headers))["delivery"])
 
     def runs_of(self, delivery: str) -> list[str]:

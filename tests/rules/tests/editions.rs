@@ -139,15 +139,61 @@ fn forks_get_an_engine_only_if_an_administrator_allows_it_and_never_one_with_roo
     }
 }
 
+fn raise_to_fifth(cluster: &mut Cluster) {
+    cluster.register(node_facts(NODE.0, "0.5.0"));
+    cluster.done(RaiseRelease { to: Release::FIFTH });
+}
+
 #[test]
 fn job_of_the_oldest_edition_waits_for_its_labels_for_ever() {
+    let mut cluster = Cluster::of_second_release();
+    cluster.push(vec![run(1, vec![job_for("windows")])]);
+    let due = domain::Timestamp(START + domain::limits::MISSING_LABELS_MILLIS);
+    raise_to_fifth(&mut cluster);
+    assert_eq!(cluster.state.expired_jobs(due), []);
+    cluster.done(SwitchEdition { to: Edition::V0_3, includes_cluster: false, repos: vec![REPO] });
+    assert_eq!(cluster.state.expired_jobs(due), [job(1, 0)]);
+}
+
+#[test]
+fn defaults_that_the_fourth_release_has_imposed_stay_until_an_older_edition_is_chosen() {
+    let imposed = |cluster: &Cluster, id| {
+        [
+            cluster.state.repo_has(id, NewDefault::QuietJobTokens),
+            cluster.state.cluster_has(NewDefault::ProxyFirst),
+        ]
+    };
     let mut cluster = upgraded(Cluster::of_third_release());
     cluster.push(vec![run(1, vec![job_for("windows")])]);
     let due = domain::Timestamp(START + domain::limits::MISSING_LABELS_MILLIS);
     assert_eq!(cluster.state.expired_jobs(due), [job(1, 0)], "logs of 0.4 must replay alike");
-    cluster.register(node_facts(NODE.0, "0.5.0"));
-    cluster.done(RaiseRelease { to: Release::FIFTH });
-    assert_eq!(cluster.state.expired_jobs(due), []);
-    cluster.done(SwitchEdition { to: Edition::V0_3, includes_cluster: false, repos: vec![REPO] });
+    assert_eq!(imposed(&cluster, REPO), [true; 2]);
+    raise_to_fifth(&mut cluster);
+    change_repo(&mut cluster, |put| put.public_badges = true.into());
+    cluster.reply(put_named_repo(OTHER, "o/new"));
     assert_eq!(cluster.state.expired_jobs(due), [job(1, 0)]);
+    assert_eq!([REPO, OTHER].map(|id| imposed(&cluster, id)), [[true; 2]; 2]);
+    assert!(!cluster.state.repo_has(REPO, NewDefault::RunnerImage));
+    assert!(
+        repo(&cluster, OTHER)
+            .changes_in_edition(Edition::V0_3)
+            .contains(&(NewDefault::QuietJobTokens, false))
+    );
+    cluster.done(SwitchEdition { to: Edition::V0_3, includes_cluster: false, repos: vec![REPO, OTHER] });
+    assert_eq!(imposed(&cluster, REPO), [false; 2]);
+}
+
+#[test]
+fn job_without_a_size_and_the_queue_stay_as_in_the_last_release() {
+    for (mut cluster, has_fair_memory, groups) in [
+        (Cluster::new(), false, 1),
+        (Cluster::of_second_release(), false, 0),
+        (Cluster::of_third_release(), true, 0),
+    ] {
+        raise_to_fifth(&mut cluster);
+        cluster.push(vec![run(1, vec![domain::NewJob { is_unsized: true.into(), ..job_for("linux") }])]);
+        assert_eq!(cluster.state.jobs.get(&job(1, 0)).unwrap().sizing.has_fair_memory, has_fair_memory);
+        assert_eq!(cluster.state.policy().groups.len(), groups);
+        assert!(!cluster.state.repo_has(REPO, NewDefault::QuietJobTokens));
+    }
 }

@@ -31,14 +31,12 @@ const REPORTED_ELSEWHERE: &[&str] = &[
     // A caller gets the error, or gets no answer.
     "crates/api/src/auth.rs",
     "crates/replication/src/bulk/",
-    "node/src/admin_socket.rs",
     "node/src/http/",
     "raft-store/src/client.rs",
     "raft-store/src/proposer.rs",
     // The checks `quorum`, `nodes`, `workers` and `quarantine` find the outcome.
     "actors/src/gateway/sessions.rs",
     "actors/src/queue/supervisor.rs",
-    "crates/transport/src/port.rs",
     "crates/workers/src/hub/links.rs",
     "crates/workers/src/uplink/mod.rs",
     "raft-store/src/bootstrap.rs",

@@ -173,6 +173,13 @@ fn describe(default: NewDefault) -> &'static str {
         NewDefault::MachineInLog => {
             "the log of a job in a container begins with five lines about its machine"
         }
+        NewDefault::FairSize => "a job without a size gets a fair part of its node's memory, and idle CPUs",
+        NewDefault::TokenNames => "github.actor has a token's name instead of its id",
+        NewDefault::PullRequestBranches => {
+            "the filter `branch` also finds the runs of that branch's pull requests"
+        }
+        NewDefault::VolumeEviction => "unused volumes are removed under the disk budget",
+        NewDefault::WarmContainers => "jobs may start in warm containers",
         NewDefault::ProxyFirst => {
             "in a cluster of this edition, nodes always reach public servers through the proxy that their variables name"
         }

@@ -222,6 +222,10 @@ pub struct RepoView {
     /// The edition whose defaults the repository has, such as `0.4`.
     #[serde(default)]
     pub edition: String,
+    /// A release newer than the edition, some of whose defaults the repository has kept; usually missing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "String")]
+    pub kept_release: Option<String>,
     /// True if other repositories may use this repository's actions and workflows.
     pub shares_actions: bool,
     /// True if the repository's badges can be read without a token.
@@ -328,6 +332,7 @@ impl RepoView {
             docker: *repo.docker,
             rootless_docker: repo.rootless_docker().into(),
             edition: repo.edition().to_string(),
+            kept_release: state.kept_release_of(repo).map(|release| release.to_string()),
             shares_actions: *repo.shares_actions,
             public_badges: *repo.public_badges,
             reuse_setup: *repo.reuses_setup,

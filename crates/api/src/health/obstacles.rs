@@ -34,7 +34,7 @@ pub fn watch(
     let guard = async move {
         let Some(executor) = executor else { return };
         loop {
-            let ensured = executor.ensure_firewall().await;
+            let ensured = tasks.watch(Task::Firewall, executor.ensure_firewall()).await;
             tasks.record(Task::Firewall, &ensured);
             match ensured {
                 Ok(()) => drop(sender.send_replace(None)),

@@ -43,7 +43,8 @@ async fn switch_edition(call: &mut Call<'_, SwitchEdition>) -> Result<EditionSwi
     for (name, id) in queries.repo_names() {
         let is_chosen =
             input.repos.is_empty() || input.repos.iter().any(|one| names::matches(one, name.as_str()));
-        if let Some(repo) = queries.repo(*id).filter(|repo| is_chosen && repo.edition() != to) {
+        let differs = |repo: &domain::Repo| repo.edition() != to || !repo.changes_in_edition(to).is_empty();
+        if let Some(repo) = queries.repo(*id).filter(|repo| is_chosen && differs(repo)) {
             ids.push(*id);
             repos.push(EditionChangesView::new(repo, to));
         }

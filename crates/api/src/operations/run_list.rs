@@ -55,11 +55,14 @@ fn read_filter(queries: &Queries, request: &Request) -> Result<RunFilter, Proble
             format!("{} words, expected at most {MAX_SEARCH_WORDS}", words.len()),
         ));
     }
+    let branch = text("branch")?;
+    let older_repos = queries.repos_without(domain::NewDefault::PullRequestBranches);
     Ok(RunFilter {
         outcome: request.choice("outcome", &RUN_OUTCOMES)?,
         event: request.choice("event", EVENTS)?,
         number: request.param("number")?,
-        branch: text("branch")?,
+        repos_by_ref_only: if branch.is_empty() { Vec::new() } else { older_repos.collect() },
+        branch,
         commit: prefix_param(request, "commit", 64, "hexadecimal digits", u8::is_ascii_hexdigit)?,
         workflow: text("workflow")?.to_lowercase(),
         senders: matching_senders(queries, &text("sender")?.to_lowercase()),

@@ -160,6 +160,10 @@ impl Queries {
         self.state.repo_names.iter().filter(|(_, id)| self.can_see(Subject::Repo(**id)))
     }
 
+    pub(crate) fn repos_without(&self, default: domain::NewDefault) -> impl Iterator<Item = RepoId> {
+        self.repo_names().map(|(_, id)| *id).filter(move |id| !self.state.repo_has(*id, default))
+    }
+
     /// Returns whether a name, or a prefix followed by `*`, matches a repository.
     fn has_repo_matching(&self, pattern: &str) -> bool {
         self.repo_names().any(|(name, _)| domain::names::matches(pattern, name.as_str()))

@@ -222,7 +222,7 @@ pub(super) async fn run(ctx: &StepContext, with: &RawInputs) -> Result<BuiltinOu
         if let Some(influence) = source_trust::judge(&node.mirrors, repo, &ctx.event, &source, &found).await?
         {
             let trusted_ref = inputs.get(source_trust::TRUSTED_REF_INPUT);
-            source_trust::record(ctx, repo, influence, &git_ref, trusted_ref).await?;
+            source_trust::record(ctx, influence, &git_ref, trusted_ref).await?;
         }
     }
     record_source(ctx, name, &source.url, &git_ref, &commit).await?;

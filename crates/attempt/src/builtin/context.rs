@@ -72,7 +72,8 @@ impl StepContext {
         let new =
             Vec::from_iter(self.node.replica.view().influences_on(self.attempt).iter().skip(known).cloned());
         for influence in new {
-            self.output.write_line(&influence_notice(&influence, &self.event)).await;
+            let notice = influence_notice(&*self.node.replica.view(), self.attempt, &influence, &self.event);
+            self.output.write_line(&notice).await;
         }
         Ok(())
     }

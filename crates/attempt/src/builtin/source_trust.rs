@@ -1,6 +1,6 @@
 //! Judges a checkout of the run's own repository that names another ref or commit (docs/adr/0061).
 
-use domain::{Event, Influence, InfluenceCause, NewDefault, Repo, TrustLevel};
+use domain::{Event, Influence, InfluenceCause, Repo, TrustLevel};
 use git::{Error, Mirrors, ResolvedRef, Source};
 
 use super::context::StepContext;
@@ -11,23 +11,13 @@ pub(super) const TRUSTED_REF_INPUT: &str = "trusted-ref";
 /// Records what a checkout of `git_ref` does to the job's trust, unless the step vouches for that ref.
 pub(super) async fn record(
     ctx: &StepContext,
-    repo: &Repo,
-    mut influence: Influence,
+    influence: Influence,
     git_ref: &str,
     trusted_ref: &str,
 ) -> std::io::Result<()> {
-    // A tag needs its full ref, so that nobody can push one in place of a trusted branch.
-    let name = git_ref.strip_prefix("refs/heads/").or(git_ref.starts_with("refs/tags/").then_some(git_ref));
+    let name = branch_or_tag(git_ref);
     if name.is_some_and(|name| [name, git_ref].contains(&trusted_ref)) {
         return Ok(());
-    }
-    // A commit id is usually the head of a pull request.
-    if influence.level == TrustLevel::Branch
-        && name.is_some()
-        && !repo.edition().has(NewDefault::BranchesLowerTrust)
-    {
-        // The job keeps its identity and its caches. Its artifacts still must not pass for those of its own ref.
-        influence.level = TrustLevel::ProtectedRef;
     }
     ctx.add_influences(vec![influence]).await?;
     if let Some(name) = name {
@@ -39,6 +29,11 @@ pub(super) async fn record(
         ctx.output.write_line(&hint).await;
     }
     Ok(())
+}
+
+/// A tag keeps its full ref, so that nobody can push one in place of a trusted branch.
+fn branch_or_tag(git_ref: &str) -> Option<&str> {
+    git_ref.strip_prefix("refs/heads/").or(git_ref.starts_with("refs/tags/").then_some(git_ref))
 }
 
 /// Returns None if the run's own ref has pointed to the commit. The other commits of a merged branch were not reviewed.
@@ -73,8 +68,11 @@ pub(super) async fn judge(
         } else {
             TrustLevel::Fork
         };
+    // A commit id is usually the head of a pull request.
+    let is_named = level == TrustLevel::Branch && branch_or_tag(git_ref).is_some();
+    let cause = if is_named { InfluenceCause::NamedRef } else { InfluenceCause::Source };
     // The ref's name may hold a secret.
-    Ok(Some(Influence { cause: InfluenceCause::Source(commit.as_str().into()), level }))
+    Ok(Some(Influence { cause: cause(commit.as_str().into()), level }))
 }
 
 async fn is_on_ref(mirrors: &Mirrors, source: &Source, git_ref: &str, commit: &str) -> Result<bool, Error> {

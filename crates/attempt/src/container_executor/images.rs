@@ -3,14 +3,15 @@
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
-use common::tasks::{Task, TaskBoard};
-use containers::eviction::{Eviction, Usage};
+use common::tasks::Task;
+use containers::eviction::{Eviction, EvictionPass, Usage};
 use containers::{ContainerEngine, Error};
+use domain::{NewDefault, RepoId};
 use metrics::counter;
 
 use super::ContainerExecutor;
-use crate::disk::budget::BudgetShares;
 use crate::metrics::EVICTIONS;
+use crate::node::services::NodeServices;
 
 /// How often to check the disk budget and free space. Must be shorter than the budget's grace period, so that
 /// items in use are marked as used again before they can be evicted.
@@ -74,13 +75,29 @@ impl PinnedImages {
 pub(crate) async fn keep_within_budget(
     engine: &dyn ContainerEngine,
     pinned: &PinnedImages,
-    shares: &BudgetShares,
-    tasks: &TaskBoard,
+    node: &NodeServices,
 ) {
     let Some(sidecars) = engine.sidecars() else { return std::future::pending().await };
+    let shares = &node.budget_shares;
+    let tasks = node.tasks();
+    let keeps_volumes = |repo: RepoId| {
+        let state = node.replica.view();
+        match state.repos().get(&repo) {
+            Some(repo) => !state.has_default(repo, NewDefault::VolumeEviction),
+            // A peer may still be reading its log. A worker knows only the repositories of its jobs.
+            None => !state.workers().contains(&node.options.node),
+        }
+    };
     let mut was_over = false;
     loop {
-        let evicted = sidecars.evict(&pinned.names(), shares.mirror_bytes(), &record_eviction).await;
+        let pass = EvictionPass {
+            needed_images: &pinned.names(),
+            keeps_volumes: &keeps_volumes,
+            mirror_bytes: shares.mirror_bytes(),
+            removed: &record_eviction,
+            tasks,
+        };
+        let evicted = tasks.watch(Task::DiskBudget, sidecars.evict(pass)).await;
         tasks.record_for(Task::DiskBudget, "images and volumes", &evicted);
         if let Ok(Usage { bytes, budget }) = evicted {
             shares.set_engine(Usage { bytes, budget });

@@ -90,7 +90,7 @@ pub(super) async fn describe(
 ) {
     let inputs = &running.inputs;
     let Some((_, repo)) = &inputs.repo else { return };
-    if !repo.edition().has(NewDefault::MachineInLog) {
+    if !running.node.replica.view().has_default(repo, NewDefault::MachineInLog) {
         return;
     }
     let user = match job_user(executor, running, image) {

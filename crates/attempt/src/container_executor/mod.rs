@@ -103,8 +103,7 @@ impl ContainerExecutor {
         images::keep_within_budget(
             &*self.engine,
             &self.pinned_images,
-            &self.node.budget_shares,
-            self.node.tasks(),
+            &self.node
         )
         .boxed()
     }

@@ -267,6 +267,9 @@ async fn claim_warm(
         || running.inputs.is_builder
         || running.inputs.is_rebuild
         || running.node.replica.view().release() < Release::THIRD
+        || running.inputs.repo.as_ref().is_some_and(|(_, repo)| {
+            !running.node.replica.view().has_default(repo, domain::NewDefault::WarmContainers)
+        })
         || !spec.lease.holds()
     {
         return Ok(None);

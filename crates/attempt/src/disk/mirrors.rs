@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::time::Duration;
 
+use cluster_state::Retention;
 use common::tasks::Task;
 use containers::eviction::{Budget, DiskSpace, Usage, shared_usage};
 use domain::RepoId;
@@ -20,15 +21,14 @@ const EVICTION_INTERVAL: Duration = Duration::from_secs(30);
 const PACKING_INTERVAL: Duration = Duration::from_secs(60);
 /// Packing can take minutes before it fails.
 const PACKING_RETRY_DELAY: Duration = Duration::from_secs(15 * 60);
-/// The default of `queue.retention_hours`. A worker does not learn that setting.
-const DEFAULT_RETENTION_HOURS: u64 = 400 * 24;
 
 pub(crate) async fn keep_packed(node: &NodeServices) -> Infallible {
     loop {
         sleep(PACKING_INTERVAL).await;
-        let hours = node.replica.view().agreed_setting(&RETENTION_HOURS).filter(|hours| *hours > 0);
-        let retention = Duration::from_secs(hours.unwrap_or(DEFAULT_RETENTION_HOURS) * 3600);
-        let packed = pack_mirrors(&node.mirrors, node.blobs.reserve(), retention).await;
+        let agreed_hours = node.replica.view().agreed_setting(&RETENTION_HOURS);
+        let retention = commit_retention(node.options.retention, agreed_hours);
+        let packing = pack_mirrors(&node.mirrors, node.blobs.reserve(), retention);
+        let packed = node.tasks().watch(Task::MirrorPacking, packing).await;
         node.tasks().record(Task::MirrorPacking, &packed);
         if packed.is_err() {
             sleep(PACKING_RETRY_DELAY).await;
@@ -45,8 +45,18 @@ pub(crate) async fn keep_within_budget(node: &NodeServices) -> Infallible {
         // The wait comes first, because a node that has just started may not know its open runs yet.
         sleep(EVICTION_INTERVAL).await;
         let evicted = evict_mirrors(&node.mirrors, node.options.budget, &node.budget_shares, with_open_runs);
-        node.tasks().record_for(Task::DiskBudget, "mirrors", &evicted.await);
+        node.tasks().record_for(
+            Task::DiskBudget,
+            "mirrors",
+            &node.tasks().watch(Task::DiskBudget, evicted).await,
+        );
     }
+}
+
+/// Returns how long saved commits stay. A single node and a worker have no `agreed_hours`.
+fn commit_retention(own: Retention, agreed_hours: Option<u64>) -> Duration {
+    let run_hours = own.run_hours.max(agreed_hours.unwrap_or(0));
+    Duration::from_secs(Retention { run_hours, ..own }.longest_run_hours() * 3600)
 }
 
 /// Leaves `min_free` bytes of the disk alone. Keeps the commits that evictions have saved for the `retention` of runs.
@@ -139,5 +149,19 @@ mod tests {
         assert_eq!(left_after(ample).await, [true, false, true]);
         assert_eq!(left_after(low).await, [true, false, false]);
         Ok(())
+    }
+
+    #[test]
+    fn saved_commits_stay_for_the_longer_of_the_own_and_the_agreed_retention() {
+        for (run_hours, agreed, hours) in [
+            (0, None, 9600),
+            (5, None, 5),
+            (20_000, None, 20_000),
+            (0, Some(720), 720),
+            (900, Some(720), 900),
+        ] {
+            let own = Retention { run_hours, ..Retention::default() };
+            assert_eq!(commit_retention(own, agreed).as_secs(), hours * 3600);
+        }
     }
 }

@@ -251,7 +251,10 @@ impl JobInputs {
         let mut services = sequencer.evaluate_services()?;
         let of_services = services.iter_mut().map(|service| &mut service.container);
         of_services.chain([&mut container]).for_each(containers::options::add_volumes_and_ports);
-        let notices = state.influences_on(own_attempt).iter().map(|one| influence_notice(one, &run.event));
+        let notices = state
+            .influences_on(own_attempt)
+            .iter()
+            .map(|one| influence_notice(&*state, own_attempt, one, &run.event));
         inputs.restriction_notices.extend(notices);
         let volumes = repo.as_ref().map(|(id, _)| (*id, state.volumes_for(own_attempt, node.options.node)));
         let docker = repo
@@ -451,8 +454,15 @@ pub(crate) fn image_name(uses: &str) -> &str {
 }
 
 /// Tells the user what an influence takes from the job.
-pub(crate) fn influence_notice(influence: &Influence, event: &Event) -> String {
-    let more = if influence.level < event.privilege() {
+pub(crate) fn influence_notice(
+    state: &JobView,
+    attempt: AttemptId,
+    influence: &Influence,
+    event: &Event,
+) -> String {
+    let more = if !state.is_restricted_by(attempt.job.run, influence) {
+        ""
+    } else if influence.level < event.privilege() {
         ", its identity tokens have another subject, and it saves no caches"
     } else if influence.is_foreign_to(event) {
         ", and it saves no caches"

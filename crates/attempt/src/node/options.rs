@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster_state::Retention;
 use containers::eviction::Budget;
 use domain::{Labels, NodeId, NodeName, Policy, RepoName};
 use expansion::isolation::Isolation;
@@ -27,6 +28,8 @@ pub struct Options {
     pub attempts: PathBuf,
     /// Decides when free space on the disk holding `attempts` counts as low.
     pub budget: Budget,
+    /// Mirrors keep the commits of runs this long.
+    pub retention: Retention,
     /// The image for jobs that name no image.
     pub default_image: String,
     /// The image that runs a job's own Docker engine.

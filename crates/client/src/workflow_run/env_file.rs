@@ -39,6 +39,18 @@ pub(super) fn parse(text: &str) -> Result<Vec<(String, String)>, MalformedLine> 
     Ok(found)
 }
 
+/// Returns the names whose values are one line in double quotes, with an escape. Release 0.1 took those literally.
+pub(super) fn names_with_escapes<'a>(text: &str, parsed: &'a [(String, String)]) -> Vec<&'a str> {
+    let changed = text.lines().filter_map(|line| {
+        let (name, written) = line.split_once('=')?;
+        let literal = written.trim().strip_prefix('"')?.strip_suffix('"')?;
+        // A line inside a long value must not be printed as a name.
+        let (name, value) = parsed.iter().rfind(|(known, _)| known.eq_ignore_ascii_case(name.trim()))?;
+        (literal.contains('\\') && value != literal).then_some(name.as_str())
+    });
+    changed.collect()
+}
+
 fn after_first_line(text: &str) -> &str {
     text.split_once('\n').map_or("", |(_, below)| below)
 }
@@ -118,5 +130,11 @@ B='a\nb'"#,
             let wrong = parse(text).unwrap_err().to_string();
             assert!(wrong.starts_with(line) && !wrong.contains("hunter"), "{wrong}");
         }
+    }
+
+    #[test]
+    fn only_values_that_an_escape_changes_are_named() {
+        let text = [r#"a="x\ny""#, r"B='x\ny'", r#"C="x\y""#, r#"D="x""#, r#"# E="\n""#].join("\n");
+        assert_eq!(names_with_escapes(&text, &parse(&text).unwrap()), ["A"]);
     }
 }

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::env_file;
-use crate::{Failure, input};
+use crate::{Failure, input, output};
 
 /// A parsed `--secret` option. If it has no value, the environment variable of the same name is used.
 #[derive(Clone, PartialEq, Eq)]
@@ -36,7 +36,13 @@ pub fn parse_option(text: &str) -> Result<SecretOption, String> {
 pub fn collect(options: &[SecretOption], file: Option<&Path>) -> Result<Vec<(String, String)>, Failure> {
     let mut all = Vec::new();
     if let Some(path) = file {
-        all = env_file::parse(&input::read_text(path)?).map_err(|error| input::invalid_file(path, error))?;
+        let text = input::read_text(path)?;
+        all = env_file::parse(&text).map_err(|error| input::invalid_file(path, error))?;
+        for name in env_file::names_with_escapes(&text, &all) {
+            output::notice(&format!(
+                "replaced the escapes in the secret {name}; use single quotes to keep its backslashes"
+            ));
+        }
     }
     for SecretOption { name, value } in options {
         let value = value.clone().or_else(|| std::env::var(name).ok());

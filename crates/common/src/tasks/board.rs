@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt::{Debug, Display};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use super::Task;
@@ -68,6 +68,8 @@ struct TaskRecord {
     last_success: Option<Duration>,
     last_error: Option<(Duration, String)>,
     streaks: BTreeMap<String, Streak>,
+    /// When each watched try began. Its future owns the time, so a cancelled try ends too.
+    open_tries: Vec<Weak<Duration>>,
 }
 
 /// The failures of one subject since its last success.
@@ -128,6 +130,22 @@ impl TaskBoard {
         }
     }
 
+    /// Runs one try. Past [`super::TaskRules::longest_try`] it counts as a lasting failure, but goes on. The caller
+    /// records its result.
+    pub fn watch<F: Future>(&self, task: Task, work: F) -> impl Future<Output = F::Output> + use<F> {
+        let began = Arc::new(self.now());
+        let mut records = lock(&self.records);
+        let tries = &mut records.entry(task).or_default().open_tries;
+        tries.retain(|one| one.strong_count() > 0);
+        tries.push(Arc::downgrade(&began));
+        // Without the box, the returned future would have twice the size of `work`.
+        let work = Box::pin(work);
+        async move {
+            let _open = began;
+            work.await
+        }
+    }
+
     /// Forgets the failures of subjects that are gone. `exists` must not use the board.
     pub fn retain_subjects(&self, task: Task, exists: impl Fn(&str) -> bool) {
         if let Some(record) = lock(&self.records).get_mut(&task) {
@@ -144,7 +162,9 @@ impl TaskBoard {
     #[must_use]
     pub fn statuses(&self) -> Vec<TaskStatus> {
         let now = self.now();
-        lock(&self.records).iter_mut().map(|(task, record)| record.status(*task, now)).collect()
+        let mut records = lock(&self.records);
+        let all = records.iter_mut().map(|(task, record)| record.status(*task, now));
+        all.filter(|status| status.success_age.is_some() || status.error.is_some()).collect()
     }
 
     fn now(&self) -> Duration {
@@ -185,6 +205,19 @@ impl TaskRecord {
     fn status(&mut self, task: Task, now: Duration) -> TaskStatus {
         self.expire(task, now);
         let age = |at| now.saturating_sub(at);
+        let limit = task.rules().longest_try;
+        let oldest_try = self.open_tries.iter().find_map(Weak::upgrade);
+        if let Some(overdue) = oldest_try.and_then(|began| age(*began).checked_sub(limit)) {
+            return TaskStatus {
+                task,
+                success_age: self.last_success.map(age),
+                error: Some((
+                    overdue,
+                    format!("a try has not ended within {} minutes", limit.as_secs() / 60),
+                )),
+                outage: Some(TaskOutage { age: overdue, is_lasting: true, others: self.streaks.len() }),
+            };
+        }
         let worst = self.streaks.values().min_by_key(|streak| (!streak.is_lasting(task), streak.first));
         let error =
             worst.map(|streak| (streak.last, streak.error.clone())).or_else(|| self.last_error.clone());

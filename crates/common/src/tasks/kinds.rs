@@ -23,6 +23,8 @@ pub struct TaskRules {
     pub patience: Duration,
     /// A failure ends if it is not repeated in this time. None for a task that always tries again.
     pub expiry: Option<Duration>,
+    /// A watched try that takes longer counts as hung.
+    pub longest_try: Duration,
     pub is_of_leader: bool,
     pub visibility: Visibility,
 }
@@ -35,6 +37,7 @@ const fn task(name: &'static str, action: &'static str, advice: &'static str) ->
         advice,
         patience,
         expiry: None,
+        longest_try: Duration::from_secs(3600),
         is_of_leader: false,
         visibility: Visibility::AtOnce,
     }
@@ -52,6 +55,11 @@ impl TaskRules {
 
     const fn expiry_minutes(self, minutes: u64) -> Self {
         Self { expiry: Some(Duration::from_secs(minutes * 60)), ..self }
+    }
+
+    /// For a task whose one try may go through all stored data.
+    const fn slow(self) -> Self {
+        Self { longest_try: Duration::from_secs(12 * 3600), ..self }
     }
 
     const fn on_leader(self) -> Self {
@@ -99,23 +107,23 @@ macro_rules! tasks {
 }
 
 tasks! {
-    CopySurvey => task("copy_survey", "survey the copies of blobs", CHECK_COPIES).quiet(),
+    CopySurvey => task("copy_survey", "survey the copies of blobs", CHECK_COPIES).slow().quiet(),
     BlobRepair => task("blob_repair", "replace a damaged or missing copy", CHECK_COPIES).expiry_minutes(60),
     BlobReads => task("blob_reads", "read a log, artifact or cache", CHECK_COPIES).expiry_minutes(60),
-    LogSealing => task("log_sealing", "seal or remove a log", CHECK_COPIES).quiet().expiry_minutes(15),
+    LogSealing => task("log_sealing", "seal or remove a log", CHECK_COPIES).slow().quiet().expiry_minutes(15),
     DiskScrub => task("disk_scrub", "verify the blobs on the disk", CHECK_DISK),
-    DiskRelief => task("disk_relief", "make room on the disk", CHECK_DISK),
+    DiskRelief => task("disk_relief", "make room on the disk", CHECK_DISK).slow(),
     BucketUploads => task("bucket_uploads", "store a blob in the bucket", CHECK_BUCKET).expiry_minutes(15),
-    BucketScrub => task("bucket_scrub", "verify the objects in the bucket", CHECK_BUCKET).on_leader(),
-    BucketCollection => task("bucket_collection", "delete unused objects in the bucket", CHECK_BUCKET)
+    BucketScrub => task("bucket_scrub", "verify the objects in the bucket", CHECK_BUCKET).slow().on_leader(),
+    BucketCollection => task("bucket_collection", "delete unused objects in the bucket", CHECK_BUCKET).slow()
         .on_leader(),
     AuditArchiving => task("audit_archiving", "archive old audit records", CHECK_COPIES).on_leader(),
-    RunIndex => task("run_index", "update the index of old runs", CHECK_COPIES),
-    AuditIndex => task("audit_index", "update the index of audit records", CHECK_COPIES),
-    StatementIndex => task("statement_index", "update the index of statements", CHECK_COPIES),
+    RunIndex => task("run_index", "update the index of old runs", CHECK_COPIES).slow(),
+    AuditIndex => task("audit_index", "update the index of audit records", CHECK_COPIES).slow(),
+    StatementIndex => task("statement_index", "update the index of statements", CHECK_COPIES).slow(),
     Backups => task("backups", "store a backup", CHECK_DISK).with_own_check(),
     Retention => task("retention", "delete what has expired", CHECK_CLUSTER).on_leader(),
-    RunArchiving => task("run_archiving", "move finished runs out of memory", CHECK_COPIES).on_leader(),
+    RunArchiving => task("run_archiving", "move finished runs out of memory", CHECK_COPIES).slow().on_leader(),
     Signing => task(
         "signing",
         "sign statements about artifacts",
@@ -172,6 +180,14 @@ tasks! {
         "renew the node's certificate",
         "check cluster.ca_key on the peers, and that the node may replace its cluster.cert",
     ),
+    Listeners => task("listeners", "accept a connection", "raise the limit of open files on that node")
+        .expiry_minutes(2),
+    // A person's roles are renewed only while they are used.
+    RoleRenewal => task(
+        "role_renewal",
+        "renew a person's roles",
+        "check that the node reaches the provider, and the person's account and rate limit there",
+    ).quiet().patience_minutes(15).expiry_minutes(10),
     PeerAddresses => task("peer_addresses", "save the addresses of the peers", CHECK_DISK),
 
     Registration => task("registration", "register for jobs", CHECK_EXECUTOR),
@@ -179,7 +195,8 @@ tasks! {
     Cleanup => task("cleanup", "remove what jobs have left", CHECK_EXECUTOR).expiry_minutes(30),
     Trash => task("trash", "delete the files of ended attempts", CHECK_DISK),
     DiskBudget => task("disk_budget", "keep within the disk budget", CHECK_EXECUTOR).quiet(),
-    MirrorPacking => task("mirror_packing", "pack the mirrors of repositories", CHECK_DISK),
+    Eviction => task("eviction", "remove an unused image or volume", CHECK_EXECUTOR).expiry_minutes(30),
+    MirrorPacking => task("mirror_packing", "pack the mirrors of repositories", CHECK_DISK).slow(),
     // Jobs only start later without it, and one job's odd image can make it fail.
     Preparation => task("preparation", "prepare for coming jobs", CHECK_EXECUTOR)
         .quiet().patience_minutes(60).expiry_minutes(30),

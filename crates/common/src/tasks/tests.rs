@@ -131,3 +131,16 @@ fn names_are_unique() {
         assert_eq!(Task::from_name(task.rules().name), Some(*task));
     }
 }
+
+#[test]
+fn hung_try_is_a_lasting_failure_until_it_ends() {
+    let (board, host) = board();
+    let hung = board.watch(Task::DiskBudget, std::future::pending::<()>());
+    host.pass_minutes(59);
+    assert_eq!(board.statuses(), []);
+    host.pass_minutes(2);
+    board.record_for(Task::DiskBudget, "another subject", &SUCCESS);
+    assert_eq!(outage(&board), Some(TaskOutage { age: MINUTE, is_lasting: true, others: 0 }));
+    drop(hung);
+    assert_eq!(outage(&board), None);
+}

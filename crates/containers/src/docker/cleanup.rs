@@ -46,6 +46,7 @@ impl Engine {
         let options = query::ListNetworksOptions { filters: Some(self.node_label_filter()) };
         let all = self.docker.list_networks(Some(options)).await;
         for name in all.map_err(|e| request_error("list networks", &e))?.into_iter().filter_map(|n| n.name) {
+            self.disconnect_stale_endpoints(&name).await?;
             ignore_missing_or_in_use(self.docker.remove_network(&name).await, "remove the network")?;
             removed_objects.push(format!("the network {name}"));
         }

@@ -8,6 +8,8 @@ use std::path::PathBuf;
 
 use bollard::errors::Error as Bollard;
 use bollard::query_parameters as query;
+use common::tasks::{Task, TaskBoard};
+use domain::RepoId;
 
 use super::super::Error;
 use super::classify_error::{is_in_use, request_error, status};
@@ -16,8 +18,9 @@ use super::images::{image_names, real_names};
 use super::labels::NODE;
 use super::registries::BUILT_IMAGE_PREFIX;
 use super::responses::parse_leniently;
+use super::sidecars::REPO;
 use super::{ledger, volume_sizes};
-use crate::eviction::{self, DiskSpace, Eviction, Item, Kind, Usage};
+use crate::eviction::{self, DiskSpace, Eviction, EvictionPass, Item, Kind, Usage};
 
 /// State kept between eviction passes.
 #[derive(Debug, Default)]
@@ -28,13 +31,8 @@ pub(super) struct Evictor {
 }
 
 impl Engine {
-    /// Runs one eviction pass. Keeps the `needed` images and calls `removed` for each item that it removes.
-    pub(super) async fn evict(
-        &self,
-        needed: &[String],
-        mirror_bytes: u64,
-        removed: &(dyn Fn(Eviction) + Sync),
-    ) -> Result<Usage, Error> {
+    pub(super) async fn evict(&self, pass: EvictionPass<'_>) -> Result<Usage, Error> {
+        let EvictionPass { needed_images: needed, keeps_volumes, mirror_bytes, removed, tasks } = pass;
         let mut evictor = self.evictor.lock().await;
         let grace = u64::try_from(self.budget.grace.as_micros()).unwrap_or(u64::MAX);
         // Keep everything used since the oldest running build began. A build needs its base images and
@@ -43,39 +41,39 @@ impl Engine {
             ledger::now().min(self.builds.oldest_start().unwrap_or(u64::MAX)).saturating_sub(grace);
         let mut disk = self.disk_space().await?;
         if evictor.has_searched && self.ledger.items().is_empty() {
+            self.save_ledger(tasks).await;
             return Ok(Usage { bytes: 0, budget: self.budget.limit(disk) });
         }
-        let shared = self.update_ledger().await?;
+        let exempt = self.update_ledger(keeps_volumes).await?;
         evictor.has_searched = true;
         self.touch_used_items(needed).await?;
         // Measuring volumes can take minutes. Skip it when disk space is low, because eviction is needed
         // regardless of size.
         if !disk.is_some_and(|disk| self.budget.is_low(disk)) {
-            self.measure_volumes(&mut evictor.volumes).await;
+            self.measure_volumes(&mut evictor.volumes, tasks).await;
             // Somebody may have started a container meanwhile.
             self.touch_used_items(needed).await?;
         }
         let mut items = self.ledger.items();
-        items.retain(|item| !shared.contains(&item.id));
+        items.retain(|item| !exempt.contains(&item.id));
         let mut bytes = items.iter().map(|item| item.bytes).fold(0, u64::saturating_add);
         for item in eviction::candidates(items, idle_since) {
             let used = eviction::shared_usage(bytes, mirror_bytes, self.budget.limit(disk));
             let Some(reason) = self.budget.pressure(used, disk) else { break };
-            let name = match self.remove_item(&item).await {
-                Ok(Some(name)) => name,
-                Ok(None) => continue,
-                Err(error) => {
-                    tracing::warn!(id = item.id, %error, "cannot free disk space; trying again later");
-                    continue;
-                }
-            };
+            let removal = self.remove_item(&item).await;
+            tasks.record_for(Task::Eviction, &item.id, &removal);
+            let Ok(Some(name)) = removal else { continue };
             self.ledger.forget(&item);
             bytes = bytes.saturating_sub(item.bytes);
             removed(Eviction { kind: item.kind, name, bytes: item.bytes, reason });
             disk = self.disk_space().await?;
         }
-        self.ledger.save().await;
+        self.save_ledger(tasks).await;
         Ok(Usage { bytes, budget: self.budget.limit(disk) })
+    }
+
+    async fn save_ledger(&self, tasks: &TaskBoard) {
+        tasks.record_for(Task::DiskBudget, "list of images and volumes", &self.ledger.try_save().await);
     }
 
     /// Measures the engine's disk that is low on space, or else the one with its images. Falls back to the node's own
@@ -91,11 +89,14 @@ impl Engine {
         Ok(tokio::task::spawn_blocking(measure).await.unwrap_or_default())
     }
 
-    /// Syncs the ledger with the engine. Returns the ids of images that have a name this node did not give
-    /// them.
-    async fn update_ledger(&self) -> Result<BTreeSet<String>, Error> {
+    /// Syncs the ledger with the engine. Returns the ids of the kept volumes, and of images that have a name this node
+    /// did not give them.
+    async fn update_ledger(
+        &self,
+        keeps_volumes: &(dyn Fn(RepoId) -> bool + Sync),
+    ) -> Result<BTreeSet<String>, Error> {
         let before = self.ledger.items();
-        let (mut present, mut shared) = (BTreeSet::new(), BTreeSet::new());
+        let (mut present, mut exempt) = (BTreeSet::new(), BTreeSet::new());
         let images = self.docker.list_images(None::<query::ListImagesOptions>).await;
         for image in images.map_err(|e| request_error("list images", &e))? {
             let names = real_names([image.repo_tags, image.repo_digests].concat());
@@ -106,7 +107,7 @@ impl Engine {
             }
             self.ledger.set_size(Kind::Image, &image.id, u64::try_from(image.size).unwrap_or(0));
             if names.iter().any(|name| !self.ledger.has_name(&image.id, name)) {
-                shared.insert(image.id.clone());
+                exempt.insert(image.id.clone());
             }
             present.insert(image.id);
         }
@@ -116,6 +117,9 @@ impl Engine {
             .await;
         for volume in volumes.map_err(|e| request_error("list volumes", &e))?.volumes.unwrap_or_default() {
             self.ledger.add(Kind::Volume, &volume.name, []);
+            if volume.labels.get(REPO).and_then(|repo| repo.parse().ok()).is_some_and(keeps_volumes) {
+                exempt.insert(volume.name.clone());
+            }
             present.insert(volume.name);
         }
         for item in before {
@@ -126,7 +130,7 @@ impl Engine {
                 self.ledger.touch(item.kind, &item.id);
             }
         }
-        Ok(shared)
+        Ok(exempt)
     }
 
     /// Marks the `needed` images as used, along with the images and volumes of every container on the engine,

@@ -118,13 +118,17 @@ impl Ledger {
         self.entries().iter().map(item).collect()
     }
 
-    /// Writes the file if anything has changed. A failure is logged, and the next call tries again.
+    /// Like [`Self::try_save`], for a job that goes on anyway. Each eviction pass tries again, and reports a failure.
     pub(super) async fn save(self: &Arc<Self>) {
-        let ledger = Arc::clone(self);
-        let written = tokio::task::spawn_blocking(move || ledger.write()).await;
-        if let Err(error) = written.unwrap_or_else(|join| Err(std::io::Error::other(join))) {
+        if let Err(error) = self.try_save().await {
             tracing::warn!(%error, file = ?self.file, "cannot save which images and volumes this node brought");
         }
+    }
+
+    /// Writes the file if anything has changed.
+    pub(super) async fn try_save(self: &Arc<Self>) -> std::io::Result<()> {
+        let ledger = Arc::clone(self);
+        tokio::task::spawn_blocking(move || ledger.write()).await.map_err(std::io::Error::other)?
     }
 
     fn write(&self) -> std::io::Result<()> {

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use bollard::models::NetworkCreateRequest;
+use bollard::models::{NetworkCreateRequest, NetworkDisconnectRequest};
 use bollard::query_parameters as query;
 use domain::NodeId;
 use job_protocol::docker_wire::{DEFAULT_MTU, MTU_OPTION};
@@ -103,11 +103,7 @@ impl Engine {
     /// Docker before 28.1 decides by a count of endpoints, which can be wrong until it restarts. Its list of containers
     /// tells a network in use from one that is miscounted.
     async fn remove_unused_network(&self, name: &str) -> Result<bool, Error> {
-        let network = match self.docker.inspect_network(name, None).await {
-            Err(e) if status(&e) == Some(404) => return Ok(true),
-            found => found.map_err(|e| request_error("inspect the network", &e))?,
-        };
-        if network.containers.is_some_and(|all| !all.is_empty()) {
+        if self.disconnect_stale_endpoints(name).await? > 0 {
             return Ok(false);
         }
         match self.docker.remove_network(name).await {
@@ -117,6 +113,36 @@ impl Engine {
             }
             removed => ignore_missing(removed, "remove the network").map(|()| true),
         }
+    }
+
+    /// Removes a network's endpoints whose containers are gone. Returns how many endpoints are left.
+    pub(super) async fn disconnect_stale_endpoints(&self, name: &str) -> Result<usize, Error> {
+        let network = match self.docker.inspect_network(name, None).await {
+            Err(e) if status(&e) == Some(404) => return Ok(0),
+            found => found.map_err(|e| request_error("inspect the network", &e))?,
+        };
+        let mut left = 0;
+        for (id, endpoint) in network.containers.unwrap_or_default() {
+            // The endpoint of a container that is starting has only its name, not its id.
+            let container = endpoint.name.unwrap_or_default();
+            if container.is_empty()
+                || !self.is_container_gone(&id).await
+                || !self.is_container_gone(&container).await
+            {
+                left += 1;
+                continue;
+            }
+            let request = NetworkDisconnectRequest { container, force: Some(true) };
+            if let Err(error) = self.docker.disconnect_network(name, request).await {
+                tracing::warn!(name, %error, "cannot remove the endpoint of a container that is gone");
+                left += 1;
+            }
+        }
+        Ok(left)
+    }
+
+    async fn is_container_gone(&self, name: &str) -> bool {
+        self.docker.inspect_container(name, None).await.is_err_and(|error| status(&error) == Some(404))
     }
 
     /// Removes the slot and build networks numbered `from` and higher. A job waits for its build, so there

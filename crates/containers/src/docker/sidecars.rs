@@ -16,7 +16,7 @@ use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt, TryStreamExt};
 use tokio::net::UnixStream;
 
-use super::super::eviction::{Eviction, Kind, Usage};
+use super::super::eviction::{EvictionPass, Kind, Usage};
 use super::super::sidecar::{
     Bytestream, ContainerNames, ContainerSettings, ServiceHealth, SidecarEngine, SidecarSpec,
 };
@@ -34,7 +34,7 @@ use crate::job_client::JobClient;
 use crate::sidecar::ImageIdentity;
 
 /// The volume label that holds the owning repository's id.
-const REPO: &str = "troupe.repo";
+pub(super) const REPO: &str = "troupe.repo";
 
 impl Engine {
     pub(super) async fn create_volumes(&self, extras: &ContainerExtras) -> Result<(), Error> {
@@ -349,13 +349,8 @@ impl SidecarEngine for DockerEngine {
         async move { self.engine()?.remove_volumes(used).await }.boxed()
     }
 
-    fn evict<'a>(
-        &'a self,
-        needed: &'a [String],
-        mirror_bytes: u64,
-        removed: &'a (dyn Fn(Eviction) + Sync),
-    ) -> BoxFuture<'a, Result<Usage, Error>> {
-        async move { self.engine()?.evict(needed, mirror_bytes, removed).await }.boxed()
+    fn evict<'a>(&'a self, pass: EvictionPass<'a>) -> BoxFuture<'a, Result<Usage, Error>> {
+        async move { self.engine()?.evict(pass).await }.boxed()
     }
 
     fn build_image<'a>(

@@ -5,6 +5,7 @@ use std::time::Instant;
 
 use bollard::errors::Error as Bollard;
 use bollard::query_parameters as query;
+use common::tasks::{Task, TaskBoard};
 
 use super::engine::Engine;
 use super::ledger;
@@ -12,6 +13,7 @@ use crate::eviction::{Item, Kind};
 
 /// The pause after a measurement, as a multiple of how long the measurement took.
 const PAUSE_FACTOR: u32 = 20;
+const SUBJECT: &str = "sizes of volumes";
 
 #[derive(Debug, Default)]
 pub(super) struct MeasurementSchedule {
@@ -22,11 +24,13 @@ pub(super) struct MeasurementSchedule {
 
 impl Engine {
     /// Updates the volume sizes in the ledger if a volume may have changed. Keeps the old sizes on failure.
-    pub(super) async fn measure_volumes(&self, schedule: &mut MeasurementSchedule) {
+    pub(super) async fn measure_volumes(&self, schedule: &mut MeasurementSchedule, tasks: &TaskBoard) {
         let was_used = |item: &Item| item.kind == Kind::Volume && item.used >= schedule.measured;
-        if !self.ledger.items().iter().any(was_used)
-            || schedule.not_before.is_some_and(|at| Instant::now() < at)
-        {
+        if !self.ledger.items().iter().any(was_used) {
+            tasks.retain_subjects(Task::DiskBudget, |subject| subject != SUBJECT);
+            return;
+        }
+        if schedule.not_before.is_some_and(|at| Instant::now() < at) {
             return;
         }
         let (start, started) = (ledger::now(), Instant::now());
@@ -42,8 +46,9 @@ impl Engine {
                 // seen in use.
                 let grace = u64::try_from(self.budget.grace.as_micros()).unwrap_or(u64::MAX);
                 schedule.measured = start.saturating_sub(grace);
+                tasks.record_success(Task::DiskBudget, SUBJECT);
             }
-            Err(error) => tracing::warn!(%error, "cannot measure the volumes of jobs; trying again later"),
+            Err(error) => tasks.record_failure(Task::DiskBudget, SUBJECT, &error.to_string()),
         }
         schedule.not_before = Some(Instant::now() + started.elapsed() * PAUSE_FACTOR);
     }

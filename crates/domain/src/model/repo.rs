@@ -44,6 +44,9 @@ pub struct Repo {
     pub chosen_rootless_docker: SinceFormat<4, Option<RootlessDocker>>,
     /// How often the git server is asked for changed refs. 0 if it is not.
     pub poll_seconds: SinceFormat<4, u32>,
+    /// The cluster's last release before 0.5, if that was newer than the edition of the cluster or of this repository.
+    /// The defaults that it gave to all editions stay.
+    pub kept_release: SinceFormat<5, Option<crate::Release>>,
 }
 
 /// Marks a repository that is built beside its forge's own CI, and its runs. They report nothing and deploy nothing.

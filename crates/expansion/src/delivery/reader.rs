@@ -229,7 +229,7 @@ impl DeliveryReader<'_> {
         let lacks_ref = event.kind == EventKind::WorkflowDispatch && event.git_ref.is_empty();
         // During an upgrade, the branch must not depend on which node expands the event.
         let prefers_main = self.state.release >= Release::FIFTH
-            && !self.repo.edition().has(domain::NewDefault::DefaultBranchDispatch);
+            && !self.state.has_default(self.repo, domain::NewDefault::DefaultBranchDispatch);
         if !lacks_ref || !prefers_main {
             return Ok(false);
         }
@@ -334,7 +334,7 @@ impl DeliveryReader<'_> {
         let facts = RunFacts {
             variables: needs::variables(state, Some(delivery.repo)),
             labels: contexts::cluster_labels(state),
-            sender_name: contexts::token_name(state, &event.sender),
+            sender_name: contexts::actor_name(state, Some(repo), &event.sender),
             ..contexts::repository_facts(delivery.repo, repo)
         };
         if matches!(event.kind, RepositoryDispatch | Schedule | WorkflowDispatch | WorkflowRun)

@@ -1,8 +1,8 @@
 //! The filters of a list of runs, as a test of one run and as conditions for the index. A test keeps both the same.
 
-use domain::{Outcome, Run};
+use domain::{Outcome, RepoId, Run};
 
-use super::sql::{Conditions, number, text};
+use super::sql::{Conditions, number, repo_value, text};
 
 /// Empty strings and lists match every run.
 #[derive(Debug, Clone, Default)]
@@ -11,6 +11,8 @@ pub struct RunFilter {
     pub event: Option<&'static str>,
     pub number: Option<u64>,
     pub branch: String,
+    /// In these repositories, `branch` does not find the runs of that branch's pull requests.
+    pub repos_by_ref_only: Vec<RepoId>,
     // The remaining fields are in lower case.
     /// The beginning of the commit, in hexadecimal digits.
     pub commit: String,
@@ -27,8 +29,7 @@ impl RunFilter {
             && self.outcome.is_none_or(|name| outcome_name(run) == name)
             && self.event.is_none_or(|name| event.kind.as_str() == name)
             && event.commit.starts_with(&self.commit)
-            && ["", &event.git_ref, short_ref(&event.git_ref), pull_request_branch(run)]
-                .contains(&self.branch.as_str())
+            && self.has_branch(run)
             && !(event.is_trial() && self.leaves_out_trials())
             && (self.senders.is_empty() || self.has_sender(run))
             && (self.workflow.is_empty() || run.is_of_workflow(&self.workflow))
@@ -38,6 +39,13 @@ impl RunFilter {
     /// A program that looks for the last build of a branch must not find somebody's experiment.
     fn leaves_out_trials(&self) -> bool {
         self.event.is_some() || !self.branch.is_empty()
+    }
+
+    fn has_branch(&self, run: &Run) -> bool {
+        let git_ref = &run.event.git_ref;
+        ["", git_ref, short_ref(git_ref)].contains(&self.branch.as_str())
+            || pull_request_branch(run) == self.branch
+                && run.repo.is_none_or(|repo| !self.repos_by_ref_only.contains(&repo))
     }
 
     fn has_sender(&self, run: &Run) -> bool {
@@ -68,7 +76,12 @@ impl RunFilter {
         if !self.branch.is_empty() {
             let names =
                 ["", "", "refs/heads/", "refs/tags/"].map(|prefix| text(&format!("{prefix}{}", self.branch)));
-            conditions.add("pull_branch = ? OR git_ref = ? OR git_ref = ? OR git_ref = ?", names);
+            let list = vec!["?"; self.repos_by_ref_only.len()].join(", ");
+            let repos = self.repos_by_ref_only.iter().map(|repo| repo_value(Some(*repo)));
+            conditions.add(
+                &format!("repo NOT IN ({list}) AND pull_branch = ? OR git_ref IN (?, ?, ?)"),
+                repos.chain(names),
+            );
         }
         if self.leaves_out_trials() {
             conditions.add("NOT is_trial", []);

@@ -85,7 +85,7 @@ fn subject_from(state: &JobView, github: &Value, attempt: AttemptId) -> Option<S
     let run = state.runs().get(&attempt.job.run)?;
     let repo = state.repos().get(&run.repo?)?;
     let environment = state.jobs().get(&attempt.job)?.environment.as_deref();
-    let is_lowered = state.influences_on(attempt).iter().any(|one| one.level < run.event.privilege());
+    let is_lowered = state.restricting_influences(attempt).any(|one| one.level < run.event.privilege());
     let field = |name: &str| contexts::text_at(github, &[name]);
     let repository = with_ids(repo.name.as_str(), &field("repository_owner_id"), &field("repository_id"));
     Some(format!("repo:{repository}:{}", purpose(&run.event, environment, is_lowered)))
@@ -144,6 +144,7 @@ pub(crate) fn build(
         server => format!("{server}/{owner}"),
     };
     let is_public = run.repo.is_some_and(|id| state.public_repos.contains(&id));
+    let trust = state.restricting_influences(attempt).map(|one| one.level).fold(run.event.trust(), Ord::min);
     let texts = [
         ("iss", issuer.to_owned()),
         ("sub", subject_from(state, &github, attempt)?),
@@ -156,7 +157,7 @@ pub(crate) fn build(
         ("workflow_ref", in_repository(&run.path)),
         ("job_workflow_ref", job_workflow_ref),
         ("job_workflow_sha", job_workflow_sha),
-        ("trust", state.attempt_trust(attempt)?.as_str().to_owned()),
+        ("trust", trust.as_str().to_owned()),
         ("troupe_attempt", attempt.to_string()),
     ];
     let environment = job.environment.as_deref().map(|name| ("environment", name.to_owned()));

@@ -83,7 +83,7 @@ impl ClusterStorage {
     pub(super) async fn seal_logs(&self, pulling: &ActivePulls) -> Infallible {
         let mut history = SweepHistory::default();
         loop {
-            let swept = self.sweep(pulling, &mut history).await;
+            let swept = self.parts.tasks.watch(Task::LogSealing, self.sweep(pulling, &mut history)).await;
             self.parts.tasks.record(Task::LogSealing, &swept);
             let logs = swept.unwrap_or(0);
             sleep(SWEEP_INTERVAL + PAUSE_PER_LOG * logs as u32).await;

@@ -27,20 +27,26 @@ impl AddInfluences {
     /// Leaves out what is recorded already. Returns None if there is nothing to propose.
     #[must_use]
     pub fn only_new(mut self, state: &JobView) -> Option<Self> {
+        self.influences.iter_mut().for_each(|one| *one = one.for_release(state.release()));
         self.influences.retain(|one| is_news(state.influences_on(self.attempt), one));
         (!self.influences.is_empty() && state.release() >= Release::FOURTH).then_some(self)
     }
 }
 
 fn is_news(known: &[Influence], new: &Influence) -> bool {
+    // Older editions excuse a named ref, so it cannot stand for another cause of its level.
     let changes_decision = matches!(new.cause, InfluenceCause::Shell { .. } | InfluenceCause::Trial)
-        || known.iter().all(|one| one.level > new.level);
+        || known.iter().all(|one| one.level > new.level || one.is_named_ref() && !new.is_named_ref());
     !known.contains(new) && (known.len() < MAX_LISTED || changes_decision)
 }
 
 impl ApplyCommand for AddInfluences {
     fn authority(&self) -> Authority {
         Authority::Node(self.node)
+    }
+
+    fn since(&self) -> Release {
+        if self.influences.iter().any(Influence::is_named_ref) { Release::FIFTH } else { Release::FOURTH }
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
@@ -51,6 +57,7 @@ impl ApplyCommand for AddInfluences {
         let is_too_long = |one: &Influence| match &one.cause {
             InfluenceCause::Shell { by: text, .. }
             | InfluenceCause::Source(text)
+            | InfluenceCause::NamedRef(text)
             | InfluenceCause::OtherRun(text)
             | InfluenceCause::Pool(text) => text.len() > 2 * MAX_NAME_BYTES,
             InfluenceCause::Trial | InfluenceCause::FailedJob | InfluenceCause::SharedVolume => false,

@@ -1,9 +1,13 @@
 //! The release that all nodes of the cluster have agreed on.
 
-use domain::{Edition, Release, Reply, TrustLevel, wrong_state};
+use std::sync::Arc;
+
+use cluster_state::ClusterState;
+use domain::{Allowance, Edition, Policy, Release, Reply, RepoGroup, TrustLevel, wrong_state};
 use serde::{Deserialize, Serialize};
 
 use super::copies::index_existing_blobs;
+use super::policy::refresh_scopes;
 use super::run_numbers::start_workflow_run_numbers;
 use super::{ApplyCommand, ApplyContext, ApplyResult};
 use crate::Authority;
@@ -34,6 +38,9 @@ impl ApplyCommand for RaiseRelease {
                     start_workflow_run_numbers(state);
                     index_existing_blobs(state);
                 }
+                if from < Release::FIFTH && self.to >= Release::FIFTH {
+                    keep_behaviour_of(state, from);
+                }
                 if from < Release::FOURTH && self.to >= Release::FOURTH {
                     // Earlier releases have trusted every pool.
                     for pool in Vec::from_iter(context.state.pools.iter().map(|(name, _)| name.clone())) {
@@ -48,5 +55,23 @@ impl ApplyCommand for RaiseRelease {
                 Err(wrong_state(what, present, "raising the cluster's release"))
             }
         }
+    }
+}
+
+/// Records what the editions do not say about a release before 0.5 (docs/adr/0079).
+fn keep_behaviour_of(state: &mut ClusterState, release: Release) {
+    let of_cluster = state.edition();
+    state.repos.update_all(|repo| {
+        if repo.edition().min(of_cluster).release() < release {
+            repo.kept_release = Some(release).into();
+        }
+    });
+    // Release 0.1 had one queue, in the order of priority. A new cluster also begins there, but has no repository.
+    if release < Release::SECOND && !state.repos.is_empty() && state.stored_policy.is_empty() {
+        let all = RepoGroup { repos: vec!["*".to_owned()], allowance: Allowance::default() };
+        let policy =
+            Policy { aging_seconds: 24 * 3600, groups: [("all".into(), all)].into(), ..Policy::default() };
+        state.stored_policy.insert((), Arc::new(policy));
+        refresh_scopes(state);
     }
 }

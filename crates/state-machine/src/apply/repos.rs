@@ -135,6 +135,9 @@ impl ApplyCommand for PutRepo {
             recorded_edition: (context.state.release >= Release::FOURTH).then_some(edition).into(),
             chosen_rootless_docker: self.rootless_docker,
             poll_seconds: self.poll_seconds,
+            kept_release: known
+                .map_or_else(|| context.state.kept_release(), |known| *known.kept_release)
+                .into(),
         };
         context.put_repo(self.id, repo, self.expected_version, *self.renamed)
     }

@@ -64,7 +64,7 @@ impl ApplyContext<'_> {
         let Some((repo, job)) = state.repo_of(attempt.job.run).zip(state.jobs.get(&attempt.job)) else {
             return;
         };
-        let all = state.influences_on(attempt).iter();
+        let all = state.restricting_influences(attempt);
         let spoiling = Vec::from_iter(all.filter(|one| set.scope.is_spoiled_by(one)).cloned());
         if spoiling.is_empty() {
             return;

@@ -64,6 +64,9 @@ impl View {
         if release < Release::FIFTH {
             // These releases give layers that hold a stored `GITHUB_TOKEN` to jobs without it.
             self.caches.retain(|_, entry| entry.version != CacheEntry::LAYERS);
+            for all in self.influences.values_mut() {
+                *all = all.iter().map(|one| one.for_release(release)).collect();
+            }
         }
     }
 }
@@ -96,5 +99,17 @@ mod tests {
         {
             assert!(words.contains(&table), "select.rs chooses no records of {table}");
         }
+    }
+
+    #[test]
+    fn worker_of_the_fourth_release_sees_a_named_ref_as_a_source() {
+        use domain::{AttemptId, Influence, InfluenceCause, JobId, Release, RunId, TrustLevel};
+
+        let attempt = AttemptId { job: JobId { run: RunId(1), index: 0 }, number: 1 };
+        let with = |cause| [Influence { cause, level: TrustLevel::Branch }];
+        let mut view = super::View::default();
+        view.influences.insert(attempt, with(InfluenceCause::NamedRef("c0".into())).into());
+        view.limit_to(Release::FOURTH);
+        assert_eq!(*view.influences[&attempt], with(InfluenceCause::Source("c0".into())));
     }
 }

@@ -133,7 +133,7 @@ pub(super) fn build(state: &ClusterState, id: RunId, job: Option<u16>) -> Option
         let (state, description) = describe(state, link, status.result)?;
         Some(PathStatus { state, context: status.name, description, link })
     });
-    let names_refs = forge == Forge::GitLab && repo.edition().has(domain::NewDefault::StatusesOfRefs);
+    let names_refs = forge == Forge::GitLab && state.has_default(repo, domain::NewDefault::StatusesOfRefs);
     Some(Message {
         of_path,
         forge,
