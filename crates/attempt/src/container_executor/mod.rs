@@ -100,12 +100,7 @@ impl ContainerExecutor {
 
     /// Deletes what exceeds the disk budget. Never returns.
     pub(crate) fn keep_within_budget(&self) -> BoxFuture<'_, ()> {
-        images::keep_within_budget(
-            &*self.engine,
-            &self.pinned_images,
-            &self.node
-        )
-        .boxed()
+        images::keep_within_budget(&*self.engine, &self.pinned_images, &self.node).boxed()
     }
 
     /// Lists the slots in which something is prepared for a job, the best first.

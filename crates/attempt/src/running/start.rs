@@ -73,5 +73,8 @@ async fn fetch_trial(running: &RunningAttempt) -> Result<(), AttemptError> {
         git_ref: String::new(),
         commit: String::new(),
     };
-    node.mirrors.ensure_trial(node.replica.view().trial_pack(&inputs.event), &inputs.event, source).await.map_err(AttemptError::job)
+    node.mirrors
+        .ensure_trial(node.replica.view().trial_pack(&inputs.event), &inputs.event, source)
+        .await
+        .map_err(AttemptError::job)
 }
