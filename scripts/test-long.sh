@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the slow tests that scripts/test.sh leaves out. Needs root and micromamba.
+# Runs the slow tests that .ci/run leaves out. Needs root and micromamba.
 #
 #   scripts/test-long.sh              run all parts
 #   scripts/test-long.sh PART...      run these parts
@@ -20,7 +20,7 @@ export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
 
 readonly PARTS=(
     "alerts         the alert rules in Prometheus, until they fire"
-    "slow           the tests that scripts/test.sh leaves out"
+    "slow           the tests that .ci/run leaves out"
     "worker         what jobs do, on a worker"
     "agent          what jobs do, through the agent and an sshd"
     "systems        jobs under Wine, on arm64 and in QEMU; the agents of all systems"
@@ -53,7 +53,7 @@ readonly PARTS=(
 )
 
 # Uses the build of scripts/test.sh. `cargo test -p` would compile the libraries again, with fewer features.
-run_without_time_limit() { cargo nextest run --workspace --exclude domain --profile long --no-capture -E "$1"; }
+run_without_time_limit() { cargo nextest run --workspace --profile long --no-capture -E "$1"; }
 
 run_on_worker() {
     TROUPE_TEST_WORKER=1 scripts/test.sh --ignore-default-filter -E 'package(node) and (
@@ -88,7 +88,7 @@ run_on_engine() {
     scripts/test.sh --no-tests=pass -E 'none()' && docker save --output "$image" troupe/runner-small:local || return
     # shellcheck disable=SC2016 # The inner shell expands its arguments.
     scripts/dev/with-engine.sh "$1" sh -c 'docker load --quiet --input "$0" && exec "$@"' "$image" \
-        cargo nextest run --offline --workspace --exclude domain --profile ci -E "$filter" || status=$?
+        cargo nextest run --offline --workspace --profile ci -E "$filter" || status=$?
     rm -f "$image"
     return "$status"
 }
@@ -119,12 +119,12 @@ run_part() {
     worker) run_on_worker ;;
     shortcuts) compare_shortcuts ;;
     releases) compare_releases ;;
-    ledger) TROUPE_LEDGER_SEEDS=10 cargo nextest run --workspace --exclude domain --profile long -E 'package(ledger)' ;;
+    ledger) TROUPE_LEDGER_SEEDS=10 cargo nextest run --workspace --profile long -E 'package(ledger)' ;;
     soak) run_soak ;;
     agent) run_through_agent ;;
     kills) TROUPE_CRASH_KILLS=$KILLS run_without_time_limit 'package(crash) and test(/^killed::/)' ;;
-    state-machine) TROUPE_SIM_SEEDS=$((SEEDS * 10)) cargo test -p domain simulation:: -- --nocapture ;;
-    scheduler) TROUPE_SIM_SEEDS=$((SEEDS * 10)) cargo test -p domain scheduling:: -- --nocapture --test-threads 1 ;;
+    state-machine) TROUPE_SIM_SEEDS=$((SEEDS * 10)) cargo test --profile many-seeds -p rules simulation:: -- --nocapture ;;
+    scheduler) TROUPE_SIM_SEEDS=$((SEEDS * 10)) cargo test --profile many-seeds -p rules scheduling:: -- --nocapture --test-threads 1 ;;
     memory) TROUPE_ROUNDS=$((SEEDS / 50 + 1)) run_without_time_limit 'package(memory)' ;;
     simulation) cargo run -p simulation --release -- --seeds "$SEEDS" ;;
     planted-bugs) cargo run -p simulation --release --features planted-bugs -- --bug all --seeds 200 ;;

@@ -1,11 +1,14 @@
 #!/usr/bin/env bash
-# Runs all tests except those of scripts/test-long.sh. Needs only the base system and Rust.
+# Runs a suite of tests. Needs only the base system and Rust.
 #
-#   scripts/test.sh [arguments for cargo nextest run]...      e.g. scripts/test.sh -E 'package(forge)'
+#   scripts/test.sh                the quick tests, and one with real containers or processes for each promise
+#   scripts/test.sh --quick        the tests that need neither Docker nor root
+#   scripts/test.sh --system       the other tests with Docker, real timers or the previous release
+#   scripts/test.sh --old-runs     the tests of the API and the pages, with every finished run archived at once
+#   scripts/test.sh ARGUMENT...    what these arguments of `cargo nextest run` select, such as -E 'package(forge)'
 #
-# Installs missing tools (Debian packages with apt-get, cargo-nextest, sccache and Go with micromamba,
-# axe-core with npm), starts a Docker engine, builds the local base image, and runs every test of the workspace,
-# including those with real containers, processes and a browser. Prints at the end how long each phase took.
+# Installs missing tools: Debian packages with apt-get, cargo-nextest, sccache and Go with micromamba, and axe-core
+# with npm. If the suite needs Docker, starts an engine and builds the local images. Prints how long each phase took.
 # Does not install Rust: you choose how to install that. scripts/lib/skips.sh lists the tests that are skipped on
 # a machine that cannot run them.
 #
@@ -25,14 +28,24 @@ source scripts/lib/common.sh
 source scripts/lib/target.sh
 # shellcheck source=scripts/lib/skips.sh
 source scripts/lib/skips.sh
+# shellcheck source=scripts/lib/suites.sh
+source scripts/lib/suites.sh
+
+# Empty if the arguments select the tests.
+SUITE=''
+needs_docker() { [[ $SUITE != quick && $SUITE != old-runs ]]; }
+needs_released_binary() { [[ $SUITE == system || -z $SUITE ]]; }
 
 # --- installing and building --------------------------------------------------------------------------------
 
 packages_for_tests() {
-    missing_packages cc:gcc git:git curl:curl docker:docker.io dockerd:docker.io iptables:iptables \
-        busybox:busybox-static promtool:prometheus jq:jq dpkg-shlibdeps:dpkg-dev strip:binutils ccache:ccache \
-        openssl:openssl tmux:tmux chromium:chromium chromedriver:chromium-driver ip:iproute2 perl:perl \
-        ssh:openssh-client sshd:openssh-server git-lfs:git-lfs systemd-analyze:systemd node:nodejs npm:npm
+    missing_packages cc:gcc git:git curl:curl busybox:busybox-static promtool:prometheus jq:jq ccache:ccache \
+        openssl:openssl tmux:tmux ip:iproute2 perl:perl ssh:openssh-client sshd:openssh-server git-lfs:git-lfs \
+        node:nodejs npm:npm
+    if needs_docker; then
+        missing_packages docker:docker.io dockerd:docker.io iptables:iptables dpkg-shlibdeps:dpkg-dev strip:binutils \
+            chromium:chromium chromedriver:chromium-driver systemd-analyze:systemd
+    fi
     # gcc only recommends the C headers and libraries, and without them nothing links.
     [[ -e /usr/include/stdlib.h ]] || printf '%s\n' libc6-dev
 }
@@ -87,13 +100,10 @@ build_released() {
 
 bring_docker_up() { scripts/dev/docker-up.sh && scripts/base-image.sh busybox engine registry runner-small sshd; }
 
-# The tests of domain run as those of tests/domain, where they compile faster.
-run() { cargo nextest run --workspace --exclude domain --profile ci "$@"; }
+run() { cargo nextest run --workspace --profile ci "$@"; }
 
 run_all_but_skipped() {
     local arguments=("$@") name
-    # With a filter, this would also name every test that it does not match.
-    [[ $# -gt 0 ]] || arguments+=(--final-status-level skip)
     # A second -E would not do: nextest runs what any of its filters matches.
     [[ " $* " == *" -- "* ]] || arguments+=(--)
     list_skips
@@ -108,20 +118,26 @@ finish() {
     print_times
     for reason in "${SKIP_REASONS[@]}"; do say "$reason"; done
     if [[ $PHASE == finished && $status -eq 0 ]]; then
-        say "all tests${SKIP_REASONS[0]:+ that this machine can run} passed in $SECONDS s"
+        say "all ${SUITE:-selected} tests${SKIP_REASONS[0]:+ that this machine can run} passed in $SECONDS s"
     else
         say "failed or interrupted in '$PHASE', after $SECONDS s"
     fi
 }
 
 main() {
+    local first=${1:---standard} filter
+    if [[ $first == --* ]] && filter=$(suite_filter "${first#--}"); then
+        SUITE=${first#--}
+        set -- -E "$filter" "${@:2}"
+    fi
+    [[ $SUITE != old-runs ]] || export TROUPE_TEST_OLD_RUNS=1
     trap finish EXIT
     phase "install missing tools" install_missing
     phase "install bucket servers" install_bucket_servers
-    phase "docker and base image" bring_docker_up
+    if needs_docker; then phase "docker and base image" bring_docker_up; fi
     phase "use cached libraries" take_cached_libraries
     phase "build the tests" run --no-run "$@"
-    phase "build released binary" build_released
+    if needs_released_binary; then phase "build released binary" build_released; fi
     phase "cache the libraries" cache_libraries
     phase "run the tests" run_all_but_skipped "$@"
     PHASE=finished

@@ -29,7 +29,7 @@ OPTIONS=()
 FAULTY=$TARGET/faulty
 if [[ ${1:-} == --unchecked ]]; then
     FAULTY=$TARGET/faulty-unchecked
-    for package in domain raft-store; do
+    for package in domain cluster-state state-machine planner raft-store; do
         OPTIONS+=(--config "profile.dev.package.$package.debug-assertions=false")
     done
 fi

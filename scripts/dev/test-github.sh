@@ -26,6 +26,6 @@ install_python_packages test-github "$FILES/requirements.txt"
 TROUPE_GITHUB_CALLS=$(mktemp)
 export TROUPE_GITHUB_CALLS TROUPE_REPOS=${TROUPE_REPOS:-500}
 trap 'rm -f "$TROUPE_GITHUB_CALLS"' EXIT
-cargo nextest run --workspace --exclude domain --profile long --no-capture \
+cargo nextest run --workspace --profile long --no-capture \
     -E 'package(node) and test(/^(github_connection|migrate|missed_changes|run_api)::/) or test(/^lost_webhooks::/)'
 "$VENV/bin/python" "$FILES/check_calls.py" "$CACHE/$DESCRIPTION" "$TROUPE_GITHUB_CALLS"

@@ -1,8 +1,8 @@
 # shellcheck shell=bash
 # The only list of tests that may be left out, each because of something that scripts/test.sh cannot install.
 #
-# A test never decides to skip itself: it fails if it lacks something. scripts/test.sh sources this file, and nextest
-# shows the tests that it leaves out as skipped. Name a test as FILE::FUNCTION; tests/tidy checks that it exists.
+# A test never decides to skip itself: it fails if it lacks something. scripts/test.sh sources this file, and
+# names the tests that it leaves out. Name a test as FILE::FUNCTION; tests/tidy checks that it exists.
 
 list_skips() {
     skip_unless is_root "root" \
@@ -97,7 +97,9 @@ is_root() { [[ $(id -u) -eq 0 ]]; }
 
 can_make_networks() { is_root && unshare --net true 2>/dev/null; }
 
-engine_has_fuse() { docker run --rm --network none --device /dev/fuse troupe/busybox:local true 2>/dev/null; }
+engine_has_fuse() {
+    ! needs_docker || docker run --rm --network none --device /dev/fuse troupe/busybox:local true 2>/dev/null
+}
 
 # The numbers are those of pidfd_open and pidfd_getfd on every architecture.
 can_cut_links() { perl -e 'exit(syscall(438, syscall(434, $$ + 0, 0), 0, 0) < 0 ? 1 : 0)' </dev/null; }
@@ -133,5 +135,5 @@ skip_unless() {
     "$1" && return 0
     local tests=("${@:3}")
     SKIPPED_TESTS+=("${tests[@]##*::}")
-    SKIP_REASONS+=("SKIPPED for lack of $2: ${#tests[@]} of the tests")
+    SKIP_REASONS+=("SKIPPED for lack of $2: ${tests[*]##*::}")
 }

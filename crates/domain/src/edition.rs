@@ -248,7 +248,7 @@ impl NewDefault {
 
     /// Returns whether this release, one before 0.5, has given the default to all editions, so that its users may rely
     /// on it. `BranchesLowerTrust` and `OneStatusPerName` are left out, because they only took something away.
-    fn is_imposed_by(self, release: Release) -> bool {
+    pub fn is_imposed_by(self, release: Release) -> bool {
         let was_for_all = matches!(
             self,
             Self::DefaultBranchDispatch
@@ -433,7 +433,7 @@ impl Repo {
     }
 
     /// Callers use [`JobView::has_default`], which also knows about an unfinished upgrade.
-    fn has(&self, default: NewDefault) -> bool {
+    pub fn has(&self, default: NewDefault) -> bool {
         self.edition().has(default) || self.kept_release.is_some_and(|release| default.is_imposed_by(release))
     }
 
