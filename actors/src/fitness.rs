@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use domain::{KeyId, Release};
+use domain::{Capability, KeyId, Release};
 use serde::{Deserialize, Serialize};
 
 /// What hinders a node's work. Sent between nodes, so variants are only appended.
@@ -90,7 +90,7 @@ impl Fitness {
     /// Also returns what only health shows, if the peers of a cluster at `release` can read it.
     #[must_use]
     pub fn report(&self, release: Release) -> Vec<Obstacle> {
-        if release >= Release::FIFTH { self.0() } else { self.obstacles() }
+        if release.has(Capability::TaskReports) { self.0() } else { self.obstacles() }
     }
 }
 

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use cluster_state::{ClusterState, Denial};
-use domain::{NodeId, Release, SinceFormat, TokenId};
+use domain::{Capability, NodeId, Release, SinceFormat, TokenId};
 use serde::{Deserialize, Serialize};
 use state_machine::{Authority, Command};
 
@@ -29,7 +29,7 @@ impl Bearer {
     /// that there are none.
     #[must_use]
     pub fn with_address(self, address: Option<IpAddr>, release: Release) -> Self {
-        Self { address: address.filter(|_| release >= Release::THIRD).into(), ..self }
+        Self { address: address.filter(|_| release.has(Capability::AuditLog)).into(), ..self }
     }
 
     #[must_use]

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use cluster_state::ClusterState;
 use common::tasks::Task;
-use domain::{Delivery, DeliveryId, DeliveryState, EventKind, Fence, NodeId, Release, Reply, Timestamp};
+use domain::{
+    Capability, Delivery, DeliveryId, DeliveryState, EventKind, Fence, NodeId, Release, Reply, Timestamp,
+};
 use ractor::ActorProcessingErr;
 use state_machine::{Command, Effect};
 use tokio::sync::broadcast::error::RecvError;
@@ -172,7 +174,9 @@ fn next_delivery<'a>(
         let pause = retry_delay(delivery.tries).as_millis() as u64;
         not_before(delivery).is_none_or(|next| next.0.saturating_sub(pause) >= due.0)
     };
-    let before = row[..index].iter().find(|(_, delivery)| release >= Release::SECOND && !was_tried(delivery));
+    let before = row[..index]
+        .iter()
+        .find(|(_, delivery)| release.has(Capability::DeliveryOrder) && !was_tried(delivery));
     before.or(row.get(index)).copied()
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use common::tasks::Task;
 use domain::settings::MEMORY_SECONDS;
-use domain::{Release, Reply};
+use domain::{Capability, Reply};
 use faults::Point;
 use ractor::ActorProcessingErr;
 use state_machine::{Command, ExpireArtifacts, ExpireLogs, ForgetRuns};
@@ -70,7 +70,7 @@ async fn archive_regularly(queue: &QueueContext) -> Infallible {
 /// Goes on after a day that fails, and returns the first error.
 async fn archive(queue: &QueueContext, memory: Duration) -> io::Result<()> {
     let state = queue.replica.state();
-    if state.release < Release::FOURTH {
+    if !state.release.has(Capability::OldRuns) {
         return Ok(());
     }
     let mut result = Ok(());

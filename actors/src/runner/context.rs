@@ -8,7 +8,7 @@ use std::time::Duration;
 use attempt::work::{AttemptResult, Work};
 use cluster_state::ClusterState;
 use common::tasks::TaskBoard;
-use domain::{AttemptId, Fence, JobId, JobState, NodeId, Outcome, Release, Timestamp};
+use domain::{AttemptId, Capability, Fence, JobId, JobState, NodeId, Outcome, Timestamp};
 use ractor::ActorProcessingErr;
 use state_machine::Command;
 use tokio::sync::{Notify, watch};
@@ -130,12 +130,12 @@ impl RunnerContext {
     pub(super) async fn wait_until_ready_to_announce(&self) -> Result<(), ActorProcessingErr> {
         self.registered.subscribe().wait_for(|registered| *registered).await?;
         let mut applied = self.replica.applied();
-        if !self.may_offer_slots() && self.replica.state().release < Release::SECOND {
+        if !self.may_offer_slots() && !self.replica.state().release.has(Capability::Placement) {
             tracing::info!(
                 "taking no jobs until the cluster has this node's traits; a member of release 0.1 would prevent that"
             );
         }
-        while self.replica.state().release < Release::SECOND {
+        while !self.replica.state().release.has(Capability::Placement) {
             applied.changed().await?;
         }
         Ok(())
@@ -147,7 +147,9 @@ impl RunnerContext {
         let mut applied = self.replica.applied();
         let is_pending = || {
             let state = self.replica.state();
-            state.release >= Release::SECOND && !state.can_sign() && !self.options.vault.key_ids().is_empty()
+            state.release.has(Capability::KeyAnnouncements)
+                && !state.can_sign()
+                && !self.options.vault.key_ids().is_empty()
         };
         while is_pending() && applied.changed().await.is_ok() {}
     }
@@ -166,7 +168,7 @@ impl RunnerContext {
     pub(super) fn may_offer_slots(&self) -> bool {
         let (state, traits) = (self.replica.state(), &self.options.traits);
         // While the cluster is at release 0.1, jobs cannot require node properties, so only taints matter.
-        if state.release < Release::SECOND {
+        if !state.release.has(Capability::Placement) {
             return traits.taints.is_empty();
         }
         state.node_properties(self.options.facts.node) == traits

@@ -1,7 +1,7 @@
 //! Creates a token for root on a peer's machine, who presents none (docs/adr/0057). No HTTP request leads here.
 
 use clock::now;
-use domain::{NodeId, Release, TokenId};
+use domain::{Capability, NodeId, TokenId};
 use raft_store::{Bearer, Store};
 use state_machine::{CreateLocalToken, CreateToken, RecordAction};
 
@@ -32,7 +32,7 @@ pub async fn create(store: &Store, node: NodeId, input: NewToken) -> Result<Crea
         expires_at: input.expires_in_seconds.map(|seconds| now().plus_millis(seconds.saturating_mul(1000))),
         grant: None.into(),
     };
-    if store.state().release >= Release::FOURTH {
+    if store.state().release.has(Capability::LocalTokens) {
         expect_done(store.propose(CreateLocalToken { node, token }.into()).await.or_problem()?.reply)?;
     } else {
         create_during_upgrade(store, node, token, &secret).await?;
@@ -69,7 +69,7 @@ async fn create_during_upgrade(
     let target =
         format!("{} {} right={} local on {}", token.id, token.name, token.right.as_str(), name(node));
     expect_done(store.propose(token.into()).await.or_problem()?.reply)?;
-    if state.release >= Release::THIRD {
+    if state.release.has(Capability::AuditLog) {
         let record = RecordAction { action: "token.create".to_owned(), target, repo: None, refusal: None };
         expect_done(
             store.on_behalf_of(&Bearer::new(secret)).propose(record.into()).await.or_problem()?.reply,

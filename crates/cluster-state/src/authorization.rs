@@ -2,12 +2,9 @@
 
 use std::sync::Arc;
 
-use domain::{DeliveryId, DeliveryState, NodeId, Release, Right, Role, Subject, TokenId};
+use domain::{Capability, DeliveryId, DeliveryState, NodeId, Right, Role, Subject, TokenId};
 
 use crate::ClusterState;
-
-/// From this release on, a node that forwards a person's command also sends that person's token.
-pub const FORWARDS_TOKENS_SINCE: Release = Release::SECOND;
 
 /// Who sends a command to the leader. Created by [`ClusterState::requester`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -65,7 +62,7 @@ impl ClusterState {
     /// 0.1 do not, so forwarded commands without a token are accepted until the cluster is upgraded.
     #[must_use]
     pub fn forwards_tokens(&self) -> bool {
-        self.release >= FORWARDS_TOKENS_SINCE
+        self.release.has(Capability::ForwardedTokens)
     }
 
     /// Checks that the token exists, has not expired by the replicated time, and has the needed right for

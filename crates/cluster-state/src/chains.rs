@@ -6,8 +6,8 @@
 use std::ops::Bound;
 
 use domain::{
-    Delivery, EventKind, LATE_EVENT_MILLIS, MAX_SEARCHED_RUNS, MERGE_QUEUE, NewDefault, Release, Repo, Run,
-    RunId,
+    Capability, Delivery, EventKind, LATE_EVENT_MILLIS, MAX_SEARCHED_RUNS, MERGE_QUEUE, NewDefault, Repo,
+    Run, RunId,
 };
 
 use crate::ClusterState;
@@ -19,7 +19,7 @@ impl ClusterState {
     pub fn chain_length(&self, delivery: &Delivery) -> u8 {
         let (event, at) = (&delivery.event, delivery.accepted_at);
         // Release 0.4 has ignored the events of an App in every edition, so a workflow may rely on that.
-        let is_of_app = self.release >= Release::FOURTH && event.sender.ends_with("[bot]");
+        let is_of_app = self.release.has(Capability::EventOrigins) && event.sender.ends_with("[bot]");
         let repo = self
             .repos
             .get(&delivery.repo)

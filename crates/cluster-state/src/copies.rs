@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use domain::{AttemptId, Blob, CopyLocation, Digest, HistoryCounts, NodeId, Release};
+use domain::{AttemptId, Blob, Capability, CopyLocation, Digest, HistoryCounts, NodeId};
 
 use crate::{ClusterState, JobView};
 
@@ -10,7 +10,7 @@ impl JobView {
     /// Returns whether blobs are replicated, which requires release 0.2 on all nodes.
     #[must_use]
     pub fn replicates_blobs(&self) -> bool {
-        self.release() >= Release::SECOND
+        self.release().has(Capability::BlobCopies)
     }
 
     /// Returns the locations that have a copy of the blob, including lost nodes.

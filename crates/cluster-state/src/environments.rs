@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use domain::planted_bugs::{Rule, is_lifted};
-use domain::{Environment, Job, JobId, JobState, Release, RepoId, Run, shared_str};
+use domain::{Capability, Environment, Job, JobId, JobState, RepoId, Run, shared_str};
 
 use crate::ClusterState;
 
@@ -33,7 +33,8 @@ impl ClusterState {
             // A review that was asked for outlasts the rule that asked for it.
             Some(review) => {
                 review.is_open()
-                    && (is_required || self.release >= Release::FOURTH && !is_lifted(Rule::OnlyApprovals))
+                    && (is_required
+                        || self.release.has(Capability::StrictReviews) && !is_lifted(Rule::OnlyApprovals))
             }
         }
     }

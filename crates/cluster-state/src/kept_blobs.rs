@@ -2,7 +2,7 @@
 
 use domain::limits::DAY_MILLIS;
 use domain::planted_bugs::{Rule, is_lifted};
-use domain::{Digest, LogIndex, Release, ReplacedBlob, Timestamp};
+use domain::{Capability, Digest, LogIndex, ReplacedBlob, Timestamp};
 
 use crate::ClusterState;
 
@@ -60,7 +60,9 @@ impl ClusterState {
         digests: impl IntoIterator<Item = Digest>,
         entries: std::ops::Range<LogIndex>,
     ) {
-        if self.release < Release::FIFTH && self.restore.is_empty() || is_lifted(Rule::KeptBackups) {
+        if !self.release.has(Capability::BackupsKeepBlobs) && self.restore.is_empty()
+            || is_lifted(Rule::KeptBackups)
+        {
             return;
         }
         for digest in digests {

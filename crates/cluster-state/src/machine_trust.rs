@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use domain::planted_bugs::{Rule, is_lifted};
-use domain::{FORKS_LABEL, Job, NodeId, Release, Run, RunId, TrustLevel, needed_trust};
+use domain::{Capability, FORKS_LABEL, Job, NodeId, Run, RunId, TrustLevel, needed_trust};
 
 use crate::ClusterState;
 
@@ -27,7 +27,10 @@ impl ClusterState {
     fn closed_pools(&self, run: &Run, job: &Job) -> Option<Arc<[String]>> {
         let name = run.repo.and_then(|repo| self.repos.get(&repo)).map(|repo| &repo.name);
         let of_policy = self.policy().closed_pools(name);
-        if self.release < Release::FOURTH || self.pools.is_empty() || is_lifted(Rule::MachineTrust) {
+        if !self.release.has(Capability::MachineTrust)
+            || self.pools.is_empty()
+            || is_lifted(Rule::MachineTrust)
+        {
             return of_policy;
         }
         let needed = needed_trust(run, job);
@@ -44,7 +47,7 @@ impl ClusterState {
     /// because its workflow file cannot be trusted to ask for them. Also keeps the job from workers that are too old for it.
     pub fn limit_pools(&self, run: RunId, mut job: Job) -> Job {
         let Some(run) = self.runs.get(&run) else { return job };
-        if self.release >= Release::FOURTH && run.event.trust() == TrustLevel::Fork {
+        if self.release.has(Capability::MachineTrust) && run.event.trust() == TrustLevel::Fork {
             *Arc::make_mut(&mut job.kind).is_of_fork = true;
         }
         *Arc::make_mut(&mut job.kind).needed_release = self.release_needed_for(run);
@@ -57,7 +60,7 @@ impl ClusterState {
             Arc::make_mut(&mut job.kind).labels =
                 job.labels.iter().chain([FORKS_LABEL]).map(str::to_owned).collect();
         }
-        if self.release >= Release::FOURTH {
+        if self.release.has(Capability::MachineTrust) {
             *Arc::make_mut(&mut job.kind).closed_pools = self.closed_pools(run, &job);
         }
         job

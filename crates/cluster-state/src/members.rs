@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use domain::{
-    BootId, KeyId, Node, NodeId, NodeName, PoolMachine, PoolSettings, Refusal, Release, WorkerKind,
-    wrong_state,
+    BootId, Capability, KeyId, Node, NodeId, NodeName, PoolMachine, PoolSettings, Refusal, Release,
+    WorkerKind, wrong_state,
 };
 use serde::{Deserialize, Serialize};
 
@@ -77,7 +77,7 @@ impl ClusterState {
     /// Returns None while some node may be unable to read a claim.
     #[must_use]
     pub fn claim_of(&self, worker: NodeId, boot: BootId) -> Option<WorkerClaim> {
-        let known = self.workers.get(&worker).filter(|_| self.release >= Release::FOURTH)?;
+        let known = self.workers.get(&worker).filter(|_| self.release.has(Capability::OneProcessPerNode))?;
         Some(WorkerClaim { boot, earlier_boot: *known.boot, earlier_peer: known.peer })
     }
 
@@ -92,7 +92,7 @@ impl ClusterState {
     pub fn check_takeover(&self, node: NodeId, boot: BootId) -> Result<(), Refusal> {
         let Some(known) = self.nodes.get(&node) else { return Ok(()) };
         let has_jobs = self.held_jobs(node).next().is_some();
-        if self.release < Release::FOURTH || known.boot.has_home_of(boot) || !has_jobs {
+        if !self.release.has(Capability::OneProcessPerNode) || known.boot.has_home_of(boot) || !has_jobs {
             return Ok(());
         }
         let state = "busy with jobs on another machine or in another data directory";

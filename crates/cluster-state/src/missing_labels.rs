@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use domain::limits::{MAX_BATCH, MISSING_LABELS_MILLIS};
-use domain::{JobId, JobState, Labels, NewDefault, Release, RepoId, Timestamp};
+use domain::{Capability, JobId, JobState, Labels, NewDefault, RepoId, Timestamp};
 
 use crate::ClusterState;
 
@@ -11,14 +11,14 @@ impl ClusterState {
     /// Returns whether no pool and no member, not even a lost node, has all these labels. Always false before release
     /// 0.3.
     pub fn no_member_has_labels(&self, labels: &Labels) -> bool {
-        self.release >= Release::THIRD
+        self.release.has(Capability::MachinePolicy)
             && self.offered_labels().all(|offered| !offered.covers(labels, self.release))
     }
 
     /// Returns whether the jobs of this repository fail when no node has had their labels for a day. Ad hoc jobs wait.
     pub(crate) fn expires_without_labels(&self, repo: Option<RepoId>) -> bool {
         let Some(repo) = repo else { return false };
-        self.release < Release::FIFTH
+        !self.release.has(Capability::StrictEditions)
             || self
                 .repos
                 .get(&repo)

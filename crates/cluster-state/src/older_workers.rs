@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 
-use domain::{Node, NodeId, Release, Repo, Run, SHA1_DIGITS, WorkerKind};
+use domain::{Capability, Node, NodeId, Release, Repo, Run, WorkerKind};
 
 use crate::ClusterState;
+
+const SHA1_DIGITS: usize = 40;
 
 impl ClusterState {
     /// Returns the earliest release with which a node may register.
@@ -22,19 +24,19 @@ impl ClusterState {
     /// otherwise hold the agreement up for as long as that image is used.
     pub(crate) fn may_stay_behind(&self, id: NodeId, node: &Node) -> bool {
         self.workers.get(&id).is_some_and(|worker| worker.kind != WorkerKind::Permanent)
-            && Release::from_version(&node.version) >= Release::FIFTH.oldest_worker()
+            && Release::from_version(&node.version) >= Capability::OlderWorkers.release().oldest_worker()
     }
 
     /// Returns a node's release if it is earlier than the agreed one.
     #[must_use]
     pub fn older_release_of(&self, node: &Node) -> Option<Release> {
         Some(Release::from_version(&node.version))
-            .filter(|own| self.release >= Release::FIFTH && *own < self.release)
+            .filter(|own| self.release.has(Capability::OlderWorkers) && *own < self.release)
     }
 
     /// Returns the release that a node needs for the jobs of a run. None if every worker can run them.
     pub(crate) fn release_needed_for(&self, run: &Run) -> Option<Release> {
-        if self.release < Release::FIFTH {
+        if !self.release.has(Capability::OlderWorkers) {
             return None;
         }
         let edition =
@@ -42,8 +44,8 @@ impl ClusterState {
         // A run keeps such actions when its repository goes back to an earlier edition.
         let has_committed_actions =
             run.event.verified.as_ref().is_some_and(|facts| *facts.has_committed_actions);
-        let of_run =
-            (has_committed_actions || run.event.commit.len() > SHA1_DIGITS).then_some(Release::FIFTH);
+        let of_run = (has_committed_actions || run.event.commit.len() > SHA1_DIGITS)
+            .then_some(Capability::CommitFeatures.release());
         of_run.max(Some(edition.release())).filter(|needed| *needed > self.release.oldest_worker())
     }
 

@@ -3,7 +3,7 @@
 //! Nobody gets more that way than a push would give them. A service token cannot push.
 
 use domain::{
-    IDENTITY_PERMISSION, JobId, NewDefault, Refusal, Release, Repo, RepoId, Resource, Right, Run, Subject,
+    Capability, IDENTITY_PERMISSION, JobId, NewDefault, Refusal, Repo, RepoId, Resource, Right, Run, Subject,
     Token, TokenId,
 };
 
@@ -101,7 +101,7 @@ impl ClusterState {
         if self.jobs.get(&job)?.environment.is_some() {
             return Some("for an environment");
         }
-        let asks_for_identity = if self.release >= Release::FOURTH {
+        let asks_for_identity = if self.release.has(Capability::StatedPermissions) {
             self.stated_permissions(job).is_some_and(|stated| stated.contains_key(IDENTITY_PERMISSION))
         } else {
             crate::stated::mentions_identity(self, job)
@@ -110,7 +110,10 @@ impl ClusterState {
         if asks_for_identity && event.verified.as_ref().is_some_and(|verified| verified.is_protected) {
             return Some("allowed the identity of a protected ref");
         }
-        if asks_for_identity && self.release >= Release::FOURTH && self.is_from_other_repository(job) {
+        if asks_for_identity
+            && self.release.has(Capability::StatedPermissions)
+            && self.is_from_other_repository(job)
+        {
             return Some("allowed the identity of another repository's workflow");
         }
         // The record covers a secret that was removed since. The limits cover `github.token`, and what a restarted

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use domain::{
-    Edition, EventKind, NewDefault, Refusal, Release, Repo, RepoId, RepoName, SinceFormat, is_same_source,
-    not_found, wrong_state,
+    Capability, Edition, EventKind, NewDefault, Refusal, Release, Repo, RepoId, RepoName, SinceFormat,
+    is_same_source, not_found, wrong_state,
 };
 use serde::{Deserialize, Serialize};
 
@@ -23,7 +23,11 @@ pub struct ForgeFacts {
 
 impl ForgeFacts {
     pub fn since(&self) -> Release {
-        if *self.is_archived { Release::FOURTH } else { Release::THIRD }
+        if *self.is_archived {
+            Capability::InactiveRepos.release()
+        } else {
+            Capability::Connections.release()
+        }
     }
 }
 
@@ -208,14 +212,14 @@ impl JobView {
     #[must_use]
     pub fn kept_release_of(&self, repo: &Repo) -> Option<Release> {
         let release = repo.kept_release.unwrap_or(self.release());
-        (repo.edition().release() < release && release < Release::FIFTH).then_some(release)
+        (repo.edition().release() < release && !release.has(Capability::StrictEditions)).then_some(release)
     }
 
     /// Returns the [`Repo::kept_release`] of a new repository.
     #[must_use]
     pub fn kept_release(&self) -> Option<Release> {
         let own = self.edition().release();
-        if own >= Release::FOURTH {
+        if own.has(Capability::Editions) {
             return None;
         }
         self.repos().iter().find_map(|(_, repo)| *repo.kept_release).filter(|kept| *kept > own)
@@ -224,7 +228,7 @@ impl JobView {
     /// Returns the edition that new repositories get.
     #[must_use]
     pub fn edition(&self) -> Edition {
-        let unrecorded = Edition::newest_in(self.release().min(Release::THIRD));
+        let unrecorded = Edition::newest_in(self.release()).min(Edition::V0_3);
         self.recorded_edition().get(&()).copied().unwrap_or(unrecorded)
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use domain::{
-    Job, JobForm, JobId, Outcome, Refusal, Release, Run, RunId, RunPurpose, not_found, wrong_state,
+    Capability, Job, JobForm, JobId, Outcome, Refusal, Run, RunId, RunPurpose, not_found, wrong_state,
 };
 use serde::{Deserialize, Serialize};
 
@@ -133,7 +133,9 @@ impl ClusterState {
         if let Some(state) = side_run {
             return Err(wrong_state(format!("run {id}"), state, "running it again"));
         }
-        if self.release >= Release::THIRD && run.repo.is_some_and(|repo| !self.repos.contains(&repo)) {
+        if self.release.has(Capability::RepoReplacement)
+            && run.repo.is_some_and(|repo| !self.repos.contains(&repo))
+        {
             let state = "of a repository that was removed, or replaced by another source";
             return Err(wrong_state(format!("run {id}"), state, "running it again"));
         }

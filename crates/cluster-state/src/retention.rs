@@ -3,7 +3,7 @@
 use domain::limits::DAY_MILLIS;
 use domain::settings::SettingType;
 use domain::settings::{ARTIFACT_DAYS, LOG_DAYS, RETENTION_HOURS, Setting, Values};
-use domain::{Edition, Release, RunId, Timestamp};
+use domain::{Capability, Edition, RunId, Timestamp};
 
 use crate::ClusterState;
 
@@ -116,7 +116,8 @@ impl ClusterState {
     /// Returns for how many days an artifact is kept that names no time. None keeps it as long as its run.
     pub fn default_artifact_days(&self) -> Option<u64> {
         // The voters may have adopted it while another peer still runs a release that ignores it.
-        let days = (self.release >= Release::FOURTH).then(|| self.adopted_retention().artifact_days);
+        let days =
+            self.release.has(Capability::ArtifactRetention).then(|| self.adopted_retention().artifact_days);
         days.filter(|days| (1..Retention::WITH_RUN).contains(days))
     }
 

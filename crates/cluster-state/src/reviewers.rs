@@ -1,8 +1,8 @@
 //! Decides who may review a job for its environment.
 
 use domain::{
-    ConnectionKind, Environment, EventKind, InfluenceCause, JobId, NewDefault, Person, PersonId, Principal,
-    Refusal, Release, RepoId, Run, RunId, Sender, TokenId, is_same_server,
+    Capability, ConnectionKind, Environment, EventKind, InfluenceCause, JobId, NewDefault, Person, PersonId,
+    Principal, Refusal, RepoId, Run, RunId, Sender, TokenId, is_same_server,
 };
 
 use crate::{ClusterState, principals_of};
@@ -79,7 +79,7 @@ impl ClusterState {
         let is_asker =
             |run: RunId| self.askers.get(&run).is_some_and(|asker| self.is_same_holder(token, *asker));
         // A rerun repeats the inputs that somebody else may have chosen.
-        let first = self.first_runs.get(&id).filter(|_| self.release >= Release::FOURTH);
+        let first = self.first_runs.get(&id).filter(|_| self.release.has(Capability::StrictReviews));
         if is_asker(id) || first.is_some_and(|first| is_asker(first.id)) {
             return true;
         }
@@ -87,7 +87,7 @@ impl ClusterState {
         let rerun_by = self.run_and_causes(id).filter_map(|(_, run)| run.rerun_by.as_deref());
         // Somebody else may have started a run of their pull request, as with a label.
         let is_of_request = |other: &&Run| {
-            self.release >= Release::FOURTH
+            self.release.has(Capability::StrictReviews)
                 && run.event.concerns_pull_request()
                 && other.number < run.number
                 && (other.event.kind == EventKind::Push || other.event.git_ref == run.event.git_ref)
@@ -180,7 +180,7 @@ impl ClusterState {
     /// Returns whether the token's holder has approved a job that can still get files from this run, and that its
     /// environment keeps its authors from approving.
     pub(crate) fn has_approved_open_job(&self, token: TokenId, entered: RunId) -> bool {
-        if self.release < Release::FOURTH {
+        if !self.release.has(Capability::StrictReviews) {
             return false;
         }
         let is_holder = |approver: &str| match Sender::from_stored(approver) {

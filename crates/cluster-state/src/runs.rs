@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use domain::{
-    AttemptId, Event, Job, JobDefinition, JobId, JobState, NewJob, Outcome, Refusal, Release, RepoId, Run,
+    AttemptId, Capability, Event, Job, JobDefinition, JobId, JobState, NewJob, Outcome, Refusal, RepoId, Run,
     RunId, RunKey, Sizing, Timestamp, limits, not_found, shared_list, shared_str, wrong_state,
 };
 use serde::de::DeserializeOwned;
@@ -53,7 +53,9 @@ impl ClusterState {
     /// Moves a partial rerun to the newest run of the family, so that the results of several add up.
     pub fn on_newest_run(&self, of: RunId, scope: RerunScope) -> Result<(RunId, RerunScope), Refusal> {
         let newest = self.run_family(of).pop();
-        let Some((id, run)) = newest.filter(|(id, _)| *id != of && self.release >= Release::THIRD) else {
+        let Some((id, run)) =
+            newest.filter(|(id, _)| *id != of && self.release.has(Capability::RerunFamilies))
+        else {
             return Ok((of, scope));
         };
         if run.outcome.is_none() {
@@ -92,7 +94,7 @@ impl ClusterState {
             true => self.policy().machine(repo.map(|repo| &repo.name), &labels).size(),
             false => (new.resources, Sizing::default()),
         };
-        if self.release >= domain::Release::FIFTH
+        if self.release.has(Capability::StrictEditions)
             && repo.is_some_and(|repo| !self.has_default(repo, domain::NewDefault::FairSize))
         {
             sizing = Sizing { is_unsized: sizing.is_unsized, ..Sizing::default() };

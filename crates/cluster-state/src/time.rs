@@ -3,7 +3,7 @@
 //! The state cannot tell a wrong clock from a long outage. It follows the clock either way, but the skipped time
 //! counts towards no deadline.
 
-use domain::{LogIndex, MAX_CREDENTIAL_DELAY_MILLIS, MAX_STEP_MILLIS, Release, TimeJump, Timestamp};
+use domain::{Capability, LogIndex, MAX_CREDENTIAL_DELAY_MILLIS, MAX_STEP_MILLIS, TimeJump, Timestamp};
 
 use crate::ClusterState;
 
@@ -54,14 +54,15 @@ impl ClusterState {
 
     fn jump_to(&self, to: Timestamp) -> Option<TimeJump> {
         // Leaders of earlier releases write nothing while they are idle, so their gaps mean nothing.
-        let is_jump = self.release >= Release::FOURTH && to.millis_since(self.now) > MAX_STEP_MILLIS;
+        let is_jump =
+            self.release.has(Capability::ClusterTime) && to.millis_since(self.now) > MAX_STEP_MILLIS;
         is_jump.then_some(TimeJump { from: self.now, to })
     }
 
     /// Returns whether the leader must propose [`SetTime`], because replicated time is far from `now`.
     #[must_use]
     pub fn needs_time(&self, now: Timestamp) -> bool {
-        self.release >= Release::FOURTH
+        self.release.has(Capability::ClusterTime)
             && (self.now.millis_since(now) > MAX_LEAD_MILLIS || now.millis_since(self.now) > MAX_IDLE_MILLIS)
     }
 }

@@ -1,6 +1,6 @@
 //! Finds API tokens and their sessions without a scan.
 
-use domain::{Digest, PersonId, Release, Session, Timestamp, Token, TokenId};
+use domain::{Capability, Digest, PersonId, Session, Timestamp, Token, TokenId};
 
 use crate::{ClusterState, Tree};
 
@@ -72,7 +72,7 @@ impl ClusterState {
         if let Some(end) = token.expires_at {
             self.token_index.by_expiry.remove(&(end, id));
         }
-        if self.release >= Release::THIRD {
+        if self.release.has(Capability::SessionsEndWithToken) {
             for key in Vec::from_iter(self.sessions_of(id).map(|(key, _)| key)) {
                 self.remove_session(&key);
             }

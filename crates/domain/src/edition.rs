@@ -8,7 +8,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{CheckSettings, Release, Repo, RepoName, TrustSettings};
+use crate::{Capability, CheckSettings, Release, Repo, RepoName, TrustSettings};
 
 /// The variant order is part of the stored format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -85,55 +85,92 @@ impl FromStr for Edition {
     }
 }
 
-/// A default that an edition has changed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum NewDefault {
-    BuildMerge,
-    ShareStatusNames,
-    SeparateVolumes,
-    ListedSubmodules,
-    ListedActionUsers,
-    RunnerImage,
-    RootlessDocker,
-    SafeJobsGoOn,
-    LostDeploymentsEnd,
-    JobStatuses,
-    TokensReadNoSecrets,
-    KnownReviewers,
-    NetworkInJobs,
-    ForgeStateCounts,
-    ForgeTokens,
-    RunApiInJobs,
-    ChainsStop,
-    LongestPathFirst,
-    CompilerCaches,
-    PersonalMail,
-    ForgeDeployments,
-    OrdinaryRights,
-    IdleMemory,
-    OneFileSystem,
-    ForgeAddress,
-    RunnerNames,
-    HiddenMirror,
-    CommittedActions,
-    OneMemoryLimit,
-    DeploymentTools,
-    DisabledIsNotRemoved,
-    StatementsGoWithArtifacts,
-    DefaultBranchDispatch,
-    MissingLabelsExpire,
-    BranchesLowerTrust,
-    QuietJobTokens,
-    StatusesOfRefs,
-    OneStatusPerName,
-    MachineInLog,
-    ProxyFirst,
-    TokenAliases,
-    FairSize,
-    TokenNames,
-    PullRequestBranches,
-    VolumeEviction,
-    WarmContainers,
+/// Which repositories got a default from the release that added it.
+#[derive(PartialEq)]
+enum Rollout {
+    ByEdition,
+    /// Releases before 0.5 gave it to all editions, so their users may rely on it.
+    Imposed,
+}
+
+macro_rules! new_defaults {
+    ($($name:ident: $text:literal, $edition:ident, $rollout:ident;)*) => {
+        /// A default that an edition has changed.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum NewDefault {
+            $($name,)*
+        }
+
+        impl NewDefault {
+            pub const ALL: [Self; [$($text),*].len()] = [$(Self::$name),*];
+
+            /// Returns the name used in the API. Clients depend on these names.
+            #[must_use]
+            pub fn as_str(self) -> &'static str {
+                match self { $(Self::$name => $text,)* }
+            }
+
+            #[must_use]
+            pub fn since(self) -> Edition {
+                match self { $(Self::$name => Edition::$edition,)* }
+            }
+
+            fn rollout(self) -> Rollout {
+                match self { $(Self::$name => Rollout::$rollout,)* }
+            }
+        }
+    };
+}
+
+// A default with a setting of its own also needs an arm in `set` and in `is_in_effect`.
+// `BranchesLowerTrust` and `OneStatusPerName` do not count as imposed, because they only took something away.
+new_defaults! {
+    BuildMerge: "build_merge", V0_3, ByEdition;
+    ShareStatusNames: "share_status_names", V0_3, ByEdition;
+    SeparateVolumes: "separate_volumes", V0_3, ByEdition;
+    ListedSubmodules: "listed_submodules", V0_3, ByEdition;
+    ListedActionUsers: "listed_action_users", V0_3, ByEdition;
+    RunnerImage: "runner_image", V0_4, ByEdition;
+    RootlessDocker: "rootless_docker", V0_4, ByEdition;
+    SafeJobsGoOn: "safe_jobs_go_on", V0_4, ByEdition;
+    LostDeploymentsEnd: "lost_deployments_end", V0_4, ByEdition;
+    JobStatuses: "job_statuses", V0_4, ByEdition;
+    TokensReadNoSecrets: "tokens_read_no_secrets", V0_4, ByEdition;
+    KnownReviewers: "known_reviewers", V0_4, ByEdition;
+    NetworkInJobs: "network_in_jobs", V0_4, ByEdition;
+    ForgeStateCounts: "forge_state_counts", V0_4, ByEdition;
+    ForgeTokens: "forge_tokens", V0_4, ByEdition;
+    RunApiInJobs: "run_api_in_jobs", V0_4, ByEdition;
+    ChainsStop: "chains_stop", V0_4, ByEdition;
+    LongestPathFirst: "longest_path_first", V0_4, ByEdition;
+    CompilerCaches: "compiler_caches", V0_4, ByEdition;
+    PersonalMail: "personal_mail", V0_4, ByEdition;
+    ForgeDeployments: "forge_deployments", V0_4, ByEdition;
+    OrdinaryRights: "ordinary_rights", V0_5, ByEdition;
+    IdleMemory: "idle_memory", V0_5, ByEdition;
+    OneFileSystem: "one_file_system", V0_5, ByEdition;
+    ForgeAddress: "forge_address", V0_5, ByEdition;
+    RunnerNames: "runner_names", V0_5, ByEdition;
+    HiddenMirror: "hidden_mirror", V0_5, ByEdition;
+    CommittedActions: "committed_actions", V0_5, ByEdition;
+    OneMemoryLimit: "one_memory_limit", V0_5, ByEdition;
+    DeploymentTools: "deployment_tools", V0_5, ByEdition;
+    DisabledIsNotRemoved: "disabled_is_not_removed", V0_5, ByEdition;
+    StatementsGoWithArtifacts: "statements_go_with_artifacts", V0_5, ByEdition;
+    DefaultBranchDispatch: "default_branch_dispatch", V0_3, Imposed;
+    MissingLabelsExpire: "missing_labels_expire", V0_3, Imposed;
+    BranchesLowerTrust: "branches_lower_trust", V0_4, ByEdition;
+    QuietJobTokens: "quiet_job_tokens", V0_4, Imposed;
+    StatusesOfRefs: "statuses_of_refs", V0_4, Imposed;
+    OneStatusPerName: "one_status_per_name", V0_4, ByEdition;
+    MachineInLog: "machine_in_log", V0_4, Imposed;
+    ProxyFirst: "proxy_first", V0_4, Imposed;
+    TokenAliases: "token_aliases", V0_5, ByEdition;
+    FairSize: "fair_size", V0_3, Imposed;
+    TokenNames: "token_names", V0_3, Imposed;
+    PullRequestBranches: "pull_request_branches", V0_3, Imposed;
+    VolumeEviction: "volume_eviction", V0_3, Imposed;
+    WarmContainers: "warm_containers", V0_3, Imposed;
 }
 
 /// The settings of a repository that an edition sets.
@@ -145,178 +182,12 @@ struct Switches<'a> {
 }
 
 impl NewDefault {
-    pub const ALL: [Self; 46] = [
-        Self::BuildMerge,
-        Self::ShareStatusNames,
-        Self::SeparateVolumes,
-        Self::ListedSubmodules,
-        Self::ListedActionUsers,
-        Self::RunnerImage,
-        Self::RootlessDocker,
-        Self::SafeJobsGoOn,
-        Self::LostDeploymentsEnd,
-        Self::JobStatuses,
-        Self::TokensReadNoSecrets,
-        Self::KnownReviewers,
-        Self::NetworkInJobs,
-        Self::ForgeStateCounts,
-        Self::ForgeTokens,
-        Self::RunApiInJobs,
-        Self::ChainsStop,
-        Self::LongestPathFirst,
-        Self::CompilerCaches,
-        Self::PersonalMail,
-        Self::ForgeDeployments,
-        Self::OrdinaryRights,
-        Self::IdleMemory,
-        Self::OneFileSystem,
-        Self::ForgeAddress,
-        Self::RunnerNames,
-        Self::HiddenMirror,
-        Self::CommittedActions,
-        Self::OneMemoryLimit,
-        Self::DeploymentTools,
-        Self::DisabledIsNotRemoved,
-        Self::StatementsGoWithArtifacts,
-        Self::DefaultBranchDispatch,
-        Self::MissingLabelsExpire,
-        Self::BranchesLowerTrust,
-        Self::QuietJobTokens,
-        Self::StatusesOfRefs,
-        Self::OneStatusPerName,
-        Self::MachineInLog,
-        Self::ProxyFirst,
-        Self::TokenAliases,
-        Self::FairSize,
-        Self::TokenNames,
-        Self::PullRequestBranches,
-        Self::VolumeEviction,
-        Self::WarmContainers,
-    ];
-
+    /// Returns whether this release gives the default to all editions.
     #[must_use]
-    pub fn since(self) -> Edition {
-        match self {
-            Self::BuildMerge
-            | Self::ShareStatusNames
-            | Self::SeparateVolumes
-            | Self::ListedSubmodules
-            | Self::ListedActionUsers
-            | Self::DefaultBranchDispatch
-            | Self::MissingLabelsExpire
-            | Self::FairSize
-            | Self::TokenNames
-            | Self::PullRequestBranches
-            | Self::VolumeEviction
-            | Self::WarmContainers => Edition::V0_3,
-            Self::RunnerImage
-            | Self::RootlessDocker
-            | Self::SafeJobsGoOn
-            | Self::LostDeploymentsEnd
-            | Self::JobStatuses
-            | Self::TokensReadNoSecrets
-            | Self::KnownReviewers
-            | Self::NetworkInJobs
-            | Self::ForgeStateCounts
-            | Self::ForgeTokens
-            | Self::RunApiInJobs
-            | Self::ChainsStop
-            | Self::LongestPathFirst
-            | Self::CompilerCaches
-            | Self::PersonalMail
-            | Self::ForgeDeployments
-            | Self::BranchesLowerTrust
-            | Self::QuietJobTokens
-            | Self::StatusesOfRefs
-            | Self::OneStatusPerName
-            | Self::MachineInLog
-            | Self::ProxyFirst => Edition::V0_4,
-            Self::OrdinaryRights
-            | Self::IdleMemory
-            | Self::OneFileSystem
-            | Self::ForgeAddress
-            | Self::RunnerNames
-            | Self::HiddenMirror
-            | Self::OneMemoryLimit
-            | Self::DeploymentTools
-            | Self::DisabledIsNotRemoved
-            | Self::StatementsGoWithArtifacts
-            | Self::CommittedActions
-            | Self::TokenAliases => Edition::V0_5,
-        }
-    }
-
-    /// Returns whether this release, one before 0.5, has given the default to all editions, so that its users may rely
-    /// on it. `BranchesLowerTrust` and `OneStatusPerName` are left out, because they only took something away.
-    fn is_imposed_by(self, release: Release) -> bool {
-        let was_for_all = matches!(
-            self,
-            Self::DefaultBranchDispatch
-                | Self::MissingLabelsExpire
-                | Self::FairSize
-                | Self::TokenNames
-                | Self::PullRequestBranches
-                | Self::VolumeEviction
-                | Self::WarmContainers
-                | Self::QuietJobTokens
-                | Self::StatusesOfRefs
-                | Self::MachineInLog
-                | Self::ProxyFirst
-        );
-        was_for_all && (self.since().release()..Release::FIFTH).contains(&release)
-    }
-
-    /// Returns the name used in the API. Clients depend on these names.
-    #[must_use]
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::BuildMerge => "build_merge",
-            Self::ShareStatusNames => "share_status_names",
-            Self::SeparateVolumes => "separate_volumes",
-            Self::ListedSubmodules => "listed_submodules",
-            Self::ListedActionUsers => "listed_action_users",
-            Self::RunnerImage => "runner_image",
-            Self::RootlessDocker => "rootless_docker",
-            Self::SafeJobsGoOn => "safe_jobs_go_on",
-            Self::LostDeploymentsEnd => "lost_deployments_end",
-            Self::JobStatuses => "job_statuses",
-            Self::TokensReadNoSecrets => "tokens_read_no_secrets",
-            Self::KnownReviewers => "known_reviewers",
-            Self::NetworkInJobs => "network_in_jobs",
-            Self::ForgeStateCounts => "forge_state_counts",
-            Self::ForgeTokens => "forge_tokens",
-            Self::RunApiInJobs => "run_api_in_jobs",
-            Self::ChainsStop => "chains_stop",
-            Self::LongestPathFirst => "longest_path_first",
-            Self::CompilerCaches => "compiler_caches",
-            Self::PersonalMail => "personal_mail",
-            Self::ForgeDeployments => "forge_deployments",
-            Self::OrdinaryRights => "ordinary_rights",
-            Self::IdleMemory => "idle_memory",
-            Self::OneFileSystem => "one_file_system",
-            Self::ForgeAddress => "forge_address",
-            Self::RunnerNames => "runner_names",
-            Self::HiddenMirror => "hidden_mirror",
-            Self::CommittedActions => "committed_actions",
-            Self::OneMemoryLimit => "one_memory_limit",
-            Self::DeploymentTools => "deployment_tools",
-            Self::DisabledIsNotRemoved => "disabled_is_not_removed",
-            Self::StatementsGoWithArtifacts => "statements_go_with_artifacts",
-            Self::DefaultBranchDispatch => "default_branch_dispatch",
-            Self::MissingLabelsExpire => "missing_labels_expire",
-            Self::BranchesLowerTrust => "branches_lower_trust",
-            Self::QuietJobTokens => "quiet_job_tokens",
-            Self::StatusesOfRefs => "statuses_of_refs",
-            Self::OneStatusPerName => "one_status_per_name",
-            Self::MachineInLog => "machine_in_log",
-            Self::ProxyFirst => "proxy_first",
-            Self::TokenAliases => "token_aliases",
-            Self::FairSize => "fair_size",
-            Self::TokenNames => "token_names",
-            Self::PullRequestBranches => "pull_request_branches",
-            Self::VolumeEviction => "volume_eviction",
-            Self::WarmContainers => "warm_containers",
-        }
+    pub fn is_imposed_by(self, release: Release) -> bool {
+        self.rollout() == Rollout::Imposed
+            && self.since().release() <= release
+            && !release.has(Capability::StrictEditions)
     }
 
     /// Stores the default, if it has a setting of its own. The readers of the others ask the edition.
@@ -328,47 +199,7 @@ impl NewDefault {
             Self::JobStatuses => checks.has_job_statuses = true,
             Self::ListedSubmodules => drop(trust.submodules.get_or_insert_default()),
             Self::ListedActionUsers if shares_actions => trust.share_actions_with_owner(name),
-            Self::ListedActionUsers
-            | Self::RunnerImage
-            | Self::RootlessDocker
-            | Self::SafeJobsGoOn
-            | Self::LostDeploymentsEnd
-            | Self::TokensReadNoSecrets
-            | Self::KnownReviewers
-            | Self::NetworkInJobs
-            | Self::ForgeStateCounts
-            | Self::ForgeTokens
-            | Self::RunApiInJobs
-            | Self::ChainsStop
-            | Self::LongestPathFirst
-            | Self::CompilerCaches
-            | Self::PersonalMail
-            | Self::ForgeDeployments
-            | Self::OrdinaryRights
-            | Self::IdleMemory
-            | Self::OneFileSystem
-            | Self::ForgeAddress
-            | Self::RunnerNames
-            | Self::HiddenMirror
-            | Self::OneMemoryLimit
-            | Self::DeploymentTools
-            | Self::DisabledIsNotRemoved
-            | Self::StatementsGoWithArtifacts
-            | Self::CommittedActions
-            | Self::DefaultBranchDispatch
-            | Self::MissingLabelsExpire
-            | Self::BranchesLowerTrust
-            | Self::QuietJobTokens
-            | Self::StatusesOfRefs
-            | Self::OneStatusPerName
-            | Self::MachineInLog
-            | Self::ProxyFirst
-            | Self::TokenAliases
-            | Self::FairSize
-            | Self::TokenNames
-            | Self::PullRequestBranches
-            | Self::VolumeEviction
-            | Self::WarmContainers => {}
+            _ => {}
         }
     }
 
@@ -379,47 +210,9 @@ impl NewDefault {
             Self::SeparateVolumes => repo.trust.separates_volumes,
             Self::ListedSubmodules => repo.trust.submodules.is_some(),
             Self::ListedActionUsers => repo.trust.action_users.is_some(),
-            Self::RunnerImage
-            | Self::SafeJobsGoOn
-            | Self::LostDeploymentsEnd
-            | Self::TokensReadNoSecrets
-            | Self::KnownReviewers
-            | Self::NetworkInJobs
-            | Self::ForgeStateCounts
-            | Self::ForgeTokens
-            | Self::RunApiInJobs
-            | Self::ChainsStop
-            | Self::LongestPathFirst
-            | Self::CompilerCaches
-            | Self::PersonalMail
-            | Self::ForgeDeployments
-            | Self::OrdinaryRights
-            | Self::IdleMemory
-            | Self::OneFileSystem
-            | Self::ForgeAddress
-            | Self::RunnerNames
-            | Self::HiddenMirror
-            | Self::OneMemoryLimit
-            | Self::DeploymentTools
-            | Self::DisabledIsNotRemoved
-            | Self::StatementsGoWithArtifacts
-            | Self::CommittedActions
-            | Self::DefaultBranchDispatch
-            | Self::MissingLabelsExpire
-            | Self::BranchesLowerTrust
-            | Self::QuietJobTokens
-            | Self::StatusesOfRefs
-            | Self::OneStatusPerName
-            | Self::MachineInLog
-            | Self::ProxyFirst
-            | Self::TokenAliases
-            | Self::FairSize
-            | Self::TokenNames
-            | Self::PullRequestBranches
-            | Self::VolumeEviction
-            | Self::WarmContainers => repo.has(self),
             Self::JobStatuses => repo.checks.has_job_statuses,
             Self::RootlessDocker => !*repo.docker && repo.rootless_docker() != crate::RootlessDocker::Off,
+            _ => repo.has(self),
         }
     }
 }
@@ -432,8 +225,8 @@ impl Repo {
         self.recorded_edition.unwrap_or(unrecorded)
     }
 
-    /// Callers use [`JobView::has_default`], which also knows about an unfinished upgrade.
-    fn has(&self, default: NewDefault) -> bool {
+    /// Callers use `JobView::has_default`, which also knows about an unfinished upgrade.
+    pub fn has(&self, default: NewDefault) -> bool {
         self.edition().has(default) || self.kept_release.is_some_and(|release| default.is_imposed_by(release))
     }
 

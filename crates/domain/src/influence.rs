@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Event, Release, TokenId, TrustLevel};
+use crate::{Capability, Event, Release, TokenId, TrustLevel};
 
 /// Something that has reached an attempt, directly or through another one, and is not its run's own code.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -42,7 +42,7 @@ impl Influence {
     #[must_use]
     pub fn for_release(&self, release: Release) -> Self {
         match &self.cause {
-            InfluenceCause::NamedRef(commit) if release < Release::FIFTH => {
+            InfluenceCause::NamedRef(commit) if !release.has(Capability::NamedRefInfluences) => {
                 Self { cause: InfluenceCause::Source(Arc::clone(commit)), level: self.level }
             }
             _ => self.clone(),

@@ -5,6 +5,7 @@
 mod allow_list;
 mod allowed_actions;
 pub mod branches;
+mod capability;
 mod chains;
 mod change;
 mod clone_url;
@@ -31,6 +32,7 @@ mod trust;
 
 pub use allow_list::*;
 pub use allowed_actions::*;
+pub use capability::*;
 pub use chains::*;
 pub use change::*;
 pub use clone_url::*;

@@ -1,6 +1,6 @@
 //! The limits on what may enter the replicated state.
 
-use crate::{AllowListError, Release};
+use crate::{AllowListError, Capability, Release};
 
 /// Maximum total size of the job specifications in a proposed run.
 pub const MAX_SPEC_BYTES: usize = 2 * 1024 * 1024;
@@ -21,13 +21,13 @@ pub const MISSING_LABELS_MILLIS: u64 = 24 * 3600 * 1000;
 /// Returns [`MAX_SPEC_BYTES`], or the lower limit that applies before release 0.3.
 #[must_use]
 pub fn spec_bytes(release: Release) -> usize {
-    if release < Release::THIRD { 256 * 1024 } else { MAX_SPEC_BYTES }
+    if !release.has(Capability::LargeRuns) { 256 * 1024 } else { MAX_SPEC_BYTES }
 }
 
 /// Returns [`MAX_JOBS_PER_RUN`], or the lower limit that applies before release 0.3.
 #[must_use]
 pub fn jobs_per_run(release: Release) -> usize {
-    if release < Release::THIRD { 256 } else { MAX_JOBS_PER_RUN }
+    if !release.has(Capability::LargeRuns) { 256 } else { MAX_JOBS_PER_RUN }
 }
 
 pub const MAX_ATTEMPTS: u16 = 5;

@@ -1,15 +1,15 @@
 //! Releases of Troupe, and what a cluster may use while its nodes run different ones.
 //!
 //! A node that does not know a command cannot apply it, and must stop. The state therefore holds the release
-//! that all nodes have agreed on (`apply/releases.rs`). Commands, fields and `apply` behaviour of a later
+//! that all nodes have agreed on. Commands, fields and `apply` behaviour of a later
 //! release stay off until the agreed release is raised. Until then, any node can be downgraded to its
-//! previous build.
+//! previous build. [`Capability`] names what each release has added.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-pub const SHA1_DIGITS: usize = 40;
+use crate::Capability;
 
 /// A release, without its patch number. Patches do not change anything that other nodes see.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -21,13 +21,9 @@ pub struct Release {
 impl Release {
     /// The first release. New clusters begin with it.
     pub const FIRST: Self = Self { major: 0, minor: 1 };
-    /// Release 0.2. Adds reasons for more outcomes, and orders runs by when their deliveries were accepted.
     pub const SECOND: Self = Self { major: 0, minor: 2 };
-    /// Release 0.3. Adds cluster-wide settings, and lets nodes report that they cannot run jobs.
     pub const THIRD: Self = Self { major: 0, minor: 3 };
-    /// Release 0.4. Adds editions and the runner image.
     pub const FOURTH: Self = Self { major: 0, minor: 4 };
-    /// Release 0.5. Makes the containers of a job behave as one plain machine.
     pub const FIFTH: Self = Self { major: 0, minor: 5 };
 
     /// Returns the release of this build.
@@ -51,7 +47,7 @@ impl Release {
     /// reports no influences, so the peers would sign false statements about its jobs.
     #[must_use]
     pub fn oldest_worker(self) -> Self {
-        self.min(Self::FOURTH)
+        self.min(Capability::Influences.release())
     }
 }
 

@@ -3,7 +3,7 @@
 
 use std::sync::{Mutex, PoisonError};
 
-use domain::{Action, DeferredAction, Release, RunId, StepSpec};
+use domain::{Action, Capability, DeferredAction, Release, RunId, StepSpec};
 use workflow::{EncodeError, Spec};
 
 #[derive(Debug, Clone, Copy)]
@@ -24,30 +24,32 @@ impl workflow::RunIdsAndEncoding for RunFactory {
     }
 
     fn github_run_id(&self, id: RunId) -> String {
-        let number = id.numeric().filter(|_| self.release >= Release::THIRD);
+        let number = id.numeric().filter(|_| self.release.has(Capability::GitHubRunIds));
         number.map_or_else(|| id.to_string(), |number| number.to_string())
     }
 
     fn encode(&self, spec: Spec<'_>) -> Result<Vec<u8>, EncodeError> {
         let encoded = match spec {
-            Spec::Job(spec) if self.release < Release::SECOND && uses_external_actions(&spec.steps) => {
-                let needed = Release::SECOND;
+            Spec::Job(spec)
+                if !self.release.has(Capability::ExternalActions) && uses_external_actions(&spec.steps) =>
+            {
+                let needed = Capability::ExternalActions.release();
                 let features = "JavaScript actions, Docker actions and actions of other repositories";
                 return Err(EncodeError::NeedsRelease { features, needed });
             }
             Spec::Job(spec)
-                if self.release < Release::FOURTH
+                if !self.release.has(Capability::ComputedContainers)
                     && (spec.computed_container.is_some() || spec.computed_services.is_some()) =>
             {
-                let needed = Release::FOURTH;
+                let needed = Capability::ComputedContainers.release();
                 let features =
                     "containers and services whose keys, lists or credentials an expression computes";
                 return Err(EncodeError::NeedsRelease { features, needed });
             }
-            Spec::Job(spec) if self.release < Release::FOURTH => {
+            Spec::Job(spec) if !self.release.has(Capability::Deployments) => {
                 let mut spec = spec.clone();
                 *spec.skips_deployment = false;
-                if self.release < Release::THIRD {
+                if !self.release.has(Capability::StepExtensions) {
                     downgrade_steps(&mut spec.steps)?;
                     (*spec.setup_steps, *spec.test_reports, *spec.reproduce) = (None, None, false);
                 }
@@ -63,7 +65,7 @@ impl workflow::RunIdsAndEncoding for RunFactory {
 
 /// Strips the features that nodes older than release 0.3 cannot read. Fails if a step needs such a feature.
 fn downgrade_steps(steps: &mut [StepSpec]) -> Result<(), EncodeError> {
-    let needed = Release::THIRD;
+    let needed = Capability::StepExtensions.release();
     for step in steps {
         if let Some(DeferredAction::InWorkspace { path, digest: None, .. }) = step.late.take().as_deref() {
             return Err(EncodeError::WorkspaceActionNeedsRelease { path: path.clone(), needed });

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use clock::now;
 use cluster_state::ClusterState;
-use domain::{DeliveryId, Event, EventKind, NewDefault, ONLY_TRIGGERS, Release, RepoId, RunId, Timestamp};
+use domain::{
+    Capability, DeliveryId, Event, EventKind, NewDefault, ONLY_TRIGGERS, Release, RepoId, RunId, Timestamp,
+};
 use forge::{Deliveries, Delivery};
 use sha2::{Digest, Sha256};
 use state_machine::{AcceptDelivery, AcceptForgeDispatch, ClosePullRequest, Command};
@@ -99,7 +101,7 @@ impl Connector {
         let Some(Delivery { event, .. }) = reported.all.iter().find(closes) else { return Ok(()) };
         self.0.replica.current().await?;
         let close = ClosePullRequest { runs: waiting_runs_of(&self.state(), repo, event) };
-        if !close.runs.is_empty() && self.state().release >= Release::FOURTH {
+        if !close.runs.is_empty() && self.state().release.has(Capability::ClosedPullRequests) {
             self.commit(close).await?;
         }
         Ok(())
@@ -178,7 +180,7 @@ fn ignore_reason(state: &ClusterState, repo: RepoId, delivery: &Delivery) -> Opt
     let (kind, action) = (delivery.event.kind, &*delivery.action);
     let name =
         if action.is_empty() { kind.as_str().to_owned() } else { format!("{} {action}", kind.as_str()) };
-    let since = if kind.is_dispatch() { Release::FOURTH } else { kind.since() };
+    let since = if kind.is_dispatch() { Capability::ForgeDispatches.release() } else { kind.since() };
     if state.release < since {
         return Some(format!("{name} starts runs once all nodes have release {since}"));
     }

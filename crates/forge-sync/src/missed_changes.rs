@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clock::now;
 use cluster_state::RefMove;
-use domain::{EventKind, NewDefault, ONLY_TRIGGERS, Release, RepoId, Timestamp};
+use domain::{Capability, EventKind, NewDefault, ONLY_TRIGGERS, RepoId, Timestamp};
 use forge::{Deliveries, Forge, Person};
 use forge_api::{ForgeApi, ForgeRepo, OpenPullRequest};
 use serde_json::json;
@@ -48,7 +48,7 @@ impl MissedChanges {
         let token = server.token_for(&repo.full_name).await?;
         let (api, mut findings) = (server.api(&token)?, Findings::default());
         // The list goes first, so that a new branch's run knows whether it is protected.
-        let lists = match server.connector.state().release >= Release::FOURTH {
+        let lists = match server.connector.state().release.has(Capability::RefComparison) {
             true => Some(server.list_refs(api, id, repo).await),
             false => None,
         };

@@ -1,6 +1,6 @@
 //! Asks the git server of a repository without webhooks for its changes.
 
-use domain::{ContactKind, Release, RepoId};
+use domain::{Capability, ContactKind, RepoId};
 use git::{CredentialCheckError, Mirrors};
 
 use crate::comparison::found_push;
@@ -29,7 +29,7 @@ impl Connector {
 
     async fn try_to_poll(&self, mirrors: &Mirrors, id: RepoId) -> Result<(), Error> {
         let state = self.state();
-        let is_due = state.release >= Release::FOURTH
+        let is_due = state.release.has(Capability::RefComparison)
             && state.inactivity(id).is_none()
             && !state.repo_links.contains(&id);
         let Some(repo) = state.repos.get(&id).filter(|_| is_due) else { return Ok(()) };

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use clock::now;
 use cluster_state::ForgeFacts;
 use domain::{
-    CloneCredential, ContactKind, DeliveryId, Event, EventKind, ForgeAccess, NewDefault, ONLY_TRIGGERS,
-    Refusal, Repo, RepoId, Right, Shadow, StatusApi,
+    Capability, CloneCredential, ContactKind, DeliveryId, Event, EventKind, ForgeAccess, NewDefault,
+    ONLY_TRIGGERS, Refusal, Repo, RepoId, Right, Shadow, StatusApi,
 };
 use forge_api::ForgeRepo;
 use forge_api::actions::OwnActions;
@@ -55,7 +55,7 @@ impl Server {
         };
         let token = self.token_for_owner(&repo.full_name, Some(repo.owner_id)).await?;
         // Later, a workflow is switched off in the forge because it has moved here.
-        let is_new = known.is_none() && state.release >= domain::Release::FOURTH;
+        let is_new = known.is_none() && state.release.has(Capability::InactiveRepos);
         let found = if is_new { self.api(&token)?.disabled_workflows(repo).await } else { Ok(Vec::new()) };
         let (disabled, warnings) = match found {
             Ok(paths) => {
@@ -98,7 +98,7 @@ impl Server {
         self.read_workflows(id, repo).await?;
         // Whatever is pushed after the answer must count as a change.
         let state = self.connector.state();
-        if state.release >= domain::Release::FOURTH && !state.has_seen_all_refs(id) {
+        if state.release.has(Capability::RefComparison) && !state.has_seen_all_refs(id) {
             let first_list = async {
                 let token = self.token_for(&repo.full_name).await?;
                 self.connector.compare(id, &self.list_refs(self.api(&token)?, id, repo).await?.0).await
@@ -269,7 +269,7 @@ impl Server {
             name: repo.full_name.parse().map_err(invalid)?,
             clone_url: repo.clone_url.clone(),
             is_public: repo.is_public,
-            is_archived: (repo.is_archived && self.connector.state().release >= domain::Release::FOURTH)
+            is_archived: (repo.is_archived && self.connector.state().release.has(Capability::InactiveRepos))
                 .into(),
         })
     }

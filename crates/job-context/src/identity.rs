@@ -2,7 +2,7 @@
 
 use cluster_state::JobView;
 use domain::settings::{ISSUER, PUBLIC_URL, Setting};
-use domain::{AttemptId, Fence, IdentityKey, Influence, InfluenceCause, Refusal, Release, Reply, Sealed};
+use domain::{AttemptId, Capability, Fence, IdentityKey, Influence, InfluenceCause, Refusal, Reply, Sealed};
 use raft_store::replica::{ProposeError, SharedReplica};
 use secrets::{CLUSTER_SCOPE, NoKey, OpenError, Purpose, RsaKeyError, SigningKey, Vault};
 use serde_json::json;
@@ -61,7 +61,7 @@ impl Issuer {
     /// # Errors
     /// Says why the cluster issues no tokens.
     pub fn url(&self, state: &JobView) -> Result<String, &'static str> {
-        if state.release() < Release::THIRD {
+        if !state.release().has(Capability::IdentityTokens) {
             return Err("not all nodes run release 0.3 yet");
         }
         let value = |setting: &Setting<String>, own: &String| {

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_state::{ClusterState, Secret, ValueScope};
 use domain::{
-    CloneCredential, Event, JobId, NotificationTarget, Release, Repo, RepoId, Resource, Sealed, SecretLimits,
-    SinceFormat,
+    Capability, CloneCredential, Event, JobId, NotificationTarget, Repo, RepoId, Resource, Sealed,
+    SecretLimits, SinceFormat,
 };
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -79,7 +79,7 @@ impl JobSecrets {
                 continue;
             }
             found.excluded.remove(name);
-            if state.release >= Release::FIFTH {
+            if state.release.has(Capability::SecretVersions) {
                 found.versions.insert(name.to_owned(), Sha256::digest(&value.0).into());
             }
             let opened = match scope {

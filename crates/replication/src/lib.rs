@@ -29,7 +29,7 @@ use common::lock;
 
 use crate::buckets::Bucket;
 use cluster_state::ClusterState;
-use domain::{Blob, CopyLocation, NodeId, Release, settings};
+use domain::{Blob, Capability, CopyLocation, NodeId, settings};
 use raft_store::replica::SharedReplica;
 use storage::blobs::Blobs;
 use storage::logs::LogStore;
@@ -178,7 +178,8 @@ impl ClusterStorage {
     }
 
     fn has_clusters_bucket(&self, state: &ClusterState) -> bool {
-        self.parts.bucket.is_some() && (state.release < Release::THIRD || self.uses_agreed_bucket(state))
+        self.parts.bucket.is_some()
+            && (!state.release.has(Capability::ClusterSettings) || self.uses_agreed_bucket(state))
     }
 
     /// Returns how long the report of a finished attempt waits for its output to be replicated.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use cluster_state::ClusterState;
 use domain::{
-    Actor, AuditRecord, Grant, LogIndex, Principal, Release, Reply, Sender, Subject, TokenId, shared_str,
+    Actor, AuditRecord, Capability, Grant, LogIndex, Principal, Reply, Sender, Subject, TokenId, shared_str,
     split_rule_name,
 };
 
@@ -18,7 +18,7 @@ const MAX_TEXT_CHARS: usize = 8000;
 
 /// Describes an entry before it is applied. Returns None for the cluster's own work, such as placing jobs.
 pub(crate) fn audit_record(state: &ClusterState, entry: &Entry) -> Option<AuditRecord> {
-    if state.release < Release::THIRD {
+    if !state.release.has(Capability::AuditLog) {
         return None;
     }
     let command = &*entry.command.in_current_form();

@@ -51,7 +51,6 @@ pub(crate) fn recheck_token(state: &ClusterState, entry: &Entry) -> Result<(), R
 #[cfg(test)]
 mod tests {
     use super::*;
-    use cluster_state::FORWARDS_TOKENS_SINCE;
     use domain::{DeliveryId, NodeId, Right, Subject};
 
     use domain::{
@@ -79,7 +78,10 @@ mod tests {
     }
 
     fn state() -> ClusterState {
-        let mut state = ClusterState { release: FORWARDS_TOKENS_SINCE, ..ClusterState::default() };
+        let mut state = ClusterState {
+            release: domain::Capability::ForwardedTokens.release(),
+            ..ClusterState::default()
+        };
         let gone =
             Command::from(crate::RemoveMember { node: GONE, name: "gone".parse().expect("a good name") });
         let made =

@@ -104,8 +104,8 @@ pub struct Welcome {
     pub offer: Option<PoolSettings>,
 }
 
-/// What a worker can read. The version of its link says so: a worker names its release only when it registers, and gets
-/// its rows before that.
+/// What the other end of a link can read. The link's version says so: a worker names its release only when it
+/// registers, and gets its rows before that.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Reader {
     pub(crate) release: Release,

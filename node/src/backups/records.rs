@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use domain::{BackupFailure, BackupFolder, CopyLocation, NodeId, Release, settings};
+use domain::{BackupFailure, BackupFolder, Capability, CopyLocation, NodeId, settings};
 use raft_store::Store;
 use state_machine::ReportBackups;
 
@@ -33,7 +33,7 @@ impl BackupRecords {
         if known == *report.folder || known.is_empty() && report.folder.is_empty() {
             return true;
         }
-        if self.store.state().release < Release::FOURTH {
+        if !self.store.state().release.has(Capability::ScheduledBackups) {
             return false;
         }
         let reported = self.store.propose(report.into()).await;

@@ -6,7 +6,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use domain::{BootId, NodeId, Release};
+use domain::{BootId, Capability, NodeId};
 use futures::StreamExt as _;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
@@ -135,7 +135,7 @@ impl Members {
         }
         let may_move = match self.check_process(hello).await {
             // A process of an earlier release can only come from an old copy of the disk.
-            Ok(()) => hello.boot.is_some() || state.release < Release::FOURTH,
+            Ok(()) => hello.boot.is_some() || !state.release.has(Capability::OneProcessPerNode),
             Err(Objection::Busy(_)) => false,
             Err(Objection::Copy { first_addr }) => return MembershipStatus::Copy(first_addr),
         };

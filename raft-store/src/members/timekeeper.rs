@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use domain::{Release, Timestamp};
+use domain::{Capability, Timestamp};
 use futures::future::join_all;
 use state_machine::SetTime;
 use tokio::time::{Instant, timeout};
@@ -31,7 +31,7 @@ pub(crate) async fn run(members: Arc<Members>) {
             None => false,
         };
         // A leader of release 0.3 closes the link at each question.
-        let may_be_refused = members.view.current().state.release < Release::FOURTH && has_leader;
+        let may_be_refused = !members.view.current().state.release.has(Capability::ClusterTime) && has_leader;
         let pause = if is_set || may_be_refused || members.clock.confirmed_time().is_some() {
             members.timings.election
         } else {
@@ -63,7 +63,7 @@ impl Members {
         let so_far = self.clock.confirmed_time().unwrap_or(state.now);
         let Some(time) = choose(&times, voters.len(), so_far) else {
             // Members of release 0.3 do not answer. The cluster must go on without their clocks.
-            if state.release < Release::FOURTH {
+            if !state.release.has(Capability::ClusterTime) {
                 self.clock.set(Reading::taken_now(self.clock.now()));
             }
             return false;

@@ -153,6 +153,23 @@ pub fn never(file: &File) -> Vec<Violation> {
     rules.iter().flat_map(|rule| matches(file, &code, rule.pattern, rule.why)).collect()
 }
 
+/// The files that say which release has added a capability, an edition, or a version of the workers' protocol.
+const RELEASE_TABLES: &[&str] =
+    &["crates/domain/src/capability.rs", "crates/domain/src/edition.rs", "crates/workers/src/protocol.rs"];
+
+/// Reports product code that names a release. `Release::FIRST` is allowed, because it stands for no capability.
+pub fn releases(file: &File) -> Vec<Violation> {
+    let is_product = file.is_rust()
+        && !file.is_test_code()
+        && !file.path.starts_with("tests/")
+        && !file.path.ends_with("_tests.rs");
+    if !is_product || !file.text.contains("Release::") || RELEASE_TABLES.contains(&file.path.as_str()) {
+        return Vec::new();
+    }
+    let code = without_tests(&code_only(&file.text)).replace("Release::FIRST", "");
+    matches(file, &code, r"\bRelease::[A-Z]+\b", "ask for a `Capability` instead")
+}
+
 /// Reports libraries that are named outside their files.
 pub fn homes(file: &File) -> Vec<Violation> {
     if !file.is_rust() {
@@ -243,6 +260,16 @@ mod tests {
             }
             assert!(never_in("node/src/a.rs", code).is_empty(), "{code}");
         }
+    }
+
+    #[test]
+    fn release_is_reported_outside_its_tables_and_tests() {
+        let count = |path: &str, code: &str| releases(&File::sample(path, code)).len();
+        let comparison = "state.release >= Release::SIXTH";
+        assert_eq!(count("actors/src/a.rs", comparison), 1);
+        assert_eq!(count("actors/tests/a.rs", comparison), 0);
+        assert_eq!(count("crates/domain/src/capability.rs", comparison), 0);
+        assert_eq!(count("actors/src/a.rs", "Release::FIRST.max(Release::current())"), 0);
     }
 
     #[test]

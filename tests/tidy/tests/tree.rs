@@ -45,6 +45,11 @@ fn attempts_see_neither_the_whole_state_nor_shared_files() {
 }
 
 #[test]
+fn code_asks_for_capabilities() {
+    check_each(boundaries::releases);
+}
+
+#[test]
 fn code_has_no_forbidden_patterns() {
     check_each(conventions::habits);
 }

@@ -8,7 +8,7 @@ use actors::checkup::{CaStatus, Checkup, TaskReport, TraceStatus, WorkerTroubles
 use actors::fitness::{Fitness, Obstacle};
 use actors::gateway::{Answer, CallError, Gateway, Request};
 use common::tasks::TaskBoard;
-use domain::{LogIndex, NodeId, Release, Timestamp};
+use domain::{Capability, LogIndex, NodeId, Release, Timestamp};
 use futures::future::join_all;
 use raft_store::{Leadership, Member, Role, Store};
 use replication::ClusterStorage;
@@ -48,15 +48,15 @@ impl LocalNode {
         let is_silent =
             |member: &Member| member.silent.is_some_and(|silent| silent >= self.store.silent_after());
         // Peers of an earlier release cannot read the later fields.
-        let is_fourth = self.store.state().release >= Release::FOURTH;
-        let is_fifth = self.store.state().release >= Release::FIFTH;
+        let has_details = self.store.state().release.has(Capability::DetailedCheckups);
+        let has_tasks = self.store.state().release.has(Capability::TaskReports);
         Checkup {
             workers,
-            tasks: if is_fifth { TaskReport::list(&self.tasks, clock::now()) } else { Vec::new() }.into(),
-            ca: is_fourth.then(|| CaStatus::from_identity(&self.identity)).into(),
-            refused_copies: if is_fourth { self.store.refused_copies() } else { Vec::new() }.into(),
-            clock_error_millis: if is_fourth { self.store.clock().error_millis() } else { 0 }.into(),
-            traces: self.traces.as_ref().filter(|_| is_fourth).map(|status| status.borrow().clone()).into(),
+            tasks: if has_tasks { TaskReport::list(&self.tasks, clock::now()) } else { Vec::new() }.into(),
+            ca: has_details.then(|| CaStatus::from_identity(&self.identity)).into(),
+            refused_copies: if has_details { self.store.refused_copies() } else { Vec::new() }.into(),
+            clock_error_millis: if has_details { self.store.clock().error_millis() } else { 0 }.into(),
+            traces: self.traces.as_ref().filter(|_| has_details).map(|status| status.borrow().clone()).into(),
             obstacles: self.fitness.report(self.store.state().release),
             quarantine: self.store.quarantine(),
             actors: self.actors.worst_problem().map(|trouble| trouble.to_string()),
@@ -279,7 +279,8 @@ impl Monitor {
 
     async fn fetch_member_facts(&self, Member { id, name, role, .. }: Member) -> MemberFacts {
         let release = self.own.store.state().nodes.get(&id).map(|node| Release::from_version(&node.version));
-        let is_older = id != self.own.node && release < Some(Release::THIRD);
+        let is_older =
+            id != self.own.node && release.is_none_or(|release| !release.has(Capability::Checkups));
         let request = if is_older { Request::Ping } else { Request::Checkup };
         let (answers, mut checkup) = match timeout(CHECKUP_TIMEOUT, self.gateway.call(id, request)).await {
             Ok(Ok(Answer::Checkup(checkup))) => (true, Some(*checkup)),

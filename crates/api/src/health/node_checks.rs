@@ -7,7 +7,7 @@ use actors::fitness::Obstacle;
 use common::text::relative;
 use containers::kernel::{KernelObstacle, OBSTACLE_ATTRIBUTE};
 use domain::settings::Difference;
-use domain::{LogIndex, NodeId, Release, Timestamp};
+use domain::{Capability, LogIndex, NodeId, Release, Timestamp};
 
 use super::verdict::Severity::{Critical, Notice, Warning};
 use super::verdict::{Facts, Finding, MemberFacts, join_names};
@@ -254,7 +254,7 @@ pub(super) fn upgrade(facts: &Facts) -> Vec<Finding> {
             .state
             .nodes
             .get(&member.id)
-            .is_some_and(|node| Release::from_version(&node.version) < Release::THIRD)
+            .is_some_and(|node| !Release::from_version(&node.version).has(Capability::Checkups))
     };
     let older = finding_for(&names(facts, is_older), |nodes| {
         let problem = format!(

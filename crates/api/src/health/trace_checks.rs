@@ -2,7 +2,7 @@
 
 use actors::checkup::TraceFailure;
 use common::text::relative;
-use domain::Release;
+use domain::Capability;
 
 use super::node_checks::{checkups, finding_for};
 use super::verdict::Severity::{Notice, Warning};
@@ -24,7 +24,9 @@ pub(super) fn traces(facts: &Facts) -> Vec<Finding> {
 }
 
 fn peers_without_export(facts: &Facts) -> Option<Finding> {
-    if facts.state.release < Release::FOURTH || checkups(facts).all(|(_, checkup)| checkup.traces.is_none()) {
+    if !facts.state.release.has(Capability::DetailedCheckups)
+        || checkups(facts).all(|(_, checkup)| checkup.traces.is_none())
+    {
         return None;
     }
     let without = checkups(facts).filter(|(_, checkup)| checkup.traces.is_none());

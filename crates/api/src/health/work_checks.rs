@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use common::text::{count, relative};
 use domain::settings::{BUCKET, Value};
-use domain::{CloneCredential, DeliveryState, Release, Repo, RepoId, Timestamp};
+use domain::{Capability, CloneCredential, DeliveryState, Repo, RepoId, Timestamp};
 
 use super::verdict::Severity::{Critical, Notice, Warning};
 use super::verdict::{Facts, Finding, join_names};
@@ -175,5 +175,5 @@ pub(super) fn trust(facts: &Facts) -> Vec<Finding> {
             "`--separate-volumes true`",
         ),
     ];
-    notices.into_iter().flatten().filter(|_| facts.state.release >= Release::THIRD).collect()
+    notices.into_iter().flatten().filter(|_| facts.state.release.has(Capability::TrustLevels)).collect()
 }

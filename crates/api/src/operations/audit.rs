@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use clock::now;
-use domain::{AuditRecord, LogIndex, Release, Timestamp};
+use domain::{AuditRecord, Capability, LogIndex, Timestamp};
 use replication::AuditKey;
 use state_machine::{RecordAction, RecordRefusedSignIn};
 
@@ -139,7 +139,7 @@ pub(crate) async fn record_denial(
 
 /// Records what the caller did without changing the state. Does nothing until all nodes have release 0.3.
 pub(crate) async fn record(api: &Api, caller: &Caller, command: RecordAction) -> Result<(), Problem> {
-    if api.queries(None).release() >= Release::THIRD {
+    if api.queries(None).release().has(Capability::AuditLog) {
         api.store.on_behalf_of(&caller.bearer).propose(command.into()).await.or_problem()?;
     }
     Ok(())
@@ -148,7 +148,7 @@ pub(crate) async fn record(api: &Api, caller: &Caller, command: RecordAction) ->
 pub(super) async fn record_sign_in(api: &Api, command: RecordRefusedSignIn) {
     static RECORDED: RefusalCounter = RefusalCounter::new();
     tracing::info!(address = ?command.address, why = command.refusal, "refused a sign-in");
-    if api.queries(None).release() >= Release::THIRD
+    if api.queries(None).release().has(Capability::AuditLog)
         && RECORDED.try_count()
         && let Err(error) = api.store.propose(command.into()).await
     {

@@ -4,7 +4,7 @@ use std::io::{self, BufWriter, Write};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use domain::{LogIndex, Release};
+use domain::{Capability, LogIndex};
 use futures::StreamExt;
 use raft_store::backup::CapturedState;
 use replication::ClusterStorage;
@@ -67,8 +67,8 @@ async fn take_backup(call: &Call<'_, TakeBackup>) -> Result<RawResponse, Problem
             // that the end of the file is missing.
             drop(sender.try_send(Err(error)));
         } else {
-            let index =
-                Some(snapshot.about().index).filter(|_| !blobs && snapshot.state().release >= Release::FIFTH);
+            let index = Some(snapshot.about().index)
+                .filter(|_| !blobs && snapshot.state().release.has(Capability::BackupsKeepBlobs));
             Handle::current().block_on(api.shutdown.run_until_cancelled(record_backup(&api, index)));
         }
     });

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use cluster_state::Inactivity;
-use domain::{PersonId, Reply, RepoName, Right, Shadow, Subject};
+use domain::{Capability, PersonId, Reply, RepoName, Right, Shadow, Subject};
 use forge_api::ForgeRepo;
 use forge_sync::Server;
 
@@ -175,7 +175,7 @@ async fn disable_repo(call: &Call<'_, DisableRepo>) -> Result<RepoDisabled, Prob
     if call.queries().repo_link(repo).is_none_or(|link| &*link.connection != connection) {
         return Err(Problem::new(Code::Conflict, format!("{name} was not enabled through this connection")));
     }
-    if call.queries().release() < domain::Release::FOURTH {
+    if !call.queries().release().has(Capability::InactiveRepos) {
         let why = "until all nodes run release 0.4, this would delete its secrets and settings; finish the upgrade first";
         return Err(Problem::new(Code::Conflict, why));
     }

@@ -1,6 +1,6 @@
 //! Plans and makes the move of a repository from its forge's own Actions.
 
-use domain::{ConnectionKind, Release, RepoId, Shadow};
+use domain::{Capability, ConnectionKind, RepoId, Shadow};
 use forge_api::ForgeRepo;
 use forge_sync::Server;
 use state_machine::SetShadow;
@@ -49,7 +49,7 @@ struct Migration<'a, 'b> {
 impl<'a, 'b> Migration<'a, 'b> {
     async fn open(call: &'a Context<'b>) -> Result<Self, Problem> {
         let (server, repo) = open_repo(call).await?;
-        if call.queries().release() < Release::FOURTH {
+        if !call.queries().release().has(Capability::Migrations) {
             return Err(Problem::new(Code::Conflict, "cannot migrate until all nodes run release 0.4"));
         }
         let token = server.token_for(&repo.full_name).await.or_problem()?;

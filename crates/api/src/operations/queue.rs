@@ -2,7 +2,7 @@
 
 use clock::now;
 use cluster_state::Denial;
-use domain::{JobId, NewJob, Release, RepoId, RepoName, Subject};
+use domain::{Capability, JobId, NewJob, RepoId, RepoName, Subject};
 use raft_store::ProposeError;
 
 use super::runs::new_run;
@@ -53,10 +53,12 @@ fn check_accepted(
     repo: Option<RepoId>,
     job: &NewJob,
 ) -> Result<(), Problem> {
-    if job.requirements.is_some() && queries.release() < Release::SECOND {
-        return Err(
-            ProposeError::NotYet { needed: Release::SECOND, release: queries.release() }.into_problem()
-        );
+    if job.requirements.is_some() && !queries.release().has(Capability::Placement) {
+        return Err(ProposeError::NotYet {
+            needed: Capability::Placement.release(),
+            release: queries.release(),
+        }
+        .into_problem());
     }
     call.api.admit_new_jobs()?;
     queries.check_open_limits(repo, 1)

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use clock::now;
 use cluster_state::RerunScope;
 use domain::{
-    Action, Container, JobSpec, NewJob, NewRun, Release, Reply, RerunOptions, Resources, RunId, SpecBytes,
+    Action, Capability, Container, JobSpec, NewJob, NewRun, Reply, RerunOptions, Resources, RunId, SpecBytes,
     StepSpec, limits,
 };
 use sha2::{Digest, Sha256};
@@ -66,7 +66,8 @@ async fn submit_run(call: &mut Call<'_, SubmitRun>) -> Result<CreatedRun, Proble
     call.queries().spell_like_policy(&mut input.labels);
     // Omit the image hint before release 0.2. It only helps the planner, and must not delay the submit until
     // the cluster is upgraded.
-    let image = workflow::image_hint(&input.image).filter(|_| call.queries().release() >= Release::SECOND);
+    let image =
+        workflow::image_hint(&input.image).filter(|_| call.queries().release().has(Capability::Placement));
     let mut run = new_run(input)?;
     run.jobs[0].image = image.into();
     let command = Command::from(state_machine::SubmitRun {

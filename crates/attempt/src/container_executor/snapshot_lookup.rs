@@ -7,7 +7,7 @@ use std::time::Duration;
 use cluster_state::JobView;
 use domain::limits::MAX_NAME_BYTES;
 use domain::{
-    CacheEntry, JobId, Material, MaterialKind, Release, RepoId, Reuse, RunId, SetupReport, SnapshotKey,
+    CacheEntry, Capability, JobId, Material, MaterialKind, RepoId, Reuse, RunId, SetupReport, SnapshotKey,
 };
 use git::Listing;
 use job_context::contexts;
@@ -91,8 +91,9 @@ pub(super) async fn decide(
             is_aged,
         }) => {
             image = Some(name);
-            let is_renewed =
-                is_aged && state.release() >= Release::FOURTH && recent_failure(&state, job).is_none();
+            let is_renewed = is_aged
+                && state.release().has(Capability::SnapshotRenewal)
+                && recent_failure(&state, job).is_none();
             let renewal = builder_id(&state, job).filter(|_| is_renewed).into();
             let report = SetupReport { steps, millis, reuse: Reuse::Hit { builder, run_number, renewal } };
             SetupDecision { report, recording: Some(recording) }

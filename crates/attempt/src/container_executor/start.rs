@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use containers::{ContainerId, ContainerSpec, ListedContainer, ListedState, Mount};
 use domain::{
-    Influence, InfluenceCause, Material, MaterialKind, MountedVolumes, Phase, Release, TrustLevel,
+    Capability, Influence, InfluenceCause, Material, MaterialKind, MountedVolumes, Phase, TrustLevel,
     VolumeScope,
 };
 use faults::Point;
@@ -237,7 +237,7 @@ async fn record_volumes(
         let recorded = node.record(task.attempt, Material::named(MaterialKind::Volume, &volume.path)).await;
         recorded.map_err(AttemptError::node)?;
     }
-    let is_recorded = !names.is_empty() && node.replica.view().release() >= Release::FOURTH;
+    let is_recorded = !names.is_empty() && node.replica.view().release().has(Capability::Influences);
     let Some(set) = containers.volume_set.filter(|_| is_recorded) else { return Ok(()) };
     let (attempt, fence) = (task.attempt, task.fence);
     let volumes = Arc::new(MountedVolumes { set, names: Vec::from_iter(names) });
@@ -266,7 +266,7 @@ async fn claim_warm(
         || !options.aliases.is_empty()
         || running.inputs.is_builder
         || running.inputs.is_rebuild
-        || running.node.replica.view().release() < Release::THIRD
+        || !running.node.replica.view().release().has(Capability::SetupReuse)
         || running.inputs.repo.as_ref().is_some_and(|(_, repo)| {
             !running.node.replica.view().has_default(repo, domain::NewDefault::WarmContainers)
         })

@@ -22,7 +22,7 @@ mod token_renewal;
 
 use std::sync::Arc;
 
-use domain::{Annotation, AnnotationLevel, JobId, Outcome, limits};
+use domain::{Annotation, AnnotationLevel, Capability, JobId, Outcome, limits};
 use faults::Point;
 use futures::FutureExt;
 use job_context::contexts;
@@ -71,7 +71,7 @@ pub(crate) async fn run(node: Arc<NodeServices>, machine: Arc<dyn Machine>, task
     let _active = node.activity.begin();
     let mut result = open_and_run(Arc::clone(&node), machine, task, stopwatch, server.as_ref()).boxed().await;
     if let Some((server, details)) = server.as_ref().zip(result.details.as_mut())
-        && node.replica.view().release() >= domain::Release::FOURTH
+        && node.replica.view().release().has(Capability::BuildCacheUse)
     {
         *details.build_cache = server.build_cache_use();
     }

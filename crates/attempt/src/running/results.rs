@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use domain::{Artifact, Outcome, Release};
+use domain::{Artifact, Capability, Outcome};
 use storage::artifacts::Selection;
 use storage::artifacts::named::SUMMARY;
 use storage::traced::blocking;
@@ -39,7 +39,7 @@ pub(super) async fn store(mut running: RunningAttempt, conclusion: Conclusion) -
     stored.extend(store_summaries(&mut running).await);
     let end = running.log.driver().and_then(|driver| driver.end.as_ref());
     let outputs = end.map(|end| end.outputs.clone()).unwrap_or_default();
-    let has_details = running.node.replica.view().release() >= Release::THIRD;
+    let has_details = running.node.replica.view().release().has(Capability::AttemptDetails);
     let has_tests =
         has_details && running.has_files && outcome != Outcome::Lost && !running.inputs.is_builder;
     let (mut tally, warnings) =

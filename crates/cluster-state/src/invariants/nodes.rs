@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use domain::{DeliveryState, NodeId};
+use domain::{Capability, DeliveryState, NodeId};
 
 use super::{Check, violation};
 use crate::{ClusterState, NodeProfile};
@@ -16,7 +16,7 @@ pub(super) fn jobs_stay_on_their_machine(before: &ClusterState, after: &ClusterS
     match after
         .held
         .iter()
-        .find(|((node, _), ())| before.release >= domain::Release::FOURTH && has_moved(node))
+        .find(|((node, _), ())| before.release.has(Capability::OneProcessPerNode) && has_moved(node))
     {
         Some(((node, job), ())) => violation("N-5", format!("node {node} has moved with the job {job}")),
         None => Ok(()),

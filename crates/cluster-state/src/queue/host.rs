@@ -4,9 +4,9 @@ use std::fmt;
 use std::sync::{Arc, LazyLock};
 
 use domain::{
-    ALL_JOBS_ATTRIBUTE, Amount, Capacity, DRIVER_ATTRIBUTE, Expression, FORKS_LABEL, JobDefinition, JobId,
-    Labels, Node, NodeId, NodeName, NodeProperties, PoolSettings, REUSED_MACHINES, Release, Resources,
-    Shortage,
+    ALL_JOBS_ATTRIBUTE, Amount, Capability, Capacity, DRIVER_ATTRIBUTE, Expression, FORKS_LABEL,
+    JobDefinition, JobId, Labels, Node, NodeId, NodeName, NodeProperties, PoolSettings, REUSED_MACHINES,
+    Release, Resources, Shortage,
 };
 
 use crate::{ClusterState, Unavailability};
@@ -182,7 +182,7 @@ impl NodeProfile {
         let taint = || self.traits.taints.difference(&more.tolerate).next().map(String::as_str);
         let shortage = || self.total.shortage(wanted).filter(|it| *it != Shortage::Slots);
         let machines =
-            self.traits.attributes.get(DRIVER_ATTRIBUTE).filter(|_| self.release >= Release::FOURTH);
+            self.traits.attributes.get(DRIVER_ATTRIBUTE).filter(|_| self.release.has(Capability::Drivers));
         let is_common = |label: &str| COMMON_LABELS.iter().any(|common| common.eq_ignore_ascii_case(label));
         let needs_special_label =
             || machines.is_some() && !self.traits.attributes.contains_key(ALL_JOBS_ATTRIBUTE);

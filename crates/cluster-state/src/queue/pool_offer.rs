@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use domain::{Amount, Job, Pool, Release, Timestamp};
+use domain::{Amount, Capability, Job, Pool, Timestamp};
 
 use super::{Mismatch, NodeProfile};
 use crate::ClusterState;
@@ -43,7 +43,7 @@ impl PoolOffer {
         Self {
             promised: NodeProfile::of_pool(state, &pool.settings),
             sampled: sampled.collect(),
-            sampled_at: (state.release >= Release::FOURTH).then_some(*pool.sampled_at),
+            sampled_at: state.release.has(Capability::PoolLessons).then_some(*pool.sampled_at),
         }
     }
 

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeSet;
 
-use domain::{Limits, Meter, Release, RepoId, Scope, ShareHistory, Timestamp, to_fixed_point};
+use domain::{Capability, Limits, Meter, RepoId, Scope, ShareHistory, Timestamp, to_fixed_point};
 
 use super::JobCount;
 use crate::ClusterState;
@@ -49,7 +49,7 @@ impl ClusterState {
     /// Updates a share's average usage to the current time. Must be called before the share's usage changes.
     pub fn update_account(&mut self, share: &Scope) {
         let account = self.accounts.get(share).copied();
-        if self.release >= Release::SECOND && account.is_none_or(|account| account.at < self.now) {
+        if self.release.has(Capability::QueuePolicy) && account.is_none_or(|account| account.at < self.now) {
             let average = self.usage(share, self.now).average;
             self.accounts
                 .insert(share.clone(), ShareHistory { average, at: self.now, ..account.unwrap_or_default() });

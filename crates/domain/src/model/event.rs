@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{DeliveryId, Release, Shadow, SinceFormat, VerifiedFacts};
+use crate::{Capability, DeliveryId, Release, Shadow, SinceFormat, VerifiedFacts};
 
 /// The normalised event of a delivery.
 #[allow(clippy::derived_hash_with_manual_eq, reason = "the equality below is the derived one, only quicker")]
@@ -209,7 +209,7 @@ impl Event {
     /// Keeps only one of `payload` and `whole`, depending on what nodes of `release` can read.
     #[must_use]
     pub fn for_release(mut self, release: Release) -> Self {
-        if release < Release::SECOND {
+        if !release.has(Capability::FullEvents) {
             self.whole = SinceFormat::default();
         } else if !self.whole.is_empty() {
             self.payload.clear();
@@ -275,7 +275,7 @@ impl EventKind {
     /// Returns the release that introduced this kind.
     #[must_use]
     pub fn since(self) -> Release {
-        if self as u8 <= Self::WorkflowRun as u8 { Release::FIRST } else { Release::SECOND }
+        if self as u8 <= Self::WorkflowRun as u8 { Release::FIRST } else { Capability::FullEvents.release() }
     }
 
     /// Returns whether somebody has asked for the event's runs.

@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Labels, PinnedAction, Release, Requirements, Resources, Retry, SinceFormat, SpecBytes};
+use crate::{
+    Capability, Labels, PinnedAction, Release, Requirements, Resources, Retry, SinceFormat, SpecBytes,
+};
 
 /// A run to be created, from a delivery's expansion or from an ad hoc submission.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -68,14 +70,14 @@ impl NewJob {
     /// Clears the optional fields that nodes of `release` cannot read.
     #[must_use]
     pub fn for_release(mut self, release: Release) -> Self {
-        if release < Release::SECOND {
+        if !release.has(Capability::Placement) {
             self.skipped = SinceFormat::default();
             self.image = SinceFormat::default();
         }
-        if release < Release::THIRD {
+        if !release.has(Capability::MachinePolicy) {
             self.is_unsized = SinceFormat::default();
         }
-        if release < Release::FOURTH {
+        if !release.has(Capability::JobHints) {
             self.retry.is_explicit = SinceFormat::default();
             self.path_seconds = SinceFormat::default();
         }
@@ -86,7 +88,7 @@ impl NewJob {
 /// Returns an error message if a job has placement requirements that `release` cannot store. Dropping the
 /// requirements instead would run the job on the wrong nodes.
 fn find_unsupported_job(jobs: &[NewJob], release: Release) -> Option<String> {
-    let job = jobs.iter().find(|job| release < Release::SECOND && job.requirements.is_some())?;
+    let job = jobs.iter().find(|job| !release.has(Capability::Placement) && job.requirements.is_some())?;
     Some(format!(
         "job {:?} has placement settings that need release 0.2 on all nodes: finish the upgrade",
         job.key
@@ -98,7 +100,7 @@ impl Verdict {
     #[must_use]
     pub fn for_release(self, release: Release) -> Self {
         match self {
-            Self::SkipBecause { .. } if release < Release::SECOND => Self::Skip,
+            Self::SkipBecause { .. } if !release.has(Capability::JobReasons) => Self::Skip,
             Self::Become { jobs, specs } => {
                 if let Some(reason) = find_unsupported_job(&jobs, release) {
                     return Self::Fail { reason };
@@ -159,7 +161,7 @@ impl NewRun {
         if let Some(error) = find_unsupported_job(&self.jobs, release) {
             return Self { name: self.name, ..Self::failed(self.id, self.path, error) };
         }
-        if release < Release::SECOND {
+        if !release.has(Capability::RunWarnings) {
             self.warnings = SinceFormat::default();
             self.actions = SinceFormat::default();
         }

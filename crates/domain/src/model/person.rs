@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::limits::{MAX_GROUPS, MAX_NAME_BYTES};
 use crate::{
-    Fence, PersonId, Refusal, Release, RepoId, Right, Sealed, SinceFormat, Timestamp, TokenId, invalid,
+    Capability, Fence, PersonId, Refusal, Release, RepoId, Right, Sealed, SinceFormat, Timestamp, TokenId,
+    invalid,
 };
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -43,7 +44,11 @@ impl Profile {
     }
 
     pub fn since(&self) -> Release {
-        if self.mail.is_empty() { Release::THIRD } else { Release::FOURTH }
+        if self.mail.is_empty() {
+            Capability::Connections.release()
+        } else {
+            Capability::PersonalMail.release()
+        }
     }
 
     pub fn check(&self) -> Result<(), Refusal> {

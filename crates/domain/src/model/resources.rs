@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::Release;
+use crate::{Capability, Release};
 
 /// The resources that a job takes, or that a node has.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -74,7 +74,8 @@ impl Labels {
     /// has agreed on release 0.4: a node of 0.3 would refuse such a placement that the others apply.
     pub fn missing<'a>(&'a self, wanted: &'a Labels, release: Release) -> impl Iterator<Item = &'a str> {
         let has_in_other_case = move |label: &str| {
-            release >= Release::FOURTH && self.iter().any(|own| own.eq_ignore_ascii_case(label))
+            release.has(Capability::CaseInsensitiveLabels)
+                && self.iter().any(|own| own.eq_ignore_ascii_case(label))
         };
         wanted.0.difference(&self.0).map(String::as_str).filter(move |label| !has_in_other_case(label))
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{EventKind, Fence, Release, SinceFormat, Timestamp, WorkflowSummary};
+use crate::{Capability, EventKind, Fence, Release, SinceFormat, Timestamp, WorkflowSummary};
 
 /// The triggers on a repository's default branch.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -30,7 +30,7 @@ impl Triggers {
     /// Clears the fields that nodes of `release` cannot read.
     #[must_use]
     pub fn for_release(mut self, release: Release) -> Self {
-        if release < Release::SECOND {
+        if !release.has(Capability::WorkflowTriggers) {
             self.events = SinceFormat::default();
             self.workflows = SinceFormat::default();
         }

@@ -6,7 +6,7 @@ use std::time::Instant;
 use cluster_state::ClusterState;
 use common::text::shorten;
 use domain::{
-    Delivery, Event, EventKind, MAX_CHAIN_LENGTH, ONLY_TRIGGERS, Release, Repo, Triggers, VerifiedFacts,
+    Capability, Delivery, Event, EventKind, MAX_CHAIN_LENGTH, ONLY_TRIGGERS, Repo, Triggers, VerifiedFacts,
 };
 use git::{CloneUrl, Error, Mirrors, Source};
 use serde_json::json;
@@ -84,7 +84,7 @@ impl DeliveryReader<'_> {
         self.add_head_commit(&mut event).await?;
         let WorkflowOrigin { commit, head, conflict } = self.resolve_origin(&mut event, is_own).await?;
         let default_ref = mirrors.default_branch(delivery.repo).await?;
-        if state.release >= Release::THIRD {
+        if state.release.has(Capability::TrustLevels) {
             let verified = trust::verify(
                 state,
                 mirrors,
@@ -98,7 +98,8 @@ impl DeliveryReader<'_> {
             let chain_length = state.chain_length(delivery).into();
             let has_committed_actions = repo.edition().has(domain::NewDefault::CommittedActions).into();
             let workflow_commit =
-                if state.release >= Release::FIFTH { commit.clone() } else { String::new() }.into();
+                if state.release.has(Capability::CommitFeatures) { commit.clone() } else { String::new() }
+                    .into();
             event.verified = Some(Arc::new(VerifiedFacts {
                 chain_length,
                 workflow_commit,
@@ -228,7 +229,7 @@ impl DeliveryReader<'_> {
         let event = &self.delivery.event;
         let lacks_ref = event.kind == EventKind::WorkflowDispatch && event.git_ref.is_empty();
         // During an upgrade, the branch must not depend on which node expands the event.
-        let prefers_main = self.state.release >= Release::FIFTH
+        let prefers_main = self.state.release.has(Capability::StrictEditions)
             && !self.state.has_default(self.repo, domain::NewDefault::DefaultBranchDispatch);
         if !lacks_ref || !prefers_main {
             return Ok(false);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cluster_state::ClusterState;
-use domain::{Event, EventKind, NewRun, Release, RepoId, RepoName, Triggers};
+use domain::{Capability, Event, EventKind, NewRun, RepoId, RepoName, Triggers};
 
 use super::capacity::Reservation;
 use super::commit_files::CommitFiles;
@@ -129,7 +129,7 @@ impl WorkflowSet {
     /// Returns a copy of the task with the next free run numbers in `state` filled in.
     fn numbered_task(&self, state: &ClusterState, repo: RepoId) -> Expand {
         let mut task = Expand { release: state.release, ..self.task.clone() };
-        let counted = self.task.files.iter().filter(|_| state.release >= Release::SECOND);
+        let counted = self.task.files.iter().filter(|_| state.release.has(Capability::WorkflowRunNumbers));
         task.facts.run_numbers =
             counted.map(|(path, _)| (path.clone(), state.next_workflow_run_number(repo, path))).collect();
         task.facts.run_number = next_run_number(state, repo);

@@ -2,7 +2,7 @@
 
 use cluster_state::ClusterState;
 use common::text::shorten;
-use domain::{Event, EventKind, PullRequest, Release, Repo, TrustLevel, TrustSettings, VerifiedFacts};
+use domain::{Capability, Event, EventKind, PullRequest, Repo, TrustLevel, TrustSettings, VerifiedFacts};
 use git::{Error, Mirrors, Source};
 use workflow::contexts;
 use workflow::expression::Value;
@@ -40,7 +40,7 @@ pub(super) async fn verify(
         Some(cause) => cause.status_commit().to_owned(),
         None => pull_request_head(mirrors, event, source).await?,
     };
-    let is_recorded = state.release >= Release::FOURTH;
+    let is_recorded = state.release.has(Capability::EventOrigins);
     Ok(VerifiedFacts {
         level,
         is_protected,

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use domain::{Blob, BuildCacheUse, CacheEntry, Material, MaterialKind, Release};
+use domain::{Blob, BuildCacheUse, CacheEntry, Capability, Material, MaterialKind};
 use futures::{StreamExt, TryStreamExt, future, stream};
 use storage::blobs::{ByteStream, Source};
 use storage::traced::blocking;
@@ -181,8 +181,11 @@ impl BuildCache {
             description: "bytes in one object (caches.cache_mib, or half of caches.repository_mib)",
         };
         let cost = lock(&self.tally).take_cost(&key);
-        let cost =
-            if job.state().release() >= Release::FOURTH && kind != ObjectKind::Downloads { cost } else { 0 };
+        let cost = if job.state().release().has(Capability::BuildCacheUse) && kind != ObjectKind::Downloads {
+            cost
+        } else {
+            0
+        };
         let ((file, size), cache) = (request.save_body(job, limit).await?, Arc::clone(self));
         let permit = Arc::clone(&self.writer).acquire_owned().await;
         let added = blocking(move || {

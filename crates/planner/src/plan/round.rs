@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use cluster_state::{ClusterState, PlannedUsage};
 use domain::limits::{MAX_BATCH, MAX_RESERVATIONS, OUT_OF_TURN_MILLIS};
-use domain::{Job, JobId, Release, Scope, Sign, Timestamp, size_of_job};
+use domain::{Capability, Job, JobId, Scope, Sign, Timestamp, size_of_job};
 use state_machine::{Placement, Reserve};
 
 use super::choosing::NodeChooser;
@@ -230,7 +230,7 @@ impl<'a> Round<'a> {
     }
 
     fn may_reserve(&self) -> bool {
-        self.state.release >= Release::SECOND
+        self.state.release.has(Capability::QueuePolicy)
             && !self.is_full()
             && self.state.reservations.len() + self.plan.reservations.len() < MAX_RESERVATIONS
     }

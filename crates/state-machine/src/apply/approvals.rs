@@ -1,7 +1,8 @@
 //! Holds runs from forks until somebody approves them.
 
 use domain::{
-    JobId, Reply, Review, Right, RunChange, RunId, Subject, limits, not_found, shared_str, wrong_state,
+    Capability, JobId, Reply, Review, Right, RunChange, RunId, Subject, limits, not_found, shared_str,
+    wrong_state,
 };
 use serde::{Deserialize, Serialize};
 
@@ -35,7 +36,7 @@ impl ApplyCommand for ApproveRun {
             return Ok(Reply::Done);
         }
         let is_open = |job: &JobId| context.state.reviews.get(job).is_some_and(Review::is_open);
-        if context.has_release_0_4()
+        if context.has(Capability::StrictReviews)
             && !context.state.unapproved.contains(&id)
             && let Some(job) = context.state.jobs_of(id).map(|(job, _)| job).find(is_open)
         {

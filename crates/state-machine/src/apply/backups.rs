@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use domain::{BackupFolder, CopyLocation, LogIndex, NodeId, Release, Reply, SinceFormat, not_found};
+use domain::{
+    BackupFolder, Capability, CopyLocation, LogIndex, NodeId, Release, Reply, SinceFormat, not_found,
+};
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult};
@@ -18,7 +20,7 @@ pub struct RecordBackup {
 
 impl ApplyCommand for RecordBackup {
     fn since(&self) -> Release {
-        if self.index.is_some() { Release::FIFTH } else { Release::FIRST }
+        if self.index.is_some() { Capability::BackupsKeepBlobs.release() } else { Release::FIRST }
     }
 
     fn authority(&self) -> Authority {
@@ -61,7 +63,7 @@ impl ApplyCommand for ReportBackups {
             return Err(not_found("peer", self.node));
         }
         let former = state.backups.get(&self.place()).filter(|known| known.path != self.folder.path).cloned();
-        if let Some(former) = former.filter(|_| state.release >= Release::FIFTH) {
+        if let Some(former) = former.filter(|_| state.release.has(Capability::BackupsKeepBlobs)) {
             state.unlist_backups(&former);
         }
         if self.folder.is_empty() {

@@ -2,8 +2,8 @@
 //! last copy is gone.
 
 use domain::{
-    CacheEntry, CacheId, NodeId, Release, Reply, RepoId, Right, Subject, TrustLevel, invalid, limits,
-    not_found, shared_str,
+    CacheEntry, CacheId, Capability, NodeId, Release, Reply, RepoId, Right, Subject, TrustLevel, invalid,
+    limits, not_found, shared_str,
 };
 use serde::{Deserialize, Serialize};
 
@@ -29,8 +29,8 @@ impl ApplyCommand for PutCache {
 
     fn since(&self) -> Release {
         match *self.entry.trust {
-            _ if self.entry.version == CacheEntry::LAYERS => Release::FOURTH,
-            Some(_) => Release::THIRD,
+            _ if self.entry.version == CacheEntry::LAYERS => Capability::EngineLayers.release(),
+            Some(_) => Capability::TrustLevels.release(),
             None => Release::FIRST,
         }
     }

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use domain::limits::MAX_CONNECTIONS;
 use domain::{
-    Connection, ConnectionSettings, Fence, ForgeAccess, Principal, Release, Reply, Right, Subject,
-    check_connection_name, invalid, not_found,
+    Capability, Connection, ConnectionSettings, Fence, ForgeAccess, Principal, Release, Reply, Right,
+    Subject, check_connection_name, invalid, not_found,
 };
 use serde::{Deserialize, Serialize};
 
@@ -24,7 +24,11 @@ pub struct PutConnection {
 
 impl ApplyCommand for PutConnection {
     fn since(&self) -> Release {
-        if *self.settings.has_forge_names { Release::FOURTH } else { Release::THIRD }
+        if *self.settings.has_forge_names {
+            Capability::ForgeIdentities.release()
+        } else {
+            Capability::Connections.release()
+        }
     }
 
     fn authority(&self) -> Authority {
@@ -47,8 +51,9 @@ impl ApplyCommand for PutConnection {
             ));
         }
         // Other groups let other people in, so everybody's roles are read again.
-        let keeps_roles =
-            |known: &&Connection| known.settings.groups == self.settings.groups || !context.has_release_0_4();
+        let keeps_roles = |known: &&Connection| {
+            known.settings.groups == self.settings.groups || !context.has(Capability::ForgeIdentities)
+        };
         let connection = Connection {
             settings: Arc::clone(&self.settings),
             version: context.fence,

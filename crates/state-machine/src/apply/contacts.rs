@@ -3,7 +3,7 @@
 
 use cluster_state::ClusterState;
 use domain::limits::MAX_UNSENT_STATUSES;
-use domain::{Contact, ContactKind, DeliveryState, Release, Reply, RepoId, RunId, Timestamp};
+use domain::{Capability, Contact, ContactKind, DeliveryState, Release, Reply, RepoId, RunId, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult, truncate_reason};
@@ -26,8 +26,8 @@ pub struct ReportContact {
 impl ApplyCommand for ReportContact {
     fn since(&self) -> Release {
         match self.kind {
-            ContactKind::Webhook | ContactKind::Fetch | ContactKind::Status => Release::THIRD,
-            ContactKind::UnsignedRequest | ContactKind::Deployment => Release::FOURTH,
+            ContactKind::Webhook | ContactKind::Fetch | ContactKind::Status => Capability::Contacts.release(),
+            ContactKind::UnsignedRequest | ContactKind::Deployment => Capability::Deployments.release(),
         }
     }
 
@@ -59,7 +59,7 @@ impl ReportContact {
 
 impl ApplyContext<'_> {
     pub(super) fn record_contact(&mut self, repo: RepoId, kind: ContactKind, error: Option<&str>) {
-        if self.has_release_0_3() && self.state.repos.contains(&repo) {
+        if self.has(Capability::Contacts) && self.state.repos.contains(&repo) {
             let contact =
                 Contact { at: self.state.now, error: error.map(truncate_reason), is_of_connection: false };
             self.state.contacts.insert((repo, kind), contact);
@@ -87,7 +87,7 @@ impl ApplyContext<'_> {
 
     /// Sends the refused statuses again, and retries the waiting deliveries without their delay.
     pub(super) fn retry_with_new_credentials(&mut self, repo: RepoId) {
-        if !self.has_release_0_3() {
+        if !self.has(Capability::Contacts) {
             return;
         }
         self.state.refused_statuses.remove(&repo);

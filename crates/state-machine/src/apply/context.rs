@@ -1,7 +1,9 @@
 //! The trait that every command implements, and the context in which commands are applied.
 
 use cluster_state::{ClusterState, Permissions};
-use domain::{Change, Fence, JobId, Refusal, Release, Reply, Right, RunId, Subject, TokenId, wrong_state};
+use domain::{
+    Capability, Change, Fence, JobId, Refusal, Release, Reply, Right, RunId, Subject, TokenId, wrong_state,
+};
 
 use crate::{Authority, Effect};
 
@@ -40,19 +42,9 @@ pub(crate) trait ApplyCommand {
 }
 
 impl ApplyContext<'_> {
-    /// Returns whether the cluster has agreed on release 0.2 or later.
-    pub(super) fn has_release_0_2(&self) -> bool {
-        self.state.release >= Release::SECOND
-    }
-
-    /// Returns whether the cluster has agreed on release 0.3 or later.
-    pub(super) fn has_release_0_3(&self) -> bool {
-        self.state.release >= Release::THIRD
-    }
-
-    /// Returns whether the cluster has agreed on release 0.4 or later.
-    pub(super) fn has_release_0_4(&self) -> bool {
-        self.state.release >= Release::FOURTH
+    /// Returns whether the release that the cluster has agreed on has the capability.
+    pub(super) fn has(&self, capability: Capability) -> bool {
+        self.state.release.has(capability)
     }
 
     /// Returns the permissions of the token that asked for the command. A command without a token comes from the
@@ -70,7 +62,7 @@ impl ApplyContext<'_> {
 
     /// Records why a job did not succeed, unless a reason is already recorded.
     pub(super) fn record_reason(&mut self, id: JobId, why: &str) {
-        if self.has_release_0_2() && !why.is_empty() && !self.state.reasons.contains(&id) {
+        if self.has(Capability::JobReasons) && !why.is_empty() && !self.state.reasons.contains(&id) {
             self.state.reasons.insert(id, truncate_reason(why));
         }
     }

@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use cluster_state::{Owner, found_key};
 use domain::{
-    ContactKind, Delivery, DeliveryId, DeliveryState, Event, EventKind, KeyTarget, RECOVERED_PUSH, Refusal,
-    Release, Reply, RepoId, Right, SinceFormat, Subject, TokenId, invalid, limits, not_found, shared_str,
+    Capability, ContactKind, Delivery, DeliveryId, DeliveryState, Event, EventKind, KeyTarget,
+    RECOVERED_PUSH, Refusal, Release, Reply, RepoId, Right, SinceFormat, Subject, TokenId, invalid, limits,
+    not_found, shared_str,
 };
 use serde::{Deserialize, Serialize};
 
@@ -38,11 +39,11 @@ impl ApplyCommand for AcceptDelivery {
 
     fn since(&self) -> Release {
         if *self.event.is_from_member {
-            Release::FOURTH
+            Capability::EventOrigins.release()
         } else if self.event.whole.is_empty() {
             self.event.kind.since()
         } else {
-            Release::SECOND
+            Capability::FullEvents.release()
         }
     }
 
@@ -106,8 +107,9 @@ impl ApplyCommand for AcceptDelivery {
         }
         let is_recovered = key.split_once(':').is_some_and(|(_, id)| id.starts_with(RECOVERED_PUSH));
         // The webhook may have arrived since the proposer looked.
-        if let Some(known) =
-            context.last_push_if_same(&by_ref, event).filter(|_| is_recovered && context.has_release_0_4())
+        if let Some(known) = context
+            .last_push_if_same(&by_ref, event)
+            .filter(|_| is_recovered && context.has(Capability::RefComparison))
         {
             return Ok(Reply::Delivery { id: known, duplicate: true });
         }
@@ -123,7 +125,7 @@ impl ApplyCommand for AcceptDelivery {
         }
         let by_id = Some(by_id).filter(|_| !key.is_empty());
         let by_ref = Some(by_ref).filter(|_| event.kind == EventKind::Push);
-        let by_commit = Some(by_commit).filter(|_| is_recovered && context.has_release_0_3());
+        let by_commit = Some(by_commit).filter(|_| is_recovered && context.has(Capability::RecoveredPushes));
         for key in [Some(by_body), by_id, by_ref, by_commit].into_iter().flatten() {
             context.remember_key(key, KeyTarget::Delivery(id), digest);
         }
@@ -131,8 +133,8 @@ impl ApplyCommand for AcceptDelivery {
         if is_recovered && context.state.is_catching_up(repo) {
             mark_as_possible_repeat(context.state, id);
         }
-        let is_webhook =
-            self.authority() == Authority::Member && !(is_recovered && context.has_release_0_4());
+        let is_webhook = self.authority() == Authority::Member
+            && !(is_recovered && context.has(Capability::RefComparison));
         if is_webhook && only_path.is_empty() {
             context.record_contact(repo, ContactKind::Webhook, None);
         }
@@ -163,7 +165,9 @@ impl ApplyContext<'_> {
     fn find_recovered_push(&self, by_commit: &Arc<str>) -> Option<DeliveryId> {
         let at = self.state.keys.get(by_commit)?.at;
         self.find_delivery_by_key(by_commit)
-            .filter(|_| self.has_release_0_4() || self.state.now.millis_since(at) < LATE_WEBHOOK_MILLIS)
+            .filter(|_| {
+                self.has(Capability::RefComparison) || self.state.now.millis_since(at) < LATE_WEBHOOK_MILLIS
+            })
             .map(|(id, _)| id)
     }
 
@@ -211,8 +215,12 @@ impl ApplyContext<'_> {
             accepted_at: self.state.now,
             tries: 0,
             state: DeliveryState::Pending { not_before: self.state.now, reason: shared_str("") },
-            accepted: if self.has_release_0_2() { self.fence.0.into() } else { SinceFormat::default() },
-            by: by.filter(|_| self.has_release_0_2()).into(),
+            accepted: if self.has(Capability::DeliveryOrder) {
+                self.fence.0.into()
+            } else {
+                SinceFormat::default()
+            },
+            by: by.filter(|_| self.has(Capability::ForwardedTokens)).into(),
         };
         self.state.deliveries.insert(id, delivery);
         self.state.pending_deliveries.insert(id, ());

@@ -1,6 +1,6 @@
 //! Keeps the deployments that a repository's forge is still to hear of.
 
-use domain::{ContactKind, Fence, JobId, NewDefault, Reply};
+use domain::{Capability, ContactKind, Fence, JobId, NewDefault, Reply};
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult};
@@ -50,7 +50,7 @@ impl ApplyContext<'_> {
     /// report that.
     pub(super) fn queue_deployment(&mut self, id: JobId) {
         let state = &*self.state;
-        let is_reported = self.has_release_0_4()
+        let is_reported = self.has(Capability::Deployments)
             && state.jobs.get(&id).is_some_and(|job| job.environment.is_some())
             && state.attempts_of(id).any(|(_, attempt)| attempt.started_at.0 > 0)
             && !state.reused.contains(&id)

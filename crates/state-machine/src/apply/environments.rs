@@ -3,8 +3,8 @@
 use cluster_state::{ValueScope, environment_key};
 use domain::planted_bugs::{Rule, is_lifted};
 use domain::{
-    Environment, Principal, Refusal, Release, Reply, RepoId, Right, SinceFormat, Subject, check_refs,
-    invalid, limits, not_found, shared_str,
+    Capability, Environment, Principal, Refusal, Release, Reply, RepoId, Right, SinceFormat, Subject,
+    check_refs, invalid, limits, not_found, shared_str,
 };
 use serde::{Deserialize, Serialize};
 
@@ -35,9 +35,9 @@ impl ApplyCommand for PutEnvironment {
 
     fn since(&self) -> Release {
         if self.refs.is_some() || self.wait_seconds.is_some() || self.reviewers.is_some() {
-            Release::THIRD
+            Capability::EnvironmentRules.release()
         } else if self.prevent_self_review.is_some() {
-            Release::SECOND
+            Capability::ReviewRules.release()
         } else {
             Release::FIRST
         }
@@ -82,7 +82,7 @@ impl ApplyCommand for PutEnvironment {
         if self.refs.is_some() {
             context.fail_jobs_with_unlisted_ref(repo);
         }
-        if self.approval && context.has_release_0_2() {
+        if self.approval && context.has(Capability::ReviewRules) {
             context.hold_unreviewed(repo);
         }
         context.shorten_wait_timers();
@@ -105,7 +105,7 @@ impl ApplyCommand for RemoveEnvironment {
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         let Self { repo, ref name } = *self;
-        if context.has_release_0_4() && !is_lifted(Rule::OnlyApprovals) {
+        if context.has(Capability::StrictReviews) && !is_lifted(Rule::OnlyApprovals) {
             context.fail_jobs_of_environment(repo, name);
         }
         context

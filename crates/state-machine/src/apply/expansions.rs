@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use cluster_state::Owner;
 use domain::{
-    ContactKind, Delivery, DeliveryId, DeliveryState, Event, EventKind, Fence, Merge, NewRun, NodeId,
-    Refusal, Release, Reply, RunId, SinceFormat, Timestamp, Triggers, VerifiedFacts, limits, not_found,
-    wrong_state,
+    Capability, ContactKind, Delivery, DeliveryId, DeliveryState, Event, EventKind, Fence, Merge, NewRun,
+    NodeId, Refusal, Release, Reply, RunId, SinceFormat, Timestamp, Triggers, VerifiedFacts, limits,
+    not_found, wrong_state,
 };
 use serde::{Deserialize, Serialize};
 
@@ -38,7 +38,7 @@ impl ApplyCommand for AssignExpansion {
         };
         // From release 0.2 on, the leader may retry a delivery early, so that it is expanded before a later
         // delivery of the same ref.
-        if not_before > context.state.now && !context.has_release_0_2() {
+        if not_before > context.state.now && !context.has(Capability::DeliveryOrder) {
             return Err(wrong_state(
                 format!("delivery {id}"),
                 "waiting for its next try",
@@ -92,11 +92,11 @@ impl ApplyCommand for ExpandDelivery {
         if self.verified.as_ref().is_some_and(|facts| {
             *facts.has_conflict || !facts.sender_id.is_empty() || *facts.chain_length > 0
         }) {
-            Release::FOURTH
+            Capability::EventOrigins.release()
         } else if self.merge.is_some() || self.verified.is_some() {
-            Release::THIRD
+            Capability::TrustLevels.release()
         } else if self.triggers.as_ref().is_some_and(lists_workflows) {
-            Release::SECOND
+            Capability::WorkflowTriggers.release()
         } else {
             Release::FIRST
         }
@@ -119,7 +119,7 @@ impl ApplyCommand for ExpandDelivery {
         let is_taken = |id: RunId| {
             let has_twin =
                 || id.numeric().is_some_and(|number| context.state.find_by_numeric_id(number).is_some());
-            context.state.runs.contains(&id) || context.has_release_0_3() && has_twin()
+            context.state.runs.contains(&id) || context.has(Capability::GitHubRunIds) && has_twin()
         };
         if let Some(run) = runs.iter().find(|run| is_taken(run.id)) {
             return Err(Refusal::AlreadyDone { what: format!("making the run {}", run.id) });

@@ -3,7 +3,7 @@
 use cluster_state::JobView;
 use domain::limits::MAX_NAME_BYTES;
 use domain::planted_bugs::{Rule, is_lifted};
-use domain::{AttemptId, Fence, Influence, InfluenceCause, NodeId, Release, Reply, invalid};
+use domain::{AttemptId, Capability, Fence, Influence, InfluenceCause, NodeId, Release, Reply, invalid};
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult};
@@ -29,7 +29,7 @@ impl AddInfluences {
     pub fn only_new(mut self, state: &JobView) -> Option<Self> {
         self.influences.iter_mut().for_each(|one| *one = one.for_release(state.release()));
         self.influences.retain(|one| is_news(state.influences_on(self.attempt), one));
-        (!self.influences.is_empty() && state.release() >= Release::FOURTH).then_some(self)
+        (!self.influences.is_empty() && state.release().has(Capability::Influences)).then_some(self)
     }
 }
 
@@ -46,7 +46,11 @@ impl ApplyCommand for AddInfluences {
     }
 
     fn since(&self) -> Release {
-        if self.influences.iter().any(Influence::is_named_ref) { Release::FIFTH } else { Release::FOURTH }
+        if self.influences.iter().any(Influence::is_named_ref) {
+            Capability::NamedRefInfluences.release()
+        } else {
+            Capability::Influences.release()
+        }
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
@@ -91,7 +95,7 @@ impl ApplyContext<'_> {
 
     pub(super) fn add_influences(&mut self, attempt: AttemptId, new: impl IntoIterator<Item = Influence>) {
         let mut new = new.into_iter().peekable();
-        if new.peek().is_none() || !self.has_release_0_4() || is_lifted(Rule::Influences) {
+        if new.peek().is_none() || !self.has(Capability::Influences) || is_lifted(Rule::Influences) {
             return;
         }
         let mut all = self.state.influences_on(attempt).to_vec();

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use cluster_state::{ClusterState, ForgeFacts, name_taken};
 use domain::limits::MAX_NAME_BYTES;
 use domain::{
-    ContactKind, Edition, Fence, ForgeAccess, NewDefault, PersonId, Refusal, Release, Reply, RepoId,
-    RepoLink, Right, Sealed, Shadow, SinceFormat, Subject, Timestamp, invalid, not_found, wrong_state,
+    Capability, ContactKind, Edition, Fence, ForgeAccess, NewDefault, PersonId, Refusal, Release, Reply,
+    RepoId, RepoLink, Right, Sealed, Shadow, SinceFormat, Subject, Timestamp, invalid, not_found,
+    wrong_state,
 };
 use serde::{Deserialize, Serialize};
 
@@ -41,7 +42,7 @@ impl ApplyCommand for EnableRepo {
         if self.disabled_workflows.is_empty() && self.shadow.is_none() {
             self.facts.since()
         } else {
-            Release::FOURTH
+            Capability::InactiveRepos.release()
         }
     }
 
@@ -197,7 +198,7 @@ impl ApplyCommand for DisableRepo {
         if !context.state.repo_links.contains(&self.repo) {
             return Err(wrong_state("the repository", "registered by an administrator", "disabling it"));
         }
-        if context.has_release_0_4() {
+        if context.has(Capability::InactiveRepos) {
             return SwitchRepo { repo: self.repo, is_enabled: false }.apply(context);
         }
         // Otherwise disabling and enabling it would shed the labels that keep its jobs on certain nodes.
@@ -227,7 +228,7 @@ pub struct UpdateLinkedRepo {
 
 impl ApplyCommand for UpdateLinkedRepo {
     fn since(&self) -> Release {
-        self.facts.as_ref().map_or(Release::THIRD, ForgeFacts::since)
+        self.facts.as_ref().map_or(Capability::Connections.release(), ForgeFacts::since)
     }
 
     fn authority(&self) -> Authority {
@@ -333,7 +334,7 @@ impl ApplyContext<'_> {
         let why = match obstacle {
             Some(RenameObstacle::MovedAway) => {
                 self.unlink_repo(id);
-                if self.has_release_0_4() {
+                if self.has(Capability::InactiveRepos) {
                     self.state.moved_repos.insert(id, (Arc::clone(&connection), facts.id));
                 }
                 self.state.triggers.remove(&id);
@@ -376,10 +377,15 @@ impl ApplyContext<'_> {
             (repo.trust.forge_id, repo.trust.forge_owner_id) = (Some(facts.id), Some(facts.owner_id));
         });
         self.follow_visibility(id, facts);
-        let name = self.state.repos.get(&id).map(|repo| &repo.name).filter(|_| self.has_release_0_4());
+        let name = self
+            .state
+            .repos
+            .get(&id)
+            .map(|repo| &repo.name)
+            .filter(|_| self.has(Capability::SettingsFollowRepos));
         let policies = name.map(|name| self.enforced_policies_of(name)).unwrap_or_default();
         self.rename_repo(id, &facts.name);
-        if let Some(old) = name_with_same_owner.filter(|_| self.has_release_0_4()) {
+        if let Some(old) = name_with_same_owner.filter(|_| self.has(Capability::SettingsFollowRepos)) {
             self.follow_owner(&old, &facts.name);
         }
         self.keep_policies(&facts.name, policies);

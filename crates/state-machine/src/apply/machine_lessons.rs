@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cluster_state::ClusterState;
-use domain::{MachineState, NodeId, NodeProperties, PoolMachine, Probation, Release, WorkerSample};
+use domain::{Capability, MachineState, NodeId, NodeProperties, PoolMachine, Probation, WorkerSample};
 
 /// With several samples, one odd machine does not stop a pool. Each costs a machine when the provider's have changed.
 const MAX_SAMPLES: usize = 3;
@@ -16,7 +16,7 @@ pub(super) fn sample_worker(state: &mut ClusterState, id: NodeId, properties: &A
         state.pools.get(settings.name()).is_some_and(|pool| pool.settings.has_same_machines(settings));
     let is_first = state.node_properties(id).attributes.is_empty()
         && state.workers.get(&id).is_some_and(|worker| worker.attempts == 0);
-    if state.release < Release::FOURTH || !is_first || !is_current {
+    if !state.release.has(Capability::PoolLessons) || !is_first || !is_current {
         return;
     }
     let sample = WorkerSample {
@@ -40,7 +40,7 @@ pub(super) fn sample_worker(state: &mut ClusterState, id: NodeId, properties: &A
 pub(super) fn note_first_placement(state: &mut ClusterState, id: NodeId) {
     let Some(pool) = state.machine_of(id).map(|machine| machine.settings.name().clone()) else { return };
     state.pools.update(&pool, |pool| pool.failed_rounds = 0);
-    set_probation(state, id, (state.release >= Release::FOURTH).then_some(Probation::AwaitsStart));
+    set_probation(state, id, state.release.has(Capability::PoolLessons).then_some(Probation::AwaitsStart));
 }
 
 /// Records that a node has started an attempt, or has ended one without losing it.
@@ -70,7 +70,7 @@ pub(super) fn note_failure(state: &mut ClusterState, machine: &PoolMachine) {
     let is_paid = machine.state != MachineState::Starting || machine.is_overdue(state.now);
     // Jobs that cannot start anywhere must not pause their pool for hours. Their tries limit what they cost.
     let may_be_sound = *machine.probation == Some(Probation::LostJob);
-    let is_wasted = is_paid && !may_be_sound && state.release >= Release::FOURTH;
+    let is_wasted = is_paid && !may_be_sound && state.release.has(Capability::PoolLessons);
     let failed_at = state.now.max(machine.added_at.plus_millis(1));
     // All machines that were added before a failure count as that one.
     state.pools.update(machine.settings.name(), |pool| {

@@ -1,7 +1,9 @@
 //! Removes members, and finds them by id or name.
 
 use cluster_state::Owner;
-use domain::{NodeChange, NodeId, NodeName, Refusal, RemovedNode, Reply, Right, Subject, wrong_state};
+use domain::{
+    Capability, NodeChange, NodeId, NodeName, Refusal, RemovedNode, Reply, Right, Subject, wrong_state,
+};
 use serde::{Deserialize, Serialize};
 
 use super::artifacts::forget_uncopied_uploads;
@@ -42,7 +44,7 @@ impl ApplyCommand for RemoveMember {
             return Err(wrong_state(format!("node {name}"), state, "removing it"));
         }
         // The leader removes workers that are gone, and those may come back.
-        if context.token.is_some() && context.has_release_0_4() {
+        if context.token.is_some() && context.has(Capability::RemovedWorkersStayOut) {
             context.bar_worker(id);
         }
         context.forget_member(id, name);
@@ -52,7 +54,11 @@ impl ApplyCommand for RemoveMember {
 
 impl ApplyContext<'_> {
     pub(super) fn forget_member(&mut self, id: NodeId, name: &NodeName) {
-        let pool = if self.has_release_0_4() { self.state.pool_of(id).to_owned() } else { String::new() };
+        let pool = if self.has(Capability::MachineTrust) {
+            self.state.pool_of(id).to_owned()
+        } else {
+            String::new()
+        };
         if self.state.nodes.contains(&id) {
             self.mark_node_lost(id, &format!("node {name} was removed"));
         }

@@ -1,7 +1,7 @@
 //! Ends workflow jobs whose labels no member has. A job ends at once if the policy lists one of its labels as
 //! missing, and otherwise after a day. Ad hoc jobs wait until they are cancelled.
 
-use domain::{JobForm, JobId, JobState, MissingLabels, Outcome, Reply};
+use domain::{Capability, JobForm, JobId, JobState, MissingLabels, Outcome, Reply};
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult};
@@ -53,7 +53,7 @@ impl ApplyContext<'_> {
         if outcome == Outcome::Skipped {
             // The run may still succeed, so warn that some jobs did not run.
             self.add_warning(id.run, &format!("jobs were skipped: {why}"));
-            if self.has_release_0_4() {
+            if self.has(Capability::StrictStatuses) {
                 self.state.unserved_jobs.insert(id, ());
             }
         }

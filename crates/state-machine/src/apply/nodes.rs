@@ -1,8 +1,8 @@
 //! Registers and drains nodes, and handles their loss.
 
 use domain::{
-    BootId, Capacity, DeliveryState, JobId, Labels, Node, NodeChange, NodeId, NodeName, Refusal, Release,
-    Reply, Right, ShutdownDrain, Subject, Timestamp, invalid, not_found, shared_str, wrong_state,
+    BootId, Capability, Capacity, DeliveryState, JobId, Labels, Node, NodeChange, NodeId, NodeName, Refusal,
+    Release, Reply, Right, ShutdownDrain, Subject, Timestamp, invalid, not_found, shared_str, wrong_state,
 };
 use serde::{Deserialize, Serialize};
 
@@ -192,7 +192,8 @@ impl ApplyContext<'_> {
                 continue;
             };
             // Use the original acceptance time, so that the delivery stays ahead of later deliveries.
-            let not_before = if self.has_release_0_2() { delivery.accepted_at } else { self.state.now };
+            let not_before =
+                if self.has(Capability::DeliveryOrder) { delivery.accepted_at } else { self.state.now };
             let state = DeliveryState::Pending { not_before, reason: shared_str(reason) };
             self.state.deliveries.update(&id, |d| d.state = state);
             self.effects.push(Effect::WakeExpansion);

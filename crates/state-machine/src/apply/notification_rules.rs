@@ -5,8 +5,8 @@ use std::sync::Arc;
 use cluster_state::ClusterState;
 use domain::limits::{MAX_RULE_ITEMS, MAX_RULES, MAX_RULES_PER_REPO, MAX_SEALED_BYTES};
 use domain::{
-    NotificationRule, NotificationTarget, Refusal, Release, Reply, RepoId, Right, RuleRecord, Subject,
-    WebhookFormat, branches, invalid, not_found, repo_rule_name, split_rule_name,
+    Capability, NotificationRule, NotificationTarget, Refusal, Release, Reply, RepoId, Right, RuleRecord,
+    Subject, WebhookFormat, branches, invalid, not_found, repo_rule_name, split_rule_name,
 };
 use serde::{Deserialize, Serialize};
 
@@ -27,11 +27,11 @@ impl ApplyCommand for PutRule {
     fn since(&self) -> Release {
         let is_chat = self.rule.target.format().is_some_and(|format| format != WebhookFormat::Standard);
         if *self.rule.on_approval {
-            Release::FOURTH
+            Capability::PersonalMail.release()
         } else if is_chat || split_rule_name(&self.name).0.is_some() {
-            Release::THIRD
+            Capability::RepoNotifications.release()
         } else {
-            Release::SECOND
+            Capability::Notifications.release()
         }
     }
 

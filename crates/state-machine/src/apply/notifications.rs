@@ -5,9 +5,9 @@ use std::sync::Arc;
 use cluster_state::ClusterState;
 use domain::limits::{MAX_NOTIFICATIONS, MAX_SERIES, MAX_WORKFLOW_RUN_DEPTH};
 use domain::{
-    Event, EventKind, Job, JobForm, JobId, LatestResult, Notification, NotificationId, NotificationRule,
-    Outcome, Reply, RepoId, RepoName, Review, Run, RunId, RunSeries, Token, WaitingJob, branches,
-    person_as_rule, person_of_rule,
+    Capability, Event, EventKind, Job, JobForm, JobId, LatestResult, Notification, NotificationId,
+    NotificationRule, Outcome, Reply, RepoId, RepoName, Review, Run, RunId, RunSeries, Token, WaitingJob,
+    branches, person_as_rule, person_of_rule,
 };
 use serde::{Deserialize, Serialize};
 
@@ -48,7 +48,7 @@ impl ApplyCommand for ReportNotification {
 impl ApplyContext<'_> {
     /// Queues a message for each rule that matches the finished run.
     pub(super) fn notify(&mut self, id: RunId, run: &Run, outcome: Outcome) {
-        let Some(repo) = run.repo.filter(|_| self.has_release_0_2()) else { return };
+        let Some(repo) = run.repo.filter(|_| self.has(Capability::Notifications)) else { return };
         let Some(name) = self.state.repos.get(&repo).map(|repo| repo.name.clone()) else { return };
         let failed = outcome.is_failure();
         // A cancelled or skipped run says nothing about the code.
@@ -62,7 +62,7 @@ impl ApplyContext<'_> {
         }
         let wants = |rule: &NotificationRule| if failed { rule.on_failure } else { rule.on_recovery };
         let mut rules = rules_for(self.state, repo, &name, &event, wants);
-        if failed && before != PreviousResult::Superseded && self.has_release_0_4() {
+        if failed && before != PreviousResult::Superseded && self.has(Capability::PersonalMail) {
             rules.extend(people_told_of_failure(self.state, id).into_iter().map(person_as_rule));
         }
         self.enqueue_all(id, rules, |state| build_notification(state, id, run, &name, outcome, before));
@@ -71,7 +71,7 @@ impl ApplyContext<'_> {
     /// Tells of a job that has begun to wait for its reviewers. The jobs of one entry share a message.
     pub(super) fn notify_reviewers(&mut self, job: JobId) {
         let state = &*self.state;
-        let is_told = self.has_release_0_4() && state.purpose(job.run).reports_result();
+        let is_told = self.has(Capability::PersonalMail) && state.purpose(job.run).reports_result();
         let Some(run) = state.runs.get(&job.run).filter(|_| is_told).cloned() else { return };
         let Some((repo, name)) = run.repo.and_then(|id| Some((id, state.repos.get(&id)?.name.clone())))
         else {

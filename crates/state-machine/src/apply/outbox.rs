@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use cluster_state::ClusterState;
 use domain::{
-    ContactKind, Fence, JobId, Outcome, PendingStatus, RefusedStatus, Release, Reply, Repo, RepoId, Run,
+    Capability, ContactKind, Fence, JobId, Outcome, PendingStatus, RefusedStatus, Reply, Repo, RepoId, Run,
     RunId, not_found,
 };
 use serde::{Deserialize, Serialize};
@@ -127,7 +127,8 @@ impl ApplyContext<'_> {
     /// after a conflict all of its pull request.
     pub(super) fn queue_replaced_statuses(&mut self, id: RunId) {
         let state = &*self.state;
-        let Some(run) = state.runs.get(&id).filter(|run| run.error.is_some() && self.has_release_0_4())
+        let Some(run) =
+            state.runs.get(&id).filter(|run| run.error.is_some() && self.has(Capability::StrictStatuses))
         else {
             return;
         };
@@ -160,7 +161,7 @@ impl ApplyContext<'_> {
     /// Puts the run's commit status in the outbox, if its repository reports statuses. Replaces an older
     /// status of the run.
     pub(super) fn queue_run_status(&mut self, run: RunId, outcome: Option<Outcome>) {
-        let is_reported = if self.state.release >= Release::FOURTH {
+        let is_reported = if self.has(Capability::StrictStatuses) {
             self.state.purpose(run).reports_result()
         } else {
             // Nodes of release 0.3 also report a rebuild that waits for a review, and all nodes must do the same.

@@ -4,7 +4,7 @@
 //! therefore need no special case for reruns, and retention may remove the old run.
 
 use cluster_state::{ClusterState, RerunAction, RerunScope, Table};
-use domain::{AttemptId, FirstRun, Job, JobChange, JobId, RunId};
+use domain::{AttemptId, Capability, FirstRun, Job, JobChange, JobId, RunId};
 
 use super::ApplyContext;
 use super::artifacts::share_artifacts;
@@ -20,7 +20,7 @@ impl ApplyContext<'_> {
         };
         let Some(first) = self.state.first_runs.get(&of).copied().or_else(own) else { return };
         let mut attempts = last_run_attempt(self.state, of);
-        if self.has_release_0_3() {
+        if self.has(Capability::RerunFamilies) {
             // The original run may have other reruns. Continue after the highest attempt number among them.
             let others = self.state.first_runs.iter().filter(|(_, other)| other.id == first.id);
             attempts = others.map(|(run, _)| last_run_attempt(self.state, *run)).fold(attempts, u32::max);

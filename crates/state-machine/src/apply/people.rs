@@ -6,8 +6,8 @@ use std::sync::Arc;
 use cluster_state::Denial;
 use domain::limits::{MAX_NAME_BYTES, MAX_PEOPLE, MAX_SEALED_BYTES, MAX_TOKENS_PER_PERSON, SESSION_MILLIS};
 use domain::{
-    Digest, Fence, Person, PersonId, Principal, Profile, Release, Reply, Right, Sealed, Subject, Token,
-    TokenId, TokenOwner, invalid, not_found,
+    Capability, Digest, Fence, Person, PersonId, Principal, Profile, Release, Reply, Right, Sealed, Subject,
+    Token, TokenId, TokenOwner, invalid, not_found,
 };
 use serde::{Deserialize, Serialize};
 
@@ -101,7 +101,7 @@ pub struct RenewPerson {
 
 impl ApplyCommand for RenewPerson {
     fn since(&self) -> Release {
-        self.profile.as_deref().map_or(Release::THIRD, Profile::since)
+        self.profile.as_deref().map_or(Capability::Connections.release(), Profile::since)
     }
 
     fn authority(&self) -> Authority {

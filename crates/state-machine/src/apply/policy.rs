@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cluster_state::{ClusterState, Table};
-use domain::{Meter, Policy, Release, Reply, Right, Scope, SinceFormat, Subject, invalid};
+use domain::{Capability, Meter, Policy, Release, Reply, Right, Scope, SinceFormat, Subject, invalid};
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult};
@@ -22,7 +22,7 @@ impl ApplyCommand for PutPolicy {
         let is_plain = *machines == SinceFormat::default()
             && *missing_labels == SinceFormat::default()
             && pool_repos.is_empty();
-        if is_plain { Release::SECOND } else { Release::THIRD }
+        if is_plain { Capability::QueuePolicy.release() } else { Capability::MachinePolicy.release() }
     }
 
     fn authority(&self) -> Authority {
@@ -38,7 +38,7 @@ impl ApplyCommand for PutPolicy {
                 "only an administrator can change which repositories a pool serves",
             ));
         }
-        if context.has_release_0_4()
+        if context.has(Capability::MachineTrust)
             && !context.is_by_administrator()
             && !context.state.policy().chooses_same_images(&self.policy)
         {

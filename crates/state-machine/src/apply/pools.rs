@@ -5,8 +5,8 @@ use std::sync::Arc;
 use cluster_state::ClusterState;
 use domain::limits::MAX_POOLS;
 use domain::{
-    Influence, InfluenceCause, MachineState, Pool, PoolSettings, Refusal, Release, Reply, Right, Subject,
-    Timestamp, TrustLevel, invalid, needed_trust, not_found,
+    Capability, Influence, InfluenceCause, MachineState, Pool, PoolSettings, Refusal, Release, Reply, Right,
+    Subject, Timestamp, TrustLevel, invalid, needed_trust, not_found,
 };
 use serde::{Deserialize, Serialize};
 
@@ -20,7 +20,11 @@ pub struct PutPool(pub Arc<PoolSettings>);
 
 impl ApplyCommand for PutPool {
     fn since(&self) -> Release {
-        if self.0.chosen_trust.is_some() { Release::FOURTH } else { Release::THIRD }
+        if self.0.chosen_trust.is_some() {
+            Capability::MachineTrust.release()
+        } else {
+            Capability::Pools.release()
+        }
     }
 
     fn authority(&self) -> Authority {
@@ -110,7 +114,7 @@ impl ApplyContext<'_> {
     /// Applies a pool's new level to the jobs that wait, and to those that already run on its machines.
     pub(super) fn follow_pool_trust(&mut self, pool: &str, old: TrustLevel) {
         let level = self.state.pool_trust(pool);
-        if level == old || !self.has_release_0_4() {
+        if level == old || !self.has(Capability::MachineTrust) {
             return;
         }
         self.state.refresh_closed_pools();

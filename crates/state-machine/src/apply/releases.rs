@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cluster_state::ClusterState;
-use domain::{Allowance, Edition, Policy, Release, Reply, RepoGroup, TrustLevel, wrong_state};
+use domain::{Allowance, Capability, Edition, Policy, Release, Reply, RepoGroup, TrustLevel, wrong_state};
 use serde::{Deserialize, Serialize};
 
 use super::copies::index_existing_blobs;
@@ -30,18 +30,18 @@ impl ApplyCommand for RaiseRelease {
         match state.next_release() {
             Some(next) if state.release < self.to && self.to <= next => {
                 let from = std::mem::replace(&mut state.release, self.to);
-                if from < Release::SECOND {
+                if !from.has(Capability::BlobCopies) {
                     // Every cluster begins at release 0.1. Without repositories, it has no defaults to keep.
-                    if self.to >= Release::FOURTH && state.repos.is_empty() {
+                    if self.to.has(Capability::Editions) && state.repos.is_empty() {
                         state.recorded_edition.insert((), Edition::newest_in(self.to));
                     }
                     start_workflow_run_numbers(state);
                     index_existing_blobs(state);
                 }
-                if from < Release::FIFTH && self.to >= Release::FIFTH {
+                if !from.has(Capability::StrictEditions) && self.to.has(Capability::StrictEditions) {
                     keep_behaviour_of(state, from);
                 }
-                if from < Release::FOURTH && self.to >= Release::FOURTH {
+                if !from.has(Capability::MachineTrust) && self.to.has(Capability::MachineTrust) {
                     // Earlier releases have trusted every pool.
                     for pool in Vec::from_iter(context.state.pools.iter().map(|(name, _)| name.clone())) {
                         context.follow_pool_trust(&pool, TrustLevel::ProtectedRef);
@@ -67,7 +67,7 @@ fn keep_behaviour_of(state: &mut ClusterState, release: Release) {
         }
     });
     // Release 0.1 had one queue, in the order of priority. A new cluster also begins there, but has no repository.
-    if release < Release::SECOND && !state.repos.is_empty() && state.stored_policy.is_empty() {
+    if !release.has(Capability::QueuePolicy) && !state.repos.is_empty() && state.stored_policy.is_empty() {
         let all = RepoGroup { repos: vec!["*".to_owned()], allowance: Allowance::default() };
         let policy =
             Policy { aging_seconds: 24 * 3600, groups: [("all".into(), all)].into(), ..Policy::default() };

@@ -2,9 +2,9 @@
 
 use cluster_state::Owner;
 use domain::{
-    CheckSettings, CloneCredential, Fence, ForgeAccess, Labels, Release, Reply, Repo, RepoId, RepoName,
-    Right, RootlessDocker, Sealed, SinceFormat, Subject, TrustSettings, invalid, is_same_source, limits,
-    not_found, wrong_state,
+    Capability, CheckSettings, CloneCredential, Fence, ForgeAccess, Labels, Release, Reply, Repo, RepoId,
+    RepoName, Right, RootlessDocker, Sealed, SinceFormat, Subject, TrustSettings, invalid, is_same_source,
+    limits, not_found, wrong_state,
 };
 use serde::{Deserialize, Serialize};
 
@@ -93,15 +93,15 @@ impl ApplyCommand for PutRepo {
             || *self.trust.forbids_trials
             || *self.poll_seconds > 0
         {
-            Release::FOURTH
+            Capability::RepoRestrictions.release()
         } else if *self.trust != TrustSettings::default()
             || *self.renamed
             || *self.reuses_setup
             || *self.checks != CheckSettings::default()
         {
-            Release::THIRD
+            Capability::TrustLevels.release()
         } else if *self.docker || *self.shares_actions || *self.public_badges {
-            Release::SECOND
+            Capability::RepoOptions.release()
         } else {
             Release::FIRST
         }
@@ -132,7 +132,7 @@ impl ApplyCommand for PutRepo {
             trust: self.trust.clone(),
             reuses_setup: self.reuses_setup,
             first_name: known.and_then(|known| known.first_name.0.clone()).into(),
-            recorded_edition: (context.state.release >= Release::FOURTH).then_some(edition).into(),
+            recorded_edition: context.has(Capability::Editions).then_some(edition).into(),
             chosen_rootless_docker: self.rootless_docker,
             poll_seconds: self.poll_seconds,
             kept_release: known
@@ -157,7 +157,7 @@ impl ApplyCommand for RemoveRepo {
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         let name = context.state.repos.get(&self.id).map(|repo| repo.name.clone());
         context.remove_repo(self.id)?;
-        if let Some(name) = name.filter(|_| context.has_release_0_4()) {
+        if let Some(name) = name.filter(|_| context.has(Capability::SettingsFollowRepos)) {
             context.end_queue_entries_of(&name);
         }
         Ok(Reply::Done)
@@ -214,10 +214,10 @@ impl ApplyContext<'_> {
         let next_number = before.map_or(new.next_number, |repo| repo.next_number);
         let created_at = before.map_or(new.created_at, |repo| repo.created_at);
         let moved = !renamed && before.is_some_and(|repo| !is_same_source(&repo.clone_url, &new.clone_url));
-        if moved && self.has_release_0_3() {
+        if moved && self.has(Capability::RepoReplacement) {
             return self.replace_repo(target, id, new);
         }
-        if moved && self.has_release_0_2() {
+        if moved && self.has(Capability::SecretsBoundToSource) {
             // Otherwise anyone who can push to the new source could read the secrets.
             self.remove_all_secrets(target);
         }
@@ -261,7 +261,7 @@ impl ApplyContext<'_> {
         self.state.repo_names.remove(&repo.name);
         self.forget_pending_deliveries(id);
         self.forget_rules(id);
-        if self.has_release_0_4() {
+        if self.has(Capability::SettingsFollowRepos) {
             self.end_grants_of(&repo.name);
         }
         self.unlink_repo(id);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use cluster_state::ClusterState;
 use domain::limits::MAX_NAME_BYTES;
-use domain::{Reply, RepoId, Right, RunId, Subject, invalid, not_found, shared_str};
+use domain::{Capability, Reply, RepoId, Right, RunId, Subject, invalid, not_found, shared_str};
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult};
@@ -71,9 +71,14 @@ impl ApplyContext<'_> {
         else {
             return;
         };
-        if let Some(first) = self.state.first_runs.get(&id).copied().filter(|_| self.has_release_0_3()) {
+        if let Some(first) =
+            self.state.first_runs.get(&id).copied().filter(|_| self.has(Capability::RerunFamilies))
+        {
             self.state.runs.update(&id, |run| run.counted = first.number.into());
-        } else if self.has_release_0_2() && !path.is_empty() && self.state.repos.contains(&repo) {
+        } else if self.has(Capability::WorkflowRunNumbers)
+            && !path.is_empty()
+            && self.state.repos.contains(&repo)
+        {
             let number = self.state.next_workflow_run_number(repo, &path);
             self.state.workflow_runs.insert((repo, path), number);
             self.state.runs.update(&id, |run| run.counted = number.into());

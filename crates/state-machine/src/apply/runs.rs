@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use cluster_state::RerunAction;
 use domain::{
-    ChangeSubject, DeliveryId, Event, EventKind, JobChange, JobId, KeyTarget, NewJob, NewRun, Refusal,
-    Release, Reply, RepoId, Right, Run, RunChange, RunId, RunKind, SpecBytes, Subject, TokenId, invalid,
-    limits, shared_str,
+    Capability, ChangeSubject, DeliveryId, Event, EventKind, JobChange, JobId, KeyTarget, NewJob, NewRun,
+    Refusal, Release, Reply, RepoId, Right, Run, RunChange, RunId, RunKind, SpecBytes, Subject, TokenId,
+    invalid, limits, shared_str,
 };
 use serde::{Deserialize, Serialize};
 
@@ -33,7 +33,7 @@ impl ApplyCommand for SubmitRun {
 
     fn since(&self) -> Release {
         if self.run.jobs.iter().any(|job| job.requirements.is_some() || job.image.is_some()) {
-            Release::SECOND
+            Capability::Placement.release()
         } else {
             Release::FIRST
         }
@@ -113,7 +113,7 @@ impl ApplyContext<'_> {
             approves_forks && origin.event.needs_approval() || origin.event.ends_long_chain();
         let has_github_id_and_paths = match origin.rerun_of.and_then(|of| self.state.runs.get(&of.run)) {
             Some(old) => *old.has_github_id_and_paths,
-            None => origin.repo.is_some() && self.has_release_0_3(),
+            None => origin.repo.is_some() && self.has(Capability::GitHubRunIds),
         };
         let jobs = new.jobs.len() as u16;
         let kind = RunKind {
@@ -139,14 +139,14 @@ impl ApplyContext<'_> {
         if origin.rerun_of.is_none() && delivery.is_some_and(|delivery| *delivery.may_repeat) {
             self.state.possible_repeats.insert(new.id, false);
         }
-        if let Some(by) = origin.by.filter(|_| self.has_release_0_2()) {
+        if let Some(by) = origin.by.filter(|_| self.has(Capability::ForwardedTokens)) {
             self.state.askers.insert(new.id, by);
         }
-        if !new.warnings.is_empty() && self.has_release_0_2() {
+        if !new.warnings.is_empty() && self.has(Capability::RunWarnings) {
             let kept = new.warnings.iter().take(limits::MAX_WARNINGS).map(|warning| truncate_reason(warning));
             self.state.warnings.insert(new.id, kept.collect());
         }
-        if !new.actions.is_empty() && self.has_release_0_2() {
+        if !new.actions.is_empty() && self.has(Capability::ExternalActions) {
             let kept = new.actions.iter().take(limits::MAX_PINNED_ACTIONS).cloned();
             self.state.actions.insert(new.id, kept.collect());
         }

@@ -1,7 +1,9 @@
 //! Signs browsers in and out (docs/adr/0026).
 
 use domain::limits::{MAX_PAD_BYTES, MAX_SESSIONS_PER_TOKEN, SESSION_MILLIS};
-use domain::{Digest, Reply, Right, Session, Subject, Timestamp, Token, TokenId, invalid, not_found};
+use domain::{
+    Capability, Digest, Reply, Right, Session, Subject, Timestamp, Token, TokenId, invalid, not_found,
+};
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult};
@@ -94,7 +96,7 @@ impl ApplyContext<'_> {
         let now = self.state.now;
         self.end_sessions(token, |state, session| !state.is_session_valid(session, now));
         // Release 0.2 removes those of all tokens here, and all nodes must reach the same state.
-        if !self.has_release_0_3() {
+        if !self.has(Capability::SessionsEndWithToken) {
             for (key, session) in self.state.sessions.clone().iter() {
                 if !self.state.is_session_valid(session, now) || !self.state.tokens.contains(&session.token) {
                     self.state.remove_session(key);

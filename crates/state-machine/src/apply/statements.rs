@@ -2,7 +2,7 @@
 
 use cluster_state::ClusterState;
 use domain::{
-    AttemptId, Blob, CopyLocation, FileCounts, LogIndex, NodeId, Refusal, Release, Reply, StatementScope,
+    AttemptId, Blob, Capability, CopyLocation, FileCounts, LogIndex, NodeId, Refusal, Reply, StatementScope,
     StatementSegment,
 };
 use serde::{Deserialize, Serialize};
@@ -106,7 +106,7 @@ impl ApplyCommand for StatementsErased {
 
 /// Hides statements at once. The leader then writes their segments again without them.
 pub(super) fn delete_statements(state: &mut ClusterState, scope: StatementScope) {
-    if state.release >= Release::FIFTH
+    if state.release.has(Capability::StatementDeletion)
         && let Some(first) = first_placement(state, scope.0)
     {
         state.deleted_statements.insert(scope, first);

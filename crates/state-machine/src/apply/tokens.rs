@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use domain::limits::{EXPIRED_TOKEN_RETENTION_MILLIS, MAX_TOKEN_NAME_BYTES, MAX_TOKENS};
 use domain::{
-    Grant, NodeId, Refusal, Release, Reply, Right, SinceFormat, Subject, Timestamp, Token, TokenId, invalid,
-    not_found, wrong_state,
+    Capability, Grant, NodeId, Refusal, Release, Reply, Right, SinceFormat, Subject, Timestamp, Token,
+    TokenId, invalid, not_found, wrong_state,
 };
 use serde::{Deserialize, Serialize};
 
@@ -29,8 +29,8 @@ pub struct CreateToken {
 impl ApplyCommand for CreateToken {
     fn since(&self) -> Release {
         match self.right {
-            Right::Dispatch => Release::FOURTH,
-            _ if self.grant.is_some() => Release::THIRD,
+            Right::Dispatch => Capability::ForgeDispatches.release(),
+            _ if self.grant.is_some() => Capability::Grants.release(),
             _ => Release::FIRST,
         }
     }

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use domain::{
-    ANY_WORKFLOW, DeliveryId, Event, EventKind, Fence, Outcome, Refusal, Reply, RepoId, RunId, Schedule,
-    Timestamp, Triggers, WorkflowSummary, invalid, limits, not_found,
+    ANY_WORKFLOW, Capability, DeliveryId, Event, EventKind, Fence, Outcome, Refusal, Reply, RepoId, RunId,
+    Schedule, Timestamp, Triggers, WorkflowSummary, invalid, limits, not_found,
 };
 use serde::{Deserialize, Serialize};
 
@@ -124,7 +124,8 @@ impl ApplyContext<'_> {
         let (name, path) = (Arc::clone(&run.name), Arc::clone(&run.path));
         // A pattern matches every workflow here, except the triggered workflow itself. The expansion checks
         // the real pattern.
-        let any = |one: &domain::WorkflowRunTrigger| self.has_release_0_2() && *one.path != *path;
+        let any =
+            |one: &domain::WorkflowRunTrigger| self.has(Capability::WorkflowTriggers) && *one.path != *path;
         let wanted = |one: &&domain::WorkflowRunTrigger| {
             let asked = if outcome.is_some() { one.completed } else { one.requested };
             let is_of = |workflow: &String| **workflow == *name || workflow == ANY_WORKFLOW && any(one);

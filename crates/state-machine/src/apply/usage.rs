@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cluster_state::ClusterState;
-use domain::{AttemptId, Release, Usage, UsageKey};
+use domain::{AttemptId, Capability, Usage, UsageKey};
 
 /// Beyond this, the oldest month loses its records.
 const MAX_RECORDS: usize = 100_000;
@@ -12,7 +12,9 @@ const MAX_WORKFLOWS_PER_MONTH: usize = 200;
 
 pub(super) fn count_usage(state: &mut ClusterState, id: AttemptId) {
     let records = state.attempts.get(&id).zip(state.jobs.get(&id.job)).zip(state.runs.get(&id.job.run));
-    let Some(((attempt, job), run)) = records.filter(|_| state.release >= Release::FOURTH) else { return };
+    let Some(((attempt, job), run)) = records.filter(|_| state.release.has(Capability::ResourceUsage)) else {
+        return;
+    };
     let month = common::text::rfc3339(state.now.0).chars().take("2026-03".len()).collect::<String>().into();
     let mut key = UsageKey { month, repo: run.repo, path: Arc::clone(&run.path) };
     if !state.usage.contains(&key) && workflows_with_usage(state, &key) >= MAX_WORKFLOWS_PER_MONTH {

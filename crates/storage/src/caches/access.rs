@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use cluster_state::JobView;
 use domain::{
-    AttemptId, Blob, CacheEntry, CacheId, CacheMode, Event, EventKind, Influence, NodeId, Release, RepoId,
+    AttemptId, Blob, CacheEntry, CacheId, CacheMode, Capability, Event, EventKind, Influence, NodeId, RepoId,
     Resource, Timestamp, TrustLevel,
 };
 
@@ -56,7 +56,7 @@ impl CacheAccess {
             _ if own_scope.is_empty() => Err(SaveDenied::NoRef),
             // An explicit `cache-mode` allows saving, as on GitHub. This is safe because more trusted runs
             // never restore these caches.
-            Some(_) if level != TrustLevel::Fork && state.release() >= Release::THIRD => Ok(()),
+            Some(_) if level != TrustLevel::Fork && state.release().has(Capability::TrustLevels) => Ok(()),
             _ if !level.allows(Resource::CacheWrites) => Err(SaveDenied::Level(level)),
             _ if event.kind == EventKind::WorkflowRun => Err(SaveDenied::WorkflowRun),
             _ => Ok(()),
@@ -79,7 +79,7 @@ impl CacheAccess {
         let protected_scopes =
             protected_scopes.into_iter().filter(|(_, applies)| *applies && level == TrustLevel::Branch);
         let protected_scopes = protected_scopes.map(|(scope, _)| scope.to_owned()).collect();
-        let stored_level = (state.release() >= Release::THIRD).then_some(level);
+        let stored_level = state.release().has(Capability::TrustLevels).then_some(level);
         Self {
             repo,
             level,
@@ -213,7 +213,7 @@ mod tests {
     use cluster_state::ClusterState;
 
     use super::*;
-    use domain::{BootId, Capacity, Labels, LogIndex, NodeId, Resources, Timestamp};
+    use domain::{BootId, Capacity, Labels, LogIndex, NodeId, Release, Resources, Timestamp};
     use state_machine::{Apply, Command, Entry, NodeRegistration};
 
     const REPO: RepoId = RepoId(1);

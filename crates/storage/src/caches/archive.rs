@@ -8,7 +8,7 @@ use std::os::fd::AsFd;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Component, Path, PathBuf};
 
-use domain::Release;
+use domain::{Capability, Release};
 use rustix::fs::{FileType, OFlags, readlinkat};
 use safe_fs::Folder;
 use tar::{Builder, EntryType, Header};
@@ -80,7 +80,7 @@ impl<W: Write + Send + 'static> Archive<W> {
     /// Leaves out what nodes of that release would refuse to restore: before 0.5, links out of the workspace.
     #[must_use]
     pub fn readable_by(self, release: Release) -> Self {
-        Self { keeps_all_links: release >= Release::FIFTH, ..self }
+        Self { keeps_all_links: release.has(Capability::CacheLinks), ..self }
     }
 
     pub fn finish(self) -> Result<(ArchiveSummary, W), Error> {

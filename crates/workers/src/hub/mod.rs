@@ -21,7 +21,7 @@ use actors::fitness::Obstacle;
 use actors::gateway::{Answer, Gateway, Outcome, Rejection};
 use attempt::shells::{InputResult, ShellInput};
 use attempt::{ContainerWork, LocalPeer};
-use domain::{ChangeSubject, NodeId, Release, RunChange, ShellId};
+use domain::{Capability, ChangeSubject, NodeId, RunChange, ShellId};
 use futures::future::BoxFuture;
 use raft_store::{ProposeError, Store};
 use replication::ClusterStorage;
@@ -116,17 +116,18 @@ impl Hub {
         let (state, mut troubles) = (self.parts.store.state(), WorkerTroubles::default());
         // Peers of an earlier release cannot read that part of a checkup.
         let own_ca =
-            (state.release >= Release::FOURTH).then(|| CaStatus::from_identity(&self.parts.identity));
+            state.release.has(Capability::CaRotation).then(|| CaStatus::from_identity(&self.parts.identity));
         for (id, _) in state.workers.iter().filter(|(_, worker)| worker.peer == Some(self.id())) {
             match self
                 .find(*id)
                 .filter(|worker| lock(&worker.shell_calls).as_ref().is_some_and(|calls| !calls.is_closed()))
                 .filter(|worker| {
-                    state.release < Release::FOURTH || lock(&worker.heard_at).elapsed() < MAX_SILENCE
+                    !state.release.has(Capability::DetailedCheckups)
+                        || lock(&worker.heard_at).elapsed() < MAX_SILENCE
                 }) {
                 Some(worker) => {
                     troubles.obstacles.extend(lock(&worker.obstacles).iter().map(|one| (*id, one.clone())));
-                    if state.release >= Release::FIFTH {
+                    if state.release.has(Capability::TaskReports) {
                         troubles.tasks.extend(lock(&worker.tasks).iter().map(|one| (*id, one.clone())));
                     }
                     let error = worker.clock_error_millis.load(Ordering::Relaxed);
@@ -145,7 +146,7 @@ impl Hub {
         task_reports::fit_into_checkup(&mut troubles.tasks);
         troubles.obstacles.truncate(MAX_REPORTED_OBSTACLES);
         troubles.clock_errors.truncate(MAX_REPORTED_OBSTACLES);
-        if state.release >= Release::FOURTH {
+        if state.release.has(Capability::DetailedCheckups) {
             troubles.refused_log_bytes = self.refused_log_bytes().unwrap_or(0).into();
         }
         troubles

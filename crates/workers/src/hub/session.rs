@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use actors::checkup::CaStatus;
-use domain::BootId;
+use domain::{BootId, Capability};
 use futures::StreamExt as _;
 use raft_store::ProposeError;
 use tokio::io::AsyncWriteExt as _;
@@ -64,7 +64,7 @@ impl Hub {
                     Some(answer) = requests.join_next() => break Some(answer?),
                     () = worker.changed.notified() => break None,
                     Ok(()) = leadership.changed() => break None,
-                    Ok(()) = reloads.changed(), if version >= 2 => break Some(self.ca_message()),
+                    Ok(()) = reloads.changed(), if reader.release.has(Capability::CaRotation) => break Some(self.ca_message()),
                     Some(ping) = pings.recv() => {
                         unanswered_pings.push(ping);
                         unanswered_pings.retain(|ping| !ping.is_closed());

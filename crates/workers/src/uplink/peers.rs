@@ -8,6 +8,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use common::tasks::Task;
+use domain::Capability;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use raft_store::Standing;
 use raft_store::disk::{LocalDisk, atomic_file};
@@ -17,7 +18,7 @@ use transport::{Link, Protocol};
 use super::Uplink;
 use super::patience::DEFAULT_PATIENCE;
 use crate::lock;
-use crate::protocol::{LinkRefusal, Opening, Purpose, receive, send};
+use crate::protocol::{LinkRefusal, Opening, Purpose, Reader, receive, send};
 
 impl From<io::Error> for LinkRefusal {
     fn from(error: io::Error) -> Self {
@@ -87,7 +88,8 @@ impl Uplink {
         let opening = Box::pin(async {
             let mut link =
                 self.dialer.dial(addr, Protocol::Worker, None, timeout).await.map_err(io::Error::other)?;
-            let boot = self.boot.filter(|_| link.version >= 2).into();
+            let release = Reader::from_link_version(link.version).release;
+            let boot = self.boot.filter(|_| release.has(Capability::OneProcessPerNode)).into();
             send(&mut link.stream, &Opening { purpose: purpose.clone(), boot }).await?;
             let answer: Result<(), LinkRefusal> = receive(&mut link.stream, codec::MAX_BYTES).await?;
             if matches!(answer, Err(LinkRefusal::Copy { .. })) {

@@ -10,7 +10,7 @@ use attempt::{IssuedToken, PeerAnswer, PeerError, PeerServices, TokenAnswer};
 use cluster_state::{ClusterState, JobView};
 use domain::limits::MAX_COMMAND_BYTES;
 use domain::settings::CACHES_REPOSITORY_MIB;
-use domain::{AttemptId, Fence, LogIndex, NodeId, Reply, RepoId};
+use domain::{AttemptId, Capability, Fence, LogIndex, NodeId, Reply, RepoId};
 use futures::future::BoxFuture;
 use git::{Relay, RelayRequest, RelayStream};
 use job_context::identity::Issuer;
@@ -189,7 +189,7 @@ impl PeerServices for Uplink {
 
     fn forge_token(&self, attempt: AttemptId) -> PeerAnswer<'_, TokenAnswer> {
         // Peers of release 0.3 would close the link.
-        if self.state().release >= domain::Release::FOURTH {
+        if self.state().release.has(Capability::ForgeTokens) {
             return self.insist_for_job(requests::JobToken { attempt });
         }
         Box::pin(async move {
@@ -206,7 +206,7 @@ impl PeerServices for Uplink {
     }
 
     fn revoke_forge_token(&self, repo: RepoId, token: String) -> PeerAnswer<'_, ()> {
-        if self.state().release >= domain::Release::FOURTH {
+        if self.state().release.has(Capability::ForgeTokens) {
             self.insist(requests::RevokeJobToken { repo, token })
         } else {
             self.insist(requests::RevokeForgeToken { token })

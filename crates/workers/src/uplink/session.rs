@@ -9,6 +9,7 @@ use std::time::Duration;
 use actors::checkup::{CaStatus, TaskReport};
 use attempt::shells::InputResult;
 use cluster_state::ClusterState;
+use domain::Capability;
 use futures::future::BoxFuture;
 use raft_store::replica::Replica as _;
 use raft_store::{Leadership, NodeAddress};
@@ -21,7 +22,7 @@ use transport::LinkStream;
 
 use super::{LinkStatus, PendingCall, Uplink};
 use crate::lock;
-use crate::protocol::{Answer, LinkRefusal, Purpose, ToPeer, ToWorker, receive, send};
+use crate::protocol::{Answer, LinkRefusal, Purpose, Reader, ToPeer, ToWorker, receive, send};
 
 const KEEP_ALIVE: Duration = Duration::from_secs(20);
 const TASK_REPORT_INTERVAL: Duration = Duration::from_secs(5);
@@ -46,11 +47,12 @@ impl Uplink {
         // The control link comes first, because it decides whether this process is the worker.
         let control = self.open_at(addr, &Purpose::Control, timeout).await?;
         let output = self.open_at(addr, &Purpose::Output, timeout).await?;
-        let has_ca_messages = control.version >= 2;
+        let release = Reader::from_link_version(control.version).release;
+        let has_ca_messages = release.has(Capability::CaRotation);
         if !has_ca_messages {
             self.peer_ca.send_replace(None);
         }
-        let has_task_reports = control.version >= 3;
+        let has_task_reports = release.has(Capability::TaskReports);
         let mut task_reports = tokio::time::interval(TASK_REPORT_INTERVAL);
         task_reports.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut reloads = self.identity.reloads();

@@ -5,7 +5,7 @@ mod select;
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_state::ClusterState;
-use domain::{AttemptId, CacheEntry, Digest, Edition, Release, RunId};
+use domain::{AttemptId, CacheEntry, Capability, Digest, Edition, Release, RunId};
 use serde::{Deserialize, Serialize};
 
 /// Runs whose artifacts an attempt has asked for.
@@ -61,7 +61,7 @@ impl View {
         for edition in of_repos.chain(self.recorded_edition.values_mut()) {
             *edition = Edition::newest_in(release).min(*edition);
         }
-        if release < Release::FIFTH {
+        if !release.has(Capability::SecretVersions) {
             // These releases give layers that hold a stored `GITHUB_TOKEN` to jobs without it.
             self.caches.retain(|_, entry| entry.version != CacheEntry::LAYERS);
             for all in self.influences.values_mut() {

@@ -1,7 +1,7 @@
 //! The five commands that [`StartRerun`] has replaced.
 
 use cluster_state::RerunScope;
-use domain::{Release, RerunOptions, RunId};
+use domain::{Capability, Release, RerunOptions, RunId};
 use serde::{Deserialize, Serialize};
 
 use crate::apply::ApplyCommand;
@@ -81,7 +81,7 @@ impl StartRerun {
     /// Returns this command in the form that all nodes of a cluster with this release can read.
     #[must_use]
     pub fn for_release(self, release: Release) -> Command {
-        if release >= Release::FOURTH {
+        if release.has(Capability::UnifiedCommands) {
             return self.into();
         }
         let Self {

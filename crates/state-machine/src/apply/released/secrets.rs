@@ -2,7 +2,7 @@
 
 use cluster_state::ValueScope;
 use domain::limits::MAX_SEALED_BYTES;
-use domain::{Release, RepoId, Sealed, SecretLimits, invalid, not_found};
+use domain::{Capability, Release, RepoId, Sealed, SecretLimits, invalid, not_found};
 use serde::{Deserialize, Serialize};
 
 use crate::apply::value_scopes::check_name;
@@ -135,7 +135,7 @@ impl StoreSecret {
     /// such form, and is returned as it is.
     #[must_use]
     pub fn for_release(self, release: Release) -> Command {
-        if release >= Release::FOURTH || self.value.is_none() && self.limits.is_none() {
+        if release.has(Capability::UnifiedCommands) || self.value.is_none() && self.limits.is_none() {
             return self.into();
         }
         let Self { scope, name, value, limits } = self;
@@ -160,7 +160,7 @@ impl DeleteSecret {
     /// Returns this command in the form that all nodes of a cluster with this release can read.
     #[must_use]
     pub fn for_release(self, release: Release) -> Command {
-        if release >= Release::FOURTH {
+        if release.has(Capability::UnifiedCommands) {
             return self.into();
         }
         let Self { scope, name } = self;

@@ -1,7 +1,7 @@
 //! The six commands that [`StoreVariable`] and [`DeleteVariable`] have replaced.
 
 use cluster_state::ValueScope;
-use domain::{Release, RepoId};
+use domain::{Capability, Release, RepoId};
 use serde::{Deserialize, Serialize};
 
 use crate::apply::ApplyCommand;
@@ -91,7 +91,7 @@ impl StoreVariable {
     /// Returns this command in the form that all nodes of a cluster with this release can read.
     #[must_use]
     pub fn for_release(self, release: Release) -> Command {
-        if release >= Release::FOURTH {
+        if release.has(Capability::UnifiedCommands) {
             return self.into();
         }
         let Self { scope, name, value } = self;
@@ -109,7 +109,7 @@ impl DeleteVariable {
     /// Returns this command in the form that all nodes of a cluster with this release can read.
     #[must_use]
     pub fn for_release(self, release: Release) -> Command {
-        if release >= Release::FOURTH {
+        if release.has(Capability::UnifiedCommands) {
             return self.into();
         }
         let Self { scope, name } = self;

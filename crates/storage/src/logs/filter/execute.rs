@@ -1,6 +1,6 @@
 //! Executes the workflow commands that the filter finds in a step's output.
 
-use domain::{Annotation, Release};
+use domain::{Annotation, Capability};
 use workflow::steps::commands::{self, Command};
 
 use super::{Filter, PositionedCommand};
@@ -78,7 +78,7 @@ impl Filter {
     /// Converts a command into the form stored in the replay log, or None if it is not stored. While a
     /// downgrade is still possible, uses only forms that release 0.2 can read.
     fn prepare_for_storage(&mut self, command: Command) -> Option<Command> {
-        let is_old = self.release < Release::THIRD;
+        let is_old = !self.release.has(Capability::ProblemMatchers);
         let changed = match command {
             Command::Debug | Command::DisplayOnly => return None,
             Command::Annotate(mut reported) => {

@@ -1,0 +1,226 @@
+//! What each release has added that other nodes must understand (docs/adr/0080).
+//!
+//! Add a capability under the unreleased release. Never move one to another release, because old logs must apply
+//! as they did. Capabilities are not stored, so their names and order may change.
+
+use crate::Release;
+
+macro_rules! capabilities {
+    ($($release:ident { $($(#[$doc:meta])+ $name:ident,)* })*) => {
+        /// Something that a cluster may use once it has agreed on the release that added it.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        pub enum Capability {
+            $($($(#[$doc])+ $name,)*)*
+        }
+
+        impl Capability {
+            /// Returns the first release that has the capability.
+            #[must_use]
+            pub const fn release(self) -> Release {
+                match self {
+                    $($(Self::$name)|* => Release::$release,)*
+                }
+            }
+        }
+    };
+}
+
+capabilities! {
+    SECOND {
+        /// The state records which nodes have a copy of each blob.
+        BlobCopies,
+        /// The deliveries of a ref become runs in the order in which they were accepted.
+        DeliveryOrder,
+        /// Jobs use JavaScript actions, Docker actions and actions of other repositories.
+        ExternalActions,
+        /// A person's command carries that person's token, and runs record who asked for them.
+        ForwardedTokens,
+        /// Events keep their whole payload, and all kinds of events start workflows.
+        FullEvents,
+        /// The state records why a job was skipped or did not succeed.
+        JobReasons,
+        /// Nodes announce which keys for secrets they have.
+        KeyAnnouncements,
+        /// Rules send notifications about failed and recovered workflows.
+        Notifications,
+        /// Nodes announce their properties, and jobs have requirements and an image hint.
+        Placement,
+        /// The queue has a policy, fair shares and reservations.
+        QueuePolicy,
+        /// A repository can allow Docker, share its actions and have public badges.
+        RepoOptions,
+        /// An environment can forbid self-review, and a new review rule also holds queued jobs.
+        ReviewRules,
+        /// Runs keep the warnings of their expansion.
+        RunWarnings,
+        /// A repository loses its secrets when its source changes.
+        SecretsBoundToSource,
+        /// Each workflow numbers its own runs.
+        WorkflowRunNumbers,
+        /// Triggers list the workflows and their events, and `workflow_run` takes patterns.
+        WorkflowTriggers,
+    }
+    THIRD {
+        /// Attempts report their times and test results.
+        AttemptDetails,
+        /// Changes and refusals enter the audit log.
+        AuditLog,
+        /// Peers answer requests for their health.
+        Checkups,
+        /// The cluster agrees on one value of each shared setting.
+        ClusterSettings,
+        /// Connections to forges enable repositories and sign people in.
+        Connections,
+        /// The state records each repository's last webhook, fetch and commit status.
+        Contacts,
+        /// Environments have allowed refs, wait timers and reviewers.
+        EnvironmentRules,
+        /// Runs have a numeric `github.run_id` and GitHub's paths.
+        GitHubRunIds,
+        /// A token can be limited to some repositories.
+        Grants,
+        /// Jobs can get identity tokens.
+        IdentityTokens,
+        /// Runs may have more jobs and larger specifications.
+        LargeRuns,
+        /// The policy sets the sizes of jobs, the labels that no node has, and who may use a pool.
+        MachinePolicy,
+        /// Pools create and remove workers as the demand changes.
+        Pools,
+        /// Logs store the workflow commands for problem matchers, `set-env` and `add-path`.
+        ProblemMatchers,
+        /// A push that was found without its webhook does not run again when the webhook arrives.
+        RecoveredPushes,
+        /// Notification rules can belong to a repository, and send to chat services.
+        RepoNotifications,
+        /// A repository with a new source is a new repository, and the old runs cannot run again.
+        RepoReplacement,
+        /// All reruns of a run share its number, and count their attempts together.
+        RerunFamilies,
+        /// Removing a token also removes its sessions.
+        SessionsEndWithToken,
+        /// Jobs reuse set-ups and warm containers.
+        SetupReuse,
+        /// Specifications name set-up steps, test reports and actions that are read when their step begins.
+        StepExtensions,
+        /// Runs and caches have a trust level, and repositories have settings for trust and checks.
+        TrustLevels,
+    }
+    FOURTH {
+        /// The cluster has a default for how long artifacts are kept.
+        ArtifactRetention,
+        /// The build cache records what its objects cost to make, and what each attempt took from it.
+        BuildCacheUse,
+        /// Peers and workers tell each other which certificate authorities they trust.
+        CaRotation,
+        /// Labels match in any case.
+        CaseInsensitiveLabels,
+        /// Closing a pull request ends its runs that wait for approval.
+        ClosedPullRequests,
+        /// Nodes compare their clocks, and a jump of time counts towards no deadline.
+        ClusterTime,
+        /// Expressions can compute the keys, lists and credentials of containers and services.
+        ComputedContainers,
+        /// Forges are told of deployments.
+        Deployments,
+        /// Checkups cover certificates, clocks, traces, refused copies and silent workers.
+        DetailedCheckups,
+        /// Nodes run jobs on the machines of a driver.
+        Drivers,
+        /// The cluster and its repositories record their editions.
+        Editions,
+        /// The Docker engines of jobs keep their layers as caches.
+        EngineLayers,
+        /// Events record their sender's id and membership, merge conflicts, and the runs that led to them.
+        EventOrigins,
+        /// Forges, and tokens with the right `dispatch`, can dispatch workflows.
+        ForgeDispatches,
+        /// Connections track a forge's names and group ids, and renew roles when their groups change.
+        ForgeIdentities,
+        /// Workers ask their peer for the forge tokens of jobs.
+        ForgeTokens,
+        /// A disabled, archived or moved repository keeps its data, and single workflows can be disabled.
+        InactiveRepos,
+        /// The state records what makes an attempt less trusted than its run.
+        Influences,
+        /// Jobs carry their longest path, and whether the workflow states their retries.
+        JobHints,
+        /// Root on a peer creates a token with one command.
+        LocalTokens,
+        /// Pools have a trust level, and only administrators choose the images of jobs.
+        MachineTrust,
+        /// A repository can run beside its forge's own CI before it moves.
+        Migrations,
+        /// Finished runs move from the state into blobs.
+        OldRuns,
+        /// Each process says who it is, so that a second copy of a node is refused.
+        OneProcessPerNode,
+        /// People get mail about their failed runs, and reviewers are told of waiting jobs.
+        PersonalMail,
+        /// Pools learn what their machines offer, and whether they work.
+        PoolLessons,
+        /// Refs are compared with the forge or polled, so that a push is built without its webhook.
+        RefComparison,
+        /// A worker that a person has removed cannot come back.
+        RemovedWorkersStayOut,
+        /// A repository can forbid shells and trials, and has settings for rootless Docker and polling.
+        RepoRestrictions,
+        /// Attempts report what they have used, and the state sums that by workflow and month.
+        ResourceUsage,
+        /// Peers report their scheduled backups.
+        ScheduledBackups,
+        /// Settings that name a repository follow its owner's rename, and end when it is removed.
+        SettingsFollowRepos,
+        /// An aged snapshot of a set-up is built again while jobs still use it.
+        SnapshotRenewal,
+        /// The right to open a shell depends on the job's `permissions` and on where its workflow comes from.
+        StatedPermissions,
+        /// Only an approval releases a job that waits for review, and more people count as its authors.
+        StrictReviews,
+        /// Commit statuses account for jobs without a node and for broken workflows, and ignore side runs.
+        StrictStatuses,
+        /// One command starts any rerun, and one stores or deletes a secret or variable of any scope.
+        UnifiedCommands,
+    }
+    FIFTH {
+        /// Blobs stay as long as a backup needs them.
+        BackupsKeepBlobs,
+        /// Archives of caches keep all symbolic links.
+        CacheLinks,
+        /// Jobs can use SHA-256 commits and actions named with `$/`, and runs record their workflow's commit.
+        CommitFeatures,
+        /// A peer whose disk is too small gives up copies.
+        DiskRelief,
+        /// A ref that a workflow checks out by name is an influence of its own kind.
+        NamedRefInfluences,
+        /// Workers may stay behind the agreed release.
+        OlderWorkers,
+        /// Jobs learn the versions of their secrets, and take nothing that was built with others.
+        SecretVersions,
+        /// Statements can be deleted.
+        StatementDeletion,
+        /// Every new default depends on the edition. Earlier releases gave some to all repositories.
+        StrictEditions,
+        /// Nodes report their background tasks, and obstacles that only health shows.
+        TaskReports,
+    }
+}
+
+impl Release {
+    #[inline]
+    #[must_use]
+    pub fn has(self, capability: Capability) -> bool {
+        self >= capability.release()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn capability_begins_with_its_release_and_stays() {
+        let has_editions = |version| Release::from_version(version).has(Capability::Editions);
+        assert_eq!(["0.3.9", "0.4.0", "0.5.0", "1.0.0"].map(has_editions), [false, true, true, true]);
+    }
+}
