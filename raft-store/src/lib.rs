@@ -1,6 +1,6 @@
 //! Consensus and storage: openraft with our own log store, state machine adapter and snapshots.
 //!
-//! The `domain` crate defines what a command means.
+//! The `state-machine` crate defines what a command means.
 
 mod authorization;
 pub mod backup;

@@ -1,4 +1,4 @@
-//! Connects openraft to the state in `domain`: applies entries in batches, publishes the result, and writes
+//! Connects openraft to the `ClusterState`: applies entries in batches, publishes the result, and writes
 //! and installs snapshots.
 //!
 //! Cloning the state is O(1), so readers and the snapshot writer use clones while new entries are applied.

@@ -24,7 +24,7 @@ pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<
         let connections = queue.replica.state().connections.clone();
         queue.tasks().retain_subjects(Task::Connections, |name| connections.contains(&Arc::from(name)));
         queue.retain_repos(Task::RepoChecks, |state, id, _| {
-            state.repo_links.get(&id).is_some_and(|link| !link.is_missing)
+            state.repo_status(id).link.is_some_and(|link| !link.is_missing)
         });
         let is_current = |name: &_, version| connections.get(name).is_some_and(|one| one.version == version);
         watchers

@@ -146,7 +146,7 @@ async fn resend_missed(
     let Some(forge) = Forge::from_name(forge).filter(|forge| can_resend_webhooks(*forge)) else {
         return Ok(0);
     };
-    let is_enabled = queue.replica.state().repo_links.contains(&id);
+    let is_enabled = queue.replica.state().repo_status(id).link.is_some();
     // An App has one webhook for all repositories. The connection's watcher checks that one.
     if is_enabled && forge.connects_as_app() {
         return Ok(0);

@@ -47,7 +47,7 @@ pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<
         let state = queue.replica.state();
         last_polls.retain(|id, _| state.repos.contains(id));
         queue.retain_repos(Task::Polling, |state, id, repo| {
-            *repo.poll_seconds > 0 && state.inactivity(id).is_none()
+            *repo.poll_seconds > 0 && state.repo_status(id).inactivity.is_none()
         });
         // New settings may mend a failure, so they are tried at once.
         for (id, _) in

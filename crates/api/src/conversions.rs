@@ -1,4 +1,4 @@
-//! Builds the API's types from what only a node knows. `api-model` has the conversions that need only `domain`.
+//! Builds the API's types from what only a node knows. `api-model` has the conversions that need only the state.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! Checks that the sender of a command has the authority that the command needs.
+//! Finds out who sends a command, and whether their token has a right.
 
 use std::sync::Arc;
 

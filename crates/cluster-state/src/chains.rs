@@ -5,12 +5,17 @@
 
 use std::ops::Bound;
 
-use domain::{
-    Capability, Delivery, EventKind, LATE_EVENT_MILLIS, MAX_SEARCHED_RUNS, MERGE_QUEUE, NewDefault, Repo,
-    Run, RunId,
-};
+use domain::{Capability, Delivery, EventKind, NewDefault, Repo, Run, RunId};
 
 use crate::ClusterState;
+
+/// How long after a run's end the event of its last step may arrive.
+const LATE_EVENT_MILLIS: u64 = 30_000;
+
+const MAX_SEARCHED_RUNS: usize = 200;
+
+/// The sender of GitHub's merges, which can follow each other all day.
+const MERGE_QUEUE: &str = "github-merge-queue[bot]";
 
 impl ClusterState {
     /// Returns how many runs in a row may have led to a delivery. Of several possible causes it takes the one with the

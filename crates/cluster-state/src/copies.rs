@@ -100,7 +100,7 @@ impl ClusterState {
         lost
     }
 
-    /// Returns the output that [`ForgetLostOutput`] would remove. Cost: O(state).
+    /// Returns the output that `ForgetLostOutput` would remove. Cost: O(state).
     #[must_use]
     pub fn lost_output(&self) -> LostOutput {
         // The state does not record which nodes have an unsealed log, so assume that those logs exist.

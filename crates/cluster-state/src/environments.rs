@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use domain::planted_bugs::{Rule, is_lifted};
-use domain::{Capability, Environment, Job, JobId, JobState, RepoId, Run, shared_str};
+use domain::{Capability, Environment, Job, JobId, JobState, RepoId, Review, Run, shared_str};
 
 use crate::ClusterState;
 
@@ -13,6 +13,12 @@ pub fn environment_key(repo: RepoId, name: &str) -> (RepoId, Arc<str>) {
 }
 
 impl ClusterState {
+    /// Returns the job's review, unless the job still waits for it.
+    #[must_use]
+    pub fn approval_of(&self, job: JobId) -> Option<&Review> {
+        self.reviews.get(&job).filter(|review| !review.is_open())
+    }
+
     /// Returns the job's environment, or None if the job names no registered environment.
     pub fn environment_of(&self, job: &Job, run: &Run) -> Option<&Environment> {
         self.environments.get(&environment_key(run.repo?, job.environment.as_deref()?))

@@ -1,4 +1,4 @@
-//! What can make an attempt less trusted than its run (docs/adr/0061).
+//! Finds the influences on an attempt, and how far it is still trusted (docs/adr/0061).
 //!
 //! Caches, statements, stable URLs, identity tokens and reviews all ask here.
 

@@ -32,7 +32,7 @@ impl ClusterState {
         (is_overdue && self.expires_without_labels(self.repo_of(id.run))).then_some(&job.labels)
     }
 
-    /// Returns the next batch of jobs to pass to [`ExpireJobs`]. Cost: O(queue).
+    /// Returns the next batch of jobs to pass to `ExpireJobs`. Cost: O(queue).
     #[must_use]
     pub fn expired_jobs(&self, now: Timestamp) -> Vec<JobId> {
         let mut known = BTreeMap::new();

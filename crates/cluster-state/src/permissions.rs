@@ -98,7 +98,7 @@ impl ClusterState {
     #[must_use]
     pub fn is_public(&self, subject: Subject) -> bool {
         !self.public_repos.is_empty()
-            && matches!(self.resolve_subject(subject), Some(Subject::Repo(id)) if self.public_repos.contains(&id))
+            && matches!(self.resolve_subject(subject), Some(Subject::Repo(id)) if self.repo_status(id).is_public)
     }
 
     /// Checks that the permissions include the needed right for the subject.

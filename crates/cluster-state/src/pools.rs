@@ -57,7 +57,7 @@ impl ClusterState {
         let is_recent = |at| now.millis_since(at) < RECENT_FAILURE_MILLIS;
         let has_starting_machine =
             self.machines_of(pool.settings.name()).any(|(_, machine)| self.is_starting(machine));
-        // After its pause, a failing pool needs time to add a machine, and that to show that it takes a job.
+        // After its pause, a failing pool needs time to add a machine. That machine then needs time to take a job.
         let is_trying = pool.is_failing() && (has_starting_machine || is_recent(pool.next_growth()));
         let (at, why) = pool.last_failure.as_ref()?;
         (is_recent(*at) || is_trying).then_some((*at, why))

@@ -2,11 +2,29 @@
 
 use std::sync::Arc;
 
-use domain::{Grant, Principal, Sender, Session, Subject, Timestamp, Token, names};
+use domain::{
+    Grant, Person, PersonId, Principal, Sender, Session, Subject, Timestamp, Token, TokenId, names,
+};
 
 use crate::{ClusterState, JobView};
 
 impl ClusterState {
+    #[must_use]
+    pub fn person_of_token(&self, token: TokenId) -> Option<(PersonId, &Person)> {
+        let id = self.tokens.get(&token)?.person()?;
+        Some((id, self.people.get(&id)?))
+    }
+
+    /// Returns the name of the token's person, or `token:NAME` for a service token.
+    #[must_use]
+    pub fn holder_name(&self, token: TokenId) -> Option<Arc<str>> {
+        let record = self.tokens.get(&token)?;
+        match record.person() {
+            Some(person) => Some(Arc::clone(&self.people.get(&person)?.profile.name)),
+            None => Some(record.qualified_name().into()),
+        }
+    }
+
     /// Returns whether a group has only taken the name of the one that the cluster knows.
     #[must_use]
     pub fn is_other_group(&self, connection: &Arc<str>, name: &str, id: u64) -> bool {

@@ -9,7 +9,7 @@ use domain::{
 
 use crate::{ClusterState, JobView};
 
-pub fn refused(job: &Job, why: impl Into<String>) -> Refusal {
+pub fn rebuild_refusal(job: &Job, why: impl Into<String>) -> Refusal {
     Refusal::NotRebuildable { job: job.key.to_string(), why: why.into() }
 }
 
@@ -70,7 +70,7 @@ impl ClusterState {
             _ if !self.can_sign() => "no node has a secrets.key_file",
             _ => return Ok((attempt, run, job)),
         };
-        Err(refused(job, why))
+        Err(rebuild_refusal(job, why))
     }
 
     /// Names the environment, secrets and permissions with which an attempt could deploy.

@@ -1,14 +1,13 @@
-//! Looks up repositories: their link to a forge, whether they are active, and which refs they have seen.
+//! Looks up repositories by name or by their id in a forge, their workflows, and the refs that they have seen.
 
 use std::sync::Arc;
 
 use domain::{
-    Capability, Edition, EventKind, NewDefault, Refusal, Release, Repo, RepoId, RepoName, SinceFormat,
-    is_same_source, not_found, wrong_state,
+    Capability, EventKind, Refusal, Release, Repo, RepoId, RepoName, SinceFormat, is_same_source, not_found,
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{ClusterState, JobView};
+use crate::ClusterState;
 
 /// What the forge says about a repository.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,6 +31,12 @@ impl ForgeFacts {
 }
 
 impl ClusterState {
+    #[must_use]
+    pub fn find_repo(&self, name: &RepoName) -> Option<(RepoId, &Repo)> {
+        let id = *self.repo_names.get(name)?;
+        Some((id, self.repos.get(&id)?))
+    }
+
     /// Returns the registered repository that enabling would change, or None if it would add one. Fails if the
     /// name belongs to a different repository.
     pub fn repo_to_enable(
@@ -51,7 +56,7 @@ impl ClusterState {
         let linked = self.linked_repo(connection, facts.id).or_else(moved);
         let Some((id, repo)) = self.find_repo(&facts.name) else { return Ok(linked) };
         let is_registered_by_hand = linked.is_none()
-            && !self.repo_links.contains(&id)
+            && self.repo_status(id).link.is_none()
             && is_same_source(&repo.clone_url, &facts.clone_url)
             && repo.trust.forge_id.is_none_or(|known| known == facts.id);
         if linked == Some(id) || is_registered_by_hand { Ok(Some(id)) } else { Err(name_taken(&facts.name)) }
@@ -68,18 +73,6 @@ impl ClusterState {
         all.filter_map(|((_, forge_id), repo)| Some((*forge_id, (*repo)?)))
     }
 
-    /// Returns None if the repository starts runs.
-    #[must_use]
-    pub fn inactivity(&self, repo: RepoId) -> Option<Inactivity> {
-        if self.disabled_repos.contains(&repo) {
-            Some(Inactivity::Disabled)
-        } else if self.moved_repos.contains(&repo) {
-            Some(Inactivity::Moved)
-        } else {
-            self.repo_links.get(&repo).is_some_and(|link| *link.is_archived).then_some(Inactivity::Archived)
-        }
-    }
-
     #[must_use]
     pub fn is_workflow_disabled(&self, repo: RepoId, path: &str) -> bool {
         self.disabled_workflows.contains(&(repo, path.into()))
@@ -89,18 +82,6 @@ impl ClusterState {
     pub fn disabled_workflows_of(&self, repo: RepoId) -> impl Iterator<Item = &str> {
         let from_first = self.disabled_workflows.range((repo, Arc::from(""))..);
         from_first.take_while(move |((of, _), ())| *of == repo).map(|((_, path), ())| &**path)
-    }
-
-    /// Refuses `wanted` for a repository that starts no runs. Allows it for ad hoc jobs.
-    pub fn check_active(&self, repo: Option<RepoId>, wanted: &str) -> Result<(), Refusal> {
-        let Some((id, repo)) = repo.and_then(|id| Some((id, self.repos.get(&id)?))) else { return Ok(()) };
-        let state = match self.inactivity(id) {
-            None => return Ok(()),
-            Some(Inactivity::Disabled) => "disabled (`troupe repo enable` switches it on)",
-            Some(Inactivity::Archived) => "archived in its forge",
-            Some(Inactivity::Moved) => "outside the organisations of its connection",
-        };
-        Err(wrong_state(format!("repository {}", repo.name), state, wanted))
     }
 
     /// Returns the refs of a repository with their commits, sorted by name.
@@ -143,27 +124,6 @@ pub fn name_taken(name: &RepoName) -> Refusal {
     Refusal::NameTaken { what: "name".to_owned(), name: name.to_string(), owner }
 }
 
-/// Why a repository starts no runs.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Inactivity {
-    Disabled,
-    Archived,
-    /// It has left the organisations of its connection.
-    Moved,
-}
-
-impl Inactivity {
-    /// Returns the name used in the API. Clients depend on these names.
-    #[must_use]
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Disabled => "disabled",
-            Self::Archived => "archived",
-            Self::Moved => "moved",
-        }
-    }
-}
-
 /// A ref that was created, moved or deleted.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RefMove {
@@ -188,47 +148,4 @@ impl RefMove {
 
 pub fn found_key(repo: RepoId, git_ref: &str, commit: &str) -> Arc<str> {
     format!("found:{repo}:{git_ref}:{commit}").into()
-}
-
-impl JobView {
-    /// Returns false for a repository that is not there.
-    #[must_use]
-    pub fn repo_has(&self, repo: RepoId, default: NewDefault) -> bool {
-        self.repos().get(&repo).is_some_and(|repo| self.has_default(repo, default))
-    }
-
-    #[must_use]
-    pub fn has_default(&self, repo: &Repo, default: NewDefault) -> bool {
-        repo.has(default) || default.is_imposed_by(self.release())
-    }
-
-    /// Like [`Self::has_default`], for a default of the whole cluster.
-    #[must_use]
-    pub fn cluster_has(&self, default: NewDefault) -> bool {
-        self.edition().has(default) || default.is_imposed_by(self.kept_release().unwrap_or(self.release()))
-    }
-
-    /// Returns the release whose imposed defaults the repository has, if that is newer than its edition.
-    #[must_use]
-    pub fn kept_release_of(&self, repo: &Repo) -> Option<Release> {
-        let release = repo.kept_release.unwrap_or(self.release());
-        (repo.edition().release() < release && !release.has(Capability::StrictEditions)).then_some(release)
-    }
-
-    /// Returns the [`Repo::kept_release`] of a new repository.
-    #[must_use]
-    pub fn kept_release(&self) -> Option<Release> {
-        let own = self.edition().release();
-        if own.has(Capability::Editions) {
-            return None;
-        }
-        self.repos().iter().find_map(|(_, repo)| *repo.kept_release).filter(|kept| *kept > own)
-    }
-
-    /// Returns the edition that new repositories get.
-    #[must_use]
-    pub fn edition(&self) -> Edition {
-        let unrecorded = Edition::newest_in(self.release()).min(Edition::V0_3);
-        self.recorded_edition().get(&()).copied().unwrap_or(unrecorded)
-    }
 }

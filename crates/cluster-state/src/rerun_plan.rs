@@ -32,7 +32,7 @@ pub enum RerunAction {
 
 impl ClusterState {
     /// Returns the jobs that a partial rerun would run again, subject to their conditions. Omits groups.
-    /// Fails with the same refusals as [`state_machine::StartRerun`].
+    /// Fails with the same refusals as `StartRerun`.
     pub fn jobs_to_rerun(&self, run: RunId, scope: RerunScope) -> Result<Vec<JobId>, Refusal> {
         let (run, scope) = self.on_newest_run(run, scope)?;
         let all = self.jobs_of(run).zip(self.plan_rerun(run, scope)?);

@@ -159,7 +159,7 @@ impl ClusterState {
         let is_its_server = settings.zip(self.repos.get(&repo)).is_some_and(|(settings, repo)| {
             settings.kind != ConnectionKind::Oidc && is_same_server(&settings.url, &repo.clone_url)
         });
-        self.repo_links.get(&repo).map_or(is_its_server, |link| *link.connection == *connection)
+        self.repo_status(repo).link.map_or(is_its_server, |link| *link.connection == *connection)
     }
 
     /// Returns whether a repository's webhooks name the people of a connection as that connection does.

@@ -137,7 +137,7 @@ impl ClusterState {
         }
     }
 
-    /// Returns whether a blob of an old run is lost, and [`state_machine::ForgetLostOutput`] has acknowledged that.
+    /// Returns whether a blob of an old run is lost, and `ForgetLostOutput` has acknowledged that.
     pub fn is_forgotten_in(&self, segment: &HistorySegment, kind: OutputKind, blob: Blob) -> bool {
         let Some(output) = segment.outputs.get(&kind) else { return false };
         let stored = output.bundle.filter(|_| !output.single.contains(&blob)).unwrap_or(blob);

@@ -36,6 +36,9 @@ fn parse_permissions(contexts: &str) -> Option<BTreeMap<String, String>> {
 }
 
 /// Returns whether release 0.3 takes a job to ask for an identity token. A matrix key of that name matches too.
+///
+/// This must stay a search of the text. It decides whether entries of that release are refused, so a more exact
+/// answer would let nodes reach different states from one log.
 pub(crate) fn mentions_identity(view: &JobView, job: JobId) -> bool {
     view.contexts().get(&job).is_some_and(|json| json.contains(r#""id-token""#))
 }

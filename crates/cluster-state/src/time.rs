@@ -59,7 +59,7 @@ impl ClusterState {
         is_jump.then_some(TimeJump { from: self.now, to })
     }
 
-    /// Returns whether the leader must propose [`SetTime`], because replicated time is far from `now`.
+    /// Returns whether the leader must propose `SetTime`, because replicated time is far from `now`.
     #[must_use]
     pub fn needs_time(&self, now: Timestamp) -> bool {
         self.release.has(Capability::ClusterTime)

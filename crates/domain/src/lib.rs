@@ -1,4 +1,4 @@
-//! The words of Troupe: ids, and the records that the cluster stores and sends.
+//! The ids and records that the cluster stores and sends.
 //!
 //! Never reads a clock, a random source, a file or a socket. Time, ids and randomness are parameters.
 
@@ -58,13 +58,3 @@ pub use trust::*;
 
 /// The log index at which a command is applied.
 pub type LogIndex = u64;
-
-/// Converts a string to an `Arc<str>`. An empty string needs no allocation.
-pub fn shared_str(text: &str) -> std::sync::Arc<str> {
-    if text.is_empty() { std::sync::Arc::default() } else { text.into() }
-}
-
-/// Copies a slice into an `Arc`. An empty slice needs no allocation.
-pub fn shared_list<T: Clone>(items: &[T]) -> std::sync::Arc<[T]> {
-    if items.is_empty() { std::sync::Arc::default() } else { items.into() }
-}

@@ -24,7 +24,7 @@ pub enum Reply {
         /// True if the repository was registered before.
         existed: bool,
     },
-    /// The result of [`state_machine::Place`].
+    /// The result of `Place`.
     Placed {
         /// Number of jobs that were placed.
         placed: u32,

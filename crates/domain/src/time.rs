@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use crate::Timestamp;
+use crate::limits::DAY_MILLIS;
 
-const DAY_MILLIS: u64 = 24 * 3600 * 1000;
 /// A longer gap between two entries is a jump. The leader of an idle cluster writes entries more often than that.
 pub const MAX_STEP_MILLIS: u64 = DAY_MILLIS;
 

@@ -147,7 +147,7 @@ pub struct VerifiedFacts {
     pub has_conflict: SinceFormat<4, bool>,
     /// The forge's id of the sender, which stays when they change their name. Empty if the webhook has none.
     pub sender_id: SinceFormat<4, String>,
-    /// How many runs in a row may have started each other before this event. See [`cluster_state::ClusterState::chain_length`].
+    /// How many runs in a row may have started each other before this event. See `ClusterState::chain_length`.
     pub chain_length: SinceFormat<4, u8>,
     /// The state machine sets it when it creates the runs.
     pub shadow: SinceFormat<4, Option<Shadow>>,

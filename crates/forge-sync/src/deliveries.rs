@@ -116,7 +116,7 @@ impl Connector {
             .get(&id)
             .filter(|repo| repo.approve_forks && repo.edition().has(NewDefault::ForgeStateCounts));
         let Some(((owner, repo), link)) =
-            reported.fork_owner.as_deref().zip(repo).zip(state.repo_links.get(&id))
+            reported.fork_owner.as_deref().zip(repo).zip(state.repo_status(id).link)
         else {
             return false;
         };
@@ -184,7 +184,7 @@ fn ignore_reason(state: &ClusterState, repo: RepoId, delivery: &Delivery) -> Opt
     if state.release < since {
         return Some(format!("{name} starts runs once all nodes have release {since}"));
     }
-    if let Some(why) = state.inactivity(repo) {
+    if let Some(why) = state.repo_status(repo).inactivity {
         return Some(format!("the repository starts no runs, because it is {}", why.as_str()));
     }
     let lacks_listener =

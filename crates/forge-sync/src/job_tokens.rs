@@ -43,14 +43,14 @@ pub enum NoToken {
 }
 
 fn app_connection(state: &ClusterState, repo: RepoId) -> Option<Arc<str>> {
-    let name = &state.repo_links.get(&repo)?.connection;
+    let name = &state.repo_status(repo).link?.connection;
     (state.connections.get(name)?.settings.kind == ConnectionKind::GitHub).then(|| Arc::clone(name))
 }
 
 /// Returns the connection that gives the repository's jobs tokens without an App.
 fn token_connection(state: &ClusterState, repo: RepoId) -> Option<Arc<str>> {
     let name =
-        &state.repo_links.get(&repo).filter(|_| state.repo_has(repo, NewDefault::ForgeTokens))?.connection;
+        &state.repo_status(repo).link.filter(|_| state.repo_has(repo, NewDefault::ForgeTokens))?.connection;
     (state.connections.get(name)?.settings.kind != ConnectionKind::GitHub).then(|| Arc::clone(name))
 }
 

@@ -235,7 +235,7 @@ async fn read_feed(
     findings: &mut Findings,
 ) -> Result<(), Error> {
     let connector = &server.connector;
-    let Some(since) = connector.state().repo_links.get(&id).map(|link| link.pushes_checked_until.0 / 1000)
+    let Some(since) = connector.state().repo_status(id).link.map(|link| link.pushes_checked_until.0 / 1000)
     else {
         return Ok(());
     };

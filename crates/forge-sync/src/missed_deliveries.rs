@@ -37,7 +37,7 @@ impl MissedDeliveries {
     pub(crate) async fn fetch(&mut self, server: &Server) -> Result<(), Error> {
         let state = server.connector.state();
         let first_second = |repo| {
-            let until = state.repo_links.get(&repo).map(|link| link.pushes_checked_until.0 / 1000);
+            let until = state.repo_status(repo).link.map(|link| link.pushes_checked_until.0 / 1000);
             until.map_or(u64::MAX, |seconds| seconds.saturating_sub(SKEW_SECONDS))
         };
         let Some(earliest) =
@@ -85,8 +85,8 @@ impl MissedDeliveries {
             if server
                 .connector
                 .state()
-                .repo_links
-                .get(&repo)
+                .repo_status(repo)
+                .link
                 .is_some_and(|link| link.pushes_checked_until < until)
             {
                 let update = UpdateLinkedRepo {

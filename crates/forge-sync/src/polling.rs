@@ -29,9 +29,10 @@ impl Connector {
 
     async fn try_to_poll(&self, mirrors: &Mirrors, id: RepoId) -> Result<(), Error> {
         let state = self.state();
+        let status = state.repo_status(id);
         let is_due = state.release.has(Capability::RefComparison)
-            && state.inactivity(id).is_none()
-            && !state.repo_links.contains(&id);
+            && status.inactivity.is_none()
+            && status.link.is_none();
         let Some(repo) = state.repos.get(&id).filter(|_| is_due) else { return Ok(()) };
         let url = mirrors.clone_url(repo).map_err(CredentialCheckError::Access)?;
         let listed = mirrors.list_remote_refs(url.clone()).await.map_err(CredentialCheckError::Git)?;

@@ -47,12 +47,13 @@ impl Server {
         let record = known.and_then(|id| state.repos.get(&id));
         let scope = record.map_or(facts.name.as_str(), Repo::sealing_name);
         // Keep the secret of an enabled repository, so that its webhook never stops working.
-        let webhook_secret = match record.filter(|_| known.is_some_and(|id| state.repo_links.contains(&id))) {
-            Some(record) => record.webhook_secret.clone(),
-            None => {
-                self.connector.seal(scope, Purpose::Webhooks, &hex::encode(rand::random::<[u8; 32]>()))?
-            }
-        };
+        let webhook_secret =
+            match record.filter(|_| known.is_some_and(|id| state.repo_status(id).link.is_some())) {
+                Some(record) => record.webhook_secret.clone(),
+                None => {
+                    self.connector.seal(scope, Purpose::Webhooks, &hex::encode(rand::random::<[u8; 32]>()))?
+                }
+            };
         let token = self.token_for_owner(&repo.full_name, Some(repo.owner_id)).await?;
         // Later, a workflow is switched off in the forge because it has moved here.
         let is_new = known.is_none() && state.release.has(Capability::InactiveRepos);
@@ -115,7 +116,7 @@ impl Server {
     pub async fn take_over(&self, id: RepoId, repo: &ForgeRepo) -> Option<String> {
         let state = self.connector.state();
         if self.is_app()
-            || state.shadow_repos.contains(&id)
+            || state.repo_status(id).shadow.is_some()
             || !state.repo_has(id, NewDefault::ForgeStateCounts)
         {
             return None;

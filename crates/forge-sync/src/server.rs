@@ -108,7 +108,7 @@ impl Server {
     fn enabled_owner_id(&self, name: &str) -> Option<u64> {
         let state = self.connector.state();
         let (id, repo) = state.find_repo(&name.parse().ok()?)?;
-        state.repo_links.get(&id).filter(|link| link.connection == self.name).and(repo.trust.forge_owner_id)
+        state.repo_status(id).link.filter(|link| link.connection == self.name).and(repo.trust.forge_owner_id)
     }
 
     pub(crate) async fn token_for_owner(&self, name: &str, owner_id: Option<u64>) -> Result<String, Error> {

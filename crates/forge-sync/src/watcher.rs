@@ -203,7 +203,7 @@ impl Watcher {
             let patience = if is_cut_off { self.pace.tick() } else { self.pace.grace() };
             let checked = self.check_repo(forge_id, id, patience).await;
             // A repository that the forge no longer shows says so on its page, and is no fault of the cluster.
-            let is_shown = self.connector.state().repo_links.get(&id).is_some_and(|link| !link.is_missing);
+            let is_shown = self.connector.state().repo_status(id).link.is_some_and(|link| !link.is_missing);
             if let Some(repo) = state.repos.get(&id).filter(|_| is_shown) {
                 self.tasks.record_for(Task::RepoChecks, &repo.name, &checked);
             }
@@ -368,7 +368,7 @@ impl Watcher {
 
     async fn check_repo(&mut self, forge_id: u64, id: RepoId, patience: Duration) -> Result<Findings, Error> {
         let (server, state) = (self.connector.server(&self.name).await?, self.connector.state());
-        let Some((record, link)) = state.repos.get(&id).zip(state.repo_links.get(&id)) else {
+        let Some((record, link)) = state.repos.get(&id).zip(state.repo_status(id).link) else {
             return Ok(Findings::default());
         };
         let repo = self.look_up(&server, id, record.name.as_str(), forge_id).await?;
@@ -389,11 +389,13 @@ impl Watcher {
             self.connector.commit(update).await?;
         }
         let state = self.connector.state();
-        if !state.repo_links.contains(&id) || state.repos.get(&id).is_none_or(|record| record.name != name) {
+        if state.repo_status(id).link.is_none()
+            || state.repos.get(&id).is_none_or(|record| record.name != name)
+        {
             // The update has recorded why the repository was unlinked or keeps its old name.
             return Ok(Findings::default());
         }
-        if state.inactivity(id).is_some() {
+        if state.repo_status(id).inactivity.is_some() {
             return Ok(Findings::default());
         }
         let fetch = state.contacts.get(&(id, ContactKind::Fetch));
@@ -460,10 +462,10 @@ impl Watcher {
 
     async fn mark_missing(&self, repo: RepoId) -> Result<(), Error> {
         let state = self.connector.state();
-        if state.public_repos.contains(&repo) {
+        if state.repo_status(repo).is_public {
             self.connector.commit(SetPublic { repo, is_public: false }).await?;
         }
-        if state.repo_links.get(&repo).is_some_and(|link| !link.is_missing) {
+        if state.repo_status(repo).link.is_some_and(|link| !link.is_missing) {
             let update = UpdateLinkedRepo {
                 repo,
                 facts: None,

@@ -99,7 +99,7 @@ fn other_actor(state: &ClusterState, command: &Command) -> Option<Actor> {
         Command::StartRerun(rerun) if rerun.is_from_forge => named(rerun.sender.clone()),
         Command::EnableRepo(enable) => named(format!("connection:{}", enable.connection)),
         Command::UpdateLinkedRepo(update) if update.facts.is_some() => {
-            named(format!("connection:{}", state.repo_links.get(&update.repo)?.connection))
+            named(format!("connection:{}", state.repo_status(update.repo).link?.connection))
         }
         Command::RecordJobSecrets(record) => named(format!("node:{}", state.member_name(record.node)?)),
         Command::CreateLocalToken(create) => {

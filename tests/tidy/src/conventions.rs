@@ -20,7 +20,7 @@ const BANNED: &[(&str, &str)] = &[
 const KNOW_FORKS: [&str; 4] = [
     "crates/forge/src/",
     "crates/domain/src/model/event.rs",
-    "crates/domain/src/apply/triggers.rs",
+    "crates/state-machine/src/apply/triggers.rs",
     "crates/domain/src/trust.rs",
 ];
 

@@ -322,6 +322,7 @@ impl RepoView {
             CloneCredential::Key(_) => "ssh_key",
         };
         let statuses = repo.access.status.as_ref();
+        let status = state.repo_status(id);
         Self {
             name: repo.name.to_string(),
             clone_url,
@@ -340,11 +341,11 @@ impl RepoView {
             shares_status_names: repo.checks.shares_status_names,
             job_statuses: repo.checks.has_job_statuses,
             poll_seconds: *repo.poll_seconds,
-            shadow: state.shadow_repos.contains(&id),
+            shadow: status.shadow.is_some(),
             forge_protected_branches: repo.forge_protected_branches().to_vec(),
             shells_off: *repo.trust.forbids_shells,
             trials_off: *repo.trust.forbids_trials,
-            inactive: state.inactivity(id).map(|why| why.as_str().to_owned()),
+            inactive: status.inactivity.map(|why| why.as_str().to_owned()),
             id: id.numeric(),
             forge_id: repo.trust.forge_id,
             forge_owner_id: repo.trust.forge_owner_id,
@@ -352,8 +353,8 @@ impl RepoView {
             submodules: repo.trust.submodules.clone(),
             shares_actions_with: repo.trust.action_users.clone(),
             separate_volumes: repo.trust.separates_volumes,
-            connection: state.repo_links.get(&id).map(|link| link.connection.to_string()),
-            public: state.public_repos.contains(&id),
+            connection: status.link.map(|link| link.connection.to_string()),
+            public: status.is_public,
             contacts: Contacts::from_state(state, id),
             labels: repo.labels.iter().map(str::to_owned).collect(),
             created_at: repo.created_at.0,

@@ -101,7 +101,7 @@ pub(super) fn statuses(facts: &Facts) -> Vec<Finding> {
     let refusal = refused.iter().max_by_key(|(_, refused)| refused.at).map(|(repo, last)| {
         let repos = repositories(facts, refused.iter().map(|(repo, _)| **repo));
         let problem = format!("the forge refuses commit statuses of {repos}: {}", last.why);
-        let advice = match state.repo_links.get(repo) {
+        let advice = match state.repo_status(**repo).link {
             Some(link) => format!(
                 "replace the token with `troupe connection add {} --token-file FILE`",
                 link.connection

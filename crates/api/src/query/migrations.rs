@@ -9,7 +9,7 @@ use super::Queries;
 
 impl Queries {
     pub(crate) fn shadow(&self, repo: RepoId) -> Option<Shadow> {
-        self.state.shadow_repos.get(&repo).copied()
+        self.state.repo_status(repo).shadow
     }
 
     pub(crate) fn next_workflow_run_number(&self, repo: RepoId, path: &str) -> u64 {

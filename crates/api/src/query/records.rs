@@ -241,7 +241,7 @@ impl Queries {
     }
 
     pub(crate) fn is_public_repo(&self, repo: RepoId) -> bool {
-        self.state.public_repos.contains(&repo)
+        self.state.repo_status(repo).is_public
     }
 
     pub(crate) fn has_seen_all_refs(&self, repo: RepoId) -> bool {

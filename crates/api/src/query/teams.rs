@@ -45,7 +45,7 @@ impl Queries {
     }
 
     pub fn repo_link(&self, repo: RepoId) -> Option<&RepoLink> {
-        self.state.repo_links.get(&repo)
+        self.state.repo_status(repo).link
     }
 
     /// Returns the repositories whose last webhook, fetch or commit status failed. Only those with a role see that.
@@ -68,7 +68,7 @@ impl Queries {
     }
 
     pub fn inactivity(&self, repo: domain::RepoId) -> Option<cluster_state::Inactivity> {
-        self.state.inactivity(repo)
+        self.state.repo_status(repo).inactivity
     }
 
     pub fn disabled_workflows(&self, repo: domain::RepoId) -> impl Iterator<Item = &str> {

@@ -202,7 +202,7 @@ pub(super) fn waiting_jobs_are_held(state: &ClusterState) -> Check {
 
 /// H-2: a job that may have run before a restore, and is not safe to run twice, is queued only with an approval.
 pub(super) fn risky_repeats_have_an_approval(state: &ClusterState) -> Check {
-    let is_approved = |id: JobId| state.reviews.get(&id).is_some_and(|review| !review.is_open());
+    let is_approved = |id: JobId| state.approval_of(id).is_some();
     match state
         .queue
         .iter()

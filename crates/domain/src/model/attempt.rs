@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{AttemptDetails, Fence, JobId, NodeId, Outcome, SinceFormat, Timestamp};
+use crate::{AttemptDetails, Fence, JobId, NodeId, Outcome, ResourceUse, SinceFormat, Timestamp};
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Attempt {
@@ -53,6 +53,12 @@ impl Annotation {
 }
 
 impl Attempt {
+    /// Returns None if the attempt's node has not measured it.
+    #[must_use]
+    pub fn resource_use(&self) -> Option<&ResourceUse> {
+        self.details.as_ref()?.resources.as_deref()
+    }
+
     /// Returns the job's `environment.url`, if it is a web address.
     #[must_use]
     pub fn environment_url(&self) -> Option<&str> {

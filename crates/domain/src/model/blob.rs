@@ -66,7 +66,7 @@ pub type ArtifactKey = (AttemptId, Arc<str>);
 pub struct ArtifactEntry {
     /// Index of the log entry that added the artifact, so it is unique in the cluster.
     pub id: LogIndex,
-    /// See [`state_machine::PutArtifact::upload`].
+    /// See `PutArtifact::upload`.
     pub upload: u64,
     pub pack: Pack,
     pub created_at: Timestamp,

@@ -143,7 +143,7 @@ pub(crate) fn build(
         server if server.is_empty() => issuer.to_owned(),
         server => format!("{server}/{owner}"),
     };
-    let is_public = run.repo.is_some_and(|id| state.public_repos.contains(&id));
+    let is_public = run.repo.is_some_and(|id| state.repo_status(id).is_public);
     let trust = state.restricting_influences(attempt).map(|one| one.level).fold(run.event.trust(), Ord::min);
     let texts = [
         ("iss", issuer.to_owned()),

@@ -28,7 +28,7 @@ pub(crate) trait ApplyCommand {
     const ADDS_WORK: bool = false;
 
     /// Returns the first release that can read this command's field values. Override it when adding fields to
-    /// an existing command.
+    /// an existing command, and return the release of their [`Capability`].
     fn since(&self) -> Release {
         Release::FIRST
     }

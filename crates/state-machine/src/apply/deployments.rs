@@ -56,7 +56,7 @@ impl ApplyContext<'_> {
             && !state.reused.contains(&id)
             && state.purpose(id.run).reports_result()
             && state.repo_of(id.run).is_some_and(|repo| {
-                state.repo_links.contains(&repo) && state.repo_has(repo, NewDefault::ForgeDeployments)
+                state.repo_status(repo).link.is_some() && state.repo_has(repo, NewDefault::ForgeDeployments)
             });
         if is_reported {
             self.state.deployment_outbox.insert(id, self.fence);

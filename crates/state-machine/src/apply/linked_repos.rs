@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cluster_state::{ClusterState, ForgeFacts, name_taken};
+use cluster_state::{ClusterState, ForgeFacts, Inactivity, name_taken};
 use domain::limits::MAX_NAME_BYTES;
 use domain::{
     Capability, ContactKind, Edition, Fence, ForgeAccess, NewDefault, PersonId, Refusal, Release, Reply,
@@ -65,7 +65,8 @@ impl ApplyCommand for EnableRepo {
             return Err(wrong_state(what, state, "enabling it unless you are an administrator"));
         }
         let key = (Arc::clone(connection), facts.id);
-        let is_disabled = known.is_some_and(|id| context.state.disabled_repos.contains(&id));
+        let is_disabled =
+            known.is_some_and(|id| context.state.repo_status(id).inactivity == Some(Inactivity::Disabled));
         if context.token.is_none() && (is_disabled || context.state.linked_repos.get(&key) == Some(&None)) {
             return Err(wrong_state(
                 format!("repository {}", facts.name),

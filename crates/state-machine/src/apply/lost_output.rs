@@ -1,4 +1,4 @@
-//! Finds the logs, artifacts and caches whose bytes are gone, and forgets them.
+//! Forgets the logs, artifacts and caches whose bytes are gone.
 
 use domain::{Reply, Right, Subject};
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! Records what pools learn from their machines: what these offer, and whether they work. Only from release 0.4 on.
+//! Records what pools learn from their machines: what these offer, and whether they work.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Removes members, and finds them by id or name.
+//! Removes members.
 
 use cluster_state::Owner;
 use domain::{

@@ -92,7 +92,6 @@ mod shells;
 mod side_runs;
 mod snapshots;
 mod statements;
-mod takeovers;
 mod tokens;
 mod trials;
 mod triggers;

@@ -82,7 +82,7 @@ impl ApplyContext<'_> {
         let state = &mut *self.state;
         let connection = state
             .find_repo(new)
-            .and_then(|(id, _)| state.repo_links.get(&id))
+            .and_then(|(id, _)| state.repo_status(id).link)
             .map(|link| link.connection.clone());
         let keeps_old = state.repo_names.iter().any(|(name, _)| name.as_str().starts_with(&old_owner));
         let rename = OwnerRename { old: old_owner, new: new_owner, keeps_old };

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use cluster_state::{ClusterState, NodeProfile, PoolOffer, refused};
+use cluster_state::{ClusterState, NodeProfile, PoolOffer, rebuild_refusal};
 use domain::{
     Amount, AttemptId, Concurrency, FileCounts, Job, JobDefinition, JobId, KeyTarget, Outcome, Rebuild,
     Refusal, Reply, Requirements, Right, RunId, RunKind, Subject, invalid, limits,
@@ -64,7 +64,7 @@ impl ApplyContext<'_> {
         let (state, id) = (&*self.state, request.id);
         let (origin, run, job) = state.check_rebuildable(request.job)?;
         if let Some(what) = state.deployment_rights(origin).filter(|_| !request.with_secrets) {
-            return Err(refused(
+            return Err(rebuild_refusal(
                 job,
                 format!(
                     "it may deploy, because it has {what}. To run it with them again, use `troupe rebuild --with-secrets`"
@@ -86,7 +86,7 @@ impl ApplyContext<'_> {
                 .filter_map(|id| state.jobs.get(&id)?.concurrency.as_deref()),
         );
         if request.with_secrets && groups.len() > 1 {
-            return Err(refused(
+            return Err(rebuild_refusal(
                 job,
                 "it has a concurrency group inside that of a calling job, and a rebuild can wait for only one",
             ));
@@ -155,7 +155,7 @@ fn require_other_node(state: &ClusterState, origin: &Job, new: &mut JobDefinitio
     if nodes.any(|node| node.mismatch(new, &wanted).is_none()) {
         return Ok(());
     }
-    Err(refused(
+    Err(rebuild_refusal(
         origin,
         format!(
             "no node but {name}, which ran it, can take it. To use that node, use `troupe rebuild --any-node`"

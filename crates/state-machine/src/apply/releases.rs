@@ -1,4 +1,4 @@
-//! The release that all nodes of the cluster have agreed on.
+//! Raises the release that all nodes of the cluster have agreed on.
 
 use std::sync::Arc;
 

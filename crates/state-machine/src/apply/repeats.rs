@@ -40,15 +40,17 @@ impl ApplyContext<'_> {
             self.state.possible_repeats.insert(*id, false);
         }
         before.pending_deliveries.iter().for_each(|(id, ())| mark_as_possible_repeat(self.state, *id));
-        for (id, _) in
-            before.repos.iter().filter(|(id, repo)| *repo.poll_seconds > 0 || before.repo_links.contains(id))
+        for (id, _) in before
+            .repos
+            .iter()
+            .filter(|(id, repo)| *repo.poll_seconds > 0 || before.repo_status(**id).link.is_some())
         {
             self.state.seen_refs.insert((*id, RefMove::end_of_catching_up().git_ref), "".into());
         }
         for id in before.open_unsafe_jobs() {
             let Some(job) = before.jobs.get(&id) else { continue };
             // The old cluster may have used the approval.
-            if before.reviews.get(&id).is_some_and(|review| !review.is_open()) {
+            if before.approval_of(id).is_some() {
                 self.state.reviews.remove(&id);
             }
             if job.state == JobState::Queued {

@@ -221,7 +221,7 @@ impl ApplyContext<'_> {
             // Otherwise anyone who can push to the new source could read the secrets.
             self.remove_all_secrets(target);
         }
-        if *new.poll_seconds == 0 && !self.state.repo_links.contains(&target) {
+        if *new.poll_seconds == 0 && self.state.repo_status(target).link.is_none() {
             self.forget_seen_refs(target);
         }
         // Clear the forge's last refusal, because this update may have corrected the token or the URL.

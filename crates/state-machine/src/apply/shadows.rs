@@ -42,7 +42,7 @@ impl ApplyContext<'_> {
         facts: Option<&Arc<VerifiedFacts>>,
     ) -> Option<Arc<VerifiedFacts>> {
         let of_cause = || self.state.runs.get(&delivery.event.cause?)?.event.shadow();
-        let Some(shadow) = self.state.shadow_repos.get(&delivery.repo).copied().or_else(of_cause) else {
+        let Some(shadow) = self.state.repo_status(delivery.repo).shadow.or_else(of_cause) else {
             return facts.cloned();
         };
         // A delivery that has failed has no facts, but its failed run must not report either.

@@ -1,4 +1,4 @@
-//! Decides who may open a shell in a job, and records who did (docs/adr/0042).
+//! Checks that somebody may open a shell in a job, and records who did (docs/adr/0042).
 
 use std::sync::Arc;
 

@@ -59,8 +59,9 @@ impl ApplyCommand for Tick {
         let moved = |one: &Schedule| Schedule { last: if same(one) { due } else { one.last }, ..one.clone() };
         let schedules = triggers.schedules.iter().map(moved).collect();
         context.state.triggers.update(&repo, |triggers| triggers.schedules = schedules);
-        if context.state.repo_links.get(&repo).is_some_and(|link| link.is_missing)
-            || context.state.inactivity(repo).is_some()
+        let status = context.state.repo_status(repo);
+        if status.link.is_some_and(|link| link.is_missing)
+            || status.inactivity.is_some()
             || context.state.is_workflow_disabled(repo, path)
         {
             return Ok(Reply::Done);
@@ -117,7 +118,7 @@ impl ApplyContext<'_> {
             return;
         };
         if self.workflow_run_depth(run_id) >= limits::MAX_WORKFLOW_RUN_DEPTH
-            || self.state.inactivity(repo).is_some()
+            || self.state.repo_status(repo).inactivity.is_some()
         {
             return;
         }

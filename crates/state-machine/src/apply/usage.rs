@@ -20,7 +20,7 @@ pub(super) fn count_usage(state: &mut ClusterState, id: AttemptId) {
     if !state.usage.contains(&key) && workflows_with_usage(state, &key) >= MAX_WORKFLOWS_PER_MONTH {
         key.path = Arc::default();
     }
-    let used = attempt.details.as_ref().and_then(|details| details.resources.as_deref());
+    let used = attempt.resource_use();
     let repo = run.repo.and_then(|repo| state.repos.get(&repo));
     let old = state.usage.get(&key).cloned().unwrap_or_default();
     let usage = Usage {

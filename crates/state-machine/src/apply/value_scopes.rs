@@ -1,4 +1,4 @@
-//! What secrets and variables belong to, and the checks that both have in common.
+//! The checks that the commands for secrets and variables have in common.
 
 use std::hash::Hash;
 

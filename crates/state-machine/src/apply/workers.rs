@@ -1,13 +1,14 @@
-//! Links and removes workers, and tells them from peers.
+//! Links and removes workers.
 
 use cluster_state::{ClusterState, WorkerClaim};
 use domain::limits::MAX_REMOVED_WORKERS;
-use domain::{MachineState, NodeChange, NodeId, Reply, SinceFormat, WorkerKind, not_found, wrong_state};
+use domain::{
+    MachineState, NodeChange, NodeId, Refusal, Reply, SinceFormat, WorkerKind, not_found, wrong_state,
+};
 use serde::{Deserialize, Serialize};
 
 use super::machine_lessons::note_first_placement;
 use super::reservations::end_reservation_on;
-use super::takeovers::check_claim;
 use super::{ApplyCommand, ApplyContext, ApplyResult};
 use crate::{Authority, RemoveMember};
 
@@ -92,4 +93,16 @@ impl ApplyContext<'_> {
 pub fn is_used_up(state: &ClusterState, node: NodeId) -> bool {
     state.machine_of(node).is_some_and(|machine| machine.settings.is_single_job)
         && state.workers.get(&node).is_some_and(|worker| worker.attempts > 0)
+}
+
+/// Of two copies of a worker that link at the same time, only one passes (docs/adr/0056).
+fn check_claim(state: &ClusterState, worker: NodeId, claim: &WorkerClaim) -> Result<(), Refusal> {
+    let known = state.workers.get(&worker).ok_or_else(|| not_found("worker", worker))?;
+    if *known.boot == Some(claim.boot) {
+        return Ok(());
+    }
+    if *known.boot != claim.earlier_boot || known.peer != claim.earlier_peer {
+        return Err(wrong_state(format!("node {}", known.name), "linked anew", "taking its place"));
+    }
+    state.check_takeover(worker, claim.boot)
 }

@@ -195,7 +195,7 @@ fn describe(state: &ClusterState, subject: Subject, result: StatusResult) -> Opt
 
 /// Whether the repository was enabled through an App, which reports checks instead of statuses.
 fn reports_checks(state: &ClusterState, repo: RepoId, forge: Forge) -> bool {
-    forge.connects_as_app() && state.repo_links.contains(&repo)
+    forge.connects_as_app() && state.repo_status(repo).link.is_some()
 }
 
 /// Whether the run's forge shows waiting and running apart. Checks always do.

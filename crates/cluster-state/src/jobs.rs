@@ -1,11 +1,6 @@
-//! Queries on the state that other crates need.
+//! Looks up the jobs and attempts of a run or a node, and counts open jobs.
 
-use std::sync::Arc;
-
-use domain::{
-    Attempt, AttemptId, HeldAttempt, Job, JobId, JobState, NodeId, Person, PersonId, Repo, RepoId, RepoName,
-    Resources, Run, RunId, TokenId,
-};
+use domain::{Attempt, AttemptId, HeldAttempt, Job, JobId, JobState, NodeId, Resources, Run, RunId};
 
 use crate::{ClusterState, JobView};
 
@@ -80,28 +75,6 @@ impl ClusterState {
         let fair = self.nodes.get(&node).map_or(least, |node| node.capacity.fair_memory_mib());
         let memory_mib = used.memory_mib + used.fair_parts * i64::from(fair - least);
         (Resources { cpu_millis: used.cpu_millis as u32, memory_mib: memory_mib as u32 }, used.slots as u16)
-    }
-
-    #[must_use]
-    pub fn find_repo(&self, name: &RepoName) -> Option<(RepoId, &Repo)> {
-        let id = *self.repo_names.get(name)?;
-        Some((id, self.repos.get(&id)?))
-    }
-
-    #[must_use]
-    pub fn person_of_token(&self, token: TokenId) -> Option<(PersonId, &Person)> {
-        let id = self.tokens.get(&token)?.person()?;
-        Some((id, self.people.get(&id)?))
-    }
-
-    /// Returns the name of the token's person, or `token:NAME` for a service token.
-    #[must_use]
-    pub fn holder_name(&self, token: TokenId) -> Option<Arc<str>> {
-        let record = self.tokens.get(&token)?;
-        match record.person() {
-            Some(person) => Some(Arc::clone(&self.people.get(&person)?.profile.name)),
-            None => Some(record.qualified_name().into()),
-        }
     }
 
     /// Counts open jobs by state. Cost: O(jobs).
