@@ -13,7 +13,15 @@ struct Never {
     why: &'static str,
 }
 
-const PURE: &[&str] = &["crates/common", "crates/diagnosis", "crates/domain", "crates/workflow"];
+const PURE: &[&str] = &[
+    "crates/common",
+    "crates/diagnosis",
+    "crates/domain",
+    "crates/cluster-state",
+    "crates/state-machine",
+    "crates/planner",
+    "crates/workflow",
+];
 
 const NEVER: &[Never] = &[
     Never {
