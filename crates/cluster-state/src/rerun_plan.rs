@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use domain::{
-    Job, JobForm, JobId, Outcome, Refusal, Release, Run, RunId, RunPurpose, not_found, wrong_state,
+    Capability, Job, JobForm, JobId, Outcome, Refusal, Run, RunId, RunPurpose, not_found, wrong_state,
 };
 use serde::{Deserialize, Serialize};
 
@@ -32,7 +32,7 @@ pub enum RerunAction {
 
 impl ClusterState {
     /// Returns the jobs that a partial rerun would run again, subject to their conditions. Omits groups.
-    /// Fails with the same refusals as [`state_machine::StartRerun`].
+    /// Fails with the same refusals as `StartRerun`.
     pub fn jobs_to_rerun(&self, run: RunId, scope: RerunScope) -> Result<Vec<JobId>, Refusal> {
         let (run, scope) = self.on_newest_run(run, scope)?;
         let all = self.jobs_of(run).zip(self.plan_rerun(run, scope)?);
@@ -133,7 +133,9 @@ impl ClusterState {
         if let Some(state) = side_run {
             return Err(wrong_state(format!("run {id}"), state, "running it again"));
         }
-        if self.release >= Release::THIRD && run.repo.is_some_and(|repo| !self.repos.contains(&repo)) {
+        if self.release.has(Capability::RepoReplacement)
+            && run.repo.is_some_and(|repo| !self.repos.contains(&repo))
+        {
             let state = "of a repository that was removed, or replaced by another source";
             return Err(wrong_state(format!("run {id}"), state, "running it again"));
         }

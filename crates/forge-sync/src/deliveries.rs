@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use clock::now;
 use cluster_state::ClusterState;
-use domain::{DeliveryId, Event, EventKind, NewDefault, ONLY_TRIGGERS, Release, RepoId, RunId, Timestamp};
+use domain::{
+    Capability, DeliveryId, Event, EventKind, NewDefault, ONLY_TRIGGERS, Release, RepoId, RunId, Timestamp,
+};
 use forge::{Deliveries, Delivery};
 use sha2::{Digest, Sha256};
 use state_machine::{AcceptDelivery, AcceptForgeDispatch, ClosePullRequest, Command};
@@ -99,7 +101,7 @@ impl Connector {
         let Some(Delivery { event, .. }) = reported.all.iter().find(closes) else { return Ok(()) };
         self.0.replica.current().await?;
         let close = ClosePullRequest { runs: waiting_runs_of(&self.state(), repo, event) };
-        if !close.runs.is_empty() && self.state().release >= Release::FOURTH {
+        if !close.runs.is_empty() && self.state().release.has(Capability::ClosedPullRequests) {
             self.commit(close).await?;
         }
         Ok(())
@@ -114,7 +116,7 @@ impl Connector {
             .get(&id)
             .filter(|repo| repo.approve_forks && repo.edition().has(NewDefault::ForgeStateCounts));
         let Some(((owner, repo), link)) =
-            reported.fork_owner.as_deref().zip(repo).zip(state.repo_links.get(&id))
+            reported.fork_owner.as_deref().zip(repo).zip(state.repo_status(id).link)
         else {
             return false;
         };
@@ -178,11 +180,11 @@ fn ignore_reason(state: &ClusterState, repo: RepoId, delivery: &Delivery) -> Opt
     let (kind, action) = (delivery.event.kind, &*delivery.action);
     let name =
         if action.is_empty() { kind.as_str().to_owned() } else { format!("{} {action}", kind.as_str()) };
-    let since = if kind.is_dispatch() { Release::FOURTH } else { kind.since() };
+    let since = if kind.is_dispatch() { Capability::ForgeDispatches.release() } else { kind.since() };
     if state.release < since {
         return Some(format!("{name} starts runs once all nodes have release {since}"));
     }
-    if let Some(why) = state.inactivity(repo) {
+    if let Some(why) = state.repo_status(repo).inactivity {
         return Some(format!("the repository starts no runs, because it is {}", why.as_str()));
     }
     let lacks_listener =

@@ -1,6 +1,6 @@
 //! Asks the git server of a repository without webhooks for its changes.
 
-use domain::{ContactKind, Release, RepoId};
+use domain::{Capability, ContactKind, RepoId};
 use git::{CredentialCheckError, Mirrors};
 
 use crate::comparison::found_push;
@@ -29,9 +29,10 @@ impl Connector {
 
     async fn try_to_poll(&self, mirrors: &Mirrors, id: RepoId) -> Result<(), Error> {
         let state = self.state();
-        let is_due = state.release >= Release::FOURTH
-            && state.inactivity(id).is_none()
-            && !state.repo_links.contains(&id);
+        let status = state.repo_status(id);
+        let is_due = state.release.has(Capability::RefComparison)
+            && status.inactivity.is_none()
+            && status.link.is_none();
         let Some(repo) = state.repos.get(&id).filter(|_| is_due) else { return Ok(()) };
         let url = mirrors.clone_url(repo).map_err(CredentialCheckError::Access)?;
         let listed = mirrors.list_remote_refs(url.clone()).await.map_err(CredentialCheckError::Git)?;

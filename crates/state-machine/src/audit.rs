@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use cluster_state::ClusterState;
 use domain::{
-    Actor, AuditRecord, Grant, LogIndex, Principal, Release, Reply, Sender, Subject, TokenId, shared_str,
+    Actor, AuditRecord, Capability, Grant, LogIndex, Principal, Reply, Sender, Subject, TokenId, shared_str,
     split_rule_name,
 };
 
@@ -18,7 +18,7 @@ const MAX_TEXT_CHARS: usize = 8000;
 
 /// Describes an entry before it is applied. Returns None for the cluster's own work, such as placing jobs.
 pub(crate) fn audit_record(state: &ClusterState, entry: &Entry) -> Option<AuditRecord> {
-    if state.release < Release::THIRD {
+    if !state.release.has(Capability::AuditLog) {
         return None;
     }
     let command = &*entry.command.in_current_form();
@@ -99,7 +99,7 @@ fn other_actor(state: &ClusterState, command: &Command) -> Option<Actor> {
         Command::StartRerun(rerun) if rerun.is_from_forge => named(rerun.sender.clone()),
         Command::EnableRepo(enable) => named(format!("connection:{}", enable.connection)),
         Command::UpdateLinkedRepo(update) if update.facts.is_some() => {
-            named(format!("connection:{}", state.repo_links.get(&update.repo)?.connection))
+            named(format!("connection:{}", state.repo_status(update.repo).link?.connection))
         }
         Command::RecordJobSecrets(record) => named(format!("node:{}", state.member_name(record.node)?)),
         Command::CreateLocalToken(create) => {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use common::text::{count, relative};
 use domain::settings::{BUCKET, Value};
-use domain::{CloneCredential, DeliveryState, Release, Repo, RepoId, Timestamp};
+use domain::{Capability, CloneCredential, DeliveryState, Repo, RepoId, Timestamp};
 
 use super::verdict::Severity::{Critical, Notice, Warning};
 use super::verdict::{Facts, Finding, join_names};
@@ -101,7 +101,7 @@ pub(super) fn statuses(facts: &Facts) -> Vec<Finding> {
     let refusal = refused.iter().max_by_key(|(_, refused)| refused.at).map(|(repo, last)| {
         let repos = repositories(facts, refused.iter().map(|(repo, _)| **repo));
         let problem = format!("the forge refuses commit statuses of {repos}: {}", last.why);
-        let advice = match state.repo_links.get(repo) {
+        let advice = match state.repo_status(**repo).link {
             Some(link) => format!(
                 "replace the token with `troupe connection add {} --token-file FILE`",
                 link.connection
@@ -175,5 +175,5 @@ pub(super) fn trust(facts: &Facts) -> Vec<Finding> {
             "`--separate-volumes true`",
         ),
     ];
-    notices.into_iter().flatten().filter(|_| facts.state.release >= Release::THIRD).collect()
+    notices.into_iter().flatten().filter(|_| facts.state.release.has(Capability::TrustLevels)).collect()
 }

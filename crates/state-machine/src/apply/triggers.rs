@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use domain::{
-    ANY_WORKFLOW, DeliveryId, Event, EventKind, Fence, Outcome, Refusal, Reply, RepoId, RunId, Schedule,
-    Timestamp, Triggers, WorkflowSummary, invalid, limits, not_found,
+    ANY_WORKFLOW, Capability, DeliveryId, Event, EventKind, Fence, Outcome, Refusal, Reply, RepoId, RunId,
+    Schedule, Timestamp, Triggers, WorkflowSummary, invalid, limits, not_found,
 };
 use serde::{Deserialize, Serialize};
 
@@ -59,8 +59,9 @@ impl ApplyCommand for Tick {
         let moved = |one: &Schedule| Schedule { last: if same(one) { due } else { one.last }, ..one.clone() };
         let schedules = triggers.schedules.iter().map(moved).collect();
         context.state.triggers.update(&repo, |triggers| triggers.schedules = schedules);
-        if context.state.repo_links.get(&repo).is_some_and(|link| link.is_missing)
-            || context.state.inactivity(repo).is_some()
+        let status = context.state.repo_status(repo);
+        if status.link.is_some_and(|link| link.is_missing)
+            || status.inactivity.is_some()
             || context.state.is_workflow_disabled(repo, path)
         {
             return Ok(Reply::Done);
@@ -117,14 +118,15 @@ impl ApplyContext<'_> {
             return;
         };
         if self.workflow_run_depth(run_id) >= limits::MAX_WORKFLOW_RUN_DEPTH
-            || self.state.inactivity(repo).is_some()
+            || self.state.repo_status(repo).inactivity.is_some()
         {
             return;
         }
         let (name, path) = (Arc::clone(&run.name), Arc::clone(&run.path));
         // A pattern matches every workflow here, except the triggered workflow itself. The expansion checks
         // the real pattern.
-        let any = |one: &domain::WorkflowRunTrigger| self.has_release_0_2() && *one.path != *path;
+        let any =
+            |one: &domain::WorkflowRunTrigger| self.has(Capability::WorkflowTriggers) && *one.path != *path;
         let wanted = |one: &&domain::WorkflowRunTrigger| {
             let asked = if outcome.is_some() { one.completed } else { one.requested };
             let is_of = |workflow: &String| **workflow == *name || workflow == ANY_WORKFLOW && any(one);
