@@ -9,7 +9,7 @@ use domain::{
     Action, ActionHook, Container, DeferredAction, JobSpec, Program, Runtime, Service, StepSpec, Variables,
 };
 
-use crate::expression::{TokenKind, fold_case, lex, property};
+use crate::expression::{Token, TokenKind, fold_case, lex, property};
 use crate::schema::find_closing_braces;
 
 /// The properties that some expressions may read, by context. The case of names does not matter.
@@ -18,9 +18,12 @@ pub struct ContextReads(BTreeMap<String, Properties>);
 
 #[derive(Debug, Default)]
 struct Properties {
-    named: BTreeSet<String>,
+    /// The names that follow the context, such as `EVENT` and `AFTER` in `github.event.after`.
+    paths: BTreeSet<Vec<String>>,
     /// Whether an expression takes the context as a whole or by a computed index, as `toJSON(secrets)` does.
     includes_all: bool,
+    /// Whether the whole context is the argument of `toJSON`.
+    is_serialized: bool,
 }
 
 impl ContextReads {
@@ -80,7 +83,19 @@ impl ContextReads {
     /// Returns whether an expression spells out this property.
     #[must_use]
     pub fn names(&self, context: &str, name: &str) -> bool {
-        self.properties(context).is_some_and(|read| read.named.contains(&fold_case(name)))
+        self.names_path(context, [name])
+    }
+
+    /// Returns whether an expression spells out this nested property, or one inside it.
+    pub(crate) fn names_path<'a>(&self, context: &str, path: impl IntoIterator<Item = &'a str>) -> bool {
+        let Some(read) = self.properties(context) else { return false };
+        let wanted = Vec::from_iter(path.into_iter().map(fold_case));
+        // The paths that begin with the wanted one are sorted right behind it.
+        read.paths.range(wanted.clone()..).next().is_some_and(|path| path.starts_with(&wanted))
+    }
+
+    pub(crate) fn serializes(&self, context: &str) -> bool {
+        self.properties(context).is_some_and(|read| read.is_serialized)
     }
 
     /// Like [`Self::names`], but also true if an expression may read any property of the context.
@@ -95,8 +110,9 @@ impl ContextReads {
 
     pub(crate) fn may_read_other_than(&self, context: &str, name: &str) -> bool {
         let name = fold_case(name);
-        self.properties(context)
-            .is_some_and(|read| read.includes_all || read.named.iter().any(|other| *other != name))
+        self.properties(context).is_some_and(|read| {
+            read.includes_all || read.paths.iter().any(|path| path.first() != Some(&name))
+        })
     }
 
     fn properties(&self, context: &str) -> Option<&Properties> {
@@ -114,9 +130,13 @@ impl ContextReads {
                 continue;
             }
             let read = self.0.entry(fold_case(token.text)).or_default();
-            let name = property(rest).map(|(name, _)| fold_case(name));
-            read.includes_all |= name.is_none();
-            read.named.extend(name);
+            let path = property_path(rest);
+            if path.is_empty() {
+                read.includes_all = true;
+                read.is_serialized |= is_argument_of_to_json(&tokens[..index], rest);
+            } else {
+                read.paths.insert(path);
+            }
         }
     }
 
@@ -205,6 +225,23 @@ impl ContextReads {
             Runtime::Node { version: _ } => {}
         }
     }
+}
+
+/// Returns the names in the leading `.NAME` and `['NAME']` parts.
+fn property_path(mut tokens: &[Token<'_>]) -> Vec<String> {
+    let mut path = Vec::new();
+    while let Some((name, end)) = property(tokens) {
+        path.push(fold_case(name));
+        tokens = &tokens[tokens.partition_point(|token| token.at < end)..];
+    }
+    path
+}
+
+fn is_argument_of_to_json(before: &[Token<'_>], after: &[Token<'_>]) -> bool {
+    let [.., function, open] = before else { return false };
+    function.text.eq_ignore_ascii_case("toJSON")
+        && open.kind == TokenKind::LeftParen
+        && after.first().is_some_and(|close| close.kind == TokenKind::RightParen)
 }
 
 #[cfg(test)]

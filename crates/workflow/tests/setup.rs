@@ -90,6 +90,7 @@ fn token_may_be_in_a_variable_that_the_set_up_does_not_name() {
         (token, install, "after step 2"),
         ("", "{uses: ./own, with: {token: '${{ github.token }}'}}, {run: make}", "after step 2"),
         (token, "{run: 'pip install https://$GITHUB_TOKEN@a/b'}, {run: make}", "step 2 names a secret"),
+        (token, "{run: npm ci, env: {A: '${{ env[env.NAME] }}'}}, {run: make}", "step 2 names a secret"),
         (token, "{run: npm ci, if: env.github_token == ''}, {run: make}", "step 2 names a secret"),
         (token, "{run: npm ci, env: {A: '${{ env.GITHUB_TOKEN }}'}}, {run: make}", "step 2 names a secret"),
         (

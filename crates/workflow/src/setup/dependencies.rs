@@ -30,7 +30,7 @@ const RUN_VARIABLES: [&str; 19] = [
 ];
 
 /// Values that differ with every push. A snapshot that depends on one would never be used.
-const RUN_VALUES: [&str; 17] = [
+const RUN_VALUES: [&str; 14] = [
     "github.sha",
     "github.workflow_sha",
     "github.run_id",
@@ -42,13 +42,13 @@ const RUN_VALUES: [&str; 17] = [
     "github.event.pull_request.head.sha",
     "job.check_run_id",
     "job.workflow_sha",
-    "tojson(job)",
     "job.container",
     "job.services",
     "runner.name",
-    "tojson(github)",
-    "tojson(env)",
 ];
+
+/// The contexts whose JSON differs with every push.
+const RUN_CONTEXTS: [&str; 3] = ["job", "github", "env"];
 
 /// Returns whether a variable names the run or its node. Snapshots are built without these.
 #[must_use]
@@ -93,8 +93,9 @@ impl TokenNames {
     /// Checks that a step's condition has the same result in a job and in the run that builds its snapshot.
     pub(super) fn check_condition(&self, step: &StepSpec) -> Result<(), Obstacle> {
         let condition = format!("${{{{ {} }}}}", step.condition);
+        let reads = ContextReads::from_text(&condition);
         let is_named_secret = |(name, value): &(String, String)| {
-            self.has_secret_or_token(value) && (name.is_empty() || names_variable(&condition, name))
+            self.has_secret_or_token(value) && (name.is_empty() || names_variable(&condition, &reads, name))
         };
         match self.has_secret_or_token(&condition) || step.env.iter().any(is_named_secret) {
             true => Err(Obstacle::Secret),
@@ -160,14 +161,13 @@ impl TokenNames {
         reads.uses("secrets")
             || reads.names("github", "token")
             || self.inputs.iter().any(|input| reads.names("inputs", input))
-            || self.variables.iter().any(|name| names_variable(text, name))
+            || self.variables.iter().any(|name| names_variable(text, &reads, name))
     }
 }
 
-/// Expressions ignore the case of names.
-fn names_variable(text: &str, name: &str) -> bool {
-    words(text).any(|word| word == name)
-        || expressions(text).any(|text| has_word(&text, &name.to_ascii_lowercase()))
+/// Returns whether a shell or an expression may read the variable. `reads` are those of the text.
+fn names_variable(text: &str, reads: &ContextReads, name: &str) -> bool {
+    words(text).any(|word| word == name) || reads.may_read("env", name)
 }
 
 /// Returns whether the text names a secret other than the job's token.
@@ -176,26 +176,45 @@ fn has_secret(text: &str) -> bool {
 }
 
 fn check_run_values(text: &str) -> Result<(), Obstacle> {
-    let value = expressions(text).find_map(|text| RUN_VALUES.into_iter().find(|value| text.contains(value)));
+    if let Some(name) = find_run_value(&ContextReads::from_text(text)) {
+        return Err(Obstacle::RunValue { name });
+    }
     let has_job_secret = |word: &str| matches!(word, "TROUPE_BUILD_CACHE_URL" | "ACTIONS_RUNTIME_TOKEN");
-    match value.or_else(|| words(text).find(|word| names_run(word) || has_job_secret(word))) {
+    match words(text).find(|word| names_run(word) || has_job_secret(word)) {
         Some(name) => Err(Obstacle::RunValue { name: name.to_owned() }),
         None => Ok(()),
     }
+}
+
+fn find_run_value(reads: &ContextReads) -> Option<String> {
+    let named = RUN_VALUES.into_iter().find(|value| {
+        value.split_once('.').is_some_and(|(context, path)| reads.names_path(context, path.split('.')))
+    });
+    let serialized = RUN_CONTEXTS.into_iter().find(|context| reads.serializes(context));
+    named.map(str::to_owned).or_else(|| serialized.map(|context| format!("tojson({context})")))
 }
 
 fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_')
 }
 
-fn has_word(text: &str, word: &str) -> bool {
-    text.split(|c: char| !c.is_ascii_alphanumeric() && !"_-".contains(c)).any(|found| found == word)
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-/// Returns the text of each `${{ }}`, in lower case, with `a['b']` written as `a.b`.
-fn expressions(text: &str) -> impl Iterator<Item = String> {
-    text.split("${{").skip(1).map(|rest| {
-        let inner = rest.rsplit_once("}}").map_or(rest, |(inner, _)| inner).to_ascii_lowercase();
-        inner.replace("['", ".").replace("']", "").replace(" .", ".").replace(". ", ".")
-    })
+    #[test]
+    fn run_value_counts_only_where_an_expression_reads_it() {
+        for (text, wanted) in [
+            ("${{ github.ref }}-${{ GitHub[ 'SHA' ] }}", Some("github.sha")),
+            ("${{ github['event'].head_commit.id }}", Some("github.event.head_commit")),
+            ("${{ job.services[matrix.name].id }}", Some("job.services")),
+            ("${{ toJSON( github ) }}", Some("tojson(github)")),
+            ("${{ github.event.pull_request.head.ref }}", None),
+            ("${{ matrix.job.container }} ${{ matrix.runner.name }}", None),
+            ("${{ 'github.sha' }}", None),
+            ("${{ toJSON(env[matrix.name]) }}", None),
+        ] {
+            assert_eq!(find_run_value(&ContextReads::from_text(text)).as_deref(), wanted, "{text}");
+        }
+    }
 }
