@@ -154,6 +154,17 @@ fn embedded_ipv4(address: Ipv6Addr) -> Option<Ipv4Addr> {
 mod tests {
     use super::*;
 
+    /// The driver is a shell script, so it has a copy of the list.
+    #[test]
+    fn qemu_driver_lists_every_metadata_address() {
+        let driver = include_str!("../../../config/drivers/qemu");
+        let list = driver.lines().find_map(|line| line.strip_prefix("readonly CLOSED_ADDRESSES=")).unwrap();
+        let closed = Vec::from_iter(list.split(['(', ' ', ')']));
+        for address in METADATA_V4 {
+            assert!(closed.contains(&address.to_string().as_str()), "{address}");
+        }
+    }
+
     /// Row 24 of docs/internals/bad-input.md: each kind of address, in all notations.
     #[test]
     fn addresses_are_classified_in_every_notation() {
