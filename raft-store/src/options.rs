@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use common::error::Cause;
 use common::tasks::TaskBoard;
 use domain::{BootId, NodeId, NodeName};
 use openraft::{Config, SnapshotPolicy};
@@ -116,9 +117,15 @@ pub enum OpenError {
     )]
     NoSnapshot { path: PathBuf, purged: u64 },
     #[error("invalid raft settings: {why}")]
-    Settings { why: String },
+    Settings {
+        #[source]
+        why: Cause,
+    },
     #[error("failed to start raft: {why}")]
-    Raft { why: String },
+    Raft {
+        #[source]
+        why: Cause,
+    },
 }
 
 /// Builds openraft's configuration. docs/adr/0001 explains the settings that differ from the defaults.
@@ -147,7 +154,7 @@ pub(crate) fn config(timings: Timings, compaction: Compaction) -> Result<Config,
         allow_log_reversion: Some(true),
         ..Config::default()
     };
-    config.validate().map_err(|e| OpenError::Settings { why: e.to_string() })
+    config.validate().map_err(|e| OpenError::Settings { why: e.into() })
 }
 
 #[cfg(test)]

@@ -23,7 +23,7 @@ pub(crate) async fn check(
     }
     let Some(doubt) = log.doubt() else { return Ok(()) };
     let known = StorageHelper::new(&mut log, machine).get_membership().await;
-    let known = known.map_err(|error| OpenError::Raft { why: error.to_string() })?;
+    let known = known.map_err(|error| OpenError::Raft { why: error.into() })?;
     if known.effective().nodes().any(|(id, _)| *id != me.0) {
         return Ok(());
     }

@@ -127,7 +127,7 @@ impl Store {
         );
         let raft = Raft::new(me, config, network, log.clone(), machine)
             .await
-            .map_err(|e| OpenError::Raft { why: e.to_string() })?;
+            .map_err(|e| OpenError::Raft { why: e.into() })?;
         if is_marked_as_member && !raft.is_initialized().await.unwrap_or(true) {
             // Ignore errors here, because the node does not start anyway.
             let _ = raft.shutdown().await;

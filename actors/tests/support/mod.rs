@@ -138,7 +138,7 @@ impl Peers for Shelves {
     fn fetch(&self, node: NodeId, wanted: BulkRequest) -> BoxFuture<'_, Result<ByteStream, FetchError>> {
         Box::pin(async move {
             if self.away.load(Ordering::Relaxed) {
-                return Err(FetchError::Broken("it is away".to_owned()));
+                return Err(FetchError::broken("it is away"));
             }
             let shelf = self.all.lock().unwrap().get(&node).cloned().ok_or(FetchError::UnknownNode)?;
             shelf.serve(wanted).await

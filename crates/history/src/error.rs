@@ -2,6 +2,7 @@
 
 use std::io;
 
+use common::error::Cause;
 use rusqlite::ErrorCode;
 
 #[derive(Debug, thiserror::Error)]
@@ -15,7 +16,7 @@ pub enum Error {
     #[error("a later release wrote the segment, or it is damaged")]
     UnknownSegment,
     #[error("the index is damaged: {0}")]
-    Damaged(String),
+    Damaged(#[source] Cause),
     #[error("the index is not open")]
     Closed,
 }

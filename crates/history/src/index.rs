@@ -127,7 +127,7 @@ impl Index {
         let writer = self.connect(OpenFlags::empty())?;
         let version: i32 = writer.query_row("PRAGMA user_version", [], |row| row.get(0))?;
         if version != VERSION {
-            return Err(Error::Damaged(format!("it has the version {version}")));
+            return Err(Error::Damaged(format!("it has the version {version}").into()));
         }
         writer.execute_batch(SETTINGS)?;
         // The last process may have died before its checkpoint.

@@ -9,13 +9,16 @@ use domain::AttemptId;
 use futures::TryStreamExt;
 use replication::ClusterStorage;
 use storage::artifacts::catalog::{self, ListedArtifact};
-use storage::artifacts::named::{SUMMARY, base_name};
+use storage::artifacts::named::base_name;
 use storage::artifacts::{Entry, Reader};
 
 /// Returns the artifacts that get statements, in the order of their upload. Step summaries are none.
 #[must_use]
 pub fn artifacts_of(state: &ClusterState, attempt: AttemptId) -> Vec<ListedArtifact> {
-    catalog::attempt_artifacts(state, attempt).into_iter().filter(|one| one.name != SUMMARY).collect()
+    catalog::attempt_artifacts(state, attempt)
+        .into_iter()
+        .filter(|one| one.name != domain::STEP_SUMMARY)
+        .collect()
 }
 
 /// Returns the names under which artifacts are compared. The parts of one have the job's index in their names.

@@ -5,6 +5,7 @@ use std::io;
 use std::time::Duration;
 
 use cluster_state::{ReplicaPolicy, RoomSamples};
+use common::error::with_context;
 use common::tasks::Task;
 use domain::{Blob, CopyLocation, Release, Timestamp};
 use metrics::counter;
@@ -146,7 +147,10 @@ impl ClusterStorage {
                 }
                 // That peer may have room, so no history goes instead.
                 copied.map_err(|error| {
-                    io::Error::other(format!("cannot move a copy to {}: {error}", self.name(place)))
+                    io::Error::other(with_context(
+                        format!("cannot move a copy to {}", self.name(place)),
+                        error,
+                    ))
                 })?;
                 counter!(COPIED_BYTES).increment(blob.size);
                 self.record(AddCopies { copies: vec![(blob.digest, place)] }).await?;

@@ -23,8 +23,6 @@ use crate::{ClusterStorage, FAILOVER_TIMEOUT};
 /// Waking on every Raft entry would slow down a busy node. A reader that needs the index wakes it at once.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_DELAY: Duration = Duration::from_secs(5);
-/// The survey reports this, until somebody forgets the blob.
-const NO_LIVE_COPY: &str = "no node that is up has a copy";
 /// Each reader has a thread and a cache.
 const MAX_READERS: usize = 3;
 
@@ -73,6 +71,22 @@ impl IndexKind {
     }
 }
 
+/// Why a source is not in its index.
+#[derive(Debug, Clone, thiserror::Error)]
+pub(crate) enum SourceError {
+    /// The survey reports this, until somebody forgets the blob.
+    #[error("no node that is up has a copy")]
+    NoLiveCopy,
+    #[error(transparent)]
+    Io(Arc<io::Error>),
+}
+
+impl From<io::Error> for SourceError {
+    fn from(error: io::Error) -> Self {
+        Self::Io(Arc::new(error))
+    }
+}
+
 /// What an index has.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Progress {
@@ -81,7 +95,7 @@ pub(crate) struct Progress {
     /// How many sources it has yet to try.
     pub(crate) pending: usize,
     /// The sources that could not be added, each with the reason.
-    pub(crate) missing: BTreeMap<LogIndex, String>,
+    pub(crate) missing: BTreeMap<LogIndex, SourceError>,
     /// Why the file cannot be used at all.
     pub(crate) failure: Option<String>,
 }
@@ -171,7 +185,10 @@ impl ClusterStorage {
                 let erased = blocking(move || Ok(file.erase_removed_rows()?)).await;
                 result = erased.map_err(|error| format!("cannot overwrite what was removed: {error}"));
             }
-            let missing = index.progress.borrow().missing.values().find(|why| *why != NO_LIVE_COPY).cloned();
+            let missing = index.progress.borrow().missing.values().find_map(|why| match why {
+                SourceError::NoLiveCopy => None,
+                SourceError::Io(error) => Some(error.to_string()),
+            });
             self.parts.tasks.record(kind.task(), &result.and(missing.map_or(Ok(()), Err)));
             let _no_reader = timeout(POLL_INTERVAL, index.wake.notified()).await;
         }
@@ -210,12 +227,12 @@ impl ClusterStorage {
             });
             if let Err(error) = self.add_to_index(kind, source, read_entries).await {
                 if index.file.is_broken() {
-                    return Err(error);
+                    return Err(io::Error::other(error));
                 }
                 if !index.progress.borrow().missing.contains_key(&source.key) {
                     tracing::warn!(index = kind.name(), blob = hex::encode(source.blob.digest), %error, "cannot index a blob");
                 }
-                done.missing.insert(source.key, error.to_string());
+                done.missing.insert(source.key, error);
             }
         }
         Ok(done)
@@ -236,11 +253,11 @@ impl ClusterStorage {
         kind: IndexKind,
         source: Source,
         read_entries: ReadEntries,
-    ) -> io::Result<()> {
+    ) -> Result<(), SourceError> {
         let blob = source.blob;
         // Asking lost nodes for thousands of blobs would keep the index from all others.
         if !self.has_live_copy(blob) {
-            return Err(io::Error::other(NO_LIVE_COPY));
+            return Err(SourceError::NoLiveCopy);
         }
         let (bytes, blobs) = (self.read_to_vec(blob, 0..blob.size).await?, self.parts.blobs.clone());
         let add = move |file: &Index| {
@@ -248,7 +265,7 @@ impl ClusterStorage {
             blobs.check_free_space(2 * blob.size)?;
             Ok(file.add(source, &read_entries(bytes)?)?)
         };
-        self.index(kind).write(add).await
+        Ok(self.index(kind).write(add).await?)
     }
 
     #[must_use]

@@ -35,10 +35,6 @@ pub(crate) struct ReplicationResult {
     pub(crate) is_transient: bool,
 }
 
-fn broken(error: impl ToString) -> FetchError {
-    FetchError::Broken(error.to_string())
-}
-
 impl ClusterStorage {
     /// Makes a blob's missing copies. Records them in the replicated state if the blob is already listed
     /// there.
@@ -78,7 +74,7 @@ impl ClusterStorage {
         {
             let uploaded = self.upload(blob).await.map_err(|error| {
                 self.suspect(CopyLocation::Bucket);
-                FetchError::Broken(error.to_string())
+                FetchError::broken(error)
             });
             self.parts.tasks.record(Task::BucketUploads, &uploaded);
             self.record_copy(&mut spread, blob, CopyLocation::Bucket, uploaded);
@@ -127,7 +123,7 @@ impl ClusterStorage {
 
     async fn copy_to(&self, node: NodeId, blob: Blob, has_alternatives: bool) -> Result<(), FetchError> {
         if node == self.parts.node {
-            return self.fetch(blob, None).await.map_err(broken);
+            return self.fetch(blob, None).await.map_err(FetchError::broken);
         }
         if lock(&self.activity.refused).get(&node).is_some_and(|size| *size <= blob.size) {
             return Err(FetchError::DiskFull);
@@ -159,10 +155,10 @@ impl ClusterStorage {
                 self.suspect(CopyLocation::Node(node));
                 FetchError::TimedOut(limit)
             })?;
-        let result = result.map_err(broken)?;
+        let result = result.map_err(FetchError::broken)?;
         match result == COPIED.as_bytes() {
             true => Ok(()),
-            false => Err(FetchError::Broken(String::from_utf8_lossy(&result).into_owned())),
+            false => Err(FetchError::broken(String::from_utf8_lossy(&result).into_owned())),
         }
     }
 }

@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
+use common::error::with_context;
 use domain::Material;
 
 use crate::traced::blocking;
@@ -29,7 +30,7 @@ impl MaterialLog {
         })
         .await;
         written.map_err(|error| {
-            io::Error::new(error.kind(), format!("cannot record what the job uses: {error}"))
+            io::Error::new(error.kind(), with_context("cannot record what the job uses", error))
         })
     }
 

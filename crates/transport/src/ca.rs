@@ -25,7 +25,7 @@ const CA_DAYS: i64 = 3650;
 pub const CERTIFICATE_DAYS: i64 = 825;
 
 fn issue_error(error: rcgen::Error) -> Error {
-    Error::Issue { why: error.to_string() }
+    Error::Issue { source: error }
 }
 
 /// Returns the SHA-256 of a DER-encoded certificate. A joining node uses it to recognise the cluster's CA.

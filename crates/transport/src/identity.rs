@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 use std::time::{Duration, SystemTime};
 
+use common::error::Cause;
 use common::tasks::{Task, TaskBoard};
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::ServerCertVerifier;
@@ -122,7 +123,7 @@ impl Identity {
         let (name, loaded) = load(&self.files, self.supported_versions)?;
         if name != self.name {
             let why = format!("it is for node {name}, but this node is {}", self.name);
-            return Err(Error::BadFile { path: self.files.cert.clone(), why });
+            return Err(bad_file(&self.files.cert, why));
         }
         *self.loaded.write().unwrap_or_else(PoisonError::into_inner) = loaded;
         self.reloads.send_replace(());
@@ -346,13 +347,13 @@ fn check_as_client(
     roots: &Arc<RootCertStore>,
     provider: &Arc<CryptoProvider>,
 ) -> Result<(), Error> {
-    let refused = |why: String| Error::NotOfThisCa { cert: files.cert.clone(), ca: files.ca.clone(), why };
+    let refused = |why: Cause| Error::NotOfThisCa { cert: files.cert.clone(), ca: files.ca.clone(), why };
     let (leaf, rest) = chain.split_first().ok_or_else(|| bad_file(&files.cert, "holds no certificate"))?;
     let verifier =
         WebPkiClientVerifier::builder_with_provider(Arc::clone(roots), Arc::clone(provider)).build();
     let verified =
         verifier.map_err(|e| bad_file(&files.ca, e))?.verify_client_cert(leaf, rest, UnixTime::now());
-    verified.map(drop).map_err(|e| refused(e.to_string()))
+    verified.map(drop).map_err(|e| refused(e.into()))
 }
 
 fn check_as_server(
@@ -361,15 +362,13 @@ fn check_as_server(
     roots: &Arc<RootCertStore>,
     provider: &Arc<CryptoProvider>,
 ) -> Result<(), Error> {
-    let refused = |why: String| Error::NotOfThisCa { cert: files.cert.clone(), ca: files.ca.clone(), why };
+    let refused = |why: Cause| Error::NotOfThisCa { cert: files.cert.clone(), ca: files.ca.clone(), why };
     let (leaf, rest) = chain.split_first().ok_or_else(|| bad_file(&files.cert, "holds no certificate"))?;
     let as_server = WebPkiServerVerifier::builder_with_provider(Arc::clone(roots), Arc::clone(provider))
         .build()
         .map_err(|e| bad_file(&files.ca, e))?;
-    let name = ServerName::try_from(ca::CLUSTER_DNS).map_err(|e| refused(e.to_string()))?;
-    as_server
-        .verify_server_cert(leaf, rest, &name, &[], UnixTime::now())
-        .map_err(|e| refused(e.to_string()))?;
+    let name = ServerName::try_from(ca::CLUSTER_DNS).map_err(|e| refused(e.into()))?;
+    as_server.verify_server_cert(leaf, rest, &name, &[], UnixTime::now()).map_err(|e| refused(e.into()))?;
     Ok(())
 }
 

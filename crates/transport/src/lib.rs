@@ -22,6 +22,8 @@ mod versions_tests;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
+use common::error::Cause;
+
 pub use dialer::Dialer;
 pub use https::HttpsCertificate;
 pub use identity::{CaFile, Expiry, Files, Identity};
@@ -49,7 +51,11 @@ pub enum Error {
     #[error("{} already exists; remove it, or choose another directory", path.display())]
     Exists { path: PathBuf },
     #[error("{}: {why}", path.display())]
-    BadFile { path: PathBuf, why: String },
+    BadFile {
+        path: PathBuf,
+        #[source]
+        why: Cause,
+    },
     /// The certificate has expired.
     #[error("the certificate in {} is not valid now (from {from} to {to}); check this machine's clock, or issue a new one with `troupe ca issue`", path.display())]
     NotValidNow { path: PathBuf, from: String, to: String },
@@ -61,17 +67,25 @@ pub enum Error {
          issue`), or use the ca.pem of the CA that issued it",
         cert.display(), ca.display()
     )]
-    NotOfThisCa { cert: PathBuf, ca: PathBuf, why: String },
+    NotOfThisCa {
+        cert: PathBuf,
+        ca: PathBuf,
+        #[source]
+        why: Cause,
+    },
     #[error(
         "the key in {} does not belong to the certificate in {}; use the pair that one `troupe ca issue` \
          created, or issue both again",
         key.display(), cert.display()
     )]
     WrongKey { key: PathBuf, cert: PathBuf },
-    #[error("cannot create a certificate: {why}")]
-    Issue { why: String },
+    #[error("cannot create a certificate: {source}")]
+    Issue { source: rcgen::Error },
     #[error("refused the certificate request: {why}")]
-    Request { why: String },
+    Request {
+        #[source]
+        why: Cause,
+    },
     #[error(transparent)]
     Name(#[from] InvalidPeerName),
     #[error("cannot listen on {addr}: {source} (another process may use it; see cluster.listen)")]

@@ -2,13 +2,14 @@
 
 use std::path::Path;
 
+use common::error::Cause;
 use rustls_pki_types::pem::{self, PemObject};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 
 use crate::Error;
 
-pub(crate) fn bad_file(path: &Path, why: impl ToString) -> Error {
-    Error::BadFile { path: path.to_owned(), why: why.to_string() }
+pub(crate) fn bad_file(path: &Path, why: impl Into<Cause>) -> Error {
+    Error::BadFile { path: path.to_owned(), why: why.into() }
 }
 
 pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {

@@ -7,6 +7,7 @@
 use std::io::{self, Read, Write};
 use std::sync::Arc;
 
+use common::error::Cause;
 use sha2::{Digest, Sha256};
 
 use super::BackupError;
@@ -154,8 +155,8 @@ pub(super) fn read(mut input: impl Read) -> Result<(Vec<Part>, u64), BackupError
     }
 }
 
-pub(super) fn damaged(why: impl ToString) -> BackupError {
-    BackupError::Damaged { why: why.to_string() }
+pub(super) fn damaged(why: impl Into<Cause>) -> BackupError {
+    BackupError::Damaged { why: why.into() }
 }
 
 fn read_error(error: io::Error) -> BackupError {

@@ -9,6 +9,7 @@ mod state;
 
 use std::io::{self, Read};
 
+use common::error::Cause;
 use domain::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -36,7 +37,10 @@ pub enum BackupError {
         known: u32,
     },
     #[error("it is damaged: {why}; use another backup, or take a new one with `troupe cluster backup FILE`")]
-    Damaged { why: String },
+    Damaged {
+        #[source]
+        why: Cause,
+    },
     /// The checksum is correct, but this release cannot decode the state in the file.
     #[error(
         "cannot read the state in the backup: {why}. Troupe {version} made the backup; use that release, or \

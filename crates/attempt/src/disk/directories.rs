@@ -11,6 +11,7 @@ use std::os::unix::fs::{DirBuilderExt, FileExt, FileTypeExt, MetadataExt, OpenOp
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use common::error::with_context;
 use containers::Mount;
 use domain::{AttemptId, Fence};
 use job_protocol::docker_wire;
@@ -246,10 +247,8 @@ impl AttemptDirectory {
     pub(crate) async fn owner(&self) -> io::Result<Option<(u32, u32)>> {
         // The init created the spool as the job's user.
         let spool = tokio::fs::symlink_metadata(&self.spool).await.map_err(|error| {
-            io::Error::new(
-                error.kind(),
-                format!("cannot find the job's user from {}: {error}", self.spool.display()),
-            )
+            let context = format!("cannot find the job's user from {}", self.spool.display());
+            io::Error::new(error.kind(), with_context(context, error))
         })?;
         Ok((spool.uid() != rustix::process::geteuid().as_raw()).then(|| (spool.uid(), spool.gid())))
     }

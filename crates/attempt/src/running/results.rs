@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use domain::{Artifact, Outcome, Release};
 use storage::artifacts::Selection;
-use storage::artifacts::named::SUMMARY;
 use storage::traced::blocking;
 
 use super::attempt::RunningAttempt;
@@ -130,7 +129,8 @@ async fn store_summaries(running: &mut RunningAttempt) -> Vec<Artifact> {
     let stored = blocking(move || {
         let store = |(step, text): (u16, String)| {
             let domain::Blob { size, digest } = blobs.put(text.as_bytes())?;
-            let (path, name) = (format!("step-{}.md", step + 1), SUMMARY.to_owned());
+            let path = format!("step-{}.md", step + 1);
+            let name = domain::STEP_SUMMARY.to_owned();
             Ok::<_, std::io::Error>(Artifact { path, name, size, digest })
         };
         texts.into_iter().map(store).collect::<Result<Vec<_>, _>>()

@@ -38,10 +38,10 @@ impl Index {
                 let row =
                     select.query_row([id], |row| Ok((row.get::<_, i64>(0)?, row.get::<_, Vec<u8>>(1)?)));
                 let (key, frame) =
-                    row.optional()?.ok_or_else(|| Error::Damaged("a group is missing".to_owned()))?;
+                    row.optional()?.ok_or_else(|| Error::Damaged("a group is missing".into()))?;
                 // The frame was decoded when it was added.
                 let group =
-                    ArchivedGroup::from_frame(&frame).map_err(|error| Error::Damaged(error.to_string()))?;
+                    ArchivedGroup::from_frame(&frame).map_err(|error| Error::Damaged(error.into()))?;
                 found.push((key as LogIndex, group));
             }
             Ok(found)

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use async_stream::try_stream;
 use bytes::Bytes;
+use common::error::Cause;
 use domain::NodeId;
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, TryStreamExt};
@@ -39,9 +40,15 @@ pub enum FetchError {
     Unreachable(transport::Error),
     /// Any other failure. Holds the HTTP library's error or the other node's error message.
     #[error("{0}")]
-    Broken(String),
+    Broken(#[source] Cause),
     #[error("timed out waiting {} for its answer", common::duration::format(.0.as_millis() as u64))]
     TimedOut(Duration),
+}
+
+impl FetchError {
+    pub fn broken(cause: impl Into<Cause>) -> Self {
+        Self::Broken(cause.into())
+    }
 }
 
 impl From<FetchError> for io::Error {
@@ -56,7 +63,7 @@ impl From<io::Error> for FetchError {
         match error.kind() {
             io::ErrorKind::NotFound => Self::NotFound,
             io::ErrorKind::StorageFull => Self::DiskFull,
-            _ => broken(error),
+            _ => Self::broken(error),
         }
     }
 }
@@ -128,7 +135,7 @@ pub(super) async fn handshake(
         .keep_alive_while_idle(true)
         .handshake(TokioIo::new(link))
         .await
-        .map_err(broken)?;
+        .map_err(FetchError::broken)?;
     Ok((sender, connection.boxed()))
 }
 
@@ -140,17 +147,17 @@ pub(super) async fn send(
 ) -> Result<ByteStream, FetchError> {
     let request =
         Request::builder().method(wanted.method()).uri(format!("http://node{prefix}{}", wanted.path()));
-    let response = sender.send_request(request.body(Empty::new()).map_err(broken)?);
+    let response = sender.send_request(request.body(Empty::new()).map_err(FetchError::broken)?);
     let response = tokio::time::timeout(timeout, response)
         .await
         .map_err(|_| FetchError::TimedOut(timeout))?
-        .map_err(broken)?;
+        .map_err(FetchError::broken)?;
     match response.status() {
         StatusCode::OK => Ok(response.into_body().into_data_stream().map_err(io::Error::other).boxed()),
         StatusCode::NOT_FOUND => Err(FetchError::NotFound),
         StatusCode::INSUFFICIENT_STORAGE => Err(FetchError::DiskFull),
         StatusCode::BAD_GATEWAY => Err(FetchError::NotLinked),
-        status => Err(broken(format!("status {status}"))),
+        status => Err(FetchError::broken(format!("status {status}"))),
     }
 }
 
@@ -172,7 +179,7 @@ async fn fetch_below(
     let (mut sender, mut connection) = handshake(link, timeout).await?;
     let mut body = tokio::select! {
         body = send(&mut sender, prefix, wanted, timeout) => body?,
-        ended = &mut connection => return Err(broken(format!("the connection ended: {ended:?}"))),
+        ended = &mut connection => return Err(FetchError::broken(format!("the connection ended: {ended:?}"))),
     };
     // Reading the stream drives the connection. Dropping the stream closes it.
     let bytes = try_stream! {
@@ -195,8 +202,4 @@ async fn fetch_below(
         }
     };
     Ok(bytes.boxed())
-}
-
-fn broken(error: impl ToString) -> FetchError {
-    FetchError::Broken(error.to_string())
 }

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use cluster_state::ClusterState;
+use common::error::with_context;
 use domain::{AttemptId, CopyLocation, LogRemoval};
 use futures::{StreamExt, TryStreamExt, stream};
 use storage::blobs::ByteStream;
@@ -254,7 +255,8 @@ impl LogReader {
             return Ok(());
         }
         self.storage.parts.replica.current().await.map_err(|error| {
-            io::Error::other(format!("cannot tell whether attempt {} still runs: {error}", self.attempt))
+            let context = format!("cannot tell whether attempt {} still runs", self.attempt);
+            io::Error::other(with_context(context, error))
         })
     }
 

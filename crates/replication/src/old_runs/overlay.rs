@@ -123,7 +123,7 @@ impl Progress {
     fn gap(&self, state: &ClusterState) -> Option<HistoryError> {
         let runs =
             self.missing.keys().filter_map(|key| state.history.get(key)).map(|one| u64::from(one.runs)).sum();
-        self.missing.values().next().map(|why| HistoryError::Unreadable { runs, why: why.clone() })
+        self.missing.values().next().map(|why| HistoryError::Unreadable { runs, why: why.to_string() })
     }
 }
 

@@ -248,7 +248,7 @@ impl Peers for Shared {
             }
             let mut away = self.away.subscribe();
             if away.borrow().contains(&node) {
-                return Err(FetchError::Broken("connection refused".to_owned()));
+                return Err(FetchError::broken("connection refused"));
             }
             let shelf = self.nodes.lock().unwrap()[&node].clone();
             let cut = async move { drop(away.wait_for(|away| away.contains(&node)).await) };

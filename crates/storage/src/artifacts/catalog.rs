@@ -7,7 +7,6 @@ use cluster_state::JobView;
 use domain::{Artifact, ArtifactEntry, AttemptId, JobId, RunId, TEST_RESULTS};
 
 use super::Contents;
-use super::named::SUMMARY;
 
 #[derive(Debug, Clone)]
 pub struct ListedArtifact {
@@ -55,7 +54,9 @@ pub fn attempt_artifacts(state: &JobView, id: AttemptId) -> Vec<ListedArtifact> 
     let loose = loose.filter(|one| !state.artifacts().contains(&(id, one.name.as_str().into())));
     let packed = state.artifacts_of(id).map(|(name, entry)| ListedArtifact::packed(id, name, entry));
     let mut all: Vec<_> = loose.chain(packed).collect();
-    all.sort_by_key(|one| (!one.name.is_empty(), one.name == SUMMARY, one.entry.map(|entry| entry.id)));
+    all.sort_by_key(|one| {
+        (!one.name.is_empty(), one.name == domain::STEP_SUMMARY, one.entry.map(|entry| entry.id))
+    });
     all
 }
 
@@ -80,7 +81,9 @@ pub fn run_artifacts(
         .artifacts_of_run(run)
         .into_iter()
         .map(|(name, (id, entry))| ListedArtifact::packed(id, name, entry));
-    let named =
-        loose.chain(unreported).chain(packed).filter(|one| !matches!(one.name.as_str(), "" | SUMMARY));
+    let named = loose
+        .chain(unreported)
+        .chain(packed)
+        .filter(|one| !matches!(one.name.as_str(), "" | domain::STEP_SUMMARY));
     named.map(|one| (one.name.clone(), one)).collect()
 }

@@ -5,6 +5,7 @@ use std::io::{self, BufRead, Read, Write};
 use std::os::fd::BorrowedFd;
 use std::path::Path;
 
+use common::error::with_context;
 use futures::{StreamExt, TryStreamExt};
 use rustix::fs::{AtFlags, Gid, Mode, OFlags, Uid, fchmod, fchown, openat, unlinkat};
 use rustix::io::Errno;
@@ -28,7 +29,8 @@ impl Reader {
         let (mut data, mut files) = (SyncIoBridge::new(StreamReader::new(data)), self.files(""));
         while let Some(file) = runtime.block_on(files.try_next())? {
             let mut bytes = data.by_ref().take(file.size);
-            write(&file, &mut bytes).map_err(|e| io::Error::new(e.kind(), format!("{}: {e}", file.path)))?;
+            write(&file, &mut bytes)
+                .map_err(|e| io::Error::new(e.kind(), with_context(file.path.as_str(), e)))?;
             if bytes.limit() > 0 || cancel.is_cancelled() {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }

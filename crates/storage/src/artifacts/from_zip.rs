@@ -1,10 +1,10 @@
 //! Stores the files of a zip that a job uploaded. Nothing in the zip is trusted. Blocking.
 
 use std::collections::BTreeMap;
-use std::fmt::Display;
 use std::fs::File;
-use std::io::BufReader;
+use std::io::{self, BufReader};
 
+use common::error::{Cause, with_context};
 use domain::Pack;
 use zip::read::{Config, ZipFileEntry, ZipReadOptions};
 use zip::unstable::read::ZipIterable;
@@ -32,7 +32,7 @@ pub fn pack_zip(zip: File, limits: Limits, blobs: &Blobs, watcher: ProgressCallb
     let mut packer = Packer::new(blobs, limits, watcher)?;
     for (path, entry) in files {
         let mode = entry.unix_mode().filter(|mode| mode & 0o777 != 0 && !entry.is_symlink()).unwrap_or(0o644);
-        let unreadable = |error| bad_zip(format!("{path}: {error}"));
+        let unreadable = |error: io::Error| bad_zip(with_context(path.as_str(), error));
         let file = entry.with_reader(&mut zip, ZipReadOptions::new()).map_err(|e| unreadable(e.into()))?;
         packer.add(&path, mode, file, unreadable)?;
     }
@@ -74,6 +74,6 @@ fn list(zip: &mut BufReader<File>, limits: Limits) -> Result<BTreeMap<String, Zi
     }
 }
 
-fn bad_zip(why: impl Display) -> Error {
-    Error::BadZip { why: why.to_string() }
+fn bad_zip(why: impl Into<Cause>) -> Error {
+    Error::BadZip { why: why.into() }
 }

@@ -99,7 +99,7 @@ impl Globs {
         for (includes, base, pattern) in patterns {
             let too_large = |limit: PatternLimit| Error::BadPattern {
                 pattern: pattern.chars().take(200).collect(),
-                why: limit.to_string(),
+                why: limit.into(),
             };
             budget.take(pattern).map_err(too_large)?;
             accepted.push((includes, base, pattern));
@@ -163,8 +163,7 @@ pub(super) fn literal_prefix(pattern: &str) -> Vec<String> {
 }
 
 fn compile_glob_set(base: &Path, pattern: &str, system: System) -> Result<GlobSet, Error> {
-    let bad =
-        |error: globset::Error| Error::BadPattern { pattern: pattern.to_owned(), why: error.to_string() };
+    let bad = |error: globset::Error| Error::BadPattern { pattern: pattern.to_owned(), why: error.into() };
     let parts: Vec<_> = pattern.split('/').filter(|part| !matches!(*part, "" | ".")).collect();
     let base = PathBuf::from(globset::escape(&base.to_string_lossy()).replace('\\', "\\\\"));
     let plain = parts.iter().fold(base, |path, part| path.join(part)).to_string_lossy().into_owned();

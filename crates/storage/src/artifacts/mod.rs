@@ -25,6 +25,8 @@ pub mod upload_record;
 use std::io;
 use std::path::Path;
 
+use common::error::Cause;
+
 pub use extract::write_file;
 pub use from_zip::pack_zip;
 pub use globs::{PatternBudget, PatternLimit};
@@ -43,7 +45,11 @@ pub use upload_record::{FILE as UPLOAD_RECORD_FILE, record_uploads, recorded_upl
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("artifact pattern {pattern:?} is not a valid glob: {why}")]
-    BadPattern { pattern: String, why: String },
+    BadPattern {
+        pattern: String,
+        #[source]
+        why: Cause,
+    },
     #[error("cannot use the path {path:?}: {why}")]
     BadPath { path: String, why: &'static str },
     /// The name could escape its directory, or contains forbidden characters such as terminal control codes.
@@ -58,7 +64,10 @@ pub enum Error {
     #[error("cannot keep more than 1000 files or 256 KiB of paths for a job until all nodes are upgraded")]
     TooManyLoose,
     #[error("cannot read the zip: {why}")]
-    BadZip { why: String },
+    BadZip {
+        #[source]
+        why: Cause,
+    },
     #[error("cannot {action} {path}: {source}")]
     Io { path: String, action: &'static str, source: io::Error },
 }

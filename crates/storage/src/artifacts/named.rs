@@ -13,9 +13,6 @@ const MAX_NAME_BYTES: usize = 255;
 /// Characters that some file systems do not allow in a name.
 const FORBIDDEN_CHARS: [char; 7] = ['"', ':', '<', '>', '|', '*', '?'];
 
-/// The artifact that contains the step summaries. Nobody can upload or download an artifact with this name.
-pub const SUMMARY: &str = domain::STEP_SUMMARY;
-
 /// # Errors
 /// [`Error::BadName`] if the name is empty, too long, reserved, or contains a forbidden character.
 pub fn check_name(name: &str) -> Result<(), Error> {
@@ -30,7 +27,7 @@ pub fn check_name(name: &str) -> Result<(), Error> {
     if name.contains(FORBIDDEN_CHARS) || name.contains(['/', '\\']) {
         return bad("a name has none of \" : < > | * ? / \\");
     }
-    if name.eq_ignore_ascii_case(SUMMARY) {
+    if name.eq_ignore_ascii_case(domain::STEP_SUMMARY) {
         return bad("this name is reserved for step summaries");
     }
     match path_problem(name) {

@@ -1,5 +1,6 @@
 //! Chooses artifacts by their names, with the rules of `minimatch`, which `actions/download-artifact` uses. Pure.
 
+use common::error::Cause;
 use regex::Regex;
 
 use super::{Error, PatternBudget};
@@ -16,14 +17,14 @@ impl NamePattern {
     /// # Errors
     /// [`Error::BadPattern`] if the pattern is invalid, unsupported or too large.
     pub fn new(pattern: &str) -> Result<Self, Error> {
-        let bad = |why: String| Error::BadPattern { pattern: pattern.chars().take(200).collect(), why };
-        PatternBudget::default().take(pattern).map_err(|limit| bad(limit.to_string()))?;
+        let bad = |why: Cause| Error::BadPattern { pattern: pattern.chars().take(200).collect(), why };
+        PatternBudget::default().take(pattern).map_err(|limit| bad(limit.into()))?;
         let glob = pattern.trim_start_matches('!');
         let is_negated = (pattern.len() - glob.len()) % 2 == 1;
         // Artifact names contain no slashes, so a leading `**/` has no effect.
         let glob = glob.trim_start_matches("**/");
-        let regex = Regex::new(&format!("^(?:{})$", glob_to_regex(glob).map_err(|why| bad(why.to_owned()))?));
-        let regex = regex.map_err(|_| bad("a bracket is not closed, or a range is wrong".to_owned()))?;
+        let regex = Regex::new(&format!("^(?:{})$", glob_to_regex(glob).map_err(|why| bad(why.into()))?));
+        let regex = regex.map_err(|_| bad("a bracket is not closed, or a range is wrong".into()))?;
         Ok(Self { regex, is_negated, matches_leading_dot: glob.starts_with('.') })
     }
 

@@ -178,7 +178,10 @@ impl Search<'_> {
                 return if is_wanted { self.add(&origin.path, &real, &stat) } else { Ok(()) };
             }
             Target::Found(real, _) if origin.links().any(|link| link.starts_with(&real)) => LINK_LOOP,
-            Target::Found(..) if origin.links().count() > MAX_LINKS => TOO_MANY_LINKS,
+            Target::Found(..) if origin.links().count() > MAX_LINKS => {
+                self.left_out.add(self.view, &origin.path, TOO_MANY_LINKS);
+                return Ok(());
+            }
             Target::Found(real, _) | Target::Missing(real, _)
                 if real != origin.path && self.needs_fetch(&origin, &real) =>
             {
@@ -189,7 +192,7 @@ impl Search<'_> {
             Target::Outside => "the link leads out of the workspace",
             Target::Loop => LINK_LOOP,
         };
-        if origin.parent.is_none() || why == TOO_MANY_LINKS || self.rules.selects(&origin.path, false) {
+        if origin.parent.is_none() || self.rules.selects(&origin.path, false) {
             self.left_out.add(self.view, &origin.path, why);
         }
         Ok(())

@@ -299,9 +299,7 @@ impl SpoolCopier {
         bytes: &[u8],
         progress: &CopyProgress,
     ) -> Result<Option<(wire::Frame, usize)>, Error> {
-        let Some((frame, len)) =
-            wire::Frame::decode(bytes).map_err(|error| self.spool.bad(error.to_string()))?
-        else {
+        let Some((frame, len)) = wire::Frame::decode(bytes).map_err(|error| self.spool.bad(error))? else {
             return Ok(None);
         };
         let output = matches!(frame.kind, wire::FrameKind::Stdout(_) | wire::FrameKind::Stderr(_));

@@ -27,6 +27,7 @@ use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use common::error::Cause;
 use domain::AttemptId;
 use tokio::sync::watch;
 
@@ -49,7 +50,11 @@ pub enum Error {
     Io { path: PathBuf, action: &'static str, source: std::io::Error },
     /// The spool contains data that the container's init process never writes.
     #[error("spool {}: {why}", path.display())]
-    BadSpool { path: PathBuf, why: String },
+    BadSpool {
+        path: PathBuf,
+        #[source]
+        why: Cause,
+    },
     /// A secret could not be masked.
     #[error("{why}; no more output is shown, because it could reveal secrets")]
     Unmasked {

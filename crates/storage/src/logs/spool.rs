@@ -4,6 +4,7 @@
 use std::io;
 use std::path::PathBuf;
 
+use common::error::Cause;
 use rustix::fs::{FallocateFlags, OFlags};
 
 use super::Error;
@@ -30,7 +31,7 @@ impl Spool {
         let failed = |action| move |source| Error::Io { path: self.path.clone(), action, source };
         let file = match open_spool(&self.path, OFlags::RDONLY) {
             Ok(Some(file)) => file,
-            Ok(None) => return Err(self.bad("it is not a regular file".to_owned())),
+            Ok(None) => return Err(self.bad("it is not a regular file")),
             Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
             Err(source) => return Err(failed("open")(source)),
         };
@@ -61,7 +62,7 @@ impl Spool {
     }
 
     /// Builds the error for a spool with invalid contents.
-    pub(super) fn bad(&self, why: String) -> Error {
-        Error::BadSpool { path: self.path.clone(), why }
+    pub(super) fn bad(&self, why: impl Into<Cause>) -> Error {
+        Error::BadSpool { path: self.path.clone(), why: why.into() }
     }
 }

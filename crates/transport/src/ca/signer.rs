@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use common::error::Cause;
 use rcgen::{
     CertificateParams, CertificateSigningRequestParams, DnType, ExtendedKeyUsagePurpose, Issuer, KeyPair,
     KeyUsagePurpose, PublicKeyData,
@@ -19,6 +20,7 @@ use time::OffsetDateTime;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::{CERTIFICATE_DAYS, CLUSTER_DNS, fingerprint, issue_error, request_for, set_validity};
+use crate::pem::bad_file;
 use crate::{Error, Files, PeerName};
 
 pub const MAX_REQUEST_BYTES: usize = 16 * 1024;
@@ -47,23 +49,19 @@ pub fn check_request(csr_pem: &str) -> Result<(), Error> {
 }
 
 fn read_request(csr_pem: &str) -> Result<CertificateSigningRequestParams, Error> {
-    let refused = |why: String| Error::Request { why };
+    let refused = |why: Cause| Error::Request { why };
     if csr_pem.len() > MAX_REQUEST_BYTES {
         let why = format!("it is too large: {} bytes, the limit is {MAX_REQUEST_BYTES}", csr_pem.len());
-        return Err(refused(why));
+        return Err(refused(why.into()));
     }
-    let der = CertificateSigningRequestDer::from_pem_slice(csr_pem.as_bytes())
-        .map_err(|e| refused(e.to_string()))?;
+    let der =
+        CertificateSigningRequestDer::from_pem_slice(csr_pem.as_bytes()).map_err(|e| refused(e.into()))?;
     // Parsing also verifies the request's signature.
-    CertificateSigningRequestParams::from_der(&der).map_err(|e| refused(e.to_string()))
+    CertificateSigningRequestParams::from_der(&der).map_err(|e| refused(e.into()))
 }
 
 fn read(path: &Path) -> Result<String, Error> {
     fs::read_to_string(path).map_err(|source| Error::File { action: "read", path: path.to_owned(), source })
-}
-
-fn bad_file(path: &Path, why: String) -> Error {
-    Error::BadFile { path: path.to_owned(), why }
 }
 
 impl Signer {
@@ -75,11 +73,11 @@ impl Signer {
     /// certificate has expired.
     pub fn load(ca: &Path, key: &Path) -> Result<Self, Error> {
         let bundle = read(ca)?;
-        let pair = KeyPair::from_pem(&read(key)?).map_err(|e| bad_file(key, e.to_string()))?;
+        let pair = KeyPair::from_pem(&read(key)?).map_err(|e| bad_file(key, e))?;
         let mut refused = Error::WrongKey { key: key.to_owned(), cert: ca.to_owned() };
         for der in CertificateDer::pem_slice_iter(bundle.as_bytes()) {
-            let der = der.map_err(|e| bad_file(ca, e.to_string()))?;
-            let (_, parsed) = X509Certificate::from_der(&der).map_err(|e| bad_file(ca, e.to_string()))?;
+            let der = der.map_err(|e| bad_file(ca, e))?;
+            let (_, parsed) = X509Certificate::from_der(&der).map_err(|e| bad_file(ca, e))?;
             if parsed.public_key().subject_public_key.data.as_ref() != pair.der_bytes() {
                 continue;
             }
@@ -133,9 +131,8 @@ impl Signer {
     /// Returns a new certificate for a node's name and key if less than a third of the usual lifetime is left, and the
     /// CA lasts longer. Also replaces one that is not valid yet, because a wrong clock has dated it. The key stays, so that only one file changes.
     pub fn renew(&self, Files { cert, key, .. }: &Files) -> Result<Option<String>, Error> {
-        let der = CertificateDer::from_pem_slice(read(cert)?.as_bytes())
-            .map_err(|e| bad_file(cert, e.to_string()))?;
-        let (_, old) = X509Certificate::from_der(&der).map_err(|e| bad_file(cert, e.to_string()))?;
+        let der = CertificateDer::from_pem_slice(read(cert)?.as_bytes()).map_err(|e| bad_file(cert, e))?;
+        let (_, old) = X509Certificate::from_der(&der).map_err(|e| bad_file(cert, e))?;
         let until = old.validity().not_after.to_datetime();
         let now = OffsetDateTime::from((self.now)());
         let ends_soon = until < self.until && (until - now).whole_days() < CERTIFICATE_DAYS / 3;
@@ -144,8 +141,8 @@ impl Signer {
             return Ok(None);
         }
         let name = old.subject().iter_common_name().find_map(|name| name.as_str().ok()?.parse().ok());
-        let name = name.ok_or_else(|| bad_file(cert, "it names no node".to_owned()))?;
-        let key = KeyPair::from_pem(&read(key)?).map_err(|e| bad_file(key, e.to_string()))?;
+        let name = name.ok_or_else(|| bad_file(cert, "it names no node"))?;
+        let key = KeyPair::from_pem(&read(key)?).map_err(|e| bad_file(key, e))?;
         self.sign(&request_for(&name, &key)?.csr_pem, &name, CERTIFICATE_DAYS).map(Some)
     }
 

@@ -11,7 +11,6 @@ use domain::{Artifact, Job, JobId, Right};
 use futures::TryStreamExt;
 use futures::future::join_all;
 use maud::{Markup, html};
-use storage::artifacts::named::SUMMARY;
 use storage::blobs::Source as _;
 
 use super::RunPage;
@@ -69,7 +68,8 @@ impl RunPage<'_> {
         let (mut all, mut total) = (Vec::new(), 0);
         for (id, job) in self.queries.jobs_of(self.id) {
             let Some(attempt) = self.queries.attempt(job.attempt_id(id)) else { continue };
-            let files: Vec<_> = attempt.artifacts.iter().filter(|file| file.name == SUMMARY).collect();
+            let files: Vec<_> =
+                attempt.artifacts.iter().filter(|file| file.name == domain::STEP_SUMMARY).collect();
             if !files.is_empty() {
                 total += files.iter().map(|file| file.size).sum::<u64>();
                 all.push(self.summary(

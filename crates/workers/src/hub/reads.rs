@@ -90,7 +90,7 @@ impl BulkService for ReadableBlobs {
                 state.copies.get(&blob.digest).is_some_and(|copies| copies.size == blob.size)
                     && View::of(state, self.worker.id, &lock(&self.worker.other_runs)).may_read(&blob.digest)
             };
-            if !self.hub.holds(may_read).await.map_err(|error| FetchError::Broken(error.to_string()))? {
+            if !self.hub.holds(may_read).await.map_err(FetchError::broken)? {
                 return Err(FetchError::NotFound);
             }
             Ok(self.hub.parts.storage.read(blob, start..end).await?)
