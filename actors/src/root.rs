@@ -69,9 +69,9 @@ impl std::fmt::Debug for Handle {
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("failed to start the actors: {why}")]
+#[error("failed to start the actors: {source}")]
 pub struct StartError {
-    pub why: String,
+    pub source: ractor::SpawnErr,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -135,7 +135,7 @@ async fn start_tree(parts: ActorDependencies, peer: Option<Handler>) -> Result<H
     }));
     let board = policy.board.clone();
     let (root, root_exit) =
-        Supervisor::start(policy, children).await.map_err(|e| StartError { why: e.to_string() })?;
+        Supervisor::start(policy, children).await.map_err(|source| StartError { source })?;
     Ok(Handle {
         node,
         boot,

@@ -61,7 +61,7 @@ pub fn start(log: &config::Log) -> Result<(), Error> {
         config::LogFormat::Text => builder.try_init(),
         config::LogFormat::Json => builder.json().try_init(),
     };
-    started.map_err(|why| Error::AlreadySetUp { why: why.to_string() })?;
+    started.map_err(|source| Error::AlreadySetUp { source })?;
     for (target, moved_to) in moved_submodules(&log.level) {
         tracing::warn!(
             "log.level names {target}, whose code is now in {moved_to} and may have another name there"
@@ -88,8 +88,7 @@ fn filter(level: &str) -> Result<EnvFilter, Error> {
     let moved = directives_for_moved_targets(level).join(",");
     // Always enable the access log's target, so that `log.access` works at any default level.
     let directives = format!("{LIBRARY_DEFAULTS},{ACCESS_TARGET}=info,{moved},{level},{LIBRARY_LIMITS}");
-    EnvFilter::try_new(directives)
-        .map_err(|why| Error::InvalidLevel { level: level.to_owned(), why: why.to_string() })
+    EnvFilter::try_new(directives).map_err(|source| Error::InvalidLevel { level: level.to_owned(), source })
 }
 
 /// For each directive in `level` that covers a renamed target, returns a copy with the target's current name.

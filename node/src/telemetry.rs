@@ -3,6 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use api::WEBHOOKS;
+use common::error::Cause;
 use metrics::{counter, describe_counter, describe_gauge, describe_histogram, gauge};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use tokio::net::TcpListener;
@@ -34,16 +35,16 @@ const COUNT_BUCKETS: [f64; 11] = [1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 128.0, 2
 /// An error in setting up logging or metrics.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("invalid log.level {level:?}: {why}")]
-    InvalidLevel { level: String, why: String },
-    #[error("telemetry is already set up: {why}")]
-    AlreadySetUp { why: String },
+    #[error("invalid log.level {level:?}: {source}")]
+    InvalidLevel { level: String, source: tracing_subscriber::filter::ParseError },
+    #[error("telemetry is already set up: {source}")]
+    AlreadySetUp { source: Cause },
 }
 
 /// Installs the global Prometheus recorder. Fails if a recorder is already installed.
 pub fn start_metrics() -> Result<PrometheusHandle, Error> {
     let already_set_up =
-        |why: metrics_exporter_prometheus::BuildError| Error::AlreadySetUp { why: why.to_string() };
+        |error: metrics_exporter_prometheus::BuildError| Error::AlreadySetUp { source: error.into() };
     let handle = PrometheusBuilder::new()
         .set_buckets(&BUCKETS)
         .and_then(|b| b.set_buckets_for_metric(Matcher::Suffix(COUNT_SUFFIX.to_owned()), &COUNT_BUCKETS))

@@ -73,7 +73,7 @@ impl IntoProblem for forge_sync::Error {
             Self::Refused(refusal) => refusal.into(),
             Self::Propose(error) => error.into_problem(),
             Self::Git(_) | Self::TooManyRefs(_) => Problem::new(Code::Conflict, self.to_string()),
-            Self::Node(why) => Problem::new(Code::Conflict, why),
+            Self::Node(error) => Problem::new(Code::Conflict, error.to_string()),
         }
     }
 }

@@ -145,7 +145,7 @@ impl EventStream {
             match self.read().await {
                 Ok(event) if event.kind == "error" => {
                     let addr = self.client.addr().to_owned();
-                    self.reconnect(Failure::ConnectionBroken { addr, why: event.data }).await?;
+                    self.reconnect(Failure::ConnectionBroken { addr, source: event.data.into() }).await?;
                 }
                 Ok(event) => {
                     self.backoff.reset();
@@ -194,14 +194,14 @@ impl EventStream {
             }
         };
         loop {
-            if let Some(event) = parser.next().map_err(|error| self.client.bad_answer(error.to_string()))? {
+            if let Some(event) = parser.next().map_err(|error| self.client.bad_answer(error))? {
                 return Ok(event);
             }
             match self.client.next_bytes(stream).await? {
                 Some(bytes) => parser.push(&bytes),
                 None => {
-                    let why = "the stream ended too early".to_owned();
-                    return Err(Failure::ConnectionBroken { addr: self.client.addr().to_owned(), why });
+                    let source = "the stream ended too early".into();
+                    return Err(Failure::ConnectionBroken { addr: self.client.addr().to_owned(), source });
                 }
             }
         }

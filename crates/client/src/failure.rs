@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use common::error::Cause;
 use domain::{AttemptId, JobId, RunId};
 
 use super::reference::RunName;
@@ -18,8 +19,8 @@ pub enum Failure {
     Problem(#[from] api_model::Problem),
     #[error("cannot reach {tried}; is a node running there? (--addr, TROUPE_ADDR)")]
     Unreachable { tried: String, tls_errors: Vec<rustls::Error> },
-    #[error("invalid address {addr:?}: {why}; use http://HOST:PORT (--addr, TROUPE_ADDR)")]
-    InvalidAddress { addr: String, why: String },
+    #[error("invalid address {addr:?}: {source}; use http://HOST:PORT (--addr, TROUPE_ADDR)")]
+    InvalidAddress { addr: String, source: Cause },
     #[error("{name} is running, but not with this data directory; check --config, or stop that node first")]
     NodeStillRunning { name: String },
     #[error("invalid name {found:?}")]
@@ -46,12 +47,12 @@ pub enum Failure {
     NoForge,
     #[error("choose one of the connected forges with --connection: {names}")]
     SeveralForges { names: String },
-    #[error("no answer from {addr}: {why}; the change may or may not have been made")]
-    Unanswered { addr: String, why: String },
-    #[error("{addr} did not answer as Troupe's API does: {why}")]
-    BadAnswer { addr: String, why: String },
-    #[error("the connection to {addr} broke: {why}")]
-    ConnectionBroken { addr: String, why: String },
+    #[error("no answer from {addr}: {source}; the change may or may not have been made")]
+    Unanswered { addr: String, source: Cause },
+    #[error("{addr} did not answer as Troupe's API does: {source}")]
+    BadAnswer { addr: String, source: Cause },
+    #[error("the connection to {addr} broke: {source}")]
+    ConnectionBroken { addr: String, source: Cause },
     #[error("lost the shell: {why}")]
     ShellCutOff { why: String },
     #[error("cannot create an HTTP client: {0}")]
@@ -98,8 +99,8 @@ pub enum Failure {
     NoTerminal,
     #[error("the id follows the command, as in `troupe delivery cancel ID`")]
     IdAndCommand,
-    #[error("cannot use {} as certificate authority: {why} (--ca-cert, TROUPE_CA_CERT)", path.display())]
-    CaCert { path: PathBuf, why: String },
+    #[error("cannot use {} as certificate authority: {source} (--ca-cert, TROUPE_CA_CERT)", path.display())]
+    CaCert { path: PathBuf, source: Cause },
     #[error("attempt {attempt} has no artifact {path:?}")]
     NoArtifact { attempt: AttemptId, path: String },
     #[error("refused to write the artifact {path:?}: {why}")]
@@ -125,8 +126,8 @@ pub enum Failure {
          set it to {old} in the configuration, and shorten it afterwards if you want to. Nothing was changed"
     )]
     ShorterRetention { name: &'static str, own: u64, old: u64 },
-    #[error("{addr} sent an incomplete or invalid backup: {why}; nothing was kept")]
-    BadBackup { addr: String, why: String },
+    #[error("{addr} sent an incomplete or invalid backup: {source}; nothing was kept")]
+    BadBackup { addr: String, source: Cause },
     #[error("timed out waiting for {what}; see the nodes' logs for the reason")]
     FailoverTimeout { what: &'static str },
     #[error("{command:?} ended with {status}")]
@@ -135,8 +136,8 @@ pub enum Failure {
     Checkout(#[from] super::workflow_run::checkout::Error),
     #[error("{file}: no run, because {why}; use --event for another event, or --input to run it by hand")]
     NoRun { file: String, why: String },
-    #[error("cannot create the run: {why}")]
-    RunNotCreated { why: String },
+    #[error("cannot create the run: {source}")]
+    RunNotCreated { source: Cause },
     /// The run cannot be created because of a mistake in the options or the workflow file.
     #[error("cannot create the run: {why}")]
     WrongInput { why: String },
@@ -152,7 +153,11 @@ pub enum Failure {
     NeedsLinux { what: &'static str },
     /// The code of a node has failed. This crate does not know its errors.
     #[error("{error}")]
-    Node { error: Box<dyn std::error::Error + Send + Sync>, exit_code: u8 },
+    Node {
+        #[source]
+        error: Cause,
+        exit_code: u8,
+    },
     #[error("interrupted before the run ended")]
     Interrupted,
     #[error("cannot write: {0}")]

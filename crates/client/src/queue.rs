@@ -93,7 +93,7 @@ async fn print_policy(client: &Client, json: bool) -> Result<(), Failure> {
         return output::print_json(&answer);
     }
     let policy = answer.parse()?;
-    let text = toml::to_string(&policy).map_err(|error| client.bad_answer(error.to_string()))?;
+    let text = toml::to_string(&policy).map_err(|error| client.bad_answer(error))?;
     text.lines().try_for_each(output::print)
 }
 

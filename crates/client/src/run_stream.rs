@@ -29,7 +29,7 @@ impl RunStream {
     /// Returns the run's next state. After a reconnect, the previous state may be returned again.
     pub async fn next(&mut self) -> Result<RunView, Failure> {
         let event = self.stream.next().await?;
-        serde_json::from_str(&event.data).map_err(|error| self.client.bad_answer(error.to_string()))
+        serde_json::from_str(&event.data).map_err(|error| self.client.bad_answer(error))
     }
 
     /// Waits until the given job has finished, and returns the run's state at that point.

@@ -50,7 +50,7 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
                 name: Some(name).filter(|name| !name.is_empty()),
             };
             let text = client.send(&ApiRequest::new(&get)).await?.text().await;
-            output::print(&text.map_err(|error| client.broken_connection(&error))?)?;
+            output::print(&text.map_err(|error| client.broken_connection(error))?)?;
         }
         Command::Key if json => output::print_json(&client.call(&ListProvenanceKeys {}).await?)?,
         Command::Key => {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use clock::now;
 use cluster_state::ClusterState;
+use common::error::with_context;
 use common::tasks::TaskBoard;
 use domain::{ConnectionSettings, ContactKind, Reply, RepoId, Sealed};
 use forge_api::ForgeClient;
@@ -119,7 +120,7 @@ impl Connector {
 
     pub(crate) fn open(&self, scope: &str, purpose: Purpose<'_>, sealed: &Sealed) -> Result<String, Error> {
         let opened = self.0.settings.vault.open(scope, purpose, &sealed.0);
-        opened.map_err(|why| Error::Node(format!("cannot open a secret of the connection: {why}")))
+        opened.map_err(|why| Error::Node(with_context("cannot open a secret of the connection", why)))
     }
 
     /// Shows the result of a webhook, fetch or commit status on the repository's page, unless that shows the same

@@ -1,5 +1,6 @@
 //! Why work with a connection failed.
 
+use common::error::Cause;
 use domain::Refusal;
 use raft_store::ProposeError;
 
@@ -18,12 +19,12 @@ pub enum Error {
     TooManyRefs(usize),
     /// This node lacks a key or certificates.
     #[error("{0}")]
-    Node(String),
+    Node(#[source] Cause),
 }
 
 impl Error {
-    pub(crate) fn node(why: impl std::fmt::Display) -> Self {
-        Self::Node(why.to_string())
+    pub(crate) fn node(source: impl Into<Cause>) -> Self {
+        Self::Node(source.into())
     }
 
     pub(crate) fn not_found(what: &str, id: impl std::fmt::Display) -> Self {

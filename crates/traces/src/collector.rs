@@ -63,7 +63,7 @@ impl Collector {
             .user_agent(concat!("Troupe-OTLP-Exporter-Rust/", env!("CARGO_PKG_VERSION")))
             .timeout(TIMEOUT)
             .build()
-            .map_err(|error| SettingsError::Client { why: root_cause(&error) })?;
+            .map_err(SettingsError::Client)?;
         let mut headers = settings.headers.clone();
         headers.insert(CONTENT_TYPE, HeaderValue::from_static(PROTOBUF));
         Ok(Self { client, url: settings.url.clone(), headers })

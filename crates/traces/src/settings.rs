@@ -49,8 +49,8 @@ pub enum SettingsError {
         "{variable} is {found:?}, but Troupe sends only http/protobuf, which collectors take on port 4318"
     )]
     Protocol { variable: &'static str, found: String },
-    #[error("cannot create an HTTP client: {why}")]
-    Client { why: String },
+    #[error("cannot create an HTTP client: {}", egress::http::root_cause(.0))]
+    Client(#[source] reqwest::Error),
 }
 
 /// A variable of the environment that is set.

@@ -9,6 +9,7 @@ use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
 use client::host::BackupArgs;
+use common::error::{Cause, with_context};
 use futures::TryStreamExt;
 use raft_store::backup::{Backup, BackupError, Contents};
 use reqwest::Response;
@@ -167,11 +168,11 @@ async fn copy_checked<W: Write + Send + 'static>(
     if let Some(error) = failed {
         return Err(error.into());
     }
-    let bad = |why| Failure::BadBackup { addr: client.addr().to_owned(), why };
+    let bad = |source: Cause| Failure::BadBackup { addr: client.addr().to_owned(), source };
     match read {
         Ok(contents) => Ok((to, contents)),
-        Err(BackupError::Read(error)) => Err(bad(format!("the connection broke: {error}"))),
-        Err(error) => Err(bad(error.to_string())),
+        Err(BackupError::Read(error)) => Err(bad(with_context("the connection broke", error))),
+        Err(error) => Err(bad(error.into())),
     }
 }
 

@@ -9,6 +9,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use common::error::with_context;
 use raft_store::backup::NODE_FILES;
 use serde_json::json;
 
@@ -37,7 +38,7 @@ pub async fn run(client: &Client, path: &Path, json: bool) -> Result<u8, Failure
     let token = client.call_with(&CreateToken {}, &request).await?.parse()?;
     let ticket = token.token.parse().map_err(|why| Error::DataDir {
         path: data.clone(),
-        source: std::io::Error::other(format!("cannot use the join token from the cluster: {why}")),
+        source: std::io::Error::other(with_context("cannot use the join token from the cluster", why)),
     })?;
     let aside = set_aside(data, &[&config.cluster.cert, &config.cluster.key])?;
     drop(lock);

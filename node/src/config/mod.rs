@@ -19,6 +19,7 @@ mod worker;
 use std::path::{Path, PathBuf};
 
 pub(crate) use client::labels;
+use common::error::Cause;
 use containers::Reachable;
 use figment::Figment;
 use figment::providers::{Env, Format, Serialized};
@@ -116,8 +117,8 @@ pub enum Error {
         expected: String,
     },
     /// The node's attributes, taints or devices are invalid. `table` is the TOML table that has the mistake.
-    #[error("configuration: [{table}]: {why}")]
-    Table { table: String, why: String },
+    #[error("configuration: [{table}]: {source}")]
+    Table { table: String, source: Cause },
 }
 
 /// A TOML provider for figment. Its built-in provider would pull in a second version of the `toml` crate.

@@ -46,8 +46,8 @@ impl Pools {
         let Some((name, _)) = self.providers.iter().find(|(_, provider)| provider.parse().is_none()) else {
             return Ok(());
         };
-        let why = "set either command, or secret_file and a url with http or https".to_owned();
-        Err(Error::Table { table: format!("pools.providers.{}", name.escape_debug()), why })
+        let source = "set either command, or secret_file and a url with http or https".into();
+        Err(Error::Table { table: format!("pools.providers.{}", name.escape_debug()), source })
     }
 
     pub(crate) fn parsed(&self) -> providers::Providers {

@@ -125,13 +125,11 @@ impl Node {
         let mut seen = BTreeSet::new();
         for (kind, devices) in &self.devices {
             let table = format!("node.devices.{}", kind.escape_debug());
-            devices
-                .check(&mut seen)
-                .map_err(|error| super::Error::Table { table, why: error.to_string() })?;
+            devices.check(&mut seen).map_err(|error| super::Error::Table { table, source: error.into() })?;
         }
         self.traits()
             .check()
-            .map_err(|error| super::Error::Table { table: "node".to_owned(), why: error.to_string() })
+            .map_err(|error| super::Error::Table { table: "node".to_owned(), source: error.into() })
     }
 }
 

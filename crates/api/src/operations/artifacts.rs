@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use common::error::with_context;
 use domain::AttemptId;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
@@ -107,7 +108,10 @@ fn list_files<'a>(
 
 async fn open(queries: &RunQueries, api: &Api, artifact: &ListedArtifact) -> io::Result<Reader> {
     let opened = Reader::open(Arc::new(queries.storage(api)), artifact.contents.clone()).await;
-    opened.map_err(|e| io::Error::new(e.kind(), format!("cannot list the artifact {:?}: {e}", artifact.name)))
+    opened.map_err(|error| {
+        let context = format!("cannot list the artifact {:?}", artifact.name);
+        io::Error::new(error.kind(), with_context(context, error))
+    })
 }
 
 /// Finds the artifact that the request's `name` parameter selects.

@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use common::error::Cause;
 use domain::ParseIdError;
 use futures::{Stream, StreamExt};
 use reqwest::{Certificate, Response, StatusCode};
@@ -74,7 +75,7 @@ impl Client {
         }
         let http = match ca {
             Some(path) => trust_only(builder, path)
-                .map_err(|error| Failure::CaCert { path: path.to_owned(), why: error.to_string() })?,
+                .map_err(|error| Failure::CaCert { path: path.to_owned(), source: error.into() })?,
             None => builder.build()?,
         };
         Ok(Self { http, addrs: addrs.into(), addr_index: Arc::default(), token: token.into() })
@@ -200,13 +201,14 @@ impl Client {
                         root_cause(&error)
                     }
                     failed => {
-                        let why = failed
-                            .and_then(Result::err)
-                            .map_or(FROZEN_REASON.to_owned(), |it| root_cause(&it));
+                        let source: Cause = match failed {
+                            Some(Err(error)) => RequestError(error).into(),
+                            _ => FROZEN_REASON.into(),
+                        };
                         if !is_repeatable {
-                            return Err(Failure::Unanswered { addr, why });
+                            return Err(Failure::Unanswered { addr, source });
                         }
-                        why
+                        source.to_string()
                     }
                 }
             };
@@ -251,12 +253,12 @@ impl Client {
         body: &mut (impl Stream<Item = reqwest::Result<Bytes>> + Unpin),
     ) -> Result<Option<Bytes>, Failure> {
         let frozen =
-            || Failure::ConnectionBroken { addr: self.addr().to_owned(), why: FROZEN_REASON.to_owned() };
+            || Failure::ConnectionBroken { addr: self.addr().to_owned(), source: FROZEN_REASON.into() };
         self.unless_frozen(body.next())
             .await
             .ok_or_else(frozen)?
             .transpose()
-            .map_err(|error| self.broken_connection(&error))
+            .map_err(|error| self.broken_connection(error))
     }
 
     async fn check_status(&self, response: Response) -> Result<Response, Failure> {
@@ -275,31 +277,35 @@ impl Client {
 
     /// Reads the JSON body of a response.
     pub async fn read<T>(&self, response: Response) -> Result<Reply<T>, Failure> {
-        self.parse_reply(&response.bytes().await.map_err(|error| self.broken_connection(&error))?)
+        self.parse_reply(&response.bytes().await.map_err(|error| self.broken_connection(error))?)
     }
 
     pub fn parse_reply<T>(&self, json: &[u8]) -> Result<Reply<T>, Failure> {
-        let json = serde_json::from_slice(json).map_err(|error| self.bad_answer(error.to_string()))?;
+        let json = serde_json::from_slice(json).map_err(|error| self.bad_answer(error))?;
         Ok(Reply::new(json, self.addr()))
     }
 
     /// Parses an id that the API returned. An invalid id is reported as a bad response.
     pub fn parse_id<T: FromStr<Err = ParseIdError>>(&self, text: &str) -> Result<T, Failure> {
-        text.parse().map_err(|error: ParseIdError| self.bad_answer(error.to_string()))
+        text.parse().map_err(|error: ParseIdError| self.bad_answer(error))
     }
 
     /// Builds a [`Failure::BadAnswer`] for the current address.
     #[must_use]
-    pub fn bad_answer(&self, why: String) -> Failure {
-        Failure::BadAnswer { addr: self.addr().to_owned(), why }
+    pub fn bad_answer(&self, source: impl Into<Cause>) -> Failure {
+        Failure::BadAnswer { addr: self.addr().to_owned(), source: source.into() }
     }
 
     /// Builds a [`Failure::ConnectionBroken`] for the current address.
     #[must_use]
-    pub fn broken_connection(&self, error: &reqwest::Error) -> Failure {
-        Failure::ConnectionBroken { addr: self.addr().to_owned(), why: root_cause(error) }
+    pub fn broken_connection(&self, error: reqwest::Error) -> Failure {
+        Failure::ConnectionBroken { addr: self.addr().to_owned(), source: RequestError(error).into() }
     }
 }
+
+#[derive(Debug, thiserror::Error)]
+#[error("{}", root_cause(.0))]
+struct RequestError(#[source] reqwest::Error);
 
 /// Why a file cannot serve as the certificate authority.
 #[derive(Debug, thiserror::Error)]
@@ -311,7 +317,7 @@ enum CaCertError {
     #[error("it has no certificate in PEM format")]
     Empty,
     #[error("{}", root_cause(.0))]
-    Tls(reqwest::Error),
+    Tls(#[source] reqwest::Error),
 }
 
 fn trust_only(builder: reqwest::ClientBuilder, ca: &Path) -> Result<reqwest::Client, CaCertError> {
@@ -342,13 +348,13 @@ pub fn base_urls(addrs: &[String], ca: Option<&Path>) -> Result<Vec<String>, Fai
 /// Validates an address and converts it to a base URL, adding `scheme` if the address has none.
 fn base_url(addr: &str, scheme: &str) -> Result<String, Failure> {
     let whole = if addr.contains("://") { addr.to_owned() } else { format!("{scheme}://{addr}") };
-    let bad = |why: String| Failure::InvalidAddress { addr: addr.to_owned(), why };
-    let url = url::Url::parse(&whole).map_err(|error| bad(error.to_string()))?;
+    let bad = |source: Cause| Failure::InvalidAddress { addr: addr.to_owned(), source };
+    let url = url::Url::parse(&whole).map_err(|error| bad(error.into()))?;
     if !matches!(url.scheme(), "http" | "https") {
-        return Err(bad(format!("the scheme must be http or https, not {}", url.scheme())));
+        return Err(bad(format!("the scheme must be http or https, not {}", url.scheme()).into()));
     }
     if url.query().is_some() || url.fragment().is_some() {
-        return Err(bad("it must not have a query or a fragment".to_owned()));
+        return Err(bad("it must not have a query or a fragment".into()));
     }
     Ok(whole.trim_end_matches('/').to_owned())
 }
@@ -391,6 +397,14 @@ mod tests {
             assert!(matches!(client(&[bad]), Err(Failure::InvalidAddress { .. })), "{bad}");
         }
         assert!(matches!(Client::new(&[], "two\nlines"), Err(Failure::InvalidToken)));
+    }
+
+    #[test]
+    fn invalid_address_keeps_its_cause_and_prints_it_once() {
+        let failure = base_url("a:99999", "http").unwrap_err();
+        let cause = std::error::Error::source(&failure).unwrap();
+        assert_eq!(cause.downcast_ref::<url::ParseError>(), Some(&url::ParseError::InvalidPort));
+        assert_eq!(failure.to_string().matches("invalid port number").count(), 1, "{failure}");
     }
 
     #[tokio::test]

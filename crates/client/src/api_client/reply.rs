@@ -32,7 +32,7 @@ impl<T> Reply<T> {
 
     fn parse_as<U: DeserializeOwned>(&self) -> Result<U, Failure> {
         U::deserialize(&self.json)
-            .map_err(|error| Failure::BadAnswer { addr: self.addr.clone(), why: error.to_string() })
+            .map_err(|error| Failure::BadAnswer { addr: self.addr.clone(), source: error.into() })
     }
 }
 

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use artifact_formats::StreamSplitter;
 use artifact_formats::zip::read_zip_entry_header;
+use common::error::with_context;
 use domain::AttemptId;
 use futures::{StreamExt, TryStreamExt};
 use reqwest::Response;
@@ -83,7 +84,7 @@ pub async fn save_zip(
     }
     let mut file = create_temporary(to.parent().unwrap_or(to), None)?;
     let mut response = request_zip(client, attempt, name).await?;
-    while let Some(bytes) = response.chunk().await.map_err(|error| client.broken_connection(&error))? {
+    while let Some(bytes) = response.chunk().await.map_err(|error| client.broken_connection(error))? {
         file.write_all(&bytes)?;
     }
     let size = file.as_file().metadata()?.len();
@@ -137,7 +138,7 @@ impl PartialFile<'_> {
             name: name_parameter(&self.listed.name),
         };
         let mut response = client.send(&ApiRequest::new(&file)).await?;
-        while let Some(bytes) = response.chunk().await.map_err(|error| client.broken_connection(&error))? {
+        while let Some(bytes) = response.chunk().await.map_err(|error| client.broken_connection(error))? {
             self.write(&bytes)?;
         }
         Ok(())
@@ -145,8 +146,8 @@ impl PartialFile<'_> {
 
     async fn extract_from(&mut self, client: &Client, zip: &mut StreamSplitter) -> Result<(), Failure> {
         let broken = |error: io::Error| match error.downcast() {
-            Ok(error) => client.broken_connection(&error),
-            Err(error) => client.bad_answer(format!("cannot read the zip: {error}")),
+            Ok(error) => client.broken_connection(error),
+            Err(error) => client.bad_answer(with_context("cannot read the zip", error)),
         };
         let next =
             read_zip_entry_header(zip).await.map_err(broken)?.filter(|(path, _)| *path == self.listed.path);

@@ -94,7 +94,10 @@ impl LogReader {
     async fn write(&self, attempt: AttemptId, response: Response, offset: &mut u64) -> Result<(), Failure> {
         let kind = response.headers().get(CONTENT_TYPE);
         let is_text = !kind.is_some_and(|kind| kind.as_bytes().starts_with(b"text/event-stream"));
-        let broken = |why| Failure::ConnectionBroken { addr: self.client.addr().to_owned(), why };
+        let broken = |why: String| Failure::ConnectionBroken {
+            addr: self.client.addr().to_owned(),
+            source: why.into(),
+        };
         let (mut stream, mut parser) = (response.bytes_stream(), Parser::default());
         while let Some(bytes) = self.client.next_bytes(&mut stream).await? {
             if is_text {
@@ -103,9 +106,7 @@ impl LogReader {
                 continue;
             }
             parser.push(&bytes);
-            while let Some(event) =
-                parser.next().map_err(|error| self.client.bad_answer(error.to_string()))?
-            {
+            while let Some(event) = parser.next().map_err(|error| self.client.bad_answer(error))? {
                 match event.kind.as_str() {
                     "end" => return Ok(()),
                     "error" => return Err(broken(event.data)),
@@ -220,7 +221,7 @@ impl LogReader {
 
     /// Passes a log event to the sink, skipping bytes and step events that were already written.
     fn handle_event(&self, attempt: AttemptId, event: &Event, offset: &mut u64) -> Result<(), Failure> {
-        let number = || event.data.parse::<u64>().map_err(|error| self.client.bad_answer(error.to_string()));
+        let number = || event.data.parse::<u64>().map_err(|error| self.client.bad_answer(error));
         match event.kind.as_str() {
             "start" => {
                 *offset = number()?;
@@ -242,8 +243,8 @@ impl LogReader {
                 }
             }
             "step" => {
-                let step: StepEvent = serde_json::from_str(&event.data)
-                    .map_err(|error| self.client.bad_answer(error.to_string()))?;
+                let step: StepEvent =
+                    serde_json::from_str(&event.data).map_err(|error| self.client.bad_answer(error))?;
                 // A resumed stream repeats earlier step events.
                 let key = (attempt, step.step, step.outcome.is_some());
                 if self.steps.borrow_mut().insert(key) {
@@ -257,8 +258,7 @@ impl LogReader {
 
     /// Decodes an output event into its start offset and bytes. The event's id is the end offset.
     fn decode_output(&self, event: &Event) -> Result<(u64, Vec<u8>), Failure> {
-        let bytes =
-            STANDARD.decode(&event.data).map_err(|error| self.client.bad_answer(error.to_string()))?;
+        let bytes = STANDARD.decode(&event.data).map_err(|error| self.client.bad_answer(error))?;
         let next = event.id.as_deref().and_then(|id| id.parse::<u64>().ok());
         let begin = next.and_then(|next| next.checked_sub(bytes.len() as u64));
         let begin = begin

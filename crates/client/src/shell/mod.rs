@@ -53,7 +53,7 @@ pub async fn run(client: &Client, args: Args, json: bool) -> Result<u8, Failure>
         parser: Default::default(),
     };
     let ShellEventView::Opened { shell, step, kept_until } = events.next().await? else {
-        return Err(client.bad_answer("the shell did not begin with its id".to_owned()));
+        return Err(client.bad_answer("the shell did not begin with its id"));
     };
     if is_interactive {
         let end = kept_until.map_or("with it".to_owned(), |_| times::relative(kept_until));
@@ -127,9 +127,7 @@ struct Events {
 impl Events {
     async fn next(&mut self) -> Result<ShellEventView, Failure> {
         loop {
-            if let Some(event) =
-                self.parser.next().map_err(|error| self.client.bad_answer(error.to_string()))?
-            {
+            if let Some(event) = self.parser.next().map_err(|error| self.client.bad_answer(error))? {
                 return self.client.parse_reply(event.data.as_bytes())?.parse();
             }
             let bytes = self.client.next_bytes(&mut self.body).await?;
@@ -152,8 +150,7 @@ impl Events {
                 ShellEventView::Exit { code } => return Ok(code),
                 ShellEventView::Error { detail } => return Err(Failure::ShellCutOff { why: detail }),
             };
-            let mut bytes =
-                STANDARD.decode(data).map_err(|error| self.client.bad_answer(error.to_string()))?;
+            let mut bytes = STANDARD.decode(data).map_err(|error| self.client.bad_answer(error))?;
             if let Some(repair) = &mut repairs[usize::from(is_error)] {
                 bytes = repair.push(&bytes).into_bytes();
             }

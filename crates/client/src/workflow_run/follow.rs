@@ -112,7 +112,7 @@ fn read_steps(state: &ClusterState, job: JobId) -> Vec<StepSpec> {
 }
 
 fn stream_ended_early() -> Failure {
-    Failure::RunNotCreated { why: "its events ended before the run did".to_owned() }
+    Failure::RunNotCreated { source: "its events ended before the run did".into() }
 }
 
 async fn cancel(client: &Client, run: RunId, force: bool) -> Result<(), Failure> {

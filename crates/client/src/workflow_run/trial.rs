@@ -36,7 +36,7 @@ pub async fn run(client: &Client, args: &Args, workflow: &[u8], json: bool) -> R
     };
     let followed = async {
         let run =
-            started.await?.pop().ok_or_else(|| Failure::RunNotCreated { why: "it has no run".to_owned() })?;
+            started.await?.pop().ok_or_else(|| Failure::RunNotCreated { source: "it has no run".into() })?;
         output::notice(&format!("trial {}: {}/runs/{}", run_view::label(&run), client.addr(), run.id));
         let (id, to) =
             (client.parse_id(&run.id)?, if json { OutputStream::Stderr } else { OutputStream::Stdout });

@@ -35,7 +35,7 @@ pub struct MetricChange {
 pub async fn fetch(url: &str) -> Result<Samples, Failure> {
     let client = Client::new(&[url.to_owned()], "")?;
     let answer = client.send(&ApiRequest::get_base_url()).await?;
-    let text = answer.text().await.map_err(|error| client.broken_connection(&error))?;
+    let text = answer.text().await.map_err(|error| client.broken_connection(error))?;
     Ok(Samples::parse(&text))
 }
 

@@ -170,7 +170,7 @@ impl Submitter {
             }
             Self::Http(client, Version::HTTP_2) => Err(Failure::InvalidAddress {
                 addr: client.addr().to_owned(),
-                why: "--http2 does not support HTTPS".to_owned(),
+                source: "--http2 does not support HTTPS".into(),
             }),
             Self::Http(..) | Self::Links(_) => {
                 self.connect().await?;

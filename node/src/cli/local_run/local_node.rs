@@ -66,7 +66,7 @@ pub async fn check_engine(config: &mut Config) -> Result<(), Error> {
     if config.runner.executor == config::Executor::Fake {
         return Ok(());
     }
-    let unusable = |error: containers::Error| Error::Engine { why: error.to_string() };
+    let unusable = |source| Error::Engine { source };
     let engine = DockerEngine::connect(NodeId(rand::random()), PathBuf::new()).map_err(unusable)?;
     let rootless = engine.is_rootless().await.map_err(unusable)?;
     engine.check_installation().await.map_err(Error::Installation)?;
@@ -179,7 +179,7 @@ impl Leftovers {
                 return Err(Error::CleanupFailed {
                     node: self.node,
                     dir: self.dir.clone(),
-                    why: error.to_string(),
+                    source: error.into(),
                 });
             }
             tokio::time::sleep(CLEANUP_RETRY_DELAY).await;
@@ -222,7 +222,7 @@ fn connect_engine(
         config::Executor::Fake => Ok(None),
         config::Executor::Docker => {
             let engine = DockerEngine::connect(node, init_binary::path(&dir.join(abandoned::DATA_DIR)));
-            engine.map(Some).map_err(|error| Error::Engine { why: error.to_string() })
+            engine.map(Some).map_err(|source| Error::Engine { source })
         }
     }
 }

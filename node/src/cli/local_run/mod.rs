@@ -12,6 +12,7 @@ mod trigger;
 use std::rc::Rc;
 
 use client::workflow_run::{Args, artifacts, follow, print_result, reduce_to_job, secrets, working_tree};
+use common::error::Cause;
 use domain::{DeliveryId, DeliveryState, Event, Reply, RepoName, RunId, Timestamp};
 use sha2::{Digest as _, Sha256};
 use state_machine::Command;
@@ -192,10 +193,10 @@ async fn deliver(
     event: Event,
     workflow: &str,
 ) -> Result<DeliveryId, Failure> {
-    let not_created = |why: String| Failure::RunNotCreated { why };
+    let not_created = |source: Cause| Failure::RunNotCreated { source };
     let state = node.store.state();
     let known = state.repos.iter().find(|(_, known)| known.name == *repo);
-    let (repo, _) = known.ok_or_else(|| not_created("its repository is unknown".to_owned()))?;
+    let (repo, _) = known.ok_or_else(|| not_created("its repository is unknown".into()))?;
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
     let id = DeliveryId::from_parts(Timestamp(now.as_millis() as u64), rand::random());
     let command = Command::from(state_machine::AcceptDelivery {
@@ -206,10 +207,10 @@ async fn deliver(
         event,
         only_path: workflow.to_owned(),
     });
-    match node.store.propose(command).await.map_err(|error| not_created(error.to_string()))?.reply {
+    match node.store.propose(command).await.map_err(|error| not_created(error.into()))?.reply {
         Reply::Delivery { id, .. } => Ok(id),
-        Reply::Refused(refusal) => Err(not_created(refusal.to_string())),
-        other => Err(not_created(format!("{other:?}"))),
+        Reply::Refused(refusal) => Err(not_created(refusal.into())),
+        other => Err(not_created(format!("{other:?}").into())),
     }
 }
 
@@ -222,16 +223,18 @@ async fn wait_for_run(node: &NodeHandle, id: DeliveryId) -> Result<RunId, Failur
         let state = node.store.state();
         match state.deliveries.get(&id).map(|delivery| &delivery.state) {
             Some(DeliveryState::Expanded { runs, reason }) => {
-                let none = || Failure::RunNotCreated { why: format!("the event started no run: {reason}") };
+                let none = || Failure::RunNotCreated {
+                    source: format!("the event started no run: {reason}").into(),
+                };
                 return runs.first().copied().ok_or_else(none);
             }
             Some(DeliveryState::Pending { reason, .. }) if !reason.is_empty() => {
-                return Err(Failure::RunNotCreated { why: reason.to_string() });
+                return Err(Failure::RunNotCreated { source: reason.to_string().into() });
             }
             _ => {}
         }
         if applied.changed().await.is_err() {
-            return Err(Failure::RunNotCreated { why: "the node in this process ended".to_owned() });
+            return Err(Failure::RunNotCreated { source: "the node in this process ended".into() });
         }
     }
 }

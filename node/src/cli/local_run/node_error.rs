@@ -2,15 +2,16 @@
 
 use std::path::PathBuf;
 
+use common::error::Cause;
 use domain::NodeId;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error(
-        "cannot use the Docker engine, which jobs need: {why}; start it or set DOCKER_HOST, and check that \
+        "cannot use the Docker engine, which jobs need: {source}; start it or set DOCKER_HOST, and check that \
          `docker ps` works as this user"
     )]
-    Engine { why: String },
+    Engine { source: containers::Error },
     #[error(transparent)]
     Installation(containers::Error),
     #[error("cannot create a directory for this run in {}: {source} (see TMPDIR)", path.display())]
@@ -21,9 +22,9 @@ pub enum Error {
     )]
     NotReady { seconds: u64, path: PathBuf },
     #[error(
-        "cannot remove all that this run created: {why}; what is left is {}, and what `docker ps -a`, \
+        "cannot remove all that this run created: {source}; what is left is {}, and what `docker ps -a`, \
          `docker network ls` and `docker volume ls` list, each with `--filter label=troupe.node={node}`",
         dir.display()
     )]
-    CleanupFailed { node: NodeId, dir: PathBuf, why: String },
+    CleanupFailed { node: NodeId, dir: PathBuf, source: Cause },
 }
