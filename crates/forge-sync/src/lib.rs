@@ -11,6 +11,7 @@ mod error;
 mod job_tokens;
 mod missed_changes;
 mod missed_deliveries;
+mod organizations;
 mod people;
 mod polling;
 mod repos;

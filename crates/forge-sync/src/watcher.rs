@@ -1,7 +1,7 @@
 //! The leader's regular work for one connection: tries its credentials, enables organisations, follows renames,
 //! finds missed changes and renews people who are away.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use std::time::Duration;
 use clock::now;
 use cluster_state::ClusterState;
 use common::tasks::{Task, TaskBoard};
-use domain::{ContactKind, Fence, Reply, RepoId, Timestamp};
+use domain::{ContactKind, Fence, RepoId, Timestamp};
 use forge::Forge;
 use forge_api::Error::{RateLimited, Unavailable};
 use forge_api::ForgeRepo;
@@ -18,6 +18,7 @@ use tokio::time::Instant;
 
 use crate::missed_changes::{Findings, MissedChanges};
 use crate::missed_deliveries::MissedDeliveries;
+use crate::organizations::OrganizationSync;
 use crate::{Connector, Error, Server};
 
 /// People who send no requests are renewed this rarely. That keeps their roles from expiring, so they can still
@@ -35,8 +36,6 @@ const WEBHOOK_REPAIR_PAUSE: Duration = Duration::from_secs(3600);
 const MAX_REPOS_PER_TICK: usize = 5;
 /// A new leader checks this many repositories of an App at once, and spreads the rest because of the rate limit.
 const MAX_REPOS_CHECKED_AT_START: usize = 100;
-/// The longest delay before an organisation or a repository that cannot be enabled is tried again.
-const MAX_RETRY_ROUNDS: u32 = 30;
 const MAX_PROBLEMS_SHOWN: usize = 3;
 
 /// All delays are fractions of the interval between two checks of a repository, which is five minutes.
@@ -69,33 +68,6 @@ impl Pace {
     }
 }
 
-/// A step that failed, and is not tried in every round.
-struct Failure {
-    why: String,
-    delay: Duration,
-    retry_at: Instant,
-}
-
-impl Failure {
-    fn new(why: String, previous: Option<&Self>, pace: Pace) -> Self {
-        let delay = previous.map_or(pace.round(), |previous| previous.delay * 2);
-        let delay = delay.min(pace.round() * MAX_RETRY_ROUNDS);
-        Self { why, delay, retry_at: Instant::now() + delay }
-    }
-
-    fn is_waiting(&self) -> bool {
-        Instant::now() < self.retry_at
-    }
-}
-
-/// What keeps an organisation's repositories from being enabled.
-#[derive(Default)]
-struct OrganizationFailures {
-    listing: Option<Failure>,
-    /// By the forge's id.
-    repos: BTreeMap<u64, Failure>,
-}
-
 struct Watcher {
     connector: Connector,
     tasks: TaskBoard,
@@ -110,7 +82,7 @@ struct Watcher {
     /// When each repository's webhook was last created again.
     repaired: HashMap<RepoId, Instant>,
     missed_changes: HashMap<RepoId, MissedChanges>,
-    organizations: HashMap<String, OrganizationFailures>,
+    organizations: HashMap<String, OrganizationSync>,
     missed_deliveries: MissedDeliveries,
     next_fetch: Instant,
     /// Why the last try to fetch missed deliveries has failed.
@@ -128,7 +100,7 @@ impl Connector {
         interval: Duration,
         tasks: TaskBoard,
     ) -> Infallible {
-        let (checked, lacks_webhook, pace) = (HashMap::new(), HashSet::new(), Pace(interval));
+        let pace = Pace(interval);
         let next_round = Instant::now();
         let mut watcher = Watcher {
             connector: self,
@@ -137,8 +109,8 @@ impl Connector {
             version,
             pace,
             next_round,
-            checked,
-            lacks_webhook,
+            checked: HashMap::new(),
+            lacks_webhook: HashSet::new(),
             repaired: HashMap::new(),
             missed_changes: HashMap::new(),
             organizations: HashMap::new(),
@@ -299,71 +271,11 @@ impl Watcher {
         }
         problems.extend(self.fetch_problem.clone());
         for organization in &server.settings.enable_all {
-            let mut failures = self.organizations.remove(organization).unwrap_or_default();
-            self.enable_organization(&server, organization, &mut failures).await;
-            problems
-                .extend(failures.listing.iter().chain(failures.repos.values()).map(|one| one.why.clone()));
-            self.organizations.insert(organization.clone(), failures);
+            let sync = self.organizations.entry(organization.clone()).or_default();
+            sync.enable_new_repos(&server, organization, self.pace.round(), &mut self.lacks_webhook).await;
+            problems.extend(sync.problems());
         }
         Ok((problems, is_down))
-    }
-
-    async fn enable_organization(
-        &mut self,
-        server: &Server,
-        organization: &str,
-        failures: &mut OrganizationFailures,
-    ) {
-        if failures.listing.as_ref().is_some_and(Failure::is_waiting) {
-            return;
-        }
-        let previous = failures.listing.take();
-        let repos = match server.organization_repos(organization).await {
-            Ok(repos) => repos,
-            Err(error) => {
-                failures.listing = Some(Failure::new(error.to_string(), previous.as_ref(), self.pace));
-                return;
-            }
-        };
-        let mut earlier = std::mem::take(&mut failures.repos);
-        for repo in repos {
-            let state = self.connector.state();
-            let known = repo.full_name.parse().ok().and_then(|name| state.find_repo(&name));
-            // Only an administrator may enable a repository that was registered by hand.
-            if known.is_some_and(|(_, known)| known.trust.forge_id.is_none())
-                || state.linked_repos.contains(&(Arc::clone(&self.name), repo.id))
-            {
-                continue;
-            }
-            let failure = match earlier.remove(&repo.id) {
-                Some(failure) if failure.is_waiting() => failure,
-                previous => {
-                    let Err(error) = self.enable(server, &repo).await else { continue };
-                    Failure::new(
-                        format!("cannot enable {}: {error}", repo.full_name),
-                        previous.as_ref(),
-                        self.pace,
-                    )
-                }
-            };
-            failures.repos.insert(repo.id, failure);
-        }
-    }
-
-    async fn enable(&mut self, server: &Server, repo: &ForgeRepo) -> Result<(), Error> {
-        let Reply::Repo { id, existed } =
-            self.connector.commit(server.enable_command(repo, None).await?.0).await?
-        else {
-            return Ok(());
-        };
-        tracing::info!(repository = repo.full_name, "enabled a repository of an organisation");
-        self.lacks_webhook.insert(id);
-        server.set_up(id, repo).await?;
-        self.lacks_webhook.remove(&id);
-        if !existed && let Some(notice) = server.take_over(id, repo).await {
-            tracing::info!(repository = repo.full_name, "{notice}");
-        }
-        Ok(())
     }
 
     async fn check_repo(&mut self, forge_id: u64, id: RepoId, patience: Duration) -> Result<Findings, Error> {
