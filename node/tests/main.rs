@@ -56,6 +56,7 @@ mod failures;
 mod forge_deployments;
 mod github_connection;
 mod github_support;
+mod grant_rules;
 mod grants;
 mod hooks;
 mod identity;

@@ -30,7 +30,8 @@ pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<
     };
     let mut tick = tokio::time::interval(queue.options.reconcile);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut polls, mut running) = (JoinSet::<EndedPoll>::new(), HashSet::new());
+    let mut polls = JoinSet::<EndedPoll>::new();
+    let mut running = HashSet::new();
     let mut last_polls = HashMap::<RepoId, Instant>::new();
     // The repositories whose last poll has failed, each with the version of its settings at that time.
     let mut failed = HashMap::<RepoId, Fence>::new();
@@ -57,15 +58,16 @@ pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<
         }
         let polled = state.repos.iter().filter(|(id, repo)| *repo.poll_seconds > 0 && !running.contains(*id));
         let mut due = Vec::from_iter(polled.filter_map(|(id, repo)| {
-            let (last, interval) =
-                (last_polls.get(id).copied(), Duration::from_secs((*repo.poll_seconds).into()));
+            let last = last_polls.get(id).copied();
+            let interval = Duration::from_secs((*repo.poll_seconds).into());
             last.is_none_or(|last| last.elapsed() >= interval).then_some((last, *id, repo.version))
         }));
         due.sort_unstable();
         for (_, id, version) in due.into_iter().take(MAX_POLLS - running.len()) {
             running.insert(id);
             last_polls.insert(id, Instant::now());
-            let (connector, mirrors) = (queue.connector.clone(), mirrors.clone());
+            let connector = queue.connector.clone();
+            let mirrors = mirrors.clone();
             polls.spawn(async move {
                 EndedPoll { repo: id, version, result: Box::pin(connector.poll(&mirrors, id)).await }
             });

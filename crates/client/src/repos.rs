@@ -367,12 +367,9 @@ async fn list(client: &Client, limit: Limit, json: bool) -> Result<(), Failure> 
         output::warn(
             repo.inactive.iter().map(|why| format!("{} starts no runs, because it is {why}", repo.name)),
         );
-        for (kind, contact) in
-            repo.contacts.all().into_iter().chain([("deployment report", repo.contacts.deployment.as_ref())])
-        {
-            let failed = contact.filter(|contact| contact.error.is_some());
-            output::warn(failed.map(|contact| contacts::describe(&repo.name, kind, contact)));
-        }
+        output::warn(
+            repo.contacts.failed().map(|(kind, contact)| contacts::describe(&repo.name, kind, contact)),
+        );
     }
     Ok(())
 }

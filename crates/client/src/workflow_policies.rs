@@ -64,10 +64,14 @@ const FORMAT: ListFormat<'_, WorkflowPolicyView> = ListFormat {
     row: &WorkflowPolicyView::into_row,
 };
 
-async fn set(client: &Client, args: SetArgs, json: bool) -> Result<(), Failure> {
-    let SetArgs { repos, events, actions, pinned, permissions, report_only, keep } = args;
-    let all = if keep { client.get(&ListWorkflowPolicies {}).await?.items } else { Vec::new() };
-    let kept = all.into_iter().find(|policy| policy.repos == repos).map(limits_of).unwrap_or_default();
+async fn find_limits(client: &Client, repos: &str) -> Result<Option<WorkflowLimits>, Failure> {
+    let all = client.get(&ListWorkflowPolicies {}).await?.items;
+    Ok(all.into_iter().find(|policy| policy.repos == repos).map(limits_of))
+}
+
+/// `kept` gives the limits that no option names.
+async fn set(client: &Client, args: SetArgs, kept: WorkflowLimits, json: bool) -> Result<(), Failure> {
+    let SetArgs { repos, events, actions, pinned, permissions, report_only, .. } = args;
     let limits = WorkflowLimits {
         events: events.or(kept.events),
         actions: actions.or(kept.actions),
@@ -89,22 +93,16 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
         Command::Show { repos } => {
             FORMAT.print_one(&client.call(&ListWorkflowPolicies {}).await?, &["repos"], &repos, json)?
         }
-        Command::Set(args) => set(client, args, json).await?,
+        Command::Set(args) => {
+            let kept = if args.keep { find_limits(client, &args.repos).await? } else { None };
+            set(client, args, kept.unwrap_or_default(), json).await?;
+        }
         Command::Edit(args) => {
-            if client
-                .get(&ListWorkflowPolicies {})
-                .await?
-                .items
-                .iter()
-                .all(|policy| policy.repos != args.repos)
-            {
-                return Err(api_model::Problem::not_found(
-                    "policy",
-                    &format!("for {}; add it with `troupe policy set`", args.repos),
-                )
-                .into());
-            }
-            set(client, SetArgs { keep: true, ..args }, json).await?;
+            let Some(kept) = find_limits(client, &args.repos).await? else {
+                let which = format!("for {}; add it with `troupe policy set`", args.repos);
+                return Err(api_model::Problem::not_found("policy", &which).into());
+            };
+            set(client, args, kept, json).await?;
         }
         Command::Remove { repos } => {
             let done = format!("the policy for {repos} is removed");

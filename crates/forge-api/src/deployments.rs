@@ -3,7 +3,8 @@
 use forge::Forge;
 use forge::status::State;
 
-use crate::{FailedCall, ForgeApi, github, gitlab};
+use crate::platform::platform;
+use crate::{FailedCall, ForgeApi};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Deployment {
@@ -21,25 +22,16 @@ pub struct Deployment {
 }
 
 /// Returns whether the forge is to hear of a deployment in this state.
-///
-/// GitLab hears only of the end. Its deployments have no field by which a new leader could find a running one again.
 #[must_use]
 pub fn takes_deployment(forge: Forge, state: State) -> bool {
-    forge == Forge::GitHub || forge == Forge::GitLab && state != State::Running
+    platform(forge).is_some_and(|platform| platform.takes_deployment(state))
 }
 
 impl ForgeApi<'_> {
-    /// Sends a deployment once. Sends nothing unless the forge [takes it](takes_deployment).
+    /// Sends a deployment once. The caller checks first that the forge [takes it](takes_deployment).
     pub async fn send_deployment(&self, deployment: &Deployment) -> Result<(), FailedCall> {
-        if !takes_deployment(self.forge, deployment.state) {
-            return Ok(());
-        }
         let purpose = format!("report a deployment to {}", deployment.environment);
         let path = format!("{}/deployments", self.repo_path(&deployment.repository)?);
-        if self.forge == Forge::GitHub {
-            github::deployments::send(self, &purpose, &path, deployment).await
-        } else {
-            gitlab::deployments::send(self, &purpose, &path, deployment).await
-        }
+        self.platform()?.send_deployment(self, &purpose, &path, deployment).await
     }
 }

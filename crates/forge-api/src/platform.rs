@@ -2,17 +2,18 @@
 
 use std::pin::Pin;
 
+use forge::status::State;
 use forge::{Forge, Person};
 use serde_json::Value;
 
 use crate::missed_webhooks::DeliveryEndpoints;
 use crate::request::Reply;
 use crate::{
-    Error, ForgeApi, ForgeRepo, JobAccount, JobToken, JobTokenRequest, MissedPush, OpenPullRequest, gitea,
-    github, github_format, gitlab,
+    Deployment, Error, FailedCall, ForgeApi, ForgeRepo, JobAccount, JobToken, JobTokenRequest, MissedPush,
+    OpenPullRequest, gitea, github, github_format, gitlab,
 };
 
-pub(crate) type ApiFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, Error>> + Send + 'a>>;
+pub(crate) type ApiFuture<'a, T, E = Error> = Pin<Box<dyn Future<Output = Result<T, E>> + Send + 'a>>;
 
 /// How one forge's API is called. Paths are below the API's URL, and `purpose` completes "cannot ..." in errors.
 pub(crate) trait Platform: Sync {
@@ -112,6 +113,21 @@ pub(crate) trait Platform: Sync {
         _account: &'a JobAccount,
         _token: &'a str,
     ) -> ApiFuture<'a, ()> {
+        Box::pin(async { Ok(()) })
+    }
+
+    /// Only a forge that keeps a history of deployments takes any.
+    fn takes_deployment(&self, _state: State) -> bool {
+        false
+    }
+
+    fn send_deployment<'a>(
+        &self,
+        _api: &'a ForgeApi<'a>,
+        _purpose: &'a str,
+        _path: &'a str,
+        _deployment: &'a Deployment,
+    ) -> ApiFuture<'a, (), FailedCall> {
         Box::pin(async { Ok(()) })
     }
 

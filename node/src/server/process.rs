@@ -65,21 +65,24 @@ impl Process {
                 name: config.node.name.clone(),
             });
         }
-        let (https, data_dir) = (load_https_certificate(config)?, config.node.data_dir.clone());
+        let https = load_https_certificate(config)?;
+        let data_dir = config.node.data_dir.clone();
         let lock = lock_data_dir(&data_dir)?;
         let node = raft_store::identity::load_or_create(&LocalDisk, &data_dir)?;
-        let (field, addr) = ("http.listen", config.http.listen.clone());
+        let field = "http.listen";
+        let addr = config.http.listen.clone();
         let http = bind(field, &addr).await?;
         let http_addr = http.local_addr().map_err(|source| Error::Bind { field, addr, source })?;
-        let (shutdown, tasks, reload) =
-            (CancellationToken::new(), TaskTracker::new(), Arc::new(Notify::new()));
-        let (watched, signal, stop) = (identity.clone(), Arc::clone(&reload), shutdown.child_token());
+        let shutdown = CancellationToken::new();
+        let tasks = TaskTracker::new();
+        let reload = Arc::new(Notify::new());
+        let watched = identity.clone();
+        let signal = Arc::clone(&reload);
+        let stop = shutdown.child_token();
         let results = board.clone();
         tasks.spawn(async move { watched.watch(FILE_CHECK_INTERVAL, &signal, &stop, &results).await });
-        let (reloads, on_stop) = (
-            vec![reload, watch_https_certificate(https.clone(), &tasks, &shutdown, board.clone())],
-            config.runner.on_stop,
-        );
+        let reloads = vec![reload, watch_https_certificate(https.clone(), &tasks, &shutdown, board.clone())];
+        let on_stop = config.runner.on_stop;
         Ok((
             Self {
                 node,
@@ -109,7 +112,8 @@ impl Process {
     }
 
     pub(super) fn serve_http(&self, config: &Config, listener: TcpListener, to: Destination) {
-        let (https, stop) = (self.https.clone(), self.shutdown.clone());
+        let https = self.https.clone();
+        let stop = self.shutdown.clone();
         self.tasks.spawn(crate::http::serve(
             listener,
             https,
@@ -153,7 +157,9 @@ pub trait RunningNode: Sized {
         handle: PrometheusHandle,
     ) -> impl Future<Output = Result<(), Error>> {
         let (process, _) = self.parts();
-        let (links, identity, https) = (self.collector(), process.identity.clone(), process.https.clone());
+        let links = self.collector();
+        let identity = process.identity.clone();
+        let https = process.https.clone();
         let board = process.board.clone();
         let collect = move || {
             crate::task_host::record_metrics(&board);
@@ -194,7 +200,8 @@ pub trait RunningNode: Sized {
     /// future is dropped, the remaining attempts keep running and the next start adopts them.
     fn leave(&self) -> BoxFuture<'static, ()> {
         let (&Process { on_stop, .. }, actors) = self.parts();
-        let (handed_over, jobs_ended) = (self.hand_over(), actors.leave(on_stop == OnStop::Requeue));
+        let handed_over = self.hand_over();
+        let jobs_ended = actors.leave(on_stop == OnStop::Requeue);
         Box::pin(async move {
             if on_stop == OnStop::Leave {
                 return;
@@ -228,7 +235,8 @@ fn watch_https_certificate(
 ) -> Arc<Notify> {
     let reload = Arc::new(Notify::new());
     if let Some(https) = https {
-        let (reload, stop) = (Arc::clone(&reload), shutdown.child_token());
+        let reload = Arc::clone(&reload);
+        let stop = shutdown.child_token();
         tasks.spawn(async move { https.watch(FILE_CHECK_INTERVAL, &reload, &stop, &board).await });
     }
     reload

@@ -311,11 +311,14 @@ impl Contacts {
         ]
     }
 
+    /// Returns each contact that failed, with its name.
+    pub fn failed(&self) -> impl Iterator<Item = (&'static str, &ContactView)> {
+        let all = self.all().into_iter().chain([("deployment report", self.deployment.as_ref())]);
+        all.filter_map(|(name, contact)| Some((name, contact.filter(|contact| contact.error.is_some())?)))
+    }
+
     /// Returns the name, time and error of each contact that failed.
     pub fn failures(&self) -> impl Iterator<Item = (&'static str, u64, &str)> {
-        self.all()
-            .into_iter()
-            .chain([("deployment report", self.deployment.as_ref())])
-            .filter_map(|(name, contact)| Some((name, contact?.at, contact?.error.as_deref()?)))
+        self.failed().filter_map(|(name, contact)| Some((name, contact.at, contact.error.as_deref()?)))
     }
 }

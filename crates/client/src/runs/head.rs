@@ -86,7 +86,7 @@ fn relevant_runs(newest_first: Vec<RunView>) -> Vec<RunView> {
 }
 
 /// Returns what a run and its reruns have in common.
-pub(super) fn same_work(run: &RunView) -> [String; 4] {
+fn same_work(run: &RunView) -> [String; 4] {
     [run.repo.clone().unwrap_or_default(), run.path.clone(), run.event.clone(), run.git_ref.clone()]
 }
 

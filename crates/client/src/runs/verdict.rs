@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::head::{self, POLL_INTERVAL, same_work};
+use super::head::{self, POLL_INTERVAL};
 use crate::{Client, Failure, output, resolve, run_view, table, watch};
 use api_model::dto::RunView;
 use api_model::operations::deliveries::ListDeliveries;
@@ -26,9 +26,9 @@ pub async fn watch_commit(client: &Client, wait: Duration, json: bool) -> Result
         watch_each(client, &runs, &mut finished, json).await?;
         runs = later_runs(client, &finished, wait).await?;
     }
-    let is_last =
-        |at: usize| finished[at + 1..].iter().all(|later| same_work(later) != same_work(&finished[at]));
-    let last = Vec::from_iter((0..finished.len()).filter(|at| is_last(*at)).map(|at| finished[at].clone()));
+    finished.reverse();
+    let mut last = head::newest_of_each_work(finished);
+    last.reverse();
     Ok(conclude(&last, |run| match run.outcome.as_deref() {
         Some("succeeded") => true,
         Some("skipped") => run.unserved_jobs == 0,

@@ -3,7 +3,7 @@
 mod app;
 mod check_runs;
 mod deliveries;
-pub(crate) mod deployments;
+mod deployments;
 mod events;
 mod job_tokens;
 mod manifest;
@@ -11,7 +11,7 @@ pub(crate) mod rate_limits;
 pub(crate) mod status_checks;
 
 use forge::Person;
-use forge::status::encode_segment;
+use forge::status::{State, encode_segment};
 use serde::{Deserialize, Deserializer};
 use serde_json::{Value, json};
 
@@ -28,7 +28,7 @@ use crate::github_format::{self, Repository};
 use crate::missed_webhooks::DeliveryEndpoints;
 use crate::platform::{ApiFuture, Conventions, OAuthEndpoints, OwnCi, Platform};
 use crate::request::{Call, if_permitted};
-use crate::{Error, ForgeApi, ForgeRepo};
+use crate::{Deployment, Error, FailedCall, ForgeApi, ForgeRepo};
 
 const API_URL: &str = "https://api.github.com";
 const DELIVERIES: DeliveryEndpoints =
@@ -123,6 +123,20 @@ impl Platform for GitHub {
         repo: &'a ForgeRepo,
     ) -> ApiFuture<'a, Vec<String>> {
         Box::pin(github_format::disabled_workflows(api, repo))
+    }
+
+    fn takes_deployment(&self, _state: State) -> bool {
+        true
+    }
+
+    fn send_deployment<'a>(
+        &self,
+        api: &'a ForgeApi<'a>,
+        purpose: &'a str,
+        path: &'a str,
+        deployment: &'a Deployment,
+    ) -> ApiFuture<'a, (), FailedCall> {
+        Box::pin(deployments::send(api, purpose, path, deployment))
     }
 
     fn pusher<'a>(

@@ -4,21 +4,24 @@
 //! from a parent group. The filter `min_access_level` counts all of them, so roles are found by listing.
 
 mod activity;
-pub(crate) mod deployments;
+mod deployments;
 mod job_tokens;
 
 use std::collections::BTreeMap;
 
 use domain::Right;
 use forge::Person;
-use forge::status::encode_segment;
+use forge::status::{State, encode_segment};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::missed_webhooks::DeliveryEndpoints;
 use crate::platform::{ApiFuture, Conventions, OAuthEndpoints, OwnCi, Platform};
 use crate::request::{Call, Reply};
-use crate::{Error, ForgeApi, ForgeRepo, JobAccount, JobToken, JobTokenRequest, OpenPullRequest};
+use crate::{
+    Deployment, Error, FailedCall, ForgeApi, ForgeRepo, JobAccount, JobToken, JobTokenRequest,
+    OpenPullRequest,
+};
 
 const GUEST: u8 = 10;
 const REPORTER: u8 = 20;
@@ -131,6 +134,21 @@ impl Platform for GitLab {
         repo: &'a ForgeRepo,
     ) -> ApiFuture<'a, Vec<OpenPullRequest>> {
         Box::pin(activity::merge_requests(api, purpose, repo))
+    }
+
+    /// GitLab hears only of the end. Its deployments have no field by which a new leader could find a running one again.
+    fn takes_deployment(&self, state: State) -> bool {
+        state != State::Running
+    }
+
+    fn send_deployment<'a>(
+        &self,
+        api: &'a ForgeApi<'a>,
+        purpose: &'a str,
+        path: &'a str,
+        deployment: &'a Deployment,
+    ) -> ApiFuture<'a, (), FailedCall> {
+        Box::pin(deployments::send(api, purpose, path, deployment))
     }
 
     fn pusher<'a>(

@@ -31,24 +31,22 @@ pub(super) struct Message {
     pub(super) commit: String,
     /// The branches and tags that each need the status. Empty unless the forge keeps them apart.
     pub(super) refs: BTreeSet<String>,
-    pub(super) state: State,
-    pub(super) context: String,
-    pub(super) description: String,
+    pub(super) content: StatusContent,
     pub(super) token: Sealed,
-    /// The page that explains the state.
-    pub(super) link: Subject,
     /// The checks to update. Empty unless the repository was enabled through a GitHub App,
     /// which reports checks instead of statuses.
     pub(super) checks: Vec<Check>,
-    pub(super) of_path: Option<PathStatus>,
+    /// See [`ClusterState::path_status`].
+    pub(super) of_path: Option<StatusContent>,
 }
 
-/// See [`ClusterState::path_status`].
+/// What a commit status shows.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct PathStatus {
+pub(super) struct StatusContent {
     pub(super) state: State,
     pub(super) context: String,
     pub(super) description: String,
+    /// The page that explains the state.
     pub(super) link: Subject,
 }
 
@@ -131,7 +129,7 @@ pub(super) fn build(state: &ClusterState, id: RunId, job: Option<u16>) -> Option
     let of_path = state.path_status(id, job).and_then(|status| {
         let link = subject_in(status.run);
         let (state, description) = describe(state, link, status.result)?;
-        Some(PathStatus { state, context: status.name, description, link })
+        Some(StatusContent { state, context: status.name, description, link })
     });
     let names_refs = forge == Forge::GitLab && state.has_default(repo, domain::NewDefault::StatusesOfRefs);
     Some(Message {
@@ -144,10 +142,7 @@ pub(super) fn build(state: &ClusterState, id: RunId, job: Option<u16>) -> Option
         repository: name_at_forge(repo, forge),
         commit: run.event.status_commit().to_owned(),
         refs: if names_refs { built_refs(state, run) } else { BTreeSet::new() },
-        state: result,
-        context: status.name,
-        description,
-        link: deciding,
+        content: StatusContent { state: result, context: status.name, description, link: deciding },
         token: token.clone(),
     })
 }

@@ -152,10 +152,13 @@ impl MessageKind for Statuses {
             let message =
                 search.and_then(|_| message::build(&state, queued.key, queued.detail)).unwrap_or(message);
             let known = Vec::from_iter(
-                message.checks.iter().map(|check| lock(&checks).get(&state, check.subject, &message.context)),
+                message
+                    .checks
+                    .iter()
+                    .map(|check| lock(&checks).get(&state, check.subject, &message.content.context)),
             );
             drop(state);
-            Box::pin(send(queue, client, queued, (message, known), notice)).await
+            Box::pin(send(queue, client, queued, message, known, notice)).await
         }))
     }
 
@@ -234,7 +237,8 @@ async fn send(
     queue: QueueContext,
     client: ForgeClient,
     queued: QueuedMessage<Statuses>,
-    (message, known): (Message, Vec<SharedCheck>),
+    message: Message,
+    known: Vec<SharedCheck>,
     notice: Option<Fence>,
 ) -> SendOutcome<Receipt> {
     let Queued { lane: repo, key: run, detail: job, .. } = queued;
@@ -249,22 +253,22 @@ async fn send(
             );
         }
     };
-    let target_url = format!("{}/{}", options.base_url, message.link.page());
+    let target_url = format!("{}/{}", options.base_url, message.content.link.page());
     let status = Status {
         forge: message.forge,
         api_url: &message.api_url,
         repository: &message.repository,
         commit: &message.commit,
         git_ref: None,
-        state: message.state,
-        context: &message.context,
-        description: &message.description,
+        state: message.content.state,
+        context: &message.content.context,
+        description: &message.content.description,
         target_url: &target_url,
         token: &token,
     };
     let mut response = deliver(&client, &status, &message, &known).await;
     if let (RetryDecision::Done, Some(of_path)) = (&response.next, &message.of_path) {
-        let message::PathStatus { state, context, description, link } = of_path;
+        let message::StatusContent { state, context, description, link } = of_path;
         let target_url = &format!("{}/{}", options.base_url, link.page());
         response = client
             .send_status(&Status { state: *state, context, description, target_url, ..status }, None)
@@ -299,7 +303,7 @@ async fn send(
         // The entry stays in the outbox, so this leader or the next will send the status again.
         return retry(Failure::Receiver(Duration::ZERO), error.to_string());
     }
-    let has_reported_start = job.is_none() && message.state != State::Pending;
+    let has_reported_start = job.is_none() && message.content.state != State::Pending;
     SendOutcome { failure: None, receipt: Receipt::Done { has_reported_start } }
 }
 
