@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use actors::fitness::Obstacle;
 use actors::health::ActorProblem;
-use api::operations::probes::TAKES_NO_WORK;
+use api::operations::probes::{TAKES_NO_WORK, no_work_response};
 use api::{Code, Problem};
 use hyper_util::rt::TokioIo;
 use tokio::io::{
@@ -25,6 +25,8 @@ const MAX_START_BYTES: u64 = 64;
 pub enum NotReady {
     #[error("this worker is linked to no peer: {why}")]
     Unlinked { why: String },
+    #[error("this worker reaches no peer: {0}")]
+    NoPeer(#[source] io::Error),
     #[error("this worker is starting")]
     Starting,
     #[error("an actor of this node is failing: {0}")]
@@ -54,9 +56,9 @@ impl Forwarder {
         let mut reader = start.as_slice().chain(reader);
         let verdict = match path {
             b"/healthz" => Ok(()),
-            b"/readyz" => (self.readiness)().map_err(|error| error.to_string()),
+            b"/readyz" => (self.readiness)(),
             _ => match self.uplink.open(&Purpose::Http).await {
-                Err(why) => Err(format!("this worker reaches no peer: {why}")),
+                Err(error) => Err(NotReady::NoPeer(error)),
                 Ok(link) => {
                     let (mut answers, mut requests) = tokio::io::split(link.stream);
                     // The peer's timeouts end the connection, even if the client keeps its half open.
@@ -77,7 +79,10 @@ impl Forwarder {
             std::future::ready(Ok::<_, Infallible>(match &verdict {
                 Ok(()) if path == b"/healthz" => "ok\n".into_response(),
                 Ok(()) => warp::reply::json(&api::dto::Ready { ready: true }).into_response(),
-                Err(why) => api::response::problem(Problem::new(Code::Unavailable, why.clone())),
+                Err(why @ (NotReady::NotRegistered | NotReady::Unfit(_))) => {
+                    no_work_response(why.to_string())
+                }
+                Err(why) => api::response::problem(Problem::new(Code::Unavailable, why.to_string())),
             }))
         });
         let client = TokioIo::new(tokio::io::join(reader, writer));

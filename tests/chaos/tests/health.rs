@@ -57,7 +57,8 @@ async fn takes_no_work(cluster: &Cluster, number: usize, why: &str) {
     until("/readyz says why", async || {
         let ready = node.request(Method::GET, "/readyz").send().await.unwrap();
         assert_eq!(ready.status(), StatusCode::SERVICE_UNAVAILABLE);
-        ready.text().await.unwrap().contains(why).then_some(())
+        let is_marked = ready.headers().contains_key("troupe-no-work");
+        (is_marked && ready.text().await.unwrap().contains(why)).then_some(())
     })
     .await;
     let nodes = cluster.nodes[other].cli(&["nodes"]);

@@ -1,17 +1,41 @@
 //! Tells load balancers and supervisors whether this node is alive and ready.
 
+use warp::http::HeaderValue;
 use warp::reply::Response;
 
-use crate::endpoint::{RawResponse, endpoint};
+use crate::endpoint::{AnswerTo, RawResponse, endpoint};
 use crate::problem::{Code, Problem};
 use crate::request::Request;
-use crate::response::PLAIN_TEXT;
+use crate::response::{Answer, PLAIN_TEXT};
 use crate::services::Api;
 use crate::{dto, response};
 pub use api_model::operations::probes::{Health, Ready};
 
 /// Begins the answer of a node that is a working member, but cannot run jobs.
 pub const TAKES_NO_WORK: &str = "this node takes no work";
+/// Marks that answer for `troupe init` and `troupe join`, because all refusals of `/readyz` have the same code.
+pub const NO_WORK_HEADER: &str = "troupe-no-work";
+
+#[must_use]
+pub fn no_work_response(detail: String) -> Response {
+    let mut response = response::problem(Problem::new(Code::Unavailable, detail));
+    response.headers_mut().insert(NO_WORK_HEADER, HeaderValue::from_static("true"));
+    response
+}
+
+enum Readiness {
+    Ready,
+    NoWork { detail: String },
+}
+
+impl AnswerTo<Ready> for Readiness {
+    fn respond(self) -> Answer {
+        match self {
+            Self::Ready => AnswerTo::<Ready>::respond(dto::Ready { ready: true }),
+            Self::NoWork { detail } => Ok(no_work_response(detail)),
+        }
+    }
+}
 
 endpoint!(Health => health, without_token);
 
@@ -21,7 +45,7 @@ async fn health(_: &Api, _: &mut Request) -> Result<RawResponse, Problem> {
 
 endpoint!(Ready => ready, without_token);
 
-async fn ready(api: &Api, _: &mut Request) -> Result<dto::Ready, Problem> {
+async fn ready(api: &Api, _: &mut Request) -> Result<Readiness, Problem> {
     if let Some(why) = api.store.quarantine() {
         return Err(Problem::new(Code::Unavailable, why));
     }
@@ -32,7 +56,7 @@ async fn ready(api: &Api, _: &mut Request) -> Result<dto::Ready, Problem> {
         return Err(Problem::new(Code::Unavailable, format!("an actor of this node is failing: {trouble}")));
     }
     if let Some(obstacle) = api.health.obstacles().first() {
-        return Err(Problem::new(Code::Unavailable, format!("{TAKES_NO_WORK}: {obstacle}")));
+        return Ok(Readiness::NoWork { detail: format!("{TAKES_NO_WORK}: {obstacle}") });
     }
-    Ok(dto::Ready { ready: true })
+    Ok(Readiness::Ready)
 }

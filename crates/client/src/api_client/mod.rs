@@ -261,7 +261,8 @@ impl Client {
             .map_err(|error| self.broken_connection(error))
     }
 
-    async fn check_status(&self, response: Response) -> Result<Response, Failure> {
+    /// Turns an API error into a [`Failure::Problem`].
+    pub async fn check_status(&self, response: Response) -> Result<Response, Failure> {
         let status = response.status();
         if status.is_success() {
             return Ok(response);

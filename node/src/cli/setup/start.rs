@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use client::api_client::ApiRequest;
 use domain::Release;
 use tokio::process::Command;
 
@@ -11,7 +12,7 @@ use super::{Args, PACKAGE_DIR};
 use crate::cli::{Client, Failure, output, serve};
 use crate::config::{Config, Role};
 use api::operations::nodes::GetCluster;
-use api::operations::probes::{Ready, TAKES_NO_WORK};
+use api::operations::probes::{NO_WORK_HEADER, Ready};
 use api::{Code, Problem};
 
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -81,19 +82,34 @@ pub(in crate::cli) fn local_url(Config { http, .. }: &Config) -> String {
     format!("http://{}", http.listen).replace("//0.0.0.0:", "//127.0.0.1:").replace("[::]", "[::1]")
 }
 
-/// The released `/readyz` has one code for all its refusals, so only the start of the detail tells this one apart.
-fn takes_no_work(failure: &Failure) -> bool {
-    matches!(failure, Failure::Problem(problem) if problem.detail.starts_with(TAKES_NO_WORK))
+enum Readiness {
+    Ready,
+    /// The node is a working member, but cannot run jobs.
+    NoWork(Failure),
+}
+
+async fn probe(client: &Client) -> Result<Readiness, Failure> {
+    let response = client.send_unchecked(&ApiRequest::new(&Ready {})).await?;
+    let takes_no_work = response.headers().contains_key(NO_WORK_HEADER);
+    match client.check_status(response).await {
+        Ok(response) => client.read::<api::dto::Ready>(response).await.map(|_| Readiness::Ready),
+        Err(failure) if takes_no_work => Ok(Readiness::NoWork(failure)),
+        Err(failure) => Err(failure),
+    }
 }
 
 async fn wait_until_ready(config: &Config, ca_cert: Option<&Path>) -> Result<(), Failure> {
     let client = Client::with_ca(&[local_url(config)], "", ca_cert)?;
     let started = tokio::time::Instant::now();
-    while let Err(last) = client.call(&Ready {}).await {
-        if started.elapsed() >= CHECK_TIMEOUT && takes_no_work(&last) {
-            output::warn([last]);
-            break;
-        }
+    loop {
+        let last = match probe(&client).await {
+            Ok(Readiness::Ready) => break,
+            Ok(Readiness::NoWork(failure)) if started.elapsed() >= CHECK_TIMEOUT => {
+                output::warn([failure]);
+                break;
+            }
+            Ok(Readiness::NoWork(failure)) | Err(failure) => failure,
+        };
         // Waiting does not change which certificates this machine trusts.
         if last.is_invalid_certificate() {
             let why = format!(
