@@ -91,20 +91,10 @@ async fn switch(client: &Client, args: WorkflowArgs, enabled: bool, json: bool) 
     output::print_result(&answer, &done, json)?;
     if !enabled {
         let all = client.get(&ListWorkflows { repo }).await?.items;
-        output::warn(shared_status_warnings(&all, &answer.parse()?.workflow.unwrap_or_default()));
+        let disabled = answer.parse()?.workflow.unwrap_or_default();
+        output::warn(WorkflowView::shared_status_warnings(&all, &disabled));
     }
     Ok(())
-}
-
-/// Names the workflows that now send the status of the disabled one alone. A status is named after its workflow.
-fn shared_status_warnings(all: &[WorkflowView], disabled: &str) -> Vec<String> {
-    let name = all.iter().find(|one| one.path == disabled).map(|one| one.name.to_lowercase());
-    let has_same_name = |one: &&WorkflowView| !one.name.is_empty() && Some(one.name.to_lowercase()) == name;
-    all.iter()
-        .filter(|one| !one.disabled)
-        .filter(has_same_name)
-        .map(|one| format!("{} has the same name, so their status can now pass without {disabled}", one.path))
-        .collect()
 }
 
 async fn list(client: &Client, repo: Option<RepoName>, json: bool) -> Result<(), Failure> {

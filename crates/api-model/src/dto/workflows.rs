@@ -27,6 +27,22 @@ pub struct WorkflowView {
     pub disabled: bool,
 }
 
+impl WorkflowView {
+    /// Names the workflows that now send the status of the disabled one alone. A status is named after its workflow.
+    #[must_use]
+    pub fn shared_status_warnings(all: &[Self], disabled: &str) -> Vec<String> {
+        let name = all.iter().find(|one| one.path == disabled).map(|one| one.name.to_lowercase());
+        let has_same_name = |one: &&Self| !one.name.is_empty() && Some(one.name.to_lowercase()) == name;
+        all.iter()
+            .filter(|one| !one.disabled)
+            .filter(has_same_name)
+            .map(|one| {
+                format!("{} has the same name, so their status can now pass without {disabled}", one.path)
+            })
+            .collect()
+    }
+}
+
 /// A schedule of a workflow.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ScheduleView {
@@ -59,5 +75,30 @@ impl InputView {
     pub fn from_input(input: &DispatchInput) -> Self {
         let DispatchInput { name, description, kind, required, default, options } = input.clone();
         Self { name, description, kind, required, default, options }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn disabling_warns_of_enabled_workflows_with_the_same_name() {
+        let workflow = |path: &str, name: &str, disabled| WorkflowView {
+            path: path.to_owned(),
+            name: name.to_owned(),
+            events: Vec::new(),
+            schedules: Vec::new(),
+            dispatch: false,
+            inputs: Vec::new(),
+            inputs_omitted: false,
+            disabled,
+        };
+        let all =
+            [workflow("a.yml", "CI", true), workflow("b.yml", "ci", false), workflow("c.yml", "Docs", false)];
+        assert_eq!(
+            WorkflowView::shared_status_warnings(&all, "a.yml"),
+            ["b.yml has the same name, so their status can now pass without a.yml"]
+        );
     }
 }

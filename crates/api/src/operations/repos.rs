@@ -49,7 +49,7 @@ async fn list_workflows(call: &Call<'_, ListWorkflows>) -> Result<Page<WorkflowV
     let queries = call.queries();
     let triggers = queries.triggers(repo).cloned().unwrap_or_default();
     let view = |one: &domain::WorkflowSummary| {
-        let is_disabled = queries.disabled_workflows(repo).any(|path| path == one.path);
+        let is_disabled = queries.is_workflow_disabled(repo, &one.path);
         conversions::workflow_view(one, &triggers.schedules, is_disabled, now())
     };
     Ok(Page::complete(triggers.workflows.iter().map(view).collect()))

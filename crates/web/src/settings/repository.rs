@@ -3,7 +3,7 @@
 use api::dto::{RepoSwitch, Visibility, WorkflowView};
 use api::operations::credential_checks::CheckCredentials;
 use api::operations::forge_repos::{DisableRepo, EnableRepo};
-use api::operations::repos::{PutVisibility, SwitchRepo};
+use api::operations::repos::{ListWorkflows, PutVisibility, SwitchRepo};
 use api::{Answer, Code, Problem};
 use maud::{Markup, html};
 
@@ -82,8 +82,15 @@ pub(crate) fn workflow_switch(visit: &Visit, repo: &str, workflow: &WorkflowView
 
 pub(super) async fn switch_workflow(visit: &Visit, repo: &Repository, form: &Form, enabled: bool) -> Answer {
     let switch = RepoSwitch { enabled, workflow: Some(super::exact_query(visit, "name").to_owned()) };
-    visit.post(SwitchRepo { repo: repo.name.to_string() }, form, &switch).await?;
-    Ok(reply::redirect(&format!("/repos/{}", repo.name)))
+    let switched = visit.post(SwitchRepo { repo: repo.name.to_string() }, form, &switch).await?;
+    let next = format!("/repos/{}", repo.name);
+    if enabled {
+        return Ok(reply::redirect(&next));
+    }
+    let path = switched.workflow.unwrap_or_default();
+    let all = visit.get(ListWorkflows { repo: repo.name.to_string() }).await?.items;
+    let warnings = WorkflowView::shared_status_warnings(&all, &path);
+    Ok(warn_or_redirect(visit, Section::Repos, &format!("{path} is disabled"), &warnings, &next))
 }
 
 fn connection(repo: &Repository) -> Result<String, Problem> {
