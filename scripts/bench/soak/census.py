@@ -31,21 +31,29 @@ LIMITS = {
     "warm folders": SLOTS * WARM_PER_SLOT,
     "spares": 1,
 }
-# These rows may rise by this much. Some files and connections come with their first use, and caches fill.
-TOLERANCES = {"other files": 5, "descriptors": 24, "memory in MiB": 48}
-ROWS = [*LIMITS, *TOLERANCES, "files of history"]
+# These rows may rise by this much. Some files and connections come with their first use.
+TOLERANCES = {"other files": 5, "descriptors": 24}
+# Memory grows with Raft's cache of entries, until that is full. docs/internals/measurements.md derives these figures.
+KIB_PER_ENTRY = 1.5
+MAX_CACHED_ENTRIES = 40_000
+OTHER_GROWTH_MIB = 12
+ROWS = [*LIMITS, *TOLERANCES, "memory in MiB", "files of history"]
 
 
 @dataclass
 class Census:
     names: dict[str, list[str]]
     memory_mib: int
+    raft_entries: int
 
     def count(self, row: str) -> int:
         return self.memory_mib if row == "memory in MiB" else len(self.names.get(row, []))
 
     def excesses(self, earlier: "Census | None") -> list[str]:
         limits = LIMITS | {row: earlier.count(row) + more for row, more in TOLERANCES.items() if earlier}
+        if earlier:
+            cached = min(self.raft_entries - earlier.raft_entries, MAX_CACHED_ENTRIES)
+            limits["memory in MiB"] = earlier.memory_mib + OTHER_GROWTH_MIB + round(cached * KIB_PER_ENTRY / 1024)
         return [f"{row}: {self.count(row)}, at most {most}" for row, most in limits.items() if self.count(row) > most]
 
 
@@ -56,7 +64,7 @@ def list_control_groups(node: Node, attempts: list[Any]) -> list[str]:
     return [name for name in found if name.partition("troupe_")[2][:24] in own]
 
 
-def take_census(node: Node, attempts: list[Any]) -> Census:
+def take_census(node: Node, attempts: list[Any], raft_entries: int) -> Census:
     names: dict[str, list[str]] = defaultdict(list)
     containers = node.containers()
     warm = node.warm_containers()
@@ -79,4 +87,4 @@ def take_census(node: Node, attempts: list[Any]) -> Census:
             names["descriptors"].append(os.readlink(descriptor))
     # The rest of the resident memory is the binary, which the kernel loads and drops as it likes.
     memory_kib = int((process / "status").read_text().split("RssAnon:")[1].split()[0])
-    return Census(names, memory_kib // 1024)
+    return Census(names, memory_kib // 1024, 0 if node.name == "worker" else raft_entries)

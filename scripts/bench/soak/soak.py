@@ -84,7 +84,8 @@ class Soak:
         deadline = time.monotonic() + SETTLE_SECONDS
         last_files = None
         while True:
-            now = {node.name: take_census(node, self.workload.attempts) for node in self.nodes}
+            entries = self.workload.cluster.call("/v1/cluster")["applied"]
+            now = {node.name: take_census(node, self.workload.attempts, entries) for node in self.nodes}
             excesses = [f"{name}: {text}" for name, one in now.items() for text in one.excesses(earlier.get(name))]
             files = [one.count("other files") for one in now.values()]
             if (files == last_files and not excesses) or time.monotonic() > deadline:
