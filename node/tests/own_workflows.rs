@@ -21,7 +21,7 @@ fn workflow(args: &[&str]) -> Value {
 
 #[test]
 fn lint_finds_no_problem() {
-    for file in FILES {
+    for file in FILES.into_iter().chain([".github/workflows/long-tests.yml"]) {
         let findings = workflow(&["lint", file]);
         let is_problem = |finding: &&Value| {
             ["invalid", "unsupported", "warning"].iter().any(|kind| finding["kind"] == *kind)

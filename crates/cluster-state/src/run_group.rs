@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use domain::{Blob, DeliveryId, HistorySegment, OutputKind, RepoId, Run, RunId, Timestamp};
 use serde::{Deserialize, Serialize};
+use table::record_hash;
 
-use crate::table::record_hash;
 use crate::{ClusterState, Owner, Record};
 
 /// All records of a group's runs and deliveries.

@@ -5,8 +5,8 @@ use std::hash::{Hash, Hasher};
 
 use siphasher::sip::SipHasher13;
 
-pub(crate) fn record_hash<K: Hash, V: Hash>(key: &K, value: &V) -> u64 {
-    let mut hasher = BufferedHasher { inner: SipHasher13::new(), bytes: [0; 256], used: 0 };
+pub fn record_hash<K: Hash, V: Hash>(key: &K, value: &V) -> u64 {
+    let mut hasher = BufferedHasher::new();
     (key, value).hash(&mut hasher);
     hasher.finish()
 }
@@ -18,6 +18,11 @@ struct BufferedHasher {
 }
 
 impl BufferedHasher {
+    #[cfg_attr(not(debug_assertions), inline)]
+    fn new() -> Self {
+        Self { inner: SipHasher13::new(), bytes: [0; 256], used: 0 }
+    }
+
     #[cold]
     fn write_through(&mut self, bytes: &[u8]) {
         self.inner.write(&self.bytes[..std::mem::take(&mut self.used)]);
@@ -26,7 +31,8 @@ impl BufferedHasher {
 }
 
 impl Hasher for BufferedHasher {
-    #[inline]
+    // A development build optimizes this crate, but not the crates that would inline the method.
+    #[cfg_attr(not(debug_assertions), inline)]
     fn write(&mut self, bytes: &[u8]) {
         let Some(room) = self.bytes.get_mut(self.used..self.used + bytes.len()) else {
             return self.write_through(bytes);

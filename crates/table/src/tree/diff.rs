@@ -7,7 +7,7 @@ use super::{Node, Tree};
 
 impl<K: Ord + Clone, V: Clone + PartialEq> Tree<K, V> {
     /// Calls `found(key, old value, new value)` for each key whose value differs from `old`.
-    pub(crate) fn changes_since(&self, old: &Self, mut found: impl FnMut(&K, Option<&V>, Option<&V>)) {
+    pub fn changes_since(&self, old: &Self, mut found: impl FnMut(&K, Option<&V>, Option<&V>)) {
         if self.root.is_shared_with(&old.root) {
             return;
         }

@@ -34,7 +34,7 @@ impl<K: Ord + Clone, V: Clone> Tree<K, V> {
         self.get_entry(key).map(|(_, value)| value)
     }
 
-    pub(crate) fn get_entry(&self, key: &K) -> Option<&(K, V)> {
+    pub fn get_entry(&self, key: &K) -> Option<&(K, V)> {
         let mut node = &self.root;
         loop {
             match node {
@@ -45,7 +45,7 @@ impl<K: Ord + Clone, V: Clone> Tree<K, V> {
     }
 
     /// Returns a mutable reference to a value. First copies any node on the path that is shared with a clone.
-    pub(crate) fn get_mut(&mut self, key: &K) -> Option<&mut V> {
+    pub fn get_mut(&mut self, key: &K) -> Option<&mut V> {
         let mut node = &mut self.root;
         loop {
             match node {
@@ -62,7 +62,7 @@ impl<K: Ord + Clone, V: Clone> Tree<K, V> {
     }
 
     /// Changes a value in place. If the key is missing, starts from the default value.
-    pub(crate) fn upsert(&mut self, key: &K, change: impl FnOnce(&mut V))
+    pub fn upsert(&mut self, key: &K, change: impl FnOnce(&mut V))
     where
         V: Default,
     {
@@ -75,26 +75,26 @@ impl<K: Ord + Clone, V: Clone> Tree<K, V> {
     }
 
     /// Returns the entry with the lowest key.
-    pub(crate) fn first(&self) -> Option<(&K, &V)> {
+    pub fn first(&self) -> Option<(&K, &V)> {
         self.leaf_from(Bound::Unbounded).first().map(|(key, value)| (key, value))
     }
 
     /// Returns the entries from `bound` to the end of the leaf that holds the first of them.
-    pub(crate) fn leaf_from(&self, bound: Bound<&K>) -> &[(K, V)] {
+    pub fn leaf_from(&self, bound: Bound<&K>) -> &[(K, V)] {
         self.root.starting_at(bound)
     }
 
-    pub(crate) fn first_key_after(&self, is_before: &impl Fn(&K) -> bool) -> Option<&K> {
+    pub fn first_key_after(&self, is_before: &impl Fn(&K) -> bool) -> Option<&K> {
         self.root.first_key_after(is_before)
     }
 
     /// Returns the entry with the greatest key that is at most `key`.
-    pub(crate) fn before(&self, key: &K) -> Option<(&K, &V)> {
+    pub fn before(&self, key: &K) -> Option<(&K, &V)> {
         self.root.ending_at(Bound::Included(key)).last().map(|(key, value)| (key, value))
     }
 
     /// Returns the old value, if there was one.
-    pub(crate) fn insert(&mut self, key: K, value: V) -> Option<V> {
+    pub fn insert(&mut self, key: K, value: V) -> Option<V> {
         let (old, right) = self.root.insert(key, value);
         if let Some(right) = right
             && let Some(bound) = self.root.bound()
@@ -120,12 +120,12 @@ impl<K: Ord + Clone, V: Clone> Tree<K, V> {
     }
 
     /// Iterates over all entries in key order.
-    pub(crate) fn iter(&self) -> Entries<'_, K, V> {
+    pub fn iter(&self) -> Entries<'_, K, V> {
         self.range(..)
     }
 
     /// Iterates over the entries in a key range, in key order.
-    pub(crate) fn range<R: RangeBounds<K>>(&self, range: R) -> Entries<'_, K, V> {
+    pub fn range<R: RangeBounds<K>>(&self, range: R) -> Entries<'_, K, V> {
         let root = &self.root;
         let (front, back) = (root.starting_at(range.start_bound()), root.ending_at(range.end_bound()));
         match (front.first(), back.last()) {

@@ -108,9 +108,22 @@ impl<K: Clone, V: Clone> Slots<K, V> {
 #[inline]
 fn count_while<K, V>(entries: &[(K, V)], test: impl Fn(&K) -> bool) -> usize {
     // Most new keys are greater than all others.
-    if entries.last().is_none_or(|(last, _)| test(last)) {
+    if let [.., (last, _)] = entries
+        && test(last)
+    {
         return entries.len();
     }
-    let skipped = 4 * entries.chunks_exact(4).take_while(|four| test(&four[3].0)).count();
-    skipped + entries[skipped..].iter().take_while(|(key, _)| test(key)).count()
+    // Iterator adapters would be compiled again for each table, and are slow without optimization.
+    let mut rest = entries;
+    while let [_, _, _, (fourth, _), later @ ..] = rest
+        && test(fourth)
+    {
+        rest = later;
+    }
+    while let [(first, _), later @ ..] = rest
+        && test(first)
+    {
+        rest = later;
+    }
+    entries.len() - rest.len()
 }

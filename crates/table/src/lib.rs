@@ -10,7 +10,7 @@ use std::ops::{Bound, RangeBounds};
 use serde::ser::SerializeSeq;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-pub(crate) use hashing::record_hash;
+pub use hashing::record_hash;
 pub use tree::Tree;
 
 /// A map of records. Cloning is O(1), and clones share nodes.
@@ -101,7 +101,7 @@ impl<K: Ord + Clone + Hash, V: Clone + Hash> Table<K, V> {
     }
 
     /// Returns the lowest key for which `is_before` is false. It must be true for all lower keys, and for no higher one.
-    pub(crate) fn first_key_after(&self, is_before: impl Fn(&K) -> bool) -> Option<&K> {
+    pub fn first_key_after(&self, is_before: impl Fn(&K) -> bool) -> Option<&K> {
         self.map.first_key_after(&is_before)
     }
 
@@ -112,7 +112,7 @@ impl<K: Ord + Clone + Hash, V: Clone + Hash> Table<K, V> {
 
     /// Calls `found(key, old record, new record)` for each key whose record differs from `old`. If this table
     /// was cloned from `old`, the cost is proportional to the changes.
-    pub(crate) fn changes_since(&self, old: &Self, found: impl FnMut(&K, Option<&V>, Option<&V>))
+    pub fn changes_since(&self, old: &Self, found: impl FnMut(&K, Option<&V>, Option<&V>))
     where
         V: PartialEq,
     {

@@ -61,11 +61,12 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
             (Node::Leaf(records), Bound::Excluded(key)) => &records[records.count_below(key, true)..],
             (Node::Branch(children), _) => {
                 let after = &children[child_of_bound(children, bound).unwrap_or(0)..];
-                after
-                    .iter()
-                    .map(|(_, child)| child.starting_at(bound))
-                    .find(|part| !part.is_empty())
-                    .unwrap_or(&[])
+                for (_, child) in after {
+                    if let part @ [_, ..] = child.starting_at(bound) {
+                        return part;
+                    }
+                }
+                &[]
             }
         }
     }
@@ -78,11 +79,12 @@ impl<K: Ord + Clone, V: Clone> Node<K, V> {
             (Node::Leaf(records), Bound::Excluded(key)) => &records[..records.count_below(key, false)],
             (Node::Branch(children), _) => {
                 let before = &children[..child_of_bound(children, bound).map_or(children.len(), |at| at + 1)];
-                before
-                    .iter()
-                    .map(|(_, child)| child.ending_at(bound))
-                    .rfind(|part| !part.is_empty())
-                    .unwrap_or(&[])
+                for (_, child) in before.iter().rev() {
+                    if let part @ [_, ..] = child.ending_at(bound) {
+                        return part;
+                    }
+                }
+                &[]
             }
         }
     }
