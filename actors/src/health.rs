@@ -5,11 +5,12 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use domain::Timestamp;
 use metrics::{counter, gauge};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::mailbox::Backlog;
@@ -139,8 +140,8 @@ pub(crate) struct RestartLimit {
 }
 
 impl StatusBoard {
-    fn lock(&self) -> std::sync::MutexGuard<'_, Inner> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> parking_lot::MutexGuard<'_, Inner> {
+        self.0.lock()
     }
 
     /// Records that a child has started or restarted.

@@ -3,10 +3,11 @@
 //! ractor's mailboxes are unbounded and do not report how many messages wait in them.
 
 use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use futures::FutureExt;
+use parking_lot::Mutex;
 use ractor::{ActorCell, ActorProcessingErr, ActorRef};
 use tokio::task::JoinSet;
 
@@ -106,11 +107,11 @@ impl<M: Send + 'static> Default for AddressSlot<M> {
 
 impl<M: Send + 'static> AddressSlot<M> {
     pub(crate) fn register(&self, address: Address<M>) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(address);
+        *self.0.lock() = Some(address);
     }
 
     pub(crate) fn find(&self) -> Option<Address<M>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.lock().clone()
     }
 }
 

@@ -3,13 +3,14 @@
 use std::fmt;
 use std::future::Future;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use domain::{BootId, ClusterId};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use openraft::alias::{SnapshotOf, VoteOf};
+use parking_lot::Mutex;
 use tokio::io::AsyncReadExt;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -136,7 +137,7 @@ impl PendingExchange {
     }
 
     fn slot(&mut self) -> &mut Option<BoxFuture<'static, io::Result<IdleLink>>> {
-        self.0.get_mut().unwrap_or_else(PoisonError::into_inner)
+        self.0.get_mut()
     }
 }
 

@@ -5,11 +5,12 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use cluster_state::ClusterState;
 use openraft::alias::SnapshotMetaOf;
+use parking_lot::Mutex;
 
 use crate::disk::{DiskFile, SharedDisk};
 use crate::planted::{self, Bug};
@@ -109,7 +110,7 @@ impl SnapshotDir {
         if !planted::is(Bug::SkipSnapshotSync) {
             temporary.file.sync().map_err(failed("sync", &path))?;
         }
-        let _guard = self.replace_lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let _guard = self.replace_lock.lock();
         if let Some(current) = self.current()?
             && current.meta()?.last_log_id > meta.last_log_id
         {
@@ -129,7 +130,7 @@ impl SnapshotDir {
         if !planted::is(Bug::SkipSnapshotSync) {
             received.file.sync().map_err(failed("sync", &received.path))?;
         }
-        let _guard = self.replace_lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let _guard = self.replace_lock.lock();
         self.disk.rename(&received.path, &path).map_err(failed("rename", &path))?;
         self.sync()
     }

@@ -2,13 +2,14 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use cluster_state::ClusterState;
 use domain::{ChangeId, LogIndex, NodeId};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{Config, Raft};
+use parking_lot::Mutex;
 use state_machine::{Command, Effect};
 use tokio::sync::{broadcast, watch};
 use tokio::time::Instant;

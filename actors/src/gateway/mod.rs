@@ -12,11 +12,12 @@ mod sessions;
 mod tickets;
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use domain::{BootId, NodeId, NodeName};
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use ractor::{ActorId, pg, rpc};
 use tokio::sync::{Semaphore, mpsc};
 use transport::{Dialer, Link};
@@ -172,7 +173,7 @@ impl Gateway {
         let session = self.inner.sessions.find(record.name.as_str(), record.boot);
         let session = session.ok_or(CallError::NoSession(node))?;
         let limit = {
-            let mut all = self.inner.in_flight.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut all = self.inner.in_flight.lock();
             Arc::clone(
                 all.entry(node).or_insert_with(|| Arc::new(Semaphore::new(self.inner.options.in_flight))),
             )

@@ -4,14 +4,15 @@
 //! so this module closes sessions that stop answering pings. A peer must present the name in its certificate.
 
 use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use common::Backoff;
 use domain::{BootId, NodeId};
 use faults::Point;
 use metrics::gauge;
+use parking_lot::Mutex;
 use ractor::{Actor, ActorProcessingErr, ActorRef, pg};
 use ractor_cluster::node::{NodeConnectionMode, NodeServerSessionInformation};
 use ractor_cluster::{
@@ -57,8 +58,8 @@ pub(super) struct SessionTable {
 }
 
 impl SessionTable {
-    fn lock(&self) -> std::sync::MutexGuard<'_, HashMap<u64, Session>> {
-        self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> parking_lot::MutexGuard<'_, HashMap<u64, Session>> {
+        self.sessions.lock()
     }
 
     /// Returns the id of the ready session with this node name and boot id.
@@ -112,7 +113,7 @@ struct SessionEvents {
 
 impl NodeEventSubscription for SessionEvents {
     fn node_session_opened(&self, session: NodeServerSessionInformation) {
-        let mut admitted = self.admitted.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut admitted = self.admitted.lock();
         match admitted.remove(&session.peer_addr) {
             Some(peer) => {
                 let record = Session { peer, actor: session.actor, boot: None, misses: 0, introduced: false };
@@ -305,7 +306,7 @@ impl SessionManager {
         // The label cannot be mistaken for a socket address, so a session from the plaintext listener never
         // matches it.
         let label = format!("link {number} with {}", link.peer);
-        let mut admitted = self.admitted.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut admitted = self.admitted.lock();
         admitted.insert(label.clone(), link.peer.clone());
         let stream = Box::new(SessionStream { link, label });
         self.server.cast(NodeServerMessage::ConnectionOpenedExternal { stream, is_server })?;

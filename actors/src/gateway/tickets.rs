@@ -7,10 +7,10 @@
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 
 use domain::NodeId;
 use metrics::counter;
+use parking_lot::Mutex;
 use transport::PeerName;
 
 use crate::metrics::GATEWAY_REFUSED;
@@ -34,24 +34,24 @@ impl Tickets {
     /// Returns the secret that `peer` must include in its requests to this node, creating it on first use.
     /// Send it only over that peer's own session.
     pub(super) fn issue(&self, peer: &PeerName) -> Ticket {
-        let mut issued = self.issued.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut issued = self.issued.lock();
         *issued.entry(peer.clone()).or_insert_with(|| rand::random::<Ticket>().max(NO_TICKET + 1))
     }
 
     /// Stores the ticket that the node `at` issued to this node.
     pub(super) fn store_received(&self, at: NodeId, ticket: Ticket) {
-        self.received.lock().unwrap_or_else(PoisonError::into_inner).insert(at, ticket);
+        self.received.lock().insert(at, ticket);
     }
 
     /// Returns the ticket that authenticates this node's requests to `to`.
     pub(super) fn ticket_for(&self, to: NodeId) -> Ticket {
-        let received = self.received.lock().unwrap_or_else(PoisonError::into_inner);
+        let received = self.received.lock();
         received.get(&to).copied().unwrap_or(NO_TICKET)
     }
 
     /// Returns whether this node issued `ticket` to the peer called `name`.
     pub(super) fn belongs_to(&self, ticket: Ticket, name: &str) -> bool {
-        let issued = self.issued.lock().unwrap_or_else(PoisonError::into_inner);
+        let issued = self.issued.lock();
         issued.iter().any(|(peer, issued_ticket)| peer.as_str() == name && *issued_ticket == ticket)
     }
 

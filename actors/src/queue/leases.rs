@@ -2,12 +2,13 @@
 //! decisions: declaring nodes lost, revoking placements and ending reservations.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use common::tasks::Task;
 use domain::{BootId, HeldAttempt, NodeId, Reply};
 use metrics::counter;
+use parking_lot::Mutex;
 use planner::{Heartbeat, LeaseTable, RenewError, UnacknowledgedPlacements};
 use ractor::ActorProcessingErr;
 use state_machine::Command;
@@ -38,7 +39,7 @@ impl Leases {
     /// Calls `decide` with the locked table and the current time. The clock is read under the lock; otherwise
     /// a heartbeat with an earlier timestamp could renew a lease that was already found expired.
     pub(super) fn with_table<R>(&self, decide: impl FnOnce(&mut LeaseTable, Duration) -> R) -> R {
-        let mut table = self.table.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut table = self.table.lock();
         decide(&mut table, self.began.elapsed())
     }
 

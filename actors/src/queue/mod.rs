@@ -21,13 +21,14 @@ mod supervisor;
 mod timer;
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_state::{ClusterState, Retention};
 use common::tasks::{Task, TaskBoard};
 use domain::{BootId, HeldAttempt, NodeId, Reply, Repo, RepoId};
 use forge_sync::Connector;
+use parking_lot::Mutex;
 use planner::RenewError;
 use replication::ClusterStorage;
 use state_machine::Command;
@@ -113,16 +114,16 @@ impl std::fmt::Debug for HeartbeatReceiver {
 
 impl HeartbeatReceiver {
     fn current(&self) -> Option<Arc<Leases>> {
-        self.current.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.current.lock().clone()
     }
 
     fn open(&self, leases: &Arc<Leases>) {
-        *self.current.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(leases));
+        *self.current.lock() = Some(Arc::clone(leases));
     }
 
     /// Stops passing heartbeats to `leases`. Does nothing if a later term's leases have replaced them.
     fn close(&self, leases: &Arc<Leases>) {
-        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.current.lock();
         current.take_if(|current| Arc::ptr_eq(current, leases));
     }
 

@@ -1,14 +1,15 @@
 //! State shared by the runners, their supervisor and the background tasks.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use attempt::work::{AttemptResult, Work};
 use cluster_state::ClusterState;
 use common::tasks::TaskBoard;
 use domain::{AttemptId, Capability, Fence, JobId, JobState, NodeId, Outcome, Timestamp};
+use parking_lot::{Mutex, MutexGuard};
 use ractor::ActorProcessingErr;
 use state_machine::Command;
 use tokio::sync::{Notify, watch};
@@ -106,7 +107,7 @@ pub(super) fn current_job_state(
 
 impl RunnerContext {
     pub(super) fn active_runners(&self) -> MutexGuard<'_, HashMap<AttemptId, ActiveRunner>> {
-        self.held.lock().unwrap_or_else(PoisonError::into_inner)
+        self.held.lock()
     }
 
     /// Changes the outcome to `Lost` if this node cancelled the attempt at its drain deadline, so that the

@@ -5,10 +5,11 @@
 //! lasts longer here than there. If the machine stalls, attempts end too late. The clock is compared with the
 //! time that the leader sends with each lease. Stalls show as sleeps that take too long.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use metrics::gauge;
+use parking_lot::Mutex;
 use ractor::ActorProcessingErr;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -109,8 +110,8 @@ impl Margin {
         (measurements.first, measurements.lag) = (None, 0.0);
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, Measurements> {
-        self.measurements.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> parking_lot::MutexGuard<'_, Measurements> {
+        self.measurements.lock()
     }
 }
 

@@ -36,10 +36,8 @@ where
     E: std::error::Error + Send + Sync + 'static,
 {
     // The mutex makes the stream `Sync`, which warp demands of a response body.
-    let mut body = std::sync::Mutex::new(body);
-    let body = futures::stream::poll_fn(move |context| {
-        body.get_mut().unwrap_or_else(std::sync::PoisonError::into_inner).as_mut().poll_next(context)
-    });
+    let mut body = parking_lot::Mutex::new(body);
+    let body = futures::stream::poll_fn(move |context| body.get_mut().as_mut().poll_next(context));
     with_content_type(warp::reply::stream(body).into_response(), content_type)
 }
 

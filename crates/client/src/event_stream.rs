@@ -210,7 +210,7 @@ impl EventStream {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Mutex;
+    use parking_lot::Mutex;
 
     use super::*;
     use api_model::{Code, Problem};
@@ -223,7 +223,7 @@ mod tests {
     async fn persistent_failures_become_final_and_are_printed_once() {
         let last_message = Arc::new(Mutex::new(0));
         let count = last_message.clone();
-        let notify: Notifier = Arc::new(move |_| *count.lock().unwrap() += 1);
+        let notify: Notifier = Arc::new(move |_| *count.lock() += 1);
         let mut backoff = Retries::new(policy(3), notify);
         let busy = || Failure::from(Problem::new(Code::Unavailable, "busy"));
         for _ in 0..3 {
@@ -232,9 +232,9 @@ mod tests {
         assert!(backoff.wait(busy()).await.is_err());
         backoff.reset();
         assert!(backoff.wait(busy()).await.is_ok(), "something went well in between");
-        assert_eq!(*last_message.lock().unwrap(), 2);
+        assert_eq!(*last_message.lock(), 2);
         backoff.wait(Problem::new(Code::Unavailable, "no leader").into()).await.unwrap();
-        assert_eq!(*last_message.lock().unwrap(), 3);
+        assert_eq!(*last_message.lock(), 3);
     }
 
     #[tokio::test]

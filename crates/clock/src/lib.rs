@@ -1,21 +1,22 @@
 //! Reads the node's clocks. All other code reads them here.
 
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use domain::Timestamp;
+use parking_lot::RwLock;
 use raft_store::clock::{Clock as _, ClusterClock, Reading, SystemClock};
 
 /// None in a process that is no node.
 static CLUSTER: RwLock<Option<Arc<ClusterClock>>> = RwLock::new(None);
 
 fn read<T>(reader: impl FnOnce(&ClusterClock) -> T) -> Option<T> {
-    CLUSTER.read().unwrap_or_else(PoisonError::into_inner).as_deref().map(reader)
+    CLUSTER.read().as_deref().map(reader)
 }
 
 /// Makes this process tell the cluster's time (docs/adr/0053).
 pub fn follow(clock: Arc<ClusterClock>) {
-    *CLUSTER.write().unwrap_or_else(PoisonError::into_inner) = Some(clock);
+    *CLUSTER.write() = Some(clock);
 }
 
 /// Makes a node's child process tell the same time as the node. `error_millis` is the node's [`error_millis`].

@@ -14,8 +14,3 @@ pub mod tasks;
 pub mod text;
 
 pub use backoff::Backoff;
-
-/// Locks a mutex, also after a thread has panicked with it. Every user keeps its data valid at all times.
-pub fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
-}

@@ -7,12 +7,12 @@ use std::collections::HashMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use domain::{AttemptId, Fence};
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use parking_lot::{Mutex, MutexGuard};
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use tokio::process::Command;
 use tokio::sync::watch;
@@ -49,7 +49,7 @@ impl FakeEngine {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<String, Process>> {
-        self.processes.lock().unwrap_or_else(PoisonError::into_inner)
+        self.processes.lock()
     }
 
     fn spawn(&self, spec: &ContainerSpec) -> Result<ContainerId, Error> {

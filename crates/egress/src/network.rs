@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 use hyper_util::client::proxy::matcher::Matcher;
+use parking_lot::Mutex;
 use reqwest::{Certificate, Url};
 
 use crate::probe::DirectProbes;
@@ -198,7 +199,7 @@ impl Network {
         let host = url.host_str().unwrap_or_default();
         let resolving = resolve(host, url.port_or_known_default().unwrap_or_default(), trust);
         let Some(proxy) = self.proxy_for(url) else { return resolving.await.map(Route::Direct) };
-        let inside_names = || self.inside_names.lock().unwrap_or_else(PoisonError::into_inner);
+        let inside_names = || self.inside_names.lock();
         let was_inside = inside_names().contains(host);
         let found = if was_inside { Some(resolving.await) } else { self.unless_slow(host, resolving).await };
         match found {
@@ -226,13 +227,12 @@ impl Network {
     /// While `preference` lives and returns true, a proxy that only the environment names is used only for servers that
     /// do not answer directly.
     pub fn prefer_direct_routes(&self, preference: &Arc<RoutePreference>) {
-        *self.preference.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::downgrade(preference));
+        *self.preference.lock() = Some(Arc::downgrade(preference));
     }
 
     /// The addresses must have been checked, because this may connect to them.
     async fn bypasses_proxy(&self, url: &Url, addresses: &[SocketAddr]) -> bool {
-        let preference =
-            self.preference.lock().unwrap_or_else(PoisonError::into_inner).as_ref().and_then(Weak::upgrade);
+        let preference = self.preference.lock().as_ref().and_then(Weak::upgrade);
         let is_preferred =
             preference.is_some_and(|prefers_direct| !self.is_proxy_configured && prefers_direct());
         is_preferred && self.probes.answers(url, addresses, self.private_cas(true).unwrap_or_default()).await
@@ -258,7 +258,7 @@ impl Network {
 
     /// Returns None if the lookup times out, or did so a short while ago.
     async fn unless_slow<T>(&self, host: &str, lookup: impl Future<Output = T>) -> Option<T> {
-        let slow_names = || self.slow_names.lock().unwrap_or_else(PoisonError::into_inner);
+        let slow_names = || self.slow_names.lock();
         slow_names().retain(|_, since| since.elapsed() < LOOKUP_PAUSE);
         if slow_names().contains_key(host) {
             return None;

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use reqwest::Url;
 use reqwest::redirect::Policy;
 
@@ -25,7 +25,7 @@ impl DirectProbes {
     /// Sends `HEAD /` to one of the `addresses`, without the URL's path or credentials. Any status is an answer.
     pub(crate) async fn answers(&self, url: &Url, addresses: &[SocketAddr], private_cas: &str) -> bool {
         let origin = url.origin().ascii_serialization();
-        let results = || self.results.lock().unwrap_or_else(PoisonError::into_inner);
+        let results = || self.results.lock();
         results().retain(|_, (at, _)| at.elapsed() < RESULT_LIFETIME);
         let known = results().get(&origin).copied();
         if let Some((_, has_answered)) = known {

@@ -1,9 +1,8 @@
 //! Supplies the two things that the pure `workflow` crate cannot create: run ids, which need the node's
 //! clock, and specifications in the cluster's encoding.
 
-use std::sync::{Mutex, PoisonError};
-
 use domain::{Action, Capability, DeferredAction, Release, RunId, StepSpec};
+use parking_lot::Mutex;
 use workflow::{EncodeError, Spec};
 
 #[derive(Debug, Clone, Copy)]
@@ -18,7 +17,7 @@ impl workflow::RunIdsAndEncoding for RunFactory {
         // Make each id greater than the last. A delivery's runs are created within the same millisecond, and
         // their numeric ids must still differ.
         static LAST: Mutex<RunId> = Mutex::new(RunId(0));
-        let mut last = LAST.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = LAST.lock();
         *last = RunId::from_parts(clock::now(), rand::random()).after(*last);
         *last
     }

@@ -137,10 +137,11 @@ mod none {
 #[cfg(any(test, feature = "test-faults"))]
 #[cfg_attr(not(feature = "test-faults"), allow(dead_code))]
 mod planted {
+    use parking_lot::Mutex;
     use std::collections::HashMap;
     use std::convert::Infallible;
     use std::io;
-    use std::sync::{Mutex, OnceLock, PoisonError};
+    use std::sync::OnceLock;
     use std::time::Duration;
 
     use tokio::runtime::Handle;
@@ -266,7 +267,7 @@ mod planted {
     /// Increments and returns the number of times that this fault was triggered.
     fn count(word: &str) -> u32 {
         static COUNTS: OnceLock<Mutex<HashMap<String, u32>>> = OnceLock::new();
-        let mut counts = COUNTS.get_or_init(Mutex::default).lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counts = COUNTS.get_or_init(Mutex::default).lock();
         let count = counts.entry(word.to_owned()).or_default();
         *count = count.saturating_add(1);
         *count

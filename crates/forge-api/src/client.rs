@@ -1,14 +1,14 @@
 //! Sends requests to a forge. A request has a timeout, goes only to permitted addresses, follows no
 //! redirects, and reads a limited amount of the response.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use common::lock;
 use egress::Trust;
 use egress::http::{CheckedClient, read_body_prefix, root_cause};
 use forge::Forge;
 use forge::status::{Request, RetryDecision, classify_response, is_commit_missing};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::github::KnownInstallations;
@@ -75,11 +75,11 @@ impl ForgeClient {
     async fn exchange(&self, forge: Forge, mut request: Request, limit: usize) -> (ForgeResponse, Vec<u8>) {
         let key = RequestKey::of(&request).filter(|_| forge == Forge::GitHub);
         if let Some(refusal) =
-            key.as_ref().and_then(|key| lock(&self.rate_limits).refusal(key, Instant::now()))
+            key.as_ref().and_then(|key| self.rate_limits.lock().refusal(key, Instant::now()))
         {
             return (refusal, Vec::new());
         }
-        let known = key.as_ref().and_then(|key| lock(&self.rate_limits).known_answer(key));
+        let known = key.as_ref().and_then(|key| self.rate_limits.lock().known_answer(key));
         request.headers.extend(known.as_ref().map(|known| ("if-none-match", known.etag.clone())));
         let unsent = |next, why| (ForgeResponse::unanswered(next, why), Vec::new());
         let client = match self.client.for_url(&request.url).await {
@@ -114,7 +114,7 @@ impl ForgeClient {
                 let response = ForgeResponse { next, why, code, link, total, lacks_commit };
                 if let Some(key) = key {
                     let etag = forge::Headers::get(&headers, "etag");
-                    lock(&self.rate_limits).record(key, &response, etag, &body, Instant::now());
+                    self.rate_limits.lock().record(key, &response, etag, &body, Instant::now());
                 }
                 (response, body)
             }

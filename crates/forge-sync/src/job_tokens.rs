@@ -1,11 +1,10 @@
 //! Gives a repository's jobs their tokens for the forge, and recognizes what those tokens cause (docs/adr/0063).
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use cluster_state::ClusterState;
-use common::lock;
 use domain::{AttemptId, ConnectionKind, NewDefault, Repo, RepoId};
 use forge::Person;
 use forge::github::Permissions;
@@ -13,6 +12,7 @@ use forge_api::Error::{RateLimited, Unavailable};
 use forge_api::github::App;
 use forge_api::{JobAccount, JobToken, JobTokenRequest};
 use job_context::contexts::urls;
+use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 
 use crate::{Connector, Error, Server};
@@ -186,13 +186,13 @@ impl Connector {
     /// Goes on with the last answer while GitHub gives none.
     async fn bot_login(&self, app: &App) -> Result<String, forge_api::Error> {
         let key = (app.api_url().to_owned(), app.id().to_owned());
-        let known = lock(&self.0.bot_logins).get(&key).cloned();
+        let known = self.0.bot_logins.lock().get(&key).cloned();
         let login = match known {
             Some((login, at)) if at.elapsed() < LOGIN_LIFETIME => return Ok(login),
             Some((login, _)) => app.bot_login().await.unwrap_or(login),
             None => app.bot_login().await?,
         };
-        lock(&self.0.bot_logins).insert(key, (login.clone(), Instant::now()));
+        self.0.bot_logins.lock().insert(key, (login.clone(), Instant::now()));
         Ok(login)
     }
 

@@ -2,16 +2,16 @@
 
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use clock::now;
-use common::lock;
 use common::tasks::Task;
 use domain::limits::{MAX_GROUPS, MAX_NAME_BYTES};
 use domain::{Capability, Digest, Fence, Person, PersonId, Profile, Refusal, Sealed, TokenId};
 use forge_api::Error::{Rejected, Unavailable};
 use forge_api::ForgeRepo;
+use parking_lot::Mutex;
 use secrets::Purpose;
 use sha2::{Digest as _, Sha256};
 use sign_in::{Challenge, Credentials, Identity};
@@ -318,7 +318,7 @@ impl Connector {
     }
 
     fn renewal_lock(&self, id: PersonId) -> RenewalLock {
-        Arc::clone(lock(&self.0.renewals).entry(id).or_default())
+        Arc::clone(self.0.renewals.lock().entry(id).or_default())
     }
 
     fn person(&self, id: PersonId) -> Result<Person, Error> {

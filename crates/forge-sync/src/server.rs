@@ -1,14 +1,14 @@
 //! `Server`, a connection with its secrets decrypted.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use clock::now;
-use common::lock;
 use domain::{ConnectionSettings, Refusal, Sealed, Timestamp};
 use forge::Forge;
 use forge_api::github::App;
 use forge_api::{ForgeApi, ForgeClient};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use sign_in::{Provider, ProviderKind};
 
@@ -119,12 +119,12 @@ impl Server {
         let (tokens, key) =
             (&self.connector.0.installation_tokens, (self.settings.secrets.clone(), owner, owner_id));
         let is_fresh = |created: Timestamp| now().millis_since(created) < INSTALLATION_TOKEN_MILLIS;
-        let known = lock(tokens).get(&key).filter(|(_, created)| is_fresh(*created)).cloned();
+        let known = tokens.lock().get(&key).filter(|(_, created)| is_fresh(*created)).cloned();
         if let Some((token, _)) = known {
             return Ok(token);
         }
         let token = self.app()?.installation_token(&key.1, owner_id).await?;
-        let mut tokens = lock(tokens);
+        let mut tokens = tokens.lock();
         tokens.retain(|_, (_, created)| is_fresh(*created));
         tokens.insert(key, (token.clone(), now()));
         Ok(token)
@@ -132,7 +132,10 @@ impl Server {
 
     /// Makes the next call ask GitHub for a new token. One that is kept may have been revoked.
     pub(crate) fn forget_installation_tokens(&self) {
-        lock(&self.connector.0.installation_tokens)
+        self.connector
+            .0
+            .installation_tokens
+            .lock()
             .retain(|(secrets, ..), _| *secrets != self.settings.secrets);
     }
 }

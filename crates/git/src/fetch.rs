@@ -1,7 +1,6 @@
 //! Fetches a repository's branches and tags into a mirror. The caller must hold the mirror's lock.
 
 use std::path::Path;
-use std::sync::PoisonError;
 use std::time::{Duration, Instant};
 
 use egress::Trust;
@@ -120,16 +119,16 @@ impl Mirrors {
 
     /// Returns whether a successful fetch began after `since`. `key` is a mirror, or some of its refs.
     pub(super) fn has_fetched(&self, key: &Path, since: Instant) -> bool {
-        self.fetched.lock().unwrap_or_else(PoisonError::into_inner).get(key).is_some_and(|at| *at >= since)
+        self.fetched.lock().get(key).is_some_and(|at| *at >= since)
     }
 
     /// Call before a mirror is emptied.
     pub(super) fn forget_fetches(&self, mirror: &Path) {
-        common::lock(&self.fetched).retain(|key, _| !key.starts_with(mirror));
+        self.fetched.lock().retain(|key, _| !key.starts_with(mirror));
     }
 
     fn note_fetch(&self, key: &Path, begun: Instant) {
-        let mut fetched = self.fetched.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut fetched = self.fetched.lock();
         fetched.retain(|_, at| at.elapsed() < MAX_REMEMBERED_AGE);
         fetched.insert(key.to_owned(), begun);
     }

@@ -3,11 +3,12 @@
 use std::collections::HashMap;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 pub use common::text::is_commit_id;
 use domain::{CloneCredential, Repo, RepoId, Sealed};
+use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 
 use super::actions::ACTIONS;

@@ -6,10 +6,9 @@ use std::io::ErrorKind;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, PoisonError, RwLock};
 
-use common::lock;
 use domain::{Blob, LogIndex};
+use parking_lot::{Mutex, RwLock};
 use rusqlite::{Connection, OpenFlags, params};
 
 use crate::{Error, keys, runs};
@@ -97,13 +96,13 @@ impl Index {
     }
 
     fn is_open(&self) -> bool {
-        self.connections.read().unwrap_or_else(PoisonError::into_inner).is_some()
+        self.connections.read().is_some()
     }
 
     /// Opens the file unless it is open, and returns the sources that it has. Replaces a broken file by an empty one.
     pub fn open(&self) -> Result<BTreeSet<Source>, Error> {
         if !self.is_open() || self.is_broken() {
-            let mut connections = self.connections.write().unwrap_or_else(PoisonError::into_inner);
+            let mut connections = self.connections.write();
             *connections = None;
             let is_usable = !self.is_damaged.swap(false, Ordering::Relaxed) && self.exists();
             let writer = match is_usable.then(|| self.open_existing()) {
@@ -202,22 +201,22 @@ impl Index {
     }
 
     fn write<T>(&self, change: impl FnOnce(&mut Connection) -> Result<T, Error>) -> Result<T, Error> {
-        self.with_connections(|open| change(&mut lock(&open.writer)))
+        self.with_connections(|open| change(&mut open.writer.lock()))
     }
 
     /// Runs `query` on one version of the index. Each concurrent caller takes a connection with a cache of 2 MB.
     pub(crate) fn read<T>(&self, query: impl FnOnce(&Connection) -> Result<T, Error>) -> Result<T, Error> {
         self.with_connections(|open| {
-            let idle = lock(&open.idle_readers).pop();
+            let idle = open.idle_readers.lock().pop();
             let mut reader = idle.map_or_else(|| self.connect(OpenFlags::empty()), Ok)?;
             let answer = query(&*reader.transaction()?);
-            lock(&open.idle_readers).push(reader);
+            open.idle_readers.lock().push(reader);
             answer
         })
     }
 
     fn with_connections<T>(&self, work: impl FnOnce(&Connections) -> Result<T, Error>) -> Result<T, Error> {
-        let connections = self.connections.read().unwrap_or_else(PoisonError::into_inner);
+        let connections = self.connections.read();
         let result = work(connections.as_ref().ok_or(Error::Closed)?);
         if result.as_ref().is_err_and(Error::is_damage) {
             self.is_damaged.store(true, Ordering::Relaxed);

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_state::JobView;
 use domain::{AttemptId, Blob, CacheEntry, Fence, Material};
+use parking_lot::Mutex;
 use replication::ClusterStorage;
 use storage::blobs::Blobs;
 use storage::caches::CacheAccess;
@@ -48,9 +49,9 @@ impl ServedMaterials {
     }
 
     pub(crate) async fn add(&self, material: Material) -> std::io::Result<()> {
-        if !lock(&self.recorded).contains(&material) {
+        if !self.recorded.lock().contains(&material) {
             self.log.add(material.clone()).await?;
-            lock(&self.recorded).insert(material);
+            self.recorded.lock().insert(material);
         }
         Ok(())
     }

@@ -16,8 +16,6 @@ mod response;
 mod server;
 mod uploads;
 
-use common::lock;
-
 pub use access::{Access, ApiRoute};
 pub use forge::{ForgeRelay, RunSource};
 pub use identity::{IdentityError, IdentitySource};

@@ -8,8 +8,9 @@ use std::fs::{self, File};
 use std::io::{self, BufReader, Write};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use storage::blobs::BLOCK_BYTES;
 use storage::traced::blocking;
@@ -71,7 +72,7 @@ impl Uploads {
         let id = rand::random_range(IDS);
         let upload = Arc::new(Upload::new(id, purpose, self.root.join(id.to_string())));
         {
-            let mut open = lock(&self.open);
+            let mut open = self.open.lock();
             UPLOADS.check(open.len() as u64 + 1)?;
             open.insert(id, Arc::clone(&upload));
         }
@@ -79,25 +80,25 @@ impl Uploads {
             fs::create_dir_all(&upload.directory)?;
             fs::write(upload.path(PURPOSE), serde_json::to_vec(&upload.purpose)?)
         });
-        created.await.inspect_err(|_| drop(lock(&self.open).remove(&id)))?;
+        created.await.inspect_err(|_| drop(self.open.lock().remove(&id)))?;
         Ok(id)
     }
 
     pub(crate) fn get(&self, id: &str) -> Result<Arc<Upload>, Error> {
-        let found = id.parse().ok().and_then(|id| lock(&self.open).get(&id).cloned());
+        let found = id.parse().ok().and_then(|id| self.open.lock().get(&id).cloned());
         found.ok_or_else(|| Error::NotFound(format!("the unfinished upload {id:?}")))
     }
 
     pub(crate) fn was_stored(&self, id: &str) -> bool {
-        id.parse().is_ok_and(|id| lock(&self.stored).contains(&id))
+        id.parse().is_ok_and(|id| self.stored.lock().contains(&id))
     }
 
     pub(crate) fn find(&self, matches: impl Fn(&Purpose) -> bool) -> Option<Arc<Upload>> {
-        lock(&self.open).values().find(|upload| matches(&upload.purpose)).cloned()
+        self.open.lock().values().find(|upload| matches(&upload.purpose)).cloned()
     }
 
     pub(crate) async fn remove(&self, upload: &Upload) {
-        lock(&self.open).remove(&upload.id);
+        self.open.lock().remove(&upload.id);
         upload.exclusive.close();
         if let Err(error) = tokio::fs::remove_dir_all(&upload.directory).await {
             tracing::debug!(%error, "cannot remove an upload; it is removed with its attempt");
@@ -115,7 +116,7 @@ impl Uploads {
         let Some(_guard) = upload.exclusive().await else { return Ok(()) };
         let stored = store.await;
         if stored.is_ok() {
-            let mut ids = lock(&self.stored);
+            let mut ids = self.stored.lock();
             ids.push_front(upload.id);
             ids.truncate(MAX_REMEMBERED_IDS);
         }
@@ -137,7 +138,7 @@ impl Upload {
         let purpose = serde_json::from_slice(&fs::read(directory.join(PURPOSE)).ok()?).ok()?;
         let upload = Self::new(directory.file_name()?.to_str()?.parse().ok()?, purpose, directory);
         let parts = upload.parts().ok()?;
-        *lock(&upload.usage) = Usage { parts: parts.len() as u64, bytes: parts.values().sum() };
+        *upload.usage.lock() = Usage { parts: parts.len() as u64, bytes: parts.values().sum() };
         Some(upload)
     }
 
@@ -159,7 +160,7 @@ impl Upload {
         limit: Limit,
     ) -> Result<(), Error> {
         let add = move || {
-            let (mut usage, path) = (lock(&self.usage), self.path(&part));
+            let (mut usage, path) = (self.usage.lock(), self.path(&part));
             let replaced = fs::metadata(&path).ok().map(|found| found.len());
             let parts = usage.parts + u64::from(replaced.is_none());
             let bytes = usage.bytes.saturating_sub(replaced.unwrap_or(0)) + size;

@@ -7,17 +7,18 @@ use std::net::Shutdown;
 use std::os::fd::AsRawFd;
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::mpsc::Receiver;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use common::Backoff;
 use common::error::with_context;
-use common::{Backoff, lock};
 use job_protocol::agent_wire::{Instruction, JobStatus, MAX_AGENT_MESSAGE, MachineFacts, Request, SpoolPart};
 use job_protocol::link::{Channel, ChannelHandle, Link};
 use job_protocol::message;
 use job_protocol::wire::Plan;
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use tokio::sync::{Notify, watch};
 
 use crate::driver::Driver;
@@ -149,7 +150,7 @@ impl Connection {
         loop {
             let changed = self.0.greeted_or_closed.notified();
             {
-                let state = lock(&self.0.state);
+                let state = self.0.state.lock();
                 if let Some(Greeting { facts, status, .. }) = state.greeting.clone() {
                     return Ok((facts, status));
                 } else if state.closed.is_some() {
@@ -163,12 +164,12 @@ impl Connection {
     /// Returns what to add to a time of the machine to get the node's, in milliseconds.
     #[must_use]
     pub fn clock_offset_ms(&self) -> i64 {
-        lock(&self.0.state).greeting.as_ref().map_or(0, |greeting| greeting.clock_offset_ms)
+        self.0.state.lock().greeting.as_ref().map_or(0, |greeting| greeting.clock_offset_ms)
     }
 
     /// Never waits. The instruction reaches the agent over the first link that holds.
     pub fn instruct(&self, instruction: Instruction) {
-        let mut state = lock(&self.0.state);
+        let mut state = self.0.state.lock();
         if instruction == Instruction::Kill {
             state.killed_at.get_or_insert_with(Instant::now);
         }
@@ -199,7 +200,7 @@ impl Connection {
         self.0.close("the node has closed the connection".to_owned());
         let has_ended =
             matches!(&*self.0.end.borrow(), Some(JobEnd::Exited { error, .. }) if error.is_empty());
-        if has_ended { Instant::now() } else { lock(&self.0.state).permitted_until + PERMIT_MARGIN }
+        if has_ended { Instant::now() } else { self.0.state.lock().permitted_until + PERMIT_MARGIN }
     }
 
     /// Starts a shell. The socket carries the messages of [`job_protocol::shell`].
@@ -207,7 +208,7 @@ impl Connection {
     /// # Errors
     /// Fails while there is no link. A shell does not outlive its link.
     pub fn open_shell(&self) -> io::Result<(UnixStream, ShellStream)> {
-        let link = lock(&self.0.state).link.clone();
+        let link = self.0.state.lock().link.clone();
         let link = link.ok_or_else(|| io::Error::other("the node has no connection to the job's machine"))?;
         let channel = send_request(link.open()?, &Request::Shell)?;
         let stream = ShellStream(channel.handle());
@@ -218,7 +219,7 @@ impl Connection {
 
     /// Waits for a link. `check` ends the wait by failing. Blocking.
     pub(crate) fn link(&self, check: &dyn Fn() -> io::Result<()>) -> io::Result<Link> {
-        let mut state = lock(&self.0.state);
+        let mut state = self.0.state.lock();
         loop {
             check()?;
             if state.closed.is_some() {
@@ -227,8 +228,7 @@ impl Connection {
             if let Some(link) = state.link.as_ref().filter(|link| link.check().is_ok()) {
                 return Ok(link.clone());
             }
-            state =
-                self.0.changed.wait_timeout(state, CHECK_INTERVAL).unwrap_or_else(PoisonError::into_inner).0;
+            self.0.changed.wait_for(&mut state, CHECK_INTERVAL);
         }
     }
 }
@@ -256,19 +256,20 @@ pub(crate) fn send_request(mut channel: Channel, request: &Request) -> io::Resul
 
 impl Shared {
     fn wait_until(&self, holds: impl Fn(&State) -> bool) -> MutexGuard<'_, State> {
-        self.changed
-            .wait_while(lock(&self.state), |state| !holds(state))
-            .unwrap_or_else(PoisonError::into_inner)
+        let mut state = self.state.lock();
+        self.changed.wait_while(&mut state, |state| !holds(state));
+        state
     }
 
     /// Returns whether the connection was closed before the time had passed.
     fn is_closed_within(&self, time: Duration) -> bool {
-        let waited = self.changed.wait_timeout_while(lock(&self.state), time, |state| state.closed.is_none());
-        waited.unwrap_or_else(PoisonError::into_inner).0.closed.is_some()
+        let mut state = self.state.lock();
+        self.changed.wait_while_for(&mut state, |state| state.closed.is_none(), time);
+        state.closed.is_some()
     }
 
     fn close(&self, why: String) {
-        lock(&self.state).closed.get_or_insert(why);
+        self.state.lock().closed.get_or_insert(why);
         self.greeted_or_closed.notify_waiters();
         self.changed.notify_all();
     }
@@ -285,7 +286,7 @@ impl Shared {
 
     /// `new_bytes` counts the output since the last call.
     fn enforce_kill(&self, new_bytes: usize) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let Some(since) = state.killed_at else { return };
         state.bytes_after_kill += new_bytes;
         let limit =
@@ -308,7 +309,7 @@ impl Shared {
                     (self.options.notify)(Notice::Resumed);
                 }
             });
-            let mut state = lock(&self.state);
+            let mut state = self.state.lock();
             state.link = None;
             self.changed.notify_all();
             if state.closed.is_some() {
@@ -351,7 +352,7 @@ impl Shared {
         let mut is_linked = false;
         while !self.is_closed_within(CHECK_INTERVAL) {
             self.enforce_kill(0);
-            if !is_linked && lock(&self.state).link.is_some() {
+            if !is_linked && self.state.lock().link.is_some() {
                 is_linked = true;
                 when_linked();
             }
@@ -371,7 +372,7 @@ impl Shared {
         let (facts, status): (MachineFacts, JobStatus) = message::receive(&mut reader, MAX_AGENT_MESSAGE)?;
         let clock_offset_ms = (now_ms() as i64).saturating_sub_unsigned(status.now_ms);
         let facts = Facts::check(facts)?;
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         link.check()?;
         state.greeting = Some(Greeting { facts, status, clock_offset_ms });
         self.greeted_or_closed.notify_waiters();
@@ -384,7 +385,7 @@ impl Shared {
         link.spawn(move |_| for_services.forward_connections(&channels))?;
         loop {
             message::receive::<bool>(&mut reader, MAX_AGENT_MESSAGE)?;
-            let mut state = lock(&self.state);
+            let mut state = self.state.lock();
             let permit =
                 if state.closed.is_some() { return Ok(()) } else { (self.options.permit)().min(MAX_PERMIT) };
             state.permitted_until = state.permitted_until.max(Instant::now() + permit);
@@ -412,7 +413,7 @@ impl Shared {
     }
 
     fn copy_spool(&self, link: &Link) -> io::Result<()> {
-        let _only_copier = lock(&self.copying);
+        let _only_copier = self.copying.lock();
         if self.end.borrow().is_some() {
             return Ok(());
         }

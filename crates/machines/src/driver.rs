@@ -2,11 +2,11 @@
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
-use common::lock;
 use job_protocol::host_report::HostTrouble;
+use parking_lot::Mutex;
 
 use crate::host::HostStatus;
 use crate::program::{Program, ProgramError};
@@ -57,13 +57,13 @@ impl Driver {
     /// Returns what the last `list` has said about the host. All clones share it.
     #[must_use]
     pub fn host(&self) -> HostStatus {
-        lock(&self.host).clone()
+        self.host.lock().clone()
     }
 
     /// Returns the last error since `list` has succeeded. All clones share it.
     #[must_use]
     pub fn failure(&self) -> Option<String> {
-        lock(&self.failure).clone()
+        self.failure.lock().clone()
     }
 
     /// Runs `setup` at the administrator's terminal, where it may ask for a password. Blocking.
@@ -96,7 +96,7 @@ impl Driver {
     /// May also name the machines of other nodes.
     pub async fn list(&self) -> Result<Vec<String>, DriverError> {
         let listing = self.call_list().await;
-        *lock(&self.failure) = listing.as_ref().err().map(ToString::to_string);
+        *self.failure.lock() = listing.as_ref().err().map(ToString::to_string);
         let listing = listing?;
         let names = listing.lines().filter(|line| HostTrouble::parse(line).is_none());
         Ok(names.flat_map(str::split_whitespace).map(str::to_owned).collect())
@@ -113,7 +113,7 @@ impl Driver {
         let action = "list";
         let listing = self.program.call(action, &fields, LIST_TIMEOUT).await;
         let listing = listing.map_err(|source| DriverError { action, source })?;
-        *lock(&self.host) = HostStatus::parse(&listing);
+        *self.host.lock() = HostStatus::parse(&listing);
         Ok(listing)
     }
 
@@ -137,6 +137,6 @@ impl Driver {
         let answer = self.program.call(action, fields, timeout).await;
         answer
             .map_err(|source| DriverError { action, source })
-            .inspect_err(|error| *lock(&self.failure) = Some(error.to_string()))
+            .inspect_err(|error| *self.failure.lock() = Some(error.to_string()))
     }
 }

@@ -101,11 +101,11 @@ impl ClusterStorage {
     /// Reads all of an object that somebody has put back, or that a wrong setting had hidden. None if it is damaged.
     async fn verify_returned(&self, blob: Blob, listing: &BucketListing) -> io::Result<Option<Blob>> {
         let version = (blob, listing.written_at(&blob.digest));
-        let is_damaged = lock(&self.activity.damaged_objects).contains(&version);
+        let is_damaged = self.activity.damaged_objects.lock().contains(&version);
         if !is_damaged && self.verify_object(blob, 0..blob.size).await? {
             return Ok(Some(blob));
         }
-        lock(&self.activity.damaged_objects).insert(version);
+        self.activity.damaged_objects.lock().insert(version);
         Ok(None)
     }
 

@@ -87,7 +87,7 @@ impl ClusterStorage {
             return Ok(());
         }
         let state = self.parts.replica.state();
-        let lasting_excess = stored.saturating_sub(lock(&self.activity.disk).room.lasting());
+        let lasting_excess = stored.saturating_sub(self.activity.disk.lock().room.lasting());
         let removal = state_machine::history_to_shorten(&state, node, lasting_excess);
         let removals = removal.len();
         if removals > 0 && state.has_lasting_pressure(node, now) {
@@ -112,7 +112,7 @@ impl ClusterStorage {
             }
             None => u64::MAX,
         };
-        let mut gauge = lock(&self.activity.disk);
+        let mut gauge = self.activity.disk.lock();
         gauge.spare = space.free.saturating_sub(wanted_free.saturating_mul(2));
         gauge.room.add(now, room);
         Ok(if room == u64::MAX { Some(room) } else { gauge.room.recent() })

@@ -22,14 +22,13 @@ mod survey;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
-
-use common::lock;
 
 use crate::buckets::Bucket;
 use cluster_state::ClusterState;
 use domain::{Blob, Capability, CopyLocation, NodeId, settings};
+use parking_lot::Mutex;
 use raft_store::replica::SharedReplica;
 use storage::blobs::Blobs;
 use storage::logs::LogStore;
@@ -123,13 +122,13 @@ impl<T> Default for Inbox<T> {
 
 impl<T: Ord> Inbox<T> {
     fn add(&self, item: T) {
-        lock(&self.items).insert(item);
+        self.items.lock().insert(item);
         self.added.notify_one();
     }
 
     async fn take(&self) -> BTreeSet<T> {
         self.added.notified().await;
-        std::mem::take(&mut lock(&self.items))
+        std::mem::take(&mut self.items.lock())
     }
 }
 
@@ -191,7 +190,7 @@ impl ClusterStorage {
     /// Returns the replication health from the last periodic survey, which may be several seconds old.
     #[must_use]
     pub fn surveyed_health(&self) -> Health {
-        *lock(&self.activity.surveyed)
+        *self.activity.surveyed.lock()
     }
 
     /// A worker makes no copies. Its peer takes each blob before it proposes the command that names it.
@@ -204,13 +203,13 @@ impl ClusterStorage {
     }
 
     fn suspect(&self, place: CopyLocation) {
-        let mut failures = lock(&self.activity.failures);
+        let mut failures = self.activity.failures.lock();
         failures.retain(|_, at| at.elapsed() < SUSPECT_DURATION);
         failures.insert(place, Instant::now());
     }
 
     fn is_suspect(&self, place: CopyLocation) -> bool {
-        lock(&self.activity.failures).get(&place).is_some_and(|at| at.elapsed() < SUSPECT_DURATION)
+        self.activity.failures.lock().get(&place).is_some_and(|at| at.elapsed() < SUSPECT_DURATION)
     }
 
     /// Returns the name of a node or the bucket, for use in messages.

@@ -7,7 +7,7 @@ use domain::Digest;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
 #[derive(Default)]
-pub(crate) struct Locks(std::sync::Mutex<BTreeMap<Digest, Weak<Mutex<()>>>>);
+pub(crate) struct Locks(parking_lot::Mutex<BTreeMap<Digest, Weak<Mutex<()>>>>);
 
 impl Locks {
     pub(crate) async fn acquire(&self, digest: Digest) -> OwnedMutexGuard<()> {

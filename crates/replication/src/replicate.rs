@@ -125,7 +125,7 @@ impl ClusterStorage {
         if node == self.parts.node {
             return self.fetch(blob, None).await.map_err(FetchError::broken);
         }
-        if lock(&self.activity.refused).get(&node).is_some_and(|size| *size <= blob.size) {
+        if self.activity.refused.lock().get(&node).is_some_and(|size| *size <= blob.size) {
             return Err(FetchError::DiskFull);
         }
         let can_fail_over = has_alternatives && !self.is_suspect(CopyLocation::Node(node));
@@ -137,7 +137,7 @@ impl ClusterStorage {
             }
         };
         if matches!(answer, Err(FetchError::DiskFull)) {
-            lock(&self.activity.refused).insert(node, blob.size);
+            self.activity.refused.lock().insert(node, blob.size);
         }
         self.await_copy(node, blob, answer?).await
     }

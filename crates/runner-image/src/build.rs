@@ -1,12 +1,12 @@
 //! Builds an image on this node's engine.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use common::text;
 use containers::runner_images::{Build, ImageBuilder};
 use domain::MissingTool;
+use parking_lot::Mutex;
 
 use crate::Error;
 use crate::comparison::Predecessor;
@@ -129,12 +129,12 @@ async fn run(
     let output = Mutex::new(BuildOutput::default());
     let read = |text: &str| {
         tracing::debug!(text, "output of the runner image's build");
-        let mut output = output.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut output = output.lock();
         output.push(text);
         output.step.take().inspect(|step| on_step(step));
     };
     let built = tokio::time::timeout(BUILD_TIMEOUT, builder.build(build, &read)).await;
-    let output = output.into_inner().unwrap_or_else(PoisonError::into_inner);
+    let output = output.into_inner();
     let Ok(built) = built else {
         return Err(Error::Build(
             output.cause(&format!("timed out after {} hours", BUILD_TIMEOUT.as_secs() / 3600)),

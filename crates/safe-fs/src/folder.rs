@@ -3,7 +3,9 @@
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
+
+use parking_lot::RwLock;
 
 use super::{DIRECTORY, is_link_or_file, open_beneath, open_root};
 
@@ -28,17 +30,17 @@ impl Folder {
 
     /// Returns the previous location.
     pub fn set_location(&self, location: Location) -> Location {
-        std::mem::replace(&mut self.0.write().unwrap_or_else(PoisonError::into_inner), location)
+        std::mem::replace(&mut self.0.write(), location)
     }
 
     #[must_use]
     pub fn is_reachable(&self) -> bool {
-        !matches!(*self.0.read().unwrap_or_else(PoisonError::into_inner), Location::Unreachable)
+        !matches!(*self.0.read(), Location::Unreachable)
     }
 
     /// Blocking.
     pub fn open(&self) -> io::Result<OwnedFd> {
-        let location = self.0.read().unwrap_or_else(PoisonError::into_inner).clone();
+        let location = self.0.read().clone();
         match location {
             Location::Path(path) => open_root(&path),
             Location::Beneath(base, path) => open_beneath(base.as_fd(), &path, DIRECTORY).map_err(|error| {

@@ -1,10 +1,11 @@
 //! The certificate that a node shows to browsers and other clients of its HTTP address. Any CA may issue it.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use common::tasks::{Task, TaskBoard};
+use parking_lot::RwLock;
 use rustls::ServerConfig;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
@@ -58,7 +59,7 @@ impl HttpsCertificate {
     }
 
     fn loaded(&self) -> LoadedCertificate {
-        self.loaded.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.loaded.read().clone()
     }
 }
 
@@ -83,7 +84,7 @@ impl Renewable for HttpsCertificate {
         if now < loaded.begins {
             return Err(bad_file(&self.cert, "the certificate is not valid yet"));
         }
-        *self.loaded.write().unwrap_or_else(PoisonError::into_inner) = loaded;
+        *self.loaded.write() = loaded;
         Ok(())
     }
 }

@@ -2,11 +2,12 @@
 //! against the cluster's CA.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use common::error::Cause;
 use common::tasks::{Task, TaskBoard};
+use parking_lot::{RwLock, RwLockReadGuard};
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::crypto::CryptoProvider;
@@ -125,7 +126,7 @@ impl Identity {
             let why = format!("it is for node {name}, but this node is {}", self.name);
             return Err(bad_file(&self.files.cert, why));
         }
-        *self.loaded.write().unwrap_or_else(PoisonError::into_inner) = loaded;
+        *self.loaded.write() = loaded;
         self.reloads.send_replace(());
         Ok(())
     }
@@ -180,7 +181,7 @@ impl Identity {
     }
 
     fn loaded(&self) -> RwLockReadGuard<'_, LoadedCertificate> {
-        self.loaded.read().unwrap_or_else(PoisonError::into_inner)
+        self.loaded.read()
     }
 }
 

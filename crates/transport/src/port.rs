@@ -7,11 +7,12 @@
 //! its protocol.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use common::tasks::{Task, TaskBoard};
+use parking_lot::Mutex;
 use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
@@ -151,7 +152,7 @@ impl Port {
     /// # Errors
     /// [`Error::Taken`] on the second call for the same protocol.
     pub fn incoming(&self, protocol: Protocol) -> Result<mpsc::Receiver<Link>, Error> {
-        let mut receivers = self.receivers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut receivers = self.receivers.lock();
         receivers.links[protocol.index()].take().ok_or(Error::Taken { protocol: protocol.as_str() })
     }
 
@@ -160,7 +161,7 @@ impl Port {
     /// # Errors
     /// [`Error::Taken`] on the second call.
     pub fn join_connections(&self) -> Result<mpsc::Receiver<JoinConnection>, Error> {
-        let mut receivers = self.receivers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut receivers = self.receivers.lock();
         receivers.strangers.take().ok_or(Error::Taken { protocol: JOIN })
     }
 

@@ -8,7 +8,5 @@ pub mod requests;
 mod uplink;
 pub mod view;
 
-use common::lock;
-
 pub use hub::{Hub, HubParts};
 pub use uplink::{LinkStatus, LocalServices, Uplink};

@@ -1,8 +1,9 @@
 //! Tracks the requests of one connection, so that HTTP/2 has the limits and the idle timeout of HTTP/1.1.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use super::slots::ConnectionSlot;
@@ -53,7 +54,7 @@ impl Activity {
     }
 
     fn requests(&self) -> MutexGuard<'_, Requests> {
-        self.requests.lock().unwrap_or_else(PoisonError::into_inner)
+        self.requests.lock()
     }
 }
 

@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
@@ -13,6 +13,7 @@ use futures::{FutureExt, StreamExt, TryFutureExt};
 use hyper::body::{Body as _, Incoming};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -146,7 +147,7 @@ impl Handlers {
     async fn run(self) {
         let mut running = FuturesUnordered::new();
         std::future::poll_fn(|context| {
-            running.extend(self.added.lock().unwrap_or_else(PoisonError::into_inner).drain(..));
+            running.extend(self.added.lock().drain(..));
             while !running.is_empty() && running.poll_next_unpin(context).is_ready() {}
             Poll::<()>::Pending
         })
@@ -156,6 +157,6 @@ impl Handlers {
 
 impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for Handlers {
     fn execute(&self, handler: F) {
-        self.added.lock().unwrap_or_else(PoisonError::into_inner).push(handler.boxed());
+        self.added.lock().push(handler.boxed());
     }
 }

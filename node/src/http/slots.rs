@@ -5,10 +5,10 @@
 
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
-use common::lock;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -70,7 +70,7 @@ impl ConnectionCounts {
     }
 
     pub(super) fn try_reserve(self: &Arc<Self>, address: IpAddr) -> Option<ConnectionSlot> {
-        let (mut open, now) = (lock(&self.open), Instant::now());
+        let (mut open, now) = (self.open.lock(), Instant::now());
         // An evicted connection frees its slot a moment later, so the new one exceeds the limit until then.
         let has_room = if open.count_of(address) >= self.max_per_address {
             open.evict_slow(now, |client| client.address == address)
@@ -115,19 +115,19 @@ impl OpenConnections {
 
 impl Client {
     pub(super) fn begin_answer(self: &Arc<Self>) -> Answering {
-        lock(&self.progress).answering += 1;
+        self.progress.lock().answering += 1;
         Answering(Arc::clone(self))
     }
 
     fn is_slow(&self, now: Instant) -> bool {
-        let progress = lock(&self.progress);
+        let progress = self.progress.lock();
         progress.answering == 0 && now.saturating_duration_since(progress.waits_since) >= PATIENCE
     }
 }
 
 impl Drop for Answering {
     fn drop(&mut self) {
-        let mut progress = lock(&self.0.progress);
+        let mut progress = self.0.progress.lock();
         progress.answering -= 1;
         progress.waits_since = Instant::now();
     }
@@ -136,7 +136,7 @@ impl Drop for Answering {
 impl ConnectionSlot {
     /// Reserves one more slot for the same address.
     pub(super) fn try_reserve_another(&self) -> Option<Self> {
-        let (mut open, address) = (lock(&self.counts.open), self.client.address);
+        let (mut open, address) = (self.counts.open.lock(), self.client.address);
         if open.total >= self.counts.max_total || open.count_of(address) >= self.counts.max_per_address {
             return None;
         }
@@ -147,7 +147,7 @@ impl ConnectionSlot {
 
 impl Drop for ConnectionSlot {
     fn drop(&mut self) {
-        let (mut open, address) = (lock(&self.counts.open), self.client.address);
+        let (mut open, address) = (self.counts.open.lock(), self.client.address);
         open.total -= 1;
         if let Some(number) = self.number {
             open.clients.remove(&number);

@@ -7,7 +7,6 @@ mod metrics;
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use actors::checkup::{TraceFailure, TraceStatus};
@@ -16,6 +15,7 @@ use common::Backoff;
 use common::tasks::{Task, TaskBoard};
 use domain::Repo;
 use job_context::contexts::urls;
+use parking_lot::Mutex;
 use raft_store::Store;
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -85,7 +85,7 @@ impl TraceExporter {
 
     /// Changes the backlog, and publishes its new position and length.
     fn with_backlog<T>(&self, change: impl FnOnce(&mut Backlog) -> T) -> T {
-        let mut backlog = self.backlog.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut backlog = self.backlog.lock();
         let result = change(&mut backlog);
         self.status.send_modify(|status| status.position = backlog.position());
         metrics::set_waiting_runs(backlog.waiting_runs());

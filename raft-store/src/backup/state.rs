@@ -3,13 +3,14 @@
 use std::fmt;
 use std::io::{self, Write};
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use cluster_state::ClusterState;
 use domain::Timestamp;
 use openraft::LogId;
 use openraft::alias::{SnapshotMetaOf, StoredMembershipOf};
 use openraft::async_runtime::watch::WatchReceiver;
+use parking_lot::Mutex;
 
 use super::{ABOUT, BackupInfo, STATE, Writer};
 use crate::disk::DiskFile;
@@ -70,7 +71,7 @@ impl CapturedState {
         let stream = Arc::new(Stream(Mutex::new(Some((writer, 0)))));
         let file: Arc<dyn DiskFile> = Arc::clone(&stream) as _;
         snapshot::write(&file, Path::new("the backup"), &self.meta, &self.applied.state)?;
-        let ended = stream.0.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let ended = stream.0.lock().take();
         ended.map(|(writer, _)| writer).ok_or_else(|| io::ErrorKind::BrokenPipe.into())
     }
 }
@@ -95,7 +96,7 @@ impl<W: Write + Send> DiskFile for Stream<W> {
     }
 
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        match &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner) {
+        match &mut *self.0.lock() {
             Some((writer, at)) if *at == offset => {
                 *at += bytes.len() as u64;
                 writer.write_all(bytes)

@@ -19,13 +19,14 @@ use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use common::tasks::{Task, TaskBoard};
 use openraft::alias::{EntryOf, LogIdOf, VoteOf};
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{OptionalSend, RaftLogReader};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
@@ -83,10 +84,6 @@ struct LogInner {
     /// A background task is deleting obsolete segment files.
     removing: bool,
     tasks: TaskBoard,
-}
-
-fn lock(shared: &Mutex<LogInner>) -> MutexGuard<'_, LogInner> {
-    shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl LogStore {
@@ -160,7 +157,7 @@ impl LogStore {
     }
 
     fn lock(&self) -> MutexGuard<'_, LogInner> {
-        lock(&self.shared)
+        self.shared.lock()
     }
 
     /// Applies `change` to the journal, and repeats it while the disk has no space for it.

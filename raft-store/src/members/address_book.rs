@@ -3,7 +3,9 @@
 //! Every new link looks up its address here, because Raft keeps its old clients when an address changes.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::types::NodeAddress;
 
@@ -23,7 +25,7 @@ struct Addresses {
 
 impl AddressBook {
     fn lock(&self) -> MutexGuard<'_, Addresses> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Replaces the recorded addresses with those in Raft's membership. Forgets an announced address once it

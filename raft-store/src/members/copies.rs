@@ -2,11 +2,11 @@
 //! answers at its known address.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
-use common::lock;
 use domain::{BootId, NodeId, Refusal};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -71,7 +71,7 @@ impl Members {
     /// between two followers often carries a vote, which must not wait.
     pub(crate) async fn check_link(&self, hello: &Hello) -> Result<(), Objection> {
         let registered = self.view.current().state.nodes.get(&NodeId(hello.from)).map(|node| node.boot);
-        if registered == *hello.boot || lock(&self.processes.admitted).get(&hello.from) == hello.boot.as_ref()
+        if registered == *hello.boot || self.processes.admitted.lock().get(&hello.from) == hello.boot.as_ref()
         {
             return Ok(());
         }
@@ -89,7 +89,7 @@ impl Members {
             }
             _ => Ok(()),
         };
-        let mut admitted = lock(&self.processes.admitted);
+        let mut admitted = self.processes.admitted.lock();
         if checked.is_ok() {
             admitted.insert(hello.from, boot);
         } else if admitted.get(&hello.from) == Some(&boot) {
@@ -120,7 +120,7 @@ impl Members {
         let name = self.view.current().state.member_name(node).cloned();
         let Some(name) = name else { return };
         tracing::warn!(%name, remote, "refused a second running copy of a node");
-        let mut refused = lock(&self.processes.refused);
+        let mut refused = self.processes.refused.lock();
         refused.insert(node, (Instant::now(), remote.to_owned()));
         if refused.len() > MAX_REPORTED {
             let oldest = refused.values().map(|(at, _)| *at).min();
@@ -167,7 +167,7 @@ impl Store {
 
     #[must_use]
     pub fn refused_copies(&self) -> Vec<RefusedCopy> {
-        let refused = lock(&self.membership().processes.refused);
+        let refused = self.membership().processes.refused.lock();
         let all = refused.iter().map(|(node, (at, remote))| RefusedCopy {
             node: *node,
             remote: remote.clone(),

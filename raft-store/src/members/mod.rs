@@ -23,7 +23,7 @@ mod vouch;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use common::tasks::TaskBoard;
@@ -31,6 +31,7 @@ use domain::NodeId;
 use openraft::alias::{LogIdOf, StoredMembershipOf};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{RaftMetrics, ServerState};
+use parking_lot::{Mutex, MutexGuard};
 
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
@@ -111,7 +112,7 @@ impl Members {
     }
 
     fn observations(&self) -> MutexGuard<'_, TermObservations> {
-        self.observations.lock().unwrap_or_else(PoisonError::into_inner)
+        self.observations.lock()
     }
 
     fn effective_rules(&self) -> VotingRules {

@@ -1,11 +1,12 @@
 //! Lets the leader detect and report that a member has lost entries it had acknowledged. Openraft then
 //! resends those entries.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use openraft::alias::{LogIdOf, VoteOf};
 use openraft::raft::AppendEntriesRequest;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::types::{NodeAddress, TypeConfig};
 use crate::wire::AppendAnswer;
@@ -39,7 +40,7 @@ impl AcknowledgedEntry {
     }
 
     fn lock(&self) -> MutexGuard<'_, LastAck> {
-        self.last.lock().unwrap_or_else(PoisonError::into_inner)
+        self.last.lock()
     }
 
     pub(super) fn on_send(&self, request: &AppendEntriesRequest<TypeConfig>) -> SentAppend {

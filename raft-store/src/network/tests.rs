@@ -1,11 +1,11 @@
 //! Tests heartbeats and votes on links that open or answer more slowly than openraft waits.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use openraft::Vote;
+use parking_lot::Mutex;
 use tokio::io::DuplexStream;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -58,7 +58,7 @@ impl Transport for Far {
             sleep(self.opens_after).await;
             let (near, far) = tokio::io::duplex(1024);
             let serve = answer(far, self.refuses_after.filter(|_| first));
-            self.links.lock().unwrap_or_else(PoisonError::into_inner).spawn(serve);
+            self.links.lock().spawn(serve);
             Ok(Channel {
                 stream: Box::new(near),
                 peer: "far".to_owned(),

@@ -8,9 +8,10 @@
 mod inquiry;
 mod rules;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use openraft::alias::LogIdOf;
+use parking_lot::{Mutex, MutexGuard};
 
 pub(crate) use inquiry::{is_status_query, run, status_query};
 
@@ -52,7 +53,7 @@ impl Quarantine {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(crate) fn is_on(&self) -> bool {

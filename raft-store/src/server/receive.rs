@@ -4,9 +4,10 @@
 //! whole-file checksum fails and the next transfer starts from the beginning.
 
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use openraft::alias::SnapshotMetaOf;
+use parking_lot::Mutex;
 
 use super::{PEER_TIMEOUT, peer_timeout};
 use crate::disk::blocking;
@@ -34,7 +35,7 @@ impl SnapshotReceiver {
     }
 
     fn replace_partial(&self, partial: Option<PartialSnapshot>) -> Option<PartialSnapshot> {
-        std::mem::replace(&mut *self.partial.lock().unwrap_or_else(PoisonError::into_inner), partial)
+        std::mem::replace(&mut *self.partial.lock(), partial)
     }
 
     /// Tells the sender which offset to resume from, and receives the rest of the snapshot. The caller must

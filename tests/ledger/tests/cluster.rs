@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use cluster_state::{ClusterState, Retention, invariants};
-use common::lock;
 use domain::limits::DAY_MILLIS;
 use domain::{
     BootId, Capacity, Labels, LogIndex, NodeId, Reply, Resources, RunId, RunKey, Timestamp, settings,
@@ -14,6 +13,7 @@ use domain::{
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use history::RunQuery;
+use parking_lot::Mutex;
 use raft_store::replica::{Leadership, ProposeError, Replica};
 use replication::buckets::Bucket;
 use replication::bulk::{BulkRequest, BulkService as _, FetchError, Peers};
@@ -93,7 +93,7 @@ impl Cluster {
             tasks: common::tasks::TaskBoard::default(),
         });
         self.last_node = node.0;
-        lock(&self.shared.peers).insert(node, peer.clone());
+        self.shared.peers.lock().insert(node, peer.clone());
         self.indexers.insert(node, self.tasks.spawn(async move { peer.index_old_runs().await }));
         self.apply(NodeRegistration {
             node,
@@ -114,18 +114,18 @@ impl Cluster {
     /// Returns the node's disk.
     pub fn stop(&mut self, node: NodeId) -> Blobs {
         self.indexers.remove(&node).unwrap().abort();
-        let peer = lock(&self.shared.peers).remove(&node).unwrap();
+        let peer = self.shared.peers.lock().remove(&node).unwrap();
         // A stopped task may still write there.
         drop(std::fs::remove_dir_all(&peer.parts().indexes));
         peer.parts().blobs.clone()
     }
 
     pub fn peers(&self) -> Vec<ClusterStorage> {
-        lock(&self.shared.peers).values().cloned().collect()
+        self.shared.peers.lock().values().cloned().collect()
     }
 
     pub fn peer(&self, node: NodeId) -> ClusterStorage {
-        lock(&self.shared.peers)[&node].clone()
+        self.shared.peers.lock()[&node].clone()
     }
 
     pub fn state(&self) -> Arc<ClusterState> {
@@ -138,17 +138,17 @@ impl Cluster {
 
     pub fn replace_state(&self, state: ClusterState, index: LogIndex) {
         invariants::check_state(&state).unwrap();
-        *lock(&self.shared.state) = Arc::new(state);
+        *self.shared.state.lock() = Arc::new(state);
         self.shared.applied.send_replace(index);
     }
 
     pub fn now(&self) -> Timestamp {
-        *lock(&self.shared.now)
+        *self.shared.now.lock()
     }
 
     pub fn pass(&self, millis: u64) {
         let to = self.now().plus_millis(millis);
-        *lock(&self.shared.now) = to;
+        *self.shared.now.lock() = to;
         self.apply(state_machine::SetTime { to });
     }
 
@@ -206,17 +206,17 @@ impl Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        lock(&self.shared.peers).clear();
+        self.shared.peers.lock().clear();
     }
 }
 
 impl Shared {
     fn apply(&self, command: Command) -> Reply {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let index = *self.applied.borrow() + 1;
         let mut next = ClusterState::clone(&state);
         state_machine::check_release(&next, &command).unwrap();
-        let (reply, _) = next.apply(index, &Entry::new(*lock(&self.now), command));
+        let (reply, _) = next.apply(index, &Entry::new(*self.now.lock(), command));
         invariants::check_state(&next).unwrap();
         invariants::check_step(&state, &next).unwrap();
         *state = Arc::new(next);
@@ -231,7 +231,7 @@ impl Replica for Shared {
     }
 
     fn state(&self) -> Arc<ClusterState> {
-        Arc::clone(&lock(&self.state))
+        Arc::clone(&self.state.lock())
     }
 
     fn applied(&self) -> watch::Receiver<LogIndex> {
@@ -257,7 +257,7 @@ impl Replica for Shared {
 
 impl Peers for Shared {
     fn fetch(&self, node: NodeId, wanted: BulkRequest) -> BoxFuture<'_, Result<ByteStream, FetchError>> {
-        let peer = lock(&self.peers).get(&node).cloned();
+        let peer = self.peers.lock().get(&node).cloned();
         async move { peer.ok_or(FetchError::UnknownNode)?.serve(wanted).await }.boxed()
     }
 }

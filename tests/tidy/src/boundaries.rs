@@ -20,6 +20,7 @@ const PURE: &[&str] = &[
     "crates/cluster-state",
     "crates/state-machine",
     "crates/planner",
+    "crates/table",
     "crates/workflow",
 ];
 

@@ -3,17 +3,17 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use common::lock;
 use common::system::System;
 use domain::{AttemptId, Fence};
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, stream};
 use job_protocol::message::Bytes;
 use machines::{Connection, Facts, Files, Instruction, JobEnd, ShellStream};
+use parking_lot::Mutex;
 use safe_fs::Folder;
 use storage::artifacts::SharedDirectory;
 use storage::logs::RemoteFiles;
@@ -203,7 +203,7 @@ impl Machine for AgentMachine {
             grown.notified().await;
             Some(((), grown))
         });
-        let notices = lock(&agent.notices).take().unwrap_or_else(|| mpsc::unbounded_channel().1);
+        let notices = agent.notices.lock().take().unwrap_or_else(|| mpsc::unbounded_channel().1);
         MachineEvents {
             ended: self.wait().boxed(),
             processes_ended: std::future::pending().boxed(),

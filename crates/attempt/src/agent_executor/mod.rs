@@ -12,12 +12,12 @@ mod start;
 mod trees;
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
-use common::lock;
 use common::tasks::Task;
 use domain::{AttemptId, Fence};
 use machines::Driver;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -61,7 +61,7 @@ impl AgentExecutor {
         loop {
             let deleted = self.deleted.notified();
             {
-                let mut held = lock(&self.held);
+                let mut held = self.held.lock();
                 if held.iter().all(|(key, other)| other.slot != slot || *key == (attempt, fence)) {
                     held.entry((attempt, fence))
                         .or_insert(HeldMachine { slot, harmless_from: Instant::now() });
@@ -73,7 +73,7 @@ impl AgentExecutor {
     }
 
     fn note_permit(&self, attempt: AttemptId, fence: Fence, harmless_from: Instant) {
-        lock(&self.held).entry((attempt, fence)).and_modify(|held| held.harmless_from = harmless_from);
+        self.held.lock().entry((attempt, fence)).and_modify(|held| held.harmless_from = harmless_from);
     }
 
     /// Gives up once the job's permit has run out. The node's next sweep then finds the machine by `list`.
@@ -84,13 +84,13 @@ impl AgentExecutor {
             let deleted = self.options.driver.delete(&name).await;
             self.node.tasks().record_for(Task::Cleanup, format!("machine {name}"), &deleted);
             if deleted.is_ok()
-                || lock(&self.held).get(&key).is_none_or(|held| held.harmless_from <= Instant::now())
+                || self.held.lock().get(&key).is_none_or(|held| held.harmless_from <= Instant::now())
             {
                 break;
             }
             tokio::time::sleep(EXECUTOR_RETRY_DELAY).await;
         }
-        lock(&self.held).remove(&key);
+        self.held.lock().remove(&key);
         self.deleted.notify_waiters();
     }
 

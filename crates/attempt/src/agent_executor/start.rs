@@ -3,7 +3,7 @@
 use std::fs;
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use common::error::with_context;
@@ -14,6 +14,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use job_protocol::wire::TOOLKIT_SOCKET;
 use machines::{Change, Connection, ConnectionOptions, Facts, MachineSize, Notice, path_bytes};
+use parking_lot::Mutex;
 use storage::traced::blocking;
 use tokio::sync::{Notify, mpsc};
 use tokio::time::Instant;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use containers::job_client::{JobClient, JobService};
 use containers::{ContainerId, ContainerRole, Error, SidecarEngine};
@@ -10,6 +10,7 @@ use domain::{AttemptId, DockerAccess, DockerDenial, Fence};
 use futures::FutureExt;
 use job_protocol::docker_wire::{Access, NODE_SOCKET, SETTINGS_FILE, Service, Settings};
 use job_protocol::selinux::with_sockets_for_containers;
+use parking_lot::Mutex;
 use storage::traced::blocking;
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{OnceCell, mpsc};
@@ -228,7 +229,7 @@ impl Handler {
     }
 
     fn note_once(&self, line: &str) {
-        let mut noted = self.noted.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut noted = self.noted.lock();
         if noted.len() < MAX_NOTES && noted.insert(line.to_owned()) {
             // Sending fails only when the attempt is over.
             let _sent = self.events.send(MachineNotice::Note(format!("Docker: {line}")));

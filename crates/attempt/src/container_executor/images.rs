@@ -1,6 +1,6 @@
 //! Gets the images that attempts need, and keeps this node's images and volumes within their disk budget.
 
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use common::tasks::Task;
@@ -8,6 +8,7 @@ use containers::eviction::{Eviction, EvictionPass, Usage};
 use containers::{ContainerEngine, Error};
 use domain::{NewDefault, RepoId};
 use metrics::counter;
+use parking_lot::Mutex;
 
 use super::ContainerExecutor;
 use crate::metrics::EVICTIONS;
@@ -59,14 +60,14 @@ pub(crate) struct PinnedImages(Mutex<Vec<Weak<str>>>);
 impl PinnedImages {
     /// Protects an image from eviction until the returned value is dropped.
     pub(crate) fn pin(&self, image: &str) -> Arc<str> {
-        let (pin, mut pins) = (Arc::from(image), self.0.lock().unwrap_or_else(PoisonError::into_inner));
+        let (pin, mut pins) = (Arc::from(image), self.0.lock());
         pins.retain(|pin| pin.strong_count() > 0);
         pins.push(Arc::downgrade(&pin));
         pin
     }
 
     fn names(&self) -> Vec<String> {
-        let pins = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let pins = self.0.lock();
         pins.iter().filter_map(Weak::upgrade).map(|image| image.to_string()).collect()
     }
 }

@@ -1,13 +1,13 @@
 //! Gives an attempt's containers one memory limit, and stops them if they use idle memory that is needed again.
 
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use common::lock;
 use common::size::MIB;
 use containers::{Error, ListedState};
 use domain::{AttemptId, Resources};
 use futures::StreamExt;
+use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tracing::Instrument;
 
@@ -64,7 +64,7 @@ pub(super) struct MemoryGuard {
 impl MemoryGuard {
     /// Does nothing if the guard runs already.
     pub(super) fn start(&self, executor: &Arc<ContainerExecutor>, running: &RunningAttempt) {
-        let mut task = lock(&self.task);
+        let mut task = self.task.lock();
         if task.is_empty() && running.inputs.size.max_memory_mib() > 0 {
             let account = Account {
                 executor: Arc::clone(executor),
@@ -78,7 +78,7 @@ impl MemoryGuard {
 
     /// Ends the guard. Returns its reason, if it has stopped the attempt.
     pub(super) fn finish(&self) -> Option<String> {
-        lock(&self.task).abort_all();
+        self.task.lock().abort_all();
         self.stop_reason.get().cloned()
     }
 }
@@ -113,7 +113,7 @@ impl Account {
         // Only a borrower can be stopped for the node's sake, and its limit is all that the node has for jobs.
         let missing_reserve = if used > share { missing_reserve_mib().unwrap_or(0) } else { 0 };
         let node = NodeMemory { for_jobs: limit, missing_reserve };
-        lock(&self.executor.memory).record(self.attempt, MemoryUse { used, share, limit }, node)
+        self.executor.memory.lock().record(self.attempt, MemoryUse { used, share, limit }, node)
     }
 
     fn explain(&self, overdraft: Overdraft, used: u64) -> String {
@@ -139,7 +139,7 @@ impl Account {
 
 impl Drop for Account {
     fn drop(&mut self) {
-        lock(&self.executor.memory).forget(self.attempt);
+        self.executor.memory.lock().forget(self.attempt);
     }
 }
 

@@ -1,10 +1,8 @@
 //! What the engine and the mirrors take of the node's disk budget. Each has its own task, because an engine may hang.
 
-use std::sync::Mutex;
-
-use common::lock;
 use containers::eviction::Usage;
 use metrics::gauge;
+use parking_lot::Mutex;
 
 use crate::metrics::{ENGINE_BUDGET, ENGINE_USED};
 
@@ -17,20 +15,20 @@ pub(crate) struct BudgetShares {
 impl BudgetShares {
     /// None if the node has no engine, or it has not answered yet.
     pub(crate) fn engine(&self) -> Option<Usage> {
-        *lock(&self.engine)
+        *self.engine.lock()
     }
 
     pub(crate) fn mirror_bytes(&self) -> u64 {
-        *lock(&self.mirror_bytes)
+        *self.mirror_bytes.lock()
     }
 
     pub(crate) fn set_engine(&self, usage: Usage) {
-        *lock(&self.engine) = Some(usage);
+        *self.engine.lock() = Some(usage);
         self.publish(usage.budget);
     }
 
     pub(crate) fn set_mirrors(&self, usage: Usage) {
-        *lock(&self.mirror_bytes) = usage.bytes;
+        *self.mirror_bytes.lock() = usage.bytes;
         self.publish(usage.budget);
     }
 

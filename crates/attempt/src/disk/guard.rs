@@ -7,13 +7,14 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use common::size;
 use containers::eviction::DiskSpace;
 use containers::{ContainerEngine, Footprint};
 use domain::NodeName;
+use parking_lot::Mutex;
 use safe_fs::Usage;
 use storage::traced::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
@@ -141,12 +142,12 @@ impl DiskGuard {
 
     pub(crate) fn watch(&self, attempt: WatchedAttempt) -> Arc<WatchedAttempt> {
         let attempt = Arc::new(attempt);
-        self.attempts.lock().unwrap_or_else(PoisonError::into_inner).push(Arc::downgrade(&attempt));
+        self.attempts.lock().push(Arc::downgrade(&attempt));
         attempt
     }
 
     fn watched(&self) -> Attempts {
-        let mut all = self.attempts.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.attempts.lock();
         all.retain(|attempt| attempt.strong_count() > 0);
         all.iter().filter_map(Weak::upgrade).collect()
     }

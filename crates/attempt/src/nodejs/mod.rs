@@ -9,11 +9,11 @@ use std::collections::HashMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared, WeakShared};
+use parking_lot::Mutex;
 
 use download::Download;
 
@@ -120,7 +120,7 @@ impl Runtimes {
     }
 
     fn search(&self, runtime: Runtime) -> Shared<Search> {
-        let mut searches = self.searches.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut searches = self.searches.lock();
         let running = searches.get(&runtime).and_then(WeakShared::upgrade);
         running.filter(|search| search.peek().is_none()).unwrap_or_else(|| {
             let search = find_or_download(self.options.clone(), runtime).boxed().shared();

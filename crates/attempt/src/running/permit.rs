@@ -2,11 +2,12 @@
 //! The permit is sent anew each time the node's lease is renewed. If the node dies, is suspended or is
 //! blocked by its engine, the permit expires and the init ends the job.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use containers::Lease;
 use domain::AttemptId;
+use parking_lot::Mutex;
 use storage::traced::spawn_blocking;
 use tokio::task::JoinSet;
 use tracing::Instrument;
@@ -62,12 +63,12 @@ impl PermitWriter {
     }
 
     pub(crate) fn paused_total(&self) -> Duration {
-        *self.permit.paused.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.permit.paused.lock()
     }
 
     /// Sets the total paused time and writes it to the permit. Logs a warning if that fails.
     pub(crate) async fn set_paused_total(&self, total: Duration) {
-        *self.permit.paused.lock().unwrap_or_else(PoisonError::into_inner) = total;
+        *self.permit.paused.lock() = total;
         let permit = Arc::clone(&self.permit);
         let written = spawn_blocking(move || permit.write()).await;
         if !matches!(written, Ok(Ok(()))) {
@@ -85,14 +86,14 @@ impl PermitWriter {
 
 impl CurrentPermit {
     fn current(&self) -> RunPermit {
-        let paused = *self.paused.lock().unwrap_or_else(PoisonError::into_inner);
+        let paused = *self.paused.lock();
         RunPermit { until: self.lease.end(), paused }
     }
 
     /// Writes the current lease end and paused time. The lock keeps a stale write from overtaking a newer
     /// one. Blocking.
     fn write(&self) -> std::io::Result<()> {
-        let paused = self.paused.lock().unwrap_or_else(PoisonError::into_inner);
+        let paused = self.paused.lock();
         self.machine.send(&InitMessage::Permit(RunPermit { until: self.lease.end(), paused: *paused }))
     }
 }

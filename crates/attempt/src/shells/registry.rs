@@ -1,12 +1,12 @@
 //! Leads requests for a shell to its attempt, and input to its session.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
-use common::lock;
 use domain::{AttemptId, Shell, ShellId};
 use futures::stream::{self, BoxStream, StreamExt};
+use parking_lot::Mutex;
 use tokio::sync::mpsc::{self, error::TrySendError};
 
 use super::{InputResult, ShellEvent, ShellInput};
@@ -38,21 +38,21 @@ pub(crate) struct ShellRegistry {
 
 impl ShellRegistry {
     pub(crate) fn add_attempt(&self, attempt: AttemptId) -> mpsc::Receiver<ShellRequest> {
-        let ((sender, receiver), mut all) = (mpsc::channel(QUEUE_LENGTH), lock(&self.attempts));
+        let ((sender, receiver), mut all) = (mpsc::channel(QUEUE_LENGTH), self.attempts.lock());
         all.retain(|_, sender| !sender.is_closed());
         all.insert(attempt, sender);
         receiver
     }
 
     pub(crate) fn add_session(&self, id: ShellId) -> mpsc::Receiver<ShellInput> {
-        let ((sender, receiver), mut all) = (mpsc::channel(QUEUE_LENGTH), lock(&self.inputs));
+        let ((sender, receiver), mut all) = (mpsc::channel(QUEUE_LENGTH), self.inputs.lock());
         all.retain(|_, queue| !queue.sender.is_closed());
         all.insert(id, InputQueue { sender, last_sequence: None });
         receiver
     }
 
     pub(crate) fn open_count(&self) -> usize {
-        lock(&self.inputs).values().filter(|queue| !queue.sender.is_closed()).count()
+        self.inputs.lock().values().filter(|queue| !queue.sender.is_closed()).count()
     }
 
     /// Opens a shell once `replica` has its record. Dropping the stream hangs the shell up.
@@ -62,7 +62,7 @@ impl ShellRegistry {
         attempt: AttemptId,
         id: ShellId,
     ) -> BoxStream<'static, ShellEvent> {
-        let requests = lock(&self.attempts).get(&attempt).cloned();
+        let requests = self.attempts.lock().get(&attempt).cloned();
         let (events, mut received) = mpsc::channel(QUEUE_LENGTH);
         let ask = async move {
             let why = match (requests, wait_for_record(&replica, attempt, id).await) {
@@ -90,7 +90,7 @@ impl ShellRegistry {
     }
 
     pub(crate) fn write(&self, id: ShellId, input: ShellInput) -> InputResult {
-        let (mut all, sequence) = (lock(&self.inputs), Some(input.sequence));
+        let (mut all, sequence) = (self.inputs.lock(), Some(input.sequence));
         let Some(queue) = all.get_mut(&id) else { return InputResult::Ended };
         if sequence <= queue.last_sequence {
             return InputResult::Taken;

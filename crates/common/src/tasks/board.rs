@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::fmt::{Debug, Display};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use super::Task;
 use crate::lock;
@@ -111,7 +113,7 @@ impl TaskBoard {
     pub fn record_success(&self, task: Task, subject: &str) {
         let now = self.now();
         let ended = {
-            let mut records = lock(&self.records);
+            let mut records = self.records.lock();
             let record = records.entry(task).or_default();
             record.last_success = Some(now);
             record.streaks.remove(subject)
@@ -124,7 +126,7 @@ impl TaskBoard {
     /// [`Self::record_for`] for a caller without a `Result`.
     pub fn record_failure(&self, task: Task, subject: &str, error: &str) {
         let now = self.now();
-        let event = lock(&self.records).entry(task).or_default().add_failure(task, subject, error, now);
+        let event = self.records.lock().entry(task).or_default().add_failure(task, subject, error, now);
         if let Some((host, event)) = self.host.as_ref().zip(event) {
             host.log(task, subject, event);
         }
@@ -134,7 +136,7 @@ impl TaskBoard {
     /// records its result.
     pub fn watch<F: Future>(&self, task: Task, work: F) -> impl Future<Output = F::Output> + use<F> {
         let began = Arc::new(self.now());
-        let mut records = lock(&self.records);
+        let mut records = self.records.lock();
         let tries = &mut records.entry(task).or_default().open_tries;
         tries.retain(|one| one.strong_count() > 0);
         tries.push(Arc::downgrade(&began));
@@ -148,21 +150,21 @@ impl TaskBoard {
 
     /// Forgets the failures of subjects that are gone. `exists` must not use the board.
     pub fn retain_subjects(&self, task: Task, exists: impl Fn(&str) -> bool) {
-        if let Some(record) = lock(&self.records).get_mut(&task) {
+        if let Some(record) = self.records.lock().get_mut(&task) {
             record.streaks.retain(|subject, _| exists(subject));
         }
     }
 
     /// Forgets the tasks that only a leader runs, because this node will not try them again.
     pub fn forget_leader_tasks(&self) {
-        lock(&self.records).retain(|task, _| !task.rules().is_of_leader);
+        self.records.lock().retain(|task, _| !task.rules().is_of_leader);
     }
 
     /// Lists the tasks that have recorded anything, in the order of [`Task::ALL`].
     #[must_use]
     pub fn statuses(&self) -> Vec<TaskStatus> {
         let now = self.now();
-        let mut records = lock(&self.records);
+        let mut records = self.records.lock();
         let all = records.iter_mut().map(|(task, record)| record.status(*task, now));
         all.filter(|status| status.success_age.is_some() || status.error.is_some()).collect()
     }

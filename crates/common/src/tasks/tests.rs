@@ -1,7 +1,9 @@
 //! Tests the board with a clock that the test moves.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use super::board::MAX_SUBJECTS;
 use super::{MAX_ERROR_CHARS, Task, TaskBoard, TaskEvent, TaskHost, TaskOutage};
@@ -20,17 +22,17 @@ struct Host {
 
 impl Host {
     fn pass_minutes(&self, minutes: u32) {
-        *lock(&self.time) += MINUTE * minutes;
+        *self.time.lock() += MINUTE * minutes;
     }
 }
 
 impl TaskHost for Host {
     fn elapsed(&self) -> Duration {
-        *lock(&self.time)
+        *self.time.lock()
     }
 
     fn log(&self, _: Task, _: &str, event: TaskEvent<'_>) {
-        lock(&self.logged).push(if let TaskEvent::Failure { tries, .. } = event { tries } else { 0 });
+        self.logged.lock().push(if let TaskEvent::Failure { tries, .. } = event { tries } else { 0 });
     }
 }
 
@@ -105,7 +107,7 @@ fn log_thins_out_but_names_the_lasting_failure_and_the_recovery() {
         board.record(Task::Trash, result);
         host.pass_minutes(1);
     }
-    assert_eq!(*lock(&host.logged), [1, 2, 4, 6, 8, 0]);
+    assert_eq!(*host.logged.lock(), [1, 2, 4, 6, 8, 0]);
 }
 
 #[test]

@@ -3,7 +3,7 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use bollard::Docker;
@@ -11,6 +11,7 @@ use bollard::auth::DockerCredentials;
 use bollard::models::ImageInspect;
 use bollard::query_parameters as query;
 use futures::StreamExt;
+use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 
 use super::super::Error;
@@ -145,7 +146,7 @@ impl Images {
     /// Returns whether a tag is due to be pulled again. Only tags that this node pulled qualify, so that a
     /// registry cannot replace an image that was built or loaded locally.
     async fn is_due_for_refresh(&self, image: &str, asked: Instant) -> Result<bool, Error> {
-        let until = self.fresh.lock().unwrap_or_else(PoisonError::into_inner).get(image).copied();
+        let until = self.fresh.lock().get(image).copied();
         let never_changes = image.contains('@') || image.starts_with(crate::runner_images::REPOSITORY);
         if never_changes || until.is_some_and(|until| asked <= until) {
             return Ok(false);
@@ -174,7 +175,7 @@ impl Images {
 
     fn mark_fresh(&self, image: &str, least: Duration) {
         let least = if self.is_configured(image) { CONFIGURED_IMAGE_PULL_INTERVAL } else { least };
-        let (mut fresh, now) = (self.fresh.lock().unwrap_or_else(PoisonError::into_inner), Instant::now());
+        let (mut fresh, now) = (self.fresh.lock(), Instant::now());
         fresh.retain(|_, until| *until + PULL_COOLDOWN > now);
         fresh.insert(image.to_owned(), now + self.pull_after.max(least));
     }
@@ -269,7 +270,7 @@ impl Images {
         let _guard = image_lock.lock().await;
         let digest: [u8; 32] =
             Sha256::digest(format!("{:?}", (&credentials.username, &credentials.password))).into();
-        let accepted = || self.accepted.lock().unwrap_or_else(PoisonError::into_inner);
+        let accepted = || self.accepted.lock();
         let is_known = accepted().get(image) == Some(&digest);
         let has_copy = is_known && self.local_id(image).await?.is_some();
         match self.pull(image, Some(credentials), has_copy).await {
@@ -320,7 +321,7 @@ impl Images {
 
     /// Returns the lock to hold while pulling, building or removing an image. Volumes use these locks too.
     pub(super) fn image_lock(&self, image: &str) -> Arc<ImageLock> {
-        let mut locks = self.locks.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut locks = self.locks.lock();
         locks.retain(|_, image_lock| image_lock.strong_count() > 0);
         if let Some(image_lock) = locks.get(image).and_then(Weak::upgrade) {
             return image_lock;

@@ -3,7 +3,6 @@
 
 use std::convert::Infallible;
 use std::io;
-use std::sync::{Mutex, PoisonError};
 
 use futures::TryStreamExt;
 use http::header::{CONNECTION, CONTENT_TYPE, HOST, UPGRADE};
@@ -15,6 +14,7 @@ use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use job_protocol::docker_wire::copy::AS_SERVICE_USER;
 use job_protocol::docker_wire::{REGISTRY_PATH, SERVICE_EXEC_PREFIX};
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, UnixStream};
@@ -85,7 +85,7 @@ pub(super) async fn serve<'a>(engine: &'a Engine, stream: UnixStream, job: JobCl
     if let Err(error) = http.serve_connection(TokioIo::new(stream), answer).with_upgrades().await {
         tracing::debug!(%error, "a connection of a job's Docker client failed");
     }
-    let upgrade = connection.upgrade.lock().unwrap_or_else(PoisonError::into_inner).take();
+    let upgrade = connection.upgrade.lock().take();
     if let Some((client, engine)) = upgrade
         && let (Ok(client), Ok(engine)) = tokio::join!(client, engine)
     {
@@ -197,7 +197,7 @@ impl Connection<'_> {
         let mut response = self.send(request).await?;
         if response.status() == StatusCode::SWITCHING_PROTOCOLS {
             let engine = hyper::upgrade::on(&mut response);
-            *self.upgrade.lock().unwrap_or_else(PoisonError::into_inner) = Some((client, engine));
+            *self.upgrade.lock() = Some((client, engine));
         }
         Ok(response)
     }
@@ -219,7 +219,7 @@ impl Connection<'_> {
     ) -> Result<Response, Failure> {
         let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
         {
-            let mut upstream = self.upstream.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut upstream = self.upstream.lock();
             while upstream.try_join_next().is_some() {}
             // An error of the connection also ends its request.
             upstream.spawn(async { drop(connection.with_upgrades().await) });

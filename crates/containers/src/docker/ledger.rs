@@ -5,8 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::SystemTime;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use super::line_file;
 use crate::eviction::{Item, Kind};
@@ -54,7 +56,7 @@ impl Ledger {
     }
 
     fn entries(&self) -> MutexGuard<'_, BTreeMap<(Kind, String), Entry>> {
-        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
+        self.entries.lock()
     }
 
     /// Adds an image or volume that this node created, or adds names to a known item. A new item counts as
@@ -133,7 +135,7 @@ impl Ledger {
 
     fn write(&self) -> std::io::Result<()> {
         let Some(file) = &self.file else { return Ok(()) };
-        let mut saved = self.saved.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut saved = self.saved.lock();
         let line = |((kind, id), Entry { used, bytes, names, bases }): (&(Kind, String), &Entry)| {
             let words = names.iter().cloned().chain(bases.iter().map(|base| format!("{BASE}{base}")));
             words.fold(format!("{} {id} {used} {bytes}", kind.as_str()), |line, word| line + " " + &word)

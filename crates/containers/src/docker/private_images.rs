@@ -5,7 +5,8 @@
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::sync::{Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 use super::line_file;
 
@@ -36,7 +37,7 @@ impl PrivateImages {
     }
 
     pub(super) fn has(&self, id: &str) -> bool {
-        let ids = self.ids.lock().unwrap_or_else(PoisonError::into_inner);
+        let ids = self.ids.lock();
         ids.private.contains(id) || ids.private.contains(ALL_IMAGES) && !ids.public.contains(id)
     }
 
@@ -54,7 +55,7 @@ impl PrivateImages {
     }
 
     fn change(&self, change: impl FnOnce(&mut Ids) -> bool) {
-        let mut ids = self.ids.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut ids = self.ids.lock();
         if !change(&mut ids) {
             return;
         }

@@ -7,7 +7,6 @@ mod pull;
 
 use std::collections::HashMap;
 use std::io;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use bollard::Docker;
@@ -18,6 +17,7 @@ use http::header::{ACCEPT, RANGE, WWW_AUTHENTICATE};
 use http::request::Parts;
 use http::{HeaderMap, StatusCode};
 use job_protocol::docker_wire::REGISTRY_PATH;
+use parking_lot::Mutex;
 use reqwest::RequestBuilder;
 use serde_json::{Value, json};
 
@@ -106,7 +106,7 @@ impl RegistryRelay {
         let wanted = request.headers.iter().filter(|(name, _)| [ACCEPT, RANGE].contains(name));
         let headers = HeaderMap::from_iter(wanted.map(|(name, value)| (name.clone(), value.clone())));
         let begin = |url: &str| client.http.request(request.method.clone(), url).headers(headers.clone());
-        let known = self.tokens.lock().unwrap_or_else(PoisonError::into_inner).get(source).cloned();
+        let known = self.tokens.lock().get(source).cloned();
         let send = |url: &str| known.iter().fold(begin(url), RequestBuilder::bearer_auth).send();
         let mut url = source.url("https", &client.server, object);
         let mut answer = match send(&url).await {
@@ -148,7 +148,7 @@ impl RegistryRelay {
             serde_json::from_slice(&read_body_prefix(answer, MAX_TOKEN_BYTES).await).unwrap_or_default();
         let mut found = ["token", "access_token"].into_iter().filter_map(|name| body[name].as_str());
         let token = found.find(|token| !token.is_empty()).ok_or(RelayError::NoToken(status))?;
-        let mut tokens = self.tokens.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tokens = self.tokens.lock();
         if tokens.len() >= MAX_TOKENS {
             tokens.clear();
         }
@@ -157,7 +157,7 @@ impl RegistryRelay {
     }
 
     async fn client(&self, host: &str) -> Result<RegistryClient, RelayError> {
-        let clients = || self.clients.lock().unwrap_or_else(PoisonError::into_inner);
+        let clients = || self.clients.lock();
         if let Some(client) = clients().get(host) {
             return Ok(client.clone());
         }

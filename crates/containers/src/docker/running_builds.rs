@@ -1,9 +1,8 @@
 //! Numbers the running image builds, so that each gets its own network.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 
-use common::lock;
+use parking_lot::Mutex;
 
 use super::ledger;
 
@@ -21,17 +20,17 @@ pub(super) struct BuildSlot<'a> {
 
 impl Drop for BuildSlot<'_> {
     fn drop(&mut self) {
-        lock(&self.builds.running).remove(&self.number);
+        self.builds.running.lock().remove(&self.number);
     }
 }
 
 impl RunningBuilds {
     pub(super) fn oldest_start(&self) -> Option<u64> {
-        lock(&self.running).values().min().copied()
+        self.running.lock().values().min().copied()
     }
 
     pub(super) fn begin(&self) -> BuildSlot<'_> {
-        let mut running = lock(&self.running);
+        let mut running = self.running.lock();
         let number = (0..u16::MAX).find(|number| !running.contains_key(number)).unwrap_or(u16::MAX);
         running.insert(number, ledger::now());
         BuildSlot { builds: self, number }

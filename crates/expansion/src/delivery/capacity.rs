@@ -2,10 +2,11 @@
 //! occupies a blocking thread while it waits for a git server.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use domain::RepoId;
 use git::MAX_TOTAL_WORKFLOW_BYTES;
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Maximum total size of the workflow files that expansions hold in memory.
@@ -43,7 +44,7 @@ impl ExpansionCapacity {
     }
 
     fn repository_semaphore(&self, repo: RepoId) -> Arc<Semaphore> {
-        let mut all = self.per_repository.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.per_repository.lock();
         all.retain(|_, semaphore| semaphore.strong_count() > 0);
         all.get(&repo).and_then(Weak::upgrade).unwrap_or_else(|| {
             let semaphore = Arc::new(Semaphore::new(MAX_PER_REPOSITORY));

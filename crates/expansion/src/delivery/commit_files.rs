@@ -2,10 +2,11 @@
 //! methods block, so call them only from blocking threads.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::OnceLock;
 
 use domain::{ActionSource, Event, EventKind, RepoId};
 use git::{Mirrors, Source};
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use workflow::model::PinResult;
 use workflow::{Remote, local_directory};
@@ -64,7 +65,7 @@ impl CommitFiles {
 
     /// Returns true if any file read so far contains the word, ignoring case.
     pub(super) fn any_file_contains(&self, word: &str) -> bool {
-        let read = self.file_cache.lock().unwrap_or_else(PoisonError::into_inner);
+        let read = self.file_cache.lock();
         self.workflow_files.iter().any(|(_, bytes)| contains_word(bytes, word))
             || read.values().flatten().any(|bytes| contains_word(bytes, word))
     }
@@ -112,7 +113,7 @@ impl workflow::model::Files for CommitFiles {
         if let Some((_, bytes)) = self.workflow_files.iter().find(|(known, _)| *known == path) {
             return Some(bytes.clone());
         }
-        let known = self.file_cache.lock().unwrap_or_else(PoisonError::into_inner).get(&path).cloned();
+        let known = self.file_cache.lock().get(&path).cloned();
         if let Some(known) = known {
             return known;
         }
@@ -122,7 +123,7 @@ impl workflow::model::Files for CommitFiles {
             tracing::warn!(error, path, "cannot read a file of a repository");
         };
         let read = read.map_err(record_error).ok()?;
-        self.file_cache.lock().unwrap_or_else(PoisonError::into_inner).insert(path, read.clone());
+        self.file_cache.lock().insert(path, read.clone());
         read
     }
 

@@ -2,11 +2,12 @@
 //! only from blocking threads.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use domain::{ActionSource, MaterialKind, Materials};
 use egress::Refused;
 use git::{CloneUrl, Error, Mirrors, ResolvedRef};
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use workflow::Remote;
 use workflow::model::PinResult;
@@ -52,22 +53,18 @@ impl ActionPins {
     }
 
     pub fn pin(&self, at: &Remote) -> PinResult {
-        let cache =
-            self.cache.lock().unwrap_or_else(PoisonError::into_inner).get(&at.repository_at_ref()).cloned();
+        let cache = self.cache.lock().get(&at.repository_at_ref()).cloned();
         if let Some(cache) = cache {
             return cache;
         }
         let found = self.look_up(at);
-        self.cache
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .insert(at.repository_at_ref(), found.clone());
+        self.cache.lock().insert(at.repository_at_ref(), found.clone());
         found
     }
 
     /// Returns None if the workflow names a commit.
     pub(super) fn full_ref(&self, source: &ActionSource) -> Option<String> {
-        let all = self.full_refs.lock().unwrap_or_else(PoisonError::into_inner);
+        let all = self.full_refs.lock();
         all.get(&source.reference()).filter(|name| !name.is_empty()).cloned()
     }
 
@@ -89,10 +86,7 @@ impl ActionPins {
         let wanted = pinned.map_or(&at.git_ref, |action| &action.digest);
         match self.runtime.block_on(self.mirrors.resolve_action(&repository, wanted)) {
             Ok(ResolvedRef { git_ref, commit }) => {
-                self.full_refs
-                    .lock()
-                    .unwrap_or_else(PoisonError::into_inner)
-                    .insert(at.repository_at_ref(), git_ref);
+                self.full_refs.lock().insert(at.repository_at_ref(), git_ref);
                 PinResult::At(ActionSource {
                     repository: at.repository.clone(),
                     git_ref: at.git_ref.clone(),
@@ -125,10 +119,7 @@ impl ActionPins {
         if let transient_error @ (ExpansionError::Unavailable(_) | ExpansionError::Crashed(_)) =
             ExpansionError::from(error)
         {
-            self.transient_error
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .get_or_insert(transient_error);
+            self.transient_error.lock().get_or_insert(transient_error);
         }
         why
     }
@@ -143,6 +134,6 @@ impl ActionPins {
 
     /// Returns the first temporary error, if any. The caller must then discard the runs and retry later.
     pub(super) fn transient_error(&self) -> Option<ExpansionError> {
-        self.transient_error.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.transient_error.lock().clone()
     }
 }

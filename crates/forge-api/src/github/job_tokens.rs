@@ -3,7 +3,6 @@
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
-use common::lock;
 use forge::github::Permissions;
 use forge::status::encode_path;
 use serde::Deserialize;
@@ -44,7 +43,7 @@ impl App {
         let owner = repository.split('/').next().unwrap_or_default();
         let key = [self.api_url(), self.id(), owner].map(str::to_owned);
         let known = {
-            let mut all = lock(&api.client.installations);
+            let mut all = api.client.installations.lock();
             all.retain(|_, (_, at)| at.elapsed() < INSTALLATION_LIFETIME);
             all.get(&key).cloned()
         };
@@ -52,7 +51,7 @@ impl App {
             match create(&api, &purpose, &installation, repository, wanted).await {
                 // The installation has changed, or does not cover this repository.
                 Err(failed) if failed.retry_after().is_none() => {
-                    drop(lock(&api.client.installations).remove(&key))
+                    drop(api.client.installations.lock().remove(&key))
                 }
                 created => return created.map(Some),
             }
@@ -65,7 +64,7 @@ impl App {
         let token = create(&api, &purpose, &installation, repository, wanted).await?;
         // Whoever grants what the log has asked for must not wait.
         if token.denied_writes.is_empty() {
-            lock(&api.client.installations).insert(key, (installation, Instant::now()));
+            api.client.installations.lock().insert(key, (installation, Instant::now()));
         }
         Ok(Some(token))
     }

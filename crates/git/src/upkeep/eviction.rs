@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use common::lock;
-
 use super::files::{self, ORPHANS, PACKS, SALVAGED, in_thread};
 use super::inventory::last_use;
 use super::{StoredMirror, UpkeepError};
@@ -19,7 +17,7 @@ impl Mirrors {
 
     async fn evict_unless_used(&self, mirror: &StoredMirror) -> Result<Option<u64>, Error> {
         let path = &mirror.path;
-        let is_in_use = || lock(&self.usage).is_in_use(path);
+        let is_in_use = || self.usage.lock().is_in_use(path);
         let Ok(mut guard) = self.lock(path).try_lock_owned() else { return Ok(None) };
         let is_evicted = mirror.used_at.is_none() && !path.join(PACKS).exists();
         // Packing begins only with the first lock, so this one need not be kept.

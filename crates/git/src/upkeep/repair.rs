@@ -4,7 +4,6 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 use std::{fs, io};
 
-use common::lock;
 use tokio::sync::OwnedMutexGuard;
 
 use super::damage::{SUSPECT_MARKER, is_initialized, is_suspect};
@@ -35,7 +34,7 @@ impl Mirrors {
         let guard = if is_sound { guard } else { self.create_anew(mirror, guard).await? };
         if was_suspect {
             // A reader that fails meanwhile must find either the marker or this time.
-            lock(&self.usage).mirror(mirror).checked_at = Some(Instant::now());
+            self.usage.lock().mirror(mirror).checked_at = Some(Instant::now());
             in_thread("remove", &mirror.join(SUSPECT_MARKER), safe_fs::remove_tree).await?;
         }
         Ok(guard)

@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::Instant;
 
-use common::lock;
 use tokio::sync::Mutex;
 
 use super::damage;
@@ -60,7 +59,7 @@ impl Mirrors {
         loop {
             let began = self.begin_operation();
             let result = Box::pin(work()).await;
-            if result.is_ok() || repeats.next().is_none() || !lock(&self.usage).has_met_damage(*began) {
+            if result.is_ok() || repeats.next().is_none() || !self.usage.lock().has_met_damage(*began) {
                 return result;
             }
         }
@@ -69,21 +68,21 @@ impl Mirrors {
     /// The operation runs until the result is dropped.
     pub(crate) fn begin_operation(&self) -> Arc<Instant> {
         let began = Arc::new(Instant::now());
-        let mut usage = lock(&self.usage);
+        let mut usage = self.usage.lock();
         usage.operations.retain(|operation| operation.strong_count() > 0);
         usage.operations.push(Arc::downgrade(&began));
         began
     }
 
     pub(crate) fn note_use(&self, mirror: &Path) {
-        lock(&self.usage).mirror(mirror).used_at = Some(Instant::now());
+        self.usage.lock().mirror(mirror).used_at = Some(Instant::now());
     }
 
     pub(crate) fn lock(&self, mirror: &Path) -> Arc<Mutex<()>> {
-        Arc::clone(&lock(&self.usage).mirror(mirror).writing)
+        Arc::clone(&self.usage.lock().mirror(mirror).writing)
     }
 
     pub(super) fn packing_lock(&self, mirror: &Path) -> Arc<Mutex<()>> {
-        Arc::clone(&lock(&self.usage).mirror(mirror).packing)
+        Arc::clone(&self.usage.lock().mirror(mirror).packing)
     }
 }

@@ -4,12 +4,13 @@ use std::collections::VecDeque;
 use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use domain::{Blob, BuildCacheUse, CacheEntry, Capability, Material, MaterialKind};
 use futures::{StreamExt, TryStreamExt, future, stream};
+use parking_lot::Mutex;
 use storage::blobs::{ByteStream, Source};
 use storage::traced::blocking;
 use tokio::sync::{Notify, OnceCell, Semaphore};
@@ -121,27 +122,27 @@ impl BuildCache {
                 Err(error) => tracing::warn!(%error, entry.key, "cannot load a segment of the build cache"),
             }
         }
-        *lock(&self.catalog) = catalog;
+        *self.catalog.lock() = catalog;
         others
     }
 
     pub(super) async fn find(&self, key: Hash) -> Option<Hit> {
         self.loaded.get_or_init(|| self.load()).await;
-        let hit = lock(&self.catalog).find(key, |_| true);
+        let hit = self.catalog.lock().find(key, |_| true);
         if hit.is_none() {
-            lock(&self.tally).add_miss(key);
+            self.tally.lock().add_miss(key);
         }
         hit
     }
 
     pub(super) fn count_hit(&self, hit: &Hit) {
-        if lock(&self.catalog).is_earlier(hit.segment) {
-            lock(&self.tally).add_hit(hit.object.cost_millis);
+        if self.catalog.lock().is_earlier(hit.segment) {
+            self.tally.lock().add_hit(hit.object.cost_millis);
         }
     }
 
     pub(crate) fn usage(&self) -> BuildCacheUse {
-        lock(&self.tally).total
+        self.tally.lock().total
     }
 
     /// Reads a byte range of an object. If the read fails, the whole segment is marked unreadable, so that
@@ -156,7 +157,7 @@ impl BuildCache {
         let (cache, segment) = (Arc::clone(self), hit.segment);
         let give_up = move |error: &io::Error| {
             tracing::warn!(%error, "cannot read a segment of the build cache");
-            lock(&cache.catalog).set_content(segment, None);
+            cache.catalog.lock().set_content(segment, None);
         };
         Ok(self.job.storage.read(blob, range).await.inspect_err(&give_up)?.inspect_err(give_up).boxed())
     }
@@ -171,8 +172,8 @@ impl BuildCache {
         job.check_may_save()?;
         job.check_upgraded()?;
         self.loaded.get_or_init(|| self.load()).await;
-        OBJECTS.check(lock(&self.catalog).count() as u64 + 1)?;
-        if lock(&self.waiting).len() >= MAX_WAITING_SEGMENTS {
+        OBJECTS.check(self.catalog.lock().count() as u64 + 1)?;
+        if self.waiting.lock().len() >= MAX_WAITING_SEGMENTS {
             return Err(Error::Busy);
         }
         let max = job.limits.cache_bytes.min(job.limits.caches_quota / 2);
@@ -180,7 +181,7 @@ impl BuildCache {
             max,
             description: "bytes in one object (caches.cache_mib, or half of caches.repository_mib)",
         };
-        let cost = lock(&self.tally).take_cost(&key);
+        let cost = self.tally.lock().take_cost(&key);
         let cost = if job.state().release().has(Capability::BuildCacheUse) && kind != ObjectKind::Downloads {
             cost
         } else {
@@ -198,7 +199,7 @@ impl BuildCache {
             let checksum = segment::shorten(files::file_digest(file.as_file())?);
             // Skip an object that is already cached with the same content. For example, sccache uploads the
             // same test object at every start.
-            if lock(&cache.catalog).find(key, |known| known.checksum == checksum).is_some() {
+            if cache.catalog.lock().find(key, |known| known.checksum == checksum).is_some() {
                 return Ok(());
             }
             cache.job.blobs().check_free_space(size)?;
@@ -206,7 +207,7 @@ impl BuildCache {
             file.as_file().read_at(&mut start, 0)?;
             let cost = if tally::is_ccache_manifest(start) { 0 } else { cost };
             cache.append(key, checksum, cost, files::pieces(file.as_file(), size))?;
-            lock(&cache.tally).total.stored += 1;
+            cache.tally.lock().total.stored += 1;
             Ok(())
         });
         Ok(added.await?)
@@ -220,17 +221,17 @@ impl BuildCache {
         cost_millis: u32,
         content: impl IntoIterator<Item = io::Result<Bytes>>,
     ) -> io::Result<()> {
-        let mut open = lock(&self.open);
+        let mut open = self.open.lock();
         let (segment, draft) = match &mut *open {
             Some(open) => open,
             None => {
                 let file = Arc::new(tempfile::tempfile_in(&self.job.directory)?);
-                let segment = lock(&self.catalog).add_segment(Content::Draft(Arc::clone(&file)));
+                let segment = self.catalog.lock().add_segment(Content::Draft(Arc::clone(&file)));
                 open.insert((segment, Draft::new(file)))
             }
         };
         let object = draft.append(key, checksum, cost_millis, content)?;
-        lock(&self.catalog).insert(key, *segment, object);
+        self.catalog.lock().insert(key, *segment, object);
         if draft.is_full(self.segment_bytes()) {
             self.close(&mut open);
         }
@@ -238,7 +239,7 @@ impl BuildCache {
     }
 
     fn close(&self, open: &mut Option<(SegmentId, Draft)>) {
-        lock(&self.waiting).extend(open.take().map(|(segment, draft)| (segment, Arc::new(draft))));
+        self.waiting.lock().extend(open.take().map(|(segment, draft)| (segment, Arc::new(draft))));
         self.closed.notify_one();
     }
 
@@ -254,10 +255,10 @@ impl BuildCache {
     /// waiting.
     async fn store_next(&self) -> Option<bool> {
         // Leave the segment in the queue until it is stored, in case this future is cancelled.
-        let (segment, draft) = lock(&self.waiting).front().cloned()?;
+        let (segment, draft) = self.waiting.lock().front().cloned()?;
         let stored = self.store(draft).await.inspect_err(|error| self.record_failure(error)).ok();
-        lock(&self.catalog).set_content(segment, stored.map(Content::Stored));
-        lock(&self.waiting).pop_front();
+        self.catalog.lock().set_content(segment, stored.map(Content::Stored));
+        self.waiting.lock().pop_front();
         Some(stored.is_some())
     }
 
@@ -279,7 +280,7 @@ impl BuildCache {
     /// any objects could not be stored.
     pub(crate) async fn finish(self: &Arc<Self>) -> Option<String> {
         let before = self.loaded.get()?;
-        let mut used = lock(&self.catalog).used();
+        let mut used = self.catalog.lock().used();
         for (segment, blob) in self.merge_candidates(&used, before) {
             match self.merge(segment, blob).await {
                 Ok(()) => used.retain(|(other, _)| *other != segment),
@@ -289,7 +290,7 @@ impl BuildCache {
         // Mark the used segments first, because storing more segments may evict those that look unused.
         future::join_all(used.iter().map(|(_, entry)| self.job.mark_used(entry))).await;
         let cache = Arc::clone(self);
-        if let Err(join) = tokio::task::spawn_blocking(move || cache.close(&mut lock(&cache.open))).await {
+        if let Err(join) = tokio::task::spawn_blocking(move || cache.close(&mut cache.open.lock())).await {
             self.record_failure(&io::Error::other(join).into());
         }
         // Stop at the first failure, so that further failures do not delay the end of the job.
@@ -326,7 +327,7 @@ impl BuildCache {
             (Bytes::from(self.job.storage.read_to_vec(blob, 0..blob.size).await?), Arc::clone(self));
         blocking(move || {
             cache.job.blobs().check_free_space(blob.size)?;
-            let objects = lock(&cache.catalog).segment_objects(segment);
+            let objects = cache.catalog.lock().segment_objects(segment);
             objects.into_iter().try_for_each(|(key, object)| {
                 let content = bytes.slice(object.offset as usize..(object.offset + object.size) as usize);
                 cache.append(key, object.checksum, object.cost_millis, [Ok(content)])

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::io;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use cluster_state::ClusterState;
 use domain::{AttemptId, NodeId};
 use futures::StreamExt;
+use parking_lot::Mutex;
 use storage::blobs::ByteStream;
 use storage::logs::Cursor;
 use storage::traced::blocking;
@@ -34,7 +34,7 @@ impl ClusterStorage {
         loop {
             while let Some(ended) = pulls.try_join_next() {
                 match ended.map_err(tokio::task::JoinError::try_into_panic) {
-                    Ok(attempt) => drop(lock(pulling).remove(&attempt)),
+                    Ok(attempt) => drop(pulling.lock().remove(&attempt)),
                     Err(Ok(panic)) => std::panic::resume_unwind(panic),
                     Err(Err(_cancelled)) => {}
                 }
@@ -47,7 +47,7 @@ impl ClusterStorage {
                     if let Some(attempt) = state.jobs.get(job).map(|record| record.attempt_id(*job))
                         && self.is_log_replica(&state, attempt)
                         && (state.is_worker(*first) || self.replicates_logs())
-                        && lock(pulling).insert(attempt)
+                        && pulling.lock().insert(attempt)
                     {
                         pulls.spawn(Pull { storage: self.clone(), attempt, first: *first }.run());
                     }

@@ -44,7 +44,7 @@ impl ClusterStorage {
                     && let Some(bytes) = self.index(IndexKind::Runs).file.export_segment(&records.digest)?
                     && store.put(bytes.as_slice())? == records
                 {
-                    lock(&self.activity.beyond_repair).remove(&records);
+                    self.activity.beyond_repair.lock().remove(&records);
                 }
                 io::Result::Ok(())
             };

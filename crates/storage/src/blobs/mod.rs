@@ -8,10 +8,11 @@ use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use domain::{Blob, Digest};
+use parking_lot::{Mutex, MutexGuard};
 
 pub use checksums::{BLOCK_BYTES, Checksums, damaged_blob_error};
 pub use read::{ByteStream, Source, slice_to_range};
@@ -162,7 +163,7 @@ impl Blobs {
     }
 
     fn lock(&self) -> MutexGuard<'_, ()> {
-        self.directory_lock.lock().unwrap_or_else(PoisonError::into_inner)
+        self.directory_lock.lock()
     }
 }
 

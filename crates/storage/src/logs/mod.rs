@@ -25,10 +25,11 @@ mod spool;
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use common::error::Cause;
 use domain::AttemptId;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 pub use copier::{PumpResult, SpoolCopier};
@@ -165,8 +166,8 @@ impl LogStore {
         }
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, HashMap<AttemptId, watch::Sender<WriteProgress>>> {
-        self.live.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> parking_lot::MutexGuard<'_, HashMap<AttemptId, watch::Sender<WriteProgress>>> {
+        self.live.lock()
     }
 
     /// Subscribes to the size of a log that is being written. Returns None if the log has no writer.

@@ -5,11 +5,12 @@ use std::fs::File;
 use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use domain::AttemptId;
 use futures::{StreamExt, TryStreamExt};
+use parking_lot::Mutex;
 
 use super::cursor::{Cursor, Selection, damaged_frame};
 use super::disk::{read_all_frames, read_frames};
@@ -38,11 +39,11 @@ pub(super) struct Indexes(Mutex<VecDeque<(AttemptId, Arc<Index>)>>);
 
 impl Indexes {
     pub(super) fn forget(&self, attempt: AttemptId) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).retain(|(of, _)| *of != attempt);
+        self.0.lock().retain(|(of, _)| *of != attempt);
     }
 
     fn get_or_create(&self, attempt: AttemptId) -> Arc<Index> {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         let known = all.iter().position(|(of, _)| *of == attempt).and_then(|at| all.remove(at));
         let index = known.map(|(_, index)| index).unwrap_or_default();
         all.push_front((attempt, Arc::clone(&index)));
@@ -120,7 +121,7 @@ impl LogStore {
         let reader = Reader::open(self, attempt, Selection::default()).await?;
         let index = self.indexes.get_or_create(attempt);
         blocking(move || {
-            let (outliner, read) = &mut *index.outliner.lock().unwrap_or_else(PoisonError::into_inner);
+            let (outliner, read) = &mut *index.outliner.lock();
             read_all_frames(&reader.file, *read..reader.size()?, |frame| {
                 outliner.push(frame);
                 *read += frame.encoded.len() as u64;
@@ -172,7 +173,7 @@ impl Reader {
     /// Indexes any new frames and returns the log's block summaries. Blocking.
     fn blocks(&self) -> io::Result<Vec<Block>> {
         let index = self.store.indexes.get_or_create(self.attempt);
-        let mut blocks = index.blocks.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut blocks = index.blocks.lock();
         let end = |blocks: &[Block]| blocks.last().map_or(0, |last| last.stored.end);
         read_all_frames(&self.file, end(&blocks)..self.size()?, |frame| {
             let open = blocks.pop_if(|last| last.stored_bytes() < BLOCK_BYTES);

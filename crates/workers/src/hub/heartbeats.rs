@@ -1,12 +1,12 @@
 //! Passes the heartbeats of many workers to the leader in one request.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use actors::gateway::{Answer, LeaseAnswer, MAX_ENVELOPE_BYTES, Rejection, Request, WorkerHeartbeat};
 use domain::NodeId;
 use futures::{StreamExt as _, stream};
+use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
 use super::Hub;
@@ -32,7 +32,7 @@ impl Batch {
     /// Returns the waiting heartbeats, split into requests.
     fn take(&self) -> Vec<Vec<(NodeId, Waiting)>> {
         let (mut requests, mut bytes) = (BTreeMap::<_, Vec<_>>::new(), 0);
-        for (worker, waiting) in std::mem::take(&mut *lock(&self.waiting)) {
+        for (worker, waiting) in std::mem::take(&mut *self.waiting.lock()) {
             bytes += codec::size_of(&(worker, &waiting.0));
             requests.entry(bytes / MAX_BATCH_BYTES).or_default().push((worker, waiting));
         }
@@ -46,7 +46,7 @@ impl Hub {
             return Err(Rejection::Malformed { why: "the heartbeat is too large".to_owned() });
         }
         let (sender, answer) = oneshot::channel();
-        lock(&self.heartbeats.waiting).insert(worker, (heartbeat, sender));
+        self.heartbeats.waiting.lock().insert(worker, (heartbeat, sender));
         self.heartbeats.added.notify_one();
         answer.await.unwrap_or(Err(Rejection::NotLeader))
     }

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_state::ClusterState;
 use domain::NodeId;
 use futures::FutureExt as _;
+use parking_lot::Mutex;
 use raft_store::ProposeError;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
@@ -52,7 +53,7 @@ impl Hub {
     }
 
     fn forget_gone_workers(&self) {
-        let mut workers = lock(&self.workers);
+        let mut workers = self.workers.lock();
         let state = self.parts.store.state();
         let gone =
             workers.extract_if(.., |id, worker| !state.is_worker(*id) || Arc::strong_count(worker) == 1);
@@ -77,7 +78,7 @@ impl Hub {
         };
         let replace = |old: &Mutex<CancellationToken>| {
             let new = worker.closed.child_token();
-            std::mem::replace(&mut *lock(old), new.clone()).cancel();
+            std::mem::replace(&mut *old.lock(), new.clone()).cancel();
             (new, None)
         };
         let (closed, permit) = match purpose {
@@ -159,7 +160,7 @@ impl Hub {
                 tasks: Mutex::default(),
             })
         };
-        let worker = Arc::clone(lock(&self.workers).entry(id).or_insert_with(new));
+        let worker = Arc::clone(self.workers.lock().entry(id).or_insert_with(new));
         self.has_workers.notify_one();
         Ok(worker)
     }

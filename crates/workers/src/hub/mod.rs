@@ -12,8 +12,8 @@ mod task_reports;
 mod uploads;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use actors::checkup::{CaStatus, TaskReport, WorkerTroubles};
@@ -23,6 +23,7 @@ use attempt::shells::{InputResult, ShellInput};
 use attempt::{ContainerWork, LocalPeer};
 use domain::{Capability, ChangeSubject, NodeId, RunChange, ShellId};
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use raft_store::{ProposeError, Store};
 use replication::ClusterStorage;
 use replication::bulk::WorkerLinks;
@@ -120,19 +121,21 @@ impl Hub {
         for (id, _) in state.workers.iter().filter(|(_, worker)| worker.peer == Some(self.id())) {
             match self
                 .find(*id)
-                .filter(|worker| lock(&worker.shell_calls).as_ref().is_some_and(|calls| !calls.is_closed()))
+                .filter(|worker| worker.shell_calls.lock().as_ref().is_some_and(|calls| !calls.is_closed()))
                 .filter(|worker| {
                     !state.release.has(Capability::DetailedCheckups)
-                        || lock(&worker.heard_at).elapsed() < MAX_SILENCE
+                        || worker.heard_at.lock().elapsed() < MAX_SILENCE
                 }) {
                 Some(worker) => {
-                    troubles.obstacles.extend(lock(&worker.obstacles).iter().map(|one| (*id, one.clone())));
+                    troubles.obstacles.extend(worker.obstacles.lock().iter().map(|one| (*id, one.clone())));
                     if state.release.has(Capability::TaskReports) {
-                        troubles.tasks.extend(lock(&worker.tasks).iter().map(|one| (*id, one.clone())));
+                        troubles.tasks.extend(worker.tasks.lock().iter().map(|one| (*id, one.clone())));
                     }
                     let error = worker.clock_error_millis.load(Ordering::Relaxed);
                     troubles.clock_errors.extend((error != 0).then_some((*id, error)));
-                    if lock(&worker.ca)
+                    if worker
+                        .ca
+                        .lock()
                         .as_ref()
                         .zip(own_ca.as_ref())
                         .is_some_and(|(ca, own)| ca.is_behind(own))
@@ -153,7 +156,7 @@ impl Hub {
     }
 
     pub async fn write_to_shell(&self, worker: NodeId, id: ShellId, input: ShellInput) -> Outcome {
-        let calls = self.find(worker).and_then(|worker| lock(&worker.shell_calls).clone());
+        let calls = self.find(worker).and_then(|worker| worker.shell_calls.lock().clone());
         let (sender, answer) = oneshot::channel();
         calls.ok_or(Rejection::Unavailable)?.try_send((id, input, sender)).map_err(|_| Rejection::Busy)?;
         let answer = tokio::time::timeout(Duration::from_secs(5), answer).await;
@@ -165,7 +168,7 @@ impl Hub {
     }
 
     fn find(&self, worker: NodeId) -> Option<Arc<LinkedWorker>> {
-        lock(&self.workers).get(&worker).cloned()
+        self.workers.lock().get(&worker).cloned()
     }
 
     /// Wakes only the workers that a change concerns. What has no change of its own, such as another job's new cache,
@@ -174,7 +177,7 @@ impl Hub {
         let store = &self.parts.store;
         let (mut applied, mut seen) = (store.applied(), store.last_change());
         while applied.changed().await.is_ok() {
-            if lock(&self.workers).is_empty() {
+            if self.workers.lock().is_empty() {
                 self.has_workers.notified().await;
                 seen = store.last_change();
             }

@@ -1,9 +1,9 @@
 //! Limits how fast one worker can make its peer work. What comes too fast waits, so no job fails because of it.
 
-use std::sync::Mutex;
 use std::time::Duration;
 
 use domain::NodeId;
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 
 use crate::lock;
@@ -67,7 +67,7 @@ impl Pace {
 
     /// Returns when the units may be used, or `None` for at once.
     fn reserve(&self, units: u32, now: Instant) -> Option<Instant> {
-        let mut schedule = lock(&self.schedule);
+        let mut schedule = self.schedule.lock();
         schedule.busy_until = schedule.busy_until.max(now) + Duration::from_secs(1) / self.per_second * units;
         let turn = schedule.busy_until.checked_sub(BURST).filter(|turn| *turn > now && units > 0)?;
         if now >= schedule.next_warning {

@@ -44,7 +44,7 @@ impl LinkedProcess {
 impl Hub {
     /// Returns the address of a process other than `except` that is linked here as `worker`, and answers.
     pub async fn ping_worker(&self, worker: NodeId, except: BootId) -> Option<String> {
-        let processes = lock(&self.find(worker)?.processes).clone();
+        let processes = self.find(worker)?.processes.lock().clone();
         let pings = processes.into_iter().filter(|process| process.boot != except).map(LinkedProcess::ping);
         let mut answers = FuturesUnordered::from_iter(pings).filter_map(std::future::ready);
         timeout(PING_TIMEOUT, answers.next()).await.ok()?
@@ -75,7 +75,7 @@ impl Hub {
         }
         // Before the commit, because other peers ping as soon as they have applied it.
         if let Some(boot) = boot {
-            let mut processes = lock(&worker.processes);
+            let mut processes = worker.processes.lock();
             processes.retain(|process| !process.pings.is_closed());
             processes.push(LinkedProcess { boot, remote, pings: sender });
         }

@@ -88,7 +88,7 @@ impl BulkService for ReadableBlobs {
             // With a wrong size, a good copy would look damaged.
             let may_read = |state: &ClusterState| {
                 state.copies.get(&blob.digest).is_some_and(|copies| copies.size == blob.size)
-                    && View::of(state, self.worker.id, &lock(&self.worker.other_runs)).may_read(&blob.digest)
+                    && View::of(state, self.worker.id, &self.worker.other_runs.lock()).may_read(&blob.digest)
             };
             if !self.hub.holds(may_read).await.map_err(FetchError::broken)? {
                 return Err(FetchError::NotFound);

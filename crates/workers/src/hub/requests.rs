@@ -124,7 +124,7 @@ impl Hub {
             Obstacle::Leftovers(folders) => Obstacle::Leftovers(line(folders)),
             other => other,
         };
-        *lock(&worker.obstacles) = call.obstacles.into_iter().take(MAX_OBSTACLES).map(shorten).collect();
+        *worker.obstacles.lock() = call.obstacles.into_iter().take(MAX_OBSTACLES).map(shorten).collect();
         self.renew_lease(worker.id, call.heartbeat).await
     }
 
@@ -165,7 +165,7 @@ fn include_run(
         .ok()
         .and_then(|key| state.find_run(key))
         .filter(|run| own.is_some() && state.repo_of(*run) == own);
-    let mut runs = lock(&worker.other_runs);
+    let mut runs = worker.other_runs.lock();
     runs.retain(|(by, _)| own_fence(state, worker.id, *by).is_ok());
     if runs.len() >= MAX_OTHER_RUNS {
         return Err(denied(format!("the jobs of one worker can read at most {MAX_OTHER_RUNS} other runs")));

@@ -41,9 +41,9 @@ impl Hub {
         mut pings: Pings,
     ) -> io::Result<()> {
         let (sender, mut shell_calls) = mpsc::channel(MAX_SHELL_CALLS);
-        *lock(&worker.heard_at) = Instant::now();
-        *lock(&worker.shell_calls) = Some(sender);
-        lock(&worker.tasks).clear();
+        *worker.heard_at.lock() = Instant::now();
+        *worker.shell_calls.lock() = Some(sender);
+        worker.tasks.lock().clear();
         let mut link = LengthDelimitedCodec::builder().max_frame_length(MAX_REQUEST_BYTES).new_read(stream);
         let (mut view, mut message) = (View::default(), Some(self.welcome(worker)));
         let (mut requests, budget) = (JoinSet::new(), Arc::new(Semaphore::new(MAX_PENDING_BYTES)));
@@ -78,15 +78,15 @@ impl Hub {
                     }
                     frame = link.next() => frame.ok_or(io::ErrorKind::UnexpectedEof)??,
                 };
-                *lock(&worker.heard_at) = Instant::now();
+                *worker.heard_at.lock() = Instant::now();
                 worker.paces.messages.wait(units(frame.len())).await;
                 match codec::decode(&frame, MAX_REQUEST_BYTES)? {
                     ToPeer::ShellAnswer(number, result) => {
                         let _ = shell_answers.remove(&number).map(|answer| answer.send(result));
                     }
                     ToPeer::Pong => unanswered_pings.drain(..).for_each(|ping| _ = ping.send(())),
-                    ToPeer::Ca(status) => *lock(&worker.ca) = Some(status),
-                    ToPeer::Tasks(reports) => *lock(&worker.tasks) = super::task_reports::accept(reports),
+                    ToPeer::Ca(status) => *worker.ca.lock() = Some(status),
+                    ToPeer::Tasks(reports) => *worker.tasks.lock() = super::task_reports::accept(reports),
                     ToPeer::Request(number, request) => {
                         // Uploads must not hold heartbeats up, of which only the newest waits.
                         let cost = if matches!(request, Request::Heartbeat(..)) {
@@ -143,7 +143,7 @@ impl Hub {
         }
         // The release can rise during the session of a worker that has not registered.
         reader.check(state.release).map_err(io::Error::other)?;
-        let old = std::mem::replace(view, View::of(state, worker.id, &lock(&worker.other_runs)));
+        let old = std::mem::replace(view, View::of(state, worker.id, &worker.other_runs.lock()));
         let release = state.release.min(reader.release);
         if release < state.release {
             view.limit_to(release);

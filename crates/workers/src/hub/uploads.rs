@@ -1,10 +1,10 @@
 //! Takes blobs from workers, and makes their copies.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Mutex;
 use std::time::Duration;
 
 use domain::{Blob, CopyLocation, Digest, NodeId, SealedLog};
+use parking_lot::Mutex;
 use raft_store::ProposeError;
 use replication::bulk::FetchError;
 use tokio::sync::Semaphore;
@@ -80,7 +80,7 @@ impl Hub {
             taken.map_err(|error| match error {
                 FetchError::NotLinked | FetchError::TimedOut(_) => ProposeError::Unavailable.into(),
                 FetchError::DiskFull if self.may_send_away(worker) => {
-                    lock(&linked.control).cancel();
+                    linked.control.lock().cancel();
                     ProposeError::Unavailable.into()
                 }
                 FetchError::DiskFull => Failure::DiskFull,
@@ -96,7 +96,7 @@ impl Hub {
         match self.take(worker, log.iter().map(|log| log.blob).collect(), limit).await {
             Err(Failure::DiskFull) => {
                 tracing::warn!(%worker, "no room for a worker's log (raft.min_free_mib); only its live copy is kept");
-                *lock(&self.uploads.refused_log) = log.map(|log| (log.blob.size, Instant::now()));
+                *self.uploads.refused_log.lock() = log.map(|log| (log.blob.size, Instant::now()));
                 Err(Failure::DiskFull)
             }
             taken => taken,
@@ -105,13 +105,13 @@ impl Hub {
 
     /// Returns the size of the last log that was given up, while that is recent and it would still not fit.
     pub(super) fn refused_log_bytes(&self) -> Option<u64> {
-        let (bytes, at) = (*lock(&self.uploads.refused_log))?;
+        let (bytes, at) = (*self.uploads.refused_log.lock())?;
         let blobs = &self.parts.storage.parts().blobs;
         (at.elapsed() < REFUSAL_LIFETIME && blobs.check_free_space(bytes).is_err()).then_some(bytes)
     }
 
     fn may_send_away(&self, worker: NodeId) -> bool {
-        let mut sent = lock(&self.uploads.sent_away);
+        let mut sent = self.uploads.sent_away.lock();
         sent.retain(|_, at| at.elapsed() < RETURN_TIME);
         !sent.contains_key(&worker) && sent.insert(worker, Instant::now()).is_none()
     }

@@ -8,7 +8,7 @@ mod time;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use actors::fitness::Fitness;
@@ -17,6 +17,7 @@ use cluster_state::ClusterState;
 use common::Backoff;
 use common::tasks::TaskBoard;
 use domain::{BootId, LogIndex, NodeId};
+use parking_lot::Mutex;
 use raft_store::clock::{ClusterClock, SystemClock};
 use raft_store::{CopyNotice, Leadership, ProposeError};
 use replication::bulk::BulkService;
@@ -165,7 +166,7 @@ impl Uplink {
             let (mut peers, mut failures) = (self.ranked_peers(), Vec::new());
             peers.sort_by_key(|addr| left_at.get(addr).copied());
             // Overloaded peers get more time in each round.
-            let timeout = lock(&self.patience).at(Instant::now()).saturating_mul(1 + failed_rounds.min(5));
+            let timeout = self.patience.lock().at(Instant::now()).saturating_mul(1 + failed_rounds.min(5));
             failed_rounds = failed_rounds.saturating_add(1);
             for addr in peers {
                 let Err(why) = Box::pin(self.run_session(&addr, timeout)).await;

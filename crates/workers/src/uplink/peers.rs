@@ -43,7 +43,7 @@ impl Uplink {
     pub fn ranked_peers(&self) -> Vec<String> {
         let state = self.state();
         let known = state.peers().map(|(_, peer)| (&peer.cluster_addr, (false, peer.lost, peer.drains())));
-        let saved = lock(&self.saved_peers).clone();
+        let saved = self.saved_peers.lock().clone();
         let others = saved.iter().chain(&self.seeds).map(|addr| (addr, (true, false, false)));
         let all = BTreeMap::from_iter(others.chain(known));
         let mut ranked = Vec::from_iter(all);
@@ -75,7 +75,7 @@ impl Uplink {
         let path = self.peers_file.clone();
         if let Ok(addresses) = storage::traced::blocking(move || io::Result::Ok(read_addresses(&path))).await
         {
-            *lock(&self.saved_peers) = addresses;
+            *self.saved_peers.lock() = addresses;
         }
     }
 

@@ -40,27 +40,27 @@ impl Uplink {
         };
         let obstacles =
             self.local.get().map(|local| local.fitness.report(self.state().release)).unwrap_or_default();
-        lock(&self.unanswered_since).get_or_insert_with(Instant::now);
+        self.unanswered_since.lock().get_or_insert_with(Instant::now);
         let heartbeat = WorkerHeartbeat { boot, holdings, slots };
         let answer = self.call(requests::Heartbeat { heartbeat, obstacles }).await;
         let answer = answer.unwrap_or(Err(Rejection::Unavailable));
-        let is_renewal = answer.as_ref().is_ok_and(|lease| lock(&self.patience).is_renewal(*lease));
+        let is_renewal = answer.as_ref().is_ok_and(|lease| self.patience.lock().is_renewal(*lease));
         if is_renewal || matches!(answer, Err(Rejection::NotRegistered)) {
-            *lock(&self.unanswered_since) = None;
+            *self.unanswered_since.lock() = None;
         }
         answer.map(gateway::Answer::Lease)
     }
 
     /// Sets how long the leader's leases last, and how long jobs that are safe to run twice go on without one.
     pub fn set_lease_millis(&self, millis: u64, safe_job_millis: u64) {
-        lock(&self.patience).set_lease(Duration::from_millis(millis));
-        *lock(&self.safe_job_time) = Duration::from_millis(safe_job_millis);
+        self.patience.lock().set_lease(Duration::from_millis(millis));
+        *self.safe_job_time.lock() = Duration::from_millis(safe_job_millis);
     }
 
     /// Waits for a link for as long as a job may go on without one, so that a step does not fail for lack of a peer.
     /// Returns true if there was no link, and that has changed.
     async fn wait_for_peer(&self) -> bool {
-        let limit = *lock(&self.safe_job_time);
+        let limit = *self.safe_job_time.lock();
         let mut status = self.status();
         let is_unlinked = |status: &LinkStatus| matches!(status, LinkStatus::Unlinked(_));
         let was_unlinked = is_unlinked(&status.borrow());
@@ -71,7 +71,7 @@ impl Uplink {
     /// Like [`Self::insist`], for a job that cannot go on without the answer.
     fn insist_for_job<C: Call>(&self, request: C) -> PeerAnswer<'_, C::Answer> {
         Box::pin(async move {
-            let give_up_at = Instant::now() + *lock(&self.safe_job_time);
+            let give_up_at = Instant::now() + *self.safe_job_time.lock();
             loop {
                 self.wait_for_peer().await;
                 let mut status = self.status();
@@ -113,10 +113,10 @@ impl Replica for Uplink {
                 }
                 // No heartbeat is sent before this has succeeded, so it must find a silent peer too.
                 _ if matches!(command, Command::RegisterNode(_)) => {
-                    lock(&self.unanswered_since).get_or_insert_with(Instant::now);
+                    self.unanswered_since.lock().get_or_insert_with(Instant::now);
                     self.call(requests::Propose { command: command.into() })
                         .await
-                        .inspect(|_| *lock(&self.unanswered_since) = None)
+                        .inspect(|_| *self.unanswered_since.lock() = None)
                 }
                 _ => self.call(requests::Propose { command: command.into() }).await,
             }
@@ -124,7 +124,7 @@ impl Replica for Uplink {
     }
 
     fn state(&self) -> Arc<ClusterState> {
-        Arc::clone(&lock(&self.state))
+        Arc::clone(&self.state.lock())
     }
 
     fn applied(&self) -> watch::Receiver<LogIndex> {

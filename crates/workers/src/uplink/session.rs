@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use actors::checkup::{CaStatus, TaskReport};
@@ -11,6 +11,7 @@ use attempt::shells::InputResult;
 use cluster_state::ClusterState;
 use domain::Capability;
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use raft_store::replica::Replica as _;
 use raft_store::{Leadership, NodeAddress};
 use replication::bulk::{self, BulkRequest, BulkService, FetchError};
@@ -74,7 +75,7 @@ impl Uplink {
                     }
                     Some((request, answer)) = requests.recv() => {
                         number += 1;
-                        lock(&session.pending).insert(number, answer);
+                        session.pending.lock().insert(number, answer);
                         ToPeer::Request(number, request)
                     }
                 };
@@ -104,7 +105,7 @@ impl Session<'_> {
                 ToWorker::Commit { index, now, release, term } => {
                     (state.now, state.release) = (now, release);
                     if std::mem::take(&mut has_changed) {
-                        *lock(&uplink.state) = Arc::new(state.clone());
+                        *uplink.state.lock() = Arc::new(state.clone());
                         uplink.applied.send_replace(index);
                     }
                     // To the runners, the peer is the leader. A change makes them send a heartbeat at once.
@@ -114,12 +115,12 @@ impl Session<'_> {
                 }
                 ToWorker::Welcome(welcome) => {
                     tracing::info!(peer = self.addr, "linked to a peer");
-                    lock(&uplink.unanswered_since).iter_mut().for_each(|since| *since = Instant::now());
+                    uplink.unanswered_since.lock().iter_mut().for_each(|since| *since = Instant::now());
                     uplink.calls.send_replace(self.calls.clone());
                     uplink.status.send_replace(LinkStatus::Linked(welcome.into()));
                 }
                 ToWorker::Answer(number, answer) => {
-                    drop(lock(&self.pending).remove(&number).map(|caller| caller.send(answer)))
+                    drop(self.pending.lock().remove(&number).map(|caller| caller.send(answer)))
                 }
                 ToWorker::ShellInput(number, id, input) => {
                     let result = uplink
@@ -143,10 +144,10 @@ impl Session<'_> {
         self.until_linked().await;
         loop {
             let (since, patience) =
-                (*lock(&self.uplink.unanswered_since), lock(&self.uplink.patience).at(Instant::now()));
+                (*self.uplink.unanswered_since.lock(), self.uplink.patience.lock().at(Instant::now()));
             let Some(left) = patience.checked_sub(since.map_or(Duration::ZERO, |since| since.elapsed()))
             else {
-                return lock(&self.uplink.patience).run_out(Instant::now());
+                return self.uplink.patience.lock().run_out(Instant::now());
             };
             sleep(left.min(Duration::from_secs(1))).await;
         }

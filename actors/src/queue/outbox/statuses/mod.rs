@@ -7,11 +7,10 @@ mod known_checks;
 mod message;
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_state::ClusterState;
-use common::lock;
 use common::tasks::Task;
 use domain::{ContactKind, Fence, JobId, RepoId, RunId};
 use forge::Forge;
@@ -20,6 +19,7 @@ use forge_api::github::KnownCheck;
 use forge_api::{CheckDetails, ForgeClient, ForgeResponse};
 use history::{Condition, RunFilter, RunQuery, RunSearch};
 use metrics::{counter, gauge};
+use parking_lot::Mutex;
 use ractor::ActorProcessingErr;
 use secrets::Purpose;
 use state_machine::{Command, Effect, JobStatusSent, ReportStatus};
@@ -93,7 +93,7 @@ impl MessageKind for Statuses {
     async fn tick(&mut self, state: &ClusterState) {
         gauge!(OUTBOX_NOTICES).set((state.outbox.len() + state.job_outbox.len()) as f64);
         gauge!(OUTBOX_OLDEST).set(age_seconds(state, state.outbox.iter().map(|(_, notice)| notice.at)));
-        lock(&self.checks).forget_old(state);
+        self.checks.lock().forget_old(state);
         remove_obsolete_notices(&self.queue, state).await;
     }
 
@@ -155,7 +155,7 @@ impl MessageKind for Statuses {
                 message
                     .checks
                     .iter()
-                    .map(|check| lock(&checks).get(&state, check.subject, &message.content.context)),
+                    .map(|check| checks.lock().get(&state, check.subject, &message.content.context)),
             );
             drop(state);
             Box::pin(send(queue, client, queued, message, known, notice)).await

@@ -1,12 +1,11 @@
 //! Remembers which images the Docker engines of jobs have pulled, so that the job's next engine gets them from the node.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use domain::{RepoId, TrustLevel};
-
-use super::lock;
+use parking_lot::Mutex;
 
 /// An engine that was given an image does not show whether it used it. So it must pull the image again after this time.
 const MAX_AGE: Duration = Duration::from_secs(24 * 3600);
@@ -20,7 +19,7 @@ pub(crate) struct EngineImages(Mutex<HashMap<WorkflowJob, BTreeMap<String, Insta
 
 impl EngineImages {
     pub(crate) fn of(&self, job: &WorkflowJob) -> Vec<String> {
-        let mut all = lock(&self.0);
+        let mut all = self.0.lock();
         all.retain(|_, images| {
             images.retain(|_, pulled_at| pulled_at.elapsed() < MAX_AGE);
             !images.is_empty()
@@ -30,7 +29,7 @@ impl EngineImages {
 
     /// Leaves out registries that only the job can reach. Their names mean something else on the node.
     pub(crate) fn remember(&self, job: WorkflowJob, pulled: Vec<String>) {
-        let mut all = lock(&self.0);
+        let mut all = self.0.lock();
         let images = all.entry(job).or_default();
         for image in pulled.into_iter().filter(|image| !is_job_local(image)) {
             if images.len() < MAX_IMAGES_PER_JOB {
@@ -40,7 +39,7 @@ impl EngineImages {
     }
 
     pub(crate) fn forget(&self, job: &WorkflowJob, image: &str) {
-        lock(&self.0).get_mut(job).map(|images| images.remove(image));
+        self.0.lock().get_mut(job).map(|images| images.remove(image));
     }
 }
 

@@ -9,7 +9,6 @@ pub(crate) mod template;
 pub(crate) mod warm;
 mod warm_directory;
 
-use common::lock;
 use metrics::{counter, gauge};
 
 use crate::metrics::{PREPARED_READY, PREPARED_REQUESTS};

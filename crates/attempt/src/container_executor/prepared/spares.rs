@@ -6,19 +6,20 @@ use std::convert::Infallible;
 use std::os::fd::AsFd;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::{fs, io};
 
 use crate::node::activity::Activity;
 use containers::eviction::{Budget, DiskSpace};
 use domain::{Blob, Digest, JobId, RepoId};
+use parking_lot::Mutex;
 use rustix::fs::{AtFlags, statat};
 use storage::caches::Paths;
 use storage::traced::blocking;
 use tokio::sync::Notify;
 
-use super::{count_request, lock, set_ready};
+use super::{count_request, set_ready};
 use crate::disk::trash::Trash;
 
 /// Next to the attempts' directories, so that spares can be renamed into them.
@@ -126,7 +127,7 @@ impl Spares {
     pub(crate) async fn take(&self, recipe: Recipe, to: PathBuf, again: Again) -> Option<Spare> {
         let key = recipe.key();
         self.add_demand(recipe, again);
-        let ready = lock(&self.demands).get_mut(&key).and_then(|demand| demand.ready.take());
+        let ready = self.demands.lock().get_mut(&key).and_then(|demand| demand.ready.take());
         count_request(key.0, ready.is_some());
         let Spare { directory, recipe } = ready?;
         self.publish();
@@ -149,7 +150,7 @@ impl Spares {
 
     fn add_demand(&self, recipe: Recipe, again: Again) {
         if self.max_bytes > 0 {
-            let (mut demands, asked_at) = (lock(&self.demands), Instant::now());
+            let (mut demands, asked_at) = (self.demands.lock(), Instant::now());
             let new = || Demand {
                 recipe: recipe.clone(),
                 score: 0.0,
@@ -177,7 +178,7 @@ impl Spares {
         F: Future<Output = io::Result<()>>,
     {
         // What is there from before a restart may be incomplete.
-        lock(&self.demands).values_mut().for_each(|demand| demand.ready = None);
+        self.demands.lock().values_mut().for_each(|demand| demand.ready = None);
         self.discard(vec![self.directory.clone()]).await;
         loop {
             if self.next_recipe().await.is_none() {
@@ -200,13 +201,13 @@ impl Spares {
         let key = spare.recipe.key();
         match bytes {
             Ok(bytes) => {
-                if let Some(demand) = lock(&self.demands).get_mut(&key) {
+                if let Some(demand) = self.demands.lock().get_mut(&key) {
                     (demand.bytes, demand.ready) = (bytes, Some(spare));
                 }
             }
             Err(error) => {
                 tracing::info!(kind = key.0, repo = %key.1, %error, "cannot prepare a spare");
-                lock(&self.demands).remove(&key);
+                self.demands.lock().remove(&key);
                 self.discard(vec![spare.directory]).await;
             }
         }
@@ -216,7 +217,7 @@ impl Spares {
     async fn next_recipe(&self) -> Option<Recipe> {
         let disk = self.directory.parent().and_then(|on| DiskSpace::measure(on).ok());
         let (next, unwanted) = {
-            let mut demands = lock(&self.demands);
+            let mut demands = self.demands.lock();
             let held: u64 = demands.values().filter(|one| one.ready.is_some()).map(|one| one.bytes).sum();
             // Counting the spares as free keeps the budget the same when one is made or discarded.
             let room = disk.map(|disk| (disk.free + held).saturating_sub(self.budget.min_free(disk)));
@@ -237,7 +238,7 @@ impl Spares {
     }
 
     fn publish(&self) {
-        let demands = lock(&self.demands);
+        let demands = self.demands.lock();
         for kind in ["checkout", "cache", "snapshot"] {
             set_ready(
                 kind,

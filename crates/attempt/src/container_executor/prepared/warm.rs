@@ -1,14 +1,15 @@
 //! Warm containers: started for the jobs that a node expects, and waiting for them. Each is used once.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use common::tasks::Task;
 use containers::{ContainerEngine, ContainerId, ContainerSpec, Error, FirstProcess, PreparingEngine};
 use domain::{Edition, JobId};
 use futures::{StreamExt, stream};
+use parking_lot::Mutex;
 use storage::traced::blocking;
 use tokio::sync::{Notify, RwLock};
 use tokio_util::sync::CancellationToken;
@@ -17,7 +18,7 @@ use super::expected::{Expected, WarmContainer};
 use super::recurring_job::RecurringJob;
 use super::template::Template;
 use super::warm_directory::{self, WarmDirectory};
-use super::{count_request, lock, set_ready};
+use super::{count_request, set_ready};
 use crate::disk::directories::AttemptDirectory;
 use crate::node::services::NodeServices;
 
@@ -141,20 +142,20 @@ impl WarmContainers {
     /// Lists the slots in which the job will probably find a container, the best first.
     pub(crate) fn slots_of(&self, job: JobId) -> Vec<u16> {
         let job = self.recurring(job);
-        lock(&self.expected).slots_of(job.as_ref())
+        self.expected.lock().slots_of(job.as_ref())
     }
 
     /// Remembers the container of a job that has asked for a snapshot, so that the first hit can start warm. The
     /// builder's id would not do as the key, because a worker's peer replaces it.
     pub(crate) fn expect_snapshot(&self, origin: JobId, template: Template) {
-        let mut all = lock(&self.without_image);
+        let mut all = self.without_image.lock();
         all.insert(0, (origin, template));
         all.truncate(self.limit());
     }
 
     /// Asks for the container that [`Self::expect_snapshot`] has remembered, if this node ran that job.
     pub(crate) async fn snapshot_is_ready(&self, origin: Option<JobId>, image: String) {
-        let found = lock(&self.without_image).extract_if(.., |(job, _)| Some(*job) == origin).next();
+        let found = self.without_image.lock().extract_if(.., |(job, _)| Some(*job) == origin).next();
         if let Some(((job, mut template), engine)) = found.zip(self.engine.sidecars())
             && let Ok(image_id) = engine.image_id(&image).await
         {
@@ -164,7 +165,7 @@ impl WarmContainers {
     }
 
     fn update<T>(&self, change: impl FnOnce(&mut Expected) -> T) -> T {
-        let mut expected = lock(&self.expected);
+        let mut expected = self.expected.lock();
         let changed = change(&mut expected);
         set_ready("container", expected.waiting().count());
         changed
@@ -212,7 +213,7 @@ impl WarmContainers {
             self.remove_unwanted().await.unwrap_or_else(|_| self.note_leftovers());
             warm_directory::remove_stale_links(self.directory.clone()).await;
             let limit = self.limit();
-            let missing = || lock(&self.expected).missing(limit);
+            let missing = || self.expected.lock().missing(limit);
             if missing().is_none() {
                 let asked = tokio::time::timeout(CHECK_INTERVAL, self.asked.notified());
                 stop.run_until_cancelled(asked).await;
@@ -224,7 +225,7 @@ impl WarmContainers {
             self.node.tasks().record_for(Task::Preparation, "warm containers", &started);
             if let Err(error) = started {
                 tracing::info!(%error, "cannot start a warm container");
-                lock(&self.expected).give_up(&template);
+                self.expected.lock().give_up(&template);
                 self.note_leftovers();
             }
         }
@@ -282,7 +283,7 @@ impl WarmContainers {
         // No container is between waiting and claimed while this lock is held.
         let _guard = self.claiming.write().await;
         let (ids, directories): (Vec<_>, Vec<_>) =
-            lock(&self.expected).waiting().map(|one| (one.id.clone(), one.directory.clone())).unzip();
+            self.expected.lock().waiting().map(|one| (one.id.clone(), one.directory.clone())).unzip();
         let mut unknown = engine.unclaimed().await?;
         unknown.retain(|id| !ids.contains(id));
         self.remove_containers(unknown).await?;
