@@ -18,6 +18,7 @@ use openraft::entry::EntryPayload;
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{OptionalSend, RaftSnapshotBuilder, Snapshot};
 use parking_lot::{Mutex, MutexGuard};
+use state_machine::Apply;
 use state_machine::Effect;
 use tokio::sync::{broadcast, watch};
 

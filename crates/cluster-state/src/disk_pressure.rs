@@ -53,8 +53,8 @@ impl RoomSamples {
 
 /// Counts the bytes that removals free on one node. A blob frees its bytes only with its last reference.
 pub struct FreedBytes<'a> {
-    state: &'a ClusterState,
-    node: NodeId,
+    pub state: &'a ClusterState,
+    pub node: NodeId,
 }
 
 impl FreedBytes<'_> {

@@ -93,7 +93,7 @@ pub struct NodeProfile {
     older_release: Option<Release>,
     lost: bool,
     drains: bool,
-    pub(crate) traits: Arc<NodeProperties>,
+    pub traits: Arc<NodeProperties>,
     pub total: Amount,
 }
 
@@ -136,7 +136,7 @@ impl NodeProfile {
         Self { name: Some(node.name.clone()), lost: node.lost, drains: node.drains(), ..offer }
     }
 
-    pub(crate) fn unnamed(
+    pub fn unnamed(
         state: &ClusterState,
         labels: &Labels,
         capacity: Capacity,
@@ -163,7 +163,7 @@ impl NodeProfile {
         }
     }
 
-    pub(crate) fn with_older_release(self, older_release: Option<Release>) -> Self {
+    pub fn with_older_release(self, older_release: Option<Release>) -> Self {
         Self { older_release, ..self }
     }
 
@@ -208,7 +208,7 @@ impl NodeProfile {
             .or((self.total.slots < wanted.slots).then_some(Mismatch::Full(Shortage::Slots)))
     }
 
-    pub(crate) fn matches(&self, expression: &Expression) -> bool {
+    pub fn matches(&self, expression: &Expression) -> bool {
         expression.is_true(&|name, test| self.has_value(name, test))
     }
 

@@ -81,7 +81,7 @@ impl fmt::Display for ReachedLimit {
 pub struct PlannedUsage(BTreeMap<Scope, (u32, u32)>);
 
 impl PlannedUsage {
-    pub(crate) fn add(&mut self, scopes: impl Iterator<Item = (Scope, Limits)>, jobs: i32, starts: u32) {
+    pub fn add(&mut self, scopes: impl Iterator<Item = (Scope, Limits)>, jobs: i32, starts: u32) {
         for (scope, _) in scopes {
             let planned = self.0.entry(scope).or_default();
             *planned = (planned.0.saturating_add_signed(jobs), planned.1 + starts);

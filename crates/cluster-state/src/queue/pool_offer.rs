@@ -13,7 +13,7 @@ const RECHECK_MILLIS: u64 = 15 * 60 * 1000;
 /// What the next worker of a pool may be.
 pub struct PoolOffer {
     /// What the settings promise.
-    pub(crate) promised: NodeProfile,
+    pub promised: NodeProfile,
     /// Workers like the last ones that have joined, oldest first.
     sampled: Vec<NodeProfile>,
     /// None if no samples are taken.
@@ -48,11 +48,11 @@ impl PoolOffer {
     }
 
     /// For a pool whose next worker is taken on trust.
-    pub(crate) fn assumed(promised: NodeProfile) -> Self {
+    pub fn assumed(promised: NodeProfile) -> Self {
         Self { promised, sampled: Vec::new(), sampled_at: None }
     }
 
-    pub(crate) fn pool(&self) -> &String {
+    pub fn pool(&self) -> &String {
         &self.promised.traits.pool
     }
 
@@ -61,7 +61,7 @@ impl PoolOffer {
         if self.sampled.is_empty() { std::slice::from_ref(&self.promised) } else { &self.sampled }
     }
 
-    pub(crate) fn prospect<'a>(&'a self, job: &'a Job, wanted: &'a Amount) -> Prospect<'a> {
+    pub fn prospect<'a>(&'a self, job: &'a Job, wanted: &'a Amount) -> Prospect<'a> {
         let mut refutation = None;
         for worker in &self.sampled {
             let Some(why) = worker.mismatch(job, wanted) else { return Prospect::Expected };

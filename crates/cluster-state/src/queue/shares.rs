@@ -15,14 +15,14 @@ use crate::ClusterState;
 /// A fair share's current usage and its recent average.
 #[derive(Debug, Clone, Copy)]
 pub struct Usage {
-    pub(crate) size: u64,
+    pub size: u64,
     average: u64,
 }
 
 impl Usage {
     /// Returns the share's rank. The share with the lowest rank is served next. `next` is the size of its
     /// next job.
-    pub(crate) fn rank(self, weight: u32, next: u64) -> u64 {
+    pub fn rank(self, weight: u32, next: u64) -> u64 {
         self.average.clamp(to_fixed_point(self.size - self.size / 10), to_fixed_point(self.size + next))
             / u64::from(weight)
     }

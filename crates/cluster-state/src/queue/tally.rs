@@ -38,7 +38,7 @@ pub struct JobCount {
 pub struct Tenant {
     /// The repository's group if it has one, otherwise the repository itself.
     pub share: Scope,
-    pub(crate) weight: u32,
+    pub weight: u32,
     /// The limits of the repository, of its group if any, and of the cluster.
     pub scopes: Vec<(Scope, Limits)>,
 }

@@ -8,7 +8,6 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use super::Task;
-use crate::lock;
 use crate::text::{one_line, shorten};
 
 /// Keeps the statuses of all tasks within one message between nodes.

@@ -7,7 +7,6 @@ use parking_lot::Mutex;
 
 use super::board::MAX_SUBJECTS;
 use super::{MAX_ERROR_CHARS, Task, TaskBoard, TaskEvent, TaskHost, TaskOutage};
-use crate::lock;
 
 const MINUTE: Duration = Duration::from_secs(60);
 const SUCCESS: Result<(), &str> = Ok(());

@@ -178,7 +178,7 @@ fn rooms(
 }
 
 /// A pool without settings is assumed to get more nodes like its first.
-fn templates(state: &ClusterState, demand: &Demand, now: Timestamp) -> BTreeMap<&str, Template> {
+fn templates<'a>(state: &'a ClusterState, demand: &Demand, now: Timestamp) -> BTreeMap<&'a str, Template> {
     let mut all = BTreeMap::new();
     for (name, pool) in state.pools.iter() {
         let present = match pool.settings.provider {

@@ -1,10 +1,8 @@
 //! Decides when pools get machines, and when they hand them back (docs/adr/0050).
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use cluster_state::{ClusterState, Unavailability};
-use common::Backoff;
 use domain::{MachineState, NodeId, NodeName, Pool, PoolMachine, PoolSettings, Timestamp, WorkerKind};
 use state_machine::{Command, RemoveWorker, RetireMachine, is_used_up};
 

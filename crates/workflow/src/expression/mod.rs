@@ -32,7 +32,7 @@ pub fn to_json(value: &Value, max: usize) -> Option<String> {
 pub use error::{EnvironmentError, Error, Kind, UnknownName};
 pub use evaluate::{Environment, NoEnvironment, Options, evaluate};
 pub use json::JsonError;
-pub(crate) use lexer::{TokenKind, lex, property};
+pub(crate) use lexer::{Token, TokenKind, lex, property};
 pub use scope::{Function, Scope, Status};
 pub use value::{Array, Object, Value, fold_case};
 
