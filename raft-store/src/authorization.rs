@@ -110,7 +110,7 @@ impl CommandOrigin {
                 if self == Self::Here && !(needs_token && bearer.is_some()) {
                     return Ok(None);
                 }
-                match state_machine::authorise(&state, &asker, command) {
+                match state_machine::authorise(state, &asker, command) {
                     // Nodes of release 0.1 forward commands without a token.
                     Err(Denial::NoToken(_) | Denial::NoJoinToken)
                         if member.is_some() && !state.forwards_tokens() =>

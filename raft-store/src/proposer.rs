@@ -172,7 +172,7 @@ fn check_admission(
     space: Space,
     (command, checked): CheckedCommand,
 ) -> Result<AuthorizedCommand, ProposalResult> {
-    state_machine::check_release(&state, &command)
+    state_machine::check_release(state, &command)
         .map_err(|(needed, release)| ProposalResult::NotYet { needed, release })?;
     match checked {
         Err(denial) => Err(ProposalResult::Denied(denial.to_string())),

@@ -10,6 +10,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use domain::*;
+use state_machine::*;
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 

@@ -19,6 +19,9 @@
 //! | [`work`], [`report`] | the interface to the runner, and reports to the cluster |
 //! | `error` | why an attempt cannot go on, and whose fault that is |
 
+// Proving that a future is `Send` takes a step for each type that it holds.
+#![recursion_limit = "256"]
+
 mod agent_executor;
 mod builtin;
 mod container_executor;

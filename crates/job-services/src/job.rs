@@ -15,7 +15,7 @@ use storage::materials::MaterialLog;
 use storage::traced::blocking;
 
 use crate::error::Error;
-use crate::{Access, ForgeRelay, IdentitySource, lock};
+use crate::{Access, ForgeRelay, IdentitySource};
 
 /// Recording a cache's use only affects the eviction order, so a job waits at most this long for it.
 const MARK_TIMEOUT: Duration = Duration::from_secs(2);

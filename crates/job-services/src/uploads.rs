@@ -18,7 +18,6 @@ use tempfile::NamedTempFile;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::error::{Error, Limit};
-use crate::lock;
 
 const UPLOADS: Limit = Limit { max: 64, description: "unfinished uploads in one job" };
 pub(crate) const PARTS: Limit = Limit { max: 50_000, description: "parts in one upload" };

@@ -23,7 +23,7 @@ impl BulkService for ClusterStorage {
                 BulkRequest::Log(request) => self.serve_log(request).await,
                 BulkRequest::Whole { digest } => self.serve_whole(digest).await,
                 BulkRequest::Range { blob, start, end } => self.read_local(blob, start..end).await,
-                BulkRequest::Move { blob, .. } if !crate::lock(&self.activity.disk).reserve(blob.size) => {
+                BulkRequest::Move { blob, .. } if !self.activity.disk.lock().reserve(blob.size) => {
                     Err(io::ErrorKind::StorageFull.into())
                 }
                 BulkRequest::Copy { blob, from } | BulkRequest::Move { blob, from } => {

@@ -15,7 +15,7 @@ use storage::traced::blocking;
 
 use crate::maintenance::BATCH_SIZE;
 use crate::metrics::BAD_COPIES;
-use crate::{BucketListing, ClusterStorage, lock};
+use crate::{BucketListing, ClusterStorage};
 
 /// Downloads cost money. A scrub reads at most this many objects, and this much of each.
 const SAMPLED_OBJECTS: usize = 64;

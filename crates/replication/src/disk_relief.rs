@@ -15,7 +15,7 @@ use storage::traced::blocking;
 
 use crate::bulk::{BulkRequest, FetchError};
 use crate::metrics::{COPIED_BYTES, EARLY_REMOVALS};
-use crate::{ClusterStorage, lock};
+use crate::{ClusterStorage};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// One part in this many of a disk should stay free. Copies may always take as much, whatever else fills it.

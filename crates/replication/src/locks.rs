@@ -12,7 +12,7 @@ pub(crate) struct Locks(parking_lot::Mutex<BTreeMap<Digest, Weak<Mutex<()>>>>);
 impl Locks {
     pub(crate) async fn acquire(&self, digest: Digest) -> OwnedMutexGuard<()> {
         let acquire = {
-            let mut all = crate::lock(&self.0);
+            let mut all = self.0.lock();
             all.retain(|_, acquire| acquire.strong_count() > 0);
             let acquire = all.get(&digest).and_then(Weak::upgrade).unwrap_or_default();
             all.insert(digest, Arc::downgrade(&acquire));

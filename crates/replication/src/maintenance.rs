@@ -85,7 +85,7 @@ impl ClusterStorage {
         if !self.parts.replica.state().copies.is_empty() {
             self.parts.replica.current().await.map_err(io::Error::other)?;
         }
-        crate::lock(&self.activity.refused).clear();
+        self.activity.refused.lock().clear();
         let storage = self.clone();
         let (health, duties) = blocking(move || {
             let (state, blobs) = (storage.parts.replica.state(), &storage.parts.blobs);
@@ -99,7 +99,7 @@ impl ClusterStorage {
             Ok((storage.health(&state), duties))
         })
         .await?;
-        *crate::lock(&self.activity.surveyed) = health;
+        *self.activity.surveyed.lock() = health;
         gauge!(STORED_BYTES).set(duties.stored_bytes as f64);
         gauge!(BLOBS, "state" => "replicated")
             .set((health.blobs - health.under_replicated - health.unavailable) as f64);
@@ -122,12 +122,12 @@ impl ClusterStorage {
     /// Blocking.
     pub(crate) fn has_unlisted_copy(&self, blob: Blob) -> bool {
         let (blobs, beyond_repair) = (&self.parts.blobs, &self.activity.beyond_repair);
-        if crate::lock(beyond_repair).contains(&blob) || !blobs.path(&blob.digest).exists() {
+        if beyond_repair.lock().contains(&blob) || !blobs.path(&blob.digest).exists() {
             return false;
         }
         let is_good = blobs.has(blob);
         if matches!(is_good, Ok(false)) {
-            crate::lock(beyond_repair).insert(blob);
+            beyond_repair.lock().insert(blob);
         }
         is_good.unwrap_or(false)
     }
@@ -195,7 +195,7 @@ impl ClusterStorage {
             fetched => fetched,
         };
         // Remove any duplicate report: the fetch may have read the same bad copy again.
-        crate::lock(&self.activity.bad.items).remove(&(blob, place));
+        self.activity.bad.items.lock().remove(&(blob, place));
         let Err(error) = repaired else {
             counter!(BAD_COPIES).increment(1);
             tracing::warn!(blob = name, at, "replaced a damaged or missing copy");

@@ -12,7 +12,7 @@ use storage::blobs::ByteStream;
 
 use crate::bulk::{BulkRequest, COPIED, FetchError};
 use crate::metrics::COPIED_BYTES;
-use crate::{ClusterStorage, FAILOVER_TIMEOUT, lock};
+use crate::{ClusterStorage, FAILOVER_TIMEOUT};
 
 /// Base timeout for copying a blob; the transfer time at `MIN_BYTES_PER_SECOND` is added. Pings are not
 /// enough, because a node with a hanging disk still answers them.

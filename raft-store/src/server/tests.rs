@@ -6,7 +6,7 @@ use openraft::alias::{EntryOf, SnapshotMetaOf, VoteOf};
 use openraft::entry::RaftEntry;
 use openraft::storage::RaftStateMachine;
 use openraft::{EntryPayload, LogId, RaftSnapshotBuilder};
-use state_machine::{Apply, Command, Entry};
+use state_machine::{Command, Entry};
 
 use super::alone::{Alone, ME, Result, caller, identity};
 use super::*;

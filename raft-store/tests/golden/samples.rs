@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
+use cluster_state::*;
 use domain::*;
+use state_machine::*;
 
 use super::Result;
 

@@ -29,7 +29,7 @@ fn limited_token_changes_only_its_own_repositories() {
     cluster.done(create(22, Some(&["other/*"])));
     let state = &cluster.state;
     let check = |number: u8, command: &Command| {
-        state_machine::authorise(&state, &state.requester(None, Some([number; 32])), command)
+        state_machine::authorise(state, &state.requester(None, Some([number; 32])), command)
     };
     let (sender, key) = (String::new(), String::new());
     for command in [

@@ -160,7 +160,7 @@ fn recovery_keeps_the_state_under_a_new_id_and_removes_all_others() {
     let mut again = cluster.state.clone();
     for state in [&mut cluster.state, &mut again] {
         state_machine::recover(
-            &mut state,
+            state,
             100,
             Timestamp(50),
             ClusterId(2),

@@ -9,7 +9,7 @@ use domain::{
     ArchivedOutput, AttemptId, Blob, CopyLocation, Edition, HistorySegment, LogRemoval, NewJob, Outcome,
     OutputKind, RunId, SealedLog, Timestamp,
 };
-use state_machine::{
+use state_machine::{Apply, 
     AdoptSettings, AnnounceSettings, ArchiveRuns, ExpireHistory, ReliefStep, RelieveDisk, RestoreRuns,
     SealLogs, SwitchEdition,
 };

@@ -107,7 +107,7 @@ fn receive_descriptor(init: &UnixStream) -> io::Result<OwnedFd> {
 
 /// A job that has ended while its node was away still has artifacts and test reports to give.
 async fn copy_from_ended_container(machine: &ContainerMachine) -> io::Result<()> {
-    let container = ContainerFiles::without_home(machine).ok_or(io::ErrorKind::Unsupported)?;
+    let container = ContainerFiles::open(machine).ok_or(io::ErrorKind::Unsupported)?;
     let copy = machine.directories.staging.join("ended");
     let blobs = machine.executor.node.blobs.clone();
     let copied = blocking(move || {

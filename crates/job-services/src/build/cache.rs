@@ -23,7 +23,7 @@ use super::tally::{self, Tally};
 use super::turborepo;
 use crate::error::{Error, Limit};
 use crate::request::Request;
-use crate::{Job, files, lock};
+use crate::{Job, files};
 
 /// A job stops loading segments once its catalog has this many objects.
 const MAX_LOADED_OBJECTS: usize = 200_000;

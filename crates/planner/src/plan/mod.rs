@@ -13,12 +13,12 @@ mod scaler;
 mod shapes;
 mod turns;
 
-pub use demand::Demand;
+pub use demand::{Demand, demand};
 use last_state::LastState;
 use lines::QueueIndex;
 use locality::LocalityIndex;
 use nodes::NodeIndex;
-pub use scaler::{Growth, Scaler, machine_name};
+pub use scaler::{Growth, Scaler, machine_name, stray_machines, unlisted_machines};
 use shapes::Shapes;
 
 use std::collections::BTreeSet;

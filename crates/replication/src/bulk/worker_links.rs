@@ -11,7 +11,6 @@ use transport::LinkStream;
 
 use super::client::{Sender, handshake, send};
 use super::{BulkRequest, FetchError};
-use crate::lock;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 

@@ -10,7 +10,7 @@ use history::Entries;
 use sha2::{Digest as _, Sha256};
 use storage::blobs::Source as _;
 
-use crate::{ClusterStorage, IndexKind, lock};
+use crate::{ClusterStorage, IndexKind};
 
 impl ClusterStorage {
     /// Keeps this peer's index of old runs, until the future is dropped.

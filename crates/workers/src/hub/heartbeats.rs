@@ -10,7 +10,6 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
 use super::Hub;
-use crate::lock;
 
 /// The pause after a request, in which the next one fills. A lease counts from its heartbeat, so this only shortens it.
 const PAUSE: Duration = Duration::from_millis(50);

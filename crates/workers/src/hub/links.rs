@@ -18,7 +18,6 @@ use transport::Link;
 use super::pace::Paces;
 use super::uploads::MAX_UPLOADS_PER_WORKER;
 use super::{Hub, LinkedWorker, reads};
-use crate::lock;
 use crate::protocol::{LinkRefusal, Opening, Purpose, Reader, receive, send};
 
 const OPENING_TIMEOUT: Duration = Duration::from_secs(5);

@@ -32,7 +32,6 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use transport::{Identity, Link};
 
-use crate::lock;
 use crate::view::OtherRuns;
 
 /// A busy cluster applies thousands of entries per second.

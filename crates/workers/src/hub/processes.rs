@@ -13,7 +13,6 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
 use super::{Hub, LinkedWorker};
-use crate::lock;
 use crate::protocol::{LinkRefusal, Purpose};
 
 /// Only a link that is open but silent takes this long. A process that has ended has closed its link.

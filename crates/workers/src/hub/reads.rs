@@ -14,7 +14,6 @@ use transport::{Link, LinkStream};
 
 use super::links::RECHECK_INTERVAL;
 use super::{Hub, LinkedWorker};
-use crate::lock;
 use crate::protocol::LinkRefusal;
 use crate::view::View;
 

@@ -12,7 +12,6 @@ use raft_store::ProposeError;
 use state_machine::RecordJobSecrets;
 
 use super::{Hub, LinkedWorker, denied};
-use crate::lock;
 use crate::protocol::{Answer, Reader};
 use crate::requests::{Call, Certificate, Heartbeat, IdentityToken, Request};
 

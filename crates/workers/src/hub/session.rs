@@ -17,7 +17,6 @@ use transport::Link;
 
 use super::processes::Pings;
 use super::{Hub, LinkedWorker};
-use crate::lock;
 use crate::protocol::{MAX_REQUEST_BYTES, PeerCa, Reader, ToPeer, ToWorker, Welcome, append};
 use crate::requests::Request;
 use crate::view::View;

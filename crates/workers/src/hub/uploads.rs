@@ -11,7 +11,6 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 
 use super::Hub;
-use crate::lock;
 
 /// Each upload holds one of tokio's 512 blocking threads.
 const MAX_UPLOADS: usize = 128;

@@ -25,7 +25,6 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 use transport::{Dialer, Identity};
 
-use crate::lock;
 use crate::protocol::{Answer, LinkRefusal, PeerCa, Welcome};
 use crate::requests::{Call, Request};
 

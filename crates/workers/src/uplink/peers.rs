@@ -17,7 +17,6 @@ use transport::{Link, Protocol};
 
 use super::Uplink;
 use super::patience::DEFAULT_PATIENCE;
-use crate::lock;
 use crate::protocol::{LinkRefusal, Opening, Purpose, Reader, receive, send};
 
 impl From<io::Error> for LinkRefusal {

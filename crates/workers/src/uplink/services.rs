@@ -25,7 +25,6 @@ use tokio::sync::{broadcast, watch};
 use tokio::time::Instant;
 
 use super::{BACKOFF, LINK_TIMEOUT, LinkStatus, Uplink};
-use crate::lock;
 use crate::protocol::Purpose;
 use crate::requests::{self, Call};
 

@@ -22,7 +22,6 @@ use tokio::time::{Instant, MissedTickBehavior, sleep};
 use transport::LinkStream;
 
 use super::{LinkStatus, PendingCall, Uplink};
-use crate::lock;
 use crate::protocol::{Answer, LinkRefusal, Purpose, Reader, ToPeer, ToWorker, receive, send};
 
 const KEEP_ALIVE: Duration = Duration::from_secs(20);

@@ -115,7 +115,7 @@ impl World {
         // The scheduler and the scaler decide side by side, so either may act on an old state.
         let (state, now, leader) = (&self.log.state, self.wall_clock(), &mut self.leader);
         let plan = leader.planner.plan(state, &leader.leases.candidates(state, clock), now);
-        let demand = planner::demand(&state, &leader.leases.unavailable_nodes(state, clock), now);
+        let demand = planner::demand(state, &leader.leases.unavailable_nodes(state, clock), now);
         let (shrinking, growth) = (leader.scaler.shrink(state, &demand, now), demand.growth(state, now));
         let has_refusals = !WaitExplainer::new(state, now).refused_jobs().is_empty();
         self.log.note_if(has_refusals, "job refused by a pool");
