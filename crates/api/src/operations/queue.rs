@@ -11,7 +11,7 @@ use crate::context::Context;
 use crate::dto::{PlanView, QueueView, WhyView};
 use crate::endpoint::endpoint;
 use crate::page::PageRequest;
-use crate::problem::{Code, IntoProblem as _, OrProblem as _, Problem};
+use crate::problem::{Code, IntoProblem as _, Problem};
 use crate::query::Queries;
 pub use api_model::operations::queue::{ExplainJob, GetQueue, PlanJob};
 

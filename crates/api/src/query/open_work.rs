@@ -2,6 +2,7 @@
 
 use domain::{Delivery, DeliveryId, Job, JobId, JobState, NodeId, Right, RunId, Subject};
 
+use crate::problem::Problem;
 use super::Queries;
 
 impl Queries {
