@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use clap::ValueEnum;
 use container_options::{ServicePort, Volume};
 use domain::RepoId;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 use workflow::model::{Container, Dynamic, Located, Work, Workflow};
 use workflow::{Diagnostic, Kind, Position, local_directory};
@@ -234,22 +235,12 @@ fn to_sarif(found: &[(String, Diagnostic)]) -> Value {
     json!({ "$schema": "https://json.schemastore.org/sarif-2.1.0.json", "version": "2.1.0", "runs": [run] })
 }
 
+const PATH_ESCAPES: &AsciiSet =
+    &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'_').remove(b'.').remove(b'~');
+
 /// Converts a path to a relative URI reference.
 fn to_uri(path: &str) -> String {
     let path = paths::with_slashes(Path::new(path));
     let path = path.strip_prefix("./").unwrap_or(&path);
-    path.split('/').map(percent_encode).collect::<Vec<_>>().join("/")
-}
-
-/// Percent-encodes all bytes of a path segment except the unreserved URI characters.
-fn percent_encode(part: &str) -> String {
-    let mut text = String::with_capacity(part.len());
-    for byte in part.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) {
-            text.push(char::from(byte));
-        } else {
-            text.push_str(&format!("%{byte:02X}"));
-        }
-    }
-    text
+    utf8_percent_encode(path, PATH_ESCAPES).to_string()
 }

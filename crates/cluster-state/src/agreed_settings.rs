@@ -18,7 +18,8 @@ impl JobView {
 
     /// Returns whether the cluster has a single node. That node's configuration applies at once, without
     /// agreement.
-    fn has_one_member(&self) -> bool {
+    #[must_use]
+    pub fn has_one_member(&self) -> bool {
         self.nodes().len() == 1
     }
 }

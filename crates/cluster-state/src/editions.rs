@@ -29,14 +29,10 @@ impl JobView {
         (repo.edition().release() < release && !release.has(Capability::StrictEditions)).then_some(release)
     }
 
-    /// Returns the [`Repo::kept_release`] of a new repository.
+    /// Returns the release whose imposed defaults the cluster and its new repositories keep.
     #[must_use]
     pub fn kept_release(&self) -> Option<Release> {
-        let own = self.edition().release();
-        if own.has(Capability::Editions) {
-            return None;
-        }
-        self.repos().iter().find_map(|(_, repo)| *repo.kept_release).filter(|kept| *kept > own)
+        self.recorded_kept_release().get(&()).copied()
     }
 
     /// Returns the edition that new repositories get.

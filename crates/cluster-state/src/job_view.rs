@@ -58,6 +58,7 @@ macro_rules! job_view_tables {
             prefix_variables: PrefixVariable((::std::sync::Arc<str>, ::std::sync::Arc<str>) => ::std::sync::Arc<str>),
             influences: Influences(::domain::AttemptId => ::std::sync::Arc<[::domain::Influence]>),
             volume_generations: VolumeGeneration((::domain::RepoId, ::domain::NodeId, ::domain::VolumeScope) => u32),
+            recorded_kept_release: RecordedKeptRelease(() => ::domain::Release),
         }
     };
 }

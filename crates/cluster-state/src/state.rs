@@ -282,6 +282,8 @@ macro_rules! tables {
             possible_repeats: PossibleRepeat(::domain::RunId => bool) of Run,
             /// Statements that somebody has deleted, and that segments may still hold. No segment before this entry does.
             deleted_statements: DeletedStatement(::domain::StatementScope => ::domain::LogIndex) of Cluster,
+            /// The cluster's last release before 0.5, if that was newer than its edition. Switching the cluster removes it.
+            recorded_kept_release: RecordedKeptRelease(() => ::domain::Release) of Cluster,
         }
     };
 }

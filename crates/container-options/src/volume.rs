@@ -50,6 +50,22 @@ impl Volume {
         Self { name, ..self }
     }
 
+    /// Returns the set for which [`Self::scoped_to`] gives this name. None for a volume of the node, such as a tool cache.
+    #[must_use]
+    pub fn set_of(name: &str) -> Option<VolumeSet> {
+        let Some(reserved) = name.strip_prefix(RESERVED_VOLUME_PREFIX) else {
+            return Some(VolumeSet { scope: VolumeScope::Branches, generation: 0 });
+        };
+        let (prefix, _) = reserved.split_once('-')?;
+        let (scope, generation) = prefix.split_once('.').unwrap_or((prefix, "0"));
+        let scope = match scope {
+            "branches" => VolumeScope::Branches,
+            "protected" => VolumeScope::ProtectedRefs,
+            _ => return None,
+        };
+        Some(VolumeSet { scope, generation: generation.parse().ok()? })
+    }
+
     /// Parses `name:/path`, `name:/path:ro` or `/path`.
     ///
     /// # Errors
@@ -109,6 +125,19 @@ impl Volume {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn name_tells_the_set_of_a_volume_and_tool_caches_have_none() -> Result<(), NotAllowed> {
+        let set_of = |volume: Volume| volume.name.and_then(|(_, name)| Volume::set_of(&name));
+        for scope in [VolumeScope::Branches, VolumeScope::ProtectedRefs] {
+            for generation in [0, 12] {
+                let set = VolumeSet { scope, generation };
+                assert_eq!(set_of(Volume::parse("tools-1.2:/x", Some(RepoId(7)))?.scoped_to(set)), Some(set));
+            }
+        }
+        assert_eq!(set_of(Volume::for_tools(RepoId(7), 0, "sha256:ab", Some(1), "/x")), None);
+        Ok(())
+    }
 
     /// Row 37.
     #[test]

@@ -144,8 +144,8 @@ pub struct Eviction {
 #[derive(Clone, Copy)]
 pub struct EvictionPass<'a> {
     pub needed_images: &'a [String],
-    /// The volumes of these repositories stay, and do not count towards the budget.
-    pub keeps_volumes: &'a (dyn Fn(domain::RepoId) -> bool + Sync),
+    /// These named volumes of workflows stay, and do not count towards the budget.
+    pub keeps_volumes: &'a (dyn Fn(domain::RepoId, domain::VolumeSet) -> bool + Sync),
     /// These count towards the same budget.
     pub mirror_bytes: u64,
     pub removed: &'a (dyn Fn(Eviction) + Sync),

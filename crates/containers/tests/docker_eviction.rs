@@ -38,7 +38,7 @@ impl Bench {
         let removed = Mutex::new(Vec::new());
         let pass = EvictionPass {
             needed_images: needed,
-            keeps_volumes: &|_| false,
+            keeps_volumes: &|_, _| false,
             mirror_bytes: 0,
             removed: &|one| removed.lock().into_iter().for_each(|mut all| all.push(one.clone())),
             tasks: &Default::default(),

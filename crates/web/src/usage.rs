@@ -76,7 +76,7 @@ fn month_card(rows: &[UsageRow]) -> Markup {
 
 /// Plots the processor and the memory over an attempt's time. Empty if they were not measured.
 pub(super) fn charts(attempt: &Attempt) -> Markup {
-    let Some(used) = attempt.details.as_ref().and_then(|details| details.resources.as_deref()) else {
+    let Some(used) = attempt.resource_use() else {
         return Markup::default();
     };
     let until = &duration::format(used.millis);

@@ -85,27 +85,15 @@ pub(crate) fn truncate(text: &str, max: usize) -> String {
 
 /// Finds the known word closest to `found`, at most two edits away, for a "Did you mean" hint.
 pub(crate) fn closest_match<'a>(known: impl IntoIterator<Item = &'a str>, found: &str) -> Option<&'a str> {
-    let near = |word: &'a str| Some((edit_distance(word, found).filter(|distance| *distance <= 2)?, word));
-    known.into_iter().filter_map(near).min_by_key(|(distance, _)| *distance).map(|(_, word)| word)
-}
-
-/// Computes the Levenshtein distance. Returns None if `b` is too long to be a misspelled keyword.
-fn edit_distance(a: &str, b: &str) -> Option<usize> {
-    if b.len() > 40 {
+    // A longer text is no misspelled keyword, and is slow to compare.
+    if found.len() > 40 {
         return None;
     }
-    let (a, b): (Vec<char>, Vec<char>) = (a.chars().collect(), b.chars().collect());
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, x) in a.iter().enumerate() {
-        let mut before = row[0];
-        row[0] = i + 1;
-        for (j, y) in b.iter().enumerate() {
-            let here = row[j + 1];
-            row[j + 1] = (before + usize::from(x != y)).min(here + 1).min(row[j] + 1);
-            before = here;
-        }
-    }
-    row.last().copied()
+    let distances = known.into_iter().map(|word| (strsim::levenshtein(word, found), word));
+    distances
+        .filter(|(distance, _)| *distance <= 2)
+        .min_by_key(|(distance, _)| *distance)
+        .map(|(_, word)| word)
 }
 
 #[cfg(test)]

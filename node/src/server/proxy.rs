@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cluster_state::ClusterState;
-use domain::NewDefault;
+use domain::{NewDefault, Release};
 use egress::RoutePreference;
 
 /// Takes effect at once, and until the returned future is dropped. The process's network must not keep a store open.
@@ -12,8 +12,9 @@ pub(super) fn follow_edition(
 ) -> impl Future<Output = ()> {
     let preference: Arc<RoutePreference> = Arc::new(move || {
         let state = state();
-        // A new cluster and an idle worker have no repositories, and know no edition yet.
-        !state.repos.is_empty() && !state.cluster_has(NewDefault::ProxyFirst)
+        // A new cluster and a node that has not got the state yet know no edition.
+        let knows_edition = state.release != Release::default() || !state.repos.is_empty();
+        knows_edition && !state.cluster_has(NewDefault::ProxyFirst)
     });
     egress::network().prefer_direct_routes(&preference);
     async move {

@@ -1,7 +1,7 @@
 //! Which defaults clusters and repositories have, and how they get newer ones.
 
 use domain::{DockerAccess, DockerDenial, Edition, Event, NewDefault, Release, Repo, RepoId, RootlessDocker};
-use state_machine::{PutRepo, RaiseRelease, SwitchEdition};
+use state_machine::{PutRepo, RaiseRelease, RemoveRepo, SwitchEdition};
 
 use crate::support::workers::job_for;
 use crate::support::{
@@ -180,7 +180,20 @@ fn defaults_that_the_fourth_release_has_imposed_stay_until_an_older_edition_is_c
             .contains(&(NewDefault::QuietJobTokens, false))
     );
     cluster.done(SwitchEdition { to: Edition::V0_3, includes_cluster: false, repos: vec![REPO, OTHER] });
+    assert_eq!(imposed(&cluster, REPO), [false, true]);
+    cluster.done(SwitchEdition { to: Edition::V0_3, includes_cluster: true, repos: vec![] });
     assert_eq!(imposed(&cluster, REPO), [false; 2]);
+}
+
+#[test]
+fn upgraded_cluster_without_repositories_keeps_its_release_and_a_new_one_has_none() {
+    let mut old = upgraded(Cluster::of_third_release());
+    old.reply(RemoveRepo { id: REPO }.into());
+    for (mut cluster, kept) in [(old, Some(Release::FOURTH)), (Cluster::default(), None)] {
+        raise_to_fifth(&mut cluster);
+        assert_eq!(cluster.state.kept_release(), kept);
+        assert!(cluster.state.cluster_has(NewDefault::ProxyFirst));
+    }
 }
 
 #[test]

@@ -106,7 +106,7 @@ impl Message {
         let (run, job) = (state.runs.get(&id.run)?, state.jobs.get(&id)?);
         let repo: &Repo = state.repos.get(&run.repo?)?;
         // Anybody can name any environment in a fork's workflow.
-        let is_approved = state.reviews.get(&id).is_some_and(|review| !review.is_open());
+        let is_approved = state.approval_of(id).is_some();
         if run.event.trust() == TrustLevel::Fork && !is_approved {
             return None;
         }

@@ -449,11 +449,7 @@ impl JobView {
             node_name: state.last_name_of(job.node).filter(|_| job.attempts > 0).map(ToString::to_string),
             cancel_requested: job.cancel_requested,
             environment: job.environment.as_deref().map(str::to_owned),
-            approved_by: state
-                .reviews
-                .get(&id)
-                .filter(|review| !review.is_open())
-                .map(|review| review.by.to_string()),
+            approved_by: state.approval_of(id).map(|review| review.by.to_string()),
             retry_at: state.backoffs.get(&id).filter(|_| job.attempts > 0).and_then(|at| time(*at)),
             priority: job.priority,
             labels: job.labels.iter().map(str::to_owned).collect(),

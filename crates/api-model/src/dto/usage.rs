@@ -1,7 +1,7 @@
 //! What jobs have used, and what workflows have cost.
 
 use common::{duration, size};
-use domain::{Attempt, ResourceUse};
+use domain::Attempt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -17,7 +17,7 @@ pub struct ResourceUseView {
 impl ResourceUseView {
     #[must_use]
     pub fn of_attempt(attempt: &Attempt) -> Option<Self> {
-        let used: &ResourceUse = attempt.details.as_ref()?.resources.as_deref()?;
+        let used = attempt.resource_use()?;
         Some(Self { processor_millis: used.processor_millis, peak_memory_mib: used.peak().memory_mib })
     }
 

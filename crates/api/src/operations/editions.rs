@@ -49,7 +49,7 @@ async fn switch_edition(call: &mut Call<'_, SwitchEdition>) -> Result<EditionSwi
             repos.push(EditionChangesView::new(repo, to));
         }
     }
-    let includes_cluster = input.repos.is_empty() && queries.edition() != to;
+    let includes_cluster = input.repos.is_empty() && (queries.edition() != to || queries.has_kept_release());
     let cluster_from = includes_cluster.then(|| queries.edition().to_string());
     if !input.dry_run && (includes_cluster || !ids.is_empty()) {
         call.commit(state_machine::SwitchEdition { to, includes_cluster, repos: ids }.into()).await?;

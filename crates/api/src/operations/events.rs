@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clock::now;
-use domain::{ChangeId, ChangeSubject, NodeId, RepoId, RunId, RunKey, Subject, TokenId};
+use domain::{ChangeId, ChangeSubject, NodeId, RepoId, RunChange, RunId, RunKey, Subject, TokenId};
 use futures::{Stream, StreamExt};
 use raft_store::Changes;
 use tokio::time::{Instant, timeout_at};
@@ -20,7 +20,7 @@ use crate::dto::EventView;
 use crate::dto::names::EVENT_TYPES;
 use crate::endpoint::{RawResponse, endpoint};
 use crate::problem::{Code, OrProblem as _, Problem};
-use crate::query::{ApiStore, RunQueries};
+use crate::query::{ApiStore, Queries, RunQueries};
 use crate::request::choose;
 use crate::response;
 use crate::services::Api;
@@ -83,7 +83,7 @@ fn follow(
             applied.mark_unchanged();
             let changes = api.store.changes_after(after, BATCH_SIZE);
             // Read the state after the changes, so that it has every run that they name.
-            let text = frames(&find_runs(&api, viewer, &changes).await, &filter, &changes);
+            let text = frames(&find_runs(&api, viewer, &filter, &changes).await, &filter, &changes);
             after = changes.next;
             if !text.is_empty() || due <= Instant::now() {
                 yield if text.is_empty() { position_frame(after) } else { text };
@@ -99,13 +99,11 @@ fn follow(
 }
 
 /// On a quiet cluster, the runs of the events that a client resumes with may be old.
-async fn find_runs(api: &Api, viewer: TokenId, changes: &Changes) -> RunQueries {
-    let ids = Vec::from_iter(changes.items.iter().filter_map(|change| match change.subject {
-        ChangeSubject::Run { run, .. } => Some(run),
-        ChangeSubject::Job { job, .. } => Some(job.run),
-        ChangeSubject::Node { .. } => None,
-    }));
-    api.store.queries(viewer).runs(api).find_available(&ids).await
+async fn find_runs(api: &Api, viewer: TokenId, filter: &EventFilter, changes: &Changes) -> RunQueries {
+    let queries = api.store.queries(viewer);
+    let ids =
+        Vec::from_iter(changes.items.iter().filter_map(|change| filter.needed_run(&queries, change.subject)));
+    queries.runs(api).find_available(&ids).await
 }
 
 /// Formats the changes that pass the filter as events. A gap is always sent, because the missing events might
@@ -154,28 +152,49 @@ impl EventFilter {
         })
     }
 
-    fn passes(&self, queries: &RunQueries, subject: ChangeSubject) -> bool {
-        let (run, repo, node) = match subject {
-            ChangeSubject::Run { run, repo, .. } => (Some(run), repo, None),
-            ChangeSubject::Job { job, attempt, node, .. } => {
-                (Some(job.run), None, (attempt > 0).then_some(node))
-            }
-            ChangeSubject::Node { node, .. } => (None, None, Some(node)),
+    /// Returns the run that must be loaded to filter or to format the change.
+    fn needed_run(&self, queries: &Queries, subject: ChangeSubject) -> Option<RunId> {
+        let run = match subject {
+            ChangeSubject::Run { how: RunChange::Removed, .. } | ChangeSubject::Node { .. } => return None,
+            ChangeSubject::Run { run, .. } => run,
+            ChangeSubject::Job { job, .. } => job.run,
         };
-        is_visible(queries, subject)
+        self.may_pass(queries, subject).then_some(run)
+    }
+
+    /// Checks everything but the repository of a job, which only its run knows.
+    fn may_pass(&self, queries: &Queries, subject: ChangeSubject) -> bool {
+        let (run, node) = match subject {
+            ChangeSubject::Run { run, .. } => (Some(run), None),
+            ChangeSubject::Job { job, attempt, node, .. } => (Some(job.run), (attempt > 0).then_some(node)),
+            ChangeSubject::Node { node, .. } => (None, Some(node)),
+        };
+        let repo_may_pass = match subject {
+            // The run itself may have been removed.
+            ChangeSubject::Run { repo, .. } => {
+                self.selects_repo(repo) && queries.can_see(Subject::owner(repo))
+            }
+            ChangeSubject::Job { .. } => true,
+            ChangeSubject::Node { .. } => self.selects_repo(None),
+        };
+        repo_may_pass
             && self.types.as_ref().is_none_or(|types| types.contains(&EventView::type_parts(subject)))
             && (self.run.is_none() || self.run == run)
             && (self.node.is_none() || self.node == node)
-            && (self.repo.is_none() || self.repo == repo.or_else(|| queries.run_repo(run?)))
     }
-}
 
-fn is_visible(queries: &RunQueries, change: ChangeSubject) -> bool {
-    match change {
-        // The run itself may have been removed.
-        ChangeSubject::Run { repo, .. } => queries.can_see(Subject::owner(repo)),
-        ChangeSubject::Job { job, .. } => queries.may_name(job.run.into()),
-        ChangeSubject::Node { .. } => true,
+    fn passes(&self, queries: &RunQueries, subject: ChangeSubject) -> bool {
+        self.may_pass(queries, subject)
+            && match subject {
+                ChangeSubject::Job { job, .. } => {
+                    queries.may_name(job.run.into()) && self.selects_repo(queries.run_repo(job.run))
+                }
+                ChangeSubject::Run { .. } | ChangeSubject::Node { .. } => true,
+            }
+    }
+
+    fn selects_repo(&self, repo: Option<RepoId>) -> bool {
+        self.repo.is_none() || self.repo == repo
     }
 }
 
@@ -201,7 +220,19 @@ mod tests {
     use domain::{Change, NodeChange, Timestamp};
 
     use super::*;
-    use crate::query::Queries;
+
+    #[test]
+    fn run_is_loaded_only_for_an_event_that_may_be_sent() {
+        let queries = Queries::new(Default::default(), None);
+        let types = Some(parse_types("run.created,run.removed").unwrap());
+        let filter = EventFilter { types, run: Some(RunId(1)), ..EventFilter::default() };
+        let needed =
+            |id, how| filter.needed_run(&queries, ChangeSubject::Run { run: RunId(id), repo: None, how });
+        assert_eq!(needed(1, RunChange::Created), Some(RunId(1)));
+        assert_eq!(needed(2, RunChange::Created), None);
+        assert_eq!(needed(1, RunChange::Paused), None);
+        assert_eq!(needed(1, RunChange::Removed), None);
+    }
 
     #[test]
     fn gap_comes_first_and_passes_every_filter() {

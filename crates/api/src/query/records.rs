@@ -29,6 +29,10 @@ impl Queries {
         self.state.edition()
     }
 
+    pub(crate) fn has_kept_release(&self) -> bool {
+        self.state.kept_release().is_some()
+    }
+
     /// Only for callers who may see all repositories.
     pub(crate) fn editions_view(&self) -> crate::dto::EditionsView {
         crate::dto::EditionsView::from_state(&self.state)

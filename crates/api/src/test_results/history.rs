@@ -31,11 +31,12 @@ pub(super) async fn add(
     if tests.is_empty() || run.repo.is_none() {
         return;
     }
+    // The search has its own timeout, after which it still returns the runs in memory.
+    let first_run = queries.first_run_id(id.job.run);
+    let others = &queries.runs(api).runs_to_compare(run, first_run, base_ref(run), MAX_COMPARED).await;
+    let history =
+        History { storage: others.queries.storage(api), others, id: id.job.run, run, key: &job.key };
     let both = async {
-        let first_run = queries.first_run_id(id.job.run);
-        let others = &queries.runs(api).runs_to_compare(run, first_run, base_ref(run), MAX_COMPARED).await;
-        let history =
-            History { storage: others.queries.storage(api), others, id: id.job.run, run, key: &job.key };
         history.mark_flaky(attempt, tests).await;
         history.compare_with_base(is_from_reports, tests).await;
     };

@@ -6,7 +6,7 @@ use std::time::Duration;
 use common::tasks::Task;
 use containers::eviction::{Eviction, EvictionPass, Usage};
 use containers::{ContainerEngine, Error};
-use domain::{NewDefault, RepoId};
+use domain::{NewDefault, RepoId, VolumeSet};
 use metrics::counter;
 use parking_lot::Mutex;
 
@@ -81,8 +81,12 @@ pub(crate) async fn keep_within_budget(
     let Some(sidecars) = engine.sidecars() else { return std::future::pending().await };
     let shares = &node.budget_shares;
     let tasks = node.tasks();
-    let keeps_volumes = |repo: RepoId| {
+    let keeps_volumes = |repo: RepoId, set: VolumeSet| {
         let state = node.replica.view();
+        // No new job gets an earlier generation.
+        if set.generation < state.volume_generation(repo, node.options.node, set.scope) {
+            return false;
+        }
         match state.repos().get(&repo) {
             Some(repo) => !state.has_default(repo, NewDefault::VolumeEviction),
             // A peer may still be reading its log. A worker knows only the repositories of its jobs.

@@ -26,7 +26,8 @@ pub(crate) async fn keep_packed(node: &NodeServices) -> Infallible {
     loop {
         sleep(PACKING_INTERVAL).await;
         let agreed_hours = node.replica.view().agreed_setting(&RETENTION_HOURS);
-        let retention = commit_retention(node.options.retention, agreed_hours);
+        let is_alone = node.replica.view().has_one_member();
+        let retention = commit_retention(node.options.retention, agreed_hours, is_alone);
         let packing = pack_mirrors(&node.mirrors, node.blobs.reserve(), retention);
         let packed = node.tasks().watch(Task::MirrorPacking, packing).await;
         node.tasks().record(Task::MirrorPacking, &packed);
@@ -54,8 +55,10 @@ pub(crate) async fn keep_within_budget(node: &NodeServices) -> Infallible {
 }
 
 /// Returns how long saved commits stay. A single node and a worker have no `agreed_hours`.
-fn commit_retention(own: Retention, agreed_hours: Option<u64>) -> Duration {
-    let run_hours = own.run_hours.max(agreed_hours.unwrap_or(0));
+fn commit_retention(own: Retention, agreed_hours: Option<u64>, is_alone: bool) -> Duration {
+    // Several peers delete no runs until they agree.
+    let fallback_hours = if is_alone { 0 } else { Retention::default().longest_run_hours() };
+    let run_hours = own.run_hours.max(agreed_hours.unwrap_or(fallback_hours));
     Duration::from_secs(Retention { run_hours, ..own }.longest_run_hours() * 3600)
 }
 
@@ -153,15 +156,16 @@ mod tests {
 
     #[test]
     fn saved_commits_stay_for_the_longer_of_the_own_and_the_agreed_retention() {
-        for (run_hours, agreed, hours) in [
-            (0, None, 9600),
-            (5, None, 5),
-            (20_000, None, 20_000),
-            (0, Some(720), 720),
-            (900, Some(720), 900),
+        for (run_hours, agreed, is_alone, hours) in [
+            (0, None, true, 9600),
+            (5, None, true, 5),
+            (5, None, false, 9600),
+            (20_000, None, false, 20_000),
+            (0, Some(720), false, 720),
+            (900, Some(720), false, 900),
         ] {
             let own = Retention { run_hours, ..Retention::default() };
-            assert_eq!(commit_retention(own, agreed).as_secs(), hours * 3600);
+            assert_eq!(commit_retention(own, agreed, is_alone).as_secs(), hours * 3600);
         }
     }
 }

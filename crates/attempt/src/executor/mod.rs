@@ -10,6 +10,7 @@
 
 pub(crate) mod files;
 
+use std::fmt;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -139,9 +140,8 @@ pub(crate) enum MachineState {
     Paused,
 }
 
-#[derive(Debug)]
 pub(crate) enum InitMessage {
-    /// The order for a step. It may hold secrets, so never log it.
+    /// The order for a step. It may hold secrets, so `Debug` prints only its number.
     Order {
         number: u32,
         order: Box<Order>,
@@ -156,6 +156,18 @@ pub(crate) enum InitMessage {
         order: u32,
         exit_code: i32,
     },
+}
+
+impl fmt::Debug for InitMessage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Order { number, .. } => write!(f, "Order({number})"),
+            Self::Permit(permit) => write!(f, "Permit({permit:?})"),
+            Self::Cancel => f.write_str("Cancel"),
+            Self::Kill => f.write_str("Kill"),
+            Self::StepDone { order, exit_code } => write!(f, "StepDone({order}, exit code {exit_code})"),
+        }
+    }
 }
 
 /// How long the init may run without hearing from its node.

@@ -3,6 +3,7 @@
 //! Expressions always see the first token, so that a restarted node computes the same steps. The node puts the newest in
 //! its place when it hands a step over.
 
+use std::cell::LazyCell;
 use std::io;
 use std::path::Path;
 use std::time::Duration;
@@ -57,7 +58,7 @@ pub(super) fn patience(state: &JobView, own: JobId) -> Option<Duration> {
         |action: &Action| !matches!(action, Action::Run { .. } | Action::Wait { .. } | Action::Native { .. });
     let is_checkout =
         |action: &Action| matches!(action, Action::Native { what: BuiltinAction::Checkout, .. });
-    let reads = job_reads(state, job);
+    let reads = LazyCell::new(|| job_reads(state, job));
     if may_have_action(&spec.steps, &is_foreign)
         || reads.may_read("secrets", TOKEN)
         || reads.may_read("github", "token")

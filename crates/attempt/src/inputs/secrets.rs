@@ -1,5 +1,7 @@
 //! Decides which secrets a job gets, and hides them in errors. Pure.
 
+use std::cell::LazyCell;
+
 use cluster_state::JobView;
 use domain::{Event, JobId, JobSpec, RepoId, Resource};
 use job_context::contexts::TOKEN;
@@ -12,7 +14,8 @@ pub(super) const STEP_DEBUG: &str = "ACTIONS_STEP_DEBUG";
 
 /// Leaves out the secrets that the job does not mention.
 pub(crate) fn only_mentioned(state: &JobView, job: JobId, mut secrets: JobSecrets) -> JobSecrets {
-    let reads = job_reads(state, job);
+    // Finding the reads lexes the whole job, and many jobs have no secrets.
+    let reads = LazyCell::new(|| job_reads(state, job));
     for values in [&mut secrets.repository, &mut secrets.environment] {
         values.retain(|name, _| name == TOKEN || name == STEP_DEBUG || reads.may_read("secrets", name));
     }

@@ -9,7 +9,8 @@ use std::path::PathBuf;
 use bollard::errors::Error as Bollard;
 use bollard::query_parameters as query;
 use common::tasks::{Task, TaskBoard};
-use domain::RepoId;
+use container_options::Volume;
+use domain::{RepoId, VolumeSet};
 
 use super::super::Error;
 use super::classify_error::{is_in_use, request_error, status};
@@ -19,7 +20,7 @@ use super::labels::NODE;
 use super::registries::BUILT_IMAGE_PREFIX;
 use super::responses::parse_leniently;
 use super::sidecars::REPO;
-use super::{ledger, volume_sizes};
+use super::{body, ledger, volume_sizes};
 use crate::eviction::{self, DiskSpace, Eviction, EvictionPass, Item, Kind, Usage};
 
 /// State kept between eviction passes.
@@ -93,7 +94,7 @@ impl Engine {
     /// did not give them.
     async fn update_ledger(
         &self,
-        keeps_volumes: &(dyn Fn(RepoId) -> bool + Sync),
+        keeps_volumes: &(dyn Fn(RepoId, VolumeSet) -> bool + Sync),
     ) -> Result<BTreeSet<String>, Error> {
         let before = self.ledger.items();
         let (mut present, mut exempt) = (BTreeSet::new(), BTreeSet::new());
@@ -117,7 +118,12 @@ impl Engine {
             .await;
         for volume in volumes.map_err(|e| request_error("list volumes", &e))?.volumes.unwrap_or_default() {
             self.ledger.add(Kind::Volume, &volume.name, []);
-            if volume.labels.get(REPO).and_then(|repo| repo.parse().ok()).is_some_and(keeps_volumes) {
+            let is_kept = |repo: RepoId| {
+                let prefix = body::volume(self.node, repo, "");
+                let name = volume.name.strip_prefix(&prefix).unwrap_or(&volume.name);
+                Volume::set_of(name).is_some_and(|set| keeps_volumes(repo, set))
+            };
+            if volume.labels.get(REPO).and_then(|repo| repo.parse().ok()).is_some_and(is_kept) {
                 exempt.insert(volume.name.clone());
             }
             present.insert(volume.name);

@@ -40,7 +40,7 @@ async fn failures(options: DockerOptions, keeps_volumes: bool) -> Result<Vec<(Ta
     let tasks = TaskBoard::default();
     let pass = EvictionPass {
         needed_images: &[],
-        keeps_volumes: &|_| keeps_volumes,
+        keeps_volumes: &|_, _| keeps_volumes,
         mirror_bytes: 0,
         removed: &drop,
         tasks: &tasks,

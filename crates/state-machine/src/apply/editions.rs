@@ -32,6 +32,7 @@ impl ApplyCommand for SwitchEdition {
         }
         if self.includes_cluster {
             context.state.recorded_edition.insert((), self.to);
+            context.state.recorded_kept_release.remove(&());
         }
         let version = context.fence;
         for id in &self.repos {

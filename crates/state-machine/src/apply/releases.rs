@@ -61,6 +61,9 @@ impl ApplyCommand for RaiseRelease {
 /// Records what the editions do not say about a release before 0.5 (docs/adr/0079).
 fn keep_behaviour_of(state: &mut ClusterState, release: Release) {
     let of_cluster = state.edition();
+    if of_cluster.release() < release {
+        state.recorded_kept_release.insert((), release);
+    }
     state.repos.update_all(|repo| {
         if repo.edition().min(of_cluster).release() < release {
             repo.kept_release = Some(release).into();

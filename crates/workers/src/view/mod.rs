@@ -61,6 +61,9 @@ impl View {
         for edition in of_repos.chain(self.recorded_edition.values_mut()) {
             *edition = Edition::newest_in(release).min(*edition);
         }
+        if !release.has(Capability::StrictEditions) {
+            self.recorded_kept_release.clear();
+        }
         if !release.has(Capability::SecretVersions) {
             // These releases give layers that hold a stored `GITHUB_TOKEN` to jobs without it.
             self.caches.retain(|_, entry| entry.version != CacheEntry::LAYERS);
@@ -98,6 +101,19 @@ mod tests {
             .filter(|name| *name != "prefix_variables")
         {
             assert!(words.contains(&table), "select.rs chooses no records of {table}");
+        }
+    }
+
+    #[test]
+    fn idle_worker_gets_the_kept_release_if_it_can_read_it() {
+        use domain::{NodeId, Release};
+
+        let mut state = super::ClusterState::default();
+        state.recorded_kept_release.insert((), Release::FOURTH);
+        for (release, rows) in [(Release::FOURTH, 0), (Release::FIFTH, 1)] {
+            let mut view = super::View::of(&state, NodeId(1), &super::OtherRuns::new());
+            view.limit_to(release);
+            assert_eq!(view.recorded_kept_release.len(), rows);
         }
     }
 

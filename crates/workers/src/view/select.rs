@@ -35,6 +35,7 @@ impl View {
         let mut selector = Selector { state, view: Self::default(), worker };
         copy!(selector, worker => workers, nodes, traits, contents);
         state.peers().for_each(|(id, _)| copy!(selector, *id => nodes, peer_index));
+        copy!(selector, () => recorded_edition, recorded_kept_release);
         selector.runner_images();
         let mut repos = Vec::new();
         for (id, job) in state.held_jobs(worker) {
@@ -44,7 +45,6 @@ impl View {
             repos.push(state.repo_of(id.run).and_then(|repo| Some(&state.repos.get(&repo)?.name)));
         }
         if !repos.is_empty() {
-            copy!(selector, () => recorded_edition);
             let settings = state
                 .settings
                 .iter()

@@ -74,7 +74,7 @@ impl RunQueries {
     }
 
     fn deployment_view(&self, id: JobId, job: &Job, run: &Run, is_current: bool) -> DeploymentView {
-        let approval = self.state.reviews.get(&id).filter(|review| !review.is_open());
+        let approval = self.state.approval_of(id);
         DeploymentView {
             job: id.to_string(),
             name: job.name.to_string(),

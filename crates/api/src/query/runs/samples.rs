@@ -78,9 +78,9 @@ impl Runs<'_> {
         if let Some(same) = same_workflow(run, limit) {
             let filter = RunFilter { commit: run.event.commit.clone(), ..RunFilter::default() };
             searches.push(RunSearch { filter, ..same.clone() });
-            searches.push(
-                same.with(Condition::Ref(base.to_owned())).with(Condition::CountsForRef).before(first_run),
-            );
+            let on_base =
+                same.with(Condition::Ref(base.to_owned())).with(Condition::CountsForRef).before(first_run);
+            searches.push(RunSearch { max_scanned: Some(SEARCHED_RUNS), ..on_base });
         }
         let queries = self.load_matches(&searches).await;
         let newest = queries.loaded_runs(run.repo).take(SEARCHED_RUNS);

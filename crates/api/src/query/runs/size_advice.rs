@@ -68,8 +68,10 @@ impl RunQueries {
         let mut all = BTreeMap::<_, Needs<'_>>::new();
         for (run_id, run) in self.loaded_runs(Some(repo)).take(SEARCHED_RUNS) {
             for (id, job) in self.jobs_of(run_id).filter(|(id, _)| self.reused_from(*id).is_none()) {
-                let details = self.attempt(job.attempt_id(id)).and_then(|attempt| attempt.details.as_ref());
-                let Some(used) = details.and_then(|details| details.resources.as_deref()) else { continue };
+                let Some(used) = self.attempt(job.attempt_id(id)).and_then(domain::Attempt::resource_use)
+                else {
+                    continue;
+                };
                 let ((_, newest), runs) =
                     all.entry((&*run.path, &*job.key)).or_insert(((id, job), Vec::new()));
                 // A job that ends early says little about its need, unless it ran out of memory.
