@@ -384,6 +384,10 @@ async fn token_and_certificate_of_a_worker_make_no_peer() {
         assert!(matches!(dial(&addrs[1], Protocol::Worker).await, Err(transport::Error::Handshake { .. })));
         stop.cancel();
     };
-    tokio::join!(real.run(stop.clone()), posing.run(stop.clone()), checks);
+    tokio::join!(
+        real.run(stop.clone(), Default::default()),
+        posing.run(stop.clone(), Default::default()),
+        checks
+    );
     node.stop().await;
 }

@@ -13,9 +13,9 @@ use state_machine::{AddCopies, DropCopies, ReliefStep, RelieveDisk};
 use storage::blobs::{Blobs, DiskSpace};
 use storage::traced::blocking;
 
+use crate::ClusterStorage;
 use crate::bulk::{BulkRequest, FetchError};
 use crate::metrics::{COPIED_BYTES, EARLY_REMOVALS};
-use crate::{ClusterStorage};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// One part in this many of a disk should stay free. Copies may always take as much, whatever else fills it.

@@ -30,6 +30,10 @@ impl<K: Ord + Clone, V: Clone> Tree<K, V> {
         self.len
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.len == 0
+    }
+
     pub fn get(&self, key: &K) -> Option<&V> {
         self.get_entry(key).map(|(_, value)| value)
     }

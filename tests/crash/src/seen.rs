@@ -7,9 +7,9 @@ use cluster_state::ClusterState;
 use openraft::alias::LogIdOf;
 use openraft::entry::EntryPayload;
 use openraft::storage::{RaftLogReader, RaftLogStorage, RaftStateMachine};
-use state_machine::Apply;
 use raft_store::disk::SharedDisk;
 use raft_store::{LogStore, StateMachine, TypeConfig};
+use state_machine::Apply;
 
 use crate::SIZES;
 use crate::model::{Model, State};

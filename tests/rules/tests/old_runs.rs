@@ -9,8 +9,8 @@ use domain::{
     ArchivedOutput, AttemptId, Blob, CopyLocation, Edition, HistorySegment, LogRemoval, NewJob, Outcome,
     OutputKind, RunId, SealedLog, Timestamp,
 };
-use state_machine::{Apply, 
-    AdoptSettings, AnnounceSettings, ArchiveRuns, ExpireHistory, ReliefStep, RelieveDisk, RestoreRuns,
+use state_machine::{
+    AdoptSettings, AnnounceSettings, Apply, ArchiveRuns, ExpireHistory, ReliefStep, RelieveDisk, RestoreRuns,
     SealLogs, SwitchEdition,
 };
 

@@ -2,8 +2,8 @@
 
 use domain::{Delivery, DeliveryId, Job, JobId, JobState, NodeId, Right, RunId, Subject};
 
-use crate::problem::Problem;
 use super::Queries;
+use crate::problem::Problem;
 
 impl Queries {
     /// Returns the unfinished runs, newest first. Leaves out side runs. Cost: O(runs).

@@ -16,7 +16,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::serve::{LogRequest, Mode};
-use crate::{ClusterStorage};
+use crate::ClusterStorage;
 
 /// How often the replicated state is polled. Waking on every Raft entry would slow down a busy node.
 const STATE_POLL_INTERVAL: Duration = Duration::from_millis(100);

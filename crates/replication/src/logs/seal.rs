@@ -15,7 +15,7 @@ use storage::traced::blocking;
 use tokio::time::{Instant, sleep};
 
 use super::pull::ActivePulls;
-use crate::{ClusterStorage};
+use crate::ClusterStorage;
 
 /// Shortest pause between two sweeps.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(500);

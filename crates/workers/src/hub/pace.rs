@@ -6,7 +6,6 @@ use domain::NodeId;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 
-
 /// A job makes about ten requests, so this allows far more jobs than a machine can start.
 const REQUESTS_PER_SECOND: u32 = 250;
 /// Above the rate of requests, so that only a worker that ignores refusals delays its own heartbeats.
