@@ -6,6 +6,11 @@ use tokio::task::JoinHandle;
 use tracing::Span;
 
 pub fn spawn_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
+    spawn_boxed(Box::new(work))
+}
+
+/// Takes a box, so that tokio's task is compiled once for each type of result, and not for each caller.
+fn spawn_boxed<T: Send + 'static>(work: Box<dyn FnOnce() -> T + Send>) -> JoinHandle<T> {
     let span = Span::current();
     tokio::task::spawn_blocking(move || span.in_scope(work))
 }

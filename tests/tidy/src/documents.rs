@@ -9,6 +9,7 @@ use regex::Regex;
 use std::collections::{BTreeMap, BTreeSet};
 
 const DECISIONS: &str = "docs/adr/";
+const PROMISES: &str = "docs/internals/tests.md";
 
 /// A longer page probably has two topics. Split it; do not compress its sentences.
 const MAX_WORDS: usize = 4000;
@@ -108,6 +109,24 @@ pub fn tests(files: &[File]) -> Vec<Violation> {
                     format!("names {named}, but there is no such test"),
                 ));
             }
+        }
+    }
+    found
+}
+
+/// Reports rows in the table of promises whose test does not exist. `scripts/test.sh` would leave them out silently.
+pub fn promises(files: &[File]) -> Vec<Violation> {
+    let row = Regex::new(r"(?m)^\|.*\| `([\w-]+)` \| `(?:(\w+)::)?(\w+)` \|$").expect("a constant pattern");
+    let text = files.iter().find(|file| file.path == PROMISES).map_or("", |file| &file.text);
+    if !text.contains("\n## Promises\n") || !row.is_match(text) {
+        return vec![Violation::new(PROMISES, 0, "has no table of promises")];
+    }
+    let mut found = Vec::new();
+    for row in row.captures_iter(text) {
+        let path = format!("{}/tests/{}.rs", &row[1], row.get(2).map_or("main", |module| module.as_str()));
+        let function = format!("fn {}(", &row[3]);
+        if !files.iter().any(|file| file.path.ends_with(&path) && file.text.contains(&function)) {
+            found.push(Violation::new(PROMISES, 0, format!("names {}, but {path} has no such test", &row[3])));
         }
     }
     found

@@ -77,6 +77,7 @@ fn dependencies_between_crates_are_allowed() {
 #[test]
 fn tests_named_in_documents_exist() {
     check(documents::tests);
+    check(documents::promises);
 }
 
 #[test]

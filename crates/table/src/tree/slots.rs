@@ -16,7 +16,7 @@ pub(super) struct Slots<K, V>(Arc<ArrayVec<(K, V), WIDTH>>);
 
 impl<K, V> Default for Slots<K, V> {
     fn default() -> Self {
-        std::iter::empty().collect()
+        Self(Arc::new(ArrayVec::new()))
     }
 }
 
@@ -24,7 +24,7 @@ impl<K, V> FromIterator<(K, V)> for Slots<K, V> {
     fn from_iter<I: IntoIterator<Item = (K, V)>>(entries: I) -> Self {
         // Filled in place, because moving the array copies all of it.
         let mut slots = UniqueArc::new(ArrayVec::new());
-        slots.extend(entries);
+        for entry in entries { slots.push(entry); }
         Self(slots.shareable())
     }
 }
