@@ -107,9 +107,11 @@ async fn the_copy_in_docs_is_fresh() {
     let stored =
         std::fs::read_to_string(&path).ok().and_then(|text| serde_json::from_str::<Value>(&text).ok());
     if stored.as_ref() != Some(&document) {
-        let new = Path::new(env!("CARGO_TARGET_TMPDIR")).join("openapi.json");
-        std::fs::write(&new, format!("{document:#}\n")).unwrap();
-        panic!("the API has changed; if that is meant: cp {} docs/openapi.json", new.display());
+        assert!(
+            std::env::var("TROUPE_GOLDEN").is_ok_and(|mode| mode == "write"),
+            "the API has changed; if that is meant, run this test with TROUPE_GOLDEN=write"
+        );
+        std::fs::write(&path, format!("{document:#}\n")).unwrap();
     }
     node.stop().await;
 }

@@ -2,7 +2,7 @@
 
 use clap::Subcommand;
 use common::text::count;
-use domain::Edition;
+use domain::{Edition, Release};
 
 use super::{Client, Failure, confirm_removal, output};
 use api_model::dto::{self, EditionChangesView, EditionSwitchView};
@@ -86,6 +86,10 @@ async fn show(client: &Client, json: bool) -> Result<(), Failure> {
     let view = answer.parse()?;
     output::print(&format!("new repositories get edition {}; the newest is {}", view.cluster, view.newest))?;
     print_changes(&view.behind, &view.newest)?;
+    let known = Edition::newest_in(Release::current());
+    if view.newest.parse().is_ok_and(|newest: Edition| newest < known) {
+        output::notice(&format!("edition {known} needs release {known} on all nodes; see `troupe nodes`"));
+    }
     if view.cluster != view.newest || !view.behind.is_empty() {
         output::notice("to switch: troupe edition upgrade [REPO]...");
     }

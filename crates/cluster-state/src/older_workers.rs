@@ -27,6 +27,18 @@ impl ClusterState {
             && Release::from_version(&node.version) >= Capability::OlderWorkers.release().oldest_worker()
     }
 
+    /// Returns the names of the nodes that keep the cluster from agreeing on the release that another node runs.
+    #[must_use]
+    pub fn nodes_that_delay_upgrade(&self) -> Vec<&str> {
+        let counted =
+            || self.nodes.iter().filter(|(id, node)| !self.may_stay_behind(**id, node)).map(|(_, node)| node);
+        let is_upgraded = |node: &Node| Release::from_version(&node.version) > self.release;
+        if !counted().any(is_upgraded) {
+            return Vec::new();
+        }
+        counted().filter(|node| !is_upgraded(node)).map(|node| node.name.as_str()).collect()
+    }
+
     /// Returns a node's release if it is earlier than the agreed one.
     #[must_use]
     pub fn older_release_of(&self, node: &Node) -> Option<Release> {

@@ -39,6 +39,9 @@ impl<K: Ord + Clone, V: Clone> Tree<K, V> {
     }
 
     pub fn get_entry(&self, key: &K) -> Option<&(K, V)> {
+        if self.len == 0 {
+            return None;
+        }
         let mut node = &self.root;
         loop {
             match node {
@@ -131,6 +134,10 @@ impl<K: Ord + Clone, V: Clone> Tree<K, V> {
     /// Iterates over the entries in a key range, in key order.
     pub fn range<R: RangeBounds<K>>(&self, range: R) -> Entries<'_, K, V> {
         let root = &self.root;
+        // Most tables are empty most of the time.
+        if self.len == 0 {
+            return Entries { root, front: &[], back: &[] };
+        }
         let (front, back) = (root.starting_at(range.start_bound()), root.ending_at(range.end_bound()));
         match (front.first(), back.last()) {
             (Some((first, _)), Some((last, _))) if first <= last => Entries { root, front, back },

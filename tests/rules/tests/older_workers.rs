@@ -41,10 +41,12 @@ fn only_a_permanent_worker_delays_the_agreement() {
     let mut cluster = with_upgraded_peer();
     boot(&mut cluster, 2, "0.4.0");
     assert_eq!(cluster.state.next_release(), Some(Release::FIFTH));
+    assert!(cluster.state.nodes_that_delay_upgrade().is_empty());
     cluster.done(worker_token(9, "own", false));
     cluster.done(join(3, 9));
     cluster.register(node_facts(3, "0.4.0"));
     assert_eq!(cluster.state.next_release(), None);
+    assert_eq!(cluster.state.nodes_that_delay_upgrade(), [node_facts(3, "0.4.0").name.as_str()]);
 }
 
 #[test]

@@ -25,8 +25,7 @@ const KNOW_FORKS: [&str; 4] = [
 ];
 
 /// The places that build HTTP clients: one for all calls of a node, the command line's, and those of tests.
-const BUILD_HTTP_CLIENTS: [&str; 3] =
-    ["crates/egress/src/http.rs", "crates/client/src/api_client/", "tests/"];
+const BUILD_HTTP_CLIENTS: [&str; 3] = ["crates/egress/src/tls.rs", "crates/client/src/api_client/", "tests/"];
 
 /// Reports forbidden patterns.
 pub fn habits(file: &File) -> Vec<Violation> {

@@ -126,7 +126,11 @@ pub fn promises(files: &[File]) -> Vec<Violation> {
         let path = format!("{}/tests/{}.rs", &row[1], row.get(2).map_or("main", |module| module.as_str()));
         let function = format!("fn {}(", &row[3]);
         if !files.iter().any(|file| file.path.ends_with(&path) && file.text.contains(&function)) {
-            found.push(Violation::new(PROMISES, 0, format!("names {}, but {path} has no such test", &row[3])));
+            found.push(Violation::new(
+                PROMISES,
+                0,
+                format!("names {}, but {path} has no such test", &row[3]),
+            ));
         }
     }
     found

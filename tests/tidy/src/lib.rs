@@ -4,6 +4,7 @@
 //! sample. `tests/tree.rs` runs all rules on the files of this repository. `docs/internals/architecture.md` explains
 //! the rules and their reasons. Every rule must be described there, and every description must have a rule.
 
+mod arrows;
 pub mod boundaries;
 pub mod conventions;
 pub mod documents;

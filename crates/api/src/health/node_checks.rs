@@ -269,5 +269,11 @@ pub(super) fn upgrade(facts: &Facts) -> Vec<Finding> {
             format!("an earlier release runs on {nodes}, so jobs of edition {release} do not run there");
         Finding::new(Notice, problem, "upgrade these workers, or their machine image")
     });
-    older.into_iter().chain(behind).collect()
+    let awaited = finding_for(&facts.state.nodes_that_delay_upgrade(), |nodes| {
+        let release = facts.state.release;
+        let problem =
+            format!("an earlier release runs on {nodes}, so the cluster stays on release {release}");
+        Finding::new(Notice, problem, "upgrade or remove these nodes")
+    });
+    older.into_iter().chain(awaited).take(1).chain(behind).collect()
 }

@@ -76,12 +76,13 @@ pub(super) fn merge(
     };
     // Inherit the security settings only if the URL still leads to the same repository. Different people may
     // be able to push to another repository.
-    let same = before.filter(|repo| input.renamed || is_same_source(&repo.clone_url, &input.clone_url));
-    let approve_forks = input.approve_forks.or(same.map(|repo| repo.approve_forks)).unwrap_or(true);
-    let docker = input.docker.or(same.map(|repo| *repo.docker)).unwrap_or(false);
+    let same_source =
+        before.filter(|repo| input.renamed || is_same_source(&repo.clone_url, &input.clone_url));
+    let approve_forks = input.approve_forks.or(same_source.map(|repo| repo.approve_forks)).unwrap_or(true);
+    let docker = input.docker.or(same_source.map(|repo| *repo.docker)).unwrap_or(false);
     // A choice to allow more does not pass to another repository, but one to allow nothing does.
     let known = before.and_then(|repo| *repo.chosen_rootless_docker);
-    let known = known.filter(|runs| same.is_some() || *runs == RootlessDocker::Off);
+    let known = known.filter(|runs| same_source.is_some() || *runs == RootlessDocker::Off);
     // Programs of release 0.3 turn all Docker off with `docker`.
     let has_default =
         before.map_or(api.queries(None).edition(), Repo::edition).has(NewDefault::RootlessDocker);
@@ -89,10 +90,13 @@ pub(super) fn merge(
     let rootless_docker = input.rootless_docker.map(RootlessDocker::from).or(known).or(refused);
     let names_users =
         input.shares_actions_with.as_ref().is_some_and(|users| !users.is_empty()).then_some(true);
-    let shares_actions =
-        input.shares_actions.or(names_users).or(same.map(|repo| *repo.shares_actions)).unwrap_or(false);
-    let public_badges = input.public_badges.or(same.map(|repo| *repo.public_badges)).unwrap_or(false);
-    let reuses_setup = input.reuse_setup.or(same.map(|repo| *repo.reuses_setup)).unwrap_or(false);
+    let shares_actions = input
+        .shares_actions
+        .or(names_users)
+        .or(same_source.map(|repo| *repo.shares_actions))
+        .unwrap_or(false);
+    let public_badges = input.public_badges.or(same_source.map(|repo| *repo.public_badges)).unwrap_or(false);
+    let reuses_setup = input.reuse_setup.or(same_source.map(|repo| *repo.reuses_setup)).unwrap_or(false);
     let edition = api.queries(None).edition();
     let (new_checks, new_trust) = edition.settings_of_new_repo(name);
     let known = before.map_or(new_checks, |repo| *repo.checks);
@@ -101,13 +105,13 @@ pub(super) fn merge(
         shares_status_names: input.shares_status_names.unwrap_or(known.shares_status_names),
         has_job_statuses: input.job_statuses.unwrap_or(known.has_job_statuses),
     };
-    let mut trust = same.map_or(new_trust, |repo| (*repo.trust).clone());
+    let mut trust = same_source.map_or(new_trust, |repo| (*repo.trust).clone());
     // Like the rules of environments, these grant nothing, and so pass to another repository.
     if let Some(before) = before {
         trust.forbids_shells = before.trust.forbids_shells;
         trust.forbids_trials = before.trust.forbids_trials;
     }
-    let begins_to_share = shares_actions && !same.is_some_and(|repo| *repo.shares_actions);
+    let begins_to_share = shares_actions && !same_source.is_some_and(|repo| *repo.shares_actions);
     if begins_to_share && edition.has(NewDefault::ListedActionUsers) {
         trust.share_actions_with_owner(name);
     }

@@ -113,12 +113,10 @@ async fn put_repo(call: &mut Call<'_, PutRepo>) -> Result<PutRepoReply, Problem>
         trust: registration.trust.into(),
         renamed,
         expected_version: before.map(|repo| repo.version),
-        ..state_machine::PutRepo::new(
-            RepoId::from_parts(now(), rand::random()),
-            name.clone(),
-            registration.clone_url,
-            registration.webhook_secret,
-        )
+        id: RepoId::from_parts(now(), rand::random()),
+        name: name.clone(),
+        clone_url: registration.clone_url,
+        webhook_secret: registration.webhook_secret,
     });
     match call.propose_and_apply(command).await? {
         Reply::Repo { id, existed } => {

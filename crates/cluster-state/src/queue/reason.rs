@@ -98,7 +98,7 @@ impl fmt::Display for WaitReason {
             ),
             Self::OlderWorkers { needed } => write!(
                 f,
-                "its edition or its SHA-256 commit needs release {needed}, and all matching workers have an earlier \
+                "its run's edition or SHA-256 commit needs release {needed}, and all matching workers have an earlier \
                  one; upgrade them or their machine image"
             ),
             Self::ReusedMachines => f.write_str(

@@ -88,23 +88,21 @@ impl ApplyCommand for PutRepo {
     const ADDS_WORK: bool = true;
 
     fn since(&self) -> Release {
-        if self.rootless_docker.is_some()
+        let has_restrictions = self.rootless_docker.is_some()
             || *self.trust.forbids_shells
             || *self.trust.forbids_trials
-            || *self.poll_seconds > 0
-        {
-            Capability::RepoRestrictions.release()
-        } else if *self.trust != TrustSettings::default()
+            || *self.poll_seconds > 0;
+        let has_trust_levels = *self.trust != TrustSettings::default()
             || *self.renamed
             || *self.reuses_setup
-            || *self.checks != CheckSettings::default()
-        {
-            Capability::TrustLevels.release()
-        } else if *self.docker || *self.shares_actions || *self.public_badges {
-            Capability::RepoOptions.release()
-        } else {
-            Release::FIRST
-        }
+            || *self.checks != CheckSettings::default();
+        let has_options = *self.docker || *self.shares_actions || *self.public_badges;
+        let needed = [
+            has_options.then_some(Capability::RepoOptions),
+            has_trust_levels.then_some(Capability::TrustLevels),
+            has_restrictions.then_some(Capability::RepoRestrictions),
+        ];
+        needed.into_iter().flatten().map(Capability::release).max().unwrap_or_default()
     }
 
     fn authority(&self) -> Authority {

@@ -1,6 +1,7 @@
 //! A tree node's sorted entries, stored inline next to the reference count. Lookups in a large tree are
 //! dominated by cache misses, and a separate `Vec` would add a miss per level.
 
+use std::cmp::Ordering;
 use std::ops::Deref;
 
 use arrayvec::ArrayVec;
@@ -24,7 +25,9 @@ impl<K, V> FromIterator<(K, V)> for Slots<K, V> {
     fn from_iter<I: IntoIterator<Item = (K, V)>>(entries: I) -> Self {
         // Filled in place, because moving the array copies all of it.
         let mut slots = UniqueArc::new(ArrayVec::new());
-        for entry in entries { slots.push(entry); }
+        for entry in entries {
+            slots.push(entry);
+        }
         Self(slots.shareable())
     }
 }
@@ -45,8 +48,9 @@ impl<K: Ord, V> Slots<K, V> {
     /// Returns `Ok` with the key's position, or `Err` with the position at which to insert it.
     #[inline]
     pub(super) fn find(&self, key: &K) -> Result<usize, usize> {
-        let at = count_while(self, |other| other < key);
-        if self.get(at).is_some_and(|(other, _)| other == key) { Ok(at) } else { Err(at) }
+        let entries = &**self;
+        let at = count_while(entries, |other| matches!(K::cmp(other, key), Ordering::Less));
+        if at < entries.len() && entries[at].0 == *key { Ok(at) } else { Err(at) }
     }
 
     /// Counts the entries whose key is less than `key`, or at most `key` if `or_equal` is set.
@@ -61,7 +65,7 @@ impl<K: Ord, V> Slots<K, V> {
     /// bounds.
     #[inline]
     pub(super) fn child(&self, key: &K) -> usize {
-        count_while(&self[1..], |first| first <= key)
+        count_while(&self[1..], |first| !matches!(K::cmp(first, key), Ordering::Greater))
     }
 }
 

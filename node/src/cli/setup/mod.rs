@@ -397,7 +397,7 @@ fn what_to_keep(args: &Args, Config { node, secrets, backup, .. }: &Config) -> S
     let backups = match (backup.interval_seconds, backup.bucket.as_str()) {
         (0, _) => "No backups are scheduled; take them with `troupe cluster backup FILE`.".to_owned(),
         (_, "") => format!(
-            "Scheduled backups go to {} on each peer. Set backup.bucket to keep them elsewhere too.",
+            "The folder for scheduled backups is {} on each peer. Set backup.bucket to keep them elsewhere too.",
             node.data_dir.join("backups").display()
         ),
         (_, bucket) => format!("Backups go to {bucket}."),
