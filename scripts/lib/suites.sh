@@ -16,7 +16,7 @@ readonly READERS_OF_RUNS='package(node) and (
     test(/^(api|artifacts|deletion|failures|grants|migrate|openapi_answers|provenance|run_api)::/)
     or test(/^(run_origins|test_results|told_people|usage|web|web_log)::/)
 ) and not (
-    test(/connections_over_|shown_without_its_manifest|log_and_artifact_are_deleted/)
+    test(/connections_over_|slow_senders_|shown_without_its_manifest|log_and_artifact_are_deleted/)
     or test(/file_is_found_after_its_run|statements_survive_a_merge/)
 )'
 
