@@ -16,7 +16,7 @@ impl JobView {
         repo.has(default) || default.is_imposed_by(self.release())
     }
 
-    /// Like [`Self::has_default`], for a default of the whole cluster.
+    /// Like `has_default`, for a default of the whole cluster.
     #[must_use]
     pub fn cluster_has(&self, default: NewDefault) -> bool {
         self.edition().has(default) || default.is_imposed_by(self.kept_release().unwrap_or(self.release()))

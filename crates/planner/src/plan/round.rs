@@ -224,7 +224,7 @@ impl<'a> Round<'a> {
     }
 
     fn may_preempt(&self) -> bool {
-        self.state.tally.preemptible.len() > 0
+        !self.state.tally.preemptible.is_empty()
             && self.may_reserve()
             && self.state.may_preempt(self.victims + 1, self.now)
     }

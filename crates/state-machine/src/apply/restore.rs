@@ -34,7 +34,7 @@ impl RestoreOptions {
     }
 }
 
-/// Prepares the state of the backup that ends with the entry `index`. Call [`Self::recover`] next.
+/// Prepares the state of the backup that ends with the entry `index`. Call [`crate::recover`] next.
 pub fn prepare_restore(state: &mut ClusterState, index: LogIndex, node: NodeId, options: &RestoreOptions) {
     state.now = state.now.max(options.at);
     state.restore.insert(
