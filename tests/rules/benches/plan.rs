@@ -1,6 +1,6 @@
 //! Measures how fast a long queue is planned and its placements are applied, on one core.
 //!
-//! `cargo bench -p domain --bench plan -- [JOBS [NODES]...]`, by default a million jobs on 50, 500 and 5,000 nodes.
+//! `cargo bench -p rules --bench plan -- [JOBS [NODES]...]`, by default a million jobs on 50, 500 and 5,000 nodes.
 //!
 //! The jobs belong to 100 repositories with different weights and limits, and the nodes have three sizes. Whenever
 //! the nodes are full, the oldest 1,024 jobs end. Applying these ends is not timed, but the planner's work to

@@ -5,7 +5,7 @@
 //! part of a history is a valid history too. A failing history is shrunk by leaving out moves, and printed
 //! with its seed.
 //!
-//! `TROUPE_SIM_SEEDS` sets the number of seeds (default 250), and `TROUPE_SIM_FIRST` sets the first one
+//! `TROUPE_SIM_SEEDS` sets the number of seeds (default 1,000), and `TROUPE_SIM_FIRST` sets the first one
 //! (default 0).
 
 mod fleet;
@@ -61,7 +61,7 @@ fn shrink(mut moves: Vec<Move>) -> Vec<Move> {
 #[test]
 fn random_histories_keep_every_invariant_and_end() {
     let first = number_from_env("TROUPE_SIM_FIRST", 0);
-    let seeds = number_from_env("TROUPE_SIM_SEEDS", 250);
+    let seeds = number_from_env("TROUPE_SIM_SEEDS", 1000);
     let mut seen = Seen::default();
     for seed in first..first + seeds {
         let moves = moves_of_seed(seed, MOVES_PER_HISTORY);
