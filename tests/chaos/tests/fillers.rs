@@ -91,15 +91,11 @@ async fn job_that_fills_the_disk_in_any_way_is_stopped_and_its_neighbour_goes_on
         let run = node.submit(&filler::job(&node.name, filling, DISK_MIB)).await;
         let reason = is_stopped(&cluster, &run).await;
         assert!(reason.contains(advice), "{filling:?}: {reason}");
-        // A log outlives its job, so the disk may stay short until the neighbour has ended.
-        if !matches!(filling, Filling::Log) {
-            works(&cluster, node).await;
-        }
+        works(&cluster, node).await;
     }
     std::fs::write(node.data().join(format!("attempts/{neighbour}.0-1/workspace/go")), "").unwrap();
     let all = attempts(&cluster, &neighbour).await;
     assert!(all.len() == 1 && all[0]["outcome"] == "succeeded", "{all:#?}");
-    works(&cluster, node).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -52,8 +52,12 @@ impl Room {
 pub(super) fn find_suspects(all: &[Consumer], room: Room, shrinkage: u64) -> Vec<usize> {
     let indexes = 0..all.len();
     if !room.is_short() {
-        let used: u64 = all.iter().map(|one| one.used).sum();
-        let fills = |one: &Consumer| room.is_too_small_for_log(one.output) && one.output >= used / 2;
+        let fills = |one: &Consumer| {
+            // A neighbour that has stopped growing is not the cause, however large it is.
+            let growing = all.iter().filter(|other| other.grown >= one.grown / 2);
+            let used: u64 = growing.map(|other| other.used).sum();
+            room.is_too_small_for_log(one.output) && one.output >= used / 2
+        };
         return indexes.filter(|index| fills(&all[*index])).collect();
     }
     // Something else fills the disk, such as images or another program.
@@ -103,5 +107,8 @@ mod tests {
         assert!(suspects(&[talker], 500, 410).is_empty());
         assert_eq!(suspects(&[talker], 499, 410), [0]);
         assert!(suspects(&[talker, files(2000, 2000)], 499, 2410).is_empty(), "the files take more");
+        assert_eq!(suspects(&[talker, files(2000, 10)], 499, 420), [0]);
+        let quiet = Consumer { grown: 0, ..talker };
+        assert!(suspects(&[quiet, files(2000, 0)], 499, 0).is_empty());
     }
 }
