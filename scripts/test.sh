@@ -5,7 +5,8 @@
 #   scripts/test.sh --quick        the tests that need neither Docker nor root
 #   scripts/test.sh --system       the other tests with Docker, real timers or the previous release
 #   scripts/test.sh --old-runs     the tests of the API and the pages, with every finished run archived at once
-#   scripts/test.sh ARGUMENT...    what these arguments of `cargo nextest run` select, such as -E 'package(forge)'
+#   scripts/test.sh ARGUMENT...    what these arguments of `cargo nextest run` select, such as -E 'package(forge)'.
+#                                  After a suite, they select within it
 #
 # Installs missing tools: Debian packages with apt-get, cargo-nextest, sccache and Go with micromamba, and axe-core
 # with npm. If the suite needs Docker, starts an engine and builds the local images. Prints how long each phase took.
@@ -111,6 +112,21 @@ run_all_but_skipped() {
     run "${arguments[@]}"
 }
 
+# Sets ARGUMENTS to the given ones, with each of their filters limited to a suite. Arguments: SUITE_FILTER ARGUMENT...
+select_within() {
+    local suite=$1 wanted=''
+    ARGUMENTS=()
+    while shift && [[ $# -gt 0 ]]; do
+        case $1 in
+        -E | --filterset) wanted+=" or (${2:?give a filter after $1})" && shift ;;
+        --filterset=*) wanted+=" or (${1#*=})" ;;
+        -E*) wanted+=" or (${1#-E})" ;;
+        *) ARGUMENTS+=("$1") ;;
+        esac
+    done
+    ARGUMENTS=(-E "($suite)${wanted:+ and (${wanted# or })}" "${ARGUMENTS[@]}")
+}
+
 # --- phases -------------------------------------------------------------------------------------------------
 
 finish() {
@@ -128,7 +144,8 @@ main() {
     local first=${1:---standard} filter
     if [[ $first == --* ]] && filter=$(suite_filter "${first#--}"); then
         SUITE=${first#--}
-        set -- -E "$filter" "${@:2}"
+        select_within "$filter" "${@:2}"
+        set -- "${ARGUMENTS[@]}"
     fi
     [[ $SUITE != old-runs ]] || export TROUPE_TEST_OLD_RUNS=1
     trap finish EXIT
