@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use futures::{StreamExt, stream};
 use reqwest::Method;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -22,19 +23,17 @@ pub struct Answer {
 }
 
 const GET: &str = "GET ";
+/// Each read waits for the leader, and concurrent reads share that wait.
+const CONCURRENT_REQUESTS: usize = 8;
 
 /// Sends all requests to a node.
 pub async fn look(node: &Node, requests: &[String]) -> Seen {
-    let mut seen = Seen::new();
-    for request in requests {
-        let answer = match request.strip_prefix(GET) {
-            Some(path) => get(node, path).await,
-            None => {
-                let said = node.cli(&request.split(' ').collect::<Vec<_>>());
-                Answer { code: said.code, body: read(&said.out) }
-            }
-        };
-        seen.insert(request.clone(), answer);
+    let paths = requests.iter().filter_map(|request| request.strip_prefix(GET));
+    let answers = paths.map(async |path| (format!("{GET}{path}"), get(node, path).await));
+    let mut seen: Seen = stream::iter(answers).buffer_unordered(CONCURRENT_REQUESTS).collect().await;
+    for command in requests.iter().filter(|request| !request.starts_with(GET)) {
+        let said = node.cli(&command.split(' ').collect::<Vec<_>>());
+        seen.insert(command.clone(), Answer { code: said.code, body: read(&said.out) });
     }
     seen
 }
