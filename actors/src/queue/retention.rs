@@ -30,8 +30,8 @@ async fn delete_regularly(queue: &QueueContext) -> Infallible {
         let (state, now) = (queue.replica.state(), clock::now());
         let keep = queue.options.retention.agreed_in(&state);
         let (runs, artifacts) = (state.expired_runs(keep, now), state.expired_artifacts(now));
-        let (logs, history) =
-            (state.runs_with_expired_logs(keep, now), state_machine::expired_history(&state, keep, now));
+        let logs = state.runs_with_expired_logs(keep, now);
+        let history = state_machine::expired_history(&state, keep, now);
         let mut deletions = vec![
             ("finished runs", runs.len(), keep.run_millis, Command::from(ForgetRuns { runs })),
             ("expired artifacts", artifacts.len(), None, ExpireArtifacts { artifacts }.into()),

@@ -111,7 +111,8 @@ impl Api {
         what: &str,
         is_change: bool,
     ) -> Result<Caller, Problem> {
-        let (secret, mut state) = (secret.trim(), self.store.state_without_old_runs());
+        let secret = secret.trim();
+        let mut state = self.store.state_without_old_runs();
         let (token, record) =
             state.find_token(&hash(secret)).ok_or_else(|| unauthorized(what, "unknown token"))?;
         if record.expires_at.is_some_and(|end| state.credential_end(end) <= now()) {
@@ -152,7 +153,8 @@ impl Api {
     pub(crate) fn access_changed(&self, caller: &Caller) -> impl Future<Output = ()> + Send + use<> {
         let (store, connector, max_age) =
             (self.store.clone(), self.connector.clone(), self.http.role_renewal());
-        let (caller, public) = (caller.clone(), store.state_without_old_runs().public_repos.clone());
+        let caller = caller.clone();
+        let public = store.state_without_old_runs().public_repos.clone();
         let has_changed = {
             let caller = caller.clone();
             move |state: &ClusterState| {

@@ -112,7 +112,8 @@ impl Api {
     /// machine enforces the limit exactly.
     pub(crate) fn admit_new_jobs(&self) -> Result<(), Problem> {
         self.check_disk_space()?;
-        let (open, limit) = (self.store.state_without_old_runs().open_jobs, self.max_open_jobs());
+        let open = self.store.state_without_old_runs().open_jobs;
+        let limit = self.max_open_jobs();
         if open < limit { Ok(()) } else { Err(Refusal::QueueFull { open, limit }.into()) }
     }
 

@@ -22,7 +22,8 @@ impl ClusterState {
     /// shortest chain, so that a burst of events counts as one link.
     #[must_use]
     pub fn chain_length(&self, delivery: &Delivery) -> u8 {
-        let (event, at) = (&delivery.event, delivery.accepted_at);
+        let event = &delivery.event;
+        let at = delivery.accepted_at;
         // Release 0.4 has ignored the events of an App in every edition, so a workflow may rely on that.
         let is_of_app = self.release.has(Capability::EventOrigins) && event.sender.ends_with("[bot]");
         let repo = self

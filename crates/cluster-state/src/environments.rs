@@ -48,7 +48,8 @@ impl ClusterState {
     /// Returns the environment whose secrets a job may use, or None while the job still needs a review.
     #[must_use]
     pub fn granted_environment(&self, id: JobId) -> Option<&str> {
-        let (job, run) = (self.jobs.get(&id)?, self.runs.get(&id.run)?);
+        let job = self.jobs.get(&id)?;
+        let run = self.runs.get(&id.run)?;
         // A placed job had every approval that was required when it was placed.
         let is_placed = matches!(job.state, JobState::Placed | JobState::Running);
         job.environment.as_deref().filter(|_| is_placed || !self.waits_for_review(id, job, run))

@@ -48,7 +48,8 @@ impl ClusterState {
     /// Returns why a job whose needs have finished is held, or None if it may start.
     #[must_use]
     pub fn hold_reason(&self, id: JobId) -> Option<HoldReason> {
-        let (job, run) = (self.jobs.get(&id)?, self.runs.get(&id.run)?);
+        let job = self.jobs.get(&id)?;
+        let run = self.runs.get(&id.run)?;
         let own = GroupMember { run: id.run, job: Some(id.index) };
         if self.paused_runs.contains(&id.run) {
             return Some(HoldReason::Paused);
@@ -122,7 +123,8 @@ impl ClusterState {
 
     /// Returns the key of a run's concurrency group in the `groups` table.
     pub fn group_id(&self, run: RunId, of: &Concurrency) -> GroupId {
-        let (record, name) = (self.runs.get(&run), of.group.to_lowercase());
+        let record = self.runs.get(&run);
+        let name = of.group.to_lowercase();
         // A trial has groups of its own, so that it neither cancels nor delays a real run.
         let is_trial = record.is_some_and(|run| run.event.is_trial());
         let name = if is_trial { format!("trial {run} {name}") } else { name };
@@ -162,7 +164,8 @@ impl ClusterState {
     }
 
     fn ancestors(&self, run: RunId, job: &Job) -> BTreeSet<JobId> {
-        let (mut found, mut open) = (BTreeSet::new(), job.needs.to_vec());
+        let mut found = BTreeSet::new();
+        let mut open = job.needs.to_vec();
         while let Some(index) = open.pop() {
             let id = JobId { run, index };
             if found.insert(id)

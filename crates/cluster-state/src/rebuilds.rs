@@ -90,7 +90,8 @@ impl ClusterState {
     }
 
     fn lacks_inputs(&self, attempt: AttemptId) -> bool {
-        let (kept, own) = (self.inputs_of(attempt), attempt.job);
+        let kept = self.inputs_of(attempt);
+        let own = attempt.job;
         let mut used =
             self.materials(attempt).into_iter().flat_map(|all| all.of_kind(MaterialKind::Artifact));
         used.any(|one| {

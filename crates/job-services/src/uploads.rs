@@ -159,7 +159,8 @@ impl Upload {
         limit: Limit,
     ) -> Result<(), Error> {
         let add = move || {
-            let (mut usage, path) = (self.usage.lock(), self.path(&part));
+            let mut usage = self.usage.lock();
+            let path = self.path(&part);
             let replaced = fs::metadata(&path).ok().map(|found| found.len());
             let parts = usage.parts + u64::from(replaced.is_none());
             let bytes = usage.bytes.saturating_sub(replaced.unwrap_or(0)) + size;

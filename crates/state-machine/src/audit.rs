@@ -202,7 +202,8 @@ fn describe<'a>(
         C::RevokeToken(revoke) => ("token.revoke", token(revoke.id)),
         C::RevokeOwnToken(revoke) => ("token.revoke", token(revoke.id)),
         C::PutRole(put) => {
-            let (role, who) = (put.role.as_str(), state.principal_name(&put.principal));
+            let role = put.role.as_str();
+            let who = state.principal_name(&put.principal);
             ("role.put", format!("{who} {role} {}", describe_grant(&put.grant)))
         }
         C::RemoveRole(remove) => {
@@ -210,7 +211,8 @@ fn describe<'a>(
         }
         C::RemovePerson(remove) => ("person.remove", state.principal_name(&Principal::Person(remove.person))),
         C::PutConnection(put) => {
-            let (name, url) = (&put.name, &put.settings.url);
+            let name = &put.name;
+            let url = &put.settings.url;
             let [groups, all] = [&put.settings.groups, &put.settings.enable_all].map(|list| list.join(","));
             ("connection.put", format!("{name} {url} groups={groups} enable_all={all}"))
         }

@@ -70,7 +70,8 @@ impl ConnectionCounts {
     }
 
     pub(super) fn try_reserve(self: &Arc<Self>, address: IpAddr) -> Option<ConnectionSlot> {
-        let (mut open, now) = (self.open.lock(), Instant::now());
+        let mut open = self.open.lock();
+        let now = Instant::now();
         // An evicted connection frees its slot a moment later, so the new one exceeds the limit until then.
         let has_room = if open.count_of(address) >= self.max_per_address {
             open.evict_slow(now, |client| client.address == address)
@@ -136,7 +137,8 @@ impl Drop for Answering {
 impl ConnectionSlot {
     /// Reserves one more slot for the same address.
     pub(super) fn try_reserve_another(&self) -> Option<Self> {
-        let (mut open, address) = (self.counts.open.lock(), self.client.address);
+        let mut open = self.counts.open.lock();
+        let address = self.client.address;
         if open.total >= self.counts.max_total || open.count_of(address) >= self.counts.max_per_address {
             return None;
         }
@@ -147,7 +149,8 @@ impl ConnectionSlot {
 
 impl Drop for ConnectionSlot {
     fn drop(&mut self) {
-        let (mut open, address) = (self.counts.open.lock(), self.client.address);
+        let mut open = self.counts.open.lock();
+        let address = self.client.address;
         open.total -= 1;
         if let Some(number) = self.number {
             open.clients.remove(&number);

@@ -60,7 +60,8 @@ pub(crate) struct PinnedImages(Mutex<Vec<Weak<str>>>);
 impl PinnedImages {
     /// Protects an image from eviction until the returned value is dropped.
     pub(crate) fn pin(&self, image: &str) -> Arc<str> {
-        let (pin, mut pins) = (Arc::from(image), self.0.lock());
+        let pin = Arc::from(image);
+        let mut pins = self.0.lock();
         pins.retain(|pin| pin.strong_count() > 0);
         pins.push(Arc::downgrade(&pin));
         pin

@@ -38,14 +38,16 @@ pub(crate) struct ShellRegistry {
 
 impl ShellRegistry {
     pub(crate) fn add_attempt(&self, attempt: AttemptId) -> mpsc::Receiver<ShellRequest> {
-        let ((sender, receiver), mut all) = (mpsc::channel(QUEUE_LENGTH), self.attempts.lock());
+        let (sender, receiver) = mpsc::channel(QUEUE_LENGTH);
+        let mut all = self.attempts.lock();
         all.retain(|_, sender| !sender.is_closed());
         all.insert(attempt, sender);
         receiver
     }
 
     pub(crate) fn add_session(&self, id: ShellId) -> mpsc::Receiver<ShellInput> {
-        let ((sender, receiver), mut all) = (mpsc::channel(QUEUE_LENGTH), self.inputs.lock());
+        let (sender, receiver) = mpsc::channel(QUEUE_LENGTH);
+        let mut all = self.inputs.lock();
         all.retain(|_, queue| !queue.sender.is_closed());
         all.insert(id, InputQueue { sender, last_sequence: None });
         receiver
@@ -90,7 +92,8 @@ impl ShellRegistry {
     }
 
     pub(crate) fn write(&self, id: ShellId, input: ShellInput) -> InputResult {
-        let (mut all, sequence) = (self.inputs.lock(), Some(input.sequence));
+        let mut all = self.inputs.lock();
+        let sequence = Some(input.sequence);
         let Some(queue) = all.get_mut(&id) else { return InputResult::Ended };
         if sequence <= queue.last_sequence {
             return InputResult::Taken;

@@ -97,7 +97,8 @@ impl Engine {
         keeps_volumes: &(dyn Fn(RepoId, VolumeSet) -> bool + Sync),
     ) -> Result<BTreeSet<String>, Error> {
         let before = self.ledger.items();
-        let (mut present, mut exempt) = (BTreeSet::new(), BTreeSet::new());
+        let mut present = BTreeSet::new();
+        let mut exempt = BTreeSet::new();
         let images = self.docker.list_images(None::<query::ListImagesOptions>).await;
         for image in images.map_err(|e| request_error("list images", &e))? {
             let names = real_names([image.repo_tags, image.repo_digests].concat());

@@ -175,7 +175,8 @@ impl Images {
 
     fn mark_fresh(&self, image: &str, least: Duration) {
         let least = if self.is_configured(image) { CONFIGURED_IMAGE_PULL_INTERVAL } else { least };
-        let (mut fresh, now) = (self.fresh.lock(), Instant::now());
+        let mut fresh = self.fresh.lock();
+        let now = Instant::now();
         fresh.retain(|_, until| *until + PULL_COOLDOWN > now);
         fresh.insert(image.to_owned(), now + self.pull_after.max(least));
     }

@@ -100,11 +100,13 @@ pub fn demand(state: &ClusterState, absences: &UnavailableNodes, now: Timestamp)
     let mut templates = templates(state, &demand, now);
     let mut rooms = rooms(state, absences, &templates);
     // No room ever grows, so each shape goes on where it last found one.
-    let (mut cursors, mut planned) = (BTreeMap::new(), PlannedUsage::default());
+    let mut cursors = BTreeMap::new();
+    let mut planned = PlannedUsage::default();
     let mut waiting = VecDeque::from_iter(state.turns().take(MAX_JOBS).map(|turn| (turn.job, false)));
     while let Some((id, was_put_off)) = waiting.pop_front() {
         let Some(job) = state.jobs.get(&id) else { continue };
-        let (tenant, wanted) = (state.tenant(state.repo_of(id.run)), Amount::required_by(job));
+        let tenant = state.tenant(state.repo_of(id.run));
+        let wanted = Amount::required_by(job);
         if state.reached_limit(&tenant, &job.labels, &planned, now.max(state.now)).is_some() {
             continue;
         }

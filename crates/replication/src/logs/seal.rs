@@ -96,7 +96,9 @@ impl ClusterStorage {
             return Ok(0);
         }
         history.failed_at.retain(|_, at| at.elapsed() < RETRY_AFTER);
-        let (storage, pulling, known) = (self.clone(), pulling.lock().clone(), history.clone());
+        let storage = self.clone();
+        let pulling = pulling.lock().clone();
+        let known = history.clone();
         let (files, mut duties) = blocking(move || {
             // Read the state before listing the files, so that the list covers every attempt that has ended
             // in that state.

@@ -100,8 +100,8 @@ fn is_from_later_delivery(state: &ClusterState, one: GroupMember, other: GroupMe
 /// a later delivery but was created first.
 pub(crate) fn superseded_by(state: &ClusterState, id: RunId) -> Option<RunId> {
     let run = state.runs.get(&id)?;
-    let (of, accepted) =
-        (run.concurrency.as_deref().filter(|of| !of.queue_all)?, delivery_index(state, run)?);
+    let of = run.concurrency.as_deref().filter(|of| !of.queue_all)?;
+    let accepted = delivery_index(state, run)?;
     let own = GroupMember { run: id, job: None };
     let group = state.groups.get(&state.group_id(id, of));
     let waiting = group.iter().flat_map(|group| group.waiting.iter());

@@ -130,7 +130,8 @@ pub(super) fn drop_copy(state: &mut ClusterState, digest: &Digest, place: CopyLo
 }
 
 pub(super) fn forget_copies_of(state: &mut ClusterState, node: NodeId) {
-    let (before, place) = (state.copies.clone(), CopyLocation::Node(node));
+    let before = state.copies.clone();
+    let place = CopyLocation::Node(node);
     for (digest, _) in before.iter().filter(|(_, copies)| copies.places.contains(&place)) {
         drop_copy(state, digest, place);
     }

@@ -160,7 +160,9 @@ enum RenameObstacle {
 }
 
 fn rename_obstacle(state: &ClusterState, id: RepoId, facts: &ForgeFacts) -> Option<RenameObstacle> {
-    let (repo, link, name) = (state.repos.get(&id)?, state.repo_links.get(&id)?, &facts.name);
+    let repo = state.repos.get(&id)?;
+    let link = state.repo_links.get(&id)?;
+    let name = &facts.name;
     let is_listed =
         state.connections.get(&link.connection).is_some_and(|one| one.settings.lists_owner_of(name.as_str()));
     if !is_listed && repo.name.as_str().split('/').next() != name.as_str().split('/').next() {
@@ -326,7 +328,8 @@ impl ApplyContext<'_> {
     fn update_facts(&mut self, id: RepoId, facts: &ForgeFacts) {
         let Some(link) = self.state.repo_links.get(&id) else { return };
         let (name, connection) = (&facts.name, Arc::clone(&link.connection));
-        let (obstacle, fence) = (rename_obstacle(self.state, id, facts), self.fence);
+        let obstacle = rename_obstacle(self.state, id, facts);
+        let fence = self.fence;
         self.state.repo_links.update(&id, |link| link.is_missing = false);
         // Even if it keeps its name here, another repository may take its old address.
         self.state

@@ -46,7 +46,8 @@ impl ApplyCommand for RebuildJob {
                 format!("it has more than {} bytes", limits::MAX_KEY_BYTES),
             ));
         }
-        let (stored, mut request): (Arc<str>, _) = (format!("rebuild:{}", self.key).into(), [0; 32]);
+        let stored: Arc<str> = format!("rebuild:{}", self.key).into();
+        let mut request = [0; 32];
         request[..16].copy_from_slice(&self.job.run.0.to_be_bytes());
         request[16..18].copy_from_slice(&self.job.index.to_be_bytes());
         request[18..20].copy_from_slice(&[self.with_secrets.into(), self.on_any_node.into()]);
@@ -61,7 +62,8 @@ impl ApplyCommand for RebuildJob {
 
 impl ApplyContext<'_> {
     fn rebuild(&mut self, request: &RebuildJob) -> ApplyResult {
-        let (state, id) = (&*self.state, request.id);
+        let state = &*self.state;
+        let id = request.id;
         let (origin, run, job) = state.check_rebuildable(request.job)?;
         if let Some(what) = state.deployment_rights(origin).filter(|_| !request.with_secrets) {
             return Err(rebuild_refusal(

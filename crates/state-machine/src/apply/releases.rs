@@ -50,8 +50,8 @@ impl ApplyCommand for RaiseRelease {
                 Ok(Reply::Done)
             }
             _ => {
-                let (what, present) =
-                    (format!("release {}", self.to), format!("at release {}", state.release));
+                let what = format!("release {}", self.to);
+                let present = format!("at release {}", state.release);
                 Err(wrong_state(what, present, "raising the cluster's release"))
             }
         }

@@ -24,7 +24,8 @@ impl ApplyCommand for PutWorkflowPolicy {
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         names::check_patterns(std::slice::from_ref(&self.repos)).map_err(|why| invalid("repos", why))?;
         self.policy.check()?;
-        let (table, key) = (&mut context.state.workflow_policies, self.repos.as_str().into());
+        let table = &mut context.state.workflow_policies;
+        let key = self.repos.as_str().into();
         if table.len() >= MAX_WORKFLOW_POLICIES && !table.contains(&key) {
             return Err(invalid(
                 "repos",

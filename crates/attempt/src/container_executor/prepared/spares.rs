@@ -150,7 +150,8 @@ impl Spares {
 
     fn add_demand(&self, recipe: Recipe, again: Again) {
         if self.max_bytes > 0 {
-            let (mut demands, asked_at) = (self.demands.lock(), Instant::now());
+            let mut demands = self.demands.lock();
+            let asked_at = Instant::now();
             let new = || Demand {
                 recipe: recipe.clone(),
                 score: 0.0,
