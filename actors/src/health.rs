@@ -140,13 +140,9 @@ pub(crate) struct RestartLimit {
 }
 
 impl StatusBoard {
-    fn lock(&self) -> parking_lot::MutexGuard<'_, Inner> {
-        self.0.lock()
-    }
-
     /// Records that a child has started or restarted.
     pub(crate) fn record_started(&self, child: &ChildInfo, limit: RestartLimit) {
-        let mut inner = self.lock();
+        let mut inner = self.0.lock();
         let record = inner.children.entry(child.name).or_insert_with(|| ChildRecord::new(child, limit));
         let again = u64::from(!record.up);
         (record.up, record.since) = (true, clock::now());
@@ -165,7 +161,7 @@ impl StatusBoard {
         restarts: VecDeque<Instant>,
         last: String,
     ) {
-        let mut inner = self.lock();
+        let mut inner = self.0.lock();
         let record = inner.children.entry(child.name).or_insert_with(|| ChildRecord::new(child, limit));
         (record.up, record.since, record.restarts, record.last_failure) =
             (false, clock::now(), restarts, last);
@@ -174,7 +170,7 @@ impl StatusBoard {
 
     /// Records that a child ended and will not be restarted.
     pub(crate) fn record_given_up(&self, child: &'static str, why: String) {
-        let mut inner = self.lock();
+        let mut inner = self.0.lock();
         if let Some(record) = inner.children.get_mut(child) {
             (record.up, record.given_up, record.last_failure) = (false, true, why.clone());
         }
@@ -184,7 +180,7 @@ impl StatusBoard {
 
     /// Forgets a child that its supervisor stopped on purpose, so that it is not reported as down.
     pub(crate) fn record_stopped(&self, child: &'static str) {
-        let mut inner = self.lock();
+        let mut inner = self.0.lock();
         inner.children.remove(child);
         update_down_gauge(&inner);
     }
@@ -193,7 +189,7 @@ impl StatusBoard {
     #[must_use]
     pub fn statuses(&self) -> Vec<(&'static str, ActorStatus)> {
         let now = Instant::now();
-        self.lock().children.iter().map(|(name, record)| (*name, record.status(now))).collect()
+        self.0.lock().children.iter().map(|(name, record)| (*name, record.status(now))).collect()
     }
 
     #[must_use]
@@ -207,7 +203,7 @@ impl StatusBoard {
             restarts: record.total_restarts,
             waiting: record.info.backlog.as_ref().map(Backlog::count),
         };
-        self.lock().children.values().map(actor).collect()
+        self.0.lock().children.values().map(actor).collect()
     }
 
     /// Returns the most serious problem. None if all children run and none has used more than half of its
@@ -218,7 +214,7 @@ impl StatusBoard {
     }
 
     fn problem_at(&self, now: Instant) -> Option<ActorProblem> {
-        let inner = self.lock();
+        let inner = self.0.lock();
         let problem = |(child, record): (&&'static str, &ChildRecord)| record.problem(child, now);
         let first =
             |down: bool| inner.children.iter().filter(|(_, record)| record.up != down).find_map(problem);
@@ -228,7 +224,7 @@ impl StatusBoard {
     /// Returns why a supervisor first gave up on a child, if one did. The node exits with this reason.
     #[must_use]
     pub fn fatal_failure(&self) -> Option<String> {
-        self.lock().given_up.as_ref().map(ToString::to_string)
+        self.0.lock().given_up.as_ref().map(ToString::to_string)
     }
 }
 

@@ -54,34 +54,30 @@ struct Session {
 /// The open sessions, keyed by the id that `ractor_cluster` assigns to each.
 #[derive(Clone, Default)]
 pub(super) struct SessionTable {
-    sessions: Arc<Mutex<HashMap<u64, Session>>>,
+    by_id: Arc<Mutex<HashMap<u64, Session>>>,
 }
 
 impl SessionTable {
-    fn lock(&self) -> parking_lot::MutexGuard<'_, HashMap<u64, Session>> {
-        self.sessions.lock()
-    }
-
     /// Returns the id of the ready session with this node name and boot id.
     pub(super) fn find(&self, name: &str, boot: BootId) -> Option<u64> {
         let fits = |s: &Session| s.peer.as_str() == name && s.boot == Some(boot);
-        self.lock().iter().find(|(_, s)| fits(s)).map(|(id, _)| *id)
+        self.by_id.lock().iter().find(|(_, s)| fits(s)).map(|(id, _)| *id)
     }
 
     pub(super) fn names(&self) -> Vec<String> {
         let ready: HashSet<_> =
-            self.lock().values().filter(|s| s.boot.is_some()).map(|s| s.peer.to_string()).collect();
+            self.by_id.lock().values().filter(|s| s.boot.is_some()).map(|s| s.peer.to_string()).collect();
         let mut names: Vec<_> = ready.into_iter().collect();
         names.sort();
         names
     }
 
     fn has(&self, name: &str) -> bool {
-        self.lock().values().any(|s| s.peer.as_str() == name)
+        self.by_id.lock().values().any(|s| s.peer.as_str() == name)
     }
 
     fn update_gauge(&self) {
-        gauge!(PEERS_UP).set(self.lock().values().filter(|s| s.boot.is_some()).count() as f64);
+        gauge!(PEERS_UP).set(self.by_id.lock().values().filter(|s| s.boot.is_some()).count() as f64);
     }
 }
 
@@ -117,7 +113,7 @@ impl NodeEventSubscription for SessionEvents {
         match admitted.remove(&session.peer_addr) {
             Some(peer) => {
                 let record = Session { peer, actor: session.actor, boot: None, misses: 0, introduced: false };
-                self.table.lock().insert(session.node_id, record);
+                self.table.by_id.lock().insert(session.node_id, record);
             }
             None => {
                 tracing::warn!(remote = session.peer_addr, "killed a session that did not use a link");
@@ -127,7 +123,7 @@ impl NodeEventSubscription for SessionEvents {
     }
 
     fn node_session_disconnected(&self, session: NodeServerSessionInformation) {
-        if let Some(gone) = self.table.lock().remove(&session.node_id) {
+        if let Some(gone) = self.table.by_id.lock().remove(&session.node_id) {
             tracing::info!(peer = %gone.peer, "session closed");
         }
         self.table.update_gauge();
@@ -135,7 +131,7 @@ impl NodeEventSubscription for SessionEvents {
 
     fn node_session_authenticated(&self, session: NodeServerSessionInformation) {
         let claimed = session.peer_name.as_ref().map_or("", |name| name.name.as_str());
-        let certified = self.table.lock().get(&session.node_id).map(|s| s.peer.clone());
+        let certified = self.table.by_id.lock().get(&session.node_id).map(|s| s.peer.clone());
         let fits = matches!((&certified, parse_session_name(claimed)), (Some(peer), Some((name, _))) if peer.as_str() == name);
         if !fits {
             tracing::warn!(claimed, ?certified, "killed a session: its peer claims another name");
@@ -147,7 +143,7 @@ impl NodeEventSubscription for SessionEvents {
     fn node_session_ready(&self, session: NodeServerSessionInformation) {
         let boot =
             session.peer_name.as_ref().and_then(|name| parse_session_name(&name.name)).map(|(_, boot)| boot);
-        if let Some(record) = self.table.lock().get_mut(&session.node_id) {
+        if let Some(record) = self.table.by_id.lock().get_mut(&session.node_id) {
             tracing::info!(peer = %record.peer, "session ready");
             record.boot = boot;
             record.misses = 0;
@@ -214,7 +210,7 @@ impl SessionManager {
     async fn start(gateway: Gateway, dialer: transport::Dialer) -> Result<Self, ActorProcessingErr> {
         let options = &gateway.inner.options;
         let table = gateway.inner.sessions.clone();
-        table.lock().clear();
+        table.by_id.lock().clear();
         let limit = Arc::new(Semaphore::new(INBOX_LIMIT));
         let (inbox, inbox_exit) = Actor::spawn(None, Inbox { gateway: gateway.clone(), limit }, ()).await?;
         pg::join(inbox_group(options.name.as_str(), options.boot), vec![inbox.get_cell()]);
@@ -297,7 +293,7 @@ impl SessionManager {
         drop(self.server.stop_and_wait(None, None).await);
         drop(self.inbox.stop_and_wait(None, None).await);
         while self.ended.join_next().await.is_some() {}
-        self.gateway.inner.sessions.lock().clear();
+        self.gateway.inner.sessions.by_id.lock().clear();
         self.gateway.inner.sessions.update_gauge();
     }
 
@@ -364,7 +360,7 @@ impl SessionManager {
         let options = &self.gateway.inner.options;
         let mut silent = Vec::new();
         {
-            let mut sessions = self.gateway.inner.sessions.lock();
+            let mut sessions = self.gateway.inner.sessions.by_id.lock();
             for (id, session) in sessions.iter_mut() {
                 // Count the ping as missed until its answer resets the count. A stuck ping then counts like a
                 // lost one.
@@ -388,14 +384,14 @@ impl SessionManager {
 
     /// Sends the first ping on new sessions.
     fn ping_new_sessions(&mut self) {
-        let mut sessions = self.gateway.inner.sessions.lock();
+        let mut sessions = self.gateway.inner.sessions.by_id.lock();
         for (id, session) in sessions.iter_mut().filter(|(_, session)| !session.introduced) {
             introduce(&self.gateway, &mut self.pings, *id, session);
         }
     }
 
     fn handle_ping_result(&mut self, session: u64, alive: bool) {
-        if alive && let Some(session) = self.gateway.inner.sessions.lock().get_mut(&session) {
+        if alive && let Some(session) = self.gateway.inner.sessions.by_id.lock().get_mut(&session) {
             session.misses = 0;
         }
     }

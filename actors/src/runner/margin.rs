@@ -62,7 +62,7 @@ impl Margin {
     /// Returns the safety margin for a lease of this length.
     pub(super) fn for_lease(&self, lease: Duration, now: Instant) -> Duration {
         let needed = {
-            let measurements = self.lock();
+            let measurements = self.measurements.lock();
             measurements.decayed_stall(now) + lease.mul_f64(measurements.lag)
         };
         let margin = self.configured.max(needed);
@@ -78,7 +78,7 @@ impl Margin {
 
     /// Records that a probe sleep woke up `late` after its deadline.
     fn record_stall(&self, late: Duration, now: Instant) {
-        let mut measurements = self.lock();
+        let mut measurements = self.measurements.lock();
         let longest = measurements.decayed_stall(now).max(late);
         measurements.stall = Some((longest, now));
         gauge!(STALL).set(longest.as_secs_f64());
@@ -86,7 +86,7 @@ impl Margin {
 
     /// Updates the clock drift estimate with a reading of the leader's clock.
     pub(super) fn record_reading(&self, reading: ClockReading) {
-        let mut measurements = self.lock();
+        let mut measurements = self.measurements.lock();
         match measurements.first {
             Some(first) if first.term == reading.term => {
                 let baseline = reading.sent.saturating_duration_since(first.sent);
@@ -106,12 +106,8 @@ impl Margin {
     /// Starts a new clock comparison. Called after a registration, because readings from before it cannot be
     /// compared with later ones.
     pub(super) fn restart_comparison(&self) {
-        let mut measurements = self.lock();
+        let mut measurements = self.measurements.lock();
         (measurements.first, measurements.lag) = (None, 0.0);
-    }
-
-    fn lock(&self) -> parking_lot::MutexGuard<'_, Measurements> {
-        self.measurements.lock()
     }
 }
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 use domain::{AttemptId, Fence};
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use tokio::process::Command;
 use tokio::sync::watch;
@@ -48,13 +48,9 @@ impl FakeEngine {
         Self { init, processes: Mutex::default(), reapers: TaskTracker::new() }
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<String, Process>> {
-        self.processes.lock()
-    }
-
     fn spawn(&self, spec: &ContainerSpec) -> Result<ContainerId, Error> {
         let id = format!("{}-{}", spec.attempt, spec.fence);
-        if self.lock().contains_key(&id) {
+        if self.processes.lock().contains_key(&id) {
             return Ok(ContainerId(id));
         }
         if !spec.lease.holds() {
@@ -84,18 +80,18 @@ impl FakeEngine {
             exit_sender.send_replace(Some(Exit { code: i64::from(code), oom_killed: false, error: None }));
         });
         let process = Process { attempt: spec.attempt, fence: spec.fence, pid, exit };
-        self.lock().insert(id.clone(), process);
+        self.processes.lock().insert(id.clone(), process);
         Ok(ContainerId(id))
     }
 
     fn exit(&self, id: &ContainerId) -> Option<watch::Receiver<Option<Exit>>> {
-        self.lock().get(&id.0).map(|process| process.exit.clone())
+        self.processes.lock().get(&id.0).map(|process| process.exit.clone())
     }
 
     /// Signals a process and all its descendants. Parents come first: a stopped process cannot start more
     /// children.
     fn signal_all(&self, id: &ContainerId, signal: Signal) {
-        let processes = self.lock();
+        let processes = self.processes.lock();
         let running = processes.get(&id.0).filter(|process| process.exit.borrow().is_none());
         let mut found: Vec<Pid> = running.and_then(|process| process.pid).into_iter().collect();
         let mut next = 0;
@@ -111,7 +107,7 @@ impl FakeEngine {
     /// Signals the process group. Skipped once the process has been reaped: its id may belong to another
     /// process by now.
     fn signal(&self, id: &ContainerId, signal: Signal) {
-        let processes = self.lock();
+        let processes = self.processes.lock();
         let running = processes.get(&id.0).filter(|process| process.exit.borrow().is_none());
         if let Some(pid) = running.and_then(|process| process.pid)
             && let Err(error) = kill_process_group(pid, signal)
@@ -182,7 +178,7 @@ impl ContainerEngine for FakeEngine {
 
     fn remove(&self, id: &ContainerId) -> BoxFuture<'_, Result<(), Error>> {
         self.signal(id, Signal::KILL);
-        self.lock().remove(&id.0);
+        self.processes.lock().remove(&id.0);
         futures::future::ready(Ok(())).boxed()
     }
 
@@ -191,7 +187,7 @@ impl ContainerEngine for FakeEngine {
             Some(_) => ListedState::Ended,
             None => ListedState::Running,
         };
-        let processes = self.lock();
+        let processes = self.processes.lock();
         let found = processes.iter().map(|(id, process)| ListedContainer {
             id: ContainerId(id.clone()),
             attempt: process.attempt,
@@ -205,7 +201,7 @@ impl ContainerEngine for FakeEngine {
     }
 
     fn footprint(&self, id: &ContainerId) -> BoxFuture<'_, Result<Footprint, Error>> {
-        let processes = self.lock();
+        let processes = self.processes.lock();
         let process = processes.get(&id.0).filter(|one| one.exit.borrow().is_none()).and_then(|one| one.pid);
         futures::future::ready(Ok(Footprint { process, ..Footprint::default() })).boxed()
     }

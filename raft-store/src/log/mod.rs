@@ -26,7 +26,7 @@ use common::tasks::{Task, TaskBoard};
 use openraft::alias::{EntryOf, LogIdOf, VoteOf};
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{OptionalSend, RaftLogReader};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
@@ -106,7 +106,7 @@ impl LogStore {
             tasks: TaskBoard::default(),
         };
         let store = Self { shared: Arc::new(Mutex::new(shared)), open: watch::channel(()).0, shutdown: None };
-        store.prepare_spare(&mut store.lock());
+        store.prepare_spare(&mut store.shared.lock());
         Ok(store)
     }
 
@@ -118,14 +118,14 @@ impl LogStore {
 
     /// Records the results of the log's background work on `tasks`.
     pub(crate) fn reporting_to(self, tasks: TaskBoard) -> Self {
-        self.lock().tasks = tasks;
+        self.shared.lock().tasks = tasks;
         self
     }
 
     /// Returns whether the log's allocated space allows more entries, even on a full disk.
     #[must_use]
     pub fn has_reserve(&self) -> bool {
-        self.lock().journal.has_reserve()
+        self.shared.lock().journal.has_reserve()
     }
 
     /// Returns a channel that closes once all clones are dropped and all background work is done. Only then
@@ -138,13 +138,13 @@ impl LogStore {
     /// Returns why the log may lack acknowledged entries or a vote. None if the log is believed complete.
     #[must_use]
     pub fn doubt(&self) -> Option<LogDoubt> {
-        self.lock().journal.doubt()
+        self.shared.lock().journal.doubt()
     }
 
     /// Syncs the log, and records durably that it is complete.
     pub(crate) async fn clear_doubt(&self) -> io::Result<()> {
         let (mark, disk) = {
-            let mut shared = self.lock();
+            let mut shared = self.shared.lock();
             (shared.journal.clear_doubt(), Arc::clone(&shared.disk))
         };
         self.change_and_sync(|_| Ok(())).await?;
@@ -153,11 +153,7 @@ impl LogStore {
 
     /// Returns the id of the last entry, even if that entry is not synced yet.
     pub(crate) fn last(&self) -> Option<LogIdOf<TypeConfig>> {
-        self.lock().journal.summary().last
-    }
-
-    fn lock(&self) -> MutexGuard<'_, LogInner> {
-        self.shared.lock()
+        self.shared.lock().journal.summary().last
     }
 
     /// Applies `change` to the journal, and repeats it while the disk has no space for it.
@@ -165,7 +161,7 @@ impl LogStore {
         let mut has_waited = false;
         loop {
             let error = {
-                let journal = &mut self.lock().journal;
+                let journal = &mut self.shared.lock().journal;
                 match change(journal) {
                     Err(error) if journal.may_retry(&error) => error,
                     done => return done,
@@ -184,7 +180,7 @@ impl LogStore {
         let (sender, synced) = oneshot::channel();
         self.change(change).await?;
         {
-            let mut shared = self.lock();
+            let mut shared = self.shared.lock();
             shared.waiting.push(Waiter::Change(sender));
             self.sync(&mut shared);
         }
@@ -207,7 +203,7 @@ impl LogStore {
                 tracing::warn!(took = ?since.elapsed(), "slow disk: a sync of the log took too long");
             }
             {
-                let mut shared = store.lock();
+                let mut shared = store.shared.lock();
                 shared.journal.end_sync(&sync, &result);
                 shared.syncing = false;
                 // Start the next sync before notifying the callers, to keep the disk busy.
@@ -226,7 +222,7 @@ impl LogStore {
         let (make, store) = (shared.journal.make_spare(), self.clone());
         shared.disk.spawn_blocking(Box::new(move || {
             let created = make();
-            let mut shared = store.lock();
+            let mut shared = store.shared.lock();
             shared.preparing = false;
             shared.has_failed_to_prepare = created.is_err();
             shared.tasks.record_for(Task::LogFiles, "space for the next file", &created);
@@ -239,7 +235,7 @@ impl LogStore {
     /// Preallocates the next segment file if an earlier try failed, and it fits into `free_bytes`. A try that
     /// fails would take the rest of the disk from others for a moment.
     pub(crate) fn retry_preallocation(&self, free_bytes: u64) {
-        let mut shared = self.lock();
+        let mut shared = self.shared.lock();
         if free_bytes > shared.journal.segment_bytes() {
             shared.has_failed_to_prepare = false;
             self.prepare_spare(&mut shared);
@@ -257,7 +253,7 @@ impl LogStore {
         let store = self.clone();
         shared.disk.spawn_blocking(Box::new(move || {
             let removed = obsolete.remove();
-            let mut shared = store.lock();
+            let mut shared = store.shared.lock();
             shared.removing = false;
             shared.tasks.record_for(Task::LogFiles, "removal of old files", &removed);
             match removed {
@@ -284,7 +280,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
             Bound::Excluded(index) => *index,
             Bound::Unbounded => u64::MAX,
         };
-        self.lock().journal.read(from..to)
+        self.shared.lock().journal.read(from..to)
     }
 
     async fn limited_get_log_entries(
@@ -292,11 +288,11 @@ impl RaftLogReader<TypeConfig> for LogStore {
         start: u64,
         end: u64,
     ) -> io::Result<Vec<EntryOf<TypeConfig>>> {
-        self.lock().journal.read_within(start..end, MAX_READ_BYTES)
+        self.shared.lock().journal.read_within(start..end, MAX_READ_BYTES)
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<VoteOf<TypeConfig>>> {
-        Ok(self.lock().journal.summary().vote)
+        Ok(self.shared.lock().journal.summary().vote)
     }
 }
 
@@ -304,7 +300,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> io::Result<LogState<TypeConfig>> {
-        let shared = self.lock();
+        let shared = self.shared.lock();
         let summary = shared.journal.summary();
         Ok(LogState { last_purged_log_id: summary.purged, last_log_id: summary.last })
     }
@@ -323,7 +319,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn save_committed(&mut self, committed: Option<LogIdOf<TypeConfig>>) -> io::Result<()> {
         // No sync is needed here: after a crash, an older value only means that more entries are applied
         // again.
-        let mut shared = self.lock();
+        let mut shared = self.shared.lock();
         match committed {
             Some(committed) if shared.journal.summary().last.is_some_and(|last| committed <= last) => {
                 match shared.journal.save_committed(committed) {
@@ -336,7 +332,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn read_committed(&mut self) -> io::Result<Option<LogIdOf<TypeConfig>>> {
-        Ok(self.lock().journal.summary().committed)
+        Ok(self.shared.lock().journal.summary().committed)
     }
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> io::Result<()>
@@ -348,7 +344,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let mut waiting = VecDeque::from_iter(entries);
         let entries = waiting.len() as u32;
         self.change(|journal| journal.append(&mut waiting)).await?;
-        let mut shared = self.lock();
+        let mut shared = self.shared.lock();
         let waiter = Waiter::Append { callback, since, entries };
         if planted::is(Bug::AnswerBeforeSync) {
             notify_waiters(vec![waiter], &Ok(()));
@@ -362,7 +358,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn truncate_after(&mut self, last: Option<LogIdOf<TypeConfig>>) -> io::Result<()> {
         let from = last.map_or(0, |last| last.index + 1);
-        if self.lock().journal.range().end <= from {
+        if self.shared.lock().journal.range().end <= from {
             return Ok(());
         }
         self.change_and_sync(|journal| journal.truncate_after(last)).await
@@ -370,7 +366,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn purge(&mut self, up_to: LogIdOf<TypeConfig>) -> io::Result<()> {
         self.change_and_sync(|journal| journal.purge(up_to)).await?;
-        self.remove_obsolete(&mut self.lock());
+        self.remove_obsolete(&mut self.shared.lock());
         Ok(())
     }
 }

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use crate::types::NodeAddress;
 
@@ -24,14 +24,10 @@ struct Addresses {
 }
 
 impl AddressBook {
-    fn lock(&self) -> MutexGuard<'_, Addresses> {
-        self.0.lock()
-    }
-
     /// Replaces the recorded addresses with those in Raft's membership. Forgets an announced address once it
     /// is recorded, or once its node has left the cluster.
     pub(crate) fn set_recorded<'a>(&self, members: impl Iterator<Item = (&'a u64, &'a NodeAddress)>) {
-        let mut table = self.lock();
+        let mut table = self.0.lock();
         table.recorded = members.map(|(id, node)| (*id, node.cluster_addr.clone())).collect();
         let Addresses { recorded, announced, refusals } = &mut *table;
         refusals.retain(|id, _| recorded.contains_key(id));
@@ -41,7 +37,7 @@ impl AddressBook {
     /// Records the address that a member announced. Ignores nodes that are not members. Returns whether the address
     /// is new.
     pub(crate) fn announce(&self, id: u64, addr: &str) -> bool {
-        let mut table = self.lock();
+        let mut table = self.0.lock();
         match table.recorded.get(&id) {
             Some(known) if known == addr => table.announced.remove(&id).is_some(),
             Some(_) => table.announced.insert(id, addr.to_owned()).is_none_or(|earlier| earlier != addr),
@@ -51,24 +47,24 @@ impl AddressBook {
 
     /// Returns the announced addresses that are not in Raft's membership yet.
     pub(crate) fn announced(&self) -> BTreeMap<u64, String> {
-        self.lock().announced.clone()
+        self.0.lock().announced.clone()
     }
 
     /// Records why a member refused this node's last link. None clears the reason.
     pub(crate) fn set_refusal(&self, id: u64, why: Option<String>) {
         match why {
-            Some(why) => self.lock().refusals.insert(id, why),
-            None => self.lock().refusals.remove(&id),
+            Some(why) => self.0.lock().refusals.insert(id, why),
+            None => self.0.lock().refusals.remove(&id),
         };
     }
 
     pub(crate) fn refusal(&self, id: u64) -> Option<String> {
-        self.lock().refusals.get(&id).cloned()
+        self.0.lock().refusals.get(&id).cloned()
     }
 
     /// Returns a member's address, preferring an announced address to the recorded one.
     pub(crate) fn find(&self, id: u64) -> Option<String> {
-        let table = self.lock();
+        let table = self.0.lock();
         table.announced.get(&id).or_else(|| table.recorded.get(&id)).cloned()
     }
 }

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use openraft::alias::{LogIdOf, VoteOf};
 use openraft::raft::AppendEntriesRequest;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use crate::types::{NodeAddress, TypeConfig};
 use crate::wire::AppendAnswer;
@@ -39,19 +39,15 @@ impl AcknowledgedEntry {
         Self { member, last: Mutex::default(), losses }
     }
 
-    fn lock(&self) -> MutexGuard<'_, LastAck> {
-        self.last.lock()
-    }
-
     pub(super) fn on_send(&self, request: &AppendEntriesRequest<TypeConfig>) -> SentAppend {
         let before =
-            self.lock().filter(|(vote, last)| *vote == request.vote && request.prev_log_id <= Some(*last));
+            self.last.lock().filter(|(vote, last)| *vote == request.vote && request.prev_log_id <= Some(*last));
         let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
         SentAppend { vote: request.vote, last, promised: before.map(|(_, last)| last) }
     }
 
     pub(super) fn on_response(&self, sent: &SentAppend, response: &AppendAnswer) {
-        let mut known = self.lock();
+        let mut known = self.last.lock();
         match (response, sent.last, sent.promised) {
             (AppendAnswer::Success, Some(last), _)
                 if known

@@ -11,7 +11,7 @@ mod rules;
 use std::sync::Arc;
 
 use openraft::alias::LogIdOf;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 pub(crate) use inquiry::{is_status_query, run, status_query};
 
@@ -52,24 +52,20 @@ impl Quarantine {
         Self(Arc::new(Mutex::new(Inner { stage, committed: None })))
     }
 
-    fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.0.lock()
-    }
-
     pub(crate) fn is_on(&self) -> bool {
-        self.lock().stage.is_some()
+        self.0.lock().stage.is_some()
     }
 
     /// Returns false until this node has recovered its term, because until then it cannot recognise a stale
     /// leader.
     pub(crate) fn may_accept_leader(&self) -> bool {
-        !matches!(self.lock().stage, Some((_, Stage::Asking(_))))
+        !matches!(self.0.lock().stage, Some((_, Stage::Asking(_))))
     }
 
     /// Whether this node may vote for a candidate whose log ends at `candidate`. Also applies to its own
     /// candidacy.
     pub(crate) fn may_elect(&self, candidate: LastEntry) -> bool {
-        let inner = self.lock();
+        let inner = self.0.lock();
         match inner.stage {
             Some((_, Stage::Asking(_))) => false,
             Some((_, Stage::CatchingUp(needed))) => candidate >= needed.max(inner.committed),
@@ -78,14 +74,14 @@ impl Quarantine {
     }
 
     pub(crate) fn note_committed(&self, committed: LastEntry) {
-        let mut inner = self.lock();
+        let mut inner = self.0.lock();
         inner.committed = inner.committed.max(committed);
     }
 
     /// Returns a message for operators that says why this node is in quarantine and what to do. None if it is
     /// not.
     pub(crate) fn explain(&self, has_moved: bool) -> Option<String> {
-        let inner = self.lock();
+        let inner = self.0.lock();
         let (doubt, stage) = inner.stage.as_ref()?;
         let waits_for = match stage {
             Stage::Asking(silent) if silent.is_empty() => "the other voters".to_owned(),
@@ -104,13 +100,13 @@ impl Quarantine {
     }
 
     fn enter(&self, next: Stage) {
-        if let Some((_, stage)) = &mut self.lock().stage {
+        if let Some((_, stage)) = &mut self.0.lock().stage {
             *stage = next;
         }
     }
 
     fn end(&self) {
-        self.lock().stage = None;
+        self.0.lock().stage = None;
     }
 }
 

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use domain::{Blob, Digest};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 pub use checksums::{BLOCK_BYTES, Checksums, damaged_blob_error};
 pub use read::{ByteStream, Source, slice_to_range};
@@ -99,7 +99,7 @@ impl Blobs {
 
     /// Updates a blob's modification time. False if the blob is missing.
     fn renew(&self, path: &std::path::Path) -> io::Result<bool> {
-        let _moving = self.lock();
+        let _moving = self.directory_lock.lock();
         match File::open(path) {
             Ok(present) => present.set_modified(SystemTime::now()).map(|()| true),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
@@ -151,7 +151,7 @@ impl Blobs {
     /// Removes a blob unless it was stored (again) within `age`. Returns whether it was removed. Blocking.
     pub fn remove_old(&self, digest: &[u8; 32], age: Duration) -> io::Result<bool> {
         let path = self.path(digest);
-        let _moving = self.lock();
+        let _moving = self.directory_lock.lock();
         if !is_old(&path, age)? {
             return Ok(false);
         }
@@ -160,10 +160,6 @@ impl Blobs {
             _ => {}
         }
         fs::remove_file(path).map(|()| true)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, ()> {
-        self.directory_lock.lock()
     }
 }
 

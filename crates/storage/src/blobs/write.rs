@@ -100,7 +100,7 @@ impl Blobs {
         let path = self.path(&sums.blob().digest);
         let parent = path.parent().unwrap_or(&self.root);
         {
-            let _moving = self.lock();
+            let _moving = self.directory_lock.lock();
             if !parent.exists() {
                 fs::create_dir_all(parent)?;
                 File::open(&self.root)?.sync_all()?;

@@ -43,7 +43,7 @@ impl LogStore {
     /// Returns whether the log is currently open for writing.
     #[must_use]
     pub fn is_growing(&self, attempt: AttemptId) -> bool {
-        self.lock().contains_key(&attempt)
+        self.live.lock().contains_key(&attempt)
     }
 
     /// Removes a log, and its directory if nothing else is in it. Open readers can finish. Blocking.

@@ -155,23 +155,19 @@ impl LogStore {
             SpoolCopier::open(log, replay_log, spool.to_owned(), limits, filter, sender.clone(), seen)?;
         // Drop the cached index, because opening the copier may have truncated the log.
         self.indexes.forget(attempt);
-        self.lock().insert(attempt, sender);
+        self.live.lock().insert(attempt, sender);
         Ok(copier)
     }
 
     /// Tells the followers of a log that its writer is gone. Call once per copier.
     pub fn end(&self, attempt: AttemptId) {
-        if let Some(sender) = self.lock().remove(&attempt) {
+        if let Some(sender) = self.live.lock().remove(&attempt) {
             sender.send_modify(|_| {});
         }
     }
 
-    fn lock(&self) -> parking_lot::MutexGuard<'_, HashMap<AttemptId, watch::Sender<WriteProgress>>> {
-        self.live.lock()
-    }
-
     /// Subscribes to the size of a log that is being written. Returns None if the log has no writer.
     fn progress(&self, attempt: AttemptId) -> Option<watch::Receiver<WriteProgress>> {
-        self.lock().get(&attempt).map(watch::Sender::subscribe)
+        self.live.lock().get(&attempt).map(watch::Sender::subscribe)
     }
 }
