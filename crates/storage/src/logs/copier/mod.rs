@@ -4,24 +4,23 @@
 //! continue. The job can write to its spool directly, so both the output size and the number of step events
 //! are capped.
 
-use std::fs::{File, OpenOptions};
+mod open;
+
+use std::fs::File;
 use std::io::{self, Write};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use domain::Timestamp;
 use job_protocol::wire;
 use tokio::sync::watch;
 use workflow::steps::commands::Command;
 
-use super::disk::fill;
 use super::filter::{Filter, Group, Piece, PositionedCommand};
 use super::frame::{Content, Frame, MAX_FRAME_BYTES, Stream};
 use super::replay_log::{self, Event, ReplayLog};
 use super::spool::Spool;
-use super::{Error, Limits, WriteProgress, newer_release_error};
+use super::{Error, Limits, WriteProgress};
 
-/// Bytes read from the log at a time when it is reopened. Larger than any frame.
-const REPLAY_BYTES: usize = 4 * MAX_FRAME_BYTES;
 /// Once output is being dropped, a marker frame is written after this many spool bytes. The spool's disk
 /// space can only be freed up to the last marker.
 const MARKER_INTERVAL_BYTES: u64 = 64 * 1024 * 1024;
@@ -89,72 +88,6 @@ impl SpoolCopier {
     #[must_use]
     pub fn with_corrected_times(self, correct_time: fn(Timestamp) -> Timestamp) -> Self {
         Self { correct_time, ..self }
-    }
-
-    /// Opens or creates the log, and resumes where an earlier process stopped. Replays all earlier events to
-    /// `seen`.
-    pub(super) fn open(
-        log_path: PathBuf,
-        replay_log_path: PathBuf,
-        spool_path: PathBuf,
-        limits: Limits,
-        filter: Option<Filter>,
-        written: watch::Sender<WriteProgress>,
-        seen: &mut dyn FnMut(Event),
-    ) -> Result<Self, Error> {
-        let opened = OpenOptions::new().read(true).append(true).create(true).open(&log_path);
-        let log = opened.map_err(|source| Error::Io { path: log_path.clone(), action: "open", source })?;
-        let failed = |source| Error::Io { path: replay_log_path.clone(), action: "open", source };
-        let (mut progress, mut within, mut notes) = (CopyProgress::default(), [false; 2], 0);
-        let last = replay(&log, &log_path, &mut progress, &mut |frame| match &frame.content {
-            Content::Output(stream, bytes) => {
-                within[usize::from(*stream == Stream::Stderr)] = bytes.last().is_some_and(|b| *b != b'\n');
-            }
-            Content::Dropped(_) => {}
-            _ => (within, notes) = ([false; 2], notes + 1),
-        })?;
-        written.send_modify(|written| written.file_bytes = progress.file);
-        let (replay_log, events, resume_at) =
-            ReplayLog::open(&replay_log_path, progress.spool).map_err(failed)?;
-        (progress.read, progress.spool, progress.recorded) = (resume_at, resume_at, resume_at);
-        let mut copier = Self {
-            log,
-            log_path,
-            spool: Spool::new(spool_path),
-            limits,
-            filter,
-            replay_log,
-            notes,
-            written,
-            progress,
-            last,
-            correct_time: |at| at,
-        };
-        if let Some(filter) = &mut copier.filter {
-            for (stream, _) in [Stream::Stdout, Stream::Stderr].into_iter().zip(within).filter(|(_, is)| *is)
-            {
-                filter.resume_mid_line(stream);
-            }
-        }
-        for event in events {
-            match &event {
-                Event::InitFrame(frame) => {
-                    copier.progress.events += usize::from(!is_file_chunk(&frame.kind));
-                    copier
-                        .filter
-                        .iter_mut()
-                        .filter(|_| is_order_end(&frame.kind))
-                        .for_each(Filter::end_order);
-                }
-                Event::Command(command) => {
-                    copier.filter.iter_mut().for_each(|filter| filter.replay_command(command));
-                }
-                Event::NodeData(_) => {}
-            }
-            seen(event);
-        }
-        copier.check_masking()?;
-        Ok(copier)
     }
 
     fn check_masking(&self) -> Result<(), Error> {
@@ -464,50 +397,6 @@ impl SpoolCopier {
     fn log_error(&self, action: &'static str, source: io::Error) -> Error {
         Error::Io { path: self.log_path.clone(), action, source }
     }
-}
-
-/// Reads an existing log in parts and truncates an incomplete frame or group at its end, which will be copied
-/// from the spool again. Returns the time and step of the last frame.
-fn replay(
-    log: &File,
-    path: &Path,
-    progress: &mut CopyProgress,
-    seen: &mut dyn FnMut(&Frame),
-) -> Result<(Timestamp, u16), Error> {
-    let failed = |action| move |source| Error::Io { path: path.to_owned(), action, source };
-    let (mut bytes, mut last) = (vec![0; REPLAY_BYTES], (Timestamp(0), 0));
-    // Frames of a group are passed on only when the group is complete.
-    let (mut group, mut whole) = (Vec::new(), 0);
-    loop {
-        let filled = fill(log, &mut bytes, progress.file).map_err(failed("read"))?;
-        let mut used = 0;
-        while let Some((frame, len)) = Frame::decode(&bytes[used..filled]) {
-            used += len;
-            let continues = frame.spool_end & GROUP_CONTINUES != 0;
-            group.push(frame);
-            if continues {
-                continue;
-            }
-            whole = progress.file + used as u64;
-            for frame in group.drain(..) {
-                last = (frame.at, frame.step);
-                progress.output += frame.output_len();
-                progress.spool = frame.spool_end & !GROUP_CONTINUES;
-                progress.marked |= matches!(frame.content, Content::Dropped(_));
-                seen(&frame);
-            }
-        }
-        if used == 0 {
-            if Frame::is_from_newer_release(&bytes[..filled]) {
-                return Err(failed("read")(newer_release_error()));
-            }
-            break;
-        }
-        progress.file += used as u64;
-    }
-    progress.file = whole;
-    log.set_len(whole).map_err(failed("truncate"))?;
-    Ok(last)
 }
 
 /// Returns whether a frame carries part of a file. Such frames do not count towards the event limit.
