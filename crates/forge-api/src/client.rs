@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use common::error::ErrorMessage;
 use egress::Trust;
 use egress::http::{CheckedClient, read_body_prefix, root_cause};
 use forge::Forge;
@@ -11,6 +12,7 @@ use forge::status::{Request, RetryDecision, classify_response, is_commit_missing
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use crate::Error;
 use crate::github::KnownInstallations;
 use crate::github::rate_limits::{RateLimits, RequestKey};
 
@@ -41,12 +43,23 @@ pub struct ForgeResponse {
     pub total: Option<usize>,
     /// Whether the forge answered 404 because it lacks the commit.
     pub lacks_commit: bool,
+    /// Why no answer came. It lacks the URL, which may hold a secret.
+    pub(crate) cause: Option<Arc<reqwest::Error>>,
 }
 
 impl ForgeResponse {
     /// The result of a request that was not sent or not answered.
     pub(crate) fn unanswered(next: RetryDecision, why: String) -> Self {
-        Self { next, why, code: 0, link: None, total: None, lacks_commit: false }
+        Self { next, why, code: 0, link: None, total: None, lacks_commit: false, cause: None }
+    }
+
+    /// Returns [`Error::Unavailable`]. If the request has failed in the network, that failure is its source.
+    #[must_use]
+    pub fn unavailable(&self, message: String) -> Error {
+        match &self.cause {
+            Some(cause) => Error::Unavailable(ErrorMessage::new(message, Arc::clone(cause))),
+            None => Error::unavailable(message),
+        }
     }
 }
 
@@ -111,14 +124,17 @@ impl ForgeClient {
                 let total = forge::Headers::get(&headers, "x-total-count").and_then(|text| text.parse().ok());
                 let (why, lacks_commit) =
                     (format!("the server answered {code}"), is_commit_missing(code, &body));
-                let response = ForgeResponse { next, why, code, link, total, lacks_commit };
+                let response = ForgeResponse { next, why, code, link, total, lacks_commit, cause: None };
                 if let Some(key) = key {
                     let etag = forge::Headers::get(&headers, "etag");
                     self.rate_limits.lock().record(key, &response, etag, &body, Instant::now());
                 }
                 (response, body)
             }
-            Err(error) => unsent(RetryDecision::Retry { after_seconds: 0 }, root_cause(&error)),
+            Err(error) => {
+                let (response, body) = unsent(RetryDecision::Retry { after_seconds: 0 }, root_cause(&error));
+                (ForgeResponse { cause: Some(Arc::new(error.without_url())), ..response }, body)
+            }
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use common::error::ErrorMessage;
 use forge::status::RetryDecision;
 
 use crate::ForgeResponse;
@@ -22,17 +23,26 @@ pub enum Error {
     #[error("{0}")]
     RateLimited(String),
     /// A network failure or a server error. Try again later.
-    #[error("{0}")]
-    Unavailable(String),
+    #[error(transparent)]
+    Unavailable(ErrorMessage),
     /// An unexpected answer, a redirect, a wrong URL or a refused request.
     #[error("{0}")]
     Invalid(String),
+}
+
+impl Error {
+    /// Returns [`Self::Unavailable`] without a source.
+    #[must_use]
+    pub fn unavailable(message: String) -> Self {
+        Self::Unavailable(message.into())
+    }
 }
 
 /// An error with the forge's response, for callers that plan their retries by its code and the wait it asks for.
 #[derive(Debug, thiserror::Error)]
 #[error("{error}")]
 pub struct FailedCall {
+    #[source]
     pub error: Error,
     /// None if the request was not sent, or if a successful answer could not be read.
     pub response: Option<Box<ForgeResponse>>,

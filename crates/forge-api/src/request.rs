@@ -210,7 +210,7 @@ impl<'a> ForgeApi<'a> {
             0 => {
                 return match &reply.head.next {
                     RetryDecision::GiveUp { why } => Error::Invalid(format!("cannot {purpose}: {why}")),
-                    _ => Error::Unavailable(format!(
+                    _ => reply.head.unavailable(format!(
                         "cannot {purpose}: no answer from {forge}: {}",
                         reply.head.why
                     )),
@@ -221,7 +221,7 @@ impl<'a> ForgeApi<'a> {
                 "its rate limit was reached, which jobs share unless [github_app] gives them an App of their own",
             ),
             403 | 429 if is_transient => (Error::RateLimited, "its rate limit was reached"),
-            _ if is_transient => (Error::Unavailable, "it may be down or overloaded"),
+            _ if is_transient => (Error::unavailable, "it may be down or overloaded"),
             300..=399 => (Error::Invalid, "it was renamed or moved, or the URL of the API is wrong"),
             401 => (Error::Rejected, "the credential is wrong, has expired or was revoked"),
             403 if is_dead_account => (Error::Rejected, "the account may not sign in"),
@@ -249,7 +249,7 @@ impl<'a> ForgeApi<'a> {
         // The parser's message is left out, because it quotes the answer, which may hold a secret.
         serde_json::from_slice(&reply.body).map_err(|error| match error.is_eof() {
             true => {
-                Error::Unavailable(format!("cannot {purpose}: the answer of {} broke off", self.forge_name()))
+                Error::unavailable(format!("cannot {purpose}: the answer of {} broke off", self.forge_name()))
             }
             false => self.unexpected_answer(purpose),
         })

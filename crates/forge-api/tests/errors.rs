@@ -39,6 +39,20 @@ async fn refusal_tells_a_dead_credential_from_an_outage_and_hides_the_token() ->
 }
 
 #[tokio::test]
+async fn network_failure_is_kept_as_the_source_without_its_url() -> Result {
+    // The listener never answers.
+    let listener = std::net::TcpListener::bind("127.0.0.1:0")?;
+    let api_url = format!("http://{}/s3cret", listener.local_addr()?);
+    let client = forge_api::ForgeClient::new(std::time::Duration::from_millis(50))?;
+    let api = ForgeApi { client: &client, forge: Forge::Gitea, api_url: &api_url, token: "" };
+    let error = api.account().await.err().ok_or("no error")?;
+    assert!(error.to_string().starts_with("cannot read the account: no answer from "), "{error}");
+    assert!(std::error::Error::source(&error).is_some(), "{error:?}");
+    assert!(!format!("{error:?}").contains("s3cret"), "{error:?}");
+    Ok(())
+}
+
+#[tokio::test]
 async fn blocked_and_removed_accounts_are_rejected_but_an_outage_is_not() -> Result {
     let client = client()?;
     for (mock, forge) in [(MockForge::github()?, Forge::GitHub), (MockForge::gitlab()?, Forge::GitLab)] {

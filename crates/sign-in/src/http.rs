@@ -31,9 +31,11 @@ pub(crate) async fn send(
     let url = excerpt(url);
     match response.next {
         RetryDecision::Retry { .. } => {
-            let kind =
-                if matches!(response.code, 403 | 429) { Error::RateLimited } else { Error::Unavailable };
-            Err(kind(format!("cannot reach {url}: {}", response.why)))
+            let message = format!("cannot reach {url}: {}", response.why);
+            Err(match response.code {
+                403 | 429 => Error::RateLimited(message),
+                _ => response.unavailable(message),
+            })
         }
         RetryDecision::GiveUp { why } if response.code == 0 => {
             Err(Error::Invalid(format!("cannot call {url}: {why}")))

@@ -159,7 +159,7 @@ impl Refusal {
                 Error::Rejected(format!("the sign-in has expired or was revoked: {reason}"))
             }
             "server_error" | "temporarily_unavailable" => {
-                Error::Unavailable(format!("the provider failed: {reason}"))
+                Error::unavailable(format!("the provider failed: {reason}"))
             }
             "unverified_user_email" => {
                 Error::Forbidden(format!("the provider refused the account: {reason}"))

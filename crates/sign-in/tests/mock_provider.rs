@@ -79,7 +79,7 @@ async fn groups_only_in_id_tokens_are_renewed_by_a_refresh() -> Result {
 
         // Neither fault may cost the refresh token.
         server.set_fault(Some(Fault::Answer("/keys", 502, String::new())));
-        assert_fails(provider.refresh(&credentials).await, Error::Unavailable, "502");
+        assert_fails(provider.refresh(&credentials).await, Error::unavailable, "502");
         server.set_fault(Some(Fault::OtherKey));
         let credentials = provider.refresh(&aged(&credentials)?).await?;
         assert_eq!(provider.identity(&credentials, ADA).await?, None);
@@ -160,8 +160,8 @@ async fn outage_and_wrong_secret_reject_nobody() -> Result {
     assert_fails(misconfigured.refresh(&credentials).await, Error::Invalid, "invalid_client");
 
     server.set_fault(Some(Fault::Down));
-    assert_fails(provider.refresh(&credentials).await, Error::Unavailable, "503");
-    assert_fails(provider.identity(&credentials, ADA).await, Error::Unavailable, "503");
+    assert_fails(provider.refresh(&credentials).await, Error::unavailable, "503");
+    assert_fails(provider.identity(&credentials, ADA).await, Error::unavailable, "503");
     server.set_fault(Some(Fault::Answer("/userinfo", 429, String::new())));
     assert_fails(provider.identity(&credentials, ADA).await, Error::RateLimited, "429");
     server.set_fault(Some(Fault::Answer("/userinfo", 200, "{}".into())));

@@ -1,6 +1,7 @@
 //! Decides what happens when a delivery cannot be expanded. The delivery is retried if the cause may be
 //! temporary, and is otherwise closed with a reason.
 
+use common::error::ErrorMessage;
 use domain::{Delivery, Event, EventKind, NewRun, Release, Timestamp};
 use git::Error;
 use workflow::contexts;
@@ -23,44 +24,53 @@ const MAX_WAIT_MILLIS: u64 = 7 * 24 * 3600 * 1000;
 const MAX_SCHEDULE_WAIT_MILLIS: u64 = 3600 * 1000;
 
 /// Why a delivery cannot be expanded. The texts are shown to users and contain no secrets.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum ExpansionError {
     /// Something outside Troupe failed, such as a git server.
-    Unavailable(String),
+    #[error(transparent)]
+    Unavailable(ErrorMessage),
     /// The repository has no such commit or ref.
-    Missing(String),
+    #[error(transparent)]
+    Missing(ErrorMessage),
     /// Reading the workflow files crashed on this node.
-    Crashed(String),
+    #[error(transparent)]
+    Crashed(ErrorMessage),
     /// Trying again cannot help.
-    Permanent(String),
+    #[error(transparent)]
+    Permanent(ErrorMessage),
 }
 
 impl From<Error> for ExpansionError {
     fn from(error: Error) -> Self {
-        let why = error.to_string();
         match error {
-            Error::NoSuchCommit { .. } => Self::Missing(why),
+            Error::NoSuchCommit { .. } => Self::Missing(ErrorMessage::from_error(error)),
             Error::BadRef { .. }
             | Error::BadPath { .. }
             | Error::TooMuchOutput { .. }
             | Error::Trial { .. }
-            | Error::TooLarge { .. } => Self::Permanent(why),
+            | Error::TooLarge { .. } => Self::Permanent(ErrorMessage::from_error(error)),
             Error::Io { .. }
             | Error::Failed { .. }
             | Error::Refused { .. }
             | Error::TimedOut { .. }
             | Error::Submodule { .. }
-            | Error::LargeFiles { .. } => Self::Unavailable(why),
+            | Error::LargeFiles { .. } => Self::Unavailable(ErrorMessage::from_error(error)),
         }
+    }
+}
+
+impl From<git::AccessError> for ExpansionError {
+    fn from(error: git::AccessError) -> Self {
+        Self::Unavailable(ErrorMessage::from_error(error))
     }
 }
 
 impl From<isolation::Error> for ExpansionError {
     fn from(error: isolation::Error) -> Self {
         match error {
-            isolation::Error::Start(_) => Self::Unavailable(error.to_string()),
-            isolation::Error::Crashed(_) => Self::Crashed(error.to_string()),
-            isolation::Error::TooLarge(_) => Self::Permanent(too_large_reason(error)),
+            isolation::Error::Start(_) => Self::Unavailable(ErrorMessage::from_error(error)),
+            isolation::Error::Crashed(_) => Self::Crashed(ErrorMessage::from_error(error)),
+            isolation::Error::TooLarge(_) => Self::Permanent(ErrorMessage::new(too_large_reason(&error), error)),
         }
     }
 }
@@ -91,15 +101,15 @@ pub(super) fn next_action(error: ExpansionError, delivery: &Delivery, now: Times
         false => delivery.tries >= MAX_TRIES_FOR_COMMIT && waited >= MIN_COMMIT_WAIT_MILLIS,
     };
     let why = match error {
-        ExpansionError::Missing(why) if !is_missing => return FailureAction::Retry(why),
-        ExpansionError::Crashed(why) if delivery.tries < MAX_TRIES => return FailureAction::Retry(why),
+        ExpansionError::Missing(why) if !is_missing => return FailureAction::Retry(why.to_string()),
+        ExpansionError::Crashed(why) if delivery.tries < MAX_TRIES => return FailureAction::Retry(why.to_string()),
         ExpansionError::Unavailable(why)
             if event.kind == EventKind::Schedule && waited >= MAX_SCHEDULE_WAIT_MILLIS =>
         {
             format!("gave up after 1 hour: {why}")
         }
         ExpansionError::Unavailable(why) if waited < MAX_WAIT_MILLIS => {
-            return FailureAction::Retry(why);
+            return FailureAction::Retry(why.to_string());
         }
         // A deleted or force-pushed branch needs no failed run: its new commit, if any, has its own delivery.
         ExpansionError::Missing(why) if matches!(event.kind, Push | Create | Release | MergeGroup) => {
@@ -121,10 +131,10 @@ pub(super) fn next_action(error: ExpansionError, delivery: &Delivery, now: Times
                 "{why}: its branch was deleted or force-pushed before it was read"
             ));
         }
-        ExpansionError::Missing(why) if !is_run_expected(event.kind) => return FailureAction::NoRun(why),
+        ExpansionError::Missing(why) if !is_run_expected(event.kind) => return FailureAction::NoRun(why.to_string()),
         ExpansionError::Unavailable(why) => format!("gave up after 7 days: {why}"),
         ExpansionError::Crashed(why) => format!("gave up after {} tries: {why}", delivery.tries),
-        ExpansionError::Missing(why) | ExpansionError::Permanent(why) => why,
+        ExpansionError::Missing(why) | ExpansionError::Permanent(why) => why.to_string(),
     };
     let path = if delivery.only_path.is_empty() { "workflows" } else { &*delivery.only_path };
     FailureAction::Failed(failed_run(path, &why).into())
@@ -177,7 +187,7 @@ mod tests {
     fn missing(event: &Event, tries: u16) -> FailureAction {
         let now = Timestamp(MIN_COMMIT_WAIT_MILLIS);
         next_action(
-            ExpansionError::Missing("c was not found".to_owned()),
+            ExpansionError::Missing("c was not found".into()),
             &delivery(event.clone(), tries),
             now,
         )
@@ -222,7 +232,7 @@ mod tests {
         let push = Event { commit: "c".to_owned(), ..Event::new(EventKind::Push) };
         let outside = |now| {
             next_action(
-                ExpansionError::Unavailable("down".to_owned()),
+                ExpansionError::Unavailable("down".into()),
                 &delivery(push.clone(), 999),
                 Timestamp(now),
             )
@@ -231,20 +241,20 @@ mod tests {
         assert_eq!(said(outside(MAX_WAIT_MILLIS)), "failed: workflows: gave up after 7 days: down");
         let night = delivery(Event::new(EventKind::Schedule), 9);
         let night = next_action(
-            ExpansionError::Unavailable("down".to_owned()),
+            ExpansionError::Unavailable("down".into()),
             &night,
             Timestamp(MAX_SCHEDULE_WAIT_MILLIS),
         );
         assert_eq!(said(night), "failed: workflows: gave up after 1 hour: down");
         let broken = |tries| {
-            next_action(ExpansionError::Crashed("b".to_owned()), &delivery(push.clone(), tries), Timestamp(1))
+            next_action(ExpansionError::Crashed("b".into()), &delivery(push.clone(), tries), Timestamp(1))
         };
         assert_eq!(
             (said(broken(2)), said(broken(3))),
             ("waits: b".to_owned(), "failed: workflows: gave up after 3 tries: b".to_owned())
         );
         let never = next_action(
-            ExpansionError::Permanent("bad".to_owned()),
+            ExpansionError::Permanent("bad".into()),
             &delivery(push.clone(), 1),
             Timestamp(1),
         );

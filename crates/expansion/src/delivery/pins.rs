@@ -127,7 +127,7 @@ impl ActionPins {
     /// Returns the error message if a lookup failed because a git server was unavailable.
     pub fn outage(&self) -> Option<String> {
         match self.transient_error()? {
-            ExpansionError::Unavailable(why) | ExpansionError::Crashed(why) => Some(why),
+            ExpansionError::Unavailable(why) | ExpansionError::Crashed(why) => Some(why.to_string()),
             ExpansionError::Missing(_) | ExpansionError::Permanent(_) => None,
         }
     }

@@ -34,10 +34,10 @@ pub(super) async fn read(
     delivery: &Delivery,
 ) -> Result<ExpansionInputs, ExpansionError> {
     // Removing a repository also removes its deliveries, so treat a missing repository as temporary.
-    let gone = || ExpansionError::Unavailable("its repository was removed".to_owned());
+    let gone = || ExpansionError::Unavailable("its repository was removed".into());
     let repo = state.repos.get(&delivery.repo).ok_or_else(gone)?;
     let mirrors = &sources.mirrors;
-    let url = mirrors.clone_url(repo).map_err(|error| ExpansionError::Unavailable(error.to_string()))?;
+    let url = mirrors.clone_url(repo)?;
     DeliveryReader { state, sources, mirrors, delivery, repo, url, since: Instant::now() }.read().await
 }
 

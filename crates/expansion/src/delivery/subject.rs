@@ -4,6 +4,7 @@
 use std::time::Instant;
 
 use cluster_state::ClusterState;
+use common::error::ErrorMessage;
 use domain::{Event, EventKind};
 use git::{Error, Mirrors, ResolvedRef, Source, is_commit_id};
 use workflow::contexts;
@@ -61,7 +62,7 @@ pub(super) async fn resolve_trial(
             Ok(EventCommit { git_ref: event.git_ref.clone(), commit: event.commit.clone(), is_own: true })
         }
         // Somebody is waiting, and so are the later pushes to the ref.
-        Err(error) => Err(ExpansionError::Permanent(error.to_string())),
+        Err(error) => Err(ExpansionError::Permanent(ErrorMessage::from_error(error))),
     }
 }
 
@@ -118,7 +119,7 @@ async fn resolve_deployment(
 }
 
 fn not_on_branch_error(commit: &str) -> ExpansionError {
-    ExpansionError::Missing(format!("{commit} was found on no branch of the repository"))
+    ExpansionError::Missing(format!("{commit} was found on no branch of the repository").into())
 }
 
 /// Returns where to fetch a pull request's head if the runs build a different commit. `paths` filters still

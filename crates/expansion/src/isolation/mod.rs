@@ -48,9 +48,9 @@ struct Children {
 pub enum Error {
     /// This node has a problem. The task may succeed later.
     #[error("cannot start a process to read workflow files: {0}")]
-    Start(std::io::Error),
+    Start(#[source] std::io::Error),
     #[error("the process that read the workflow files {0}")]
-    Crashed(Crash),
+    Crashed(#[source] Crash),
     /// The task or its output is too large to send.
     #[error("it takes {0} bytes, the limit is {limit}", limit = codec::MAX_BYTES)]
     TooLarge(u64),

@@ -148,7 +148,7 @@ impl App {
         let header = json!({ "alg": "RS256", "typ": "JWT" }).to_string();
         self.key
             .sign_jwt(&header, &jwt_claims(&self.id, now_seconds()))
-            .ok_or_else(|| Error::Unavailable("this machine has no random numbers".to_owned()))
+            .ok_or_else(|| Error::unavailable("this machine has no random numbers".to_owned()))
     }
 
     pub(super) fn api<'a>(&'a self, token: &'a str) -> ForgeApi<'a> {

@@ -30,7 +30,7 @@ pub(crate) async fn send(
     let retry = RetryDecision::Retry { after_seconds: 0 };
     let mut response = response.map_or_else(|| ForgeResponse::unanswered(retry, String::new()), |sent| *sent);
     match error {
-        Error::Unavailable(why) | Error::RateLimited(why) => response.why = why,
+        Error::Unavailable(_) | Error::RateLimited(_) => response.why = error.to_string(),
         refusal => response.next = RetryDecision::GiveUp { why: refusal.to_string() },
     }
     response

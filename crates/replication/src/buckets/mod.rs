@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use bytes::Bytes;
+use common::error::ErrorMessage;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
 use object_store::path::Path;
@@ -114,8 +115,11 @@ impl Bucket {
 }
 
 fn failure(error: object_store::Error) -> io::Error {
-    let message = describe(&error);
-    io::Error::new(io::Error::from(error).kind(), message)
+    let kind = match error {
+        object_store::Error::NotFound { .. } => io::ErrorKind::NotFound,
+        _ => io::ErrorKind::Other,
+    };
+    io::Error::new(kind, ErrorMessage::new(describe(&error), error))
 }
 
 /// Formats an error with its root cause, such as a refused connection, which `object_store` omits.
