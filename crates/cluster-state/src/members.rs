@@ -48,14 +48,18 @@ impl ClusterState {
         registered.or_else(admitted)
     }
 
+    /// Returns the names of the nodes that were admitted, but have not registered yet.
+    pub fn unregistered_nodes(&self) -> impl Iterator<Item = &str> {
+        self.admitted.iter().filter(|(id, _)| !self.nodes.contains(*id)).map(|(_, node)| node.name.as_str())
+    }
+
     /// Returns the lowest release among all nodes, if it is later than the agreed release. Lost nodes count,
     /// because they can come back. Returns None while an admitted node has not registered, because its
     /// release is unknown. Workers that may stay behind do not count.
     #[must_use]
     pub fn next_release(&self) -> Option<Release> {
-        let all_are_known = self.admitted.iter().all(|(id, _)| self.nodes.contains(id));
-        let deciding = self.nodes.iter().filter(|(id, node)| !self.may_stay_behind(**id, node));
-        let lowest = deciding.map(|(_, node)| Release::from_version(&node.version)).min()?;
+        let all_are_known = self.unregistered_nodes().next().is_none();
+        let lowest = self.nodes_that_must_upgrade().map(|node| Release::from_version(&node.version)).min()?;
         (all_are_known && lowest > self.release).then_some(lowest)
     }
 

@@ -27,16 +27,21 @@ impl ClusterState {
             && Release::from_version(&node.version) >= Capability::OlderWorkers.release().oldest_worker()
     }
 
-    /// Returns the names of the nodes that keep the cluster from agreeing on the release that another node runs.
+    /// Returns the registered nodes that must run a release before the cluster can agree on it.
+    pub(crate) fn nodes_that_must_upgrade(&self) -> impl Iterator<Item = &Node> {
+        self.nodes.iter().filter(|(id, node)| !self.may_stay_behind(**id, node)).map(|(_, node)| node)
+    }
+
+    /// Returns the names of the nodes that keep the cluster from agreeing on the release that another node runs. They
+    /// run an earlier release, or have not registered.
     #[must_use]
     pub fn nodes_that_delay_upgrade(&self) -> Vec<&str> {
-        let counted =
-            || self.nodes.iter().filter(|(id, node)| !self.may_stay_behind(**id, node)).map(|(_, node)| node);
         let is_upgraded = |node: &Node| Release::from_version(&node.version) > self.release;
-        if !counted().any(is_upgraded) {
+        if !self.nodes_that_must_upgrade().any(is_upgraded) {
             return Vec::new();
         }
-        counted().filter(|node| !is_upgraded(node)).map(|node| node.name.as_str()).collect()
+        let older = self.nodes_that_must_upgrade().filter(|node| !is_upgraded(node));
+        older.map(|node| node.name.as_str()).chain(self.unregistered_nodes()).collect()
     }
 
     /// Returns a node's release if it is earlier than the agreed one.

@@ -44,7 +44,9 @@ fn lost_and_unregistered_nodes_hold_the_release_back() {
     let admission = Admission { name, cluster_addr: String::new(), request: [0; 32], at: Timestamp(1) };
     cluster.state.admitted.insert(NodeId(3), admission);
     assert_eq!(cluster.state.next_release(), None);
+    assert_eq!(cluster.state.nodes_that_delay_upgrade(), ["n3"]);
     cluster.register(node_facts(3, "0.3.0"));
+    assert!(cluster.state.nodes_that_delay_upgrade().is_empty());
     assert_eq!(cluster.state.next_release(), Some(SECOND));
 }
 

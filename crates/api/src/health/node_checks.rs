@@ -269,11 +269,21 @@ pub(super) fn upgrade(facts: &Facts) -> Vec<Finding> {
             format!("an earlier release runs on {nodes}, so jobs of edition {release} do not run there");
         Finding::new(Notice, problem, "upgrade these workers, or their machine image")
     });
-    let awaited = finding_for(&facts.state.nodes_that_delay_upgrade(), |nodes| {
+    let (unregistered, awaited): (Vec<&str>, Vec<&str>) = facts
+        .state
+        .nodes_that_delay_upgrade()
+        .into_iter()
+        .partition(|name| facts.state.unregistered_nodes().any(|other| other == *name));
+    let unregistered = finding_for(&unregistered, |nodes| {
+        let release = facts.state.release;
+        let problem = format!("the cluster waits for {nodes} to finish joining, so it stays on release {release}");
+        Finding::new(Notice, problem, "start or remove these nodes")
+    });
+    let awaited = finding_for(&awaited, |nodes| {
         let release = facts.state.release;
         let problem =
             format!("an earlier release runs on {nodes}, so the cluster stays on release {release}");
         Finding::new(Notice, problem, "upgrade or remove these nodes")
     });
-    older.into_iter().chain(awaited).take(1).chain(behind).collect()
+    older.into_iter().chain(awaited).take(1).chain(unregistered).chain(behind).collect()
 }
