@@ -2,19 +2,18 @@
 
 use std::fs;
 
+use common::oom_score;
+
 use crate::config::Config;
 
-const OOM_SCORE_FILE: &str = "/proc/self/oom_score_adj";
-/// That of Docker's daemon. A node that takes more than half of the memory is still the one to be killed.
-const OOM_SCORE: i32 = -500;
 /// Fewer would break ordinary builds.
 const MIN_PIDS: u32 = 1024;
 
 /// Makes the kernel end jobs before this process when the machine runs out of memory. Without the right to do so, only
 /// the scores of the jobs differ, which their init raises.
 pub(crate) fn lower_oom_score() {
-    if read_number::<i32>(OOM_SCORE_FILE) == Some(0)
-        && let Err(error) = fs::write(OOM_SCORE_FILE, OOM_SCORE.to_string())
+    if read_number::<i32>(oom_score::OWN_FILE) == Some(0)
+        && let Err(error) = fs::write(oom_score::OWN_FILE, oom_score::NODE.to_string())
     {
         tracing::debug!(%error, "cannot lower the node's OOM score");
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use domain::{
-    AttemptId, Capability, Event, Job, JobDefinition, JobId, JobState, NewJob, Outcome, Refusal, RepoId, Run,
+    AttemptId, Capability, Event, Job, JobDefinition, JobId, JobSpec, JobState, NewJob, Outcome, Refusal, RepoId, Run,
     RunId, RunKey, Sizing, Timestamp, limits, not_found, shared_list, shared_str, wrong_state,
 };
 use serde::de::DeserializeOwned;
@@ -150,6 +150,12 @@ impl JobView {
     /// no specification for the job.
     pub fn job_spec<T: DeserializeOwned>(&self, job: JobId) -> Result<Option<T>, codec::Error> {
         self.specs().get(&job).map(|spec| codec::decode(&spec.0, limits::MAX_SPEC_BYTES)).transpose()
+    }
+
+    /// Returns whether a job uses its environment without deploying to it.
+    #[must_use]
+    pub fn skips_deployment(&self, job: JobId) -> bool {
+        self.job_spec::<JobSpec>(job).ok().flatten().is_some_and(|spec| *spec.skips_deployment)
     }
 
     /// Returns whether a job's attempt must stop, because the job was cancelled or preempted.

@@ -5,6 +5,7 @@ mod backoff;
 pub mod disk;
 pub mod duration;
 pub mod error;
+pub mod oom_score;
 pub mod path;
 pub mod pattern;
 pub mod retry_after;

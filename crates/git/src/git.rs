@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
+use common::oom_score;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::process::{Child, Command};
@@ -311,7 +312,7 @@ async fn spawn(command: &mut Command) -> std::io::Result<ProcessGroup> {
     let group = ProcessGroup(command.spawn()?);
     if let Some(id) = group.0.id() {
         // This fails only if git has ended, or has a higher score already.
-        drop(tokio::fs::write(format!("/proc/{id}/oom_score_adj"), "200").await);
+        drop(tokio::fs::write(oom_score::file_of(id), oom_score::JOB.to_string()).await);
     }
     Ok(group)
 }

@@ -75,7 +75,7 @@ impl IndexKind {
 #[derive(Debug, Clone, thiserror::Error)]
 pub(crate) enum SourceError {
     /// The survey reports this, until somebody forgets the blob.
-    #[error("no node that is up has a copy")]
+    #[error("no running node has a copy")]
     NoLiveCopy,
     #[error(transparent)]
     Io(Arc<io::Error>),

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
+use common::oom_score;
 use common::size;
 use containers::eviction::DiskSpace;
 use domain::{BackupFailure, BackupFile, ClusterId};
@@ -119,7 +120,7 @@ impl LocalFolder {
         let child = command.spawn().map_err(|error| failed(error.to_string()))?;
         if let Some(id) = child.id() {
             // Tells the kernel to end this process first. The child may have ended already.
-            drop(tokio::fs::write(format!("/proc/{id}/oom_score_adj"), "1000").await);
+            drop(tokio::fs::write(oom_score::file_of(id), oom_score::EXPENDABLE.to_string()).await);
         }
         let output = tokio::time::timeout(VERIFY_TIMEOUT, child.wait_with_output()).await;
         let output = output.map_err(io::Error::from).flatten().map_err(|error| failed(error.to_string()))?;

@@ -12,7 +12,7 @@ use api::{Code, Problem};
 use client::host::LocalPeerArgs;
 
 pub fn load_config(args: &LocalPeerArgs) -> Result<Config, Failure> {
-    let path = &args.dir.as_ref().map_or_else(|| args.config.clone(), |dir| dir.join("troupe.toml"));
+    let path = &args.dir.as_ref().map_or_else(|| args.config.clone(), |dir| dir.join(setup::CONFIG_FILE));
     match std::fs::File::open(path) {
         Ok(_) => Ok(Config::load(Some(path))?),
         Err(error) if error.kind() == ErrorKind::PermissionDenied => Err(needs_root(path)),

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use cluster_state::ClusterState;
 use common::tasks::Task;
-use domain::{ContactKind, Fence, JobId, JobSpec, Outcome, Repo, RepoId, StatusApi, TrustLevel};
+use domain::{ContactKind, Fence, JobId, Outcome, Repo, RepoId, StatusApi, TrustLevel};
 use forge::Forge;
 use forge::status::State;
 use forge_api::{Deployment, Error, FailedCall, ForgeApi, ForgeClient};
@@ -119,8 +119,7 @@ impl Message {
             Some(Outcome::Cancelled | Outcome::Skipped) => State::Cancelled,
             Some(Outcome::Lost) => State::Error,
         };
-        let spec = state.job_spec::<JobSpec>(id).ok().flatten();
-        if spec.is_some_and(|spec| *spec.skips_deployment) || !forge_api::takes_deployment(forge, result) {
+        if state.skips_deployment(id) || !forge_api::takes_deployment(forge, result) {
             return None;
         }
         let url = state.attempts.get(&job.attempt_id(id)).and_then(|attempt| attempt.environment_url());

@@ -6,6 +6,7 @@ use std::cell::{OnceCell, RefCell};
 use std::fs;
 use std::io::{self, Read, Write};
 
+use common::oom_score;
 use domain::ActionSource;
 use rustix::process::{DumpableBehavior, Resource, Rlimit, getrlimit, set_dumpable_behavior, setrlimit};
 use serde::Serialize;
@@ -39,7 +40,7 @@ pub fn serve() -> io::Result<()> {
 fn limit_self() -> io::Result<()> {
     // Make the kernel's OOM killer pick this process rather than the node. Ignore errors: some sandboxes
     // forbid the write, and the memory limit works without it.
-    drop(fs::write("/proc/self/oom_score_adj", "1000"));
+    drop(fs::write(oom_score::OWN_FILE, oom_score::EXPENDABLE.to_string()));
     // The binary and its libraries count as address space, too.
     lower_limit(Resource::As, mapped_bytes()? + (MAX_MEMORY_MIB << 20))?;
     lower_limit(Resource::Cpu, MAX_CPU_SECONDS)?;

@@ -35,6 +35,7 @@ pub(super) use https::self_signed;
 pub(super) use start::local_url;
 
 const PACKAGE_DIR: &str = "/etc/troupe";
+pub(super) const CONFIG_FILE: &str = "troupe.toml";
 /// This file exists from before `init` writes a key until its node is ready.
 const UNFINISHED_INIT: &str = "unfinished-init";
 const PEER_SETTINGS: [&str; 5] =
@@ -80,7 +81,7 @@ impl Args {
     }
 
     fn config_path(&self) -> PathBuf {
-        self.dir.join("troupe.toml")
+        self.dir.join(CONFIG_FILE)
     }
 
     fn existing_config(&self) -> Result<Option<Config>, Failure> {
