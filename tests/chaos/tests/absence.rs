@@ -10,6 +10,8 @@ use fixtures::GitServer;
 use serde_json::{Value, json};
 
 const SHORT_LEASES: &str = "leases = { leader_ms = 5000, node_ms = 3000 }\n";
+/// Exceeds the difference between the two [`SHORT_LEASES`].
+const REST_OF_LEADER_LEASE: Duration = Duration::from_secs(3);
 
 /// Each job counts until the test lets it end. `build` then needs a peer for its artifacts.
 const WORKFLOW: &str = "on: push
@@ -223,9 +225,9 @@ async fn leader_that_has_lost_its_quorum_keeps_its_build_beside_a_deployment() {
 
     cluster.nodes[1..].iter_mut().for_each(Node::kill);
     cluster.nodes[0].logs("attempts that are safe to run twice go on").await;
-    // The absence must also outlast the lease as the leader counts it, which is 2 s longer. Without a quorum, the leader
+    // The absence must also outlast the lease as the leader counts it. Without a quorum, the leader
     // shows no sign of that.
-    tokio::time::sleep(Duration::from_secs(3)).await;
+    tokio::time::sleep(REST_OF_LEADER_LEASE).await;
     cluster.start_all();
     cluster.settled().await;
     end_scripts(&cluster);

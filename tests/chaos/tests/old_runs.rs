@@ -1,5 +1,6 @@
 //! Nodes are killed while runs leave memory, indexes are deleted, and a deleted text leaves all disks.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::time::{Duration, SystemTime};
 
@@ -60,6 +61,38 @@ async fn until_old(cluster: &Cluster, count: u64) {
     }
 }
 
+/// How far the leader has come with moving runs out of memory.
+#[derive(Debug, Clone, Copy)]
+enum Stage {
+    RunsFinished,
+    SegmentWritten,
+    SegmentCopied,
+    RunsArchived,
+}
+
+/// Waits until the leader has reached or passed a stage. It has passed all stages once `count` runs are old.
+async fn until_stage(cluster: &Cluster, leader: usize, stage: Stage, count: u64) {
+    let stored = cluster.nodes.iter().flat_map(|node| blobs(&node.data()));
+    let known = BTreeSet::from_iter(stored.map(|blob| blob.digest));
+    let has_new_segment = |node: usize| {
+        blobs(&cluster.nodes[node].data()).iter().any(|blob| {
+            !known.contains(&blob.digest) && fs::read(&blob.path).is_ok_and(|bytes| bytes.starts_with(b"TRH1"))
+        })
+    };
+    let (second, third) = cluster.others(leader);
+    let wait = Wait::long(format!("the leader reaches {stage:?}")).every(Duration::from_millis(2));
+    wait.until(async || {
+        let is_reached = match stage {
+            Stage::RunsFinished => true,
+            Stage::SegmentWritten => has_new_segment(leader),
+            Stage::SegmentCopied => has_new_segment(second) || has_new_segment(third),
+            Stage::RunsArchived => false,
+        };
+        (is_reached || old_runs(&cluster.nodes[leader]).await == Some(count)).then_some(())
+    })
+    .await;
+}
+
 fn with_short_memory() -> Plan {
     Plan {
         more: "queue.memory_seconds = 1\nbackup.interval_seconds = 0".to_owned(),
@@ -72,14 +105,13 @@ fn with_short_memory() -> Plan {
 async fn no_answer_changes_when_nodes_die_while_runs_leave_memory() {
     let mut cluster = Cluster::start_with(&with_short_memory()).await;
     let mut runs = Vec::new();
-    // Each round kills the leader at another stage of its work: the delay is the fault's timing, not a wait.
-    for delay_millis in [0, 900, 1700, 2300] {
+    for stage in [Stage::RunsFinished, Stage::SegmentWritten, Stage::SegmentCopied, Stage::RunsArchived] {
         let leader = cluster.leader().await;
         let (witness, third) = cluster.others(leader);
         runs.extend(finished_runs(&cluster, witness, 4).await);
         let before = golden::look(&cluster.nodes[witness], &requests_about(&runs)).await;
         assert!(before.values().all(|answer| answer.code == 200), "{before:#?}");
-        tokio::time::sleep(Duration::from_millis(delay_millis)).await;
+        until_stage(&cluster, leader, stage, runs.len() as u64).await;
         cluster.nodes[leader].kill();
         until_old(&cluster, runs.len() as u64).await;
         assert_shows(&cluster.nodes[third], &before).await;
