@@ -119,7 +119,8 @@ async fn start_on(
         isolation: Default::default(),
     };
     let peer = Arc::new(attempt::LocalPeer::without_keys(shelf.clone()));
-    let work = ContainerWork::new(options, shelf.clone(), executor, mirrors.clone(), peer)
+    let backend = plan.host.backend(executor, dir);
+    let work = ContainerWork::new(options, shelf.clone(), backend, mirrors.clone(), peer)
         .with_published_actions(published.clone());
     let facts = NodeRegistration {
         node,
@@ -133,7 +134,7 @@ async fn start_on(
     };
     let handle = root::start(ActorDependencies {
         replica: Arc::clone(&copy) as _,
-        work: Arc::new(plan.host.take_over(work, dir)),
+        work: Arc::new(work),
         sources: WorkflowSources::new(mirrors, published.rules, Default::default()),
         wire: None,
         bulk: None,

@@ -14,7 +14,7 @@ use actors::supervisor::Policy;
 use actors::{bulk, gateway, queue, runner};
 use attempt::PublishedActions;
 use attempt::nodejs::Runtimes;
-use attempt::{self, ContainerWork, DriverOptions, LocalPeer, PeerServices};
+use attempt::{self, Backend, ContainerWork, DriverOptions, LocalPeer, PeerServices};
 use common::tasks::TaskBoard;
 use containers::eviction::{Budget, DiskSpace};
 use containers::kernel::{KernelObstacle, OBSTACLE_ATTRIBUTE};
@@ -149,20 +149,20 @@ pub(crate) async fn start(
     let init = InitInstaller::try_now(&data).map_err(|source| Error::Init { path: data.clone(), source })?;
     let driver = config.driver.is_set().then(|| driver::install(&config.driver, &data)).transpose()?;
     let driver = driver.map(|driver| driver.with_min_free_mib(config.raft.min_free_mib));
-    let executor: Arc<dyn ContainerEngine> = match config.runner.executor {
-        // A node with a driver needs no Docker. This engine stays empty.
-        _ if driver.is_some() => Arc::new(FakeEngine::new(init.path())),
-        config::Executor::Docker => {
-            Arc::new(DockerEngine::connect_with(node, init.path(), docker_options(config, &data))?)
+    let backend = match (driver.clone(), &config.runner.executor) {
+        (Some(driver), _) => Backend::Driver(DriverOptions { driver, reuses_machines: config.driver.reuses_machines }),
+        (None, config::Executor::Docker) => {
+            let engine = DockerEngine::connect_with(node, init.path(), docker_options(config, &data))?;
+            Backend::Engine(Arc::new(engine))
         }
-        config::Executor::Fake => Arc::new(FakeEngine::new(init.path())),
+        (None, config::Executor::Fake) => Backend::Engine(Arc::new(FakeEngine::new(init.path()))),
     };
-    let guarded = (config.node.slots > 0).then(|| Arc::clone(&executor));
+    let guarded = backend.engine().filter(|_| config.node.slots > 0).cloned();
     let (fitness, guard) = obstacles::watch(fitness, guarded, tasks.clone());
-    let (fitness, driver_check) = driver::watch(fitness, driver.clone());
+    let (fitness, driver_check) = driver::watch(fitness, driver);
     let guard = futures::future::join(guard, driver_check).map(drop);
     let traits = node_traits(config, &attempts)?;
-    let images = runner_images(config, &traits, &executor, &storage);
+    let images = backend.engine().and_then(|engine| runner_images(config, &traits, engine, &storage));
     let peer: Arc<dyn PeerServices> = match &access {
         ClusterAccess::Peer(peer) => Arc::new(local_peer(config, &storage, &peer.notify)?),
         ClusterAccess::Worker(uplink) => uplink.clone(),
@@ -170,13 +170,10 @@ pub(crate) async fn start(
     let work = ContainerWork::new(
         attempt_options(config, node, name.clone(), attempts.clone()),
         storage.clone(),
-        executor,
+        backend,
         mirrors.clone(),
         peer,
     );
-    let reuses_machines = config.driver.reuses_machines;
-    let driver_options = driver.map(|driver| DriverOptions { driver, reuses_machines });
-    let work = driver_options.into_iter().fold(work, ContainerWork::with_driver);
     let work = images.into_iter().fold(work, ContainerWork::with_runner_images);
     let published = published_actions(&config.actions, &data, program);
     let work = work.with_published_actions(published.clone());

@@ -3,7 +3,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use attempt::{ContainerWork, DriverOptions};
+use attempt::{Backend, DriverOptions};
+use containers::ContainerEngine;
 use fixtures::SshHost;
 use machines::{Driver, Program};
 
@@ -16,9 +17,9 @@ impl AgentHost {
         Self(SshHost::for_all_jobs().unwrap().map(Arc::new))
     }
 
-    /// `dir` is the node's directory.
-    pub fn take_over(&self, work: ContainerWork, dir: &Path) -> ContainerWork {
-        let Some(host) = &self.0 else { return work };
+    /// Returns the host's driver, or the engine if there is no host. `dir` is the node's directory.
+    pub fn backend(&self, engine: Arc<dyn ContainerEngine>, dir: &Path) -> Backend {
+        let Some(host) = &self.0 else { return Backend::Engine(engine) };
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../config/drivers/ssh").to_owned();
         let program = Program { path, arguments: host.driver_command().split_off(1) };
         let driver = Driver::new(program, dir.join("driver"), dir.to_owned());
@@ -27,7 +28,7 @@ impl AgentHost {
             driver.set_up().unwrap();
         }
         // Some tests have jobs of forks.
-        work.with_driver(DriverOptions { driver, reuses_machines: false })
+        Backend::Driver(DriverOptions { driver, reuses_machines: false })
     }
 }
 

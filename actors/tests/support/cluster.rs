@@ -121,8 +121,8 @@ impl NodePlan {
         if let Some(secrets) = &self.secrets {
             peer.secrets = Arc::clone(secrets);
         }
-        let work = ContainerWork::new(self.options(dir), storage, executor, mirrors, Arc::new(peer));
-        self.host.take_over(work, dir)
+        let backend = self.host.backend(executor, dir);
+        ContainerWork::new(self.options(dir), storage, backend, mirrors, Arc::new(peer))
     }
 }
 

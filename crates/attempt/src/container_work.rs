@@ -3,6 +3,7 @@
 use std::sync::{Arc, OnceLock};
 
 use common::tasks;
+use containers::ContainerEngine;
 use domain::limits::MAX_CONTENTS;
 use domain::{AttemptId, Fence, JobId, NodeContents, RepoId, Run, ShellId};
 use futures::FutureExt;
@@ -40,6 +41,22 @@ pub struct ContainerWork {
     executor: Executor,
 }
 
+/// What a node runs its jobs with.
+pub enum Backend {
+    Engine(Arc<dyn ContainerEngine>),
+    Driver(DriverOptions),
+}
+
+impl Backend {
+    #[must_use]
+    pub fn engine(&self) -> Option<&Arc<dyn ContainerEngine>> {
+        match self {
+            Self::Engine(engine) => Some(engine),
+            Self::Driver(_) => None,
+        }
+    }
+}
+
 /// Gives attempts their machines.
 #[derive(Clone)]
 enum Executor {
@@ -70,7 +87,7 @@ impl ContainerWork {
     pub fn new(
         options: Options,
         storage: ClusterStorage,
-        engine: Arc<dyn containers::ContainerEngine>,
+        backend: Backend,
         mirrors: Mirrors,
         peer: Arc<dyn PeerServices>,
     ) -> Self {
@@ -84,7 +101,7 @@ impl ContainerWork {
                 options.name.clone(),
                 options.attempts.clone(),
                 min_free,
-                Arc::clone(&engine),
+                backend.engine().cloned(),
             ),
             options,
             replica: JobReplica::new(Arc::clone(&storage.parts().replica)),
@@ -96,10 +113,11 @@ impl ContainerWork {
             published: OnceLock::new(),
             runner_images: OnceLock::new(),
         });
-        Self {
-            executor: Executor::Containers(Arc::new(ContainerExecutor::new(Arc::clone(&node), engine))),
-            node,
-        }
+        let executor = match backend {
+            Backend::Engine(engine) => Executor::Containers(Arc::new(ContainerExecutor::new(Arc::clone(&node), engine))),
+            Backend::Driver(driver) => Executor::Agents(Arc::new(AgentExecutor::new(Arc::clone(&node), driver))),
+        };
+        Self { node, executor }
     }
 
     /// Returns whether a disk that jobs write to has less than `raft.min_free_mib`, or too few inodes.
@@ -116,15 +134,6 @@ impl ContainerWork {
             && let Err(error) = containers.engine.forget_slots(0).await
         {
             tracing::warn!(%error, "cannot remove this node's networks");
-        }
-    }
-
-    /// Runs jobs on the machines of a driver instead. Call before the value is cloned.
-    #[must_use]
-    pub fn with_driver(self, options: DriverOptions) -> Self {
-        Self {
-            executor: Executor::Agents(Arc::new(AgentExecutor::new(Arc::clone(&self.node), options))),
-            ..self
         }
     }
 

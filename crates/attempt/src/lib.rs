@@ -46,7 +46,7 @@ mod steps;
 pub mod work;
 
 pub use agent_executor::DriverOptions;
-pub use container_work::ContainerWork;
+pub use container_work::{Backend, ContainerWork};
 pub use node::devices::DeviceKind;
 pub use node::local_peer::{LocalPeer, SecretSource};
 pub use node::options::{BARE_IMAGE, Options, Preparation, PublishedActions};
