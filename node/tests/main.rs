@@ -67,6 +67,7 @@ mod members;
 mod migrate;
 mod missed_changes;
 mod network;
+mod old_pushes;
 mod old_runs;
 mod older_editions;
 mod openapi;

@@ -15,7 +15,7 @@ use crate::{contacts, enable, overview};
 const MAX_ROWS: usize = 8;
 
 pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
-    let queries = visit.queries().open_work();
+    let queries = visit.runs().for_reviews(None).await;
     let own = visit.runs().own_runs(MAX_ROWS).await?;
     let red = visit.runs().red_default_branches().await?;
     let shows_cluster = visit.viewer().account().is_some_and(Account::cares_for_nodes);

@@ -35,6 +35,7 @@ pub(super) async fn page(visit: &Visit, key: RunKey) -> Result<Page, Problem> {
     let (id, queries) = visit.runs().resolve_run(key).await?;
     let queries =
         &queries.runs(&visit.api).find_catching_up(id.into(), |queries| queries.run(id).is_some()).await?;
+    let queries = &queries.runs(&visit.api).for_reviews(Some(id)).await;
     let missing = || Problem::not_found("run", &format!("{id}; {}", visit.api.describe_retention()));
     let run = queries.run(id).ok_or_else(missing)?;
     let page = RunPage {

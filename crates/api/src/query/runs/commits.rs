@@ -1,19 +1,37 @@
 //! Decides what depends on all runs of a commit: who may review it, and what a forge's request runs again.
 
-use domain::{JobId, RepoId};
+use std::collections::BTreeSet;
+
+use domain::{JobId, RepoId, RunId};
 use forge_api::github::{RerunRequest, RerunTarget};
 use forge_sync::NoRerun;
 use history::{Condition, RunQuery, RunSearch};
 use state_machine::Command;
 
-use super::{Named, Runs};
+use super::{Named, RunQueries, Runs};
 use crate::problem::Problem;
 
 /// A commit with more runs than this is the head of a branch with a schedule.
 const MAX_RUNS_OF_COMMIT: usize = 100;
+/// Bounds what one list of reviews reads from the index.
+const MAX_COMMITS_IN_REVIEW: usize = 20;
 
 fn runs_of_commit(repo: RepoId, commit: &str) -> RunQuery {
     RunSearch::in_repo(repo, MAX_RUNS_OF_COMMIT).with(Condition::StatusCommit(commit.to_owned())).into()
+}
+
+impl RunQueries {
+    /// Returns a search for each commit that the caller may approve only if somebody else has pushed it.
+    fn searches_for_pushers(&self, only: Option<RunId>) -> Vec<RunQuery> {
+        let jobs = self.jobs_to_review().filter(|job| only.is_none_or(|run| run == job.run));
+        let commits = BTreeSet::from_iter(jobs.filter_map(|job| {
+            let run = self.run(job.run)?;
+            let environment = self.state.environment_of(self.job(job)?, run)?;
+            let repo = run.repo.filter(|_| *environment.prevent_self_review)?;
+            Some((repo, run.event.status_commit()))
+        }));
+        commits.into_iter().take(MAX_COMMITS_IN_REVIEW).map(|(repo, commit)| runs_of_commit(repo, commit)).collect()
+    }
 }
 
 impl Runs<'_> {
@@ -29,6 +47,12 @@ impl Runs<'_> {
                 .check_reviewer(job, approve)?;
         }
         Ok(())
+    }
+
+    /// Adds the available old runs that may keep the caller from approving a job of the run `only`, or of any run.
+    pub async fn for_reviews(&self, only: Option<RunId>) -> RunQueries {
+        let old = if self.has_old_runs() { self.known.searches_for_pushers(only) } else { Vec::new() };
+        self.load_available(old).await
     }
 
     /// Returns the commands that rerun what GitHub's checks stand for, or why there are none.

@@ -22,7 +22,9 @@ impl Runs<'_> {
         only_to_review: bool,
     ) -> Result<Page<JobView>, Problem> {
         let mut queries = self.known.clone();
-        if self.has_old_runs() && job_state.is_none_or(|name| name == "finished") && !only_to_review {
+        if only_to_review {
+            queries = self.for_reviews(None).await;
+        } else if self.has_old_runs() && job_state.is_none_or(|name| name == "finished") {
             queries = self.load(vec![self.search_for_jobs(page).into()]).await?;
         }
         queries.scan(move |queries| queries.job_page(page, job_state, only_to_review, now())).await
