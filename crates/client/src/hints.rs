@@ -1,6 +1,7 @@
 //! Suggests what the user can try after a command fails.
 //!
-//! Some hints match on the text of an error message. If the text changes, the hint silently disappears.
+//! Some hints match on a problem's `detail`, because the API has no finer code and released nodes send nothing else.
+//! That text chooses only the hint, never an exit code or a retry.
 
 use std::collections::BTreeSet;
 
@@ -143,8 +144,23 @@ fn for_problem(problem: &Problem) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use clap::Parser as _;
+    use cluster_state::Denial;
 
     use super::*;
+
+    #[test]
+    fn real_denials_and_refusals_get_their_hints() {
+        let forbidden = |denial: Denial| Problem::new(Code::Forbidden, denial.to_string());
+        for (problem, words) in [
+            (forbidden(Denial::OutsideGrant), "ask an administrator"),
+            (forbidden(Denial::NoAdHocJobs), "ask an administrator"),
+            (forbidden(Denial::NoRole(domain::Role::Maintainer)), "troupe whoami"),
+            (Problem::from(domain::not_found("run", "x")), "troupe runs"),
+            (Problem::from(domain::wrong_state("job x", "finished", "opening a shell")), "--debug"),
+        ] {
+            assert!(for_problem(&problem).is_some_and(|hint| hint.contains(words)), "{problem}");
+        }
+    }
 
     #[test]
     fn hints_for_missing_things_name_real_commands() {
