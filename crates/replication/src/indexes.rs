@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_state::ClusterState;
+use common::error::ErrorMessage;
 use common::tasks::Task;
 use domain::{Blob, LogIndex};
 use history::{Contents, Entries, Index, KeyMatch, Source};
@@ -97,7 +98,7 @@ pub(crate) struct Progress {
     /// The sources that could not be added, each with the reason.
     pub(crate) missing: BTreeMap<LogIndex, SourceError>,
     /// Why the file cannot be used at all.
-    pub(crate) failure: Option<String>,
+    pub(crate) failure: Option<ErrorMessage>,
 }
 
 pub(crate) struct LocalIndex {
@@ -172,14 +173,14 @@ impl ClusterStorage {
                     .await
                     .unwrap_or_else(|error| {
                         let pending = kind.sources(&self.parts.replica.state()).len();
-                        Progress { failure: Some(error.to_string()), pending, ..Progress::default() }
+                        Progress { failure: Some(ErrorMessage::from_error(error)), pending, ..Progress::default() }
                     });
                 gauge!(UNINDEXED_BLOBS, "index" => kind.name())
                     .set((progress.pending + progress.missing.len()) as f64);
                 index.progress.send_replace(progress);
                 tried_at = Some(Instant::now());
             }
-            let mut result = index.progress.borrow().failure.clone().map_or(Ok(()), Err);
+            let mut result = index.progress.borrow().failure.as_ref().map_or(Ok(()), |why| Err(why.to_string()));
             if index.file.has_removed_rows() && result.is_ok() {
                 let file = Arc::clone(&index.file);
                 let erased = blocking(move || Ok(file.erase_removed_rows()?)).await;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_state::ClusterState;
+use common::error::ErrorMessage;
 use domain::{AttemptId, Blob, HistorySegment, LogIndex, LogRemoval, Timestamp};
 use history::RunQuery;
 use history::segment::ArchivedGroup;
@@ -26,13 +27,13 @@ pub enum HistoryError {
     )]
     Behind { segments: usize },
     #[error("cannot use this node's index of old runs: {why}; ask another node")]
-    Index { why: String },
+    Index { #[source] why: ErrorMessage },
     #[error(
         "cannot read {runs} old runs: {why}; if their copies are gone for good, run `troupe cluster forget-lost`"
     )]
-    Unreadable { runs: u64, why: String },
+    Unreadable { runs: u64, #[source] why: ErrorMessage },
     #[error("cannot bring back an old run: {why}")]
-    Restore { why: String },
+    Restore { #[source] why: ErrorMessage },
 }
 
 /// The bundle and the offset of each small blob of some old runs.
@@ -115,15 +116,15 @@ impl Overlay {
     }
 }
 
-fn index_error(error: impl ToString) -> HistoryError {
-    HistoryError::Index { why: error.to_string() }
+fn index_error(error: io::Error) -> HistoryError {
+    HistoryError::Index { why: ErrorMessage::from_error(error) }
 }
 
 impl Progress {
     fn gap(&self, state: &ClusterState) -> Option<HistoryError> {
         let runs =
             self.missing.keys().filter_map(|key| state.history.get(key)).map(|one| u64::from(one.runs)).sum();
-        self.missing.values().next().map(|why| HistoryError::Unreadable { runs, why: why.to_string() })
+        self.missing.values().next().map(|why| HistoryError::Unreadable { runs, why: ErrorMessage::from_error(why.clone()) })
     }
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 
 use cluster_state::ClusterState;
+use common::error::ErrorMessage;
 use domain::{Blob, OutputKind, RunKey};
 use history::RunQuery;
 use history::segment::{self, ArchivedGroup, BundledBlob};
@@ -26,7 +27,7 @@ impl ClusterStorage {
     /// has its records or output except those that the state lists for it, so a deletion removes them all.
     pub async fn restore_run(&self, key: RunKey) -> Result<(), HistoryError> {
         let _one_at_a_time = self.activity.restoring.lock().await;
-        let mut why = String::new();
+        let mut why = ErrorMessage::from("");
         for _ in 0..MAX_TRIES {
             let mut found = self.find_groups(vec![RunQuery::Run(key)]).await?;
             let Some(group) = found.groups.pop() else {
@@ -37,10 +38,10 @@ impl ClusterStorage {
             match self.take_out(group).await {
                 Ok(command) => match self.propose_and_apply(command.into()).await {
                     Ok(()) => return Ok(()),
-                    Err(IndexError::Refused(refusal)) => why = refusal.to_string(),
-                    Err(error) => return Err(HistoryError::Restore { why: error.to_string() }),
+                    Err(IndexError::Refused(refusal)) => why = ErrorMessage::from_error(refusal),
+                    Err(error) => return Err(HistoryError::Restore { why: ErrorMessage::from_error(error) }),
                 },
-                Err(error) => why = error.to_string(),
+                Err(error) => why = ErrorMessage::from_error(error),
             }
             let caught_up = self.parts.replica.current().await;
             let state = self.parts.replica.state();
