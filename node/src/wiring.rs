@@ -150,7 +150,9 @@ pub(crate) async fn start(
     let driver = config.driver.is_set().then(|| driver::install(&config.driver, &data)).transpose()?;
     let driver = driver.map(|driver| driver.with_min_free_mib(config.raft.min_free_mib));
     let backend = match (driver.clone(), &config.runner.executor) {
-        (Some(driver), _) => Backend::Driver(DriverOptions { driver, reuses_machines: config.driver.reuses_machines }),
+        (Some(driver), _) => {
+            Backend::Driver(DriverOptions { driver, reuses_machines: config.driver.reuses_machines })
+        }
         (None, config::Executor::Docker) => {
             let engine = DockerEngine::connect_with(node, init.path(), docker_options(config, &data))?;
             Backend::Engine(Arc::new(engine))

@@ -41,7 +41,8 @@ async fn pusher_of_an_old_run_is_offered_no_approval() {
         let page = browser.page(&format!("/runs/{id}")).await;
         assert_eq!(page.contains(&format!("/jobs/{id}.0/approve")), may_approve, "{name}: {page}");
         assert_eq!(browser.page("/").await.contains("Waiting for your approval"), may_approve, "{name}");
-        let (_, listed) = call(&team.node, &browser.token(), "GET /v1/jobs?to_review=true", Value::Null).await;
+        let (_, listed) =
+            call(&team.node, &browser.token(), "GET /v1/jobs?to_review=true", Value::Null).await;
         assert_eq!(listed["items"].as_array().unwrap().len(), usize::from(may_approve), "{name}");
     }
     team.node.stop().await;

@@ -114,8 +114,12 @@ impl ContainerWork {
             runner_images: OnceLock::new(),
         });
         let executor = match backend {
-            Backend::Engine(engine) => Executor::Containers(Arc::new(ContainerExecutor::new(Arc::clone(&node), engine))),
-            Backend::Driver(driver) => Executor::Agents(Arc::new(AgentExecutor::new(Arc::clone(&node), driver))),
+            Backend::Engine(engine) => {
+                Executor::Containers(Arc::new(ContainerExecutor::new(Arc::clone(&node), engine)))
+            }
+            Backend::Driver(driver) => {
+                Executor::Agents(Arc::new(AgentExecutor::new(Arc::clone(&node), driver)))
+            }
         };
         Self { node, executor }
     }

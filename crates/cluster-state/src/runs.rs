@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use domain::{
-    AttemptId, Capability, Event, Job, JobDefinition, JobId, JobSpec, JobState, NewJob, Outcome, Refusal, RepoId, Run,
-    RunId, RunKey, Sizing, Timestamp, limits, not_found, shared_list, shared_str, wrong_state,
+    AttemptId, Capability, Event, Job, JobDefinition, JobId, JobSpec, JobState, NewJob, Outcome, Refusal,
+    RepoId, Run, RunId, RunKey, Sizing, Timestamp, limits, not_found, shared_list, shared_str, wrong_state,
 };
 use serde::de::DeserializeOwned;
 

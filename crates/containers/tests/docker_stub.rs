@@ -9,9 +9,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use containers::{
-    ContainerEngine, ContainerExtras, ContainerId, ContainerSpec, DockerOptions, Error, Lease,
-};
+use containers::{ContainerEngine, ContainerExtras, ContainerId, ContainerSpec, DockerOptions, Error, Lease};
 use domain::{AttemptId, Fence, JobId, NodeId, Resources, RunId};
 use futures::FutureExt;
 use hyper::Method;

@@ -210,10 +210,9 @@ impl<'a> ForgeApi<'a> {
             0 => {
                 return match &reply.head.next {
                     RetryDecision::GiveUp { why } => Error::Invalid(format!("cannot {purpose}: {why}")),
-                    _ => reply.head.unavailable(format!(
-                        "cannot {purpose}: no answer from {forge}: {}",
-                        reply.head.why
-                    )),
+                    _ => reply
+                        .head
+                        .unavailable(format!("cannot {purpose}: no answer from {forge}: {}", reply.head.why)),
                 };
             }
             403 | 429 if is_transient && message.contains("for installation") => (

@@ -106,7 +106,9 @@ impl Connector {
         if let Some(name) = token_connection(&state, repo) {
             let created = async { self.server(&name).await?.account_token(repo, label, wanted).await };
             return created.await.map_err(|error| match error {
-                Error::Server(error @ (Unavailable(_) | RateLimited(_))) => NoToken::Later { why: error.to_string(), seconds: 0 },
+                Error::Server(error @ (Unavailable(_) | RateLimited(_))) => {
+                    NoToken::Later { why: error.to_string(), seconds: 0 }
+                }
                 error => NoToken::NotAllowed { why: error.to_string() },
             });
         }

@@ -173,14 +173,19 @@ impl ClusterStorage {
                     .await
                     .unwrap_or_else(|error| {
                         let pending = kind.sources(&self.parts.replica.state()).len();
-                        Progress { failure: Some(ErrorMessage::from_error(error)), pending, ..Progress::default() }
+                        Progress {
+                            failure: Some(ErrorMessage::from_error(error)),
+                            pending,
+                            ..Progress::default()
+                        }
                     });
                 gauge!(UNINDEXED_BLOBS, "index" => kind.name())
                     .set((progress.pending + progress.missing.len()) as f64);
                 index.progress.send_replace(progress);
                 tried_at = Some(Instant::now());
             }
-            let mut result = index.progress.borrow().failure.as_ref().map_or(Ok(()), |why| Err(why.to_string()));
+            let mut result =
+                index.progress.borrow().failure.as_ref().map_or(Ok(()), |why| Err(why.to_string()));
             if index.file.has_removed_rows() && result.is_ok() {
                 let file = Arc::clone(&index.file);
                 let erased = blocking(move || Ok(file.erase_removed_rows()?)).await;

@@ -40,8 +40,10 @@ impl AcknowledgedEntry {
     }
 
     pub(super) fn on_send(&self, request: &AppendEntriesRequest<TypeConfig>) -> SentAppend {
-        let before =
-            self.last.lock().filter(|(vote, last)| *vote == request.vote && request.prev_log_id <= Some(*last));
+        let before = self
+            .last
+            .lock()
+            .filter(|(vote, last)| *vote == request.vote && request.prev_log_id <= Some(*last));
         let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
         SentAppend { vote: request.vote, last, promised: before.map(|(_, last)| last) }
     }

@@ -76,7 +76,8 @@ async fn until_stage(cluster: &Cluster, leader: usize, stage: Stage, count: u64)
     let known = BTreeSet::from_iter(stored.map(|blob| blob.digest));
     let has_new_segment = |node: usize| {
         blobs(&cluster.nodes[node].data()).iter().any(|blob| {
-            !known.contains(&blob.digest) && fs::read(&blob.path).is_ok_and(|bytes| bytes.starts_with(b"TRH1"))
+            !known.contains(&blob.digest)
+                && fs::read(&blob.path).is_ok_and(|bytes| bytes.starts_with(b"TRH1"))
         })
     };
     let (second, third) = cluster.others(leader);

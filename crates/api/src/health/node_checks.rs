@@ -276,7 +276,8 @@ pub(super) fn upgrade(facts: &Facts) -> Vec<Finding> {
         .partition(|name| facts.state.unregistered_nodes().any(|other| other == *name));
     let unregistered = finding_for(&unregistered, |nodes| {
         let release = facts.state.release;
-        let problem = format!("the cluster waits for {nodes} to finish joining, so it stays on release {release}");
+        let problem =
+            format!("the cluster waits for {nodes} to finish joining, so it stays on release {release}");
         Finding::new(Notice, problem, "start or remove these nodes")
     });
     let awaited = finding_for(&awaited, |nodes| {

@@ -70,7 +70,9 @@ impl From<isolation::Error> for ExpansionError {
         match error {
             isolation::Error::Start(_) => Self::Unavailable(ErrorMessage::from_error(error)),
             isolation::Error::Crashed(_) => Self::Crashed(ErrorMessage::from_error(error)),
-            isolation::Error::TooLarge(_) => Self::Permanent(ErrorMessage::new(too_large_reason(&error), error)),
+            isolation::Error::TooLarge(_) => {
+                Self::Permanent(ErrorMessage::new(too_large_reason(&error), error))
+            }
         }
     }
 }
@@ -102,7 +104,9 @@ pub(super) fn next_action(error: ExpansionError, delivery: &Delivery, now: Times
     };
     let why = match error {
         ExpansionError::Missing(why) if !is_missing => return FailureAction::Retry(why.to_string()),
-        ExpansionError::Crashed(why) if delivery.tries < MAX_TRIES => return FailureAction::Retry(why.to_string()),
+        ExpansionError::Crashed(why) if delivery.tries < MAX_TRIES => {
+            return FailureAction::Retry(why.to_string());
+        }
         ExpansionError::Unavailable(why)
             if event.kind == EventKind::Schedule && waited >= MAX_SCHEDULE_WAIT_MILLIS =>
         {
@@ -131,7 +135,9 @@ pub(super) fn next_action(error: ExpansionError, delivery: &Delivery, now: Times
                 "{why}: its branch was deleted or force-pushed before it was read"
             ));
         }
-        ExpansionError::Missing(why) if !is_run_expected(event.kind) => return FailureAction::NoRun(why.to_string()),
+        ExpansionError::Missing(why) if !is_run_expected(event.kind) => {
+            return FailureAction::NoRun(why.to_string());
+        }
         ExpansionError::Unavailable(why) => format!("gave up after 7 days: {why}"),
         ExpansionError::Crashed(why) => format!("gave up after {} tries: {why}", delivery.tries),
         ExpansionError::Missing(why) | ExpansionError::Permanent(why) => why.to_string(),
@@ -186,11 +192,7 @@ mod tests {
 
     fn missing(event: &Event, tries: u16) -> FailureAction {
         let now = Timestamp(MIN_COMMIT_WAIT_MILLIS);
-        next_action(
-            ExpansionError::Missing("c was not found".into()),
-            &delivery(event.clone(), tries),
-            now,
-        )
+        next_action(ExpansionError::Missing("c was not found".into()), &delivery(event.clone(), tries), now)
     }
 
     fn said(ending: FailureAction) -> String {
@@ -253,11 +255,8 @@ mod tests {
             (said(broken(2)), said(broken(3))),
             ("waits: b".to_owned(), "failed: workflows: gave up after 3 tries: b".to_owned())
         );
-        let never = next_action(
-            ExpansionError::Permanent("bad".into()),
-            &delivery(push.clone(), 1),
-            Timestamp(1),
-        );
+        let never =
+            next_action(ExpansionError::Permanent("bad".into()), &delivery(push.clone(), 1), Timestamp(1));
         assert_eq!(said(never), "failed: workflows: bad");
     }
 }

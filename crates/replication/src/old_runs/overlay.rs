@@ -27,13 +27,23 @@ pub enum HistoryError {
     )]
     Behind { segments: usize },
     #[error("cannot use this node's index of old runs: {why}; ask another node")]
-    Index { #[source] why: ErrorMessage },
+    Index {
+        #[source]
+        why: ErrorMessage,
+    },
     #[error(
         "cannot read {runs} old runs: {why}; if their copies are gone for good, run `troupe cluster forget-lost`"
     )]
-    Unreadable { runs: u64, #[source] why: ErrorMessage },
+    Unreadable {
+        runs: u64,
+        #[source]
+        why: ErrorMessage,
+    },
     #[error("cannot bring back an old run: {why}")]
-    Restore { #[source] why: ErrorMessage },
+    Restore {
+        #[source]
+        why: ErrorMessage,
+    },
 }
 
 /// The bundle and the offset of each small blob of some old runs.
@@ -124,7 +134,10 @@ impl Progress {
     fn gap(&self, state: &ClusterState) -> Option<HistoryError> {
         let runs =
             self.missing.keys().filter_map(|key| state.history.get(key)).map(|one| u64::from(one.runs)).sum();
-        self.missing.values().next().map(|why| HistoryError::Unreadable { runs, why: ErrorMessage::from_error(why.clone()) })
+        self.missing
+            .values()
+            .next()
+            .map(|why| HistoryError::Unreadable { runs, why: ErrorMessage::from_error(why.clone()) })
     }
 }
 

@@ -30,7 +30,11 @@ impl RunQueries {
             let repo = run.repo.filter(|_| *environment.prevent_self_review)?;
             Some((repo, run.event.status_commit()))
         }));
-        commits.into_iter().take(MAX_COMMITS_IN_REVIEW).map(|(repo, commit)| runs_of_commit(repo, commit)).collect()
+        commits
+            .into_iter()
+            .take(MAX_COMMITS_IN_REVIEW)
+            .map(|(repo, commit)| runs_of_commit(repo, commit))
+            .collect()
     }
 }
 
