@@ -37,7 +37,8 @@ type Attempts = Vec<Arc<WatchedAttempt>>;
 pub(crate) struct DiskGuard {
     node: NodeName,
     disks: Arc<Disks>,
-    executor: Arc<dyn ContainerEngine>,
+    /// None on a node with a driver.
+    executor: Option<Arc<dyn ContainerEngine>>,
     attempts: Mutex<Vec<Weak<WatchedAttempt>>>,
     /// By device. Locked during a check, so that an attempt that ends waits for the measurement that judges it.
     trends: tokio::sync::Mutex<BTreeMap<u64, Trend>>,
@@ -134,7 +135,7 @@ impl DiskGuard {
         node: NodeName,
         attempts: PathBuf,
         min_free: u64,
-        executor: Arc<dyn ContainerEngine>,
+        executor: Option<Arc<dyn ContainerEngine>>,
     ) -> Self {
         let disks = Arc::new(Disks { attempts, engine: OnceLock::new(), min_free });
         Self { node, disks, executor, attempts: Mutex::default(), trends: Default::default() }
@@ -165,8 +166,9 @@ impl DiskGuard {
 
     pub(crate) async fn run(&self) -> Infallible {
         let find_engine = async {
+            let Some(executor) = &self.executor else { return self.disks.engine.get_or_init(Vec::new) };
             loop {
-                match self.executor.data_directories().await {
+                match executor.data_directories().await {
                     Ok(directories) => break self.disks.engine.get_or_init(|| directories),
                     Err(_) => sleep(EXECUTOR_RETRY_DELAY).await,
                 }
@@ -310,11 +312,12 @@ impl DiskGuard {
 
     /// Returns the footprints of all containers that the engine reports, each with the index of its attempt.
     async fn footprints(&self, attempts: &Attempts) -> Vec<(usize, Footprint)> {
-        let listed = self.executor.list().await.unwrap_or_default();
+        let Some(executor) = &self.executor else { return Vec::new() };
+        let listed = executor.list().await.unwrap_or_default();
         let asked = listed.iter().map(|found| async {
             let index =
                 attempts.iter().position(|one| (one.attempt, one.fence) == (found.attempt, found.fence))?;
-            Some((index, self.executor.footprint(&found.id).await.ok()?))
+            Some((index, executor.footprint(&found.id).await.ok()?))
         });
         futures::future::join_all(Vec::from_iter(asked)).await.into_iter().flatten().collect()
     }
