@@ -171,6 +171,7 @@ impl World {
             payload,
             runs,
             triggers: None,
+            finding: Default::default(),
             numbers_from: None,
             reason: String::new(),
             merge: None.into(),

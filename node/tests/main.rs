@@ -77,6 +77,7 @@ mod pinned_actions;
 mod project_support;
 mod provenance;
 mod rebuilds;
+mod ref_histories;
 mod request_log;
 mod restores;
 mod run_api;

@@ -14,9 +14,9 @@ const WORKFLOW: &str = "on: [push, pull_request]
 jobs: { test: { runs-on: linux, steps: [run: 'echo \"$GITHUB_EVENT_NAME of $GITHUB_REF by $GITHUB_ACTOR.\"'] } }";
 
 /// Waits until the cluster has recorded that a ref has this commit.
-async fn until_seen(node: &Alone, git_ref: &str, commit: &str) {
+pub async fn until_seen(node: &Alone, git_ref: &str, commit: &str) {
     node.until_state(&format!("{git_ref} is seen at {commit}"), |state| {
-        state.seen_refs.iter().any(|((_, name), seen)| **name == *git_ref && **seen == *commit)
+        state.repos.iter().any(|(repo, _)| state.head_of(*repo, git_ref) == Some(commit))
     })
     .await;
 }

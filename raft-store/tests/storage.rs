@@ -333,6 +333,7 @@ async fn settings_waits_and_reviews_are_in_a_snapshot() -> Result {
             payload: String::new(),
             runs: vec![run],
             triggers: None,
+            finding: Default::default(),
             numbers_from: None,
             reason: String::new(),
             merge: None.into(),

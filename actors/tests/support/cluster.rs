@@ -346,6 +346,7 @@ impl Cluster {
             payload,
             runs: vec![run],
             triggers,
+            finding: Default::default(),
             numbers_from: None,
             reason: String::new(),
             merge: None.into(),

@@ -69,7 +69,7 @@ pub enum Command {
         #[arg(help = RUN_HELP, default_value = NEWEST)]
         run: RunName,
     },
-    /// Approve a run from a fork, at the end of a long chain, or from before a restore, so that it can start.
+    /// Approve a run from a fork, at the end of a long chain, of one of many tags, or from before a restore, so that it can start.
     Approve {
         #[arg(help = RUN_HELP)]
         run: RunName,

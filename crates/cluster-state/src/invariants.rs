@@ -44,6 +44,7 @@ pub fn check_state(state: &ClusterState) -> Check {
     nodes::drain_records_are_consistent(state)?;
     tables::tables_agree(state)?;
     tables::records_have_their_owner(state)?;
+    tables::ref_histories_are_bounded(state)?;
     nodes::member_names_are_unique(state)?;
     jobs::paused_runs_queue_no_jobs(state)?;
     jobs::undecided_is_the_deciding_jobs(state)?;

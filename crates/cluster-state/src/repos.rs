@@ -84,7 +84,7 @@ impl ClusterState {
         from_first.take_while(move |((of, _), ())| *of == repo).map(|((_, path), ())| &**path)
     }
 
-    /// Returns the refs of a repository with their commits, sorted by name.
+    /// Returns the refs of a repository's last list with their commits. There are none once refs have histories.
     pub fn seen_refs_of(&self, repo: RepoId) -> impl Iterator<Item = (&Arc<str>, &Arc<str>)> {
         let all = self.seen_refs.range((repo, Arc::from("refs/"))..);
         all.take_while(move |((of, _), _)| *of == repo).map(|((_, name), commit)| (name, commit))
@@ -93,12 +93,6 @@ impl ClusterState {
     #[must_use]
     pub fn has_seen_all_refs(&self, repo: RepoId) -> bool {
         self.seen_refs.contains(&(repo, Arc::default()))
-    }
-
-    /// Returns whether a comparison has delivered this commit of a ref within the last day.
-    #[must_use]
-    pub fn was_found(&self, repo: RepoId, git_ref: &str, commit: &str) -> bool {
-        self.keys.contains(&found_key(repo, git_ref, commit))
     }
 
     /// Returns whether a workflow on the default branch listens for this event kind and activity type.

@@ -1,8 +1,9 @@
 //! Decides who may review a job for its environment.
 
+use domain::planted_bugs::{Rule, is_lifted};
 use domain::{
     Capability, ConnectionKind, Environment, EventKind, InfluenceCause, JobId, NewDefault, Person, PersonId,
-    Principal, Refusal, RepoId, Run, RunId, Sender, TokenId, is_same_server,
+    Principal, RefStep, Refusal, RepoId, Run, RunId, Sender, TokenId, is_same_server,
 };
 
 use crate::{ClusterState, principals_of};
@@ -45,6 +46,11 @@ impl ClusterState {
         let is_strict =
             self.repos.get(&repo).is_some_and(|repo| repo.edition().has(NewDefault::KnownReviewers));
         match person {
+            Some(_) if self.has_unknown_pusher(repo, id.run) => refuse(
+                state,
+                "approval while nobody knows who has pushed; send the push's webhook, or dispatch the workflow and let \
+                 somebody else approve that run",
+            ),
             Some((_, person)) if is_strict && !self.has_name_of_forge(&person.connection, repo) => {
                 let wanted = format!(
                     "approval by somebody who cannot be told from the pusher; if the people of {0} have the same names in \
@@ -58,6 +64,35 @@ impl ClusterState {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Returns the moves that have brought a run's commit to its pull request and to that request's branch. Unlike their
+    /// runs, they cannot be deleted.
+    fn pushes_of_pull_request(&self, id: RunId) -> Vec<&RefStep> {
+        let Some((_, first)) = self.run_and_causes(id).last() else { return Vec::new() };
+        let event = &first.event;
+        let Some(repo) = first.repo.filter(|_| event.kind.builds_pull_request()) else { return Vec::new() };
+        let branch = event.pull_request().map(|request| format!("refs/heads/{}", request.branch));
+        let names = [&event.git_ref].into_iter().chain(&branch);
+        let steps = names.filter_map(|name| self.ref_history(repo, name)).flat_map(|history| &history.steps);
+        steps.filter(|step| *step.commit == *event.commit).collect()
+    }
+
+    fn has_unknown_pusher(&self, repo: RepoId, id: RunId) -> bool {
+        let Some((_, first)) = self.run_and_causes(id).last() else { return false };
+        let event = &first.event;
+        let pushes = self.pushes_of_pull_request(id);
+        let was_found_without_pusher = pushes.iter().any(|push| push.is_found && push.pusher.is_empty());
+        // The sender of a label or a review says nothing about who has pushed.
+        let follows_unknown_push = event.kind.builds_pull_request()
+            && !event.moves_ref()
+            && self.ref_history(repo, &event.git_ref).is_some()
+            && pushes.iter().all(|push| push.pusher.is_empty());
+        // Once its cause is gone, only a follower's own sender names the pusher.
+        let has_lost_cause = event.cause.is_some() && event.sender.is_empty();
+        self.release.has(Capability::RefHistory)
+            && !is_lifted(Rule::UnknownPushers)
+            && (event.lacks_pusher() || was_found_without_pusher || follows_unknown_push || has_lost_cause)
     }
 
     fn is_listed_reviewer(&self, environment: &Environment, token: TokenId) -> bool {
@@ -95,6 +130,7 @@ impl ClusterState {
         let earlier = self.runs_of_same_commit(run).map(|(_, other)| other).filter(is_of_request);
         rerun_by
             .chain([run].into_iter().chain(earlier).map(|run| run.event.sender.as_str()))
+            .chain(self.pushes_of_pull_request(id).into_iter().map(|push| &*push.pusher))
             .any(|sender| sender.eq_ignore_ascii_case(&person.profile.name))
             || self.run_and_causes(id).any(|(_, run)| self.has_id_of_sender(person, run))
     }

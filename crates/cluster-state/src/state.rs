@@ -253,7 +253,8 @@ macro_rules! tables {
             volume_generations: VolumeGeneration((::domain::RepoId, ::domain::NodeId, ::domain::VolumeScope) => u32) of Repo,
             /// The forge's id behind each group that lets people sign in or has a role, by connection and name.
             group_ids: ForgeGroup((::std::sync::Arc<str>, ::std::string::String) => u64) of Cluster,
-            /// The commit of each ref when it was last compared with the forge. The empty name marks a complete list.
+            /// Marks a complete first list with the empty name, and a comparison that a restore has made due with
+            /// `(restored)`. Before `Capability::RefHistory`, it also has the commit of each ref in the last list.
             seen_refs: SeenRef((::domain::RepoId, ::std::sync::Arc<str>) => ::std::sync::Arc<str>) of Repo,
             shadow_repos: ShadowRepo(::domain::RepoId => ::domain::Shadow) of Repo,
             /// Attempts whose log is gone. No node may serve or seal a copy that it still has.
@@ -284,6 +285,8 @@ macro_rules! tables {
             deleted_statements: DeletedStatement(::domain::StatementScope => ::domain::LogIndex) of Cluster,
             /// The cluster's last release before 0.5, if that was newer than its edition. Switching the cluster removes it.
             recorded_kept_release: RecordedKeptRelease(() => ::domain::Release) of Cluster,
+            /// The last moves of each ref, by its full name. A repository has at most [`domain::limits::MAX_REF_HISTORIES`].
+            ref_histories: RefHistory((::domain::RepoId, ::std::sync::Arc<str>) => ::std::sync::Arc<::domain::RefHistory>) of Repo,
         }
     };
 }

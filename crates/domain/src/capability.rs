@@ -195,6 +195,8 @@ capabilities! {
         NamedRefInfluences,
         /// Workers may stay behind the agreed release.
         OlderWorkers,
+        /// Each ref has a history of its moves, and an unknown pusher satisfies no rule about people.
+        RefHistory,
         /// Jobs learn the versions of their secrets, and take nothing that was built with others.
         SecretVersions,
         /// Statements can be deleted.

@@ -117,6 +117,10 @@ pub const MAX_ENVIRONMENTS: usize = 100;
 pub const MAX_ENVIRONMENT_NAME_BYTES: usize = 255;
 /// Maximum number of runs per repository that wait for approval. A further run cancels the oldest.
 pub const MAX_UNAPPROVED: usize = 100;
+/// How many refs of one repository have a history, including those that are gone.
+pub const MAX_REF_HISTORIES: usize = 30_000;
+/// How many branches and pull requests of one repository keep their history for more than a day, if no list has them.
+pub const MAX_IDLE_REFS: usize = 1000;
 pub const MAX_SEALED_BYTES: usize = 64 * 1024;
 /// Maximum length of names such as cache keys, artifact names, images and concurrency groups.
 pub const MAX_NAME_BYTES: usize = 512;

@@ -13,6 +13,16 @@ pub enum Rule {
     Influences,
     /// A pool takes no job that is more trusted than its machines.
     MachineTrust,
+    /// A move stays built when its runs are removed.
+    MovesOutliveRuns,
+    /// Path filters see all changes since they were last asked.
+    FiltersSeeGaps,
+    /// A ref that returns at its commit is not built again.
+    ReturningRefs,
+    /// Nobody counts as somebody other than an unknown pusher.
+    UnknownPushers,
+    /// A pusher who is learned later is filled in.
+    LatePushers,
     /// A blob stays while a kept backup names it.
     KeptBackups,
     /// Only lasting pressure shortens history.

@@ -93,6 +93,7 @@ impl Cluster {
                 runs,
                 reason: String::new(),
                 triggers: None,
+                finding: Default::default(),
                 numbers_from: None,
                 merge: None.into(),
                 verified: None.into(),

@@ -1,16 +1,18 @@
 //! Decides which of a forge's events may start runs, and builds the commands that accept them.
 
 use std::ops::Bound;
+use std::sync::Arc;
 use std::time::Duration;
 
 use clock::now;
 use cluster_state::ClusterState;
 use domain::{
-    Capability, DeliveryId, Event, EventKind, NewDefault, ONLY_TRIGGERS, Release, RepoId, RunId, Timestamp,
+    Capability, DeliveryId, Event, EventKind, MoveFacts, MoveNews, MoveSource, NewDefault, ONLY_TRIGGERS,
+    RefClass, Release, RepoId, RunId, Timestamp,
 };
 use forge::{Deliveries, Delivery};
 use sha2::{Digest, Sha256};
-use state_machine::{AcceptDelivery, AcceptForgeDispatch, ClosePullRequest, Command};
+use state_machine::{AcceptDelivery, AcceptForgeDispatch, ClosePullRequest, Command, MoveRefs};
 use workflow::contexts::payload_text;
 
 use crate::{Connector, Error};
@@ -50,6 +52,10 @@ impl Connector {
     /// every comment.
     pub async fn admit(&self, repo: RepoId, mut reported: Deliveries) -> Result<Admission, Error> {
         self.end_waiting_runs_if_closed(repo, &reported).await?;
+        if self.state().release.has(Capability::RefHistory) {
+            self.end_refs(repo, &reported).await?;
+            describe_moves(&self.state(), repo, &mut reported);
+        }
         let is_by_job = self.is_job_sender(repo, &reported.sender).await?;
         if is_by_job && !reported.all.iter().any(|one| one.event.kind.is_dispatch()) {
             // A job's push can still change the triggers.
@@ -95,10 +101,37 @@ impl Connector {
         Ok(Admission { deliveries: kept.into_iter().zip(0..).map(accept).collect(), reason, is_by_job })
     }
 
+    /// Records that refs are deleted or a pull request is closed, also if no workflow listens for that.
+    async fn end_refs(&self, repo: RepoId, reported: &Deliveries) -> Result<(), Error> {
+        let closed = reported
+            .all
+            .iter()
+            .find(|one| is_closing(one))
+            .map(|one| (&one.event.git_ref, &one.event.commit));
+        if closed.is_none() && reported.deleted.is_empty() {
+            return Ok(());
+        }
+        self.0.replica.current().await?;
+        let moves = {
+            let state = self.state();
+            let ended = reported.deleted.iter().map(|one| (&one.git_ref, &one.commit)).chain(closed);
+            Vec::from_iter(ended.filter_map(|(git_ref, commit)| state.end_of_ref(repo, git_ref, commit)))
+        };
+        if moves.is_empty() {
+            return Ok(());
+        }
+        match self.commit(MoveRefs { repo, moves, deliveries: Vec::new() }).await {
+            // Another report has moved or ended the ref meanwhile.
+            Ok(_) | Err(Error::Refused(_)) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
     /// Does so also if no workflow listens for the closing of pull requests.
     async fn end_waiting_runs_if_closed(&self, repo: RepoId, reported: &Deliveries) -> Result<(), Error> {
-        let closes = |one: &&Delivery| one.event.kind == EventKind::PullRequest && one.action == "closed";
-        let Some(Delivery { event, .. }) = reported.all.iter().find(closes) else { return Ok(()) };
+        let Some(Delivery { event, .. }) = reported.all.iter().find(|one| is_closing(one)) else {
+            return Ok(());
+        };
         self.0.replica.current().await?;
         let close = ClosePullRequest { runs: waiting_runs_of(&self.state(), repo, event) };
         if !close.runs.is_empty() && self.state().release.has(Capability::ClosedPullRequests) {
@@ -115,8 +148,12 @@ impl Connector {
             .repos
             .get(&id)
             .filter(|repo| repo.approve_forks && repo.edition().has(NewDefault::ForgeStateCounts));
-        let Some(((owner, repo), link)) =
-            reported.fork_owner.as_deref().zip(repo).zip(state.repo_status(id).link)
+        let Some(((owner, repo), link)) = reported
+            .fork_owner
+            .as_deref()
+            .filter(|_| !reported.sender.login.is_empty())
+            .zip(repo)
+            .zip(state.repo_status(id).link)
         else {
             return false;
         };
@@ -166,7 +203,76 @@ fn only_path(delivery: &Delivery, is_by_job: bool) -> String {
     if is_by_job { ONLY_TRIGGERS } else { "" }.to_owned()
 }
 
-/// The state machine recognizes the late webhook of a push itself, but it does not know a pull request's action.
+fn is_closing(delivery: &Delivery) -> bool {
+    delivery.event.kind == EventKind::PullRequest && delivery.action == "closed"
+}
+
+/// Adds to the events what the histories of their refs need from the payloads.
+fn describe_moves(state: &ClusterState, repo: RepoId, reported: &mut Deliveries) {
+    for one in reported.all.iter_mut().filter(|one| one.event.ref_move.is_none()) {
+        one.event.ref_move = move_facts(one).map(Arc::new).into();
+    }
+    let pushes = reported.all.iter().filter(|one| one.event.kind == EventKind::Push);
+    if state.are_many_tags(repo, pushes.map(|one| one.event.git_ref.as_str())) {
+        hold_tags(reported);
+    }
+    // The state machine recognizes the move, but not the events that follow from it.
+    if !reported.all.is_empty() && reported.all.iter().all(|one| is_repeated_pull_request(state, repo, one)) {
+        reported.implied.clear();
+    }
+}
+
+/// Makes the runs of pushed tags wait for an approval.
+pub(crate) fn hold_tags(reported: &mut Deliveries) {
+    for Delivery { event, .. } in &mut reported.all {
+        if event.kind == EventKind::Push && RefClass::from_name(&event.git_ref) == RefClass::Tag {
+            event.mark_as_among_many_tags();
+        }
+    }
+}
+
+fn move_facts(delivery: &Delivery) -> Option<MoveFacts> {
+    let Delivery { event, action, .. } = delivery;
+    let payload = || serde_json::from_str::<serde_json::Value>(&event.payload).unwrap_or_default();
+    match event.kind {
+        EventKind::Push if event.before.is_empty() && payload()["created"] == true => {
+            Some(MoveFacts::default())
+        }
+        EventKind::PullRequest if NEW_COMMIT_ACTIONS.contains(&action.as_str()) => {
+            let payload = payload();
+            let name = payload["pull_request"]["head"]["ref"].as_str().filter(|_| !event.has_foreign_head());
+            Some(MoveFacts {
+                branch: name.map(|name| format!("refs/heads/{name}")).unwrap_or_default(),
+                is_reopening: action == "reopened",
+                is_among_many_tags: false,
+            })
+        }
+        _ => None,
+    }
+}
+
+/// Returns false while the webhook's own keys still tell which of its events were accepted.
+fn is_repeated_pull_request(state: &ClusterState, repo: RepoId, delivery: &Delivery) -> bool {
+    let event = &delivery.event;
+    let is_webhook = !delivery.key.contains(domain::RECOVERED_PUSH);
+    let history = state.ref_history(repo, &event.git_ref);
+    let Some(history) =
+        history.filter(|_| is_webhook && event.kind == EventKind::PullRequest && event.moves_ref())
+    else {
+        return false;
+    };
+    match history.classify(event, MoveSource::from_digest(&digest_in(repo, delivery))) {
+        MoveNews::Repeat { step, delivery } => {
+            let is_old = |first: &domain::Delivery| {
+                now().millis_since(first.accepted_at) > domain::limits::KEY_WINDOW_MILLIS
+            };
+            history.steps[step].is_found || state.deliveries.get(&delivery).is_none_or(is_old)
+        }
+        MoveNews::Move | MoveNews::Return => false,
+    }
+}
+
+/// Before refs have histories, the state machine does not know a pull request's action.
 fn is_late_pull_request(state: &ClusterState, repo: RepoId, delivery: &Delivery) -> bool {
     let Event { kind, git_ref, commit, .. } = &delivery.event;
     *kind == EventKind::PullRequest
@@ -192,9 +298,13 @@ fn ignore_reason(state: &ClusterState, repo: RepoId, delivery: &Delivery) -> Opt
     lacks_listener.then(|| format!("no workflow of the default branch runs for {name}"))
 }
 
+/// The forge's digest covers only the event and the body, so this one adds the repository.
+fn digest_in(repo: RepoId, delivery: &Delivery) -> [u8; 32] {
+    Sha256::new().chain_update(repo.to_string()).chain_update(delivery.digest).finalize().into()
+}
+
 fn accept_command(id: DeliveryId, repo: RepoId, delivery: Delivery, release: Release) -> AcceptDelivery {
-    // The forge's digest covers only the event and the body. Add the repository to keep repositories apart.
-    let digest = Sha256::new().chain_update(repo.to_string()).chain_update(delivery.digest).finalize().into();
+    let digest = digest_in(repo, &delivery);
     let event = delivery.event.for_release(release);
     AcceptDelivery { id, repo, key: delivery.key, digest, event, only_path: String::new() }
 }

@@ -16,6 +16,7 @@ mod people;
 mod polling;
 mod repos;
 mod reruns;
+mod seen_refs;
 mod server;
 mod watcher;
 

@@ -5,15 +5,17 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use clock::now;
-use cluster_state::RefMove;
-use domain::{Capability, EventKind, NewDefault, ONLY_TRIGGERS, RepoId, Timestamp};
+use cluster_state::{ClusterState, RefMove};
+use domain::{Capability, EventKind, NewDefault, ONLY_TRIGGERS, RefClass, RepoId, Timestamp};
 use forge::{Deliveries, Forge, Person};
 use forge_api::{ForgeApi, ForgeRepo, OpenPullRequest};
 use serde_json::json;
 use state_machine::{SetProtectedBranches, UpdateLinkedRepo};
 use tokio::time::Instant;
 
-use crate::comparison::{Handled, Refs, announcements, found_id, found_push, pusher_of};
+use crate::comparison::{Handled, Refs, found_id, found_push, has_many_tags, pusher_of};
+use crate::deliveries::hold_tags;
+use crate::seen_refs::announcements;
 use crate::{Error, Server};
 
 const MAX_PROTECTED_BRANCHES: usize = 1000;
@@ -47,8 +49,9 @@ impl MissedChanges {
     ) -> Result<Findings, Error> {
         let token = server.token_for(&repo.full_name).await?;
         let (api, mut findings) = (server.api(&token)?, Findings::default());
+        let before_list = server.connector.state();
         // The list goes first, so that a new branch's run knows whether it is protected.
-        let lists = match server.connector.state().release.has(Capability::RefComparison) {
+        let lists = match before_list.release.has(Capability::RefComparison) {
             true => Some(server.list_refs(api, id, repo).await),
             false => None,
         };
@@ -59,9 +62,11 @@ impl MissedChanges {
         };
         findings.listed_refs = listed.len();
         let (earlier, mut gone, mut failure) = (std::mem::take(&mut self.waiting), Vec::new(), Ok(()));
-        let finder = Finder { server, api, id, repo, listed: &listed };
+        let changes = server.connector.compare(id, &listed, &before_list).await?;
+        let holds_tags = has_many_tags(&before_list, id, &changes);
+        let finder = Finder { server, api, id, repo, listed: &listed, holds_tags };
         // Branches sort before pull requests, whose sender is found by the push.
-        for change in server.connector.compare(id, &listed).await? {
+        for change in changes {
             let since = earlier.iter().find(|(known, _)| *known == change).map(|(_, since)| *since);
             // A list of several pages can also leave a ref out, so that must be seen twice too.
             let Some(since) = since.filter(|since| since.elapsed() >= patience) else {
@@ -118,11 +123,13 @@ impl Server {
         }
         let of_requests = match &pull_requests {
             Some(all) => Vec::from_iter(all.iter().map(|one| (one.git_ref.clone(), one.commit.clone()))),
-            // If they counted as closed, all would be built again once the forge lists them.
+            // Pull requests that the forge does not list may still be open.
             None => {
-                let is_of_request =
-                    |name: &str| !name.starts_with("refs/heads/") && !name.starts_with("refs/tags/");
-                let seen = state.seen_refs_of(id).filter(|(name, _)| is_of_request(name));
+                let heads =
+                    state.ref_histories_of(id).filter_map(|(name, history)| Some((name, history.head()?)));
+                let seen = heads
+                    .chain(state.seen_refs_of(id))
+                    .filter(|(name, _)| RefClass::from_name(name) == RefClass::PullRequest);
                 seen.map(|(name, commit)| (name.to_string(), commit.to_string())).collect()
             }
         };
@@ -140,6 +147,7 @@ struct Finder<'a> {
     id: RepoId,
     repo: &'a ForgeRepo,
     listed: &'a Refs,
+    holds_tags: bool,
 }
 
 impl Finder<'_> {
@@ -158,9 +166,17 @@ impl Finder<'_> {
                 pusher => Some(found_push(&change, pusher)),
             },
         };
-        let Some(event) = event else {
+        let Some(mut event) = event else {
             return connector.record_moves(self.id, &[change]).await.map(|()| Handled::ByJob);
         };
+        // The list of pull requests can be ahead of the branches, whose push names the pusher.
+        let has_own_branch = request.is_some_and(|one| one.description["head"]["repo"]["id"] == self.repo.id);
+        if has_own_branch && event.sender.login.is_empty() && since.elapsed() < PUSHER_PATIENCE {
+            return Ok(Handled::AwaitsPusher);
+        }
+        if self.holds_tags {
+            hold_tags(&mut event);
+        }
         connector.build_move(self.id, change, event).await
     }
 
@@ -176,15 +192,13 @@ impl Finder<'_> {
         let is_own = description["head"]["repo"]["id"] == repo.id;
         let [branch, base] =
             ["head", "base"].map(|side| format!("refs/heads/{}", text(&description[side]["ref"])));
-        let is_push = |one: &&domain::Delivery| {
-            is_own && one.event.git_ref == branch && one.event.commit == request.commit
-        };
-        let sender = match (&change.from, announcements(&state, self.id).into_iter().rfind(is_push)) {
+        let push = find_branch_push(&state, self.id, &branch, &request.commit).filter(|_| is_own);
+        let sender = match (&change.from, push) {
             (None, _) => {
                 Person::new(&text(&description["user"]["login"]), &text(&description["user"]["name"]))
             }
-            (Some(_), Some(push)) if *push.only_path == *ONLY_TRIGGERS => return Ok(None),
-            (Some(_), Some(push)) => Person::new(&push.event.sender, ""),
+            (Some(_), Some(push)) if push.is_by_job => return Ok(None),
+            (Some(_), Some(push)) => push.pusher,
             (Some(_), None) => match description["head"]["repo"]["full_name"].as_str() {
                 Some(source) => pusher_of(&branch, self.api.pusher(source, &branch, &request.commit).await?),
                 // Anybody with access to the fork may have pushed.
@@ -221,9 +235,43 @@ impl Finder<'_> {
         for one in event.all.iter_mut().filter(|one| one.event.kind == EventKind::PullRequest) {
             one.event.git_ref.clone_from(&request.git_ref);
         }
-        event.fork_owner.take_if(|_| sender.login.is_empty());
         Ok(Some(event))
     }
+}
+
+/// The push that has brought a commit to a pull request's branch.
+struct BranchPush {
+    pusher: Person,
+    is_by_job: bool,
+}
+
+fn find_branch_push(state: &ClusterState, repo: RepoId, branch: &str, commit: &str) -> Option<BranchPush> {
+    if state.release.has(Capability::RefHistory) {
+        let step = state.push_of(repo, branch, commit)?;
+        return Some(BranchPush { pusher: Person::new(&step.pusher, ""), is_by_job: step.is_by_job });
+    }
+    let push = announcements(state, repo)
+        .into_iter()
+        .rfind(|one| one.event.git_ref == branch && one.event.commit == commit)?;
+    Some(BranchPush {
+        pusher: Person::new(&push.event.sender, ""),
+        is_by_job: *push.only_path == *ONLY_TRIGGERS,
+    })
+}
+
+/// Drops the pushes that add nothing: neither a move nor its pusher.
+fn retain_news(state: &ClusterState, repo: RepoId, pushes: &mut Vec<forge::Delivery>) {
+    pushes.retain(|push| state.push_of(repo, &push.event.git_ref, &push.event.commit).is_none());
+    if pushes.is_empty() {
+        return;
+    }
+    // The feed of a busy branch can reach further back than its history.
+    let has_histories = state.release.has(Capability::RefHistory);
+    let complete =
+        announcements(state, repo).into_iter().filter(|one| !has_histories || !one.event.lacks_pusher());
+    let arrived: HashSet<_> =
+        complete.map(|one| (one.event.git_ref.clone(), one.event.commit.clone())).collect();
+    pushes.retain(|push| !arrived.contains(&(push.event.git_ref.clone(), push.event.commit.clone())));
 }
 
 async fn read_feed(
@@ -245,14 +293,17 @@ async fn read_feed(
     findings.has_recent_change = pushes.len() < all;
     let Some(until) = pushes.last().map(|push| Timestamp(push.at_seconds * 1000)) else { return Ok(()) };
     let state = connector.state();
-    let arrived: HashSet<_> =
-        announcements(&state, id).iter().map(|one| (&one.event.git_ref, &one.event.commit)).collect();
+    let mut pushes = Vec::from_iter(pushes.into_iter().map(|push| push.delivery));
+    retain_news(&state, id, &mut pushes);
+    let holds_tags = state.are_many_tags(id, pushes.iter().map(|push| push.event.git_ref.as_str()));
     for push in pushes {
-        if !arrived.contains(&(&push.delivery.event.git_ref, &push.delivery.event.commit)) {
-            findings.built = Some(push.delivery.event.git_ref.clone());
-            for command in connector.admit(id, push.delivery.into()).await?.commands() {
-                connector.commit(command).await?;
-            }
+        findings.built = Some(push.event.git_ref.clone());
+        let mut reported = Deliveries::from(push);
+        if holds_tags {
+            hold_tags(&mut reported);
+        }
+        for command in connector.admit(id, reported).await?.commands() {
+            connector.commit(command).await?;
         }
     }
     let update = UpdateLinkedRepo {

@@ -1,9 +1,13 @@
 //! Asks the git server of a repository without webhooks for its changes.
 
+use std::collections::BTreeMap;
+
+use cluster_state::ClusterState;
 use domain::{Capability, ContactKind, RepoId};
 use git::{CredentialCheckError, Mirrors};
 
-use crate::comparison::found_push;
+use crate::comparison::{found_push, has_many_tags};
+use crate::deliveries::hold_tags;
 use crate::{Connector, Error};
 
 impl Connector {
@@ -42,11 +46,26 @@ impl Connector {
                 self.read_triggers(id, git_ref.clone(), commit.clone()).await?;
             }
         }
+        self.poll_list(id, &listed, &state).await
+    }
+
+    /// Builds what a list of branches and tags shows to have changed. `earlier` is the state from before the list was
+    /// asked for.
+    pub async fn poll_list(
+        &self,
+        id: RepoId,
+        listed: &BTreeMap<String, String>,
+        earlier: &ClusterState,
+    ) -> Result<(), Error> {
         let (gone, pushed): (Vec<_>, Vec<_>) =
-            self.compare(id, &listed).await?.into_iter().partition(|one| one.to.is_none());
+            self.compare(id, listed, earlier).await?.into_iter().partition(|one| one.to.is_none());
         self.record_moves(id, &gone).await?;
+        let holds_tags = has_many_tags(earlier, id, &pushed);
         for change in pushed {
-            let push = found_push(&change, None);
+            let mut push = found_push(&change, None);
+            if holds_tags {
+                hold_tags(&mut push);
+            }
             self.build_move(id, change, push).await?;
         }
         self.end_catching_up(id).await

@@ -102,7 +102,9 @@ impl Server {
         if state.release.has(Capability::RefComparison) && !state.has_seen_all_refs(id) {
             let first_list = async {
                 let token = self.token_for(&repo.full_name).await?;
-                self.connector.compare(id, &self.list_refs(self.api(&token)?, id, repo).await?.0).await
+                self.connector
+                    .compare(id, &self.list_refs(self.api(&token)?, id, repo).await?.0, &state)
+                    .await
             };
             if let Err(error) = first_list.await {
                 tracing::debug!(%error, "cannot list the refs of a new repository; the leader will");

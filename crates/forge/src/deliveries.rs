@@ -26,12 +26,21 @@ pub struct Deliveries {
     pub sender: Person,
     /// The user or organisation that has the fork, if the webhook is about a pull request from one.
     pub fork_owner: Option<String>,
+    /// The branches and tags that were deleted, each with its last commit if the forge names it.
+    pub deleted: Vec<RefChange>,
 }
 
 impl From<Delivery> for Deliveries {
     fn from(delivery: Delivery) -> Self {
         let sender = Person::new(&delivery.event.sender, "");
-        Self { all: vec![delivery], implied: Vec::new(), no_runs: Vec::new(), sender, fork_owner: None }
+        Self {
+            all: vec![delivery],
+            implied: Vec::new(),
+            no_runs: Vec::new(),
+            sender,
+            fork_owner: None,
+            deleted: Vec::new(),
+        }
     }
 }
 
@@ -95,7 +104,18 @@ impl Webhook {
             let event = self.implied_event(what);
             implied.extend(event.map(|event| self.delivery(self.events.len() + index, what, event)));
         }
-        Deliveries { all, implied, no_runs, sender: self.sender.clone(), fork_owner: self.fork_owner() }
+        let deleted = Vec::from_iter(self.events.iter().filter_map(|what| match what {
+            ParsedEvent::Event(Event::Deleted(change)) => Some(change.clone()),
+            _ => None,
+        }));
+        Deliveries {
+            all,
+            implied,
+            no_runs,
+            sender: self.sender.clone(),
+            fork_owner: self.fork_owner(),
+            deleted,
+        }
     }
 
     fn fork_owner(&self) -> Option<String> {

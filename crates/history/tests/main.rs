@@ -68,6 +68,7 @@ fn state_with_runs() -> ClusterState {
             runs: vec![NewRun::failed(RunId(id), pick(&PATHS, id / 3).to_owned(), "invalid".to_owned())],
             reason: String::new(),
             triggers: None,
+            finding: Default::default(),
             numbers_from: None,
             merge: None.into(),
             verified: None.into(),

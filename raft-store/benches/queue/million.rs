@@ -179,6 +179,7 @@ async fn push(store: &Store, load: Load, number: usize) -> Result {
         runs: vec![jobs::new_run(load.jobs_per_run.min(load.jobs - number * load.jobs_per_run))],
         reason: String::new(),
         triggers: None,
+        finding: Default::default(),
         numbers_from: None,
         merge: None.into(),
         verified: None.into(),

@@ -220,6 +220,7 @@ fn underway(node: NodeId, next: u64) -> Vec<Command> {
             payload: String::new(),
             runs: vec![failed],
             triggers: None,
+            finding: Default::default(),
             numbers_from: None,
             reason: String::new(),
             merge: None.into(),

@@ -56,6 +56,7 @@ fn event() -> Event {
         verified: None.into(),
         trial: None.into(),
         is_from_member: false.into(),
+        ref_move: None.into(),
     }
 }
 
@@ -211,6 +212,7 @@ fn first_commands() -> Result<Vec<Command>> {
             payload: String::new(),
             runs: vec![new_run()],
             triggers: Some(triggers()),
+            finding: Default::default(),
             numbers_from: Some(3),
             reason: String::new(),
             merge: None.into(),

@@ -154,6 +154,7 @@ impl Past {
             runs,
             reason: String::new(),
             triggers: None,
+            finding: Default::default(),
             numbers_from: None,
             merge: None.into(),
             verified: verified.into(),

@@ -60,6 +60,7 @@ impl Year {
             runs: vec![NewRun { path: "ci.yml".to_owned(), ..new }],
             reason: String::new(),
             triggers: None,
+            finding: Default::default(),
             numbers_from: None,
             merge: None.into(),
             verified: None.into(),

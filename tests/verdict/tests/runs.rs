@@ -161,6 +161,7 @@ impl World {
             runs: vec![if has_conflict { run.into_failed("conflict".to_owned()) } else { run }],
             reason: String::new(),
             triggers: Some(Triggers { git_ref: MAIN.to_owned(), follows, ..Triggers::default() }),
+            finding: Default::default(),
             numbers_from: None,
             merge: event.merge.clone(),
             verified: Some(Arc::new(verified)).into(),

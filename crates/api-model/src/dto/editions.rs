@@ -178,6 +178,15 @@ fn describe(default: NewDefault) -> &'static str {
         NewDefault::PullRequestBranches => {
             "the filter `branch` also finds the runs of that branch's pull requests"
         }
+        NewDefault::ManyTagsWait => {
+            "if more than three tags are pushed at once, their runs wait for approval"
+        }
+        NewDefault::QuietReturningRefs => {
+            "a webhook starts no run for a deleted branch or tag that returns at its commit"
+        }
+        NewDefault::FiltersSeeSkippedPushes => {
+            "path filters also see the changes of earlier pushes that were skipped"
+        }
         NewDefault::VolumeEviction => "unused volumes are removed under the disk budget",
         NewDefault::WarmContainers => "jobs may start in warm containers",
         NewDefault::ProxyFirst => {

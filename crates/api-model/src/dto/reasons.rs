@@ -58,6 +58,12 @@ fn hold_reason(state: &ClusterState, hold: HoldReason, id: JobId, job: &Job) -> 
                 common::text::rfc3339(until.map_or(0, |at| at.0))
             )
         }
+        HoldReason::Approval if state.runs.get(&id.run).is_some_and(|run| run.event.is_among_many_tags()) => {
+            format!(
+                "many tags were pushed at once, so its run waits for approval: troupe run approve {}",
+                id.run
+            )
+        }
         HoldReason::Approval => format!("{}: troupe run approve {}", hold.as_str(), id.run),
         HoldReason::Review if state.is_risky_repeat(id) => {
             format!(

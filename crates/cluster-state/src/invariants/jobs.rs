@@ -237,7 +237,15 @@ fn has_only_lost_output(before: &domain::Attempt, now: &domain::Attempt, is_log_
     expected == *now && now.artifacts.iter().all(|file| before.artifacts.contains(file))
 }
 
+fn has_only_learned_pusher(before: &domain::Run, now: &domain::Run) -> bool {
+    let mut without = now.clone();
+    let kind = std::sync::Arc::make_mut(&mut without.kind);
+    std::sync::Arc::make_mut(&mut kind.event).sender.clear();
+    without == *before
+}
+
 /// J-2: a finished job, attempt or run never changes, although it or its output may be removed.
+/// A run may still learn its pusher.
 pub(super) fn finished_never_changes(before: &ClusterState, after: &ClusterState) -> Check {
     for (id, job) in before.jobs.iter().filter(|(_, job)| job.outcome().is_some()) {
         if after.jobs.get(id).is_some_and(|now| now != job) {
@@ -257,7 +265,7 @@ pub(super) fn finished_never_changes(before: &ClusterState, after: &ClusterState
         }
     }
     for (id, run) in before.runs.iter().filter(|(_, run)| run.outcome.is_some()) {
-        if after.runs.get(id).is_some_and(|now| now != run) {
+        if after.runs.get(id).is_some_and(|now| now != run && !has_only_learned_pusher(run, now)) {
             return violation("J-2", format!("run {id} had ended {:?}", run.outcome));
         }
     }

@@ -5,6 +5,18 @@ use domain::{DeliveryState, limits};
 use super::{Check, violation};
 use crate::{ClusterState, Owner};
 
+/// B-1: a ref remembers a bounded number of moves, and each of their deliveries once.
+pub(super) fn ref_histories_are_bounded(state: &ClusterState) -> Check {
+    for ((_, name), history) in state.ref_histories.iter() {
+        let deliveries = Vec::from_iter(history.steps.iter().filter_map(|step| step.delivery));
+        let has_repeat = deliveries.iter().enumerate().any(|(index, id)| deliveries[..index].contains(id));
+        if has_repeat || history.steps.len() > domain::MAX_REF_STEPS {
+            return violation("B-1", format!("{name} has the moves {:?}", history.steps));
+        }
+    }
+    Ok(())
+}
+
 /// T-1: related tables are consistent. For example, every job has a specification.
 pub(super) fn tables_agree(state: &ClusterState) -> Check {
     let attempts: usize = state.jobs.iter().map(|(_, job)| usize::from(job.attempts)).sum();

@@ -71,8 +71,20 @@ impl Delivery {
     /// Returns false for a delivery that only reads the triggers, unless it stands for the push of a job.
     #[must_use]
     pub fn announces_commit(&self) -> bool {
-        self.only_path.is_empty() || *self.only_path == *ONLY_TRIGGERS && !self.event.sender.is_empty()
+        announces_commit(&self.event, &self.only_path)
     }
+
+    /// Returns whether the delivery belongs in its ref's history.
+    #[must_use]
+    pub fn moves_ref(&self) -> bool {
+        self.event.moves_ref() && self.announces_commit()
+    }
+}
+
+/// Like [`Delivery::announces_commit`], for a delivery that is not accepted yet.
+#[must_use]
+pub fn announces_commit(event: &Event, only_path: &str) -> bool {
+    only_path.is_empty() || only_path == ONLY_TRIGGERS && !event.sender.is_empty()
 }
 
 /// What a stored delivery key or idempotency key points to.

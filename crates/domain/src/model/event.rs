@@ -43,6 +43,18 @@ pub struct Event {
     pub trial: SinceFormat<3, Option<Arc<Trial>>>,
     /// If true, the forge lets both the fork's owner and the sender push to this repository.
     pub is_from_member: SinceFormat<4, bool>,
+    /// Set if the event creates its ref, or gives a pull request a commit. Other pushes need none.
+    pub ref_move: SinceFormat<5, Option<Arc<MoveFacts>>>,
+}
+
+/// What the state machine must know about the move of a ref, and cannot read from a payload.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct MoveFacts {
+    /// The full name of a pull request's branch. Empty for a fork, and for a push.
+    pub branch: String,
+    pub is_reopening: bool,
+    /// If true, the event's runs wait for an approval.
+    pub is_among_many_tags: bool,
 }
 
 /// The commit that merges a pull request into its base.
@@ -96,6 +108,7 @@ impl PartialEq for Event {
             verified,
             trial,
             is_from_member,
+            ref_move,
         } = other;
         self.kind == *kind
             && same(&self.git_ref, git_ref)
@@ -112,6 +125,7 @@ impl PartialEq for Event {
             && self.verified == *verified
             && self.trial == *trial
             && self.is_from_member == *is_from_member
+            && self.ref_move == *ref_move
     }
 }
 
@@ -236,6 +250,7 @@ impl Event {
             verified: SinceFormat::default(),
             trial: SinceFormat::default(),
             is_from_member: SinceFormat::default(),
+            ref_move: SinceFormat::default(),
         }
     }
 

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use cluster_state::ClusterState;
-use domain::{Delivery, DeliveryId, Event, Fence, NewRun, RepoId, Timestamp};
+use domain::{Capability, Delivery, DeliveryId, Event, Fence, MoveFinding, NewRun, RepoId, Timestamp};
 use state_machine::Command;
 
 use super::failure::{self, ExpansionError, FailureAction};
-use super::runs::{CreatedRuns, ExpansionInputs, next_run_number};
+use super::runs::{CreatedRuns, ExpansionInputs, Workflows, next_run_number};
 
 pub(super) async fn expansion_command(
     delivery: DeliveryId,
@@ -16,7 +16,8 @@ pub(super) async fn expansion_command(
     state: &Arc<ClusterState>,
     repo: RepoId,
 ) -> Result<Command, ExpansionError> {
-    let ExpansionInputs { event, workflows, triggers } = read.as_ref().map_err(ExpansionError::clone)?;
+    let ExpansionInputs { event, workflows, triggers, is_late } =
+        read.as_ref().map_err(ExpansionError::clone)?;
     let CreatedRuns { mut runs, reason, uses_run_numbers } = workflows.create_runs(state, repo).await?;
     runs.iter_mut().for_each(|run| state.estimate_paths(repo, run));
     Ok(Command::from(state_machine::ExpandDelivery {
@@ -28,10 +29,20 @@ pub(super) async fn expansion_command(
         runs,
         reason,
         triggers: triggers.clone().map(|triggers| triggers.for_release(state.release)),
+        finding: move_finding(state, workflows, *is_late).into(),
         numbers_from: uses_run_numbers.then(|| next_run_number(state, repo)),
         merge: event.merge.clone(),
         verified: event.verified.clone(),
     }))
+}
+
+fn move_finding(state: &ClusterState, workflows: &Workflows, is_late: bool) -> MoveFinding {
+    match workflows {
+        _ if !state.release.has(Capability::RefHistory) => MoveFinding::default(),
+        _ if is_late => MoveFinding::Late,
+        Workflows::Files(_) => MoveFinding::Filtered,
+        _ => MoveFinding::Skipped,
+    }
 }
 
 /// Builds the command that closes a delivery whose expansion failed. Returns `Err` with the reason if the
@@ -58,6 +69,7 @@ pub(super) fn failure_command(
         runs,
         reason,
         triggers: None,
+        finding: Default::default(),
         numbers_from: None,
         merge: None.into(),
         verified: None.into(),
@@ -92,6 +104,7 @@ pub(super) fn single_run_fallback(command: &Command) -> Option<impl FnOnce(NewRu
             runs: vec![run],
             reason: String::new(),
             triggers: None,
+            finding: Default::default(),
             numbers_from: None,
             merge: None.into(),
             verified,

@@ -12,6 +12,7 @@ use workflow::model::PinResult;
 use workflow::{Remote, local_directory};
 
 use super::failure::ExpansionError;
+use super::filter_range::FilterRange;
 use super::pins::ActionPins;
 use crate::isolation::tasks::{Repository, WorkflowFiles};
 
@@ -29,6 +30,7 @@ pub(super) struct CommitFiles {
     changed: OnceLock<Option<Vec<String>>>,
     /// The pull request's head, if it differs from the event's commit. Used to list the changed paths.
     head: Option<Source>,
+    range: FilterRange,
     runtime: Handle,
 }
 
@@ -54,8 +56,13 @@ impl CommitFiles {
             file_cache: read,
             changed,
             head,
+            range: FilterRange::Event,
             runtime: Handle::current(),
         }
+    }
+
+    pub(super) fn with_range(self, range: FilterRange) -> Self {
+        Self { range, ..self }
     }
 
     /// Returns the temporary error, if any, that kept an action or a file from being read.
@@ -80,13 +87,7 @@ impl CommitFiles {
             let head = match (event.kind, &self.head) {
                 (_, Some(head)) => self.mirrors.ensure_commit(head).await?.commit,
                 (EventKind::PullRequest, None) => event.commit.clone(),
-                _ => {
-                    return self
-                        .mirrors
-                        .changed_paths(self.repo, &event.before, &event.commit)
-                        .await
-                        .map(Some);
-                }
+                _ => return self.range.changed_paths(&self.mirrors, self.repo, event).await,
             };
             let bases = super::merging::base_candidates(event);
             let bases = Vec::from_iter(bases.iter().map(String::as_str));

@@ -10,6 +10,7 @@ mod commands;
 mod commit_files;
 mod expand;
 mod failure;
+mod filter_range;
 mod merging;
 mod out_of_order;
 mod payloads;

@@ -6,7 +6,8 @@ use std::time::Instant;
 use cluster_state::ClusterState;
 use common::text::shorten;
 use domain::{
-    Capability, Delivery, Event, EventKind, MAX_CHAIN_LENGTH, ONLY_TRIGGERS, Repo, Triggers, VerifiedFacts,
+    Capability, Delivery, Event, EventKind, MAX_CHAIN_LENGTH, MAX_TAGS_AT_ONCE, ONLY_TRIGGERS, RefStep, Repo,
+    Triggers, VerifiedFacts,
 };
 use git::{CloneUrl, Error, Mirrors, Source};
 use serde_json::json;
@@ -15,6 +16,7 @@ use workflow::contexts::RunFacts;
 
 use super::commit_files::CommitFiles;
 use super::failure::{ExpansionError, failed_run};
+use super::filter_range::FilterRange;
 use super::pins::ActionPins;
 use super::runs::{ExpansionInputs, WorkflowSet, Workflows};
 use super::sources::WorkflowSources;
@@ -61,6 +63,17 @@ struct WorkflowOrigin {
     conflict: Option<String>,
 }
 
+/// When an event has arrived, compared with the other moves of its ref.
+enum Arrival {
+    InOrder,
+    /// After a newer commit that nothing has built. Or somebody asks for an old commit.
+    Late,
+    /// After a newer commit whose runs cover it.
+    Outdated {
+        newer: String,
+    },
+}
+
 impl DeliveryReader<'_> {
     async fn read(&self) -> Result<ExpansionInputs, ExpansionError> {
         let Self { state, sources, mirrors, delivery, repo, since, .. } = *self;
@@ -77,8 +90,19 @@ impl DeliveryReader<'_> {
             false => subject::resolve(mirrors, &event, source, since).await?,
         };
         event.commit = commit;
-        if let Some(why) = self.why_outdated(&event).await? {
-            return Ok(ExpansionInputs { event, workflows: Workflows::Skipped(why), triggers: None });
+        let arrival = self.check_order(&event).await?;
+        let is_late = !matches!(arrival, Arrival::InOrder);
+        if let Arrival::Outdated { newer } = arrival {
+            let why = format!(
+                "the forge sent it late: {newer}, pushed to {} after it, arrived first",
+                event.git_ref
+            );
+            return Ok(ExpansionInputs {
+                event,
+                workflows: Workflows::Skipped(why),
+                triggers: None,
+                is_late,
+            });
         }
         let warning = self.complete_ref_and_payload(&mut event, git_ref);
         self.add_head_commit(&mut event).await?;
@@ -113,7 +137,7 @@ impl DeliveryReader<'_> {
             // Trying again would not help, so create a failed run that the person who pushed can see.
             Err(Error::TooLarge { path, why }) => {
                 let workflows = Workflows::Unusable(failed_run(&path, &why).into());
-                return Ok(ExpansionInputs { event, workflows, triggers: None });
+                return Ok(ExpansionInputs { event, workflows, triggers: None, is_late });
             }
             read => read?,
         };
@@ -126,15 +150,17 @@ impl DeliveryReader<'_> {
         if *delivery.only_path == *ONLY_TRIGGERS {
             let why = "it only read the workflows: the repository was enabled, or a job's token has pushed"
                 .to_owned();
-            return Ok(ExpansionInputs { event, workflows: Workflows::Skipped(why), triggers });
+            return Ok(ExpansionInputs { event, workflows: Workflows::Skipped(why), triggers, is_late });
         }
         if let Some(why) = self.why_skipped(&event).await? {
-            return Ok(ExpansionInputs { event, workflows: Workflows::Skipped(why), triggers });
+            return Ok(ExpansionInputs { event, workflows: Workflows::Skipped(why), triggers, is_late });
         }
         // A wrong name or input says nothing about the commit, so it gets neither a run nor a status.
         let event = match self.fill_inputs(&event, &files).await? {
             Ok(event) => event,
-            Err(why) => return Ok(ExpansionInputs { event, workflows: Workflows::Skipped(why), triggers }),
+            Err(why) => {
+                return Ok(ExpansionInputs { event, workflows: Workflows::Skipped(why), triggers, is_late });
+            }
         };
         let task = self.expand_task(event, files, &default_ref);
         let event = task.event.clone();
@@ -161,12 +187,18 @@ impl DeliveryReader<'_> {
                  same sender, and each began while the one before it had credentials"
             )
         });
-        let warnings =
-            warning.into_iter().chain(of_chain).map(|text| (None, text)).chain(unknown_ids).collect();
-        let (commit_files, isolation) = (Arc::new(commit_files), sources.isolation.clone());
+        let of_tags = event.is_among_many_tags().then(|| {
+            format!(
+                "this run waits for approval, because more than {MAX_TAGS_AT_ONCE} tags were pushed at once"
+            )
+        });
+        let range = FilterRange::find(state, mirrors, delivery, &default_ref).await;
+        let of_all = warning.into_iter().chain(of_chain).chain(of_tags).map(|text| (None, text));
+        let warnings = of_all.chain(unknown_ids).chain(range.warnings(&task.files)).collect();
+        let (commit_files, isolation) = (Arc::new(commit_files.with_range(range)), sources.isolation.clone());
         let files =
             WorkflowSet { task, commit_files, isolation, conflict, warnings, _reservation: reservation };
-        Ok(ExpansionInputs { event, workflows: Workflows::Files(files.into()), triggers })
+        Ok(ExpansionInputs { event, workflows: Workflows::Files(files.into()), triggers, is_late })
     }
 
     fn source(&self, git_ref: &str, commit: &str) -> Source {
@@ -186,19 +218,53 @@ impl DeliveryReader<'_> {
         Ok(self.mirrors.resolve_ref(&self.source(git_ref, ""), self.since).await?.commit)
     }
 
-    /// Returns a skip reason if a later push to the same ref was delivered before this event.
-    async fn why_outdated(&self, event: &Event) -> Result<Option<String>, Error> {
+    /// Asks git whether a later move of the same ref was reported before this event.
+    async fn check_order(&self, event: &Event) -> Result<Arrival, Error> {
+        if let Some(steps) = self.state.possibly_newer_steps(self.delivery) {
+            return self.compare_with_steps(event, steps).await;
+        }
         let Event { git_ref, commit, .. } = event;
         for later in out_of_order::possibly_newer_commits(self.state, self.delivery, commit) {
-            if self.mirrors.history_contains(self.delivery.repo, later, commit).await {
-                // The event is not outdated if a force push has moved the branch back to this commit.
-                let is_outdated = self.current_commit(git_ref).await? != *commit;
-                return Ok(is_outdated.then(|| {
-                    format!("the forge sent it late: {later}, pushed to {git_ref} after it, arrived first")
-                }));
+            // The event is not outdated if a force push has moved the branch back to this commit.
+            if self.mirrors.history_contains(self.delivery.repo, later, commit).await
+                && self.current_commit(git_ref).await? != *commit
+            {
+                return Ok(Arrival::Outdated { newer: later.to_owned() });
             }
         }
-        Ok(None)
+        Ok(Arrival::InOrder)
+    }
+
+    async fn compare_with_steps(&self, event: &Event, steps: Vec<&RefStep>) -> Result<Arrival, Error> {
+        let Self { mirrors, delivery, .. } = *self;
+        let mut arrival = Arrival::InOrder;
+        if steps.is_empty() {
+            return Ok(arrival);
+        }
+        // This fetch also brings the newer commits into a mirror that lacks them.
+        let tip = match self.current_commit(&event.git_ref).await {
+            Ok(tip) if tip == event.commit => return Ok(arrival),
+            Ok(tip) => tip,
+            // Some forges have no refs for pull requests.
+            Err(Error::NoSuchCommit { .. }) => event.commit.clone(),
+            Err(error) => return Err(error),
+        };
+        let is_pushed_over = event.kind == EventKind::Push
+            && !mirrors.history_contains(delivery.repo, &tip, &event.commit).await;
+        for step in steps {
+            let is_newer = mirrors.history_contains(delivery.repo, &step.commit, &event.commit).await
+                || is_pushed_over && mirrors.history_contains(delivery.repo, &tip, &step.commit).await;
+            if !is_newer {
+                continue;
+            }
+            // Only a webhook or a feed can bring an old move that still needs its runs. A list is just stale.
+            let is_built = step.delivery.is_some() && !step.is_by_job;
+            if is_built && !event.is_build_request() || payloads::of_found_push(event).is_some() {
+                return Ok(Arrival::Outdated { newer: step.commit.to_string() });
+            }
+            arrival = Arrival::Late;
+        }
+        Ok(arrival)
     }
 
     /// Returns a skip reason if the commit message contains a marker such as `[skip ci]`.

@@ -20,6 +20,8 @@ pub(super) struct ExpansionInputs {
     pub(super) event: Event,
     pub(super) workflows: Workflows,
     pub(super) triggers: Option<Triggers>,
+    /// Whether a newer commit of the ref was reported first.
+    pub(super) is_late: bool,
 }
 
 pub(super) enum Workflows {

@@ -158,6 +158,7 @@ fn push_two_jobs(cluster: &Cluster) {
         runs,
         reason,
         triggers,
+        finding: Default::default(),
         numbers_from,
         merge: None.into(),
         verified: None.into(),

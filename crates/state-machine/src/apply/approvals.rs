@@ -65,7 +65,11 @@ impl ApplyContext<'_> {
         if waiting.len() >= limits::MAX_UNAPPROVED
             && let Some(first) = waiting.first().copied()
         {
-            self.cancel_jobs(first, true, "too many runs of forks wait for approval");
+            let why = match self.state.runs.get(&first).is_some_and(|run| run.event.is_among_many_tags()) {
+                true => "too many runs wait for approval",
+                false => "too many runs of forks wait for approval",
+            };
+            self.cancel_jobs(first, true, why);
             self.runs_to_settle.push(first);
         }
     }

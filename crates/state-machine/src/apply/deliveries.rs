@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use cluster_state::{Owner, found_key};
 use domain::{
-    Capability, ContactKind, Delivery, DeliveryId, DeliveryState, Event, EventKind, KeyTarget,
-    RECOVERED_PUSH, Refusal, Release, Reply, RepoId, Right, SinceFormat, Subject, TokenId, invalid, limits,
-    not_found, shared_str,
+    Capability, ContactKind, Delivery, DeliveryId, DeliveryState, Event, EventKind, KeyTarget, MoveNews,
+    MoveSource, NewDefault, RECOVERED_PUSH, RefPresence, Refusal, Release, Reply, RepoId, Right, SinceFormat,
+    Subject, TokenId, announces_commit, invalid, limits, not_found, shared_str,
 };
 use serde::{Deserialize, Serialize};
 
@@ -17,6 +17,9 @@ use crate::{Authority, Effect};
 
 /// How long after a push was recovered its late webhook counts as a duplicate, before release 0.4.
 const LATE_WEBHOOK_MILLIS: u64 = 10 * 60 * 1000;
+
+const RETURNED: &str =
+    "the ref is back at the commit where it was deleted; rerun or dispatch a workflow to build it again";
 
 /// Accepts a verified webhook or a dispatch. If `key` or `digest` is known, the reply names the earlier
 /// delivery.
@@ -38,7 +41,9 @@ impl ApplyCommand for AcceptDelivery {
     const ADDS_WORK: bool = true;
 
     fn since(&self) -> Release {
-        if *self.event.is_from_member {
+        if self.event.ref_move.is_some() {
+            Capability::RefHistory.release()
+        } else if *self.event.is_from_member {
             Capability::EventOrigins.release()
         } else if self.event.whole.is_empty() {
             self.event.kind.since()
@@ -60,11 +65,19 @@ impl ApplyCommand for AcceptDelivery {
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
-        let Self { id, repo, ref key, digest, ref event, ref only_path } = *self;
-        if !context.state.repos.contains(&repo) {
-            return Err(not_found("repository", repo));
-        }
-        context.state.check_active(Some(repo), "a new run")?;
+        let source =
+            if self.is_recovered() { MoveSource::Feed } else { MoveSource::from_digest(&self.digest) };
+        self.accept(context, source)
+    }
+}
+
+impl AcceptDelivery {
+    fn is_recovered(&self) -> bool {
+        self.key.split_once(':').is_some_and(|(_, id)| id.starts_with(RECOVERED_PUSH))
+    }
+
+    fn check_event(&self) -> Result<(), Refusal> {
+        let Self { key, event, .. } = self;
         if event.is_trial() {
             return Err(invalid("event", "a trial needs its changes"));
         }
@@ -89,6 +102,16 @@ impl ApplyCommand for AcceptDelivery {
             );
             return Err(invalid("payload", why));
         }
+        Ok(())
+    }
+
+    pub(super) fn accept(&self, context: &mut ApplyContext<'_>, source: MoveSource) -> ApplyResult {
+        let Self { id, repo, ref key, digest, ref event, ref only_path } = *self;
+        if !context.state.repos.contains(&repo) {
+            return Err(not_found("repository", repo));
+        }
+        context.state.check_active(Some(repo), "a new run")?;
+        self.check_event()?;
         let by_id: Arc<str> = format!("delivery:{repo}:{key}").into();
         let by_body: Arc<str> = format!("body:{repo}:{}", hex(&digest)).into();
         let by_ref: Arc<str> = format!("ref:{repo}:{}", event.git_ref).into();
@@ -99,39 +122,54 @@ impl ApplyCommand for AcceptDelivery {
             }
             return Ok(Reply::Delivery { id: known, duplicate: true });
         }
+        let has_histories = context.has(Capability::RefHistory);
         if let Some((known, _)) = context.find_delivery_by_key(&by_body) {
-            if !context.continues_last_push(known, &by_ref, event) {
+            let is_new = match has_histories {
+                true => {
+                    source == MoveSource::List
+                        || context
+                            .state
+                            .ref_history(repo, &event.git_ref)
+                            .is_some_and(|one| event.kind == EventKind::Push && one.is_continued_by(event))
+                }
+                false => context.continues_last_push(known, &by_ref, event),
+            };
+            if !is_new {
                 return Ok(Reply::Delivery { id: known, duplicate: true });
             }
             context.release_key(&by_body, known);
         }
-        let is_recovered = key.split_once(':').is_some_and(|(_, id)| id.starts_with(RECOVERED_PUSH));
-        // The webhook may have arrived since the proposer looked.
-        if let Some(known) = context
-            .last_push_if_same(&by_ref, event)
-            .filter(|_| is_recovered && context.has(Capability::RefComparison))
-        {
-            return Ok(Reply::Delivery { id: known, duplicate: true });
+        let is_recovered = self.is_recovered();
+        let news = (has_histories && event.moves_ref() && announces_commit(event, only_path)).then(|| {
+            context
+                .state
+                .ref_history(repo, &event.git_ref)
+                .map_or(MoveNews::Move, |one| one.classify(event, source))
+        });
+        if let Some(MoveNews::Repeat { step, delivery }) = news {
+            context.record_repeat(repo, event, step, source);
+            return Ok(Reply::Delivery { id: delivery, duplicate: true });
         }
         let by_commit = found_key(repo, &event.git_ref, &event.commit);
-        if let Some(known) = context.find_recovered_push(&by_commit)
-            && event.kind == EventKind::Push
-            && !context.continues_last_push(known, &by_ref, event)
-        {
+        if !has_histories && let Some(known) = context.find_push_by_keys(self, &by_ref, &by_commit) {
             return Ok(Reply::Delivery { id: known, duplicate: true });
         }
         if context.state.deliveries.contains(&id) {
             return Err(Refusal::AlreadyDone { what: format!("accepting the delivery {id}") });
         }
         let by_id = Some(by_id).filter(|_| !key.is_empty());
-        let by_ref = Some(by_ref).filter(|_| event.kind == EventKind::Push);
-        let by_commit = Some(by_commit).filter(|_| is_recovered && context.has(Capability::RecoveredPushes));
+        let by_ref = Some(by_ref).filter(|_| !has_histories && event.kind == EventKind::Push);
+        let by_commit = Some(by_commit)
+            .filter(|_| !has_histories && is_recovered && context.has(Capability::RecoveredPushes));
         for key in [Some(by_body), by_id, by_ref, by_commit].into_iter().flatten() {
             context.remember_key(key, KeyTarget::Delivery(id), digest);
         }
         context.put_delivery(id, repo, context.token, event.clone(), only_path);
         if is_recovered && context.state.is_catching_up(repo) {
             mark_as_possible_repeat(context.state, id);
+        }
+        if let Some(news) = news {
+            context.record_news(id, news, source);
         }
         let is_webhook = self.authority() == Authority::Member
             && !(is_recovered && context.has(Capability::RefComparison));
@@ -162,6 +200,46 @@ impl ApplyCommand for AcceptForgeDispatch {
 }
 
 impl ApplyContext<'_> {
+    /// Takes from another report of a known move what the first one has lacked.
+    fn record_repeat(&mut self, repo: RepoId, event: &Event, index: usize, source: MoveSource) {
+        self.update_ref(repo, &event.git_ref, |history| {
+            let step = &mut history.steps[index];
+            step.webhook = step.webhook.or(source.webhook());
+        });
+        self.learn_pusher(repo, &event.git_ref, index, &event.sender);
+        self.share_pusher(repo, event);
+    }
+
+    fn record_news(&mut self, id: DeliveryId, news: MoveNews, source: MoveSource) {
+        let Some(delivery) = self.state.deliveries.get(&id).cloned() else { return };
+        let Delivery { repo, ref event, .. } = delivery;
+        if news == MoveNews::Return && self.state.repo_has(repo, NewDefault::QuietReturningRefs) {
+            self.update_ref(repo, &event.git_ref, |history| history.set_presence(RefPresence::Returned));
+            self.end_delivery(id, &delivery, Arc::new([]), shared_str(RETURNED));
+        } else {
+            self.record_move(id, &delivery, source);
+            self.share_pusher(repo, event);
+        }
+    }
+
+    /// Finds the delivery of the same push as releases without [`Capability::RefHistory`] do.
+    fn find_push_by_keys(
+        &self,
+        new: &AcceptDelivery,
+        by_ref: &Arc<str>,
+        by_commit: &Arc<str>,
+    ) -> Option<DeliveryId> {
+        let event = &new.event;
+        // The webhook may have arrived since the proposer looked.
+        let arrived = self
+            .last_push_if_same(by_ref, event)
+            .filter(|_| new.is_recovered() && self.has(Capability::RefComparison));
+        let is_same = |known: &DeliveryId| {
+            event.kind == EventKind::Push && !self.continues_last_push(*known, by_ref, event)
+        };
+        arrived.or_else(|| self.find_recovered_push(by_commit).filter(is_same))
+    }
+
     fn find_recovered_push(&self, by_commit: &Arc<str>) -> Option<DeliveryId> {
         let at = self.state.keys.get(by_commit)?.at;
         self.find_delivery_by_key(by_commit)

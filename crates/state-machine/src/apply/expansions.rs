@@ -83,13 +83,17 @@ pub struct ExpandDelivery {
     pub merge: SinceFormat<3, Option<Arc<Merge>>>,
     /// See [`Event::verified`].
     pub verified: SinceFormat<3, Option<Arc<VerifiedFacts>>>,
+    /// What the history of the event's ref learns.
+    pub finding: SinceFormat<5, domain::MoveFinding>,
 }
 
 impl ApplyCommand for ExpandDelivery {
     fn since(&self) -> Release {
         let lists_workflows =
             |triggers: &Triggers| triggers.events.is_some() || !triggers.workflows.is_empty();
-        if self.verified.as_ref().is_some_and(|facts| {
+        if *self.finding != domain::MoveFinding::Unread {
+            Capability::RefHistory.release()
+        } else if self.verified.as_ref().is_some_and(|facts| {
             *facts.has_conflict || !facts.sender_id.is_empty() || *facts.chain_length > 0
         }) {
             Capability::EventOrigins.release()
@@ -127,6 +131,7 @@ impl ApplyCommand for ExpandDelivery {
         if let Some(triggers) = triggers.as_ref().filter(|_| context.state.repos.contains(&delivery.repo)) {
             context.set_triggers(delivery.repo, triggers, fence);
         }
+        context.record_finding(id, &delivery, *self.finding, commit, !runs.is_empty());
         let mut event = (*delivery.event).clone();
         for (field, found) in
             [(&mut event.commit, commit), (&mut event.git_ref, git_ref), (&mut event.payload, payload)]

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::copies::index_existing_blobs;
 use super::policy::refresh_scopes;
+use super::ref_histories::start_ref_histories;
 use super::run_numbers::start_workflow_run_numbers;
 use super::{ApplyCommand, ApplyContext, ApplyResult};
 use crate::Authority;
@@ -37,6 +38,9 @@ impl ApplyCommand for RaiseRelease {
                     }
                     start_workflow_run_numbers(state);
                     index_existing_blobs(state);
+                }
+                if !from.has(Capability::RefHistory) && self.to.has(Capability::RefHistory) {
+                    start_ref_histories(state);
                 }
                 if !from.has(Capability::StrictEditions) && self.to.has(Capability::StrictEditions) {
                     keep_behaviour_of(state, from);

@@ -109,8 +109,9 @@ impl ApplyContext<'_> {
         let now = self.state.now;
         let approves_forks =
             origin.repo.and_then(|repo| self.state.repos.get(&repo)).is_some_and(|repo| repo.approve_forks);
-        let needs_approval =
-            approves_forks && origin.event.needs_approval() || origin.event.ends_long_chain();
+        let needs_approval = approves_forks && origin.event.needs_approval()
+            || origin.event.ends_long_chain()
+            || origin.event.is_among_many_tags();
         let has_github_id_and_paths = match origin.rerun_of.and_then(|of| self.state.runs.get(&of.run)) {
             Some(old) => *old.has_github_id_and_paths,
             None => origin.repo.is_some() && self.has(Capability::GitHubRunIds),

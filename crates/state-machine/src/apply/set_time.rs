@@ -104,6 +104,7 @@ impl Rewind {
         state.outbox.update_all(|status| self.event(&mut status.at));
         state.notifications.update_all(|message| self.event(&mut Arc::make_mut(message).at));
         state.deleted_deployments.update_all(|at| self.event(at));
+        state.ref_histories.update_all(|history| self.event(&mut Arc::make_mut(history).changed_at));
         state.restored_runs.update_all(|at| self.event(at));
         state.unsigned.update_all(|at| self.event(at));
         state.keys.update_all(|key| self.event(&mut key.at));

@@ -99,6 +99,7 @@ impl Cluster {
             runs: vec![NewRun { path: "ci.yml".to_owned(), ..NewRun::new(RunId(run), "CI", jobs, specs) }],
             reason: String::new(),
             triggers: None,
+            finding: Default::default(),
             numbers_from: None,
             merge: None.into(),
             verified: None.into(),

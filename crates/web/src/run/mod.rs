@@ -164,7 +164,8 @@ impl RunPage<'_> {
             @if view.shadow { p.notice.running { "This run is in shadow. It sends no statuses and skips deployments." } }
             @if view.needs_approval {
                 @let is_chain = queries.run(self.id).is_some_and(|run| run.event.ends_long_chain());
-                p.notice.held { (if is_chain { "Runs seem to start each other, so this one needs approval." } else { "This run comes from a fork and needs approval." }) (self.run_button("approve", "Approve")) }
+                @let is_tag = queries.run(self.id).is_some_and(|run| run.event.is_among_many_tags());
+                p.notice.held { (if is_tag { "Many tags were pushed at once, so this run needs approval." } else if is_chain { "Runs seem to start each other, so this one needs approval." } else { "This run comes from a fork and needs approval." }) (self.run_button("approve", "Approve")) }
             }
             @if let Some(by) = &view.paused_by {
                 p.notice.held { "Paused by " (queries.sender_name(by)) "." (self.run_button("resume", "Resume")) }

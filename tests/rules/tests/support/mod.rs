@@ -302,6 +302,7 @@ pub fn expanded(
         runs,
         reason: String::new(),
         triggers,
+        finding: Default::default(),
         numbers_from,
         merge: None.into(),
         verified: None.into(),

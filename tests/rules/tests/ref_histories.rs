@@ -1,0 +1,256 @@
+//! Each move of a ref is built once, whatever is late, lost or repeated.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use cluster_state::RefMove;
+use domain::MoveFinding::{Filtered, Late, Skipped, Unread};
+use domain::{
+    Delivery, DeliveryId, Edition, Event, EventKind, MAX_REF_STEPS, MoveFacts, MoveFinding, NewRun, Release,
+    Reply, RunId, limits,
+};
+use state_machine::{CancelDelivery, Command, ExpandDelivery, MoveRefs, RaiseRelease, SwitchEdition};
+
+use crate::support::{Cluster, MAIN, NODE, REPO, accept, expanded, node_facts, push_to_main};
+
+const PULL: &str = "refs/pull/7/head";
+
+fn upgrade(cluster: &mut Cluster) {
+    cluster.register(node_facts(NODE.0, "0.5.0"));
+    cluster.done(RaiseRelease { to: Release::FIFTH });
+}
+
+/// A repository whose first list has had `main` at the commit `a`.
+fn cluster_in(edition: Edition) -> Cluster {
+    let mut cluster = Cluster::of_fourth_release();
+    upgrade(&mut cluster);
+    cluster.done(SwitchEdition { to: edition, includes_cluster: false, repos: vec![REPO] });
+    assert_eq!(poll(&mut cluster, &[(MAIN, "a")]), []);
+    cluster
+}
+
+fn push(before: &str, commit: &str) -> Event {
+    Event { before: before.to_owned(), commit: commit.to_owned(), sender: "ada".to_owned(), ..push_to_main() }
+}
+
+fn creation(git_ref: &str, commit: &str) -> Event {
+    Event { git_ref: git_ref.to_owned(), ref_move: Some(Arc::default()).into(), ..push("", commit) }
+}
+
+/// Sends a webhook with a new key. Returns its delivery, if that waits for its expansion.
+fn send(cluster: &mut Cluster, body: u8, event: Event) -> Option<DeliveryId> {
+    let id = u128::from(cluster.index);
+    let reply = cluster.reply(accept(id, &format!("gitea:{id}"), body, event));
+    assert!(matches!(reply, Reply::Delivery { .. }));
+    Some(DeliveryId(id)).filter(|id| cluster.state.pending_deliveries.contains(id))
+}
+
+fn build(cluster: &mut Cluster, body: u8, event: Event, finding: MoveFinding) {
+    let id = send(cluster, body, event).expect("it is new");
+    expand(cluster, id, finding);
+}
+
+fn delivery(cluster: &Cluster, id: DeliveryId) -> Delivery {
+    cluster.state.deliveries.get(&id).expect("it is there").clone()
+}
+
+fn expand(cluster: &mut Cluster, id: DeliveryId, finding: MoveFinding) {
+    let Event { commit, git_ref, .. } = (*delivery(cluster, id).event).clone();
+    let Command::ExpandDelivery(usual) = expanded(cluster.assign(id), Vec::new(), None, None) else {
+        unreachable!()
+    };
+    cluster.done(ExpandDelivery { commit, git_ref, finding: finding.into(), ..usual });
+}
+
+fn record(cluster: &mut Cluster, moves: Vec<RefMove>) {
+    cluster.done(MoveRefs { repo: REPO, moves, deliveries: Vec::new() });
+}
+
+fn find(cluster: &mut Cluster, change: RefMove, event: Event) -> DeliveryId {
+    let id = u128::from(cluster.index);
+    let event = Event { git_ref: change.git_ref.to_string(), sender: String::new(), ..event };
+    let Command::AcceptDelivery(found) = accept(id, &format!("git:feed-{id}"), 255 - id as u8, event) else {
+        unreachable!()
+    };
+    cluster.done(MoveRefs { repo: REPO, moves: vec![change], deliveries: vec![found] });
+    DeliveryId(id)
+}
+
+/// Returns the deliveries that a list causes.
+fn poll(cluster: &mut Cluster, refs: &[(&str, &str)]) -> Vec<DeliveryId> {
+    let listed = BTreeMap::from_iter(refs.iter().map(|&(name, commit)| (name.to_owned(), commit.to_owned())));
+    let comparison = cluster.state.compare_refs(REPO, &listed);
+    record(cluster, comparison.known);
+    let mut found = Vec::new();
+    for change in comparison.missed {
+        match change.to.clone() {
+            Some(commit) => {
+                let event = push(change.from.as_deref().unwrap_or_default(), &commit);
+                found.push(find(cluster, change, event));
+            }
+            None => record(cluster, vec![change]),
+        }
+    }
+    found
+}
+
+fn commits(cluster: &Cluster) -> String {
+    cluster.state.commits_of_ref(REPO, MAIN).collect()
+}
+
+#[test]
+fn move_stays_built_after_its_delivery_and_keys_are_gone() {
+    let cluster = &mut cluster_in(Edition::V0_5);
+    build(cluster, 1, push("a", "b"), Filtered);
+    cluster.now += limits::KEY_WINDOW_MILLIS / 2;
+    record(cluster, Vec::new());
+    cluster.now += limits::KEY_WINDOW_MILLIS / 2 + 1;
+    assert_eq!(send(cluster, 1, push("a", "b")), None);
+    assert!(cluster.state.deliveries.is_empty());
+    assert_eq!(poll(cluster, &[(MAIN, "b")]), []);
+}
+
+#[test]
+fn late_webhooks_neither_move_the_head_back_nor_build_it_again() {
+    let cluster = &mut cluster_in(Edition::V0_5);
+    let found = poll(cluster, &[(MAIN, "d")])[0];
+    expand(cluster, found, Filtered);
+    let late = send(cluster, 1, push("b", "c")).expect("only git can place it");
+    let newer = cluster.state.possibly_newer_steps(&delivery(cluster, late)).expect("it has a step");
+    assert_eq!(&*newer[0].commit, "d");
+    assert_eq!(poll(cluster, &[(MAIN, "d")]), []);
+    assert_eq!(send(cluster, 2, push("c", "d")), None);
+    expand(cluster, late, Late);
+    assert_eq!(commits(cluster), "da");
+}
+
+#[test]
+fn stale_list_leaves_the_head_where_it_is() {
+    let cluster = &mut cluster_in(Edition::V0_5);
+    build(cluster, 1, push("a", "b"), Filtered);
+    for finding in [Late, Unread] {
+        let stale = poll(cluster, &[(MAIN, "a")])[0];
+        expand(cluster, stale, finding);
+        assert_eq!(poll(cluster, &[(MAIN, "b")]), []);
+        assert_eq!(commits(cluster), "ba");
+    }
+}
+
+#[test]
+fn force_pushes_back_and_forth_are_each_built_and_the_history_stays_short() {
+    let cluster = &mut cluster_in(Edition::V0_5);
+    for _ in 0..MAX_REF_STEPS {
+        build(cluster, 1, push("a", "b"), Filtered);
+        assert_eq!(send(cluster, 1, push("a", "b")), None);
+        build(cluster, 2, push("b", "a"), Filtered);
+    }
+    assert_eq!(commits(cluster), "ab".repeat(MAX_REF_STEPS / 2));
+}
+
+#[test]
+fn filters_see_lost_cancelled_and_failed_pushes() {
+    let cluster = &mut cluster_in(Edition::V0_4);
+    let cancelled = send(cluster, 1, push("b", "c")).expect("it is new");
+    assert_eq!(cluster.state.filter_base(&delivery(cluster, cancelled)), Some("a"));
+    cluster.done(CancelDelivery { delivery: cancelled, sender: "ada".to_owned() });
+    assert_eq!(poll(cluster, &[(MAIN, "c")]), []);
+    build(cluster, 2, push("c", "d"), Unread);
+    build(cluster, 3, push("d", "e"), Skipped);
+    let next = send(cluster, 4, push("e", "f")).expect("it is new");
+    let last = send(cluster, 5, push("f", "g")).expect("it is new");
+    assert_eq!(cluster.state.filter_base(&delivery(cluster, next)), Some("a"));
+    expand(cluster, next, Filtered);
+    assert_eq!(cluster.state.filter_base(&delivery(cluster, last)), None);
+}
+
+#[test]
+fn filters_see_a_skipped_push_only_in_the_new_edition() {
+    for (edition, base) in [(Edition::V0_4, None), (Edition::V0_5, Some("a"))] {
+        let cluster = &mut cluster_in(edition);
+        build(cluster, 1, push("a", "b"), Skipped);
+        let next = send(cluster, 2, push("b", "c")).expect("it is new");
+        assert_eq!(cluster.state.filter_base(&delivery(cluster, next)), base);
+    }
+}
+
+#[test]
+fn ref_that_returns_is_built_only_at_another_commit() {
+    for edition in [Edition::V0_4, Edition::V0_5] {
+        let cluster = &mut cluster_in(edition);
+        poll(cluster, &[]);
+        assert!(!cluster.state.is_live_head(REPO, "a"));
+        assert_eq!(poll(cluster, &[(MAIN, "a")]), []);
+        assert!(cluster.state.is_live_head(REPO, "a"));
+        assert_eq!(send(cluster, 1, creation(MAIN, "a")).is_some(), edition == Edition::V0_4);
+        poll(cluster, &[]);
+        assert_eq!(poll(cluster, &[(MAIN, "b")]).len(), 1);
+    }
+}
+
+#[test]
+fn burst_of_tag_webhooks_is_held_in_the_new_edition() {
+    for (edition, count, held) in [(Edition::V0_5, 3, 0), (Edition::V0_5, 4, 4), (Edition::V0_4, 4, 0)] {
+        let cluster = &mut cluster_in(edition);
+        for number in 0..count {
+            send(cluster, number, creation(&format!("refs/tags/v{number}"), "a"));
+        }
+        assert_eq!(
+            cluster.state.deliveries.iter().filter(|(_, one)| one.event.is_among_many_tags()).count(),
+            held
+        );
+    }
+}
+
+#[test]
+fn label_does_not_stand_in_for_a_lost_move() {
+    let cluster = &mut cluster_in(Edition::V0_5);
+    let opened = Event { kind: EventKind::PullRequest, ..creation(PULL, "b") };
+    let labeled = Event { commit: "c".to_owned(), ref_move: None.into(), ..opened.clone() };
+    build(cluster, 1, opened, Filtered);
+    build(cluster, 2, labeled, Filtered);
+    assert_eq!(cluster.state.head_of(REPO, PULL), Some("b"));
+}
+
+#[test]
+fn finished_run_of_a_pull_request_learns_the_pusher_of_its_own_branch() {
+    let cluster = &mut cluster_in(Edition::V0_5);
+    let facts = MoveFacts { branch: "refs/heads/topic".to_owned(), ..MoveFacts::default() };
+    let event =
+        Event { kind: EventKind::PullRequest, ref_move: Some(Arc::new(facts)).into(), ..push("", "c") };
+    let found = find(cluster, RefMove { git_ref: PULL.into(), from: None, to: Some("c".into()) }, event);
+    cluster.expand(found, vec![NewRun::failed(RunId(1), "ci.yml".to_owned(), "x".to_owned())], None);
+    for (body, branch, sender) in [(1, "refs/heads/other", ""), (2, "refs/heads/topic", "ada")] {
+        send(cluster, body, creation(branch, "c"));
+        assert_eq!(cluster.state.runs.get(&RunId(1)).expect("it is there").event.sender, sender);
+    }
+}
+
+#[test]
+fn upgrade_keeps_the_last_list_and_the_webhooks_since() {
+    let cluster = &mut Cluster::of_fourth_release();
+    let listed = |name: &str| RefMove { git_ref: name.into(), from: None, to: Some("a".into()) };
+    record(cluster, vec![listed(MAIN), listed("refs/tags/v1"), RefMove::end_of_first_list()]);
+    build(cluster, 1, push("a", "b"), Unread);
+    assert!(cluster.state.ref_histories.is_empty());
+    upgrade(cluster);
+    assert_eq!(cluster.state.seen_refs_of(REPO).count(), 0);
+    assert_eq!(poll(cluster, &[(MAIN, "b"), ("refs/tags/v1", "a")]), []);
+    assert_eq!(poll(cluster, &[(MAIN, "c"), ("refs/tags/v1", "a")]).len(), 1);
+}
+
+#[test]
+fn deleted_branches_are_forgotten_beyond_the_limit() {
+    let cluster = &mut cluster_in(Edition::V0_5);
+    let branch = |number| RefMove {
+        git_ref: format!("refs/heads/b{number}").into(),
+        from: None,
+        to: Some("a".into()),
+    };
+    record(cluster, (0..limits::MAX_IDLE_REFS + 50).map(branch).collect());
+    let gone = cluster.state.compare_refs(REPO, &[(MAIN.to_owned(), "a".to_owned())].into()).missed;
+    record(cluster, gone);
+    cluster.now += limits::DAY_MILLIS + 1;
+    send(cluster, 1, creation("refs/heads/new", "b"));
+    assert_eq!(cluster.state.ref_histories.len(), limits::MAX_IDLE_REFS + 2);
+    assert_eq!(commits(cluster), "a");
+}
