@@ -172,6 +172,7 @@ impl World {
             runs,
             triggers: None,
             numbers_from: None,
+            summary: None.into(),
             reason: String::new(),
             merge: None.into(),
             verified: None.into(),

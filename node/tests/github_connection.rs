@@ -119,9 +119,9 @@ jobs:
     let before = world.forge.calls().len();
     world.push("ada");
     world.ended(1).await;
-    // The run and the matrix have checks, too.
+    // The commit, the run and the matrix have checks, too.
     let is_done =
-        || world.forge.check_runs().iter().filter(|check| check.conclusion == "success").count() == 12;
+        || world.forge.check_runs().iter().filter(|check| check.conclusion == "success").count() == 13;
     fixtures::wait::until("all checks are green", async || is_done().then_some(())).await;
     world.forge.wait_for_revoked_tokens(10).unwrap();
     let calls = world.forge.calls().split_off(before);
@@ -134,7 +134,7 @@ jobs:
         "{} calls, of which {created} create a check, {changed} change one, and {looked_up} look one up",
         calls.len()
     );
-    assert!(created == 12 && changed <= 24 && looked_up == 0, "{calls:#?}");
+    assert!(created == 13 && changed <= 26 && looked_up == 1, "{calls:#?}");
     assert!(count("DELETE", "token") == 10 && count("GET", "/installation") <= 3, "{calls:#?}");
     assert_eq!(calls.iter().filter(|call| call.body["repositories"].is_array()).count(), 10);
     world.node.stop().await;

@@ -26,6 +26,7 @@ mod cli_people;
 mod cli_run;
 mod cli_support;
 mod cli_teams;
+mod combined_status;
 mod commit_verdict;
 mod compiler_caches;
 mod config;

@@ -29,7 +29,7 @@ impl Project {
         std::fs::create_dir(&owner).unwrap();
         std::os::unix::fs::symlink(git.repo(), owner.join("demo")).unwrap();
         let statuses = json!({ "forge": "gitea", "api_url": forge.api_url(), "token": "t" });
-        let repo = json!({ "clone_url": clone_url(&git), "webhook_secret": SECRET, "statuses": statuses, "job_statuses": false, "builds_merge": false });
+        let repo = json!({ "clone_url": clone_url(&git), "webhook_secret": SECRET, "statuses": statuses, "job_statuses": false, "combined_status": false, "builds_merge": false });
         let (status, answer) = node.put("/v1/repos/demo", repo).await;
         assert!(status.is_success(), "{answer}");
         Self { node, git, forge, dir }

@@ -192,7 +192,8 @@ async fn github_app_reports_checks_with_annotations_and_reruns_them() {
     let ada = Browser::with_connection(&node, "hub").await.unwrap().token();
     assert_eq!(call(&node, &ada, "PUT /v1/connections/hub/repos/acme/app", NONE).await.0, 201);
     assert_eq!(forge.push(id, "main", &git.commit("a.rs", "x").unwrap(), "ada").unwrap(), [202]);
-    let check = forge.wait_for_check_run(|check| check.conclusion == "failure").unwrap();
+    let check =
+        forge.wait_for_check_run(|check| check.conclusion == "failure" && check.name != "troupe").unwrap();
     assert_eq!(
         (&check.annotations[0]["path"], &check.annotations[0]["start_line"]),
         (&json!("a.rs"), &json!(3))

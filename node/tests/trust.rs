@@ -94,7 +94,7 @@ async fn outside_events_check_out_forks_only_when_allowed_and_report_to_the_pull
         .unwrap();
     let forge = MockForge::with_token("github", "st4tus").unwrap();
     let statuses = json!({ "forge": "github", "api_url": forge.api_url(), "token": "st4tus" });
-    team.register("team/demo", json!({ "statuses": statuses, "job_statuses": false, "public_badges": true }))
+    team.register("team/demo", json!({ "statuses": statuses, "job_statuses": false, "combined_status": false, "public_badges": true }))
         .await;
     team.push(MAIN).await.is("protected_ref", "succeeded");
     let of_fork = team.commit_at("refs/pull/7/head", "of the fork");

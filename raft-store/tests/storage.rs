@@ -334,6 +334,7 @@ async fn settings_waits_and_reviews_are_in_a_snapshot() -> Result {
             runs: vec![run],
             triggers: None,
             numbers_from: None,
+            summary: None.into(),
             reason: String::new(),
             merge: None.into(),
             verified: None.into(),

@@ -347,6 +347,7 @@ impl Cluster {
             runs: vec![run],
             triggers,
             numbers_from: None,
+            summary: None.into(),
             reason: String::new(),
             merge: None.into(),
             verified: None.into(),

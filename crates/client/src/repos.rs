@@ -183,6 +183,9 @@ pub struct AddArgs {
     /// Send a commit status for each job too, so that single jobs can be required.
     #[arg(long, value_name = "true|false")]
     job_statuses: Option<bool>,
+    /// Send the status `troupe`, which covers all workflows of a commit.
+    #[arg(long, value_name = "true|false")]
+    combined_status: Option<bool>,
     /// Allow shells in its jobs [default: true].
     #[arg(long, value_name = "true|false")]
     shells: Option<bool>,
@@ -220,6 +223,7 @@ impl AddArgs {
             builds_merge: self.build_merge,
             shares_status_names: self.share_status_names,
             job_statuses: self.job_statuses,
+            combined_status: self.combined_status,
             poll_seconds: self.poll,
             shells: self.shells,
             trials: self.trials,
@@ -402,6 +406,7 @@ fn show(repo: &RepoView) -> Result<(), Failure> {
         ("approve forks", repo.approve_forks),
         ("build merge", repo.builds_merge),
         ("job statuses", repo.job_statuses),
+        ("combined status", repo.combined_status),
         ("share status names", repo.shares_status_names),
         ("public", repo.public),
         ("public badges", repo.public_badges),

@@ -7,6 +7,7 @@ mod queue;
 mod storage;
 mod tables;
 mod teams;
+mod verdicts;
 mod workers;
 
 use domain::JobId;
@@ -52,6 +53,8 @@ pub fn check_state(state: &ClusterState) -> Check {
     jobs::risky_repeats_have_an_approval(state)?;
     jobs::reused_jobs_need_only_reused_jobs(state)?;
     tables::notifications_belong_to_rules(state)?;
+    verdicts::stored_results_are_final(state)?;
+    verdicts::failing_runs_cannot_succeed(state)?;
     queue::tally_matches_recount(state)?;
     queue::reservations_are_usable(state)?;
     queue::devices_have_one_job(state)?;

@@ -17,9 +17,8 @@ pub struct RunIndex {
     by_commit: Tree<(u64, RunId), ()>,
 }
 
-fn commit_hash(run: &Run) -> Option<u64> {
-    let commit = Some(run.event.status_commit()).filter(|commit| !commit.is_empty())?;
-    Some(SipHasher13::new().hash(commit.as_bytes()))
+fn commit_hash(commit: &str) -> Option<u64> {
+    (!commit.is_empty()).then(|| SipHasher13::new().hash(commit.as_bytes()))
 }
 
 impl PartialEq for RunIndex {
@@ -33,7 +32,7 @@ impl RunIndex {
         if let Some(repo) = run.repo {
             self.by_repo.insert((repo, id), ());
         }
-        if let Some(hash) = commit_hash(run) {
+        if let Some(hash) = commit_hash(run.event.status_commit()) {
             self.by_commit.insert((hash, id), ());
         }
     }
@@ -42,7 +41,7 @@ impl RunIndex {
         if let Some(repo) = run.repo {
             self.by_repo.remove(&(repo, id));
         }
-        if let Some(hash) = commit_hash(run) {
+        if let Some(hash) = commit_hash(run.event.status_commit()) {
             self.by_commit.remove(&(hash, id));
         }
     }
@@ -77,12 +76,18 @@ impl ClusterState {
 
     /// Returns the runs of the same repository that report on the same commit as this one.
     pub fn runs_of_same_commit<'a>(&'a self, run: &'a Run) -> impl Iterator<Item = (RunId, &'a Run)> {
+        self.runs_reporting_on(run.repo, run.event.status_commit())
+    }
+
+    pub fn runs_reporting_on<'a>(
+        &'a self,
+        repo: Option<RepoId>,
+        commit: &'a str,
+    ) -> impl Iterator<Item = (RunId, &'a Run)> {
         let with_hash = |hash| self.run_index.by_commit.range((hash, RunId(0))..=(hash, RunId(u128::MAX)));
-        let ids = commit_hash(run).into_iter().flat_map(with_hash).map(|((_, id), ())| *id);
+        let ids = commit_hash(commit).into_iter().flat_map(with_hash).map(|((_, id), ())| *id);
         ids.filter_map(|id| Some((id, self.runs.get(&id)?))).filter(move |(id, other)| {
-            other.repo == run.repo
-                && other.event.status_commit() == run.event.status_commit()
-                && self.purpose(*id).reports_result()
+            other.repo == repo && other.event.status_commit() == commit && self.purpose(*id).reports_result()
         })
     }
 

@@ -284,6 +284,12 @@ macro_rules! tables {
             deleted_statements: DeletedStatement(::domain::StatementScope => ::domain::LogIndex) of Cluster,
             /// The cluster's last release before 0.5, if that was newer than its edition. Switching the cluster removes it.
             recorded_kept_release: RecordedKeptRelease(() => ::domain::Release) of Cluster,
+            /// What each commit's verdict needs beyond its runs in the state. `verdict/records.rs` has the bounds.
+            commits: Commit((::domain::RepoId, ::std::sync::Arc<str>) => ::std::sync::Arc<::domain::CommitRecord>) of Repo,
+            /// Combined statuses, and those of removed runs, that wait to be sent.
+            commit_outbox: CommitNotice(::domain::StatusKey => ::domain::CommitNotice) of Repo,
+            /// Open runs whose failure is already reported.
+            failing_runs: FailingRun(::domain::RunId => ()) of Run,
         }
     };
 }

@@ -203,6 +203,8 @@ capabilities! {
         StrictEditions,
         /// Nodes report their background tasks, and obstacles that only health shows.
         TaskReports,
+        /// A commit's verdict outlives its runs and has a status of its own, and a run can fail before its end.
+        Verdicts,
     }
 }
 

@@ -157,6 +157,8 @@ new_defaults! {
     DeploymentTools: "deployment_tools", V0_5, ByEdition;
     DisabledIsNotRemoved: "disabled_is_not_removed", V0_5, ByEdition;
     StatementsGoWithArtifacts: "statements_go_with_artifacts", V0_5, ByEdition;
+    CombinedStatus: "combined_status", V0_5, ByEdition;
+    EarlyFailure: "early_failure", V0_5, ByEdition;
     DefaultBranchDispatch: "default_branch_dispatch", V0_3, Imposed;
     MissingLabelsExpire: "missing_labels_expire", V0_3, Imposed;
     BranchesLowerTrust: "branches_lower_trust", V0_4, ByEdition;
@@ -197,6 +199,7 @@ impl NewDefault {
             Self::ShareStatusNames => checks.shares_status_names = true,
             Self::SeparateVolumes => trust.separates_volumes = true,
             Self::JobStatuses => checks.has_job_statuses = true,
+            Self::CombinedStatus => *checks.has_combined_status = true,
             Self::ListedSubmodules => drop(trust.submodules.get_or_insert_default()),
             Self::ListedActionUsers if shares_actions => trust.share_actions_with_owner(name),
             _ => {}
@@ -211,6 +214,7 @@ impl NewDefault {
             Self::ListedSubmodules => repo.trust.submodules.is_some(),
             Self::ListedActionUsers => repo.trust.action_users.is_some(),
             Self::JobStatuses => repo.checks.has_job_statuses,
+            Self::CombinedStatus => *repo.checks.has_combined_status,
             Self::RootlessDocker => !*repo.docker && repo.rootless_docker() != crate::RootlessDocker::Off,
             _ => repo.has(self),
         }

@@ -7,6 +7,12 @@
 pub enum Rule {
     /// A failure is replaced only by the same work.
     SameWork,
+    /// A result counts after its run has left the state.
+    LastingResults,
+    /// A workflow that a push's filter skips keeps its last result on that ref.
+    CarriedResults,
+    /// A commit does not pass while an event is missing for which it has workflows.
+    AwaitedEvents,
     /// Only an approval starts a job that waits for one.
     OnlyApprovals,
     /// An attempt is trusted no more than what it was given.

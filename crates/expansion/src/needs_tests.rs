@@ -91,6 +91,7 @@ impl Cluster {
                 git_ref,
                 payload: String::new(),
                 runs,
+                summary: None.into(),
                 reason: String::new(),
                 triggers: None,
                 numbers_from: None,

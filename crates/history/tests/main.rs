@@ -66,6 +66,7 @@ fn state_with_runs() -> ClusterState {
             git_ref,
             payload: String::new(),
             runs: vec![NewRun::failed(RunId(id), pick(&PATHS, id / 3).to_owned(), "invalid".to_owned())],
+            summary: None.into(),
             reason: String::new(),
             triggers: None,
             numbers_from: None,

@@ -125,7 +125,9 @@ fn exclusion_reason(filter_key: &str, patterns: &Patterns, name: &str) -> String
     }
 }
 
-fn matches_activity_type(trigger: &Trigger, incoming: &TriggerEvent<'_>) -> bool {
+/// Returns whether the trigger's `types` accept the event. Ignores the event's name and all filters.
+#[must_use]
+pub fn matches_activity_type(trigger: &Trigger, incoming: &TriggerEvent<'_>) -> bool {
     if !trigger.types.is_empty() {
         return trigger.types.iter().any(|kind| kind.value == incoming.action);
     }

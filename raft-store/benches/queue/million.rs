@@ -177,6 +177,7 @@ async fn push(store: &Store, load: Load, number: usize) -> Result {
         git_ref,
         payload: String::new(),
         runs: vec![jobs::new_run(load.jobs_per_run.min(load.jobs - number * load.jobs_per_run))],
+        summary: None.into(),
         reason: String::new(),
         triggers: None,
         numbers_from: None,

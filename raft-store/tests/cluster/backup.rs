@@ -221,6 +221,7 @@ fn underway(node: NodeId, next: u64) -> Vec<Command> {
             runs: vec![failed],
             triggers: None,
             numbers_from: None,
+            summary: None.into(),
             reason: String::new(),
             merge: None.into(),
             verified: None.into(),

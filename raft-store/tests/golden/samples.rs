@@ -212,6 +212,7 @@ fn first_commands() -> Result<Vec<Command>> {
             runs: vec![new_run()],
             triggers: Some(triggers()),
             numbers_from: Some(3),
+            summary: None.into(),
             reason: String::new(),
             merge: None.into(),
             verified: None.into(),
@@ -902,6 +903,12 @@ fn commands_of_upkeep() -> Vec<Command> {
         }))
         .into(),
         DropObjects { digests: vec![[2; 32]] }.into(),
+        state_machine::CommitStatusSent {
+            key: (RepoId(2), "c".into(), "n".into()),
+            fence: Fence(4),
+            should_resend: true,
+        }
+        .into(),
         StatementsErased { scopes: vec![(RunId(5), Some("n".into()))] }.into(),
     ]
 }

@@ -152,6 +152,7 @@ impl Past {
             git_ref,
             payload: String::new(),
             runs,
+            summary: None.into(),
             reason: String::new(),
             triggers: None,
             numbers_from: None,

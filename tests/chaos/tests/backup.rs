@@ -23,6 +23,7 @@ const WORKFLOW: &str =
 async fn register(node: &Node, git: &PrivateGit, api_url: &str) {
     let body = json!({
         "clone_url": git.url(), "webhook_secret": "the secret of a demo",
+        "combined_status": false,
         "statuses": { "forge": "gitea", "api_url": api_url, "token": "status" },
     });
     let request = node.request(Method::PUT, "/v1/repos/demo").json(&body);

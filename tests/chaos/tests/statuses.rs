@@ -30,7 +30,7 @@ fn workflow(label: &str, go: &Path) -> String {
 
 async fn register(cluster: &Cluster, git: &PrivateGit, forge: &MockForge, clone_token: &str) {
     let body = json!({
-        "clone_url": git.url(), "webhook_secret": SECRET, "token": clone_token, "job_statuses": false,
+        "clone_url": git.url(), "webhook_secret": SECRET, "token": clone_token, "job_statuses": false, "combined_status": false,
         "statuses": { "forge": "gitlab", "api_url": forge.api_url(), "token": token("status") },
     });
     let request = cluster.nodes[0].request(Method::PUT, "/v1/repos/demo").json(&body);

@@ -58,6 +58,7 @@ impl Year {
             git_ref,
             payload: String::new(),
             runs: vec![NewRun { path: "ci.yml".to_owned(), ..new }],
+            summary: None.into(),
             reason: String::new(),
             triggers: None,
             numbers_from: None,

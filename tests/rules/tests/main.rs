@@ -2,6 +2,7 @@
 
 mod caches;
 mod cancel;
+mod commit_verdicts;
 mod deliveries;
 mod doors;
 mod drain;

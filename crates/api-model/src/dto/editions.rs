@@ -114,6 +114,8 @@ fn describe(default: NewDefault) -> &'static str {
         NewDefault::SafeJobsGoOn => {
             "jobs without an environment or a concurrency group go on while their node has no leader, and may then run twice"
         }
+        NewDefault::CombinedStatus => "each commit has one status for all its workflows (--combined-status)",
+        NewDefault::EarlyFailure => "a run's failure is reported as soon as the run can no longer succeed",
         NewDefault::JobStatuses => "each job has a commit status of its own (--job-statuses)",
         NewDefault::TokensReadNoSecrets => {
             "a service token needs the right admin for a shell in a job with secrets, and for code of its own with --docker"

@@ -77,6 +77,10 @@ pub struct PutRepo {
     /// true in edition 0.4 and later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub job_statuses: Option<bool>,
+    /// True to report the status `troupe`, which covers all workflows of a commit. Default for a new repository:
+    /// true in edition 0.5 and later.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub combined_status: Option<bool>,
     /// Seconds between two requests to the git server for changed branches and tags, from 5 to 86400. 0 stops them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(max = 86400))]
@@ -243,6 +247,9 @@ pub struct RepoView {
     /// True if each job has a commit status.
     #[serde(default)]
     pub job_statuses: bool,
+    /// True if each commit has one status for all its workflows.
+    #[serde(default)]
+    pub combined_status: bool,
     /// Seconds between two requests to the git server for changes; 0 if it is not polled.
     #[serde(default)]
     pub poll_seconds: u32,
@@ -340,6 +347,7 @@ impl RepoView {
             builds_merge: repo.checks.builds_merge,
             shares_status_names: repo.checks.shares_status_names,
             job_statuses: repo.checks.has_job_statuses,
+            combined_status: *repo.checks.has_combined_status,
             poll_seconds: *repo.poll_seconds,
             shadow: status.shadow.is_some(),
             forge_protected_branches: repo.forge_protected_branches().to_vec(),

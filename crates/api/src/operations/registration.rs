@@ -104,6 +104,7 @@ pub(super) fn merge(
         builds_merge: input.builds_merge.unwrap_or(known.builds_merge),
         shares_status_names: input.shares_status_names.unwrap_or(known.shares_status_names),
         has_job_statuses: input.job_statuses.unwrap_or(known.has_job_statuses),
+        has_combined_status: input.combined_status.unwrap_or(*known.has_combined_status).into(),
     };
     let mut trust = same_source.map_or(new_trust, |repo| (*repo.trust).clone());
     // Like the rules of environments, these grant nothing, and so pass to another repository.

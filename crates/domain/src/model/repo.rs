@@ -82,6 +82,8 @@ pub struct CheckSettings {
     pub shares_status_names: bool,
     /// If true, each job gets its own commit status in addition to the run's status.
     pub has_job_statuses: bool,
+    /// If true, each commit also gets one status that covers all its workflows.
+    pub has_combined_status: SinceFormat<5, bool>,
 }
 
 impl std::fmt::Debug for Repo {

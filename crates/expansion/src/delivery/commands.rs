@@ -3,7 +3,10 @@
 use std::sync::Arc;
 
 use cluster_state::ClusterState;
-use domain::{Delivery, DeliveryId, Event, Fence, NewRun, RepoId, Timestamp};
+use domain::{
+    Capability, Coverage, Delivery, DeliveryId, Event, ExpansionSummary, Fence, NewRun, Release, RepoId,
+    Timestamp,
+};
 use state_machine::Command;
 
 use super::failure::{self, ExpansionError, FailureAction};
@@ -17,7 +20,8 @@ pub(super) async fn expansion_command(
     repo: RepoId,
 ) -> Result<Command, ExpansionError> {
     let ExpansionInputs { event, workflows, triggers } = read.as_ref().map_err(ExpansionError::clone)?;
-    let CreatedRuns { mut runs, reason, uses_run_numbers } = workflows.create_runs(state, repo).await?;
+    let CreatedRuns { mut runs, reason, uses_run_numbers, summary } =
+        workflows.create_runs(state, repo).await?;
     runs.iter_mut().for_each(|run| state.estimate_paths(repo, run));
     Ok(Command::from(state_machine::ExpandDelivery {
         delivery,
@@ -31,7 +35,12 @@ pub(super) async fn expansion_command(
         numbers_from: uses_run_numbers.then(|| next_run_number(state, repo)),
         merge: event.merge.clone(),
         verified: event.verified.clone(),
+        summary: needs_summary(event, state.release).then(|| Arc::new(summary)).into(),
     }))
+}
+
+fn needs_summary(event: &Event, release: Release) -> bool {
+    event.kind.checks_commit() && release.has(Capability::Verdicts)
 }
 
 /// Builds the command that closes a delivery whose expansion failed. Returns `Err` with the reason if the
@@ -42,12 +51,14 @@ pub(super) fn failure_command(
     fence: Fence,
     delivery: &Delivery,
     now: Timestamp,
+    release: Release,
 ) -> Result<Command, String> {
     let (runs, reason) = match failure::next_action(error, delivery, now) {
         FailureAction::Retry(why) => return Err(why),
         FailureAction::Failed(run) => (vec![*run], String::new()),
         FailureAction::NoRun(reason) => (Vec::new(), reason),
     };
+    let coverage = if runs.is_empty() { Coverage::NotBuilt } else { Coverage::GivenUp };
     let Event { commit, git_ref, payload, .. } = (*delivery.event).clone();
     Ok(Command::from(state_machine::ExpandDelivery {
         delivery: id,
@@ -61,6 +72,9 @@ pub(super) fn failure_command(
         numbers_from: None,
         merge: None.into(),
         verified: None.into(),
+        summary: needs_summary(&delivery.event, release)
+            .then(|| Arc::new(ExpansionSummary::new(coverage)))
+            .into(),
     }))
 }
 
@@ -74,6 +88,7 @@ pub(super) fn single_run_fallback(command: &Command) -> Option<impl FnOnce(NewRu
         git_ref,
         payload,
         verified,
+        summary,
         ..
     }) = command
     else {
@@ -82,6 +97,7 @@ pub(super) fn single_run_fallback(command: &Command) -> Option<impl FnOnce(NewRu
     let (delivery, fence) = (*delivery, *fence);
     let (commit, git_ref, payload) = (commit.clone(), git_ref.clone(), payload.clone());
     let verified = verified.clone();
+    let summary = summary.is_some().then(|| Arc::new(ExpansionSummary::new(Coverage::GivenUp)));
     Some(move |run| {
         Command::from(state_machine::ExpandDelivery {
             delivery,
@@ -95,6 +111,7 @@ pub(super) fn single_run_fallback(command: &Command) -> Option<impl FnOnce(NewRu
             numbers_from: None,
             merge: None.into(),
             verified,
+            summary: summary.into(),
         })
     })
 }

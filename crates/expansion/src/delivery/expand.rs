@@ -48,7 +48,7 @@ async fn propose_runs(
     for _ in 0..MAX_TRIES {
         let command = match expansion_command(id, fence, read, &state, delivery.repo).await.or_else(|error| {
             let now = replica.state().without_jumps(delivery.accepted_at, now(replica));
-            failure_command(error, id, fence, delivery, now)
+            failure_command(error, id, fence, delivery, now, state.release)
         }) {
             Ok(command) => command,
             Err(reason) => return defer(replica, delivery, id, fence, reason).await,
@@ -77,7 +77,8 @@ async fn propose_runs(
             // The command is too large, so retrying cannot help. Propose a single failed run instead.
             Err(error @ ProposeError::TooLarge { .. }) => {
                 let why = failure::too_large_reason(error);
-                if let Some(fallback) = build_fallback.map(|record| record(failed_run("workflows", &why)))
+                if let Some(fallback) =
+                    build_fallback.map(|record| record(failed_run(domain::ALL_WORKFLOWS, &why)))
                     && let Err(error) = replica.propose(fallback).await
                 {
                     tracing::warn!(delivery = %id, %error, "cannot report that an expansion failed");

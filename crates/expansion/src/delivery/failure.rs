@@ -126,7 +126,7 @@ pub(super) fn next_action(error: ExpansionError, delivery: &Delivery, now: Times
         ExpansionError::Crashed(why) => format!("gave up after {} tries: {why}", delivery.tries),
         ExpansionError::Missing(why) | ExpansionError::Permanent(why) => why,
     };
-    let path = if delivery.only_path.is_empty() { "workflows" } else { &*delivery.only_path };
+    let path = if delivery.only_path.is_empty() { domain::ALL_WORKFLOWS } else { &*delivery.only_path };
     FailureAction::Failed(failed_run(path, &why).into())
 }
 

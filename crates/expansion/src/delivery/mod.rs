@@ -20,6 +20,7 @@ mod runs;
 mod skip;
 mod sources;
 mod subject;
+mod summary;
 mod survey;
 mod trust;
 mod workflow_run;

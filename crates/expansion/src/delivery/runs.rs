@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use cluster_state::ClusterState;
-use domain::{Capability, Event, EventKind, NewRun, RepoId, RepoName, Triggers};
+use domain::{Capability, Coverage, Event, EventKind, ExpansionSummary, NewRun, RepoId, RepoName, Triggers};
 
 use super::capacity::Reservation;
 use super::commit_files::CommitFiles;
 use super::failure::ExpansionError;
+use super::summary::summarize;
 use crate::isolation::Isolation;
-use crate::isolation::tasks::Expand;
+use crate::isolation::tasks::{Expand, Expanded};
 use storage::traced::spawn_blocking;
 
 const MAX_VIOLATIONS: usize = 10;
@@ -37,6 +38,7 @@ pub(super) struct CreatedRuns {
     /// Whether the workflow files mention `run_number`. If so, the runs must be created again when other runs
     /// take their numbers first.
     pub(super) uses_run_numbers: bool,
+    pub(super) summary: ExpansionSummary,
 }
 
 /// Workflow files, and the data for their expansion.
@@ -66,13 +68,19 @@ impl Workflows {
                     runs: vec![(**run).clone()],
                     reason: String::new(),
                     uses_run_numbers: false,
+                    summary: ExpansionSummary::new(Coverage::GivenUp),
                 });
             }
             Self::Skipped(why) => {
-                return Ok(CreatedRuns { runs: Vec::new(), reason: why.clone(), uses_run_numbers: false });
+                return Ok(CreatedRuns {
+                    runs: Vec::new(),
+                    reason: why.clone(),
+                    uses_run_numbers: false,
+                    summary: ExpansionSummary::new(Coverage::NotBuilt),
+                });
             }
         };
-        let runs = files
+        let Expanded { runs, listeners } = files
             .isolation
             .run(files.numbered_task(state, repo), Arc::clone(&files.commit_files) as _)
             .await?;
@@ -106,7 +114,8 @@ impl Workflows {
         let commit_files = Arc::clone(&files.commit_files);
         let uses_run_numbers =
             spawn_blocking(move || commit_files.any_file_contains("run_number")).await.unwrap_or(true);
-        Ok(CreatedRuns { runs, reason, uses_run_numbers })
+        let summary = summarize(state, repo, &files.task.event, &listeners, &runs);
+        Ok(CreatedRuns { runs, reason, uses_run_numbers, summary })
     }
 }
 

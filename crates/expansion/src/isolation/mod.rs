@@ -2,6 +2,7 @@
 //! only that process (docs/adr/0031).
 
 mod child;
+pub mod listeners;
 mod messages;
 mod process;
 pub mod tasks;

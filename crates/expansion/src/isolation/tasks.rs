@@ -12,6 +12,7 @@ use workflow::model::Files;
 use workflow::prerequisites::{self, Prerequisite};
 use workflow::{DecisionInput, ExpansionInput, NoFiles};
 
+use super::listeners::{Listener, find_listeners};
 use crate::run_factory::RunFactory;
 use job_context::contexts::needs::Needs;
 
@@ -70,10 +71,16 @@ pub struct Expand {
     pub release: Release,
 }
 
-impl Task for Expand {
-    type Output = Vec<NewRun>;
+#[derive(Serialize, Deserialize)]
+pub struct Expanded {
+    pub runs: Vec<NewRun>,
+    pub listeners: Vec<Listener>,
+}
 
-    fn perform(self, repository: &dyn Repository) -> Vec<NewRun> {
+impl Task for Expand {
+    type Output = Expanded;
+
+    fn perform(self, repository: &dyn Repository) -> Expanded {
         faults::exhaust_memory();
         let Self { files, event, only_path, facts, release } = &self;
         let occasion =
@@ -92,7 +99,8 @@ impl Task for Expand {
             }
             _ => run,
         };
-        runs.into_iter().map(|run| small_enough(run).for_release(*release)).collect()
+        let runs = runs.into_iter().map(|run| small_enough(run).for_release(*release)).collect();
+        Expanded { runs, listeners: find_listeners(files, &occasion) }
     }
 }
 

@@ -156,6 +156,7 @@ fn push_two_jobs(cluster: &Cluster) {
         git_ref,
         payload,
         runs,
+        summary: None.into(),
         reason,
         triggers,
         numbers_from,

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use domain::{DeliveryId, DeliveryState, Reply, Right, Subject, not_found, wrong_state};
+use domain::{
+    Coverage, DeliveryId, DeliveryState, ExpansionSummary, Reply, Right, Subject, not_found, wrong_state,
+};
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult, truncate_reason};
@@ -27,6 +29,11 @@ impl ApplyCommand for CancelDelivery {
         match &delivery.state {
             DeliveryState::Pending { .. } | DeliveryState::Expanding { .. } => {
                 let reason = truncate_reason(&format!("cancelled by {}", self.sender));
+                context.add_to_verdict(
+                    &delivery,
+                    &delivery.event,
+                    ExpansionSummary::new(Coverage::Cancelled),
+                );
                 context.end_delivery(id, &delivery, Arc::new([]), reason);
             }
             // Succeed, because this may be a retry of the same command after a lost reply.

@@ -75,6 +75,7 @@ impl ApplyContext<'_> {
     }
 
     pub(super) fn resend_statuses(&mut self, repo: RepoId) {
+        self.resend_commit_statuses(repo);
         for run in unsent_statuses_of(self.state, repo) {
             self.state.unsent_statuses.remove(&(repo, run));
             let Some(outcome) = self.state.runs.get(&run).map(|run| run.outcome) else { continue };

@@ -11,6 +11,7 @@ use domain::{
 };
 use serde::{Deserialize, Serialize};
 
+use super::commit_outbox::Removal;
 use super::statements::delete_statements;
 use super::{ApplyCommand, ApplyContext, ApplyResult};
 use crate::Authority;
@@ -36,6 +37,7 @@ impl ApplyCommand for DeleteRun {
             let why = "the cause of a run that has not finished";
             return Err(wrong_state(format!("run {}", self.run), why, "deleting it"));
         }
+        context.keep_results(&runs, Removal::Deleted);
         for run in runs {
             forget_tests_in_messages(context.state, run);
             remember_deployments(context.state, run);

@@ -224,6 +224,7 @@ impl ApplyContext<'_> {
         };
         self.state.deliveries.insert(id, delivery);
         self.state.pending_deliveries.insert(id, ());
+        self.queue_status_of_delivery(id);
         self.effects.push(Effect::WakeExpansion);
     }
 

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use cluster_state::Owner;
 use domain::{
-    Capability, ContactKind, Delivery, DeliveryId, DeliveryState, Event, EventKind, Fence, Merge, NewRun,
-    NodeId, Refusal, Release, Reply, RunId, SinceFormat, Timestamp, Triggers, VerifiedFacts, limits,
-    not_found, wrong_state,
+    Capability, ContactKind, Delivery, DeliveryId, DeliveryState, Event, EventKind, ExpansionSummary, Fence,
+    Merge, NewRun, NodeId, Refusal, Release, Reply, RunId, SinceFormat, Timestamp, Triggers, VerifiedFacts,
+    limits, not_found, wrong_state,
 };
 use serde::{Deserialize, Serialize};
 
@@ -83,13 +83,17 @@ pub struct ExpandDelivery {
     pub merge: SinceFormat<3, Option<Arc<Merge>>>,
     /// See [`Event::verified`].
     pub verified: SinceFormat<3, Option<Arc<VerifiedFacts>>>,
+    /// What the commit's verdict needs beyond the runs. None for an event that does not check a commit.
+    pub summary: SinceFormat<5, Option<Arc<ExpansionSummary>>>,
 }
 
 impl ApplyCommand for ExpandDelivery {
     fn since(&self) -> Release {
         let lists_workflows =
             |triggers: &Triggers| triggers.events.is_some() || !triggers.workflows.is_empty();
-        if self.verified.as_ref().is_some_and(|facts| {
+        if self.summary.is_some() {
+            Capability::Verdicts.release()
+        } else if self.verified.as_ref().is_some_and(|facts| {
             *facts.has_conflict || !facts.sender_id.is_empty() || *facts.chain_length > 0
         }) {
             Capability::EventOrigins.release()
@@ -135,6 +139,9 @@ impl ApplyCommand for ExpandDelivery {
         }
         let facts = context.with_shadow(&delivery, verified.as_ref());
         let event = Arc::new(Event { merge: merge.clone(), verified: facts.into(), ..event });
+        if let Some(summary) = self.summary.as_deref() {
+            context.add_to_verdict(&delivery, &event, summary.clone());
+        }
         for run in runs {
             let number = context.take_number(Some(delivery.repo));
             let origin = RunOrigin {
@@ -202,6 +209,7 @@ impl ApplyContext<'_> {
         let has_runs = !runs.is_empty();
         self.state.deliveries.update(&id, |d| d.state = DeliveryState::Expanded { runs, reason });
         self.state.pending_deliveries.remove(&id);
+        self.queue_status_of_delivery(id);
         // The next delivery of the same ref may have waited for this one.
         self.effects.push(Effect::WakeExpansion);
         // A delivery without runs is normally removed when its keys expire. Schedule and `workflow_run`

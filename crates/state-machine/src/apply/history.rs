@@ -46,6 +46,7 @@ impl ApplyCommand for ArchiveRuns {
         }
         replace_segment(state, context.fence.0, Some(Arc::clone(&self.segment)));
         self.copies.iter().for_each(|(digest, place)| add_copy(state, digest, *place));
+        state.remember_results(runs.iter().copied(), Some(context.fence.0));
         runs.into_iter().for_each(|run| drop(remove_run(state, run)));
         Ok(Reply::Done)
     }
@@ -101,6 +102,7 @@ impl ApplyCommand for RestoreRuns {
         self.new_bundles.iter().for_each(|(_, new)| state.note_replacement(new.digest, context.fence.0));
         for run in runs {
             state.restored_runs.insert(run, state.now);
+            state.forget_stored_result(run);
         }
         replace_segment(
             state,

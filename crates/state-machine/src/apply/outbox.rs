@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 
 use cluster_state::ClusterState;
 use domain::{
-    Capability, ContactKind, Fence, JobId, Outcome, PendingStatus, RefusedStatus, Reply, Repo, RepoId, Run,
-    RunId, not_found,
+    Capability, ContactKind, Fence, JobId, NewDefault, Outcome, PendingStatus, RefusedStatus, Reply, Repo,
+    RepoId, Run, RunId, not_found,
 };
 use serde::{Deserialize, Serialize};
 
@@ -111,6 +111,23 @@ fn repo_with_statuses(state: &ClusterState, run: RunId) -> Option<&Repo> {
 }
 
 impl ApplyContext<'_> {
+    /// Sends the status and the message of an open run, as soon as it can no longer succeed.
+    pub(super) fn report_early_failure(&mut self, id: RunId) {
+        let state = &*self.state;
+        // A failure that a partial rerun has reused was reported before.
+        let has_turned = self.has(Capability::Verdicts)
+            && state.runs.get(&id).is_some_and(|run| run.outcome.is_none() && run.open_jobs < run.jobs)
+            && !state.failing_runs.contains(&id)
+            && state.run_has(id, NewDefault::EarlyFailure)
+            && state.lasting_failures(id).any(|(job, _)| !state.reused.contains(&job))
+            && state.purpose(id).reports_result();
+        if has_turned {
+            self.state.failing_runs.insert(id, ());
+            self.queue_run_status(id, None);
+            self.notify_early_failure(id);
+        }
+    }
+
     /// Puts the job's commit status in the outbox, if its repository reports statuses for jobs.
     pub(super) fn queue_job_status(&mut self, id: JobId) {
         if repo_with_statuses(self.state, id.run).is_some_and(|repo| repo.checks.has_job_statuses)
@@ -172,6 +189,7 @@ impl ApplyContext<'_> {
                 .outbox
                 .insert(run, PendingStatus { run, outcome, at: self.state.now, fence: self.fence });
             self.effects.push(Effect::WakeOutbox);
+            self.queue_combined_statuses(run);
         }
     }
 }

@@ -54,6 +54,7 @@ impl ApplyContext<'_> {
             }
         }
         self.finish_run(run);
+        self.report_early_failure(run);
     }
 
     /// Advances a job's state as far as the run's other jobs allow. Returns whether the change may affect
@@ -132,6 +133,7 @@ impl ApplyContext<'_> {
             self.trigger_workflow_runs(id, Some(outcome));
         }
         self.state.possible_repeats.remove(&id);
+        self.state.failing_runs.remove(&id);
         if let Some(of) = &run.concurrency {
             self.leave_group(GroupMember { run: id, job: None }, of);
         }

@@ -101,6 +101,7 @@ impl ApplyCommand for PutRepo {
             has_options.then_some(Capability::RepoOptions),
             has_trust_levels.then_some(Capability::TrustLevels),
             has_restrictions.then_some(Capability::RepoRestrictions),
+            self.checks.has_combined_status.then_some(Capability::Verdicts),
         ];
         needed.into_iter().flatten().map(Capability::release).max().unwrap_or_default()
     }

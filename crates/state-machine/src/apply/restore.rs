@@ -51,6 +51,7 @@ pub fn prepare_restore(state: &mut ClusterState, index: LogIndex, node: NodeId, 
     // The old cluster may have sent newer statuses and messages since.
     state.outbox = Table::default();
     state.job_outbox = Table::default();
+    state.commit_outbox = Table::default();
     state.deployment_outbox = Table::default();
     state.unsent_statuses = Table::default();
     state.notifications = Table::default();

@@ -4,6 +4,7 @@ use cluster_state::{ClusterState, Owner};
 use domain::{Artifact, AttemptId, ChangeSubject, JobId, Reply, Run, RunChange, RunId};
 use serde::{Deserialize, Serialize};
 
+use super::commit_outbox::Removal;
 use super::{ApplyCommand, ApplyContext, ApplyResult};
 use crate::Authority;
 
@@ -20,12 +21,10 @@ impl ApplyCommand for ForgetRuns {
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
-        let runs = &self.runs;
-        for id in runs {
-            if context.state.runs.get(id).is_some_and(|run| run.outcome.is_some()) {
-                context.forget_run(*id);
-            }
-        }
+        let is_finished = |id: &RunId| context.state.runs.get(id).is_some_and(|run| run.outcome.is_some());
+        let finished = Vec::from_iter(self.runs.iter().copied().filter(is_finished));
+        context.keep_results(&finished, Removal::Expired);
+        finished.into_iter().for_each(|id| context.forget_run(id));
         Ok(Reply::Done)
     }
 }
@@ -53,6 +52,12 @@ impl ApplyCommand for ExpireLogs {
 }
 
 impl ApplyContext<'_> {
+    /// Call it before the first of these runs is removed, because a run's result can depend on the run that caused it.
+    pub(super) fn keep_results(&mut self, runs: &[RunId], removal: Removal) {
+        runs.iter().for_each(|id| self.keep_statuses_of(*id, removal));
+        self.state.remember_results(runs.iter().copied(), None);
+    }
+
     pub(super) fn forget_run(&mut self, id: RunId) {
         if let Some(run) = remove_run(self.state, id) {
             self.record_change(ChangeSubject::Run { run: id, repo: run.repo, how: RunChange::Removed });

@@ -97,6 +97,7 @@ impl Cluster {
             git_ref: "refs/heads/main".to_owned(),
             payload: String::new(),
             runs: vec![NewRun { path: "ci.yml".to_owned(), ..NewRun::new(RunId(run), "CI", jobs, specs) }],
+            summary: None.into(),
             reason: String::new(),
             triggers: None,
             numbers_from: None,

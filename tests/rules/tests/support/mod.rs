@@ -300,6 +300,7 @@ pub fn expanded(
         git_ref: MAIN.to_owned(),
         payload: String::new(),
         runs,
+        summary: None.into(),
         reason: String::new(),
         triggers,
         numbers_from,

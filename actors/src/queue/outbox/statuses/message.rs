@@ -1,12 +1,13 @@
-//! Builds the commit status of a run or job from the current replicated state. Pure.
+//! Builds the commit status of a run, a job or a whole commit from the current replicated state. Pure.
 
 use std::collections::BTreeSet;
 
-use cluster_state::{ClusterState, StatusResult};
+use cluster_state::{COMBINED_STATUS, ClusterState, CommitStatus, CommitVerdict, WorkResult};
 use common::duration;
 use common::text::count;
 use domain::{
     Annotation, Event, Job, JobId, JobState, Outcome, Repo, RepoId, Review, Run, RunId, Sealed, StatusApi,
+    StatusKey, StatusResult,
 };
 use forge::Forge;
 use forge::status::State;
@@ -46,13 +47,14 @@ pub(super) struct StatusContent {
     pub(super) state: State,
     pub(super) context: String,
     pub(super) description: String,
-    /// The page that explains the state.
-    pub(super) link: Subject,
+    /// The path of the page that explains the state.
+    pub(super) page: String,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Check {
-    pub(super) subject: Subject,
+    /// None for the combined check.
+    pub(super) subject: Option<Subject>,
     pub(super) state: State,
     pub(super) description: String,
     pub(super) annotations: Vec<Annotation>,
@@ -66,6 +68,10 @@ pub(super) enum Subject {
 }
 
 impl Subject {
+    fn new(run: RunId, job: Option<u16>) -> Self {
+        job.map_or(Self::Run(run), |index| Self::Job(JobId { run, index }))
+    }
+
     pub(super) fn id(self) -> String {
         match self {
             Self::Run(id) => id.to_string(),
@@ -84,83 +90,197 @@ impl Subject {
     }
 }
 
-/// Returns the forge that gets a run's statuses. None if the run has no commit, or its repository reports none.
-pub(super) fn destination(state: &ClusterState, id: RunId) -> Option<(Forge, &Repo, &StatusApi)> {
-    let run = state.runs.get(&id).filter(|run| !run.event.status_commit().is_empty())?;
-    let repo = state.repos.get(&run.repo?).filter(|_| state.purpose(id).reports_result())?;
+/// Returns the forge that gets a repository's statuses, if it reports any.
+pub(super) fn destination(state: &ClusterState, id: RepoId) -> Option<(Forge, &Repo, &StatusApi)> {
+    let repo = state.repos.get(&id)?;
     let api = repo.access.status.as_ref()?;
     Some((Forge::from_name(&api.forge)?, repo, api))
 }
 
 /// Builds the commit status that has the name of a run, or of its job with the index `job`. Another run may decide it.
 pub(super) fn build(state: &ClusterState, id: RunId, job: Option<u16>) -> Option<Message> {
-    let (forge, repo, StatusApi { api_url, token, .. }) = destination(state, id)?;
+    let (repo, commit) = state.reported_commit(id)?;
     let run = state.runs.get(&id)?;
     let status = state.commit_status(id, job)?;
-    let subject_in = |run: RunId| {
-        let same_job = job.and_then(|index| state.same_job_in(run, JobId { run: id, index }));
-        same_job.map_or(Subject::Run(run), Subject::Job)
+    let own = Subject::new(id, job);
+    // Each run has checks of its own. GitHub goes by the newest of a name, so that one has the result of all.
+    let newest = if status.newest == id { own } else { Subject::new(status.newest, status.newest_job) };
+    let mut message = address(state, repo, commit, content_of(state, repo, status)?, Some(newest))?;
+    if !message.checks.is_empty() && newest != own {
+        let (shown, description) = describe(state, own, state.own_status(id, job)?.result)?;
+        message
+            .checks
+            .insert(0, Check { subject: Some(own), state: shown, description, annotations: Vec::new() });
+    }
+    // A job's own check leaves the annotations to the run's, so that GitHub shows them once.
+    if let Some(check) = message.checks.first_mut().filter(|_| job.is_none() && run.outcome.is_some()) {
+        check.annotations = annotations(state, id);
+    }
+    // The limit on refs must not leave out the run's own.
+    if !message.refs.is_empty() {
+        message.refs.extend(ref_of_event(&run.event));
+    }
+    message.of_path = state.path_status(id, job).and_then(|status| content_of(state, repo, status));
+    Some(message)
+}
+
+pub(super) fn build_for_removed_run(state: &ClusterState, key: &StatusKey) -> Option<Message> {
+    let (repo, commit, _) = key;
+    let status = state.queued_status(key)?;
+    let newest = Subject::new(status.newest, status.newest_job);
+    let mut message = address(state, *repo, commit, content_of(state, *repo, status)?, Some(newest))?;
+    // A status under a workflow's path is never a check.
+    if state.commit_outbox.get(key)?.of_path.is_some() {
+        message.checks.clear();
+    }
+    Some(message)
+}
+
+pub(super) fn build_combined(state: &ClusterState, repo: RepoId, commit: &str) -> Option<Message> {
+    let verdict = state.verdict(repo, commit);
+    let deciding =
+        verdict.works.iter().find(|work| work.event.checks_commit() && work.result == verdict.result);
+    let page = match deciding.and_then(|work| work.run).filter(|run| !run.is_gone) {
+        Some(run) => Subject::Run(run.id).page(),
+        None => repo_page(state, repo)?,
     };
-    let deciding = subject_in(status.run);
-    let (result, mut description) = describe(state, deciding, status.result)?;
-    if status.run != status.newest {
-        description = format!("run #{}: {description}", state.runs.get(&status.run)?.number);
-    }
-    let mut checks = Vec::new();
-    if reports_checks(state, run.repo?, forge) {
-        // A job's own check leaves the annotations to the run's, so that GitHub shows them once.
-        let annotations =
-            if job.is_none() && run.outcome.is_some() { annotations(state, id) } else { Vec::new() };
-        let combined = |subject, annotations| Check {
-            subject,
-            state: result,
-            description: description.clone(),
-            annotations,
-        };
-        // Each run has checks of its own. GitHub goes by the newest of a name, so that one has the result of all.
-        if status.newest == id {
-            checks.push(combined(subject_in(id), annotations));
-        } else {
-            let (own, description) = describe(state, subject_in(id), state.own_status(id, job)?.result)?;
-            checks.push(Check { subject: subject_in(id), state: own, description, annotations });
-            checks.push(combined(subject_in(status.newest), Vec::new()));
-        }
-    }
-    let of_path = state.path_status(id, job).and_then(|status| {
-        let link = subject_in(status.run);
-        let (state, description) = describe(state, link, status.result)?;
-        Some(StatusContent { state, context: status.name, description, link })
-    });
+    let description = describe_verdict(&verdict, deciding);
+    let content = StatusContent {
+        state: forge_state(verdict.result),
+        context: COMBINED_STATUS.to_owned(),
+        description,
+        page,
+    };
+    address(state, repo, commit, content, None)
+}
+
+/// Adds the destination to a status. `subject` owns the check that shows it, if the repository reports checks.
+fn address(
+    state: &ClusterState,
+    id: RepoId,
+    commit: &str,
+    content: StatusContent,
+    subject: Option<Subject>,
+) -> Option<Message> {
+    let (forge, repo, StatusApi { api_url, token, .. }) = destination(state, id)?;
     let names_refs = forge == Forge::GitLab && state.has_default(repo, domain::NewDefault::StatusesOfRefs);
+    let check = Check {
+        subject,
+        state: content.state,
+        description: content.description.clone(),
+        annotations: Vec::new(),
+    };
     Some(Message {
-        of_path,
+        of_path: None,
         forge,
         api_url: api_url.clone(),
         name: repo.name.to_string(),
         sealing_name: repo.sealing_name().to_owned(),
-        checks,
+        checks: Vec::from_iter(reports_checks(state, id, forge).then_some(check)),
         repository: name_at_forge(repo, forge),
-        commit: run.event.status_commit().to_owned(),
-        refs: if names_refs { built_refs(state, run) } else { BTreeSet::new() },
-        content: StatusContent { state: result, context: status.name, description, link: deciding },
+        commit: commit.to_owned(),
+        refs: if names_refs { built_refs(state, id, commit) } else { BTreeSet::new() },
+        content,
         token: token.clone(),
     })
 }
 
-/// Returns the short names of the repository's refs for which the commit was built. Each shows the result of all.
-fn built_refs(state: &ClusterState, run: &Run) -> BTreeSet<String> {
-    let name = |event: &Event| {
-        let of_ref =
-            ["refs/heads/", "refs/tags/"].iter().find_map(|prefix| event.git_ref.strip_prefix(prefix));
-        let of_request = || {
-            let is_own = event.kind.builds_pull_request() && !event.has_foreign_head();
-            is_own.then(|| contexts::text_at(&contexts::payload(event), &["pull_request", "head", "ref"]))
-        };
-        of_ref.map(str::to_owned).or_else(of_request).filter(|name| !name.is_empty())
+fn content_of(state: &ClusterState, repo: RepoId, status: CommitStatus) -> Option<StatusContent> {
+    let CommitStatus { name: context, result, number, is_gone, .. } = status;
+    let deciding = Subject::new(status.run, status.job);
+    let page = if is_gone { repo_page(state, repo)? } else { deciding.page() };
+    let (shown, description) = match describe(state, deciding, result) {
+        Some((shown, words)) if status.run != status.newest => (shown, format!("run #{number}: {words}")),
+        Some(described) => described,
+        None => (forge_state(result), describe_result(number, result, is_gone)),
     };
-    let of_others =
-        BTreeSet::from_iter(state.runs_of_same_commit(run).filter_map(|(_, other)| name(&other.event)));
-    of_others.into_iter().take(MAX_REFS).chain(name(&run.event)).collect()
+    Some(StatusContent { state: shown, context, description, page })
+}
+
+fn repo_page(state: &ClusterState, repo: RepoId) -> Option<String> {
+    Some(format!("repos/{}", state.repos.get(&repo)?.name))
+}
+
+/// Returns the short names of the repository's refs for which the commit is built. Each shows the result of all.
+fn built_refs(state: &ClusterState, repo: RepoId, commit: &str) -> BTreeSet<String> {
+    let of_runs = state.runs_reporting_on(Some(repo), commit).map(|(_, run)| &*run.event);
+    let pending = state.pending_deliveries.iter().filter_map(|(id, ())| state.deliveries.get(id));
+    let own =
+        pending.filter(|one| one.repo == repo && one.event.commit == commit && state.is_check_of_commit(one));
+    let mut all = BTreeSet::from_iter(of_runs.chain(own.map(|one| &*one.event)).filter_map(ref_of_event));
+    all.extend(state.recorded_refs(repo, commit).into_iter().filter_map(short_ref));
+    all.into_iter().take(MAX_REFS).collect()
+}
+
+fn short_ref(git_ref: &str) -> Option<String> {
+    ["refs/heads/", "refs/tags/"].iter().find_map(|prefix| git_ref.strip_prefix(prefix)).map(str::to_owned)
+}
+
+fn ref_of_event(event: &Event) -> Option<String> {
+    let of_request = || {
+        let is_own = event.kind.builds_pull_request() && !event.has_foreign_head();
+        is_own.then(|| contexts::text_at(&contexts::payload(event), &["pull_request", "head", "ref"]))
+    };
+    short_ref(&event.git_ref).or_else(of_request).filter(|name| !name.is_empty())
+}
+
+fn forge_state(result: StatusResult) -> State {
+    match result {
+        StatusResult::Skipped | StatusResult::Succeeded => State::Success,
+        StatusResult::Unserved => State::PartialSuccess,
+        StatusResult::Unfinished => State::Pending,
+        StatusResult::Blocked | StatusResult::Failed => State::Failure,
+        StatusResult::Cancelled => State::Cancelled,
+        StatusResult::Lost => State::Error,
+    }
+}
+
+/// `deciding` is a work that has the verdict's result.
+fn describe_verdict(verdict: &CommitVerdict, deciding: Option<&WorkResult>) -> String {
+    if let Some(work) = deciding.filter(|work| work.result > StatusResult::Succeeded) {
+        let is_own = work.carried_from.is_none();
+        let words = work.run.map_or_else(
+            || "its result is forgotten".to_owned(),
+            |run| describe_result(run.number, work.result, run.is_gone && is_own),
+        );
+        return match &work.carried_from {
+            Some(commit) if work.run.is_none_or(|run| run.is_gone) => {
+                format!("{} at {commit:.7}: {words}; push a change to its paths", work.name)
+            }
+            Some(commit) => format!("{} at {commit:.7}: {words}", work.name),
+            None => format!("{}: {words}", work.name),
+        };
+    }
+    if let Some(gap) = verdict.gaps.iter().find(|gap| gap.result() == verdict.result) {
+        return gap.to_string();
+    }
+    let checks = verdict.works.iter().filter(|work| work.event.checks_commit());
+    let (skipped, passed): (Vec<&WorkResult>, Vec<&WorkResult>) =
+        checks.partition(|work| work.skipped.is_some() || work.result == StatusResult::Skipped);
+    match skipped.len() {
+        0 if passed.is_empty() => "no workflow runs for this commit".to_owned(),
+        0 => format!("{} passed", count(passed.len(), "workflow")),
+        skipped => format!("{} passed, {skipped} skipped", count(passed.len(), "workflow")),
+    }
+}
+
+/// Describes a result without its run's record.
+fn describe_result(number: u64, result: StatusResult, is_gone: bool) -> String {
+    let how = match result {
+        StatusResult::Skipped => "skipped",
+        StatusResult::Succeeded => "succeeded",
+        StatusResult::Unserved => "incomplete: skipped jobs for missing labels",
+        StatusResult::Unfinished => "waiting or running",
+        StatusResult::Blocked | StatusResult::Failed => "failed",
+        StatusResult::Cancelled => "cancelled",
+        StatusResult::Lost => "lost with its node",
+    };
+    let advice = if is_gone && result.is_red() {
+        ", which was removed; push a new commit to run it again"
+    } else {
+        ""
+    };
+    format!("{how} in run #{number}{advice}")
 }
 
 /// Returns the state for the forge, and says in words how the subject has come to this result.
@@ -169,23 +289,17 @@ fn describe(state: &ClusterState, subject: Subject, result: StatusResult) -> Opt
         Subject::Run(id) => (id, describe_run(state, id, state.runs.get(&id)?)),
         Subject::Job(id) => (id.run, describe_job(state, id, state.jobs.get(&id)?)),
     };
-    Some(match result {
-        StatusResult::Skipped | StatusResult::Succeeded => (State::Success, words),
+    let description = match result {
         StatusResult::Unserved => {
-            let jobs = count(state.count_unserved_jobs(id), "job");
-            (State::PartialSuccess, format!("incomplete: skipped {jobs} for missing labels"))
+            format!("incomplete: skipped {} for missing labels", count(state.count_unserved_jobs(id), "job"))
         }
         StatusResult::Unfinished if subject == Subject::Run(id) && has_started(state, id) => {
-            (State::Running, words)
+            return Some((State::Running, words));
         }
-        StatusResult::Unfinished => (State::Pending, words),
-        StatusResult::Blocked => {
-            (State::Failure, "did not run, because a job that it needs has not succeeded".to_owned())
-        }
-        StatusResult::Cancelled => (State::Cancelled, words),
-        StatusResult::Lost => (State::Error, words),
-        StatusResult::Failed => (State::Failure, words),
-    })
+        StatusResult::Blocked => "did not run, because a job that it needs has not succeeded".to_owned(),
+        _ => words,
+    };
+    Some((forge_state(result), description))
 }
 
 /// Whether the repository was enabled through an App, which reports checks instead of statuses.
@@ -230,6 +344,10 @@ fn with_test(description: String, test: Option<&str>) -> String {
 }
 
 fn describe_run(state: &ClusterState, id: RunId, run: &Run) -> String {
+    if state.failing_runs.contains(&id) {
+        let failed = job_names(&Vec::from_iter(state.lasting_failures(id).map(|(_, job)| job)));
+        return with_test(format!("failed while other jobs go on: {failed}"), state.first_failed_test(id));
+    }
     let Some(outcome) = run.outcome else {
         let reviewed = |(job, review): (&JobId, &Review)| job.run == id && review.is_open();
         return match has_started(state, id) {
@@ -256,13 +374,17 @@ fn describe_run(state: &ClusterState, id: RunId, run: &Run) -> String {
     }
 }
 
-/// Lists the names of the first three jobs with this outcome, followed by the number of further jobs.
 fn job_names_with_outcome(state: &ClusterState, id: RunId, outcome: Outcome) -> String {
     let all: Vec<&Job> = state
         .jobs_of(id)
         .map(|(_, job)| job)
         .filter(|job| job.state == JobState::Finished(outcome))
         .collect();
+    job_names(&all)
+}
+
+/// Lists the names of the first three jobs, followed by the number of further jobs.
+fn job_names(all: &[&Job]) -> String {
     let names: Vec<&str> =
         all.iter().take(3).map(|job| if job.name.is_empty() { &*job.key } else { &*job.name }).collect();
     match all.len().saturating_sub(names.len()) {

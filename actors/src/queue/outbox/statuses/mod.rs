@@ -5,6 +5,7 @@
 
 mod known_checks;
 mod message;
+mod notices;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use std::time::Duration;
 
 use cluster_state::ClusterState;
 use common::tasks::Task;
-use domain::{ContactKind, Fence, JobId, RepoId, RunId};
+use domain::{ContactKind, Fence, RepoId, RunId};
 use forge::Forge;
 use forge::status::{RetryDecision, State, Status};
 use forge_api::github::KnownCheck;
@@ -22,10 +23,11 @@ use metrics::{counter, gauge};
 use parking_lot::Mutex;
 use ractor::ActorProcessingErr;
 use secrets::Purpose;
-use state_machine::{Command, Effect, JobStatusSent, ReportStatus};
+use state_machine::{Command, Effect, ReportStatus};
 
 use self::known_checks::{KnownChecks, SharedCheck};
-use self::message::{Check, Message};
+use self::message::{Check, Message, Subject};
+use self::notices::Notice;
 use super::{
     Failure, Lanes, MessageKind, Queued, QueuedMessage, SEALED_TOKEN_DELAY, SendOutcome, Sending,
     report_delay,
@@ -56,8 +58,8 @@ pub(super) struct Statuses {
 pub(super) enum Receipt {
     /// The status was accepted, or refused for good.
     Done {
-        /// False if the run's start may still have to be reported.
-        has_reported_start: bool,
+        /// The run whose start needs no report any more.
+        started: Option<RunId>,
     },
     Retry {
         why: String,
@@ -74,9 +76,9 @@ impl Statuses {
 
 impl MessageKind for Statuses {
     type Lane = RepoId;
-    type Key = RunId;
-    /// The index of the job that the status describes. None for the status of the whole run.
-    type Detail = Option<u16>;
+    /// See [`Notice::owner`].
+    type Key = String;
+    type Detail = Notice;
     type Receipt = Receipt;
 
     fn observe(&mut self, effect: &Effect) -> bool {
@@ -91,7 +93,7 @@ impl MessageKind for Statuses {
     }
 
     async fn tick(&mut self, state: &ClusterState) {
-        gauge!(OUTBOX_NOTICES).set((state.outbox.len() + state.job_outbox.len()) as f64);
+        gauge!(OUTBOX_NOTICES).set(notices::stored(state).count() as f64);
         gauge!(OUTBOX_OLDEST).set(age_seconds(state, state.outbox.iter().map(|(_, notice)| notice.at)));
         self.checks.lock().forget_old(state);
         remove_obsolete_notices(&self.queue, state).await;
@@ -102,45 +104,42 @@ impl MessageKind for Statuses {
         gauge!(OUTBOX_OLDEST).set(0.0);
     }
 
-    fn forget_obsolete(&mut self, state: &ClusterState, lanes: &mut Lanes<RepoId, RunId>) {
+    fn forget_obsolete(&mut self, state: &ClusterState, lanes: &mut Lanes<RepoId, String>) {
         self.started.retain(|run| state.runs.get(run).is_some_and(|run| run.outcome.is_none()));
-        let is_waiting = |run: &RunId| {
-            state.outbox.contains(run)
-                || self.started.contains(run)
-                || jobs_with_pending_status(state, *run).next().is_some()
-        };
-        lanes.retain_keys(is_waiting);
-        self.queue
-            .tasks()
-            .retain_subjects(Task::Statuses, |run| run.parse().is_ok_and(|run| is_waiting(&run)));
+        let waiting =
+            BTreeSet::from_iter(notices::pending(state, &self.started).map(|notice| notice.owner()));
+        lanes.retain_keys(|owner| waiting.contains(owner));
+        self.queue.tasks().retain_subjects(Task::Statuses, |owner| waiting.contains(owner));
     }
 
     fn queued(&self, state: &ClusterState, is_free: impl Fn(&RepoId) -> bool) -> Vec<QueuedMessage<Self>> {
-        let queue = |(run, job)| {
-            let record = state.runs.get(&run)?;
-            let repo = record.repo.filter(&is_free)?;
+        let queue = |notice: Notice| {
+            let (repo, commit) = notice.commit(state).filter(|(repo, _)| is_free(repo))?;
             let server = state.repos.get(&repo)?.access.status.as_ref()?.api_url.clone();
-            let subject = record.event.status_commit().to_owned();
-            Some(Queued { lane: repo, key: run, subject, shared_server: Some(server), detail: job })
+            let subject = commit.to_owned();
+            Some(Queued {
+                lane: repo,
+                key: notice.owner(),
+                subject,
+                shared_server: Some(server),
+                detail: notice,
+            })
         };
-        pending_statuses(state, &self.started).filter_map(queue).collect()
+        notices::pending(state, &self.started).filter_map(queue).collect()
     }
 
     fn send(&mut self, state: &ClusterState, queued: QueuedMessage<Self>) -> Option<Sending<Receipt>> {
-        let message = message::build(state, queued.key, queued.detail)?;
-        let notice = match queued.detail {
-            None => state.outbox.get(&queued.key).map(|notice| notice.fence),
-            Some(index) => state.job_outbox.get(&JobId { run: queued.key, index }).copied(),
-        };
-        let search = old_runs_of_commit(state, queued.key);
+        let message = queued.detail.message(state)?;
+        let fence = queued.detail.fence(state);
+        let search = old_runs_of_commit(state, &queued.detail);
         let (queue, client, checks) = (self.queue.clone(), self.client.clone(), Arc::clone(&self.checks));
         Some(Box::pin(async move {
-            // A failure of this commit still counts after its run has left memory.
+            // The state has no results of runs that release 0.4 has archived, nor of commits that it has forgotten.
             let state = match queue.storage.overlay(Vec::from_iter(search.clone()), clock::now()).await {
                 Ok(overlay) => {
                     // One segment that cannot be read must not stop the statuses of all repositories.
                     if let Err(error) = overlay.clone().complete() {
-                        tracing::warn!(run = %queued.key, %error, "sending a status that may overlook an old failure of its commit");
+                        tracing::warn!(of = %queued.key, %error, "sending a status that may overlook an old failure of its commit");
                     }
                     overlay.state
                 }
@@ -149,83 +148,47 @@ impl MessageKind for Statuses {
                     return SendOutcome { failure: Some(Failure::Receiver(INDEX_DELAY)), receipt };
                 }
             };
-            let message =
-                search.and_then(|_| message::build(&state, queued.key, queued.detail)).unwrap_or(message);
-            let known = Vec::from_iter(
-                message
-                    .checks
-                    .iter()
-                    .map(|check| checks.lock().get(&state, check.subject, &message.content.context)),
-            );
+            let message = search.and_then(|_| queued.detail.message(&state)).unwrap_or(message);
+            let known = Vec::from_iter(message.checks.iter().map(|check| match check.subject {
+                Some(subject) => checks.lock().get(&state, subject, &message.content.context),
+                None => checks.lock().combined(&state, queued.lane, &message.commit),
+            }));
             drop(state);
-            Box::pin(send(queue, client, queued, message, known, notice)).await
+            Box::pin(send(queue, client, queued, message, known, fence)).await
         }))
     }
 
-    fn record(&mut self, run: RunId, receipt: Receipt, _: Option<Duration>) {
+    fn record(&mut self, owner: String, receipt: Receipt, _: Option<Duration>) {
         match receipt {
-            Receipt::Done { has_reported_start } => {
-                if has_reported_start {
+            Receipt::Done { started } => {
+                if let Some(run) = started {
                     self.started.remove(&run);
                 }
-                self.queue.tasks().record_success(Task::Statuses, &run.to_string());
+                self.queue.tasks().record_success(Task::Statuses, &owner);
             }
-            Receipt::Retry { why } => {
-                self.queue.tasks().record_failure(Task::Statuses, &run.to_string(), &why)
-            }
+            Receipt::Retry { why } => self.queue.tasks().record_failure(Task::Statuses, &owner, &why),
         }
     }
 }
 
-/// Returns the search for the old runs that may share a status with this one. A status is named after its event.
-fn old_runs_of_commit(state: &ClusterState, id: RunId) -> Option<RunQuery> {
-    let run = state.runs.get(&id).filter(|_| !state.history.is_empty())?;
-    let filter = RunFilter { event: Some(run.event.kind.as_str()), ..RunFilter::default() };
-    let search = RunSearch { filter, ..RunSearch::in_repo(run.repo?, MAX_OLD_RUNS) };
-    Some(search.with(Condition::StatusCommit(run.event.status_commit().to_owned())).into())
+/// Returns the search for the old runs that may count for a status. That of a run is named after its event.
+fn old_runs_of_commit(state: &ClusterState, notice: &Notice) -> Option<RunQuery> {
+    let (repo, commit) = notice.commit(state).filter(|_| !state.history.is_empty())?;
+    let event = notice.run().and_then(|id| state.runs.get(&id)).map(|run| run.event.kind.as_str());
+    let filter = RunFilter { event, ..RunFilter::default() };
+    let search = RunSearch { filter, ..RunSearch::in_repo(repo, MAX_OLD_RUNS) };
+    Some(search.with(Condition::StatusCommit(commit.to_owned())).into())
 }
 
-/// Returns the indices of the run's jobs that have an unsent status.
-fn jobs_with_pending_status(state: &ClusterState, run: RunId) -> impl Iterator<Item = u16> {
-    let from = state.job_outbox.range(JobId { run, index: 0 }..);
-    from.take_while(move |(job, _)| job.run == run).map(|(job, _)| job.index)
+fn commands_for_obsolete_notices(state: &ClusterState) -> Vec<Command> {
+    let obsolete =
+        notices::stored(state).filter(|notice| notice.is_obsolete(state)).take(MAX_OBSOLETE_PER_ROUND);
+    obsolete.filter_map(|notice| Some(notice.sent_command(notice.fence(state)?, false))).collect()
 }
 
-/// Builds the command that removes a status from the outbox.
-fn mark_sent_command(run: RunId, job: Option<u16>, fence: Fence) -> Command {
-    match job {
-        None => Command::from(state_machine::NoticeSent { run, fence }),
-        Some(index) => JobStatusSent { job: JobId { run, index }, fence }.into(),
-    }
-}
-
-/// Returns the statuses to send, oldest first: runs in the outbox, then runs that have started since their
-/// last status, then jobs. Only each run's first job is listed, because a repository sends one request at a
-/// time.
-fn pending_statuses<'a>(
-    state: &'a ClusterState,
-    started: &'a BTreeSet<RunId>,
-) -> impl Iterator<Item = (RunId, Option<u16>)> + use<'a> {
-    let in_outbox = state.outbox.iter().map(|(run, _)| *run);
-    let started =
-        started.iter().filter(|run| !state.outbox.contains(run) && message::has_started(state, **run));
-    let first = state.job_outbox.iter().next().map(|(job, _)| *job);
-    let jobs = std::iter::successors(first, |job| {
-        let later = JobId { run: RunId(job.run.0.checked_add(1)?), index: 0 };
-        state.job_outbox.range(later..).next().map(|(job, _)| *job)
-    });
-    let runs = in_outbox.chain(started.copied()).map(|run| (run, None));
-    runs.chain(jobs.map(|job| (job.run, Some(job.index))))
-}
-
-/// Removes outbox entries whose repository was deleted or no longer reports commit statuses.
 async fn remove_obsolete_notices(queue: &QueueContext, state: &ClusterState) {
-    let runs = state.outbox.iter().map(|(run, notice)| (*run, None, notice.fence));
-    let all = runs.chain(state.job_outbox.iter().map(|(job, fence)| (job.run, Some(job.index), *fence)));
-    let unwanted = all.filter(|(run, ..)| message::destination(state, *run).is_none());
-    let unwanted: Vec<_> = unwanted.take(MAX_OBSOLETE_PER_ROUND).collect();
-    for (run, job, fence) in unwanted {
-        if let Err(error) = queue.replica.propose(mark_sent_command(run, job, fence)).await {
+    for command in commands_for_obsolete_notices(state) {
+        if let Err(error) = queue.replica.propose(command).await {
             return tracing::debug!(%error, "failed to remove obsolete notices");
         }
     }
@@ -239,9 +202,9 @@ async fn send(
     queued: QueuedMessage<Statuses>,
     message: Message,
     known: Vec<SharedCheck>,
-    notice: Option<Fence>,
+    fence: Option<Fence>,
 ) -> SendOutcome<Receipt> {
-    let Queued { lane: repo, key: run, detail: job, .. } = queued;
+    let Queued { lane: repo, key: owner, detail: notice, .. } = queued;
     let options = queue.notify_settings();
     let retry = |failure, why| SendOutcome { failure: Some(failure), receipt: Receipt::Retry { why } };
     let token = match options.vault.open(&message.sealing_name, Purpose::Statuses, &message.token.0) {
@@ -253,7 +216,7 @@ async fn send(
             );
         }
     };
-    let target_url = format!("{}/{}", options.base_url, message.content.link.page());
+    let target_url = format!("{}/{}", options.base_url, message.content.page);
     let status = Status {
         forge: message.forge,
         api_url: &message.api_url,
@@ -268,8 +231,8 @@ async fn send(
     };
     let mut response = deliver(&client, &status, &message, &known).await;
     if let (RetryDecision::Done, Some(of_path)) = (&response.next, &message.of_path) {
-        let message::StatusContent { state, context, description, link } = of_path;
-        let target_url = &format!("{}/{}", options.base_url, link.page());
+        let message::StatusContent { state, context, description, page } = of_path;
+        let target_url = &format!("{}/{page}", options.base_url);
         response = client
             .send_status(&Status { state: *state, context, description, target_url, ..status }, None)
             .await;
@@ -289,22 +252,27 @@ async fn send(
         RetryDecision::GiveUp { why } => {
             // Mask the token, in case the server echoed it.
             let why = why.replace(&token, "***");
-            tracing::warn!(%run, repository = message.name, why, "forge refused a commit status; giving up");
+            tracing::warn!(of = %owner, repository = message.name, why, "forge refused a commit status; giving up");
             Some(why)
         }
     };
     count_outcome(message.forge, if refusal.is_some() { "never" } else { "told" });
     // A better token can help only with these answers. Forges hide a private repository behind 404.
-    let resend = (matches!(code, 401 | 403 | 404) && !lacks_commit).then_some(run);
-    report_refusal(&queue, ReportStatus { repo, refusal, resend }).await;
-    if let Some(fence) = notice
-        && let Err(error) = queue.replica.propose(mark_sent_command(run, job, fence)).await
+    let should_resend = refusal.is_some() && matches!(code, 401 | 403 | 404) && !lacks_commit;
+    // The combined status is also sent for a commit that was pushed over before anybody could read it.
+    if notice.run().is_some() || !lacks_commit {
+        let resend = notice.run().filter(|_| should_resend);
+        report_refusal(&queue, ReportStatus { repo, refusal, resend }).await;
+    }
+    if let Some(fence) = fence
+        && let Err(error) = queue.replica.propose(notice.sent_command(fence, should_resend)).await
     {
         // The entry stays in the outbox, so this leader or the next will send the status again.
         return retry(Failure::Receiver(Duration::ZERO), error.to_string());
     }
-    let has_reported_start = job.is_none() && message.content.state != State::Pending;
-    SendOutcome { failure: None, receipt: Receipt::Done { has_reported_start } }
+    let started =
+        notice.run().filter(|_| matches!(notice, Notice::Run(_)) && message.content.state != State::Pending);
+    SendOutcome { failure: None, receipt: Receipt::Done { started } }
 }
 
 /// Sends a status for each ref, or else each of the checks. Returns an answer that is no success, if there is one.
@@ -344,7 +312,8 @@ async fn send_check(
     known: &mut KnownCheck,
 ) -> ForgeResponse {
     let Check { subject, state, description, annotations } = check;
-    let (status, external_id) = (Status { state: *state, description, ..*status }, subject.id());
+    let status = Status { state: *state, description, ..*status };
+    let external_id = subject.map_or_else(|| status.commit.to_owned(), Subject::id);
     let mut delays = NEW_TOKEN_DELAYS.into_iter();
     loop {
         let response = client

@@ -46,6 +46,9 @@ impl Runs<'_> {
     async fn commit_of(&self, target: &RerunTarget) -> Result<Option<String>, Problem> {
         match target {
             RerunTarget::AllChecks { commit, .. } => Ok(Some(commit.clone())),
+            RerunTarget::Check { external_id } if common::text::is_commit_id(external_id) => {
+                Ok(Some(external_id.clone()))
+            }
             RerunTarget::Check { external_id } => {
                 let Some(named @ Named::Run(key)) = Named::run_or_job(external_id) else { return Ok(None) };
                 let found = self.find(named).await?;

@@ -125,6 +125,7 @@ impl Gitea {
             let of_run = all["statuses"]
                 .as_array()?
                 .iter()
+                .filter(|status| status["context"] != "troupe")
                 .min_by_key(|status| status["context"].as_str().map(str::len));
             of_run.filter(|status| status["status"] != "pending").cloned()
         })

@@ -1,0 +1,108 @@
+//! Says which workflows an expansion has skipped, and which events its commit still needs (docs/adr/0084). Pure.
+
+use cluster_state::ClusterState;
+use domain::EventKind::{self, MergeGroup, PullRequest, PullRequestTarget, Push};
+use domain::{Coverage, Event, ExpansionSummary, NewRun, RepoId, SkipCause, SkippedWorkflow};
+use workflow::contexts;
+
+use crate::isolation::listeners::Listener;
+
+/// GitHub's merge queue pushes its groups to such branches.
+const MERGE_QUEUE_PREFIX: &str = "refs/heads/gh-readonly-queue/";
+
+pub(super) fn summarize(
+    state: &ClusterState,
+    repo: RepoId,
+    event: &Event,
+    listeners: &[Listener],
+    runs: &[NewRun],
+) -> ExpansionSummary {
+    let is_disabled = |listener: &Listener| state.is_workflow_disabled(repo, &listener.path);
+    let without_run =
+        listeners.iter().filter(|one| one.accepts_event && runs.iter().all(|run| run.path != one.path));
+    let skipped = without_run.map(|one| SkippedWorkflow {
+        path: one.path.as_str().into(),
+        name: one.name.as_str().into(),
+        cause: if is_disabled(one) { SkipCause::Disabled } else { SkipCause::Paths },
+        carried_from: None,
+    });
+    let enabled = Vec::from_iter(listeners.iter().filter(|one| !is_disabled(one)));
+    let action = contexts::text_at(&contexts::payload(event), &["action"]);
+    let expansion = Expansion { state, repo, event, action: &action, enabled };
+    ExpansionSummary {
+        coverage: expansion.coverage(),
+        awaited: expansion.awaited(),
+        skipped: skipped.collect(),
+    }
+}
+
+struct Expansion<'a> {
+    state: &'a ClusterState,
+    repo: RepoId,
+    event: &'a Event,
+    action: &'a str,
+    enabled: Vec<&'a Listener>,
+}
+
+impl Expansion<'_> {
+    fn coverage(&self) -> Coverage {
+        let is_partial = self.event.kind == PullRequest
+            && match self.action {
+                "opened" | "synchronize" => false,
+                "reopened" => self.enabled.iter().any(|one| one.ignores_reopening),
+                // Even a workflow that runs for a label often skips its tests then.
+                _ => self.tests_pull_requests(),
+            };
+        if is_partial { Coverage::Partial } else { Coverage::Complete }
+    }
+
+    fn awaited(&self) -> Vec<EventKind> {
+        let event = self.event;
+        let is_default = event.verified.as_ref().is_some_and(|facts| facts.default_ref == event.git_ref);
+        match event.kind {
+            MergeGroup => Vec::new(),
+            Push if is_default || !event.git_ref.starts_with("refs/heads/") => Vec::new(),
+            Push if event.git_ref.starts_with(MERGE_QUEUE_PREFIX) => {
+                Vec::from_iter(self.enabled.iter().any(|one| one.tests_merge_groups).then_some(MergeGroup))
+            }
+            PullRequest => {
+                let awaits_push =
+                    !event.has_foreign_head() && self.enabled.iter().any(|one| one.tests_head_branch);
+                awaits_push
+                    .then_some(Push)
+                    .into_iter()
+                    .chain(self.has_target_event().then_some(PullRequestTarget))
+                    .collect()
+            }
+            // Its workflows are those of the default branch, so it cannot know those of the pull request.
+            PullRequestTarget => vec![PullRequest],
+            _ => Vec::from_iter(self.tests_pull_requests().then_some(PullRequest)),
+        }
+    }
+
+    /// The default branch counts too, because the merge of a pull request brings its workflows.
+    fn tests_pull_requests(&self) -> bool {
+        let is_request = |event: &str| [PullRequest.as_str(), PullRequestTarget.as_str()].contains(&event);
+        let on_default_branch = self.state.triggers.get(&self.repo).is_some_and(|triggers| {
+            let mut events = triggers.events.iter().flat_map(|events| events.iter());
+            let mut enabled = triggers
+                .workflows
+                .iter()
+                .filter(|one| !self.state.is_workflow_disabled(self.repo, &one.path));
+            events.any(|(kind, action)| {
+                is_request(kind.as_str()) && matches!(action.as_str(), "" | "opened" | "synchronize")
+            }) && enabled.any(|one| one.events.iter().any(|event| is_request(event)))
+        });
+        on_default_branch || self.enabled.iter().any(|one| one.tests_pull_requests)
+    }
+
+    /// Returns whether the same webhook has also brought a `pull_request_target` that reports on the commit.
+    fn has_target_event(&self) -> bool {
+        let is_heard = self.state.has_listener(self.repo, PullRequestTarget, self.action);
+        // It reports on the head as the payload names it, which may be an abbreviation.
+        let head = contexts::text_at(&contexts::payload(self.event), &["pull_request", "head", "sha"]);
+        head == self.event.commit
+            && self.state.repos.get(&self.repo).is_some_and(|repo| repo.access.status.is_some())
+            && is_heard.unwrap_or_else(|| self.enabled.iter().any(|one| one.accepts_target_event))
+    }
+}

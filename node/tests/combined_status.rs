@@ -1,0 +1,149 @@
+//! What a forge shows for a commit whose workflows are filtered, still to come, still running or deleted.
+
+use fixtures::{MockForge, Told};
+use node::server::RunningNode as _;
+use serde_json::json;
+
+use crate::provenance::id;
+use crate::setup_support::MAIN;
+use crate::shells::{WAITS, configure};
+use crate::trust_support::Team;
+
+const TOPIC: &str = "refs/heads/topic";
+const PASSES: &str = "jobs: { test: { runs-on: linux, steps: [run: 'true'] } }";
+
+struct World {
+    team: Team,
+    forge: MockForge,
+}
+
+impl World {
+    async fn start(workflow: &str) -> Self {
+        let team = Team::start(workflow, configure).await;
+        let forge = MockForge::with_token("github", "t").unwrap();
+        let statuses = json!({ "forge": "github", "api_url": forge.api_url(), "token": "t" });
+        team.register("team/demo", json!({ "statuses": statuses })).await;
+        Self { team, forge }
+    }
+
+    /// Points pull request 7 and its branch to a new commit, which changes only the file NOTE.
+    fn propose(&self, note: &str) -> String {
+        let commit = self.team.commit_at("refs/pull/7/head", note);
+        self.team.in_git(&["update-ref", TOPIC, &commit]);
+        commit
+    }
+
+    /// Sends an event of the pull request, and waits for the end of its runs.
+    async fn announce(&self, action: &str) {
+        let mut request = self.team.pull_request(7, "team/demo");
+        request["action"] = action.into();
+        for run in self.team.send("pull_request", &request).await {
+            self.team.node.finished(&run).await;
+        }
+    }
+
+    /// Returns the forge's last status of this name, once all are sent.
+    async fn shown(&self, commit: &str, name: &str) -> Told {
+        self.team
+            .node
+            .until_state("all statuses are sent", |state| {
+                state.outbox.is_empty() && state.job_outbox.is_empty() && state.commit_outbox.is_empty()
+            })
+            .await;
+        self.forge
+            .statuses()
+            .into_iter()
+            .rfind(|told| told.commit == commit && told.context == name)
+            .expect(name)
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deleted_failure_stays_red_after_a_label() {
+    let workflow = "name: CI
+on: { pull_request: { types: [opened, synchronize, labeled] } }
+jobs:
+  test: { runs-on: linux, if: github.event.action != 'labeled', steps: [run: exit 1] }";
+    let world = World::start(workflow).await;
+    let commit = world.propose("change");
+    let failed = world.team.run("pull_request", &world.team.pull_request(7, "team/demo")).await;
+    world.team.set(&format!("run delete {}", id(&failed))).await;
+    world.announce("labeled").await;
+    for name in ["troupe", "troupe / CI (pull_request)", "troupe / CI / test (pull_request)"] {
+        let told = world.shown(&commit, name).await;
+        assert!(told.state == "failure" && told.description.contains("push a new commit"), "{told:?}");
+    }
+    world.team.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn filter_blocks_no_merge_and_hides_no_failure() {
+    let workflow = "on: { pull_request: { paths: [server] }, push: { branches: [main], paths: [server] } }
+jobs: { test: { runs-on: linux, steps: [run: exit 1] } }";
+    let world = World::start(workflow).await;
+    let commit = world.propose("docs");
+    world.announce("opened").await;
+    assert_eq!(world.shown(&commit, "troupe").await.state, "success");
+
+    let broken = world.team.git.commit("server", "fault").unwrap();
+    world.team.push(MAIN).await.is("protected_ref", "failed");
+    let docs = world.team.git.commit("NOTE", "more docs").unwrap();
+    let mut push = world.team.push_of(MAIN, "ann");
+    push["before"] = broken.as_str().into();
+    assert!(world.team.send("push", &push).await.is_empty());
+    let told = world.shown(&docs, "troupe").await;
+    assert!(told.state == "failure" && told.description.contains(&broken[..7]), "{told:?}");
+    world.team.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn commit_is_not_green_while_a_webhook_is_missing() {
+    let world = World::start(&format!("on: [push, pull_request]\n{PASSES}")).await;
+    let state = async |commit: &str| world.shown(commit, "troupe").await.state;
+    world.team.push(MAIN).await;
+    assert_eq!(state(&world.team.in_git(&["rev-parse", MAIN])).await, "success");
+
+    let first = world.propose("first");
+    world.team.push(TOPIC).await;
+    world.announce("labeled").await;
+    assert_eq!(state(&first).await, "pending");
+    assert!(
+        world
+            .forge
+            .statuses()
+            .iter()
+            .all(|told| told.commit != first || told.context != "troupe" || told.state == "pending")
+    );
+    world.announce("opened").await;
+    assert_eq!(state(&first).await, "success");
+
+    let second = world.propose("second");
+    world.announce("synchronize").await;
+    assert_eq!(state(&second).await, "pending");
+    world.team.push(TOPIC).await;
+    assert_eq!(state(&second).await, "success");
+    world.team.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn statuses_are_red_while_another_job_runs() {
+    let workflow = format!(
+        "name: CI
+on: push
+jobs:
+  lint: {{ runs-on: linux, steps: [run: exit 1] }}
+  test: {{ runs-on: linux, steps: [{WAITS}] }}"
+    );
+    let world = World::start(&workflow).await;
+    let runs = world.team.send("push", &world.team.push_of(MAIN, "ann")).await;
+    world.team.node.until_state("the run is failing", |state| !state.failing_runs.is_empty()).await;
+    let commit = world.team.in_git(&["rev-parse", MAIN]);
+    for (name, state) in
+        [("troupe", "failure"), ("troupe / CI", "failure"), ("troupe / CI / test", "pending")]
+    {
+        assert_eq!(world.shown(&commit, name).await.state, state, "{name}");
+    }
+    world.team.set(&format!("run cancel {}", runs[0])).await;
+    world.team.node.finished(&runs[0]).await;
+    world.team.node.stop().await;
+}

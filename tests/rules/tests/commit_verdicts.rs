@@ -1,0 +1,215 @@
+//! A commit's verdict outlives its runs, covers what has not run, and turns red at once.
+
+use std::sync::Arc;
+
+use cluster_state::{COMBINED_STATUS, RECENT_COMMITS, RerunScope, VerdictGap};
+use domain::StatusResult::{Cancelled, Failed, Skipped, Succeeded, Unfinished};
+use domain::{
+    ALL_WORKFLOWS, Coverage, Edition, Event, EventKind, ExpansionSummary, JobForm, NewJob, NewRun, Outcome,
+    Release, RunId, Sealed, SkipCause, SkippedWorkflow, StatusApi, StatusResult,
+};
+use state_machine::{
+    CancelDelivery, Command, CommitStatusSent, DeleteRun, ForgetRuns, RaiseRelease, ReportStatus,
+    SwitchEdition,
+};
+
+use crate::support::{Cluster, NODE, REPO, expanded, job, node_facts, push_to_main, rerun, run};
+
+const PATH: &str = "ci.yml";
+
+fn cluster_of(edition: Edition) -> Cluster {
+    let mut cluster = Cluster::of_fourth_release();
+    cluster.register(node_facts(NODE.0, "0.5.0"));
+    cluster.done(RaiseRelease { to: Release::FIFTH });
+    cluster.done(SwitchEdition { to: edition, includes_cluster: false, repos: vec![REPO] });
+    let api = StatusApi {
+        forge: "gitea".to_owned(),
+        api_url: "https://example.com".to_owned(),
+        token: Sealed(Arc::from([1u8])),
+    };
+    cluster.state.repos.update(&REPO, |repo| repo.access.status = Some(api));
+    cluster
+}
+
+fn push(before: &str, commit: &str) -> Event {
+    Event { before: before.to_owned(), commit: commit.to_owned(), ..push_to_main() }
+}
+
+fn pull_request(commit: &str, base: &str) -> Event {
+    Event {
+        git_ref: "refs/pull/1/head".to_owned(),
+        commit: commit.to_owned(),
+        base_ref: format!("refs/heads/{base}"),
+        ..Event::new(EventKind::PullRequest)
+    }
+}
+
+fn ci(id: u128) -> Vec<NewRun> {
+    vec![NewRun { path: PATH.to_owned(), ..run(id, vec![NewJob::named("test")]) }]
+}
+
+fn complete() -> ExpansionSummary {
+    ExpansionSummary::new(Coverage::Complete)
+}
+
+fn skipping(cause: SkipCause) -> ExpansionSummary {
+    let workflow = SkippedWorkflow { path: PATH.into(), name: "ci".into(), cause, carried_from: None };
+    ExpansionSummary { skipped: vec![workflow], ..complete() }
+}
+
+fn deliver(cluster: &mut Cluster, event: Event, runs: Vec<NewRun>, summary: ExpansionSummary) {
+    let delivery = cluster.accept(cluster.index.into(), event.clone());
+    assert!(!result(cluster, &event.commit).passes(), "a delivery is pending");
+    let mut command = expanded(cluster.assign(delivery), runs, None, None);
+    if let Command::ExpandDelivery(expansion) = &mut command {
+        expansion.commit = event.commit;
+        expansion.git_ref = event.git_ref;
+        expansion.summary = Some(Arc::new(summary)).into();
+    }
+    cluster.done(command);
+}
+
+fn result(cluster: &Cluster, commit: &str) -> StatusResult {
+    cluster.state.verdict(REPO, commit).result
+}
+
+/// Empties the outbox of commits. Returns the commits whose combined status was in it.
+fn send(cluster: &mut Cluster) -> Vec<String> {
+    let mut commits = Vec::new();
+    for (key, notice) in cluster.state.commit_outbox.clone().iter() {
+        commits.extend((*key.2 == *COMBINED_STATUS).then(|| key.1.to_string()));
+        cluster.done(CommitStatusSent { key: key.clone(), fence: notice.fence, should_resend: false });
+    }
+    commits
+}
+
+#[test]
+fn removed_failure_is_sent_and_stands_until_the_same_work_runs() {
+    for removal in [Command::from(DeleteRun { run: RunId(1) }), ForgetRuns { runs: vec![RunId(1)] }.into()] {
+        let mut cluster = cluster_of(Edition::V0_5);
+        deliver(&mut cluster, pull_request("a", "main"), ci(1), complete());
+        cluster.finish(job(1, 0), Outcome::Failed);
+        cluster.done(removal);
+        for name in ["troupe / ci (pull_request)", "troupe / ci / test (pull_request)"] {
+            let status = cluster.state.queued_status(&(REPO, "a".into(), name.into())).unwrap();
+            assert!(status.result == Failed && status.is_gone, "{status:?}");
+        }
+        assert_eq!(result(&cluster, "a"), Failed);
+        deliver(&mut cluster, pull_request("a", "main"), ci(2), complete());
+        cluster.finish(job(2, 0), Outcome::Succeeded);
+        assert_eq!(result(&cluster, "a"), Succeeded);
+    }
+}
+
+#[test]
+fn nothing_is_stored_before_all_nodes_can_read_it() {
+    let mut cluster = Cluster::of_fourth_release();
+    cluster.push(ci(1));
+    cluster.finish(job(1, 0), Outcome::Failed);
+    assert_eq!(result(&cluster, "c"), Failed);
+    cluster.done(DeleteRun { run: RunId(1) });
+    assert!(cluster.state.commits.is_empty() && cluster.state.commit_outbox.is_empty());
+}
+
+#[test]
+fn filtered_push_follows_the_last_result_of_its_branch() {
+    let mut cluster = cluster_of(Edition::V0_5);
+    deliver(&mut cluster, push("", "a"), ci(1), complete());
+    deliver(&mut cluster, push("a", "b"), Vec::new(), ExpansionSummary::new(Coverage::NotBuilt));
+    deliver(&mut cluster, push("b", "c"), Vec::new(), skipping(SkipCause::Disabled));
+    deliver(&mut cluster, push("c", "d"), Vec::new(), skipping(SkipCause::Paths));
+    assert_eq!(result(&cluster, "d"), Unfinished);
+    cluster.finish(job(1, 0), Outcome::Failed);
+    assert_eq!(["b", "c", "d"].map(|commit| result(&cluster, commit)), [Unfinished, Skipped, Failed]);
+
+    // The workflow's file is deleted, and added again.
+    deliver(&mut cluster, push("d", "e"), Vec::new(), complete());
+    deliver(&mut cluster, push("e", "f"), Vec::new(), skipping(SkipCause::Paths));
+    assert_eq!(result(&cluster, "f"), Skipped);
+
+    cluster.reply(rerun(2, 1, RerunScope::Job(0)).into());
+    send(&mut cluster);
+    cluster.finish(job(2, 0), Outcome::Succeeded);
+    assert_eq!(result(&cluster, "d"), Succeeded);
+    assert_eq!(send(&mut cluster), ["a", "c", "d"]);
+}
+
+#[test]
+fn each_base_of_a_pull_request_needs_a_complete_expansion() {
+    let mut cluster = cluster_of(Edition::V0_5);
+    let partial = || ExpansionSummary::new(Coverage::Partial);
+    for base in ["develop", "main"] {
+        deliver(&mut cluster, pull_request("a", base), Vec::new(), partial());
+        assert_eq!(cluster.state.verdict(REPO, "a").gaps, [VerdictGap::Awaited(EventKind::PullRequest)]);
+        deliver(&mut cluster, pull_request("a", base), Vec::new(), complete());
+        deliver(&mut cluster, pull_request("a", base), Vec::new(), partial());
+        assert_eq!(result(&cluster, "a"), Skipped);
+    }
+}
+
+#[test]
+fn only_a_complete_expansion_makes_up_for_a_dropped_one() {
+    let mut cluster = cluster_of(Edition::V0_5);
+    let event = || pull_request("a", "main");
+    let delivery = cluster.accept(200, event());
+    cluster.done(CancelDelivery { delivery, sender: "ada".to_owned() });
+    deliver(&mut cluster, event(), Vec::new(), ExpansionSummary::new(Coverage::Partial));
+    assert_eq!(result(&cluster, "a"), Cancelled);
+    let given_up = NewRun::failed(RunId(1), ALL_WORKFLOWS.to_owned(), "gave up".to_owned());
+    deliver(&mut cluster, event(), vec![given_up], ExpansionSummary::new(Coverage::GivenUp));
+    assert_eq!(result(&cluster, "a"), Failed);
+    deliver(&mut cluster, event(), Vec::new(), complete());
+    assert_eq!(result(&cluster, "a"), Skipped);
+}
+
+#[test]
+fn refused_combined_status_waits_for_a_better_token() {
+    let mut cluster = cluster_of(Edition::V0_5);
+    deliver(&mut cluster, push("", "a"), Vec::new(), complete());
+    let (key, fence) =
+        cluster.state.commit_outbox.first().map(|(key, notice)| (key.clone(), notice.fence)).unwrap();
+    cluster.done(ReportStatus { repo: REPO, refusal: Some("401".to_owned()), resend: None });
+    cluster.done(CommitStatusSent { key: key.clone(), fence, should_resend: true });
+    assert!(cluster.state.commit_outbox.get(&key).unwrap().is_refused);
+    cluster.done(ReportStatus { repo: REPO, refusal: None, resend: None });
+    assert!(!cluster.state.commit_outbox.get(&key).unwrap().is_refused);
+}
+
+#[test]
+fn old_commits_are_forgotten_before_failures_and_heads() {
+    let mut cluster = cluster_of(Edition::V0_4);
+    let idle = Event { git_ref: "refs/heads/idle".to_owned(), ..push("base", "idle") };
+    deliver(&mut cluster, idle, Vec::new(), complete());
+    deliver(&mut cluster, push("base", "0"), ci(1), complete());
+    cluster.finish(job(1, 0), Outcome::Failed);
+    cluster.done(DeleteRun { run: RunId(1) });
+    assert!(send(&mut cluster).is_empty(), "this edition has no combined status");
+    for number in 0..RECENT_COMMITS + 10 {
+        deliver(&mut cluster, push(&number.to_string(), &(number + 1).to_string()), Vec::new(), complete());
+    }
+    assert_eq!(cluster.state.commits.len(), RECENT_COMMITS + 3, "two heads and the failure stay");
+    assert_eq!(["idle", "0", "1"].map(|commit| result(&cluster, commit)), [Skipped, Failed, Unfinished]);
+}
+
+#[test]
+fn run_is_red_once_it_cannot_succeed() {
+    for (edition, shown) in [(Edition::V0_5, Failed), (Edition::V0_4, Unfinished)] {
+        let mut cluster = cluster_of(edition);
+        let form = JobForm::Group { fail_fast: false, max_parallel: 0 };
+        let jobs = vec![
+            NewJob { may_fail: true, form, ..NewJob::named("optional") },
+            NewJob { group: Some(0), ..NewJob::named("member") },
+            NewJob::named("lint"),
+            NewJob::named("test"),
+        ];
+        deliver(&mut cluster, push("", "a"), vec![run(1, jobs)], complete());
+        cluster.finish(job(1, 1), Outcome::Failed);
+        assert!(cluster.state.can_still_succeed(RunId(1)));
+        assert_eq!(result(&cluster, "a"), Unfinished);
+        cluster.finish(job(1, 2), Outcome::Failed);
+        assert!(!cluster.state.can_still_succeed(RunId(1)));
+        assert_eq!(cluster.state.commit_status(RunId(1), None).unwrap().result, shown);
+        cluster.finish(job(1, 3), Outcome::Succeeded);
+        assert_eq!(result(&cluster, "a"), Failed);
+    }
+}
