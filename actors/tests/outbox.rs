@@ -173,6 +173,7 @@ impl World {
             triggers: None,
             finding: Default::default(),
             numbers_from: None,
+            summary: None.into(),
             reason: String::new(),
             merge: None.into(),
             verified: None.into(),

@@ -335,6 +335,7 @@ async fn settings_waits_and_reviews_are_in_a_snapshot() -> Result {
             triggers: None,
             finding: Default::default(),
             numbers_from: None,
+            summary: None.into(),
             reason: String::new(),
             merge: None.into(),
             verified: None.into(),

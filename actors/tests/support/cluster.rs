@@ -348,6 +348,7 @@ impl Cluster {
             triggers,
             finding: Default::default(),
             numbers_from: None,
+            summary: None.into(),
             reason: String::new(),
             merge: None.into(),
             verified: None.into(),

@@ -287,6 +287,12 @@ macro_rules! tables {
             recorded_kept_release: RecordedKeptRelease(() => ::domain::Release) of Cluster,
             /// The last moves of each ref, by its full name. A repository has at most [`domain::limits::MAX_REF_HISTORIES`].
             ref_histories: RefHistory((::domain::RepoId, ::std::sync::Arc<str>) => ::std::sync::Arc<::domain::RefHistory>) of Repo,
+            /// What each commit's verdict needs beyond its runs in the state. `verdict/records.rs` has the bounds.
+            commits: Commit((::domain::RepoId, ::std::sync::Arc<str>) => ::std::sync::Arc<::domain::CommitRecord>) of Repo,
+            /// Combined statuses, and those of removed runs, that wait to be sent.
+            commit_outbox: CommitNotice(::domain::StatusKey => ::domain::CommitNotice) of Repo,
+            /// Open runs whose failure is already reported.
+            failing_runs: FailingRun(::domain::RunId => ()) of Run,
         }
     };
 }

@@ -222,6 +222,7 @@ fn underway(node: NodeId, next: u64) -> Vec<Command> {
             triggers: None,
             finding: Default::default(),
             numbers_from: None,
+            summary: None.into(),
             reason: String::new(),
             merge: None.into(),
             verified: None.into(),

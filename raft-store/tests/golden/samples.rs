@@ -214,6 +214,7 @@ fn first_commands() -> Result<Vec<Command>> {
             triggers: Some(triggers()),
             finding: Default::default(),
             numbers_from: Some(3),
+            summary: None.into(),
             reason: String::new(),
             merge: None.into(),
             verified: None.into(),
@@ -904,6 +905,12 @@ fn commands_of_upkeep() -> Vec<Command> {
         }))
         .into(),
         DropObjects { digests: vec![[2; 32]] }.into(),
+        state_machine::CommitStatusSent {
+            key: (RepoId(2), "c".into(), "n".into()),
+            fence: Fence(4),
+            should_resend: true,
+        }
+        .into(),
         StatementsErased { scopes: vec![(RunId(5), Some("n".into()))] }.into(),
     ]
 }
