@@ -13,6 +13,7 @@ mod bad_ingress;
 mod bad_pushes;
 mod bad_sources;
 mod bench;
+mod branch_verdicts;
 mod caches;
 mod chains;
 mod cli;

@@ -52,6 +52,7 @@ pub fn check_state(state: &ClusterState) -> Check {
     jobs::risky_repeats_have_an_approval(state)?;
     jobs::reused_jobs_need_only_reused_jobs(state)?;
     tables::notifications_belong_to_rules(state)?;
+    tables::ref_verdicts_are_consistent(state)?;
     queue::tally_matches_recount(state)?;
     queue::reservations_are_usable(state)?;
     queue::devices_have_one_job(state)?;

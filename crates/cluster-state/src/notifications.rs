@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use domain::{
-    LatestResult, NewDefault, Notification, NotificationId, NotificationTarget, PersonId, PersonalMail,
-    RepoId, RuleRecord, RunId, RunSeries, person_of_rule, repo_rule_name, split_rule_name,
+    NewDefault, Notification, NotificationId, NotificationTarget, PersonId, PersonalMail, RepoId, RuleRecord,
+    RunId, person_of_rule, repo_rule_name, split_rule_name,
 };
 
 use crate::ClusterState;
@@ -14,12 +14,6 @@ impl ClusterState {
     pub fn rules_of(&self, owner: Option<RepoId>) -> impl Iterator<Item = (&Arc<str>, &RuleRecord)> {
         let first = owner.map_or_else(Arc::default, |repo| repo_rule_name(repo, ""));
         self.rules.range(first..).take_while(move |(name, _)| split_rule_name(name).0 == owner)
-    }
-
-    /// Returns the last result of each of a repository's workflows on each ref.
-    pub fn results_of(&self, repo: RepoId) -> impl Iterator<Item = (&RunSeries, &LatestResult)> {
-        let first = RunSeries { repo, path: String::new(), git_ref: String::new(), cron: String::new() };
-        self.latest_results.range(first..).take_while(move |(series, _)| series.repo == repo)
     }
 
     /// Returns where the messages go that wait under a rule's name.
@@ -35,7 +29,7 @@ impl ClusterState {
 
     /// Returns a rule's pending notifications, oldest first.
     pub fn notifications_of(&self, rule: &str) -> impl Iterator<Item = (&NotificationId, &Notification)> {
-        let first = NotificationId { rule: rule.into(), index: 0, run: RunId(0) };
+        let first = NotificationId { rule: rule.into(), index: 0, run: RunId(0), is_early: false.into() };
         let own = self.notifications.range(first..).take_while(move |(id, _)| &*id.rule == rule);
         own.map(|(id, message)| (id, &**message))
     }

@@ -195,6 +195,8 @@ capabilities! {
         NamedRefInfluences,
         /// Workers may stay behind the agreed release.
         OlderWorkers,
+        /// Each workflow has a verdict on each branch and tag, which outlives its runs.
+        RefVerdicts,
         /// Jobs learn the versions of their secrets, and take nothing that was built with others.
         SecretVersions,
         /// Statements can be deleted.

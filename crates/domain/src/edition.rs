@@ -155,6 +155,8 @@ new_defaults! {
     CommittedActions: "committed_actions", V0_5, ByEdition;
     OneMemoryLimit: "one_memory_limit", V0_5, ByEdition;
     DeploymentTools: "deployment_tools", V0_5, ByEdition;
+    NoOlderArtifacts: "no_older_artifacts", V0_5, ByEdition;
+    MailToMaintainers: "mail_to_maintainers", V0_5, ByEdition;
     DisabledIsNotRemoved: "disabled_is_not_removed", V0_5, ByEdition;
     StatementsGoWithArtifacts: "statements_go_with_artifacts", V0_5, ByEdition;
     DefaultBranchDispatch: "default_branch_dispatch", V0_3, Imposed;

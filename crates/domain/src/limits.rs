@@ -142,8 +142,10 @@ pub const MAX_NOTIFICATIONS: usize = 250;
 /// A notification that fails to send is not retried once it is older than this (3 days).
 pub const NOTIFICATION_MILLIS: u64 = 3 * 24 * 3600 * 1000;
 /// Maximum number of workflow and ref pairs per repository whose latest result is kept. The oldest is evicted
-/// first.
+/// first, and those of the default branch last.
 pub const MAX_SERIES: usize = 2000;
+/// Maximum number of failed commits that the verdict of a workflow on a ref remembers.
+pub const MAX_FAILED_COMMITS: usize = 16;
 /// Maximum number of steps per job.
 pub const MAX_STEPS: usize = 256;
 /// Maximum number of artifacts that one attempt can upload.

@@ -9,6 +9,8 @@ pub enum Rule {
     SameWork,
     /// Only an approval starts a job that waits for one.
     OnlyApprovals,
+    /// A workflow's verdict on a ref outlives a deleted run.
+    LastingRefVerdict,
     /// An attempt is trusted no more than what it was given.
     Influences,
     /// A pool takes no job that is more trusted than its machines.

@@ -34,6 +34,13 @@ fn rule_footer(rule: &str) -> String {
     format!("Sent by Troupe for the notification rule {}.", domain::split_rule_name(rule).1)
 }
 
+/// Hashes the id, because a rule's name may contain dots, and the webhook signature uses dots as separators.
+fn message_id(id: &NotificationId) -> String {
+    let suffix = if *id.is_early { " early" } else { "" };
+    let digest = Sha256::digest(format!("{} {} {}{suffix}", id.run, id.index, id.rule));
+    format!("msg_{}", hex::encode(&digest[..16]))
+}
+
 /// A line of a message.
 pub(crate) struct Fact {
     pub(crate) name: &'static str,
@@ -76,6 +83,7 @@ impl Message {
             ("Started by", &run.sender),
             ("Error", run.error.as_deref().unwrap_or_default()),
             ("Failed test", run.failed_test.as_deref().unwrap_or_default()),
+            ("Note", if *id.is_early { "other jobs are still running" } else { "" }),
             ("Note", if run.outdated { "a later run has already finished" } else { "" }),
         ];
         let known = facts.iter().filter(|(_, value)| !value.is_empty());
@@ -110,6 +118,7 @@ impl Message {
             "commit": commit,
             "sender": run.sender,
             "outcome": run.outcome.as_str(),
+            "finished": !*id.is_early && waiting.is_empty(),
             "outdated": run.outdated,
             "error": run.error,
             "failed_jobs": jobs,
@@ -127,11 +136,8 @@ impl Message {
             Some(_) => format!("Choose which mail you get from Troupe: {base_url}/account"),
             None => rule_footer(&id.rule),
         };
-        // Hash the id, because a rule name may contain dots and the webhook signature uses dots as
-        // separators.
-        let digest = Sha256::digest(format!("{} {} {}", id.run, id.index, id.rule));
         Self {
-            id: format!("msg_{}", hex::encode(&digest[..16])),
+            id: message_id(id),
             rule: id.rule.to_string(),
             at: DateTime::from_timestamp_millis(run.at.0 as i64).unwrap_or_default(),
             subject: one_line(&format!("{repo}#{number}: {workflow} {verb} on {branch}")),

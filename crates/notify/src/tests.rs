@@ -53,7 +53,7 @@ async fn send(
         failed_jobs: vec![(2, "test".to_owned())],
         failed_test: Some("sums <b>*all*</b>".to_owned()).into(),
     };
-    let id = NotificationId { rule: "a.b".into(), index: 3, run: RunId(7) };
+    let id = NotificationId { rule: "a.b".into(), index: 3, run: RunId(7), is_early: false.into() };
     Ok(settings.send(&id, &run, target, reached).await.err())
 }
 

@@ -1,74 +1,21 @@
 //! The status of a branch, for programs that cannot sign in: badges, and `cctray.xml` for build monitors.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-
 use api::auth::Caller;
-use api::query::{Queries, RunList};
+use api::query::WorkflowStatus;
 use api::request::Request;
 use api::{Answer, Api, Code, Problem};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use common::text::rfc3339;
-use domain::{Outcome, RepoId, RepoName, Run, RunId};
+use domain::{RefResult, RefVerdict, RepoName, RunId, Timestamp, names_workflow};
 use maud::{Markup, PreEscaped, html};
 use warp::http::{StatusCode, header};
 
-use crate::fragments::{repo_name, run_status};
 use crate::html::Status;
 use crate::html::badge::{self, xml_text};
 use crate::reply::{self, no_page};
 use crate::sign_in;
 use crate::visit::{form_value, parse};
-
-/// The status of one workflow on one branch.
-struct WorkflowStatus {
-    newest: (RunId, Run),
-    /// The newest run that succeeded or failed.
-    last_result: Option<(RunId, Run)>,
-    is_building: bool,
-}
-
-/// Returns the status of each workflow on `branch`, keyed by repository and workflow path. An empty `branch`
-/// means the default branch. Cost: O(runs).
-fn workflow_statuses(runs: &RunList, branch: &str) -> BTreeMap<(RepoId, Arc<str>), WorkflowStatus> {
-    let queries = &runs.queries;
-    let mut all = BTreeMap::new();
-    for (id, run) in runs.iter() {
-        let Some(repo) = run.repo else { continue };
-        let counts = match branch {
-            "" => is_default_branch_workflow(queries, repo, run),
-            branch => {
-                run.event.git_ref == branch || run.event.git_ref.strip_prefix("refs/heads/") == Some(branch)
-            }
-        };
-        if !counts || !run.event.counts_for_ref() || queries.repo(repo).is_none() {
-            continue;
-        }
-        let new = || WorkflowStatus { newest: (id, run.clone()), last_result: None, is_building: false };
-        let workflow = all.entry((repo, Arc::clone(&run.path))).or_insert_with(new);
-        match run.outcome {
-            None => workflow.is_building = true,
-            Some(Outcome::Cancelled | Outcome::Skipped) => {}
-            // Prefer the run with the latest delivery: a rerun of an old commit must not change the status.
-            Some(_)
-                if workflow.last_result.as_ref().is_some_and(|(_, known)| known.delivery >= run.delivery) => {
-            }
-            Some(_) => workflow.last_result = Some((id, run.clone())),
-        }
-    }
-    all
-}
-
-/// Returns whether a run is for the default branch, and its workflow file still exists there.
-fn is_default_branch_workflow(queries: &Queries, repo: RepoId, run: &Run) -> bool {
-    queries.triggers(repo).is_some_and(|triggers| {
-        // An empty list means "unknown", because release 0.1 did not record workflows.
-        let exists =
-            triggers.workflows.is_empty() || triggers.workflows.iter().any(|one| *one.path == *run.path);
-        exists && triggers.git_ref == run.event.git_ref
-    })
-}
 
 /// Accepts a session, a bearer token, or a token as the password of Basic authentication.
 async fn authenticate(api: &Api, request: &Request) -> Result<Option<Caller>, Problem> {
@@ -94,17 +41,25 @@ pub(super) async fn badge(api: &Api, request: &Request, file: &str) -> Answer {
     let missing =
         || Problem::new(Code::NotFound, format!("{name} does not exist, or its badges are private"));
     let (repo, _) = queries.find_repo(&name).ok_or_else(missing)?;
-    let (workflow, branch) =
-        (form_value(&request.query, "workflow"), form_value(&request.query, "branch").to_owned());
-    let runs = queries.runs(api).branch_results(Some(repo), &branch).await?;
-    let queries = runs.queries.clone();
-    let all = queries.scan(move |_| workflow_statuses(&runs, &branch)).await?;
-    let runs = all.values().filter_map(|one| one.last_result.as_ref());
-    let runs = runs.filter(|(_, run)| workflow.is_empty() || run.is_of_workflow(workflow));
-    let runs = runs.map(|(id, run)| (run, run_status(&queries, *id, run)));
-    let worst = runs.max_by_key(|(_, status)| (status.is_failure(), *status != Status::Succeeded));
-    let label = worst.filter(|_| !workflow.is_empty()).map_or("build", |(run, _)| &run.name);
-    Ok(reply::text("image/svg+xml", badge::draw(label, worst.map(|(_, status)| status))))
+    let workflow = form_value(&request.query, "workflow");
+    let all = queries.runs(api).workflow_statuses(Some(repo), form_value(&request.query, "branch")).await?;
+    let verdicts = all.iter().filter_map(|((_, path), status)| {
+        status
+            .verdict
+            .as_ref()
+            .filter(|one| workflow.is_empty() || names_workflow(workflow, &one.workflow, path))
+    });
+    let worst = verdicts.max_by_key(|one| (one.is_red(), one.result != RefResult::Passed));
+    let label = worst.filter(|_| !workflow.is_empty()).map_or("build", |one| &one.workflow);
+    Ok(reply::text("image/svg+xml", badge::draw(label, worst.map(badge_status))))
+}
+
+fn badge_status(verdict: &RefVerdict) -> Status {
+    match verdict.result {
+        RefResult::Passed => Status::Succeeded,
+        RefResult::PassedInPart => Status::Partial,
+        RefResult::Failed | RefResult::Invalid => Status::Failed,
+    }
 }
 
 pub(super) async fn cctray(api: &Api, request: &Request) -> Answer {
@@ -113,29 +68,31 @@ pub(super) async fn cctray(api: &Api, request: &Request) -> Answer {
         let refusal = reply::with_header(refusal, header::WWW_AUTHENTICATE, "Basic realm=\"troupe\"");
         return Ok(reply::with_status(refusal, StatusCode::UNAUTHORIZED));
     };
-    let (queries, branch) = (api.queries(Some(&caller)), form_value(&request.query, "branch").to_owned());
-    let runs = queries.runs(api).branch_results(None, &branch).await?;
-    let queries = runs.queries.clone();
-    let all = queries.scan(move |_| workflow_statuses(&runs, &branch)).await?;
+    let queries = api.queries(Some(&caller));
+    let all = queries.runs(api).workflow_statuses(None, form_value(&request.query, "branch")).await?;
     let base = api.http.base_url(request.header("host").unwrap_or_default());
+    let projects =
+        all.iter().filter_map(|((repo, _), status)| project(&queries.repo(*repo)?.name, &base, status));
     let document = html! {
         (PreEscaped(r#"<?xml version="1.0" encoding="UTF-8"?>"#))
-        Projects { @for workflow in all.values() { (project(&queries, &base, workflow)) } }
+        Projects { @for one in projects { (one) } }
     };
     Ok(reply::text("application/xml", document.into_string()))
 }
 
-fn project(queries: &Queries, base: &str, workflow: &WorkflowStatus) -> Markup {
-    let (id, run) = workflow.last_result.as_ref().unwrap_or(&workflow.newest);
-    let status = match run.outcome {
-        Some(Outcome::Succeeded) => "Success",
-        Some(outcome) if outcome.is_failure() => "Failure",
-        _ => "Unknown",
+fn project(repo: &RepoName, base: &str, workflow: &WorkflowStatus) -> Option<Markup> {
+    let render = |status: &str, name: &str, id: RunId, number: u64, at: Timestamp| {
+        html! {
+            Project name={ (repo) " :: " (xml_text(name)) }
+                activity=(if workflow.is_building { "Building" } else { "Sleeping" })
+                lastBuildStatus=(status) lastBuildLabel=(number)
+                lastBuildTime=(rfc3339(at.0)) webUrl={ (base) "/runs/" (id) } {}
+        }
     };
-    html! {
-        Project name={ (repo_name(queries, run).unwrap_or_default()) " :: " (xml_text(&run.name)) }
-            activity=(if workflow.is_building { "Building" } else { "Sleeping" })
-            lastBuildStatus=(status) lastBuildLabel=(run.number)
-            lastBuildTime=(rfc3339(run.finished_at.max(run.created_at).0)) webUrl={ (base) "/runs/" (id) } {}
+    if let Some(verdict) = &workflow.verdict {
+        let status = if verdict.is_red() { "Failure" } else { "Success" };
+        return Some(render(status, &verdict.workflow, verdict.run, verdict.number, verdict.at));
     }
+    let (id, run) = workflow.newest_run.as_ref()?;
+    Some(render("Unknown", &run.name, *id, run.number, run.finished_at.max(run.created_at)))
 }

@@ -1,12 +1,12 @@
 //! The home page. It begins with what concerns the visitor, and shows the cluster to those who care for it.
 
 use api::Problem;
-use api::query::{RunQueries, RunSearch};
+use api::query::{RedWorkflow, RunQueries, RunSearch};
 use common::text::shorten;
 use domain::{JobId, RunId};
 use maud::{Markup, html};
 
-use crate::fragments::{cause, job_name, run_label, run_list, run_title, short_commit};
+use crate::fragments::{cause, job_name, run_label, run_list, run_title, short_commit, short_ref};
 use crate::html::widgets::{card, omitted_count};
 use crate::html::{Account, Page, Section, Status};
 use crate::visit::Visit;
@@ -17,7 +17,7 @@ const MAX_ROWS: usize = 8;
 pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
     let queries = visit.queries().open_work();
     let own = visit.runs().own_runs(MAX_ROWS).await?;
-    let red = visit.runs().red_default_branches().await?;
+    let (red, failed_runs) = visit.runs().red_default_branches().await?;
     let shows_cluster = visit.viewer().account().is_some_and(Account::cares_for_nodes);
     let summary = if shows_cluster { overview::cards(visit).await? } else { recent_runs(visit).await };
     let body = html! {
@@ -25,9 +25,10 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
         div #notices { (enable::hint(&queries)) (contacts::failing_repos(visit, &queries, MAX_ROWS)) }
         div #approvals { (approvals(visit, &queries)) }
         div #red {
-            @if !red.ids.is_empty() {
+            @if !red.is_empty() {
                 (card("Failing on a default branch", html! {
-                    (run_list(visit, &red.queries, &red.ids[..red.ids.len().min(MAX_ROWS)], "")) (omitted_count(red.ids.len(), MAX_ROWS))
+                    ul.rows { @for one in red.iter().take(MAX_ROWS) { (red_workflow(visit, &failed_runs, one)) } }
+                    (omitted_count(red.len(), MAX_ROWS))
                 }))
             }
         }
@@ -39,6 +40,30 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
         (summary)
     };
     Ok(Page::new(Section::Overview, "Overview", body).live())
+}
+
+fn red_workflow(visit: &Visit, queries: &RunQueries, red: &RedWorkflow) -> Markup {
+    let RedWorkflow { series, verdict } = red;
+    let repo = queries.repo(series.repo).map_or("", |repo| repo.name.as_str());
+    let run = queries.run(verdict.run);
+    let since = verdict.red_since().filter(|first| **first != *verdict.commit);
+    html! {
+        li.row {
+            (Status::Failed.icon())
+            div.grow {
+                @if let Some(run) = run { a.name href={ "/runs/" (verdict.run) } { (run_title(run)) } }
+                @else { a.name href={ "/repos/" (repo) } { "The failed run is no longer available" } }
+                div.muted {
+                    (repo) "#" (verdict.number) " · " (shorten(&verdict.workflow, 60)) " · "
+                    @if let Some(run) = run { (cause(queries, run)) " · " }
+                    code { (short_commit(&verdict.commit)) } " "
+                    @if let Some(first) = since { "· failing since " code { (short_commit(first)) } " " }
+                    span.tag { (shorten(short_ref(&series.git_ref), 40)) }
+                }
+            }
+            div.end { (visit.time(verdict.at.0)) }
+        }
+    }
 }
 
 async fn recent_runs(visit: &Visit) -> Markup {

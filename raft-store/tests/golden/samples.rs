@@ -370,7 +370,7 @@ fn commands_of_people() -> Result<Vec<Command>> {
             format: domain::WebhookFormat::Standard.into(),
         },
     };
-    let id = NotificationId { rule: "n".into(), index: 1, run: RunId(2) };
+    let id = NotificationId { rule: "n".into(), index: 1, run: RunId(2), is_early: false.into() };
     let (sender, key) = ("s".to_owned(), "k".to_owned());
     Ok(vec![
         OpenSession { key: [1; 32], pad: vec![2], link_until: Some(Timestamp(3)), from: Some([4; 32]) }

@@ -22,6 +22,7 @@ mod output;
 mod pool_waste;
 mod pools;
 mod queue;
+mod ref_verdicts;
 mod release;
 mod repetition;
 mod reports;

@@ -29,7 +29,7 @@ use tokio::sync::Semaphore;
 use crate::problem::Problem;
 pub use history::{Condition, RunSearch};
 pub(crate) use runs::WantedArtifact;
-pub use runs::{Named, RunList, RunQueries, Runs};
+pub use runs::{Named, RedWorkflow, RunList, RunQueries, Runs, WorkflowStatus};
 pub use store::ApiStore;
 
 /// One snapshot of the replicated state, as one caller sees it. Cheap to clone.

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    DeliveryId, EventKind, LogIndex, Outcome, PersonId, RepoId, RepoName, RunId, Sealed, SinceFormat,
-    Timestamp,
+    DeliveryId, EventKind, LogIndex, Outcome, PersonId, RefVerdict, RepoId, RepoName, RunId, Sealed,
+    SinceFormat, Timestamp,
 };
 
 /// Selects the runs to notify about, and says where to send the notifications.
@@ -133,13 +133,15 @@ pub struct NotificationId {
     /// Index of the entry that caused it.
     pub index: LogIndex,
     pub run: RunId,
+    /// True for the failure of a run that has not finished. The same entry may also tell of a job that waits.
+    pub is_early: SinceFormat<5, bool>,
 }
 
 /// A notification's content. Copied from the run, because retention may remove the run before the
 /// notification is sent.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Notification {
-    /// When the run finished, or its job began to wait.
+    /// When the run finished or began to fail, or its job began to wait.
     pub at: Timestamp,
     /// `Succeeded` means that the workflow recovered. Any other value is a failure.
     pub outcome: Outcome,
@@ -181,10 +183,32 @@ pub struct RunSeries {
     /// The cron expression of scheduled runs, otherwise empty. Each schedule has its own series, because a
     /// nightly run often tests more than a push or an hourly run.
     pub cron: String,
+    /// True for runs that have a branch's ref but do not count for it, such as those of a stranger's comment.
+    pub is_outside: SinceFormat<5, bool>,
+}
+
+impl RunSeries {
+    /// Returns the series without a schedule. It sorts before the others of its workflow and ref.
+    #[must_use]
+    pub fn new(repo: RepoId, path: &str, git_ref: &str) -> Self {
+        Self {
+            repo,
+            path: truncate_field(path),
+            git_ref: truncate_field(git_ref),
+            cron: String::new(),
+            is_outside: false.into(),
+        }
+    }
+}
+
+/// Cuts a name or title to the length that messages and series store.
+#[must_use]
+pub fn truncate_field(text: &str) -> String {
+    text.chars().take(255).collect()
 }
 
 /// The latest run of a [`RunSeries`] that succeeded or failed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct LatestResult {
     pub failed: bool,
     pub delivery: Option<DeliveryId>,
@@ -192,4 +216,8 @@ pub struct LatestResult {
     pub accepted: LogIndex,
     /// The run's number. Orders the reruns of one delivery.
     pub number: u64,
+    /// None if the series does not count for a branch or tag, or if a release before 0.5 has archived the run.
+    pub verdict: SinceFormat<5, Option<Arc<RefVerdict>>>,
+    /// The delivery of the newest successful run of which somebody has deleted an artifact.
+    pub last_deleted_build: SinceFormat<5, Option<DeliveryId>>,
 }

@@ -60,13 +60,19 @@ split_record! {
 }
 
 impl RunKind {
-    /// Returns whether `name` is the name of the run's workflow, its path, or the name of its file. Ignores case.
+    /// See [`names_workflow`].
     #[must_use]
     pub fn is_of_workflow(&self, name: &str) -> bool {
-        [&self.name, &self.path, self.path.rsplit('/').next().unwrap_or_default()]
-            .iter()
-            .any(|own| own.to_lowercase() == name.to_lowercase())
+        names_workflow(name, &self.name, &self.path)
     }
+}
+
+/// Returns whether `text` is a workflow's name, its path, or the name of its file. Ignores case.
+#[must_use]
+pub fn names_workflow(text: &str, name: &str, path: &str) -> bool {
+    [name, path, path.rsplit('/').next().unwrap_or_default()]
+        .iter()
+        .any(|own| own.to_lowercase() == text.to_lowercase())
 }
 
 /// The original run of a rerun. The rerun's jobs see the original's id and number, because earlier jobs may

@@ -11,6 +11,7 @@ use domain::{
 };
 use serde::{Deserialize, Serialize};
 
+use super::latest_results::{remember_deleted_artifact, remember_deleted_runs};
 use super::statements::delete_statements;
 use super::{ApplyCommand, ApplyContext, ApplyResult};
 use crate::Authority;
@@ -36,6 +37,7 @@ impl ApplyCommand for DeleteRun {
             let why = "the cause of a run that has not finished";
             return Err(wrong_state(format!("run {}", self.run), why, "deleting it"));
         }
+        remember_deleted_runs(context.state, &runs);
         for run in runs {
             forget_tests_in_messages(context.state, run);
             remember_deployments(context.state, run);
@@ -96,6 +98,7 @@ impl ApplyCommand for DeleteRunArtifact {
         if uploads.is_empty() && listing.is_empty() {
             return Err(not_found("artifact", format!("{:?}", self.name)));
         }
+        remember_deleted_artifact(state, self.run);
         for run in Vec::from_iter(state.run_family(self.run).into_iter().map(|(run, _)| run)) {
             state.remove_artifacts(run, |_, upload| uploads.contains(&upload));
         }

@@ -34,6 +34,7 @@ mod identity_keys;
 mod influences;
 mod jobs;
 mod joining;
+mod latest_results;
 mod linked_repos;
 mod logs;
 mod lost_output;

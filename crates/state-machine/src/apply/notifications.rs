@@ -1,17 +1,21 @@
-//! Creates notifications in the same log entry that finishes a run or holds a job, and keeps them until they are sent.
+//! Creates notifications in the same log entry that decides a run's result or holds a job, and keeps them until they
+//! are sent.
 
 use std::sync::Arc;
 
-use cluster_state::ClusterState;
-use domain::limits::{MAX_NOTIFICATIONS, MAX_SERIES, MAX_WORKFLOW_RUN_DEPTH};
+use cluster_state::{ClusterState, is_conclusive};
+use domain::limits::MAX_NOTIFICATIONS;
 use domain::{
-    Capability, Event, EventKind, Job, JobForm, JobId, LatestResult, Notification, NotificationId,
-    NotificationRule, Outcome, Reply, RepoId, RepoName, Review, Run, RunId, RunSeries, Token, WaitingJob,
-    branches, person_as_rule, person_of_rule,
+    Capability, Event, Job, JobForm, JobId, Notification, NotificationId, NotificationRule, Outcome, Release,
+    Reply, RepoId, RepoName, Review, Run, RunId, Token, WaitingJob, branches, person_as_rule, person_of_rule,
+    truncate_field,
 };
 use serde::{Deserialize, Serialize};
 
-use super::personal_mail::{people_told_of_failure, people_told_of_review, record_personal_send};
+use super::latest_results::{PreviousResult, record_result};
+use super::personal_mail::{
+    people_told_late, people_told_of_failure, people_told_of_review, record_personal_send,
+};
 use super::{ApplyCommand, ApplyContext, ApplyResult, truncate_reason};
 use crate::{Authority, Effect};
 
@@ -35,6 +39,10 @@ pub enum SendResult {
 }
 
 impl ApplyCommand for ReportNotification {
+    fn since(&self) -> Release {
+        if *self.id.is_early { Capability::Verdicts.release() } else { Release::FIRST }
+    }
+
     fn authority(&self) -> Authority {
         Authority::Leader
     }
@@ -46,22 +54,54 @@ impl ApplyCommand for ReportNotification {
 }
 
 impl ApplyContext<'_> {
-    /// Queues a message for each rule that matches the finished run.
+    /// Tells of a finished run, unless its failure was told before its end.
     pub(super) fn notify(&mut self, id: RunId, run: &Run, outcome: Outcome) {
+        if is_conclusive(outcome) && !self.state.failing_runs.contains(&id) {
+            self.announce_result(id, run, outcome);
+        }
+    }
+
+    /// Tells of an open run that can no longer succeed.
+    pub(super) fn notify_early_failure(&mut self, id: RunId) {
+        if let Some(run) = self.state.runs.get(&id).cloned() {
+            let outcome = failure_so_far(self.state, id);
+            self.announce_result(id, &run, outcome);
+        }
+    }
+
+    /// Sends a run's failure to its pusher, who was unknown when the others were told.
+    pub(super) fn tell_pusher_of_failure(&mut self, id: RunId) {
+        let state = &*self.state;
+        let Some(run) = state.runs.get(&id).filter(|_| state.purpose(id).reports_result()).cloned() else {
+            return;
+        };
+        let Some(name) = run.repo.and_then(|repo| Some(state.repos.get(&repo)?.name.clone())) else { return };
+        let outcome = match run.outcome {
+            Some(outcome) if outcome.is_failure() => outcome,
+            None if state.failing_runs.contains(&id) => failure_so_far(state, id),
+            _ => return,
+        };
+        let latest = state.series_of(&run).and_then(|series| state.latest_results.get(&series));
+        if latest.is_some_and(|latest| latest.number != run.number) {
+            return;
+        }
+        let people = people_told_late(state, id).into_iter().map(person_as_rule).collect();
+        self.enqueue_all(id, people, |state| {
+            build_notification(state, id, &run, &name, outcome, PreviousResult::NoFailure)
+        });
+    }
+
+    /// Records a success or a failure, and queues a message for each rule and person that wants it.
+    fn announce_result(&mut self, id: RunId, run: &Run, outcome: Outcome) {
         let Some(repo) = run.repo.filter(|_| self.has(Capability::Notifications)) else { return };
         let Some(name) = self.state.repos.get(&repo).map(|repo| repo.name.clone()) else { return };
         let failed = outcome.is_failure();
-        // A cancelled or skipped run says nothing about the code.
-        if !failed && outcome != Outcome::Succeeded {
-            return;
-        }
-        let event = root_event(self.state, run);
-        let before = record_result(self.state, repo, run, &event, failed);
+        let before = record_result(self.state, id);
         if !failed && before != PreviousResult::Failure {
             return;
         }
         let wants = |rule: &NotificationRule| if failed { rule.on_failure } else { rule.on_recovery };
-        let mut rules = rules_for(self.state, repo, &name, &event, wants);
+        let mut rules = rules_for(self.state, repo, &name, &self.state.root_run(run).event, wants);
         if failed && before != PreviousResult::Superseded && self.has(Capability::PersonalMail) {
             rules.extend(people_told_of_failure(self.state, id).into_iter().map(person_as_rule));
         }
@@ -77,7 +117,7 @@ impl ApplyContext<'_> {
         else {
             return;
         };
-        let mut rules = rules_for(state, repo, &name, &root_event(state, &run), |rule| *rule.on_approval);
+        let mut rules = rules_for(state, repo, &name, &state.root_run(&run).event, |rule| *rule.on_approval);
         rules.extend(people_told_of_review(state, job).into_iter().map(person_as_rule));
         self.enqueue_all(job.run, rules, |state| {
             let message =
@@ -96,8 +136,11 @@ impl ApplyContext<'_> {
             return;
         }
         let message = Arc::new(build(self.state));
+        let is_open = self.state.runs.get(&run).is_some_and(|run| run.outcome.is_none());
+        let is_early = is_open && message.outcome.is_failure();
         for rule in rules {
-            self.enqueue(NotificationId { rule, index: self.fence.0, run }, Arc::clone(&message));
+            let id = NotificationId { rule, index: self.fence.0, run, is_early: is_early.into() };
+            self.enqueue(id, Arc::clone(&message));
         }
     }
 
@@ -112,15 +155,6 @@ impl ApplyContext<'_> {
         self.state.notifications.insert(id, message);
         self.effects.push(Effect::WakeNotifier);
     }
-}
-
-/// The last known result of a workflow on a ref, at the time when another of its runs finishes.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum PreviousResult {
-    NoFailure,
-    Failure,
-    /// A later run has already finished.
-    Superseded,
 }
 
 fn record_send(state: &mut ClusterState, id: &NotificationId, result: &SendResult) {
@@ -143,56 +177,10 @@ fn record_send(state: &mut ClusterState, id: &NotificationId, result: &SendResul
     });
 }
 
-/// Returns the event at the start of the run's `workflow_run` chain. Later runs in the chain always have
-/// the default branch's ref, which does not say what was built.
-fn root_event(state: &ClusterState, run: &Run) -> Arc<Event> {
-    let chain = std::iter::successors(Some(run), |run| state.runs.get(&run.event.cause?));
-    Arc::clone(&chain.take(MAX_WORKFLOW_RUN_DEPTH + 1).last().unwrap_or(run).event)
-}
-
-/// Records the run as the latest result of its series, unless a later run has already finished. Returns
-/// the previous result.
-fn record_result(
-    state: &mut ClusterState,
-    repo: RepoId,
-    run: &Run,
-    event: &Event,
-    failed: bool,
-) -> PreviousResult {
-    // Skip events such as `pull_request_target`. They carry the default branch's ref for every pull
-    // request.
-    if event.concerns_pull_request() && !event.kind.builds_pull_request() {
-        return PreviousResult::NoFailure;
-    }
-    let cron = truncate_field(if event.kind == EventKind::Schedule { &event.title } else { "" });
-    let series =
-        RunSeries { repo, path: truncate_field(&run.path), git_ref: truncate_field(&event.git_ref), cron };
-    let known = state.latest_results.get(&series).copied();
-    let accepted = match known {
-        // A rerun may outlive the record of its delivery.
-        Some(known) if known.delivery == run.delivery => known.accepted,
-        _ => run.delivery.and_then(|id| state.deliveries.get(&id)).map_or(0, |one| *one.accepted),
-    };
-    match known {
-        Some(known) if (known.accepted, known.number) > (accepted, run.number) => {
-            return PreviousResult::Superseded;
-        }
-        Some(_) => {}
-        None => evict_oldest_series(state, repo),
-    }
-    let latest = LatestResult { failed, delivery: run.delivery, accepted, number: run.number };
-    state.latest_results.insert(series, latest);
-    if known.is_some_and(|known| known.failed) { PreviousResult::Failure } else { PreviousResult::NoFailure }
-}
-
-fn evict_oldest_series(state: &mut ClusterState, repo: RepoId) {
-    if state.results_of(repo).count() < MAX_SERIES {
-        return;
-    }
-    let oldest = state.results_of(repo).min_by_key(|(_, latest)| latest.number);
-    if let Some(oldest) = oldest.map(|(series, _)| series.clone()) {
-        state.latest_results.remove(&oldest);
-    }
+/// Returns the outcome that a failing run gets if no further job fails.
+fn failure_so_far(state: &ClusterState, id: RunId) -> Outcome {
+    let has = |outcome: &Outcome| state.lasting_failures(id).any(|(_, job)| job.outcome() == Some(*outcome));
+    [Outcome::Failed, Outcome::TimedOut, Outcome::Lost].into_iter().find(has).unwrap_or(Outcome::Failed)
 }
 
 fn build_notification(
@@ -206,7 +194,8 @@ fn build_notification(
     let failed = state.jobs_of(id).filter(|(_, job)| {
         !matches!(job.form, JobForm::Group { .. }) && job.result().is_some_and(Outcome::is_failure)
     });
-    let (event, sender) = (root_event(state, run), run.rerun_by.as_deref().unwrap_or(&run.event.sender));
+    let event = &state.root_run(run).event;
+    let sender = run.rerun_by.as_deref().unwrap_or(&run.event.sender);
     let token = state.token_of_sender(sender);
     Notification {
         at: state.now,
@@ -265,8 +254,4 @@ fn rule_covers(rule: &NotificationRule, repo: &RepoName, event: &Event) -> bool 
     (rule.repos.is_empty() || rule.repos.contains(repo))
         && (rule.pull_requests || !event.concerns_pull_request())
         && branches::include(&rule.branches, git_ref)
-}
-
-fn truncate_field(text: &str) -> String {
-    text.chars().take(255).collect()
 }

@@ -3,8 +3,8 @@
 use cluster_state::{ClusterState, principals_of};
 use domain::limits::MAX_NAME_BYTES;
 use domain::{
-    JobId, Notification, Person, PersonId, PersonalMail, Reply, Right, RunId, Subject, invalid,
-    person_as_rule,
+    EventKind, JobId, NewDefault, Notification, Person, PersonId, PersonalMail, Reply, Right, RunId, Subject,
+    invalid, person_as_rule,
 };
 use serde::{Deserialize, Serialize};
 
@@ -14,8 +14,8 @@ use crate::Authority;
 /// A person's roles are confirmed only when they visit. Mail stops after this long without a visit (30 days), because the
 /// person may have left.
 const MAIL_MILLIS: u64 = 30 * 24 * 3600 * 1000;
-/// One waiting job causes mail to at most this many people.
-const MAX_TOLD_REVIEWERS: usize = 100;
+/// One waiting job or failed run causes mail to at most this many people.
+const MAX_TOLD_PEOPLE: usize = 100;
 
 /// Changes which mail the asking person gets. None leaves a choice as it is.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -63,7 +63,41 @@ impl ApplyCommand for ChooseMail {
     }
 }
 
-pub(super) fn people_told_of_failure(state: &ClusterState, run: RunId) -> Vec<PersonId> {
+/// Returns whoever started the run, or the maintainers if nobody knows who has pushed.
+pub(super) fn people_told_of_failure(state: &ClusterState, id: RunId) -> Vec<PersonId> {
+    let mut people = told_starters(state, id);
+    if people.is_empty() && state.runs.get(&id).is_some_and(|run| state.root_run(run).event.sender.is_empty())
+    {
+        people = told_maintainers(state, id);
+    }
+    people
+}
+
+/// Returns a pusher who has just become known, unless they already have the mail as a maintainer.
+pub(super) fn people_told_late(state: &ClusterState, id: RunId) -> Vec<PersonId> {
+    let maintainers = told_maintainers(state, id);
+    told_starters(state, id).into_iter().filter(|person| !maintainers.contains(person)).collect()
+}
+
+/// Returns who gets a failure in place of an unknown pusher. Nobody does for a fork, because anybody can open one.
+fn told_maintainers(state: &ClusterState, id: RunId) -> Vec<PersonId> {
+    let is_pushed = state.run_and_causes(id).all(|(id, run)| {
+        matches!(run.event.kind, EventKind::Push | EventKind::PullRequest | EventKind::WorkflowRun)
+            && !run.event.needs_approval()
+            && run.rerun_by.is_none()
+            && !state.askers.contains(&id)
+    });
+    if !is_pushed || !state.run_has(id, NewDefault::MailToMaintainers) {
+        return Vec::new();
+    }
+    let maintainers = state.people.iter().filter(|(person, record)| {
+        right_for_mail(state, **person, record, id) >= Some(Right::Admin)
+            && gets_mail(state, **person, |mail| mail.on_failure)
+    });
+    maintainers.map(|(person, _)| *person).take(MAX_TOLD_PEOPLE).collect()
+}
+
+fn told_starters(state: &ClusterState, run: RunId) -> Vec<PersonId> {
     let starters = state.people.iter().filter(|(id, person)| state.is_started_by(run, **id, person));
     let allowed = starters.filter(|(id, person)| right_for_mail(state, **id, person, run).is_some());
     allowed.map(|(id, _)| *id).filter(|id| gets_mail(state, *id, |mail| mail.on_failure)).collect()
@@ -93,7 +127,7 @@ pub(super) fn people_told_of_review(state: &ClusterState, id: JobId) -> Vec<Pers
     people
         .into_iter()
         .filter(|id| gets_mail(state, *id, |mail| mail.on_approval))
-        .take(MAX_TOLD_REVIEWERS)
+        .take(MAX_TOLD_PEOPLE)
         .collect()
 }
 

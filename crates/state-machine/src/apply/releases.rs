@@ -7,6 +7,7 @@ use domain::{Allowance, Capability, Edition, Policy, Release, Reply, RepoGroup, 
 use serde::{Deserialize, Serialize};
 
 use super::copies::index_existing_blobs;
+use super::latest_results::start_ref_verdicts;
 use super::policy::refresh_scopes;
 use super::run_numbers::start_workflow_run_numbers;
 use super::{ApplyCommand, ApplyContext, ApplyResult};
@@ -37,6 +38,9 @@ impl ApplyCommand for RaiseRelease {
                     }
                     start_workflow_run_numbers(state);
                     index_existing_blobs(state);
+                }
+                if !from.has(Capability::RefVerdicts) && self.to.has(Capability::RefVerdicts) {
+                    start_ref_verdicts(state);
                 }
                 if !from.has(Capability::StrictEditions) && self.to.has(Capability::StrictEditions) {
                     keep_behaviour_of(state, from);

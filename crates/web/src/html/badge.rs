@@ -5,7 +5,7 @@ use maud::html;
 use crate::html::Status;
 use common::text::shorten;
 
-/// Renders a badge as SVG. `status` comes from the last run that succeeded or failed; `None` shows "no runs".
+/// Renders a badge as SVG. Without a status, it shows "no runs".
 #[must_use]
 pub fn draw(name: &str, status: Option<Status>) -> String {
     let (word, colour) = match status {

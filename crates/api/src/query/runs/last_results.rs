@@ -1,87 +1,166 @@
-//! Finds how each workflow has last ended on a branch.
+//! Lists the verdicts of branches, for badges, build monitors and the home page.
 
-use domain::{Outcome, RepoId, Right, Run, RunId, Subject};
+use std::collections::BTreeMap;
+
+use domain::{RefResult, RefVerdict, RepoId, Right, Run, RunId, RunSeries, Subject};
 use history::RunQuery;
 
-use super::{RunList, RunQueries, Runs};
+use super::{RunQueries, Runs};
 use crate::problem::Problem;
 
-/// How many of a repository's newest runs are searched for a branch's failed one.
-const SEARCHED_RUNS: usize = 5000;
+/// How one workflow stands on a branch. It has a verdict, a run, or both.
+#[derive(Default)]
+pub struct WorkflowStatus {
+    pub verdict: Option<RefVerdict>,
+    pub newest_run: Option<(RunId, Run)>,
+    pub is_building: bool,
+}
+
+/// A workflow, or one of its schedules, that fails on a default branch.
+pub struct RedWorkflow {
+    pub series: RunSeries,
+    pub verdict: RefVerdict,
+}
 
 impl Runs<'_> {
-    /// Returns runs that include each workflow's open runs and its last result on a branch. An empty `branch` means the
-    /// default one. Cost: O(runs).
-    pub async fn branch_results(&self, only: Option<RepoId>, branch: &str) -> Result<RunList, Problem> {
-        let mut old = Vec::new();
-        for repo in
-            self.known.repo_names().map(|(_, id)| *id).filter(|id| only.is_none_or(|only| only == *id))
-        {
-            let refs = match branch {
-                "" => Vec::from_iter(self.known.triggers(repo).map(|triggers| triggers.git_ref.clone())),
-                branch => vec![branch.to_owned(), format!("refs/heads/{branch}")],
+    /// Returns the status of each workflow on a branch, by repository and path. An empty `branch` means the default
+    /// one. Cost: O(runs).
+    pub async fn workflow_statuses(
+        &self,
+        only: Option<RepoId>,
+        branch: &str,
+    ) -> Result<BTreeMap<(RepoId, String), WorkflowStatus>, Problem> {
+        let repos =
+            self.known.repo_names().map(|(_, id)| *id).filter(|id| only.is_none_or(|only| only == *id));
+        let refs = Vec::from_iter(repos.filter_map(|repo| {
+            let git_ref = match branch {
+                "" => self.known.triggers(repo)?.git_ref.clone(),
+                full if full.starts_with("refs/") => full.to_owned(),
+                short => format!("refs/heads/{short}"),
             };
-            old.extend(refs.into_iter().map(|git_ref| RunQuery::LastResults { repo, git_ref }));
-        }
+            Some((repo, git_ref))
+        }));
+        let old = Vec::from_iter(
+            refs.iter().cloned().map(|(repo, git_ref)| RunQuery::LastResults { repo, git_ref }),
+        );
+        let hides_removed = branch.is_empty();
+        let list = move |queries: &RunQueries| {
+            let mut all = BTreeMap::new();
+            for (repo, git_ref) in refs {
+                let statuses = queries.statuses_on_ref(repo, &git_ref, hides_removed);
+                all.extend(statuses.into_iter().map(|(path, status)| ((repo, path), status)));
+            }
+            all
+        };
         let queries = self.load(old).await?;
-        let ids =
-            queries.scan(move |queries| Vec::from_iter(queries.loaded_runs(only).map(|(id, _)| id))).await?;
-        Ok(RunList { ids, queries })
+        queries.scan(list).await
     }
 
-    /// Returns the last run, if it is available, of each workflow that has failed on the default branch of a repository to
-    /// which the caller may push.
-    pub async fn red_default_branches(&self) -> Result<RunList, Problem> {
-        let old = Vec::from_iter(self.known.repo_names().filter_map(|(_, repo)| {
-            let git_ref = &self.known.triggers(*repo)?.git_ref;
-            let mut results = self.known.state.results_of(*repo);
-            let is_red = results.any(|(series, latest)| latest.failed && series.git_ref == *git_ref);
-            is_red.then(|| RunQuery::LastResults { repo: *repo, git_ref: git_ref.clone() })
-        }));
+    /// Returns what fails on the default branches of the repositories to which the caller may push, newest first. The
+    /// snapshot has those of the failed runs that are available.
+    pub async fn red_default_branches(&self) -> Result<(Vec<RedWorkflow>, RunQueries), Problem> {
+        let known = &self.known;
+        let mut repos = Vec::new();
+        let mut old = Vec::new();
+        for repo in known.repo_names().map(|(_, id)| *id) {
+            let is_own =
+                known.has_right(Right::Submit, Subject::Repo(repo)) && known.inactivity(repo).is_none();
+            let Some(triggers) = known.triggers(repo).filter(|_| is_own) else { continue };
+            let results = known.state.results_of(repo);
+            for (_, latest) in
+                results.filter(|(series, _)| series.git_ref == triggers.git_ref && !*series.is_outside)
+            {
+                old.push(match latest.verdict.as_deref() {
+                    Some(verdict) if verdict.is_red() => RunQuery::from(verdict.run),
+                    None if latest.failed => {
+                        RunQuery::LastResults { repo, git_ref: triggers.git_ref.clone() }
+                    }
+                    _ => continue,
+                });
+                repos.push(repo);
+            }
+        }
+        repos.dedup();
         let queries = self.load_available(old).await;
-        Ok(RunList { ids: queries.scan(RunQueries::red_default_branches).await?, queries })
+        let list = move |queries: &RunQueries| {
+            Vec::from_iter(repos.into_iter().flat_map(|repo| queries.red_workflows(repo)))
+        };
+        let mut red = queries.scan(list).await?;
+        red.sort_unstable_by_key(|one| std::cmp::Reverse(one.verdict.run));
+        Ok((red, queries))
     }
 }
 
 impl RunQueries {
-    fn red_default_branches(&self) -> Vec<RunId> {
-        let own = self
-            .state
-            .repos
-            .iter()
-            .map(|(id, _)| *id)
-            .filter(|id| self.has_right(Right::Submit, Subject::Repo(*id)));
-        let mut runs =
-            Vec::from_iter(own.filter(|id| self.inactivity(*id).is_none()).flat_map(|id| self.red_runs(id)));
-        runs.sort_unstable_by(|one, other| other.cmp(one));
-        runs
+    fn statuses_on_ref(
+        &self,
+        repo: RepoId,
+        git_ref: &str,
+        hides_removed: bool,
+    ) -> BTreeMap<String, WorkflowStatus> {
+        let verdicts = self.state.ref_verdicts_with_unrecorded(repo, git_ref);
+        let mut by_path = BTreeMap::<&str, Vec<&RefVerdict>>::new();
+        for (series, verdict) in &verdicts {
+            if !hides_removed || self.still_exists(series, verdict, &verdicts) {
+                by_path.entry(&series.path).or_default().push(verdict);
+            }
+        }
+        let mut all = BTreeMap::<String, WorkflowStatus>::new();
+        for (path, own) in by_path {
+            all.entry(path.to_owned()).or_default().verdict = RefVerdict::standing(own).cloned();
+        }
+        for (id, run) in self.state.runs_on_ref(repo, git_ref) {
+            if !hides_removed || self.is_on_default_branch(repo, &run.path) {
+                let status = all.entry(run.path.to_string()).or_default();
+                status.newest_run.get_or_insert_with(|| (id, run.clone()));
+                status.is_building |= run.outcome.is_none();
+            }
+        }
+        all
     }
 
-    fn red_runs(&self, repo: RepoId) -> Vec<RunId> {
+    fn red_workflows(&self, repo: RepoId) -> Vec<RedWorkflow> {
         let Some(triggers) = self.triggers(repo) else { return Vec::new() };
-        // A workflow that was removed or switched off stays failed for ever.
-        let is_in_use = |path: &str| {
-            triggers.workflows.iter().any(|workflow| *workflow.path == *path)
-                && !self.disabled_workflows(repo).any(|disabled| disabled == path)
+        let verdicts = self.state.ref_verdicts_with_unrecorded(repo, &triggers.git_ref);
+        // A workflow or schedule that no longer runs stays red for ever.
+        let still_runs = |series: &RunSeries| {
+            (series.cron.is_empty() || triggers.schedules.iter().any(|one| one.cron == series.cron))
+                && !self.disabled_workflows(repo).any(|disabled| disabled == series.path.as_str())
         };
-        let red = self
-            .state
-            .results_of(repo)
-            .filter(|(series, latest)| latest.failed && series.git_ref == triggers.git_ref);
-        let find = |number: u64, path: &str| {
-            let is_it = |run: &Run| run.number == number && run.outcome.is_some_and(Outcome::is_failure);
-            let (id, run) = self.loaded_runs(Some(repo)).take(SEARCHED_RUNS).find(|(_, run)| is_it(run))?;
-            (is_in_use(path) || run.error.is_some() && self.is_of_last_push(repo, run)).then_some(id)
-        };
-        red.filter_map(|(series, latest)| find(latest.number, &series.path)).collect()
+        let red = verdicts.iter().filter(|(series, verdict)| {
+            verdict.is_red()
+                // A workflow that has followed only other refs has no record on this one.
+                && self.state.latest_results.contains(*series)
+                && still_runs(series)
+                && self.still_exists(series, verdict, &verdicts)
+        });
+        red.map(|(series, verdict)| RedWorkflow { series: series.clone(), verdict: verdict.clone() })
+            .collect()
     }
 
-    /// A file that cannot be read is missing from the triggers, as one that was removed is.
-    fn is_of_last_push(&self, repo: RepoId, run: &Run) -> bool {
-        let is_push = |other: &Run| {
-            other.event.kind == domain::EventKind::Push && other.event.git_ref == run.event.git_ref
+    /// Returns whether a workflow's file is still on the default branch. `all` has the verdicts of that branch.
+    fn still_exists(
+        &self,
+        series: &RunSeries,
+        verdict: &RefVerdict,
+        all: &BTreeMap<RunSeries, RefVerdict>,
+    ) -> bool {
+        // The triggers lack an invalid file, as they lack a removed one. But an invalid file fails on every push.
+        let has_later_push = || {
+            let head =
+                self.state.head_of(series.repo, &series.git_ref).filter(|head| **head != *verdict.commit);
+            all.values().any(|other| other.accepted > verdict.accepted && other.commit != verdict.commit)
+                || head.is_some_and(|head| self.state.verdict(series.repo, head).gaps.is_empty())
         };
-        let last = self.loaded_runs(Some(repo)).find(|(_, other)| is_push(other) && other.rerun_of.is_none());
-        last.is_some_and(|(_, last)| last.event.commit == run.event.commit)
+        self.is_on_default_branch(series.repo, &series.path)
+            || verdict.result == RefResult::Invalid && !has_later_push()
+    }
+
+    fn is_on_default_branch(&self, repo: RepoId, path: &str) -> bool {
+        // Release 0.1 recorded neither events nor workflows.
+        self.triggers(repo).is_some_and(|triggers| {
+            triggers.events.is_none() && triggers.workflows.is_empty()
+                || triggers.workflows.iter().any(|one| *one.path == *path)
+        })
     }
 }

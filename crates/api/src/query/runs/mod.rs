@@ -28,6 +28,7 @@ use state_machine::{Authority, Command};
 use super::Queries;
 use crate::problem::{OrProblem as _, Problem};
 use crate::services::Api;
+pub use last_results::{RedWorkflow, WorkflowStatus};
 pub(crate) use origins::WantedArtifact;
 pub use search::RunList;
 

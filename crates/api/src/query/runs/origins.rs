@@ -1,7 +1,9 @@
 //! Finds the newest artifact of a branch, and says whether an attempt has statements and can be rebuilt.
 
-use domain::{AttemptId, JobId, Outcome, RepoId, Run};
-use history::{Condition, Limit, RunFilter, RunSearch};
+use std::collections::BTreeSet;
+
+use domain::{AttemptId, JobId, NewDefault, Outcome, RepoId, Run};
+use history::{Condition, Limit, RunFilter, RunQuery, RunSearch};
 use storage::artifacts::catalog::ListedArtifact;
 
 use super::{RunQueries, Runs};
@@ -9,6 +11,8 @@ use crate::problem::{Code, Problem};
 
 /// How many old runs with such an artifact are searched for one that is trusted.
 const MAX_OLD_HOLDERS: usize = 20;
+/// How many of a workflow's old runs on one commit are searched for a failure.
+const MAX_OLD_RUNS_OF_COMMIT: usize = 50;
 
 #[derive(Clone)]
 pub(crate) struct WantedArtifact {
@@ -20,6 +24,7 @@ pub(crate) struct WantedArtifact {
 
 impl Runs<'_> {
     /// Finds an artifact in the newest successful run that has it, and returns it with a snapshot that has this run.
+    /// Skips the commits on which the workflow is red.
     pub(crate) async fn newest_artifact(
         &self,
         wanted: WantedArtifact,
@@ -41,9 +46,22 @@ impl Runs<'_> {
             .since(known.ok().map(|artifact| self.known.first_run_id(artifact.attempt.job.run)));
         let holders = RunSearch { limit: Limit::Runs(MAX_OLD_HOLDERS), ..last_run.clone() };
         let holders = holders.with(Condition::ArtifactNamed(wanted.name.clone()));
-        let queries = self.load(vec![last_run.into(), holders.into()]).await?;
-        let artifact = find(&queries).await??;
-        Ok((queries, artifact))
+        let mut searches: Vec<RunQuery> = vec![last_run.into(), holders.into()];
+        let mut loaded_commits = BTreeSet::new();
+        // The verdict of an old commit needs its other runs. Each round ends the search, or loads one more holder's commit.
+        loop {
+            let queries = self.load(searches.clone()).await?;
+            let artifact = find(&queries).await??;
+            let id = artifact.attempt.job.run;
+            let old = queries.run(id).filter(|_| !self.known.state.runs.contains(&id));
+            let Some(run) = old.filter(|run| loaded_commits.insert(run.event.commit.clone())) else {
+                return Ok((queries, artifact));
+            };
+            let of_commit = RunSearch::in_repo(wanted.repo, MAX_OLD_RUNS_OF_COMMIT)
+                .with(Condition::StatusCommit(run.event.commit.clone()))
+                .with(Condition::Path(run.path.to_string()));
+            searches.push(of_commit.into());
+        }
     }
 }
 
@@ -81,27 +99,50 @@ impl RunQueries {
         let mut runs = Vec::from_iter(self.loaded_runs(Some(*repo)).filter(|(_, run)| counts(run)));
         // By delivery first, so that a rerun of an old commit does not become the newest.
         runs.sort_by_key(|(_, run)| std::cmp::Reverse((run.delivery, run.number)));
-        let mut artifacts = runs.iter().flat_map(|(id, _)| self.run_artifacts(*id));
         let mut first_doubt = None;
-        let found = artifacts.find(|one| {
-            let doubt = (one.name == *name).then(|| provenance::describe::doubt(&self.state, one.attempt));
-            first_doubt = first_doubt.take().or(doubt.clone().flatten());
-            doubt == Some(None)
-        });
-        found.ok_or_else(|| {
-            let which = if let Some(doubt) = first_doubt {
-                format!(" with a trusted artifact; the newest is not, because {doubt}")
-            } else if runs.is_empty() {
-                String::new()
-            } else if name.is_empty() {
-                " with an unnamed artifact; add ?name=NAME".to_owned()
-            } else {
-                format!(" with an artifact whose `name` is {name:?}")
-            };
-            Problem::new(
-                Code::NotFound,
-                format!("found no successful run of {workflow:?} on {git_ref}{which}"),
-            )
-        })
+        let mut red_commits = BTreeSet::new();
+        for (id, run) in &runs {
+            for artifact in self.run_artifacts(*id).filter(|one| one.name == *name) {
+                let commit = (&run.path, &self.state.root_run(run).event.commit);
+                if let Some(doubt) = provenance::describe::doubt(&self.state, artifact.attempt) {
+                    first_doubt.get_or_insert(doubt);
+                } else if red_commits.contains(&commit) || self.state.is_workflow_red_on_commit(run) {
+                    red_commits.insert(commit);
+                } else {
+                    self.check_no_later_deletion(*repo, run)?;
+                    return Ok(artifact);
+                }
+            }
+        }
+        let which = if let Some(doubt) = first_doubt {
+            format!(" with a trusted artifact; the newest is not, because {doubt}")
+        } else if !red_commits.is_empty() {
+            ", except on commits where the workflow has also failed; rerun the failed run".to_owned()
+        } else if runs.is_empty() {
+            String::new()
+        } else if name.is_empty() {
+            " with an unnamed artifact; add ?name=NAME".to_owned()
+        } else {
+            format!(" with an artifact whose `name` is {name:?}")
+        };
+        Err(Problem::new(
+            Code::NotFound,
+            format!("found no successful run of {workflow:?} on {git_ref}{which}"),
+        ))
+    }
+
+    /// Whoever installs the newest artifact must not be downgraded by a deletion.
+    fn check_no_later_deletion(&self, repo: RepoId, run: &Run) -> Result<(), Problem> {
+        let mut results = self.state.results_on_ref(repo, &run.path, &run.event.git_ref);
+        if self.state.repo_has(repo, NewDefault::NoOlderArtifacts)
+            && results.any(|latest| *latest.last_deleted_build > run.delivery)
+        {
+            let why = format!(
+                "found the artifact only in run #{}, and artifacts of a later run were deleted; run the workflow again",
+                run.number
+            );
+            return Err(Problem::new(Code::NotFound, why));
+        }
+        Ok(())
     }
 }

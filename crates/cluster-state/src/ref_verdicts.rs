@@ -1,0 +1,183 @@
+//! Says how each workflow stands on a branch or tag (docs/adr/0085).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+
+use domain::limits::MAX_WORKFLOW_RUN_DEPTH;
+use domain::{
+    Capability, EventKind, LatestResult, Outcome, RefResult, RefVerdict, RepoId, Run, RunId, RunSeries,
+    StatusResult, truncate_field,
+};
+
+use crate::{ClusterState, WorkResult};
+
+impl ClusterState {
+    /// Returns a workflow's standing verdict on a ref. None if it has never passed or failed there, or if a release
+    /// before 0.5 has archived its last result. Cost: O(its schedules).
+    #[must_use]
+    pub fn ref_verdict(&self, repo: RepoId, path: &str, git_ref: &str) -> Option<&RefVerdict> {
+        let results = self.results_on_ref(repo, path, git_ref);
+        RefVerdict::standing(results.filter_map(|latest| latest.verdict.as_deref()))
+    }
+
+    /// Returns a ref's verdict for each workflow and schedule. Cost: O(series of the repository).
+    pub fn ref_verdicts(
+        &self,
+        repo: RepoId,
+        git_ref: &str,
+    ) -> impl Iterator<Item = (&RunSeries, &RefVerdict)> {
+        let git_ref = truncate_field(git_ref);
+        let own = self.results_of(repo).filter(move |(series, _)| series.git_ref == git_ref);
+        own.filter_map(|(series, latest)| Some((series, latest.verdict.as_deref()?)))
+    }
+
+    /// Like [`Self::ref_verdicts`], but takes the last result among this state's runs where no verdict is recorded.
+    /// Releases before 0.5 recorded none. Cost: O(runs of the repository).
+    #[must_use]
+    pub fn ref_verdicts_with_unrecorded(
+        &self,
+        repo: RepoId,
+        git_ref: &str,
+    ) -> BTreeMap<RunSeries, RefVerdict> {
+        let recorded = Vec::from_iter(self.ref_verdicts(repo, git_ref));
+        let mut complete = BTreeSet::from_iter(recorded.iter().map(|(series, _)| series.path.as_str()));
+        complete
+            .retain(|path| self.results_on_ref(repo, path, git_ref).all(|latest| latest.verdict.is_some()));
+        let mut runs = Vec::from_iter(
+            self.runs_on_ref(repo, git_ref)
+                .filter(|(_, run)| run.outcome.is_some_and(is_conclusive) && !complete.contains(&*run.path)),
+        );
+        // By delivery first, so that a rerun of an old commit does not become the newest.
+        runs.sort_by_key(|(_, run)| std::cmp::Reverse((run.delivery, run.number)));
+
+        let mut all =
+            BTreeMap::from_iter(recorded.iter().map(|&(series, one)| (series.clone(), one.clone())));
+        for (id, run) in runs {
+            let Some(series) = self.series_of(run) else { continue };
+            all.entry(RunSeries { git_ref: truncate_field(git_ref), ..series })
+                .or_insert_with(|| self.ref_verdict_from_run(id, run));
+        }
+        all
+    }
+
+    /// Returns this state's runs that count for a ref, newest first. Cost: O(runs of the repository).
+    pub fn runs_on_ref(&self, repo: RepoId, git_ref: &str) -> impl Iterator<Item = (RunId, &Run)> {
+        self.runs_of([repo], Bound::Unbounded).filter(move |(id, run)| {
+            run.event.git_ref == git_ref && run.event.counts_for_ref() && self.purpose(*id).reports_result()
+        })
+    }
+
+    /// Returns the last result of each of a repository's workflows on each ref.
+    pub fn results_of(&self, repo: RepoId) -> impl Iterator<Item = (&RunSeries, &LatestResult)> {
+        let first = RunSeries::new(repo, "", "");
+        self.latest_results.range(first..).take_while(move |(series, _)| series.repo == repo)
+    }
+
+    /// Returns a workflow's last result on a ref, and that of each of its schedules.
+    pub fn results_on_ref(
+        &self,
+        repo: RepoId,
+        path: &str,
+        git_ref: &str,
+    ) -> impl Iterator<Item = &LatestResult> {
+        let first = RunSeries::new(repo, path, git_ref);
+        let own = self.latest_results.range(first.clone()..).take_while(move |(series, _)| {
+            series.repo == repo && series.path == first.path && series.git_ref == first.git_ref
+        });
+        own.filter(|(series, _)| !*series.is_outside).map(|(_, latest)| latest)
+    }
+
+    /// Returns the run at the start of a `workflow_run` chain. Later runs in the chain always have the default branch's
+    /// ref, which does not say what was built.
+    #[must_use]
+    pub fn root_run<'a>(&'a self, run: &'a Run) -> &'a Run {
+        let chain = std::iter::successors(Some(run), |run| self.runs.get(&run.event.cause?));
+        chain.take(MAX_WORKFLOW_RUN_DEPTH + 1).last().unwrap_or(run)
+    }
+
+    /// Returns None for events such as `pull_request_target`, which carry the default branch's ref for every pull request.
+    #[must_use]
+    pub fn series_of(&self, run: &Run) -> Option<RunSeries> {
+        let event = &self.root_run(run).event;
+        if event.concerns_pull_request() && !event.kind.builds_pull_request() {
+            return None;
+        }
+        let is_outside = self.release.has(Capability::RefVerdicts)
+            && !self.decides_ref_verdict(run)
+            && event.git_ref.starts_with("refs/heads/");
+        Some(RunSeries {
+            cron: truncate_field(if event.kind == EventKind::Schedule { &event.title } else { "" }),
+            is_outside: is_outside.into(),
+            ..RunSeries::new(run.repo?, &run.path, &event.git_ref)
+        })
+    }
+
+    #[must_use]
+    pub fn decides_ref_verdict(&self, run: &Run) -> bool {
+        self.release.has(Capability::RefVerdicts)
+            && run.event.counts_for_ref()
+            && self.root_run(run).event.counts_for_ref()
+    }
+
+    /// Returns the verdict of a ref that has only this run. The run must have succeeded, or be unable to.
+    #[must_use]
+    pub fn ref_verdict_from_run(&self, id: RunId, run: &Run) -> RefVerdict {
+        let root = self.root_run(run);
+        let result = match run.outcome {
+            Some(Outcome::Succeeded) if self.count_unserved_jobs(id) > 0 => RefResult::PassedInPart,
+            Some(Outcome::Succeeded) => RefResult::Passed,
+            _ if run.error.is_some() => RefResult::Invalid,
+            _ => RefResult::Failed,
+        };
+        let mut verdict = RefVerdict {
+            commit: truncate_field(&root.event.commit),
+            workflow: truncate_field(if run.name.is_empty() { &run.path } else { &run.name }),
+            run: id,
+            number: run.number,
+            result,
+            at: if run.outcome.is_some() { run.finished_at } else { self.now },
+            accepted: root.delivery.and_then(|id| self.deliveries.get(&id)).map_or(0, |one| *one.accepted),
+            last_success: None,
+            failed_commits: BTreeMap::new(),
+        };
+        verdict.add_to_history(&verdict.clone());
+        verdict
+    }
+
+    /// Returns the failures that the verdict of a run's commit has for the same workflow and ref. Cost: that of
+    /// [`Self::verdict`].
+    #[must_use]
+    pub fn failures_of_workflow(&self, run: &Run) -> Vec<WorkResult> {
+        let Some(repo) = run.repo else { return Vec::new() };
+        let mut works = self.verdict(repo, &run.event.commit).works;
+        works.retain(|work| {
+            matches!(work.result, StatusResult::Failed | StatusResult::Lost)
+                && work.counts_for_ref
+                && work.path == run.path
+                && *work.git_ref == *run.event.git_ref
+        });
+        works
+    }
+
+    /// Returns whether a run's workflow is red on the run's commit and ref, as after a failed rerun.
+    #[must_use]
+    pub fn is_workflow_red_on_commit(&self, run: &Run) -> bool {
+        let commit = &self.root_run(run).event.commit;
+        // The ref stays red while a rerun is open, but the commit's verdict is then unfinished.
+        let standing = run.repo.and_then(|repo| self.ref_verdict(repo, &run.path, &run.event.git_ref));
+        // The followers of all branches share one commit and ref.
+        let has_same_cause = |work: &WorkResult| {
+            let failed = work.run.and_then(|failed| self.runs.get(&failed.id));
+            work.event != EventKind::WorkflowRun
+                || failed.is_some_and(|failed| self.root_run(failed).event.commit == *commit)
+        };
+        standing.is_some_and(|verdict| verdict.is_red() && verdict.commit == *commit)
+            || self.failures_of_workflow(run).iter().any(has_same_cause)
+    }
+}
+
+/// A cancelled or skipped run says nothing about the code.
+#[must_use]
+pub fn is_conclusive(outcome: Outcome) -> bool {
+    outcome == Outcome::Succeeded || outcome.is_failure()
+}
