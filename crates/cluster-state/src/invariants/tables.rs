@@ -82,13 +82,13 @@ pub(super) fn notifications_belong_to_rules(state: &ClusterState) -> Check {
     }
 }
 
-/// B-1: outside events give a ref no verdict. Only a red verdict lists failed commits, and at most `MAX_FAILED_COMMITS`.
+/// T-4: outside events give a ref no verdict. Only a red verdict lists failed commits, and at most `MAX_FAILED_COMMITS`.
 pub(super) fn ref_verdicts_are_consistent(state: &ClusterState) -> Check {
     for (series, latest) in state.latest_results.iter() {
         let Some(verdict) = latest.verdict.as_deref() else { continue };
         let most = if verdict.is_red() { limits::MAX_FAILED_COMMITS } else { 0 };
         if *series.is_outside || verdict.failed_commits.len() > most {
-            return violation("B-1", format!("{series:?} has {verdict:?}"));
+            return violation("T-4", format!("{series:?} has {verdict:?}"));
         }
     }
     Ok(())
