@@ -56,6 +56,7 @@ pub fn check_state(state: &ClusterState) -> Check {
     tables::notifications_belong_to_rules(state)?;
     verdicts::stored_results_are_final(state)?;
     verdicts::failing_runs_cannot_succeed(state)?;
+    tables::ref_verdicts_are_consistent(state)?;
     queue::tally_matches_recount(state)?;
     queue::reservations_are_usable(state)?;
     queue::devices_have_one_job(state)?;

@@ -197,6 +197,8 @@ capabilities! {
         OlderWorkers,
         /// Each ref has a history of its moves, and an unknown pusher satisfies no rule about people.
         RefHistory,
+        /// Each workflow has a verdict on each branch and tag, which outlives its runs.
+        RefVerdicts,
         /// Jobs learn the versions of their secrets, and take nothing that was built with others.
         SecretVersions,
         /// Statements can be deleted.

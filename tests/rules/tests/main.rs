@@ -24,6 +24,7 @@ mod pool_waste;
 mod pools;
 mod queue;
 mod ref_histories;
+mod ref_verdicts;
 mod release;
 mod repetition;
 mod reports;

@@ -35,6 +35,7 @@ mod identity_keys;
 mod influences;
 mod jobs;
 mod joining;
+mod latest_results;
 mod linked_repos;
 mod logs;
 mod lost_output;

@@ -7,6 +7,7 @@ use domain::{Allowance, Capability, Edition, Policy, Release, Reply, RepoGroup, 
 use serde::{Deserialize, Serialize};
 
 use super::copies::index_existing_blobs;
+use super::latest_results::start_ref_verdicts;
 use super::policy::refresh_scopes;
 use super::ref_histories::start_ref_histories;
 use super::run_numbers::start_workflow_run_numbers;
@@ -41,6 +42,9 @@ impl ApplyCommand for RaiseRelease {
                 }
                 if !from.has(Capability::RefHistory) && self.to.has(Capability::RefHistory) {
                     start_ref_histories(state);
+}
+                if !from.has(Capability::RefVerdicts) && self.to.has(Capability::RefVerdicts) {
+                    start_ref_verdicts(state);
                 }
                 if !from.has(Capability::StrictEditions) && self.to.has(Capability::StrictEditions) {
                     keep_behaviour_of(state, from);
