@@ -3,7 +3,8 @@
 use serde_json::json;
 
 use crate::cli_support;
-use crate::project_support::{Project, assert_has};
+use crate::openapi_support::Description;
+use crate::project_support::{Project, assert_has, id};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn skipped_run_passes() {
@@ -32,6 +33,83 @@ async fn run_that_follows_counts_too() {
     let watched = cli_support::finish(watch).await;
     assert_eq!(watched.code, 1, "{}", watched.stderr);
     assert_has(&watched.stderr, &["did not succeed: demo#2 second"]);
+    project.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn failure_outlives_its_run_and_a_skipped_push() {
+    let project = Project::start("on: {push: {paths-ignore: [NOTES]}}\njobs: {a: {runs-on: linux, steps: [run: exit 1]}}").await;
+    let run = project.push("a", "").await;
+    let checkout = project.clone_repo();
+    project.node.until_runs_are_at_rest().await;
+    assert_eq!(project.troupe(&["run", "delete", id(&run), "--yes"]).await.code, 0);
+    let watched = project.troupe_in(&checkout, &project.node.token, &["run", "watch"]).await;
+    assert_eq!(watched.code, 1, "{}", watched.stderr);
+    assert_has(&watched.stderr, &["did not succeed: demo#1", "(removed)"]);
+
+    let commit = project.git.commit("NOTES", "").unwrap();
+    let push = json!({ "ref": "refs/heads/main", "before": run["commit"], "after": commit });
+    project.node.event("push", "notes", &push).await;
+    fixtures::git(&checkout, &["pull", "-q", "--ff-only"]).unwrap();
+    let watched = project.troupe_in(&checkout, &project.node.token, &["run", "watch"]).await;
+    assert_eq!(watched.code, 1, "{}", watched.stderr);
+    assert_has(&watched.stderr, &["did not succeed: demo#1", " of commit "]);
+    project.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn verdict_is_as_public_as_its_repository() {
+    let project = Project::start("on: push\njobs: {a: {runs-on: linux, steps: [run: 'true']}}").await;
+    let node = &project.node;
+    let run = project.push("a", "").await;
+    let path = format!("/v1/verdicts/demo/{}", run["commit"].as_str().unwrap().to_uppercase());
+    let verdict = Description::of(node).await.call(node, "GET", &path, None).await.body;
+    assert_eq!(verdict["state"], "success", "{verdict}");
+    assert_eq!(verdict["workflows"][0]["run"]["id"], run["id"]);
+    for (public, status) in [(false, 401), (true, 200)] {
+        assert_eq!(node.put("/v1/visibility/demo", json!({ "public": public })).await.0, 200);
+        assert_eq!(node.http.get(node.url(&path)).send().await.unwrap().status().as_u16(), status);
+    }
+    let (_, unknown) = node.get(&format!("/v1/verdicts/demo/{}", "a".repeat(64))).await;
+    assert_eq!(unknown["state"], "pending");
+    assert_eq!(unknown["gaps"][0]["code"], "no_event");
+    assert_eq!(node.get("/v1/verdicts/demo/abc1234").await.1["field"], "commit");
+    project.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn fail_fast_stops_at_a_failure_in_any_run() {
+    let project = Project::start("on: push\njobs: {a: {runs-on: linux, steps: [run: sleep 600]}}").await;
+    let gate = project.dir.path().join("go");
+    let second = format!(
+        "on: push
+jobs:
+  lint: {{runs-on: linux, steps: [run: 'until [ -e {} ]; do sleep 0.05; done; exit 1']}}
+  report: {{needs: lint, if: always(), runs-on: linux, steps: [run: sleep 600]}}",
+        gate.display()
+    );
+    let commit = project.git.commit(".github/workflows/second.yml", &second).unwrap();
+    let (_, receipt) = project.node.event("push", "1", &json!({ "ref": "refs/heads/main", "after": commit })).await;
+    let runs = project.node.runs_of(&receipt["delivery"]).await;
+    let mut command = cli_support::command(&[&project.node.url("")], &project.node.token, &["run", "watch", "--fail-fast"]);
+    let mut watch = command.current_dir(project.clone_repo()).spawn().unwrap();
+    tokio::io::AsyncReadExt::read_u8(watch.stdout.as_mut().unwrap()).await.unwrap();
+    std::fs::write(gate, "").unwrap();
+    let mut ended = vec![cli_support::finish(watch).await];
+    for name in ["demo#2", receipt["delivery"].as_str().unwrap()] {
+        ended.push(project.troupe(&["run", "watch", name, "--fail-fast"]).await);
+    }
+    for watched in ended {
+        assert_eq!(watched.code, 1, "{}", watched.stderr);
+        assert_has(&watched.text(), &[&format!("run {} failing", runs[1])]);
+    }
+    assert_has(&project.page(&format!("/runs/{}", runs[1])).await, &["Failing", "can no longer succeed"]);
+    for (run, failing) in runs.iter().zip([false, true]) {
+        let (_, view) = project.node.get(&format!("/v1/runs/{run}")).await;
+        assert!(view["outcome"].is_null() && view["failing"] == failing, "{view}");
+        assert_eq!(project.troupe(&["run", "cancel", run, "--force"]).await.code, 0);
+        project.finished(run).await;
+    }
     project.node.stop().await;
 }
 

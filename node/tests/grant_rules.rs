@@ -45,7 +45,7 @@ pub fn rule(id: &str) -> Rule {
              listArtifacts readArtifactZip readArtifact putVisibility checkCredentials disableRepo \
              listNotificationRules putNotificationRule removeNotificationRule testNotificationRule getFailure \
              getRepoTests startTrial openShell writeToShell releaseJob getStatement rebuildJob compareRuns \
-             readNewestArtifact switchRepo deleteRun deleteLogs deleteArtifact listDeployments",
+             readNewestArtifact switchRepo deleteRun deleteLogs deleteArtifact listDeployments getVerdict",
         ),
         (
             Rule::Filtered,

@@ -63,6 +63,7 @@ impl Ids {
             ("{run}", &self.run),
             ("{job}", &job),
             ("{number}", "1"),
+            ("{commit}", "c35efc2a1b0d4e5f60718293a4b5c6d7e8f90123"),
             ("{shell}", "01J9ZC3V8K0000000000000003"),
             ("{path}", "out.txt?name=out"),
             ("artifacts.zip", "artifacts.zip?name=out"),

@@ -80,6 +80,7 @@ mod rebuilds;
 mod request_log;
 mod restores;
 mod run_api;
+mod run_attempts;
 mod run_origins;
 mod run_support;
 mod scheduled_backups;

@@ -134,6 +134,7 @@ async fn repository_is_planned_runs_in_shadow_and_moves() {
     let log = world.troupe(&format!("logs {}.0", run["id"].as_str().unwrap())).await.text();
     assert_has(&log, &["number=53 in north for Acme key=true"]);
     assert_eq!(run["jobs"][1]["state"], "held");
+    assert_eq!(world.troupe("run show acme/app#ci.yml:53 --json").await.json()["id"], run["id"]);
     world.node.stop().await;
 }
 

@@ -59,7 +59,7 @@ async fn text(project: &Project, path: &str) -> String {
 /// Returns the API's answers as they are, and the pages without their times and digits, because they say how long ago things were.
 async fn everything(project: &Project, browser: &Browser<'_>, runs: &[String]) -> BTreeMap<String, String> {
     let lists = "runs runs?limit=1 runs?repo=demo&outcome=failed runs?search=green runs?sender=RED runs?branch=main \
-        runs?workflow=ci.yml&event=push runs?repo=demo&number=2 jobs jobs?limit=2 deliveries deliveries?repo=demo \
+        runs?workflow=ci.yml&event=push runs?repo=demo&number=2 runs?github_run_number=2 jobs jobs?limit=2 deliveries deliveries?repo=demo \
         deployments/demo repos/demo/environments repos/demo/workflows latest/demo/ci.yml?name=out-1";
     let mut answers = Vec::from_iter(lists.split_whitespace().map(str::to_owned));
     let pages = "runs runs?search=red repos deployments/demo badges/demo.svg cctray.xml";
@@ -72,6 +72,7 @@ async fn everything(project: &Project, browser: &Browser<'_>, runs: &[String]) -
             format!("runs?cursor={run}"),
         ]);
         answers.push(format!("runs?commit={}", &seen["commit"].as_str().unwrap()[..7]));
+        answers.push(format!("verdicts/demo/{}", seen["commit"].as_str().unwrap()));
         answers.push(format!("deliveries/{}", seen["delivery"].as_str().unwrap()));
         pages.extend([format!("runs/{run}"), format!("compare/{run}")]);
         for job in seen["jobs"].as_array().unwrap().iter().filter(|job| job["attempts"] == 1) {

@@ -1,6 +1,5 @@
 //! Prints why the jobs of a run have failed, for `troupe logs --failed`, and the end of `troupe run watch` and of a trial.
 
-use std::collections::BTreeSet;
 use std::io::Write;
 
 use domain::{AttemptId, JobId, RunId};
@@ -11,7 +10,6 @@ use super::{Client, Failure, output, run_view, table};
 use api_model::Code;
 use api_model::dto::{FailedTestView, FailureView, JobView, LineView, RunView};
 use api_model::operations::failures::GetFailure;
-use api_model::operations::run_list::ListRuns;
 use common::text::count;
 
 /// Further tests of a job get only their name and message.
@@ -48,9 +46,9 @@ pub fn select(mut jobs: Vec<(JobId, &JobView)>) -> Vec<(JobId, &JobView)> {
     jobs
 }
 
-/// Prints the first failures of a finished run. They go to stderr, because programs read the lines of stdout.
+/// Prints the first failures of a failed or failing run. They go to stderr, because programs read the lines of stdout.
 pub async fn explain(client: &Client, id: RunId, run: &RunView) {
-    if run.outcome.as_deref().is_none_or(|outcome| matches!(outcome, "succeeded" | "cancelled")) {
+    if !run.failing && run.outcome.as_deref().is_none_or(|outcome| matches!(outcome, "succeeded" | "cancelled")) {
         return;
     }
     let failed = select(Target::Run(id).jobs(run).unwrap_or_default());
@@ -74,21 +72,6 @@ pub fn point_to_rerun(run: &RunView) {
     if let Some(newest) = run.run_attempts.last().filter(|newest| newest.id != run.id) {
         let outcome = newest.outcome.as_deref().unwrap_or("open");
         output::notice(&table::sanitize(&format!("it was rerun as {}: {outcome}", newest.id)));
-    }
-}
-
-/// Names the other workflows whose newest run of the same commit has failed. The default run may not be the red one.
-pub async fn point_to_other_workflows(client: &Client, run: &RunView) {
-    if run.commit.is_empty() {
-        return;
-    }
-    let filter = ListRuns { repo: run.repo.clone(), commit: Some(run.commit.clone()), ..ListRuns::default() };
-    let mut seen = BTreeSet::from([run.path.clone()]);
-    for other in client.get(&filter).await.map(|page| page.items).unwrap_or_default() {
-        if seen.insert(other.path.clone()) && other.outcome.as_deref() == Some("failed") {
-            let (name, label) = (table::one_line(&other.name), run_view::label(&other));
-            output::notice(&format!("{name} has failed on this commit: troupe logs {label} --failed"));
-        }
     }
 }
 

@@ -33,8 +33,8 @@ impl LiveView {
         Self { client: client.clone(), terminal, lines: BTreeMap::new() }
     }
 
-    /// Redraws the view until the run finishes, and leaves the final lines on the terminal.
-    pub async fn follow(mut self, id: RunId) -> Result<RunView, Failure> {
+    /// Redraws the view until `is_last` accepts the run, and leaves the final lines on the terminal.
+    pub async fn follow(mut self, id: RunId, is_last: impl Fn(&RunView) -> bool) -> Result<RunView, Failure> {
         let terminal = self.terminal.clone();
         let notify: Notifier = Arc::new(move |text: &str| {
             // Ignore write errors: if the terminal is gone, there is nowhere to report them.
@@ -56,7 +56,9 @@ impl LiveView {
                 notify(&hint);
             }
             self.draw(&now);
-            if now.outcome.is_some() {
+            if is_last(&now) {
+                // A line that is dropped unfinished would be erased.
+                self.lines.values().filter(|line| !line.is_finished()).for_each(ProgressBar::abandon);
                 // The last line has no newline yet.
                 println!();
                 return Ok(now);

@@ -156,7 +156,7 @@ pub async fn print_failed(client: &Client, target: Target, run: &RunView, json: 
     } else if failed.is_empty() {
         let so_far = if run.outcome.is_none() { " so far" } else { "" };
         output::notice(run.error.as_deref().unwrap_or(&format!("no job has failed{so_far}")));
-        failed_jobs::point_to_other_workflows(client, run).await;
+        crate::runs::point_to_other_workflows(client, run).await;
     } else {
         failed_jobs::point_to_rerun(run);
     }

@@ -16,7 +16,7 @@ pub enum Error {
     Run,
     #[error(transparent)]
     Repo(#[from] ParseIdError),
-    #[error("expected the run's number after #, as in demo#12")]
+    #[error("expected the run's number after #, as in demo#12, or a workflow and its build number, as in demo#ci.yml:7")]
     Number,
     #[error("expected a job as RUN/NAME or RUN.INDEX, as in demo#12/test")]
     Job,
@@ -37,6 +37,8 @@ pub enum RunName {
     Prefix(String),
     /// Without a repository, that of the checkout counts.
     Number(Option<RepoName>, u64),
+    /// The latest attempt of the workflow's run with this `github.run_number`.
+    Build { repo: Option<RepoName>, workflow: String, number: u64 },
     /// The newest run of the branch that is checked out.
     Newest,
 }
@@ -89,6 +91,9 @@ impl fmt::Display for RunName {
             Self::Number(repo, number) => {
                 write!(f, "{}#{number}", repo.as_ref().map_or("", RepoName::as_str))
             }
+            Self::Build { repo, workflow, number } => {
+                write!(f, "{}#{workflow}:{number}", repo.as_ref().map_or("", RepoName::as_str))
+            }
             Self::Newest => f.write_str(NEWEST),
         }
     }
@@ -123,9 +128,6 @@ fn from_name(text: &str) -> Result<Reference, Error> {
 
 /// Splits off the run's name. The remainder is empty or starts with `.` or `/`.
 fn split_run(text: &str) -> Result<(RunName, &str), Error> {
-    fn first_part(text: &str) -> (&str, &str) {
-        text.split_at(text.find(['.', '/']).unwrap_or(text.len()))
-    }
     let (id, rest) = first_part(text);
     match id.parse() {
         Ok(RunKey::Id(id)) => return Ok((RunName::Id(id), rest)),
@@ -134,15 +136,31 @@ fn split_run(text: &str) -> Result<(RunName, &str), Error> {
     }
     // A `#` may also be part of a job's name.
     let parse_repo = |name: &str| (!name.is_empty()).then(|| name.parse::<RepoName>()).transpose();
-    match text.split_once('#').map(|(repo, after)| (parse_repo(repo), first_part(after))) {
-        Some((Ok(repo), (number, rest))) => {
-            Ok((RunName::Number(repo, number.parse().map_err(|_| Error::Number)?), rest))
-        }
+    match text.split_once('#').map(|(repo, after)| (parse_repo(repo), after)) {
+        Some((Ok(repo), after)) => split_number(repo, after),
         _ if id == NEWEST => Ok((RunName::Newest, rest)),
         _ if is_run_id_prefix(id) => Ok((RunName::Prefix(id.to_ascii_uppercase()), rest)),
         Some((Err(error), _)) => Err(error.into()),
         None => Err(Error::Run),
     }
+}
+
+/// Splits off the `NUMBER` or `WORKFLOW:NUMBER` that follows `#`.
+fn split_number(repo: Option<RepoName>, text: &str) -> Result<(RunName, &str), Error> {
+    // A `:` after the first `/` is part of a job's name.
+    let before_job = text.split_once('/').map_or(text, |(before, _)| before);
+    let workflow = before_job.rsplit_once(':').map(|(workflow, _)| workflow);
+    let (digits, rest) = first_part(&text[workflow.map_or(0, |name| name.len() + 1)..]);
+    let number = digits.parse().map_err(|_| Error::Number)?;
+    match workflow.map(str::trim) {
+        None => Ok((RunName::Number(repo, number), rest)),
+        Some("") => Err(Error::Number),
+        Some(workflow) => Ok((RunName::Build { repo, workflow: workflow.to_owned(), number }, rest)),
+    }
+}
+
+fn first_part(text: &str) -> (&str, &str) {
+    text.split_at(text.find(['.', '/']).unwrap_or(text.len()))
 }
 
 fn is_run_id_prefix(text: &str) -> bool {
@@ -172,6 +190,10 @@ mod tests {
             ("01j9z/shard #2", "01J9Z", text("shard #2"), None),
             ("ID/c#", ID, text("c#"), None),
             ("acme/web.js#12", "acme/web.js#12", None, None),
+            ("demo#ci.yml:7", "demo#ci.yml:7", None, None),
+            ("#1.yml:7.2/3", "#1.yml:7", index(2), Some(3)),
+            ("demo#CI: Größe:7/node:20", "demo#CI: Größe:7", text("node:20"), None),
+            ("demo#12/node:20", "demo#12", text("node:20"), None),
             ("01/app#12.1", "01/app#12", index(1), None),
             ("demo#12/call/test (3.9)", "demo#12", text("call/test (3.9)"), None),
             ("https://ci.example/troupe/runs/ID/#jobs", ID, None, None),
@@ -191,6 +213,8 @@ mod tests {
             ("01ü", Error::Run),
             ("ID0", Error::Run),
             ("demo#", Error::Number),
+            ("demo#:7", Error::Number),
+            ("demo#ci.yml:", Error::Number),
             ("demo#12.test", Error::Job),
             ("ID.0/0", Error::Attempt),
             ("http://a/runs/", Error::Url),

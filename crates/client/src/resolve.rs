@@ -1,5 +1,7 @@
 //! Resolves a command-line reference to a run or job id. A full id is resolved without an API request.
 
+use std::cmp::Reverse;
+
 use domain::{JobId, RunId};
 
 use super::reference::{self, JobName, Reference, RunName};
@@ -8,9 +10,9 @@ use super::{Client, Failure, checkout_repo, run_view};
 use api_model::dto::{JobView, RunView};
 use api_model::operations::run_list::ListRuns;
 use api_model::operations::runs::GetRun;
-use api_model::{Code, Problem};
+use api_model::{Code, Problem, page};
 
-pub const RUN_HELP: &str = "Run: its id or the beginning of it, REPO#NUMBER, the URL of its page, or `newest` for the newest run of the checked-out branch";
+pub const RUN_HELP: &str = "Run: its id or the beginning of it, REPO#NUMBER, REPO#WORKFLOW:BUILD, the URL of its page, or `newest` for the newest run of the checked-out branch";
 
 #[derive(Debug, clap::Args)]
 pub struct TargetArgs {
@@ -55,9 +57,19 @@ pub async fn run(client: &Client, name: &RunName) -> Result<RunId, Failure> {
             let repo = checkout_repo::name_or_default(client, repo.as_ref()).await?;
             ListRuns { repo: Some(repo), number: Some(*number), ..ListRuns::default() }
         }
+        RunName::Build { repo, workflow, number } => ListRuns {
+            repo: Some(checkout_repo::name_or_default(client, repo.as_ref()).await?),
+            workflow: Some(workflow.clone()),
+            github_run_number: Some(*number),
+            ..ListRuns::default()
+        },
     };
-    // Fetch one extra run, so that the error can say whether there are more candidates.
-    let found = find_runs(client, &filter, MAX_CANDIDATES + 1).await?;
+    let found = if matches!(name, RunName::Build { .. }) {
+        latest_of_each_file(find_runs(client, &filter, page::MAX_LIMIT).await?)
+    } else {
+        // Fetch one extra run, so that the error can say whether there are more candidates.
+        find_runs(client, &filter, MAX_CANDIDATES + 1).await?
+    };
     match found.as_slice() {
         [] => Err(Failure::UnknownRun { name: name.clone() }),
         [run] => client.parse_id(&run.id),
@@ -67,6 +79,13 @@ pub async fn run(client: &Client, name: &RunName) -> Result<RunId, Failure> {
             Err(Failure::Ambiguous { name: name.to_string(), kind: "runs", candidates })
         }
     }
+}
+
+/// Keeps the latest attempt for each workflow file. Several files can have workflows of one name.
+fn latest_of_each_file(mut attempts: Vec<RunView>) -> Vec<RunView> {
+    attempts.sort_by_key(|run| (run.path.clone(), Reverse(run.number)));
+    attempts.dedup_by(|one, other| one.path == other.path);
+    attempts
 }
 
 /// Fetches the newest runs that match `filter`. The filter must be valid: a rejection is taken to mean that

@@ -66,6 +66,7 @@ pub fn status(run: &RunView) -> &str {
         Some(outcome) => outcome,
         None if run.paused_at.is_some() => "paused",
         None if run.needs_approval => "held",
+        None if run.failing => "failing",
         None => "open",
     }
 }

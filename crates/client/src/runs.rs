@@ -5,6 +5,7 @@ mod list;
 mod missing_run;
 mod show;
 mod verdict;
+mod watch_many;
 
 use std::time::Duration;
 
@@ -17,6 +18,7 @@ use super::api_client::Reply;
 use super::reference::{NEWEST, Reference, RunName};
 use super::resolve::{self, RUN_HELP, TargetArgs};
 use super::target::Target;
+use super::watch::WatchOptions;
 use super::{Client, Failure, artifacts, deletion, deliveries, logs, output, run_view, watch};
 use api_model::Operation;
 use api_model::Problem;
@@ -24,6 +26,7 @@ use api_model::dto::{CreatedRun, JobView};
 use api_model::operations::runs::{ApproveRun, CancelRun, PauseRun, RerunRun, ResumeRun};
 pub use list::{ListArgs, list};
 pub use show::annotation_row;
+pub use verdict::point_to_other_workflows;
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -50,6 +53,9 @@ pub enum Command {
         /// Wait this long for the commit's first run, in seconds or as 90s or 5m.
         #[arg(long, value_name = "TIME", default_value = "30s", value_parser = duration::parse_seconds::<u64>, conflicts_with = "run")]
         wait: u64,
+        /// Exit with code 1 as soon as a run can no longer succeed. Its other jobs go on.
+        #[arg(long)]
+        fail_fast: bool,
     },
     /// Cancel a run's unfinished jobs; jobs whose `if` has always() or cancelled() still run.
     Cancel {
@@ -132,21 +138,22 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
         Command::Show { run, steps, .. } => {
             show::show(client, resolve::run(client, &run.run).await?, steps, json).await
         }
-        Command::Watch { run: Some(run), .. } => {
+        Command::Watch { run: Some(run), fail_fast, .. } => {
+            let options = WatchOptions { json, fail_fast };
             let id = resolve::run(client, &run).await?;
-            match watch::run(client, id, json).await {
+            match watch::run(client, id, options).await {
                 // `troupe dispatch` prints the id of a delivery.
                 Err(missing) if missing.is_not_found() => {
                     match deliveries::wait_for_runs(client, DeliveryId(id.0)).await {
-                        Ok(runs) => verdict::watch_delivery(client, &runs, json).await,
+                        Ok(runs) => watch_many::watch_delivery(client, &runs, options).await,
                         Err(error) => Err(if error.is_not_found() { missing } else { error }),
                     }
                 }
                 ended => ended,
             }
         }
-        Command::Watch { run: None, wait } => {
-            verdict::watch_commit(client, Duration::from_secs(wait), json).await
+        Command::Watch { run: None, wait, fail_fast } => {
+            watch_many::watch_commit(client, Duration::from_secs(wait), WatchOptions { json, fail_fast }).await
         }
         Command::Cancel { run, force } => {
             let cancel = |run| CancelRun { run, force: force.then_some(true) };

@@ -13,22 +13,35 @@ use super::target::job_status;
 use super::{Client, Failure, colour, failed_jobs, output, run_view, table};
 use api_model::dto::RunView;
 
-/// Follows the run until it is finished. Returns the exit code: 1 if it did not succeed.
-pub async fn run(client: &Client, id: RunId, json: bool) -> Result<u8, Failure> {
-    Ok(run_view::exit_code(follow(client, id, json).await?.outcome.as_deref()))
+#[derive(Debug, Clone, Copy)]
+pub struct WatchOptions {
+    pub json: bool,
+    pub fail_fast: bool,
 }
 
-/// Shows the run until it is finished, and returns it.
-pub async fn follow(client: &Client, id: RunId, json: bool) -> Result<RunView, Failure> {
+impl WatchOptions {
+    fn stops_at(self, run: &RunView) -> bool {
+        run.outcome.is_some() || self.fail_fast && run.failing
+    }
+}
+
+/// Follows the run, and returns the exit code: 1 if it did not succeed.
+pub async fn run(client: &Client, id: RunId, options: WatchOptions) -> Result<u8, Failure> {
+    Ok(u8::from(follow(client, id, options).await?.outcome.as_deref() != Some("succeeded")))
+}
+
+/// Shows the run until it is finished, or with `fail_fast` until it can no longer succeed. Returns its last state.
+pub async fn follow(client: &Client, id: RunId, options: WatchOptions) -> Result<RunView, Failure> {
+    let json = options.json;
     // Fail at once if the run is unknown or the node is unreachable. Only later failures are retried.
     run_view::fetch(client, id).await?;
     let run = if !json && std::io::stdout().is_terminal() {
-        LiveView::new(client).follow(id).await?
+        LiveView::new(client).follow(id, |run| options.stops_at(run)).await?
     } else {
-        print_until_finished(client, id, json).await?
+        print_events(client, id, options).await?
     };
     if !json {
-        let outcome = run.outcome.as_deref().unwrap_or_default();
+        let outcome = run.outcome.as_deref().unwrap_or("failing");
         if let Some(error) = &run.error {
             output::notice(error);
         }
@@ -44,21 +57,21 @@ pub async fn follow(client: &Client, id: RunId, json: bool) -> Result<RunView, F
     Ok(run)
 }
 
-async fn print_until_finished(client: &Client, id: RunId, json: bool) -> Result<RunView, Failure> {
+async fn print_events(client: &Client, id: RunId, options: WatchOptions) -> Result<RunView, Failure> {
     let mut events = RunStream::new(client, id, ReconnectPolicy::default(), to_stderr());
     let (mut shown, mut last, mut hint) = (BTreeMap::new(), None, WhyHint::default());
     loop {
         let run = events.next().await?;
         // After a broken connection, the first event may repeat what was already printed.
-        if json && last.as_ref() != Some(&run) {
+        if options.json && last.as_ref() != Some(&run) {
             output::print_json_line(&run)?;
-        } else if !json {
+        } else if !options.json {
             print_changes(&run, &mut shown)?;
             if let Some(hint) = hint.next(&run.jobs) {
                 output::notice(&hint);
             }
         }
-        if run.outcome.is_some() {
+        if options.stops_at(&run) {
             return Ok(run);
         }
         last = Some(run);

@@ -46,6 +46,7 @@ mod repos;
 mod rerun_plan;
 mod retention;
 mod reviewers;
+mod run_attempts;
 mod run_group;
 mod run_index;
 mod runs;

@@ -29,6 +29,12 @@ impl ClusterState {
         runs
     }
 
+    /// Returns whether a run has not ended, but can no longer succeed.
+    #[must_use]
+    pub fn is_failing(&self, id: RunId) -> bool {
+        self.runs.get(&id).is_some_and(|run| run.outcome.is_none()) && !self.can_still_succeed(id)
+    }
+
     pub fn attempts_of_run(&self, run: RunId) -> impl Iterator<Item = AttemptId> {
         self.jobs_of(run).flat_map(|(job, _)| self.attempts_of(job)).map(|(id, _)| *id)
     }
@@ -42,7 +48,7 @@ impl ClusterState {
     /// Returns the runs of a run's family that are still kept, oldest first. Cost: O(reruns).
     #[must_use]
     pub fn run_family(&self, id: RunId) -> Vec<(RunId, &Run)> {
-        let first = self.first_runs.get(&id).map_or(id, |first| first.id);
+        let first = self.first_run_id(id);
         let reruns = self.first_runs.iter().filter(|(_, other)| other.id == first).map(|(id, _)| *id);
         let mut all = Vec::from_iter(reruns.chain([first]).filter_map(|id| Some((id, self.runs.get(&id)?))));
         // Ids come from the clocks of different nodes.

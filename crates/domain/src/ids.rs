@@ -128,6 +128,12 @@ impl RunId {
         Some((self.0 >> NON_NUMERIC_BITS) as u64).filter(|number| *number > 0)
     }
 
+    /// Returns when the id was made, by the clock of the node that made it.
+    #[must_use]
+    pub fn timestamp(self) -> Timestamp {
+        Timestamp(ulid::Ulid(self.0).timestamp_ms())
+    }
+
     /// Returns this id, raised if necessary so that its numeric form is greater than that of `earlier`.
     #[must_use]
     pub fn after(self, earlier: Self) -> Self {

@@ -7,6 +7,8 @@
 pub enum Rule {
     /// A failure is replaced only by the same work.
     SameWork,
+    /// A rerun is listed in the place of its first run.
+    RerunKeepsPlace,
     /// Only an approval starts a job that waits for one.
     OnlyApprovals,
     /// An attempt is trusted no more than what it was given.

@@ -161,6 +161,8 @@ fn conditions_select_the_same_runs_in_the_state_and_in_the_index() {
         (Condition::Path(PATHS[1].to_owned()), true),
         (Condition::Ref(REFS[2].to_owned()), true),
         (Condition::StatusCommit(commit), true),
+        // A run without jobs has no such number.
+        (Condition::GitHubRunNumber(1), false),
         (Condition::Finished, true),
         (Condition::NoTrial, true),
         (Condition::CountsForRef, true),

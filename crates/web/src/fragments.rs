@@ -44,6 +44,9 @@ pub(super) fn run_status(queries: &RunQueries, id: RunId, run: &Run) -> Status {
     if run.outcome == Some(Outcome::Succeeded) && queries.count_unserved_jobs(id) > 0 {
         return Status::Partial;
     }
+    if queries.is_failing(id) {
+        return Status::Failing;
+    }
     run.outcome.map_or_else(|| most_active_status(queries, queries.jobs_of(id).collect()), outcome_status)
 }
 
@@ -63,6 +66,15 @@ pub(super) fn repo_name<'a>(queries: &'a Queries, run: &Run) -> Option<&'a str> 
 /// Formats a run as `REPO#NUMBER`, a form that the command line also accepts.
 pub(super) fn run_label(queries: &Queries, run: &Run) -> String {
     format!("{}#{}", repo_name(queries, run).unwrap_or_default(), run.number)
+}
+
+/// Formats `github.run_number`, and for a rerun its attempt.
+pub(super) fn build_number(queries: &RunQueries, id: RunId, run: &Run) -> Option<String> {
+    let number = queries.github_run_number(id, run)?;
+    Some(match queries.github_run_attempt(id) {
+        1 => number.to_string(),
+        attempt => format!("{number}, attempt {attempt}"),
+    })
 }
 
 pub(super) fn run_link(queries: &RunQueries, id: RunId) -> Markup {
@@ -127,6 +139,7 @@ pub(super) fn run_list(visit: &Visit, queries: &RunQueries, ids: &[RunId], if_em
                         div.muted {
                             (run_label(queries, run)) " · "
                             @if !run.path.is_empty() { (shorten(&run.name, 60)) " · " }
+                            @if let Some(number) = build_number(queries, id, run) { "build " (number) " · " }
                             (cause(queries, run)) " "
                             @if let Some(pull) = run.event.pull_request() { "· PR " (pull.number) " " }
                             @if !run.event.commit.is_empty() { "· " code { (short_commit(&run.event.commit)) } " " }

@@ -12,7 +12,7 @@ use crate::html::widgets::options;
 use crate::html::{Page, Section};
 use crate::visit::{Visit, non_empty, parse};
 
-const FILTERS: [&str; 7] = ["search", "repo", "workflow", "branch", "event", "sender", "outcome"];
+const FILTERS: [&str; 8] = ["search", "repo", "workflow", "build", "branch", "event", "sender", "outcome"];
 
 /// Calls `GET /v1/runs`, and returns the run ids and the cursor of the next page.
 pub(super) async fn find(visit: &Visit, query: ListRuns) -> Result<(Vec<RunId>, Option<String>), Problem> {
@@ -22,11 +22,12 @@ pub(super) async fn find(visit: &Visit, query: ListRuns) -> Result<(Vec<RunId>, 
 
 pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
     let (filters, cursor) = (FILTERS.map(|name| (name, visit.query(name))), visit.query("cursor"));
-    let [search, repo, workflow, branch, event, sender, outcome] = filters.map(|(_, value)| non_empty(value));
+    let [search, repo, workflow, build, branch, event, sender, outcome] = filters.map(|(_, value)| non_empty(value));
     let query = ListRuns {
         search,
         repo,
         workflow,
+        github_run_number: build.map(|text| parse("build number", &text)).transpose()?,
         branch,
         event,
         sender,
@@ -51,7 +52,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
             form.filters role="search" {
                 (filter(visit, "search", "Search"))
                 (choice(visit, "repo", "Repository", queries.repo_names().map(|(name, _)| name.as_str())))
-                (filter(visit, "workflow", "Workflow")) (filter(visit, "branch", "Branch"))
+                (filter(visit, "workflow", "Workflow")) (filter(visit, "build", "Build number")) (filter(visit, "branch", "Branch"))
                 (choice(visit, "event", "Event", EVENTS.iter().copied()))
                 (filter(visit, "sender", "Person")) (choice(visit, "outcome", "Outcome", RUN_OUTCOMES))
                 button { "Filter" }

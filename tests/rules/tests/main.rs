@@ -26,6 +26,7 @@ mod release;
 mod repetition;
 mod reports;
 mod reruns;
+mod run_attempts;
 mod restores;
 mod runner_images;
 mod scheduling;

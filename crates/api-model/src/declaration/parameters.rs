@@ -54,6 +54,7 @@ pub const fn any_text(description: &'static str, example: &'static str) -> Param
 
 pub const RUN: &str = "01J9ZC3V5W6X7Y8Z9A0B1C2D3E";
 pub const JOB: &str = "01J9ZC3V5W6X7Y8Z9A0B1C2D3E.0";
+const COMMIT: &str = "c35efc2a1b0d4e5f60718293a4b5c6d7e8f90123";
 const EMPTY_FILE: &str = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
 pub const NODE: Values = Values::Text { pattern: "^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$", example: "node-1" };
 
@@ -107,6 +108,7 @@ pub const PATH_PARAMETERS: &[Parameter] = &[
         values: Values::Text { pattern: "^.+$", example: "target/report.txt" },
     },
     text("SHA-256 of the file.", "^[0-9a-fA-F]{64}$", EMPTY_FILE).named("sha256"),
+    text("Full id of the commit.", "^([0-9a-fA-F]{40}|[0-9a-fA-F]{64})$", COMMIT).named("commit"),
     text("Name of the workflow or of its file.", "^.+$", "ci.yml").named("workflow"),
     Parameter { name: "node", description: "Name or ID of the node.", values: NODE },
     Parameter { name: "member", description: "Name or ID of the member.", values: NODE },

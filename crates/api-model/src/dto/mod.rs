@@ -48,6 +48,7 @@ mod submit;
 mod test_results;
 mod times;
 mod usage;
+mod verdicts;
 mod why;
 mod words;
 mod workflow_policies;
@@ -129,6 +130,7 @@ pub use submit::{
 pub use test_results::{FlakyTestView, RepoTestsView, SlowTestView, TestCounts, WorkflowTimesView};
 pub use times::*;
 pub use usage::{ResourceUseView, SizeAdvice, UsageRow, UsageView};
+pub use verdicts::{VerdictGapView, VerdictRunView, VerdictView, WorkflowResultView};
 pub use why::{ExplanationView, NodeSample, PlanView, RejectionView, WhyView};
 pub use workflow_policies::{WorkflowLimits, WorkflowPolicyReply, WorkflowPolicyView};
 pub use workflows::{InputView, ScheduleView, WorkflowView};

@@ -117,6 +117,13 @@ pub struct RunView {
     /// Value of `github.run_id` in the run's jobs. Requests may use it in place of the run's ID.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub github_run_id: Option<String>,
+    /// The build number: the value of `github.run_number`, which counts the runs of one workflow. A rerun keeps it.
+    /// Missing for an ad hoc job, a rebuild, a run that builds a snapshot, and a run without jobs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub github_run_number: Option<u64>,
+    /// Value of `github.run_attempt` with which the run's jobs start. Missing if `github_run_number` is.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub github_run_attempt: Option<u32>,
     /// Trust level, which decides what the jobs may use. Omitted for an ad hoc job.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(with = "String", extend("enum" = names::TRUST_LEVELS))]
@@ -158,6 +165,9 @@ pub struct RunView {
     /// How the run ended; null until it has.
     #[schemars(schema_with = "names::outcome")]
     pub outcome: Option<String>,
+    /// True if the run has not ended, but can no longer succeed because a job has failed.
+    #[serde(default)]
+    pub failing: bool,
     /// Number of its jobs that were skipped because no node has their labels.
     #[serde(default, skip_serializing_if = "is_default")]
     pub unserved_jobs: usize,
@@ -219,6 +229,7 @@ impl RunView {
     #[must_use]
     pub fn brief(state: &ClusterState, id: RunId, run: &Run) -> Self {
         let pause = state.paused_runs.get(&id);
+        let github_run_number = state.github_run_number(id, run);
         Self {
             id: id.to_string(),
             number: run.number,
@@ -235,6 +246,8 @@ impl RunView {
             inputs: BTreeMap::new(),
             run_attempts: Vec::new(),
             github_run_id: run.has_github_id_and_paths.then(|| run.github_id(id, state.first_runs.get(&id))),
+            github_run_number,
+            github_run_attempt: github_run_number.map(|_| state.github_run_attempt(id)),
             trust: run.repo.map(|_| run.event.trust().as_str().to_owned()),
             title: if run.title.is_empty() { run.event.title.clone() } else { run.title.to_string() },
             sender: run.event.sender.clone(),
@@ -247,6 +260,7 @@ impl RunView {
             keep_seconds: state.rerun_options(id).debug_seconds,
             cancel_requested: run.cancel_requested,
             outcome: run.outcome.map(outcome),
+            failing: state.is_failing(id),
             follows: run.event.cause.map(|id| id.to_string()),
             unserved_jobs: state.count_unserved_jobs(id),
             error: run.error.as_ref().map(ToString::to_string),

@@ -46,6 +46,7 @@ pub mod storage;
 pub mod tokens;
 pub mod usage;
 pub mod variables;
+pub mod verdicts;
 pub mod workflow_policies;
 
 #[cfg(test)]

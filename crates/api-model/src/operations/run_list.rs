@@ -41,6 +41,10 @@ operation! {
             "Return only runs with this number. Each repository has its own numbers.",
             Values::Integer { min: 0, max: u64::MAX, default: None },
         ),
+        github_run_number: u64 = Parameter::new(
+            "Return only runs with this `github.run_number`, and their reruns. Each workflow has its own numbers.",
+            Values::Integer { min: 0, max: u64::MAX, default: None },
+        ),
         id: String = text("Return only runs whose id begins with this.", "^[0-9A-Za-z]{0,26}$", "01J9ZC3V"),
         search: String = any_text(
             "Up to 20 words. Return only runs that have each of them in their title, workflow or branch, or \

@@ -49,6 +49,7 @@ pub mod storage;
 pub mod tokens;
 pub mod usage;
 pub mod variables;
+pub mod verdicts;
 pub mod workflow_policies;
 
 use crate::endpoint::{Endpoint, Served as _};
@@ -142,6 +143,7 @@ pub(crate) const ALL: &[&Endpoint] = &[
     caches::ListCaches::ENDPOINT,
     caches::RemoveCaches::ENDPOINT,
     run_list::ListRuns::ENDPOINT,
+    verdicts::GetVerdict::ENDPOINT,
     runs::SubmitRun::ENDPOINT,
     runs::GetRun::ENDPOINT,
     runs::WatchRun::ENDPOINT,

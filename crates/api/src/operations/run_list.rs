@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 
 use domain::{RepoName, RunId, RunKey};
-use history::{RunFilter, RunSearch};
+use history::{Condition, RunFilter, RunSearch};
 
 use crate::call::Call;
 use crate::dto::RunView;
@@ -26,6 +26,8 @@ async fn list_runs(call: &Call<'_, ListRuns>) -> Result<Page<RunView>, Problem> 
     // `Some(None)` for a repository that is not registered.
     let repo = call.request.param::<RepoName>("repo")?.map(|name| queries.find_repo(&name).map(|(id, _)| id));
     let filter = read_filter(&queries, call.request)?;
+    let build_number = call.request.param::<u64>("github_run_number")?;
+    let conditions = Vec::from_iter(build_number.map(Condition::GitHubRunNumber));
     // A list of only the public runs would puzzle somebody who has forgotten their token.
     if call.caller.is_anonymous() && repo.flatten().is_none() {
         return Err(crate::auth::no_token("listRuns"));
@@ -41,7 +43,7 @@ async fn list_runs(call: &Call<'_, ListRuns>) -> Result<Page<RunView>, Problem> 
     let last = cursor.map_or(*ids.end(), |cursor| RunId(cursor.0.saturating_sub(1)).min(*ids.end()));
     // Collect one run beyond the limit to find out whether there is a next page.
     let search =
-        RunSearch { ids: *ids.start()..=last, filter, ..RunSearch::newest(repo.flatten(), limit + 1) };
+        RunSearch { ids: *ids.start()..=last, filter, conditions, ..RunSearch::newest(repo.flatten(), limit + 1) };
     let found = queries.runs(call.api).search(search).await?;
     Ok(Page::take(limit, found.iter().map(|(id, run)| (id, found.queries.brief_run_view(id, run)))))
 }

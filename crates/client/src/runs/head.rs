@@ -1,41 +1,42 @@
-//! Finds the runs of the commit that is checked out in the current directory.
+//! Waits until the cluster builds the commit that is checked out in the current directory.
 
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 use super::missing_run::MissingRun;
+use super::verdict::CommitReport;
 use crate::git::Git;
-use crate::{Client, Failure, output, resolve, run_view};
-use api_model::dto::RunView;
-use api_model::operations::run_list::ListRuns;
-use api_model::page;
+use crate::{Client, Failure, checkout_repo, output, run_view};
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// A checkout has few remotes. This limits the requests if one URL is registered many times.
+const MAX_REPOS: usize = 5;
 const DIAGNOSIS_INTERVAL: Duration = Duration::from_secs(2);
 /// Caps the wait for a run on the current branch if the commit already has runs on another branch. The commit
 /// may never be built again.
 const MAX_WAIT_FOR_BRANCH: Duration = Duration::from_secs(10);
 
-/// Returns the runs of the `HEAD` commit, oldest first. Waits up to `wait` for the forge's webhook to start a
-/// run, and fails if there is none.
-pub async fn find_runs(client: &Client, wait: Duration) -> Result<Vec<RunView>, Failure> {
+/// Returns once the `HEAD` commit has a result or a run in shadow. Waits up to `wait` for the forge's webhook, and
+/// fails if there is neither.
+pub(super) async fn wait_for_build(client: &Client, wait: Duration) -> Result<CommitReport, Failure> {
     let git = Git::in_dir(Path::new("."));
     let head = git.run(&["rev-parse", "--verify", "HEAD"]).await?;
     let commit = run_view::short_commit(&head);
-    let filter = ListRuns { commit: Some(head), ..ListRuns::default() };
+    let repos = checkout_repo::find_all(client, &git).await?;
+    let repos = Vec::from_iter(repos.into_iter().map(|repo| repo.name).take(MAX_REPOS));
     let started = Instant::now();
-    let mut found = resolve::find_runs(client, &filter, page::MAX_LIMIT).await?;
-    if found.is_empty() && is_unpushed(&git).await? {
+    let mut found = CommitReport::fetch(client, &head, BTreeSet::from_iter(repos.clone())).await?;
+    if is_unbuilt(&found) && is_unpushed(&git).await? {
         return Err(Failure::NotPushed { commit });
     }
     let branch = git.try_run(&["symbolic-ref", "--quiet", "HEAD"]).await?;
-    let wait = if found.is_empty() { wait } else { wait.min(MAX_WAIT_FOR_BRANCH) };
+    let wait = if is_unbuilt(&found) { wait } else { wait.min(MAX_WAIT_FOR_BRANCH) };
     if !is_push_missing(&found, branch.as_deref()) {
-        return Ok(relevant_runs(found));
+        return Ok(found);
     }
     output::notice(&format!("waiting for a run of commit {commit}"));
-    let mut missing = MissingRun::for_checkout(client, &git, branch.as_deref(), &commit).await;
+    let mut missing = MissingRun::new(client, repos, branch.as_deref(), &commit);
     let mut next_diagnosis = Instant::now();
     while is_push_missing(&found, branch.as_deref()) && started.elapsed() < wait {
         if Instant::now() >= next_diagnosis {
@@ -43,22 +44,30 @@ pub async fn find_runs(client: &Client, wait: Duration) -> Result<Vec<RunView>, 
             next_diagnosis = Instant::now() + DIAGNOSIS_INTERVAL;
         }
         tokio::time::sleep(POLL_INTERVAL).await;
-        found = resolve::find_runs(client, &filter, page::MAX_LIMIT).await?;
+        found = found.fetch_again(client).await?;
     }
-    if found.is_empty() {
+    if is_unbuilt(&found) {
         return Err(Failure::NotBuilt {
             commit: commit.clone(),
             seconds: wait.as_secs(),
             explanation: missing.explain().await,
         });
     }
-    Ok(relevant_runs(found))
+    Ok(found)
 }
 
-/// Returns true if `found` is empty or holds only finished runs of other branches. After a fast-forward
-/// merge, such runs say nothing about the push to the current branch.
-fn is_push_missing(found: &[RunView], branch: Option<&str>) -> bool {
-    found.iter().all(|run| run.outcome.is_some() && branch.is_some_and(|branch| run.git_ref != branch))
+fn is_unbuilt(report: &CommitReport) -> bool {
+    is_push_missing(report, None)
+}
+
+/// Returns true if the commit has nothing but final results of other branches. After a fast-forward merge, those say
+/// nothing about the push to the current branch.
+fn is_push_missing(report: &CommitReport, branch: Option<&str>) -> bool {
+    let is_other = |git_ref: &str| branch.is_some_and(|branch| git_ref != branch);
+    let checks = report.checks(&BTreeSet::new());
+    let mut shadows = report.runs.iter().filter(|run| run.shadow);
+    checks.iter().all(|check| !check.workflow.open && is_other(&check.workflow.git_ref))
+        && shadows.all(|run| run.outcome.is_some() && is_other(&run.git_ref))
 }
 
 /// Returns true if `HEAD` has definitely not been pushed. Returns false if git cannot tell, as in a
@@ -70,52 +79,19 @@ async fn is_unpushed(git: &Git) -> Result<bool, Failure> {
     Ok(fetched.is_some_and(|specs| specs.contains('*')) && git.run(&refs).await?.is_empty())
 }
 
-/// Keeps the newest run for each workflow, event and ref, and returns the runs oldest first. Drops finished
-/// runs of events other than pushes and pull requests, such as schedules, unless no other runs remain.
-fn relevant_runs(newest_first: Vec<RunView>) -> Vec<RunView> {
-    let mut newest_first = newest_of_each_work(newest_first);
-    // A run that follows another may belong to another commit.
-    let matters = |run: &RunView| {
-        run.outcome.is_none() && run.follows.is_none()
-            || matches!(run.event.as_str(), "push" | "pull_request")
-    };
-    if newest_first.iter().any(matters) {
-        newest_first.retain(matters);
-    }
-    newest_first.into_iter().rev().collect()
-}
-
-/// Returns what a run and its reruns have in common.
-fn same_work(run: &RunView) -> [String; 4] {
-    [run.repo.clone().unwrap_or_default(), run.path.clone(), run.event.clone(), run.git_ref.clone()]
-}
-
-pub(super) fn newest_of_each_work(mut newest_first: Vec<RunView>) -> Vec<RunView> {
-    let mut seen = BTreeSet::new();
-    newest_first.retain(|run| seen.insert(same_work(run)));
-    newest_first
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::samples::run;
+    use api_model::dto::{VerdictView, WorkflowResultView};
 
     #[test]
     fn finished_run_of_another_branch_does_not_end_the_wait() {
-        let found = [RunView { git_ref: "refs/heads/a".to_owned(), ..run(1, Some("succeeded")) }];
+        let result = WorkflowResultView { git_ref: "refs/heads/a".to_owned(), ..WorkflowResultView::default() };
+        let verdict = VerdictView { workflows: vec![result], ..VerdictView::default() };
+        let found = CommitReport { verdicts: vec![verdict], ..CommitReport::default() };
         let waits =
             [Some("refs/heads/a"), Some("refs/heads/b"), None].map(|branch| is_push_missing(&found, branch));
         assert_eq!(waits, [false, true, false]);
-        assert!(is_push_missing(&[], None));
-    }
-
-    #[test]
-    fn reruns_replace_their_runs_and_old_schedules_are_left_out() {
-        let numbers = |runs| relevant_runs(runs).iter().map(|run| run.number).collect::<Vec<_>>();
-        let nightly = RunView { event: "schedule".to_owned(), ..run(4, Some("failed")) };
-        let docs = RunView { path: "docs.yml".to_owned(), ..run(2, Some("succeeded")) };
-        assert_eq!(numbers(vec![nightly.clone(), run(3, None), docs, run(1, Some("failed"))]), [2, 3]);
-        assert_eq!(numbers(vec![nightly]), [4]);
+        assert!(is_unbuilt(&CommitReport::default()));
     }
 }

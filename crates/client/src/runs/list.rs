@@ -35,6 +35,9 @@ pub struct ListArgs {
     /// List only runs of the workflow with this name or file.
     #[arg(long, short)]
     workflow: Option<String>,
+    /// List only runs with this build number, which their jobs see as `github.run_number`.
+    #[arg(long, visible_alias = "run-number", value_name = "NUMBER")]
+    build: Option<u64>,
     /// List only runs of the commit that begins with this.
     #[arg(long, short, value_name = "SHA")]
     commit: Option<String>,
@@ -63,6 +66,7 @@ pub async fn list(client: &Client, args: &ListArgs, json: bool) -> Result<u8, Fa
         event: args.event.clone(),
         sender: args.sender.clone(),
         workflow: args.workflow.clone(),
+        github_run_number: args.build,
         commit: args.commit.clone(),
         search: args.search.clone(),
         ..ListRuns::default()
@@ -70,7 +74,7 @@ pub async fn list(client: &Client, args: &ListArgs, json: bool) -> Result<u8, Fa
     let list = pagination::fetch(client, args.limit, page_request).await?;
     let show = if std::io::stdout().is_terminal() {
         let columns =
-            &["run", "outcome", "title", "workflow", "branch", "commit", "event", "took", "created"];
+            &["run", "outcome", "title", "workflow", "build", "branch", "commit", "event", "took", "created"];
         ListFormat { noun: "runs", columns, row: &row_for_terminal }
     } else {
         let columns = &["id", "repo", "number", "workflow", "event", "outcome", "age", "took", "title"];
@@ -90,7 +94,8 @@ fn row_for_terminal(run: RunView) -> Vec<String> {
     let event =
         run.pull_request.as_ref().map_or_else(|| event_or_trial(&run), |pull| format!("PR {}", pull.number));
     let commit = table::or_dash(run.commit.get(..7));
-    vec![label(&run), status(&run).to_owned(), title, run.name, branch, commit, event, took, created]
+    let build = table::or_dash(run.github_run_number.map(|number| number.to_string()).as_deref());
+    vec![label(&run), status(&run).to_owned(), title, run.name, build, branch, commit, event, took, created]
 }
 
 fn event_or_trial(run: &RunView) -> String {

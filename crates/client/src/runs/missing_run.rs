@@ -4,14 +4,11 @@
 
 use std::collections::BTreeSet;
 
-use crate::git::Git;
-use crate::{Client, checkout_repo, contacts, output, table, times};
+use crate::{Client, contacts, output, table, times};
 use api_model::dto::{DeliveryView, RepoView};
 use api_model::operations::deliveries::ListDeliveries;
 use api_model::operations::repos::GetRepo;
 
-/// A checkout has few remotes. This limits the requests if one URL is registered many times.
-const MAX_REPOS: usize = 5;
 const RECENT_DELIVERIES: usize = 20;
 const DEFAULT_ADVICE: &str = "; check that it is pushed and that the forge sent its webhook";
 
@@ -34,14 +31,7 @@ pub struct MissingRun<'a> {
 }
 
 impl<'a> MissingRun<'a> {
-    pub async fn for_checkout(
-        client: &'a Client,
-        git: &Git,
-        branch: Option<&'a str>,
-        commit: &'a str,
-    ) -> Self {
-        let found = checkout_repo::find_all(client, git).await.unwrap_or_default();
-        let repos = found.into_iter().map(|repo| repo.name).take(MAX_REPOS).collect();
+    pub fn new(client: &'a Client, repos: Vec<String>, branch: Option<&'a str>, commit: &'a str) -> Self {
         Self { client, branch, commit, repos, shown_errors: BTreeSet::new() }
     }
 

@@ -131,6 +131,7 @@ fn print_details(run: &RunView, addr: &str) -> Result<(), Failure> {
                 joined(&[("", &run.name), (", ", &run.path)])
             },
         ),
+        ("build", format_build(run)),
         ("event", joined(&[("", &run.event), (" of ", &run.git_ref), (" by ", &run.sender)])),
         ("trial", if run.trial { "of a working tree" } else { "" }.to_owned()),
         ("pull request", run.pull_request.as_ref().map(format_pull_request).unwrap_or_default()),
@@ -143,6 +144,7 @@ fn print_details(run: &RunView, addr: &str) -> Result<(), Failure> {
         ("rebuild of", run.rebuild_of.clone().unwrap_or_default()),
         ("set-up of", run.snapshot_of.clone().unwrap_or_default()),
         ("outcome", format_outcome(run)),
+        ("failing", if run.failing { "the run can no longer succeed" } else { "" }.to_owned()),
         ("debug", format_debug(run)),
         ("entered", format_entered(run)),
         ("untrusted", lines(run.jobs.iter().flat_map(format_influences))),
@@ -161,6 +163,15 @@ fn print_details(run: &RunView, addr: &str) -> Result<(), Failure> {
 
 fn lines(all: impl Iterator<Item = String>) -> String {
     Vec::from_iter(all.map(|line| table::sanitize(&line))).join("\n")
+}
+
+/// Formats `github.run_number`, and for a rerun its attempt.
+fn format_build(run: &RunView) -> String {
+    match (run.github_run_number, run.github_run_attempt) {
+        (Some(number), Some(attempt @ 2..)) => format!("{number}, attempt {attempt}"),
+        (Some(number), _) => number.to_string(),
+        (None, _) => String::new(),
+    }
 }
 
 fn format_pull_request(PullRequestView { number, branch, base }: &PullRequestView) -> String {

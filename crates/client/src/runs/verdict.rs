@@ -1,106 +1,187 @@
-//! Watches several runs one after another, and sums them up in one exit code.
+//! Reads a commit's verdicts, and chooses the results that `troupe run watch` answers for.
 
-use std::time::{Duration, Instant};
+use std::collections::BTreeSet;
 
-use super::head::{self, POLL_INTERVAL};
-use crate::{Client, Failure, output, resolve, run_view, table, watch};
-use api_model::dto::RunView;
-use api_model::operations::deliveries::ListDeliveries;
+use crate::{Client, Failure, output, resolve, run_view, table};
+use api_model::dto::{RunView, VerdictGapView, VerdictView, WorkflowResultView};
 use api_model::operations::run_list::ListRuns;
+use api_model::operations::verdicts::GetVerdict;
 use api_model::page;
 
-/// How many of the repository's last deliveries and following runs are searched.
-const RECENT: usize = 100;
-
-/// Returns exit code 1 unless all runs succeed.
-pub async fn watch_delivery(client: &Client, runs: &[RunView], json: bool) -> Result<u8, Failure> {
-    let mut finished = Vec::new();
-    watch_each(client, runs, &mut finished, json).await?;
-    Ok(conclude(&finished, |run| run.outcome.as_deref() == Some("succeeded")))
+/// What the cluster knows of a commit at one moment.
+#[derive(Default)]
+pub(super) struct CommitReport {
+    pub commit: String,
+    /// One for each repository that may build the commit.
+    pub verdicts: Vec<VerdictView>,
+    /// Newest first. The verdicts name neither runs in shadow nor every open run.
+    pub runs: Vec<RunView>,
 }
 
-/// Also watches the runs that begin meanwhile. Returns exit code 1 if the last run of some work has not passed.
-pub async fn watch_commit(client: &Client, wait: Duration, json: bool) -> Result<u8, Failure> {
-    let (mut runs, mut finished) = (head::find_runs(client, wait).await?, Vec::new());
-    while !runs.is_empty() {
-        watch_each(client, &runs, &mut finished, json).await?;
-        runs = later_runs(client, &finished, wait).await?;
-    }
-    finished.reverse();
-    let mut last = head::newest_of_each_work(finished);
-    last.reverse();
-    Ok(conclude(&last, |run| match run.outcome.as_deref() {
-        Some("succeeded") => true,
-        Some("skipped") => run.unserved_jobs == 0,
-        _ => false,
-    }))
+/// A workflow's result in a repository.
+#[derive(Clone, Copy)]
+pub(super) struct Check<'a> {
+    repo: &'a str,
+    pub workflow: &'a WorkflowResultView,
 }
 
-async fn watch_each(
-    client: &Client,
-    runs: &[RunView],
-    finished: &mut Vec<RunView>,
-    json: bool,
-) -> Result<(), Failure> {
-    let count = finished.len() + runs.len();
-    for run in runs {
-        output::notice(&table::sanitize(&format!(
-            "run {} of {count}: {}",
-            finished.len() + 1,
-            run_view::summary(run)
-        )));
-        finished.push(watch::follow(client, client.parse_id(&run.id)?, json).await?);
-    }
-    Ok(())
-}
-
-/// Returns the commit's newer runs and the runs that follow watched ones, unless they were watched already.
-async fn later_runs(client: &Client, watched: &[RunView], wait: Duration) -> Result<Vec<RunView>, Failure> {
-    let Some(first) = watched.first() else { return Ok(Vec::new()) };
-    let began = Instant::now();
-    while has_pending_delivery(client, first).await {
-        if began.elapsed() >= wait {
-            output::warn(["an event that may start more runs still waits; to see why: troupe delivery list"]);
-            break;
+impl CommitReport {
+    /// Also asks the other repositories that have runs of the commit: a checkout's remotes may match none.
+    pub async fn fetch(client: &Client, commit: &str, mut repos: BTreeSet<String>) -> Result<Self, Failure> {
+        let filter = ListRuns { commit: Some(commit.to_owned()), ..ListRuns::default() };
+        let mut runs = resolve::find_runs(client, &filter, page::MAX_LIMIT).await?;
+        runs.retain(|run| !run.trial);
+        repos.extend(runs.iter().filter_map(|run| run.repo.clone()));
+        let mut verdicts = Vec::new();
+        for repo in repos {
+            verdicts.push(client.get(&GetVerdict { repo, commit: commit.to_owned() }).await?);
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
+        Ok(Self { commit: commit.to_owned(), verdicts, runs })
     }
-    let of_commit = ListRuns { commit: Some(first.commit.clone()), ..ListRuns::default() };
-    let mut runs = resolve::find_runs(client, &of_commit, page::MAX_LIMIT).await?;
-    runs.retain(|run| {
-        run.created_at >= first.created_at
-            && matches!(run.event.as_str(), "push" | "pull_request")
-            && !run.trial
-    });
-    // Such a run has the default branch's commit, whichever run it follows.
-    let following =
-        ListRuns { repo: first.repo.clone(), event: Some("workflow_run".to_owned()), ..ListRuns::default() };
-    let following = resolve::find_runs(client, &following, RECENT).await?;
-    runs.extend(
-        following
-            .into_iter()
-            .filter(|run| watched.iter().any(|cause| run.follows.as_ref() == Some(&cause.id))),
+
+    pub async fn fetch_again(&self, client: &Client) -> Result<Self, Failure> {
+        let repos = BTreeSet::from_iter(self.verdicts.iter().map(|verdict| verdict.repo.clone()));
+        Self::fetch(client, &self.commit, repos).await
+    }
+
+    /// Returns the results that decide the exit code. `watched` has the ids of the runs that were shown.
+    pub fn checks(&self, watched: &BTreeSet<String>) -> Vec<Check<'_>> {
+        self.verdicts.iter().flat_map(|verdict| select_checks(verdict, watched)).collect()
+    }
+
+    /// Leaves out repositories without any result, such as a fork that the commit was never pushed to.
+    pub fn gaps(&self) -> Vec<&VerdictGapView> {
+        let built = self.verdicts.iter().filter(|verdict| !verdict.workflows.is_empty());
+        built.flat_map(|verdict| &verdict.gaps).collect()
+    }
+
+    /// Returns the ids of the runs behind these results that were not shown yet, oldest first.
+    pub fn unwatched_runs(&self, checks: &[Check<'_>], watched: &BTreeSet<String>) -> Vec<String> {
+        let deciding = checks.iter().filter(|check| check.workflow.skipped.is_none() || check.workflow.state != "success");
+        let kept = deciding.filter_map(|check| check.workflow.run.as_ref()).filter(|run| !run.removed);
+        let mut runs = BTreeSet::from_iter(kept.map(|run| (run.number, &run.id)));
+        let open = self.runs.iter().filter(|run| checks.iter().any(|check| check.waits_for(run)));
+        runs.extend(open.map(|run| (run.number, &run.id)));
+        runs.into_iter().map(|(_, id)| id.clone()).filter(|id| !watched.contains(id)).collect()
+    }
+}
+
+fn select_checks<'a>(verdict: &'a VerdictView, watched: &BTreeSet<String>) -> Vec<Check<'a>> {
+    let matters = |one: &WorkflowResultView| match one.event.as_str() {
+        // Such a run may follow that of another commit. Once it is removed, nobody can tell, so its result counts.
+        "workflow_run" => one.run.as_ref().is_some_and(|run| run.removed),
+        _ => one.counts || one.open || one.run.as_ref().is_some_and(|run| watched.contains(&run.id)),
+    };
+    // A commit passes without any run only where its status on the forge says so.
+    let skips_pass = verdict.combined_status && verdict.gaps.is_empty();
+    let mut chosen = Vec::from_iter(
+        verdict.workflows.iter().filter(|one| one.skipped.is_none() || one.state != "success" || skips_pass),
     );
-    let mut runs = head::newest_of_each_work(runs);
-    runs.retain(|run| watched.iter().all(|other| other.id != run.id));
-    runs.reverse();
-    Ok(runs)
-}
-
-/// An older node, or a token that may read only runs, cannot tell.
-async fn has_pending_delivery(client: &Client, run: &RunView) -> bool {
-    let request = ListDeliveries { repo: run.repo.clone(), limit: Some(RECENT), ..ListDeliveries::default() };
-    let recent = client.get(&request).await.map(|page| page.items).unwrap_or_default();
-    recent
-        .iter()
-        .any(|one| one.state != "expanded" && (one.commit == run.commit || one.event == "workflow_run"))
-}
-
-fn conclude(runs: &[RunView], has_passed: impl Fn(&RunView) -> bool) -> u8 {
-    let failed = runs.iter().filter(|run| !has_passed(run));
-    let failed = Vec::from_iter(failed.map(|run| format!("{} {}", run_view::label(run), run.name)));
-    if runs.len() > 1 && !failed.is_empty() {
-        output::notice(&table::sanitize(&format!("did not succeed: {}", failed.join(", "))));
+    if chosen.iter().copied().any(matters) {
+        chosen.retain(|one| matters(one));
     }
-    u8::from(!failed.is_empty())
+    for follower in &verdict.followers {
+        if chosen.iter().filter_map(|one| one.run.as_ref()).any(|run| follower.follows.as_ref() == Some(&run.id)) {
+            chosen.push(follower);
+        }
+    }
+    chosen.into_iter().map(|workflow| Check { repo: &verdict.repo, workflow }).collect()
+}
+
+impl Check<'_> {
+    pub fn has_failed(&self) -> bool {
+        let run = self.workflow.run.as_ref();
+        let found_no_node =
+            self.workflow.result == "unserved" && run.is_some_and(|run| run.outcome.as_deref() == Some("skipped"));
+        self.workflow.state == "failure" || found_no_node || run.is_some_and(|run| run.failing)
+    }
+
+    pub fn has_passed(&self) -> bool {
+        self.workflow.state == "success" && !self.has_failed()
+    }
+
+    pub fn is_decided_by(&self, id: &str) -> bool {
+        self.workflow.run.as_ref().is_some_and(|run| run.id == id)
+    }
+
+    fn waits_for(&self, run: &RunView) -> bool {
+        let own = self.workflow;
+        own.open
+            && own.counts
+            && run.outcome.is_none()
+            && !run.shadow
+            && run.repo.as_deref() == Some(self.repo)
+            && run.path == own.path
+            && run.event == own.event
+            && run.git_ref == own.git_ref
+    }
+
+    /// Names the run and its workflow, as in `demo#2 CI`.
+    pub fn describe(&self) -> String {
+        let name = &self.workflow.name;
+        let Some(run) = &self.workflow.run else { return name.clone() };
+        let origin = self.workflow.carried_from.as_ref().map(|commit| format!(" of commit {}", run_view::short_commit(commit)));
+        let removed = if run.removed { " (removed)" } else { "" };
+        format!("{}#{} {name}{}{removed}", self.repo, run.number, origin.unwrap_or_default())
+    }
+}
+
+/// Names the other workflows that have failed on a run's commit. The default run may not be the red one.
+pub async fn point_to_other_workflows(client: &Client, run: &RunView) {
+    let Some(repo) = run.repo.as_ref().filter(|_| !run.commit.is_empty()) else { return };
+    // This is only a hint, so an error must not fail the command.
+    let verdict = client.get(&GetVerdict { repo: repo.clone(), commit: run.commit.clone() }).await.unwrap_or_default();
+    for other in verdict.workflows.iter().filter(|other| other.path != run.path && other.result == "failed") {
+        let commit = if other.carried_from.is_some() { "an earlier commit" } else { "this commit" };
+        let advice = match other.run.as_ref().filter(|run| !run.removed) {
+            Some(run) => format!("troupe logs {repo}#{} --failed", run.number),
+            None => "its run was removed".to_owned(),
+        };
+        output::notice(&format!("{} has failed on {commit}: {advice}", table::one_line(&other.name)));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use api_model::dto::VerdictRunView;
+
+    fn passed(number: u64, event: &str) -> WorkflowResultView {
+        WorkflowResultView {
+            event: event.to_owned(),
+            state: "success".to_owned(),
+            counts: event == "push",
+            run: Some(VerdictRunView { id: number.to_string(), number, ..VerdictRunView::default() }),
+            ..WorkflowResultView::default()
+        }
+    }
+
+    fn chosen(verdict: &VerdictView, watched: &[&str]) -> Vec<u64> {
+        let watched = BTreeSet::from_iter(watched.iter().map(ToString::to_string));
+        select_checks(verdict, &watched).iter().map(|check| check.workflow.run.as_ref().unwrap().number).collect()
+    }
+
+    #[test]
+    fn schedule_and_its_followers_count_only_if_watched_or_alone() {
+        let follower = |number, of: &str| WorkflowResultView { follows: Some(of.to_owned()), ..passed(number, "workflow_run") };
+        let mut verdict = VerdictView {
+            workflows: vec![passed(1, "push"), passed(2, "schedule")],
+            followers: vec![follower(3, "1"), follower(4, "2"), follower(5, "3")],
+            ..VerdictView::default()
+        };
+        assert_eq!(chosen(&verdict, &[]), [1, 3, 5]);
+        assert_eq!(chosen(&verdict, &["2"]), [1, 2, 3, 4, 5]);
+        verdict.workflows.remove(0);
+        assert_eq!(chosen(&verdict, &[]), [2, 4]);
+    }
+
+    #[test]
+    fn skipped_workflow_passes_only_with_the_combined_status_but_always_fails() {
+        for (state, combined_status, count) in [("success", false, 0), ("success", true, 1), ("failure", false, 1)] {
+            let skipped =
+                WorkflowResultView { skipped: Some("paths".to_owned()), state: state.to_owned(), ..passed(1, "push") };
+            let verdict = VerdictView { workflows: vec![skipped], combined_status, ..VerdictView::default() };
+            assert_eq!(chosen(&verdict, &[]).len(), count, "{state} {combined_status}");
+        }
+    }
 }

@@ -20,13 +20,14 @@ pub(crate) const TABLES: &str = "
         is_listed INTEGER, words_key TEXT, head TEXT, outcome TEXT, event TEXT, git_ref TEXT, pull_branch TEXT,
         sender_key TEXT, rerun_by_key TEXT, name_key TEXT, path_key TEXT, file_key TEXT, path TEXT,
         is_trial INTEGER, counts_for_ref INTEGER, jobs INTEGER, number INTEGER, github_id INTEGER, delivery BLOB,
-        status_commit TEXT, artifacts TEXT,
+        status_commit TEXT, artifacts TEXT, github_run_number INTEGER,
         PRIMARY KEY (repo, id)
     ) WITHOUT ROWID;
     CREATE UNIQUE INDEX runs_by_id ON runs (id);
     CREATE INDEX runs_by_group ON runs (grp);
     CREATE INDEX runs_by_github_id ON runs (github_id);
     CREATE INDEX runs_by_number ON runs (repo, number);
+    CREATE INDEX runs_by_github_run_number ON runs (repo, github_run_number);
     CREATE INDEX runs_by_head ON runs (repo, head);
     CREATE INDEX runs_by_status_commit ON runs (repo, status_commit);
     CREATE INDEX runs_by_path ON runs (repo, path, id, git_ref);

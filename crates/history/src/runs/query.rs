@@ -61,12 +61,13 @@ pub enum Limit {
     Jobs(usize),
 }
 
-/// What only Troupe's own searches ask for.
+/// What a search can ask for besides its filter.
 #[derive(Debug, Clone)]
 pub enum Condition {
     Path(String),
     Ref(String),
     StatusCommit(String),
+    GitHubRunNumber(u64),
     Finished,
     NoTrial,
     CountsForRef,
@@ -136,6 +137,7 @@ impl Condition {
             Self::Path(path) => *run.path == **path,
             Self::Ref(git_ref) => run.event.git_ref == *git_ref,
             Self::StatusCommit(commit) => run.event.status_commit() == commit,
+            Self::GitHubRunNumber(number) => state.github_run_number(id, run) == Some(*number),
             Self::Finished => run.outcome.is_some(),
             Self::NoTrial => !run.event.is_trial(),
             Self::CountsForRef => run.event.counts_for_ref(),

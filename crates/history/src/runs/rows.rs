@@ -48,9 +48,9 @@ fn insert_run(
     run: &Run,
 ) -> Result<(), Error> {
     let event = &run.event;
-    let first = state.first_runs.get(&id).map_or(id, |first| first.id);
+    let first = state.first_run_id(id);
     let mut insert = connection.prepare_cached(
-        "INSERT INTO runs VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
+        "INSERT INTO runs VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
     )?;
     insert.execute(params![
         repo_value(run.repo),
@@ -77,6 +77,7 @@ fn insert_run(
         run.delivery.map(|delivery| id_value(delivery.0)),
         event.status_commit(),
         artifact_list(state, id),
+        state.github_run_number(id, run).map(number),
     ])?;
     Ok(())
 }

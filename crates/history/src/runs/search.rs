@@ -219,6 +219,8 @@ fn best_index(search: &RunSearch) -> &'static str {
     let has = |is_it: fn(&Condition) -> bool| search.conditions.iter().any(is_it);
     if search.filter.number.is_some() {
         "runs_by_number"
+    } else if has(|condition| matches!(condition, Condition::GitHubRunNumber(_))) {
+        "runs_by_github_run_number"
     } else if has(|condition| matches!(condition, Condition::StatusCommit(_))) {
         "runs_by_status_commit"
     } else if search.filter.commit.len() >= MIN_INDEXED_COMMIT_DIGITS {
@@ -237,6 +239,7 @@ impl Condition {
             Self::Path(path) => conditions.add("path = ?", [text(path)]),
             Self::Ref(git_ref) => conditions.add("git_ref = ?", [text(git_ref)]),
             Self::StatusCommit(commit) => conditions.add("status_commit = ?", [text(commit)]),
+            Self::GitHubRunNumber(wanted) => conditions.add("github_run_number = ?", [number(*wanted)]),
             // Every old run has finished.
             Self::Finished => {}
             Self::NoTrial => conditions.add("NOT is_trial", []),

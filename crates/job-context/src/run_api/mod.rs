@@ -187,12 +187,13 @@ impl<'a> Reader<'a> {
         let number = key.parse().ok()?;
         let is_wanted = |(id, run): &(RunId, &Run)| {
             run.github_id(*id, state.first_runs.get(id)) == key
-                && attempt.is_none_or(|wanted| objects.attempt(*id) == wanted)
+                && attempt.is_none_or(|wanted| state.github_run_attempt(*id) == wanted)
         };
         // The job's own run comes first, also if somebody has started a later attempt.
         let own = state.purpose(self.reader).repeated_job().map_or(self.reader, |job| job.run);
         let own = state.runs.get(&own).map(|run| (own, run));
-        let Some((id, run)) = own.into_iter().chain(self.all_runs()).find(is_wanted) else {
+        let latest = || self.all_runs().filter(is_wanted).max_by_key(|(_, run)| run.number);
+        let Some((id, run)) = own.filter(is_wanted).or_else(latest) else {
             let is_hidden =
                 state.find_run(RunKey::Number(number)).and_then(|id| state.repo_of(id)) == Some(objects.id);
             let why = "cannot find this run among those that the job may read".to_owned();
@@ -219,11 +220,9 @@ impl<'a> Reader<'a> {
         })
     }
 
-    /// Leaves out the runs that were repeated, because GitHub lists a run once, with its last attempt.
+    /// Lists each run once, as GitHub does: with its latest attempt, in the place of its first.
     fn latest_runs(&self) -> impl Iterator<Item = (RunId, &'a Run)> {
-        let (state, mut listed) = (self.objects.state, std::collections::HashSet::new());
-        self.all_runs()
-            .filter(move |(id, _)| listed.insert(state.first_runs.get(id).map_or(*id, |first| first.id)))
+        self.objects.state.latest_attempts(self.all_runs()).into_iter()
     }
 
     /// Returns the path of a workflow that runs here. `key` is its id or its file's name.

@@ -65,10 +65,6 @@ fn time(at: Timestamp) -> Option<String> {
 }
 
 impl Objects<'_> {
-    pub(super) fn attempt(&self, run: RunId) -> u32 {
-        1 + self.state.first_runs.get(&run).map_or(0, |first| first.attempts)
-    }
-
     fn run_id(&self, id: RunId, run: &Run) -> Value {
         let text = run.github_id(id, self.state.first_runs.get(&id));
         text.parse::<u64>().map_or_else(|_| json!(text), |number| json!(number))
@@ -129,7 +125,7 @@ impl Objects<'_> {
             "pull_requests": Vec::from_iter(pull_request),
             "actor": { "login": facts.sender_name.as_ref().unwrap_or(&event.sender) },
             "triggering_actor": { "login": facts.rerun_by.as_ref().or(facts.sender_name.as_ref()).unwrap_or(&event.sender) },
-            "created_at": time(run.created_at),
+            "created_at": time(self.state.first_created_at(id)),
             "run_started_at": time(run.created_at),
             "updated_at": time(run.finished_at.max(run.created_at)),
             "html_url": format!("{}/runs/{id}", self.pages_url),
@@ -186,7 +182,7 @@ impl Objects<'_> {
         Some(json!({
             "id": job_id(id),
             "run_id": self.run_id(id.run, run),
-            "run_attempt": self.attempt(id.run),
+            "run_attempt": self.state.github_run_attempt(id.run),
             "workflow_name": &*run.name,
             "name": self.job_name(id),
             "head_branch": head_branch(&run.event),

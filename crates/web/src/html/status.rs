@@ -10,6 +10,8 @@ pub enum Status {
     Held,
     Paused,
     Running,
+    /// Has not ended, but can no longer succeed.
+    Failing,
     Succeeded,
     /// Has succeeded, but jobs were skipped because no node has their labels.
     Partial,
@@ -29,6 +31,7 @@ impl Status {
             Self::Held => "Held",
             Self::Paused => "Paused",
             Self::Running => "Running",
+            Self::Failing => "Failing",
             Self::Succeeded => "Succeeded",
             Self::Partial => "Succeeded in part",
             Self::Failed => "Failed",
@@ -48,7 +51,7 @@ impl Status {
             Self::Held | Self::Paused | Self::Partial => "held",
             Self::Running => "running",
             Self::Succeeded => "succeeded",
-            Self::Failed | Self::TimedOut | Self::Lost => "failed",
+            Self::Failing | Self::Failed | Self::TimedOut | Self::Lost => "failed",
             Self::Cancelled => "cancelled",
             Self::Skipped => "skipped",
         }
@@ -56,7 +59,7 @@ impl Status {
 
     #[must_use]
     pub fn is_failure(self) -> bool {
-        matches!(self, Self::Failed | Self::TimedOut | Self::Lost)
+        matches!(self, Self::Failing | Self::Failed | Self::TimedOut | Self::Lost)
     }
 
     #[must_use]

@@ -134,6 +134,7 @@ impl RunPage<'_> {
         html! {
             dl.card.facts {
                 (fact("Status", html! { span #status role="status" { (run_status(queries, id, run).pill()) } }))
+                @if let Some(number) = fragments::build_number(queries, id, run) { (fact("Build number", number)) }
                 (fact("Trigger", fragments::cause(queries, run)))
                 @if let Some(job) = &self.view.snapshot_of { (fact("Builds a snapshot for", html! { a href={ "/jobs/" (job) } { "a job of run #" (run.number) } })) }
                 @if let Some(job) = &self.view.rebuild_of { (fact("Rebuild of", html! { a href={ "/jobs/" (job) } { "a job of run #" (run.number) } })) }
@@ -160,6 +161,7 @@ impl RunPage<'_> {
         html! {
             @if let Some(error) = &view.error { div.notice.failed { div { h2 { "This workflow cannot run" } pre { (error) } } } }
             (self.newer_run_notice())
+            @if view.failing { p.notice.failed { "A job has failed, so this run can no longer succeed." } }
             @if view.trial { p.notice.running { "This is a trial of a working tree. It sends no statuses and saves no caches." } }
             @if view.shadow { p.notice.running { "This run is in shadow. It sends no statuses and skips deployments." } }
             @if view.needs_approval {

@@ -67,7 +67,20 @@ impl RunQueries {
 
     /// Returns the id of the run that a rerun goes back to, or else `id`.
     pub(crate) fn first_run_id(&self, id: RunId) -> RunId {
-        self.state.first_runs.get(&id).map_or(id, |first| first.id)
+        self.state.first_run_id(id)
+    }
+
+    pub fn github_run_number(&self, id: RunId, run: &Run) -> Option<u64> {
+        self.state.github_run_number(id, run)
+    }
+
+    pub fn github_run_attempt(&self, id: RunId) -> u32 {
+        self.state.github_run_attempt(id)
+    }
+
+    /// Returns whether an open run can no longer succeed.
+    pub fn is_failing(&self, id: RunId) -> bool {
+        self.state.is_failing(id)
     }
 
     pub fn runs_deleted_with(&self, id: RunId) -> Vec<RunId> {
