@@ -1,5 +1,6 @@
 //! `troupe run watch` without a run ends with the verdict of the commit that is checked out.
 
+use job_context::run_api::{self, RunAnswer, RunRequest};
 use serde_json::json;
 
 use crate::cli_support;
@@ -38,7 +39,10 @@ async fn run_that_follows_counts_too() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn failure_outlives_its_run_and_a_skipped_push() {
-    let project = Project::start("on: {push: {paths-ignore: [NOTES]}}\njobs: {a: {runs-on: linux, steps: [run: exit 1]}}").await;
+    let project = Project::start(
+        "on: {push: {paths-ignore: [NOTES]}}\njobs: {a: {runs-on: linux, steps: [run: exit 1]}}",
+    )
+    .await;
     let run = project.push("a", "").await;
     let checkout = project.clone_repo();
     project.node.until_runs_are_at_rest().await;
@@ -54,6 +58,46 @@ async fn failure_outlives_its_run_and_a_skipped_push() {
     let watched = project.troupe_in(&checkout, &project.node.token, &["run", "watch"]).await;
     assert_eq!(watched.code, 1, "{}", watched.stderr);
     assert_has(&watched.stderr, &["did not succeed: demo#1", " of commit "]);
+    project.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn run_that_skips_a_failed_job_is_not_listed_as_successful() {
+    let workflow = "on: {pull_request: {types: [opened, labeled]}}
+jobs:
+  test: {if: github.event.action == 'opened', runs-on: linux, steps: [run: exit 1]}
+  greet: {runs-on: linux, steps: [run: 'true']}";
+    let project = Project::start(workflow).await;
+    let commit = project.git.commit("a", "").unwrap();
+    fixtures::git(&project.git.repo(), &["update-ref", "refs/pull/7/head", &commit]).unwrap();
+    let mut runs = Vec::new();
+    for (action, outcome) in [("opened", "failed"), ("labeled", "succeeded")] {
+        let side =
+            |name| json!({ "ref": name, "sha": commit, "repo": { "id": 1, "full_name": "team/demo" } });
+        let request = json!({ "number": 7, "head": side("topic"), "base": side("main") });
+        let body = json!({ "action": action, "number": 7, "pull_request": request });
+        let (_, receipt) = project.node.event("pull_request", action, &body).await;
+        let run = project.finished(&project.node.runs_of(&receipt["delivery"]).await[0]).await;
+        assert_eq!(run["outcome"], outcome);
+        runs.push(id(&run).parse::<domain::RunId>().unwrap());
+    }
+    assert_eq!(project.troupe(&["run", "delete", "demo#1", "--yes"]).await.code, 0);
+    let state = project.node.state_with_run(runs[1]).await;
+    for (status, count) in [("completed", 1), ("success", 0)] {
+        let request = RunRequest {
+            method: "GET".to_owned(),
+            api_url: String::new(),
+            path: "/repos/demo/actions/runs".to_owned(),
+            query: format!("status={status}"),
+        };
+        let answer = run_api::answer(&state, runs[1], &request, "");
+        let RunAnswer::Json { body, .. } = &answer else { panic!("{answer:?}") };
+        assert_eq!(
+            serde_json::from_str::<serde_json::Value>(body).unwrap()["total_count"],
+            count,
+            "{status}"
+        );
+    }
     project.node.stop().await;
 }
 
@@ -89,9 +133,11 @@ jobs:
         gate.display()
     );
     let commit = project.git.commit(".github/workflows/second.yml", &second).unwrap();
-    let (_, receipt) = project.node.event("push", "1", &json!({ "ref": "refs/heads/main", "after": commit })).await;
+    let (_, receipt) =
+        project.node.event("push", "1", &json!({ "ref": "refs/heads/main", "after": commit })).await;
     let runs = project.node.runs_of(&receipt["delivery"]).await;
-    let mut command = cli_support::command(&[&project.node.url("")], &project.node.token, &["run", "watch", "--fail-fast"]);
+    let mut command =
+        cli_support::command(&[&project.node.url("")], &project.node.token, &["run", "watch", "--fail-fast"]);
     let mut watch = command.current_dir(project.clone_repo()).spawn().unwrap();
     tokio::io::AsyncReadExt::read_u8(watch.stdout.as_mut().unwrap()).await.unwrap();
     std::fs::write(gate, "").unwrap();

@@ -45,7 +45,8 @@ async fn rerun_keeps_its_place_in_lists_of_runs_and_artifacts() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn build_number_leads_to_its_run() {
-    let workflow = "name: Same\non: push\njobs: {test: {runs-on: linux, steps: [run: echo build=$GITHUB_RUN_NUMBER]}}";
+    let workflow =
+        "name: Same\non: push\njobs: {test: {runs-on: linux, steps: [run: echo build=$GITHUB_RUN_NUMBER]}}";
     let project = Project::start(workflow).await;
     project.push(".github/workflows/docs.yml", workflow).await;
     assert_eq!(project.troupe(&["run", "watch", "demo#2"]).await.code, 0);
@@ -57,7 +58,9 @@ async fn build_number_leads_to_its_run() {
         if is_archived {
             project.node.archive_runs().await;
         }
-        for (name, expected) in [("demo#ci.yml:1", [1, 1, 1]), ("demo#2", [2, 1, 1]), ("demo#docs.yml:1", [3, 1, 2])] {
+        for (name, expected) in
+            [("demo#ci.yml:1", [1, 1, 1]), ("demo#2", [2, 1, 1]), ("demo#docs.yml:1", [3, 1, 2])]
+        {
             let shown = project.troupe(&["run", "show", name, "--json"]).await.json();
             assert_eq!(numbers(&shown), json!(expected), "{name}");
         }
@@ -65,7 +68,8 @@ async fn build_number_leads_to_its_run() {
         assert_has(&project.troupe(&["run", "show", "demo#3"]).await.text(), &["1, attempt 2"]);
         assert_eq!(project.troupe(&["run", "show", "demo#same:1"]).await.code, 2);
         assert_eq!(project.troupe(&["run", "show", "demo#docs.yml:2"]).await.code, 3);
-        let listed = project.troupe(&["runs", "--build", "1", "--workflow", "docs.yml", "--json"]).await.json();
+        let listed =
+            project.troupe(&["runs", "--build", "1", "--workflow", "docs.yml", "--json"]).await.json();
         assert_eq!(listed["items"].as_array().unwrap().len(), 2);
         assert_has(&project.page("/runs?build=1").await, &[id(&rerun), "build 1, attempt 2"]);
         assert_has(&project.page("/runs?build=2").await, &["No run matches"]);

@@ -17,7 +17,9 @@ pub fn is_allowed() -> bool {
 pub fn for_state(text: &str) -> Option<AnsiColor> {
     match text.split([' ', ',', ':']).next()? {
         "succeeded" | "ready" => Some(AnsiColor::Green),
-        "failing" | "failed" | "timed_out" | "lost" | "unreachable" | "unfit" | "error" => Some(AnsiColor::Red),
+        "failing" | "failed" | "timed_out" | "lost" | "unreachable" | "unfit" | "error" => {
+            Some(AnsiColor::Red)
+        }
         "open" | "placed" | "running" => Some(AnsiColor::Cyan),
         "queued" | "held" | "paused" | "draining" | "drained" | "restarting" | "warning" => {
             Some(AnsiColor::Yellow)

@@ -48,7 +48,9 @@ pub fn select(mut jobs: Vec<(JobId, &JobView)>) -> Vec<(JobId, &JobView)> {
 
 /// Prints the first failures of a failed or failing run. They go to stderr, because programs read the lines of stdout.
 pub async fn explain(client: &Client, id: RunId, run: &RunView) {
-    if !run.failing && run.outcome.as_deref().is_none_or(|outcome| matches!(outcome, "succeeded" | "cancelled")) {
+    if !run.failing
+        && run.outcome.as_deref().is_none_or(|outcome| matches!(outcome, "succeeded" | "cancelled"))
+    {
         return;
     }
     let failed = select(Target::Run(id).jobs(run).unwrap_or_default());

@@ -74,7 +74,9 @@ pub fn for_failure(failure: &Failure) -> Option<String> {
         Failure::NoForge => {
             "an administrator can connect one: troupe connection add NAME --kind KIND".to_owned()
         }
-        Failure::UnknownRun { name: RunName::Number(Some(repo), _) | RunName::Build { repo: Some(repo), .. } } => {
+        Failure::UnknownRun {
+            name: RunName::Number(Some(repo), _) | RunName::Build { repo: Some(repo), .. },
+        } => {
             format!("to list the repository's runs: troupe runs --repo {repo}")
         }
         Failure::UnknownRun { name: RunName::Prefix(number) } if number.parse::<u64>().is_ok() => {

@@ -16,7 +16,9 @@ pub enum Error {
     Run,
     #[error(transparent)]
     Repo(#[from] ParseIdError),
-    #[error("expected the run's number after #, as in demo#12, or a workflow and its build number, as in demo#ci.yml:7")]
+    #[error(
+        "expected the run's number after #, as in demo#12, or a workflow and its build number, as in demo#ci.yml:7"
+    )]
     Number,
     #[error("expected a job as RUN/NAME or RUN.INDEX, as in demo#12/test")]
     Job,
@@ -38,7 +40,11 @@ pub enum RunName {
     /// Without a repository, that of the checkout counts.
     Number(Option<RepoName>, u64),
     /// The latest attempt of the workflow's run with this `github.run_number`.
-    Build { repo: Option<RepoName>, workflow: String, number: u64 },
+    Build {
+        repo: Option<RepoName>,
+        workflow: String,
+        number: u64,
+    },
     /// The newest run of the branch that is checked out.
     Newest,
 }

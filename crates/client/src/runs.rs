@@ -153,7 +153,8 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
             }
         }
         Command::Watch { run: None, wait, fail_fast } => {
-            watch_many::watch_commit(client, Duration::from_secs(wait), WatchOptions { json, fail_fast }).await
+            watch_many::watch_commit(client, Duration::from_secs(wait), WatchOptions { json, fail_fast })
+                .await
         }
         Command::Cancel { run, force } => {
             let cancel = |run| CancelRun { run, force: force.then_some(true) };

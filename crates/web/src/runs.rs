@@ -22,7 +22,8 @@ pub(super) async fn find(visit: &Visit, query: ListRuns) -> Result<(Vec<RunId>, 
 
 pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
     let (filters, cursor) = (FILTERS.map(|name| (name, visit.query(name))), visit.query("cursor"));
-    let [search, repo, workflow, build, branch, event, sender, outcome] = filters.map(|(_, value)| non_empty(value));
+    let [search, repo, workflow, build, branch, event, sender, outcome] =
+        filters.map(|(_, value)| non_empty(value));
     let query = ListRuns {
         search,
         repo,

@@ -219,6 +219,11 @@ impl Alone {
         archiver::install(&self.server);
     }
 
+    /// Returns a state that has the run, even if it is archived.
+    pub async fn state_with_run(&self, run: domain::RunId) -> std::sync::Arc<cluster_state::ClusterState> {
+        self.server.storage.overlay(vec![run.into()], clock::now()).await.unwrap().state
+    }
+
     /// Moves all runs into one segment.
     pub async fn archive_runs(&self) {
         self.server.storage.archive_runs(self.until_runs_are_at_rest().await).await.unwrap();

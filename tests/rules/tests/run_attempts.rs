@@ -25,7 +25,9 @@ fn latest_attempt_stays_in_the_place_of_a_first_run_that_has_expired() {
     cluster.done(state_machine::ForgetRuns { runs: vec![RunId(old)] });
     let state = &cluster.state;
     let listed = state.latest_attempts(state.runs.iter().map(|(id, run)| (*id, run)));
-    let numbers = listed.into_iter().map(|(id, run)| (id, state.github_run_number(id, run), state.github_run_attempt(id)));
+    let numbers = listed
+        .into_iter()
+        .map(|(id, run)| (id, state.github_run_number(id, run), state.github_run_attempt(id)));
     assert_eq!(Vec::from_iter(numbers), [(RunId(new), Some(2), 1), (RunId(third), Some(1), 3)]);
     assert_eq!(state.first_created_at(RunId(third)), Timestamp(100));
 }

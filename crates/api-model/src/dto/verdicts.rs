@@ -122,7 +122,10 @@ impl VerdictView {
     pub fn from_state(state: &ClusterState, repo: RepoId, commit: &str) -> Self {
         let verdict = state.verdict(repo, commit);
         // A run of `workflow_run` on this commit may follow the run of another one.
-        let own = verdict.works.iter().filter(|work| work.skipped.is_none() && work.event != EventKind::WorkflowRun);
+        let own = verdict
+            .works
+            .iter()
+            .filter(|work| work.skipped.is_none() && work.event != EventKind::WorkflowRun);
         let followers = find_followers(state, repo, own.filter_map(|work| Some(work.run?.id)).collect());
         let mut pending_causes =
             state.pending_deliveries.iter().filter_map(|(id, ())| state.deliveries.get(id)?.event.cause);
@@ -135,7 +138,10 @@ impl VerdictView {
             result: verdict.result.as_str().to_owned(),
             combined_status: record.is_some_and(|repo| *repo.checks.has_combined_status),
             workflows: verdict.works.iter().map(|work| WorkflowResultView::from_work(state, work)).collect(),
-            followers: followers.iter().map(|(id, run)| WorkflowResultView::from_follower(state, *id, run)).collect(),
+            followers: followers
+                .iter()
+                .map(|(id, run)| WorkflowResultView::from_follower(state, *id, run))
+                .collect(),
             gaps: verdict.gaps.iter().copied().map(VerdictGapView::from_gap).collect(),
             pending_delivery: verdict.has_pending_delivery || awaits_follower,
         }
@@ -181,7 +187,9 @@ impl WorkflowResultView {
         // A follower may report on no commit, so no verdict need have it.
         let result = match run.outcome {
             None => StatusResult::Unfinished,
-            Some(Outcome::Succeeded | Outcome::Skipped) if state.count_unserved_jobs(id) > 0 => StatusResult::Unserved,
+            Some(Outcome::Succeeded | Outcome::Skipped) if state.count_unserved_jobs(id) > 0 => {
+                StatusResult::Unserved
+            }
             Some(Outcome::Succeeded) => StatusResult::Succeeded,
             Some(Outcome::Skipped) => StatusResult::Skipped,
             Some(Outcome::Cancelled) => StatusResult::Cancelled,

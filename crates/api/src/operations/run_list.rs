@@ -42,8 +42,12 @@ async fn list_runs(call: &Call<'_, ListRuns>) -> Result<Page<RunView>, Problem> 
     };
     let last = cursor.map_or(*ids.end(), |cursor| RunId(cursor.0.saturating_sub(1)).min(*ids.end()));
     // Collect one run beyond the limit to find out whether there is a next page.
-    let search =
-        RunSearch { ids: *ids.start()..=last, filter, conditions, ..RunSearch::newest(repo.flatten(), limit + 1) };
+    let search = RunSearch {
+        ids: *ids.start()..=last,
+        filter,
+        conditions,
+        ..RunSearch::newest(repo.flatten(), limit + 1)
+    };
     let found = queries.runs(call.api).search(search).await?;
     Ok(Page::take(limit, found.iter().map(|(id, run)| (id, found.queries.brief_run_view(id, run)))))
 }

@@ -11,7 +11,7 @@ endpoint!(GetVerdict => get_verdict);
 async fn get_verdict(call: &Call<'_, GetVerdict>) -> Result<VerdictView, Problem> {
     let repo = call.path_repo()?;
     let commit = call.request.path_values.get("commit").to_ascii_lowercase();
-    if !matches!(commit.len(), 40 | 64) || !commit.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+    if !common::text::is_commit_id(&commit) {
         return Err(Problem::invalid("commit", "expected a full id of 40 or 64 hexadecimal digits"));
     }
     call.runs().verdict_view(repo, commit).await

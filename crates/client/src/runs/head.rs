@@ -86,7 +86,8 @@ mod tests {
 
     #[test]
     fn finished_run_of_another_branch_does_not_end_the_wait() {
-        let result = WorkflowResultView { git_ref: "refs/heads/a".to_owned(), ..WorkflowResultView::default() };
+        let result =
+            WorkflowResultView { git_ref: "refs/heads/a".to_owned(), ..WorkflowResultView::default() };
         let verdict = VerdictView { workflows: vec![result], ..VerdictView::default() };
         let found = CommitReport { verdicts: vec![verdict], ..CommitReport::default() };
         let waits =

@@ -57,7 +57,9 @@ impl CommitReport {
 
     /// Returns the ids of the runs behind these results that were not shown yet, oldest first.
     pub fn unwatched_runs(&self, checks: &[Check<'_>], watched: &BTreeSet<String>) -> Vec<String> {
-        let deciding = checks.iter().filter(|check| check.workflow.skipped.is_none() || check.workflow.state != "success");
+        let deciding = checks
+            .iter()
+            .filter(|check| check.workflow.skipped.is_none() || check.workflow.state != "success");
         let kept = deciding.filter_map(|check| check.workflow.run.as_ref()).filter(|run| !run.removed);
         let mut runs = BTreeSet::from_iter(kept.map(|run| (run.number, &run.id)));
         let open = self.runs.iter().filter(|run| checks.iter().any(|check| check.waits_for(run)));
@@ -81,7 +83,11 @@ fn select_checks<'a>(verdict: &'a VerdictView, watched: &BTreeSet<String>) -> Ve
         chosen.retain(|one| matters(one));
     }
     for follower in &verdict.followers {
-        if chosen.iter().filter_map(|one| one.run.as_ref()).any(|run| follower.follows.as_ref() == Some(&run.id)) {
+        if chosen
+            .iter()
+            .filter_map(|one| one.run.as_ref())
+            .any(|run| follower.follows.as_ref() == Some(&run.id))
+        {
             chosen.push(follower);
         }
     }
@@ -91,8 +97,8 @@ fn select_checks<'a>(verdict: &'a VerdictView, watched: &BTreeSet<String>) -> Ve
 impl Check<'_> {
     pub fn has_failed(&self) -> bool {
         let run = self.workflow.run.as_ref();
-        let found_no_node =
-            self.workflow.result == "unserved" && run.is_some_and(|run| run.outcome.as_deref() == Some("skipped"));
+        let found_no_node = self.workflow.result == "unserved"
+            && run.is_some_and(|run| run.outcome.as_deref() == Some("skipped"));
         self.workflow.state == "failure" || found_no_node || run.is_some_and(|run| run.failing)
     }
 
@@ -120,7 +126,11 @@ impl Check<'_> {
     pub fn describe(&self) -> String {
         let name = &self.workflow.name;
         let Some(run) = &self.workflow.run else { return name.clone() };
-        let origin = self.workflow.carried_from.as_ref().map(|commit| format!(" of commit {}", run_view::short_commit(commit)));
+        let origin = self
+            .workflow
+            .carried_from
+            .as_ref()
+            .map(|commit| format!(" of commit {}", run_view::short_commit(commit)));
         let removed = if run.removed { " (removed)" } else { "" };
         format!("{}#{} {name}{}{removed}", self.repo, run.number, origin.unwrap_or_default())
     }
@@ -130,7 +140,8 @@ impl Check<'_> {
 pub async fn point_to_other_workflows(client: &Client, run: &RunView) {
     let Some(repo) = run.repo.as_ref().filter(|_| !run.commit.is_empty()) else { return };
     // This is only a hint, so an error must not fail the command.
-    let verdict = client.get(&GetVerdict { repo: repo.clone(), commit: run.commit.clone() }).await.unwrap_or_default();
+    let verdict =
+        client.get(&GetVerdict { repo: repo.clone(), commit: run.commit.clone() }).await.unwrap_or_default();
     for other in verdict.workflows.iter().filter(|other| other.path != run.path && other.result == "failed") {
         let commit = if other.carried_from.is_some() { "an earlier commit" } else { "this commit" };
         let advice = match other.run.as_ref().filter(|run| !run.removed) {
@@ -158,12 +169,18 @@ mod tests {
 
     fn chosen(verdict: &VerdictView, watched: &[&str]) -> Vec<u64> {
         let watched = BTreeSet::from_iter(watched.iter().map(ToString::to_string));
-        select_checks(verdict, &watched).iter().map(|check| check.workflow.run.as_ref().unwrap().number).collect()
+        select_checks(verdict, &watched)
+            .iter()
+            .map(|check| check.workflow.run.as_ref().unwrap().number)
+            .collect()
     }
 
     #[test]
     fn schedule_and_its_followers_count_only_if_watched_or_alone() {
-        let follower = |number, of: &str| WorkflowResultView { follows: Some(of.to_owned()), ..passed(number, "workflow_run") };
+        let follower = |number, of: &str| WorkflowResultView {
+            follows: Some(of.to_owned()),
+            ..passed(number, "workflow_run")
+        };
         let mut verdict = VerdictView {
             workflows: vec![passed(1, "push"), passed(2, "schedule")],
             followers: vec![follower(3, "1"), follower(4, "2"), follower(5, "3")],
@@ -177,9 +194,14 @@ mod tests {
 
     #[test]
     fn skipped_workflow_passes_only_with_the_combined_status_but_always_fails() {
-        for (state, combined_status, count) in [("success", false, 0), ("success", true, 1), ("failure", false, 1)] {
-            let skipped =
-                WorkflowResultView { skipped: Some("paths".to_owned()), state: state.to_owned(), ..passed(1, "push") };
+        for (state, combined_status, count) in
+            [("success", false, 0), ("success", true, 1), ("failure", false, 1)]
+        {
+            let skipped = WorkflowResultView {
+                skipped: Some("paths".to_owned()),
+                state: state.to_owned(),
+                ..passed(1, "push")
+            };
             let verdict = VerdictView { workflows: vec![skipped], combined_status, ..VerdictView::default() };
             assert_eq!(chosen(&verdict, &[]).len(), count, "{state} {combined_status}");
         }

@@ -50,7 +50,9 @@ pub async fn watch_commit(client: &Client, wait: Duration, options: WatchOptions
             tokio::time::sleep(POLL_INTERVAL).await;
         } else {
             if has_pending_delivery {
-                output::warn(["an event that may start more runs still waits; to see why: troupe delivery list"]);
+                output::warn([
+                    "an event that may start more runs still waits; to see why: troupe delivery list",
+                ]);
             }
             return Ok(conclude_commit(&report, &checks));
         }
@@ -59,7 +61,11 @@ pub async fn watch_commit(client: &Client, wait: Duration, options: WatchOptions
 }
 
 /// No verdict has runs in shadow, so their own outcomes decide.
-async fn watch_shadows(client: &Client, mut runs: Vec<RunView>, options: WatchOptions) -> Result<u8, Failure> {
+async fn watch_shadows(
+    client: &Client,
+    mut runs: Vec<RunView>,
+    options: WatchOptions,
+) -> Result<u8, Failure> {
     output::notice("the commit has no verdict, because it is built only in shadow");
     let mut first_runs = BTreeSet::new();
     runs.retain(|run| run.shadow && first_runs.insert(run.github_run_id.clone()));
@@ -67,7 +73,11 @@ async fn watch_shadows(client: &Client, mut runs: Vec<RunView>, options: WatchOp
     Ok(conclude_runs(&watch_each(client, &runs, options).await?, has_failed))
 }
 
-async fn watch_each(client: &Client, runs: &[RunView], options: WatchOptions) -> Result<Vec<RunView>, Failure> {
+async fn watch_each(
+    client: &Client,
+    runs: &[RunView],
+    options: WatchOptions,
+) -> Result<Vec<RunView>, Failure> {
     let heading = |at: usize| format!("run {} of {}", at + 1, runs.len());
     let mut ended = Vec::new();
     for (at, run) in runs.iter().enumerate() {
@@ -95,7 +105,12 @@ async fn follow(client: &Client, id: &str, heading: &str, options: WatchOptions)
 }
 
 /// A run may be deleted at any time after its end. The verdict still has its result.
-async fn follow_if_kept(client: &Client, id: &str, heading: &str, options: WatchOptions) -> Result<(), Failure> {
+async fn follow_if_kept(
+    client: &Client,
+    id: &str,
+    heading: &str,
+    options: WatchOptions,
+) -> Result<(), Failure> {
     match follow(client, id, heading, options).await {
         Err(failure) if !failure.is_not_found() => Err(failure),
         _ => Ok(()),
@@ -120,7 +135,12 @@ async fn show_first_failure(
 
 /// Returns once a check has failed that the run `shown` does not decide. Ignores errors, because the stream of that
 /// run notices when the cluster is gone.
-async fn wait_for_failed_check(client: &Client, report: &CommitReport, watched: &BTreeSet<String>, shown: &str) {
+async fn wait_for_failed_check(
+    client: &Client,
+    report: &CommitReport,
+    watched: &BTreeSet<String>,
+    shown: &str,
+) {
     loop {
         tokio::time::sleep(FAILURE_INTERVAL).await;
         let Ok(current) = report.fetch_again(client).await else { continue };
