@@ -1,42 +1,22 @@
-//! Decides what depends on all runs of a commit: its verdict, who may review it, and what a forge's request runs again.
+//! Decides what depends on all runs of a commit: who may review it, and what a forge's request runs again.
 
-use domain::{EventKind, JobId, RepoId};
+use domain::{JobId, RepoId};
 use forge_api::github::{RerunRequest, RerunTarget};
 use forge_sync::NoRerun;
-use history::{Condition, Limit, RunFilter, RunQuery, RunSearch};
+use history::{Condition, RunQuery, RunSearch};
 use state_machine::Command;
 
 use super::{Named, Runs};
-use crate::dto::VerdictView;
 use crate::problem::Problem;
 
 /// A commit with more runs than this is the head of a branch with a schedule.
 const MAX_RUNS_OF_COMMIT: usize = 100;
-/// A verdict reads this many old runs of each event that counts for it.
-const MAX_CHECKS_OF_COMMIT: usize = 1000;
 
 fn runs_of_commit(repo: RepoId, commit: &str) -> RunQuery {
-    search_commit(repo, commit).into()
-}
-
-fn search_commit(repo: RepoId, commit: &str) -> RunSearch {
-    RunSearch::in_repo(repo, MAX_RUNS_OF_COMMIT).with(Condition::StatusCommit(commit.to_owned()))
+    RunSearch::in_repo(repo, MAX_RUNS_OF_COMMIT).with(Condition::StatusCommit(commit.to_owned())).into()
 }
 
 impl Runs<'_> {
-    /// The caller must be allowed to see the repository.
-    pub(crate) async fn verdict_view(&self, repo: RepoId, commit: String) -> Result<VerdictView, Problem> {
-        let mut old = vec![runs_of_commit(repo, &commit)];
-        // The runs of a schedule must not crowd out those that decide the verdict.
-        for kind in EventKind::ALL.iter().filter(|kind| kind.checks_commit()) {
-            let filter = RunFilter { event: Some(kind.as_str()), ..RunFilter::default() };
-            let limit = Limit::Runs(MAX_CHECKS_OF_COMMIT);
-            old.push(RunSearch { filter, limit, ..search_commit(repo, &commit) }.into());
-        }
-        let queries = self.load(old).await?;
-        queries.scan(move |queries| VerdictView::from_state(&queries.state, repo, &commit)).await
-    }
-
     /// Whoever has pushed a commit must not approve it. The command checks that too, but sees no old run of that push.
     pub(crate) async fn check_reviewer(&self, job: JobId, approve: bool) -> Result<(), Problem> {
         if let Some(run) = self.known.run(job.run)

@@ -14,6 +14,7 @@ mod samples;
 mod search;
 mod size_advice;
 mod usual_times;
+mod verdicts;
 
 use std::collections::BTreeSet;
 use std::ops::Deref;
