@@ -84,6 +84,7 @@ mod ref_histories;
 mod request_log;
 mod restores;
 mod run_api;
+mod run_attempts;
 mod run_origins;
 mod run_support;
 mod scheduled_backups;

@@ -13,6 +13,8 @@ pub enum Rule {
     CarriedResults,
     /// A commit does not pass while an event is missing for which it has workflows.
     AwaitedEvents,
+    /// A rerun is listed in the place of its first run.
+    RerunKeepsPlace,
     /// Only an approval starts a job that waits for one.
     OnlyApprovals,
     /// A workflow's verdict on a ref outlives a deleted run.

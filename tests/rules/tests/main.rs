@@ -30,6 +30,7 @@ mod repetition;
 mod reports;
 mod reruns;
 mod restores;
+mod run_attempts;
 mod runner_images;
 mod scheduling;
 mod sessions;

@@ -8,7 +8,7 @@ mod readers;
 use std::ops::Bound;
 
 use cluster_state::ClusterState;
-use domain::{NewDefault, Repo, RepoId, Resource, Run, RunId, RunKey};
+use domain::{NewDefault, Outcome, Repo, RepoId, Resource, Run, RunId, RunKey};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use url::form_urlencoded;
@@ -187,12 +187,13 @@ impl<'a> Reader<'a> {
         let number = key.parse().ok()?;
         let is_wanted = |(id, run): &(RunId, &Run)| {
             run.github_id(*id, state.first_runs.get(id)) == key
-                && attempt.is_none_or(|wanted| objects.attempt(*id) == wanted)
+                && attempt.is_none_or(|wanted| state.github_run_attempt(*id) == wanted)
         };
         // The job's own run comes first, also if somebody has started a later attempt.
         let own = state.purpose(self.reader).repeated_job().map_or(self.reader, |job| job.run);
         let own = state.runs.get(&own).map(|run| (own, run));
-        let Some((id, run)) = own.into_iter().chain(self.all_runs()).find(is_wanted) else {
+        let latest = || self.all_runs().filter(is_wanted).max_by_key(|(_, run)| run.number);
+        let Some((id, run)) = own.filter(is_wanted).or_else(latest) else {
             let is_hidden =
                 state.find_run(RunKey::Number(number)).and_then(|id| state.repo_of(id)) == Some(objects.id);
             let why = "cannot find this run among those that the job may read".to_owned();
@@ -219,11 +220,9 @@ impl<'a> Reader<'a> {
         })
     }
 
-    /// Leaves out the runs that were repeated, because GitHub lists a run once, with its last attempt.
+    /// Lists each run once, as GitHub does: with its latest attempt, in the place of its first.
     fn latest_runs(&self) -> impl Iterator<Item = (RunId, &'a Run)> {
-        let (state, mut listed) = (self.objects.state, std::collections::HashSet::new());
-        self.all_runs()
-            .filter(move |(id, _)| listed.insert(state.first_runs.get(id).map_or(*id, |first| first.id)))
+        self.objects.state.latest_attempts(self.all_runs()).into_iter()
     }
 
     /// Returns the path of a workflow that runs here. `key` is its id or its file's name.
@@ -257,6 +256,7 @@ impl<'a> Reader<'a> {
                 && commit.as_ref().is_none_or(|commit| run.event.commit == *commit)
                 && status.as_deref().is_none_or(has_status)
                 && branch.as_ref().is_none_or(|branch| head_branch(&run.event) == *branch)
+                && !(status.as_deref() == Some("success") && self.has_red_verdict(*id, run))
         });
         let runs = Vec::from_iter(runs);
         // Actions look for the last green run. The forge's other runs are not those that they mean.
@@ -272,6 +272,29 @@ impl<'a> Reader<'a> {
             }
             None => self.page("workflow_runs", runs, |(id, run)| self.objects.run(id, run)),
         }
+    }
+
+    /// Returns whether the commit's verdict has a failure of the run's workflow, event and ref. Whoever asks for
+    /// successful runs usually deploys the first.
+    fn has_red_verdict(&self, id: RunId, run: &Run) -> bool {
+        let state = self.objects.state;
+        let commit = run.event.status_commit();
+        // A verdict reads every job of its commit, so a long list needs a cheaper test first.
+        let record = state.commits.get(&(self.objects.id, commit.into()));
+        let removed = record.into_iter().flat_map(|record| &record.results);
+        let kept = state.runs_of_same_commit(run).map(|(other, run)| (other, run.outcome));
+        let has_other_result =
+            kept.chain(removed.map(|result| (result.id, result.outcome))).any(|(other, outcome)| {
+                other != id && !matches!(outcome, Some(Outcome::Succeeded | Outcome::Skipped))
+            });
+        has_other_result
+            && run.event.kind.checks_commit()
+            && state.verdict(self.objects.id, commit).works.iter().any(|work| {
+                work.result.is_red()
+                    && work.path == run.path
+                    && work.event == run.event.kind
+                    && *work.git_ref == *run.event.git_ref
+            })
     }
 
     fn list_artifacts(&self, runs: impl Iterator<Item = RunId>) -> RunAnswer {
