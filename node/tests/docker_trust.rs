@@ -56,7 +56,7 @@ fn workflow(resources: &[Resource], keys: &str) -> String {
     let steps = Vec::from_iter(resources.iter().map(|resource| probe(*resource))).join(", ");
     let job = format!("runs-on: linux, {keys}, steps: [{{uses: actions/checkout@v4}}, {steps}]");
     format!(
-        "on: [push, pull_request, issue_comment]\npermissions: {{contents: write, id-token: write}}\njobs: {{a: {{{job}}}}}"
+        "on: [push, pull_request, issue_comment]\npermissions: {{actions: read, contents: write, id-token: write}}\njobs: {{a: {{{job}}}}}"
     )
 }
 

@@ -19,7 +19,8 @@ const signed = Buffer.from(token.slice(0, token.lastIndexOf('.')));
 console.log(key && crypto.verify('sha256', signed, { key, format: 'jwk' }, signature) ? `${claims}` : 'null');";
 
 async fn start(jobs: &str) -> Team {
-    let on = "on: [push, pull_request, pull_request_target]\npermissions: { id-token: write }";
+    let on =
+        "on: [push, pull_request, pull_request_target]\npermissions: { contents: read, id-token: write }";
     Team::start(&format!("{on}\njobs:\n{jobs}"), |config| {
         configure(config);
         config.http.public_url = format!("{ISSUER}/");

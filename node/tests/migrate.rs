@@ -119,7 +119,7 @@ async fn repository_is_planned_runs_in_shadow_and_moves() {
     let compared = world.troupe("migrate acme/app").await.text();
     assert_has(
         &compared,
-        &["ci.yml  2     1 ", "3m20s", "success here, but failure in https://github.example/runs/52"],
+        &["ci.yml  1     0 ", "success here, but failure in https://github.example/runs/52"],
     );
 
     assert_eq!(world.troupe("migrate acme/app --apply").await.code, 0);

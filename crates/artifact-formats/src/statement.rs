@@ -95,6 +95,9 @@ pub struct InternalParameters {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub influences: Vec<String>,
     pub trial: bool,
+    /// Whether the run was in shadow. Release 0.4 did not record that.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub shadow: bool,
     pub shell_opened: bool,
     pub dependencies_omitted: bool,
     pub rebuild_of: Option<String>,
@@ -173,6 +176,7 @@ impl BuildDefinition {
         let doubts = [
             (facts.repository_id.is_none(), "an ad hoc job built it"),
             (facts.trial, "a trial built it from uncommitted changes"),
+            (facts.shadow, "a run in shadow built it"),
             (facts.shell_opened, "somebody had a shell in its run"),
             // An influence may be the cause of the level, so it comes first.
             (influence.is_some(), influence.unwrap_or_default()),

@@ -120,7 +120,7 @@ fn print_comparison(all: &[ComparedWorkflowView]) -> Result<(), Failure> {
     }
     let row = |one: &ComparedWorkflowView| [one.path.clone()].into_iter().chain(one.cells()).collect();
     table::print(
-        &["workflow", "runs", "same verdict", "time here", "time in the forge"],
+        &["workflow", "runs", "same verdict", "time here", "time in the forge", "not compared"],
         all.iter().map(row),
     )?;
     for one in all.iter().flat_map(|workflow| &workflow.differences) {

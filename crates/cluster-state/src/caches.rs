@@ -2,8 +2,8 @@
 
 use domain::limits::SNAPSHOT_MILLIS;
 use domain::{
-    AttemptId, CacheEntry, CacheId, CopyLocation, JobId, NodeId, RepoId, Run, RunId, TrustLevel, VolumeScope,
-    VolumeSet, shared_str,
+    AttemptId, CacheEntry, CacheId, Capability, CopyLocation, JobId, NodeId, Release, RepoId, Run, RunId,
+    TrustLevel, VolumeScope, VolumeSet, shared_str,
 };
 
 use crate::JobView;
@@ -56,7 +56,16 @@ impl JobView {
         let Some((run, id)) = run.and_then(|run| Some((run, run.repo?))) else { return VolumeSet::OF_JOB };
         let scope = self.repos().get(&id).map_or(VolumeScope::Job, |repo| repo.volume_scope(&run.event));
         let is_rebuild = self.purpose(attempt.job.run).rebuild_origin().is_some();
-        if is_rebuild || self.restricting_influences(attempt).any(|one| scope.is_spoiled_by(one)) {
+        // A worker of release 0.4 asks for the usual volumes, and could not start the job if they were refused.
+        let is_isolated = self.isolates_shadow(&run.event)
+            && self
+                .nodes()
+                .get(&node)
+                .is_some_and(|node| Release::from_version(&node.version).has(Capability::StrictShadows));
+        if is_rebuild
+            || is_isolated
+            || self.restricting_influences(attempt).any(|one| scope.is_spoiled_by(one))
+        {
             return VolumeSet::OF_JOB;
         }
         VolumeSet { scope, generation: self.volume_generation(id, node, scope) }

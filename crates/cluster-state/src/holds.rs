@@ -126,7 +126,18 @@ impl ClusterState {
         // A trial has groups of its own, so that it neither cancels nor delays a real run.
         let is_trial = record.is_some_and(|run| run.event.is_trial());
         let name = if is_trial { format!("trial {run} {name}") } else { name };
-        (record.and_then(|run| run.repo).unwrap_or(RepoId(0)), name.into())
+        let id: GroupId = (record.and_then(|run| run.repo).unwrap_or(RepoId(0)), name.into());
+        // A run in shadow that has joined a real group under release 0.4 must also leave that one.
+        let has_joined = |group: &domain::ConcurrencyGroup| {
+            group.holder.run == run || group.waiting.iter().any(|member| member.run == run)
+        };
+        if record.is_some_and(|run| self.isolates_shadow(&run.event))
+            && !self.groups.get(&id).is_some_and(has_joined)
+        {
+            // The names of real groups are in lower case, so none has this prefix.
+            return (id.0, format!("Shadow {}", id.1).into());
+        }
+        id
     }
 
     /// Returns whether another run or job holds this run's concurrency group.

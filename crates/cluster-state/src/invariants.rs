@@ -50,6 +50,7 @@ pub fn check_state(state: &ClusterState) -> Check {
     jobs::concurrency_members_are_unfinished(state)?;
     jobs::waiting_jobs_are_held(state)?;
     jobs::risky_repeats_have_an_approval(state)?;
+    jobs::shadows_queue_no_deployments(state)?;
     jobs::reused_jobs_need_only_reused_jobs(state)?;
     tables::notifications_belong_to_rules(state)?;
     queue::tally_matches_recount(state)?;

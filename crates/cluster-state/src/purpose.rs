@@ -1,6 +1,6 @@
 //! Finds out why a run exists. Ask here rather than reading the tables that record it.
 
-use domain::{RerunOptions, RunId, RunPurpose};
+use domain::{Capability, Event, RerunOptions, RunId, RunPurpose};
 
 use crate::{ClusterState, JobView};
 
@@ -19,6 +19,12 @@ impl JobView {
         } else {
             RunPurpose::Build
         }
+    }
+
+    /// Returns whether the event's runs are in shadow, and so share no caches, volumes or concurrency groups with real runs.
+    #[must_use]
+    pub fn isolates_shadow(&self, event: &Event) -> bool {
+        event.shadow().is_some() && self.release().has(Capability::StrictShadows)
     }
 
     /// Returns the default options for a run that is no rerun.

@@ -195,12 +195,16 @@ capabilities! {
         NamedRefInfluences,
         /// Workers may stay behind the agreed release.
         OlderWorkers,
+        /// Runs record whether their repository is private, so that its jobs need permissions to read.
+        ReadPermissions,
         /// Jobs learn the versions of their secrets, and take nothing that was built with others.
         SecretVersions,
         /// Statements can be deleted.
         StatementDeletion,
         /// Every new default depends on the edition. Earlier releases gave some to all repositories.
         StrictEditions,
+        /// Runs in shadow skip what is behind a deployment, start followers, and share nothing with real runs.
+        StrictShadows,
         /// Nodes report their background tasks, and obstacles that only health shows.
         TaskReports,
     }

@@ -152,6 +152,7 @@ new_defaults! {
     ForgeAddress: "forge_address", V0_5, ByEdition;
     RunnerNames: "runner_names", V0_5, ByEdition;
     HiddenMirror: "hidden_mirror", V0_5, ByEdition;
+    ReadsNeedPermissions: "reads_need_permissions", V0_5, ByEdition;
     CommittedActions: "committed_actions", V0_5, ByEdition;
     OneMemoryLimit: "one_memory_limit", V0_5, ByEdition;
     DeploymentTools: "deployment_tools", V0_5, ByEdition;

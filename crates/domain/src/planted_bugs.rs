@@ -13,6 +13,12 @@ pub enum Rule {
     Influences,
     /// A pool takes no job that is more trusted than its machines.
     MachineTrust,
+    /// A run in shadow skips the jobs behind a deployment.
+    ShadowSkipsDependents,
+    /// A run in shadow does not count for its ref.
+    ShadowCountsForNothing,
+    /// The end of a run in shadow starts the workflows that follow it.
+    ShadowFollowers,
     /// A blob stays while a kept backup names it.
     KeptBackups,
     /// Only lasting pressure shortens history.

@@ -4,6 +4,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::planted_bugs::{Rule, is_lifted};
 use crate::{
     AllowListError, Event, EventKind, NewDefault, PullRequest, Repo, RepoName, Shadow, SinceFormat,
     VolumeScope, branches, limits, names,
@@ -157,6 +158,8 @@ pub struct VerifiedFacts {
     pub has_committed_actions: SinceFormat<5, bool>,
     /// Whether it had [`crate::NewDefault::TokenAliases`] then.
     pub has_token_aliases: SinceFormat<5, bool>,
+    /// True unless the repository was known to be public then, here or in its forge.
+    pub is_private: SinceFormat<5, bool>,
 }
 
 impl VerifiedFacts {
@@ -174,6 +177,7 @@ impl VerifiedFacts {
             workflow_commit: Default::default(),
             has_committed_actions: Default::default(),
             has_token_aliases: Default::default(),
+            is_private: Default::default(),
             shadow: None.into(),
         }
     }
@@ -263,11 +267,24 @@ impl Event {
         self.kind.builds_pull_request() || self.kind == EventKind::PullRequestTarget || self.from_fork
     }
 
-    /// Returns whether the event's runs count towards the status of its ref. Trials do not. Nor do pull
-    /// requests and outside events, so that outsiders cannot change a badge.
+    /// Returns whether the results of the event's runs say something about its commit. Those of trials and of runs in
+    /// shadow do not.
+    #[must_use]
+    pub fn is_real(&self) -> bool {
+        !self.is_trial() && (self.shadow().is_none() || is_lifted(Rule::ShadowCountsForNothing))
+    }
+
+    /// Returns whether the event's jobs may see a run of the event `other`, and take its artifacts.
+    #[must_use]
+    pub fn may_read_run(&self, other: &Self) -> bool {
+        other.shadow().is_none() || self.shadow().is_some()
+    }
+
+    /// Returns whether the event's runs count towards the status of its ref. Pull requests and outside events
+    /// do not, so that outsiders cannot change a badge.
     #[must_use]
     pub fn counts_for_ref(&self) -> bool {
-        !self.concerns_pull_request() && !self.is_trial() && self.trust() != TrustLevel::OutsideEvent
+        !self.concerns_pull_request() && self.is_real() && self.trust() != TrustLevel::OutsideEvent
     }
 
     /// Such runs have the default branch's ref, but may use the files of any branch.

@@ -62,6 +62,7 @@ fn describe(state: &ClusterState, id: AttemptId, materials: &Materials) -> Optio
         trust: state.attempt_trust(id)?.as_str().to_owned(),
         influences: influences.iter().map(ToString::to_string).collect(),
         trial: run.event.is_trial(),
+        shadow: run.event.shadow().is_some(),
         shell_opened: state.was_any_job_entered(first_run),
         dependencies_omitted: materials.is_incomplete,
         rebuild_of: rebuilt.as_ref().map(ToString::to_string),

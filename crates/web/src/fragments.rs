@@ -147,6 +147,7 @@ pub(super) fn cause(queries: &Queries, run: &Run) -> String {
         None if run.event.is_trial() => ("trial".to_owned(), run.event.sender.as_str()),
         None => (run.event.kind.as_str().replace('_', " "), run.event.sender.as_str()),
     };
+    let what = if run.event.shadow().is_some() { format!("{what} in shadow") } else { what };
     if who.is_empty() { what } else { format!("{what} by {}", shorten(queries.sender_name(who), 40)) }
 }
 

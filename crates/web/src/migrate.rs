@@ -164,7 +164,7 @@ fn describe(view: &MigrationView, is_done: bool) -> Markup {
 
 fn comparison(view: &MigrationView) -> Markup {
     let rows = html! { @for one in &view.comparison { tr { td { (one.path) } @for cell in one.cells() { td { (cell) } } } } };
-    let columns = ["Workflow", "Runs", "Same verdict", "Time here", "Time in the forge"];
+    let columns = ["Workflow", "Runs", "Same verdict", "Time here", "Time in the forge", "Not compared"];
     html! {
         (table(&format!("Runs of {} in shadow", view.repo), &columns, "No commit has a finished run both here and in the forge yet.", rows))
         @for one in view.comparison.iter().flat_map(|workflow| &workflow.differences) {

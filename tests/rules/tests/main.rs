@@ -31,6 +31,7 @@ mod runner_images;
 mod scheduling;
 mod sessions;
 mod settings;
+mod shadows;
 mod shells;
 mod simulation;
 mod snapshots;

@@ -154,6 +154,9 @@ fn describe(default: NewDefault) -> &'static str {
         NewDefault::DisabledIsNotRemoved => {
             "the API names a repository that it has disabled in `disabled`, not in `removed`"
         }
+        NewDefault::ReadsNeedPermissions => {
+            "in a private repository, a job's permissions also limit its checkout and its reads of runs and artifacts"
+        }
         NewDefault::HiddenMirror => "git in a job finds only the commits that its checkout has fetched",
         NewDefault::CommittedActions => "all files of an action named with $/ come from the commit",
         NewDefault::RunnerNames => "each job has a runner.name of its own, which begins with its node's name",

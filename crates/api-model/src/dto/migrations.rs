@@ -101,8 +101,11 @@ pub struct MissingSecretView {
 pub struct ComparedWorkflowView {
     /// Path of its file.
     pub path: String,
-    /// Number of pairs of runs.
+    /// Number of pairs of runs that were compared.
     pub runs: u64,
+    /// Number of further pairs, which prove nothing because jobs were skipped here.
+    #[serde(default)]
+    pub not_compared: u64,
     /// The pairs whose verdicts differ, newest first.
     pub differences: Vec<DifferenceView>,
     /// Median time of the runs that succeeded in both, here; null if there are none.
@@ -112,12 +115,18 @@ pub struct ComparedWorkflowView {
 }
 
 impl ComparedWorkflowView {
-    /// Returns the cells of a table's row after the path: runs, equal verdicts, and the two times.
+    /// Returns the cells of a table's row after the path: runs, equal verdicts, the two times, and runs not compared.
     #[must_use]
-    pub fn cells(&self) -> [String; 4] {
+    pub fn cells(&self) -> [String; 5] {
         let time = |millis: Option<u64>| millis.map_or_else(|| "-".to_owned(), common::duration::format);
         let same = self.runs.saturating_sub(self.differences.len() as u64);
-        [self.runs.to_string(), same.to_string(), time(self.millis), time(self.forge_millis)]
+        [
+            self.runs.to_string(),
+            same.to_string(),
+            time(self.millis),
+            time(self.forge_millis),
+            self.not_compared.to_string(),
+        ]
     }
 }
 

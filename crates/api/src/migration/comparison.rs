@@ -26,10 +26,11 @@ pub(crate) fn compare(in_shadow: &RunList, of_forge: &[ForgeRun]) -> Vec<Compare
             continue;
         };
         if paired.insert(key) && conclusions.0 != "cancelled" && conclusions.1 != "cancelled" {
-            by_path.entry(&run.path).or_default().push(Pair { id, run, other, conclusions });
+            let is_partial = in_shadow.queries.has_uncompared_jobs(id);
+            by_path.entry(&run.path).or_default().push(Pair { id, run, other, conclusions, is_partial });
         }
     }
-    by_path.into_iter().map(|(path, pairs)| summarize(path, &pairs)).collect()
+    by_path.into_iter().map(|(path, pairs)| summarize(path, pairs)).collect()
 }
 
 struct Pair<'a> {
@@ -38,16 +39,32 @@ struct Pair<'a> {
     other: &'a ForgeRun,
     /// Here, and in the forge.
     conclusions: (&'a str, &'a str),
+    /// Whether jobs were skipped only here.
+    is_partial: bool,
 }
 
-fn summarize(path: &str, pairs: &[Pair<'_>]) -> ComparedWorkflowView {
+impl Pair<'_> {
+    /// A partial run can show a difference or a failure, but not that the whole workflow passes.
+    fn is_comparable(&self) -> bool {
+        match self.conclusions {
+            ("skipped", in_forge) => !self.is_partial && in_forge != "success",
+            (here, in_forge) => !(self.is_partial && is_green(here) && is_green(in_forge)),
+        }
+    }
+}
+
+fn is_green(conclusion: &str) -> bool {
+    matches!(conclusion, "success" | "skipped" | "neutral")
+}
+
+fn summarize(path: &str, all: Vec<Pair<'_>>) -> ComparedWorkflowView {
+    let (pairs, not_compared): (Vec<_>, Vec<_>) = all.into_iter().partition(Pair::is_comparable);
     let median = |time: fn(&Pair<'_>) -> u64| {
         let mut all =
             Vec::from_iter(pairs.iter().filter(|pair| pair.conclusions == ("success", "success")).map(time));
         all.sort_unstable();
         all.get(all.len() / 2).copied()
     };
-    let is_green = |conclusion| matches!(conclusion, "success" | "skipped" | "neutral");
     let different = pairs.iter().filter(|pair| is_green(pair.conclusions.0) != is_green(pair.conclusions.1));
     let describe = |pair: &Pair<'_>| DifferenceView {
         run: pair.id.to_string(),
@@ -59,6 +76,7 @@ fn summarize(path: &str, pairs: &[Pair<'_>]) -> ComparedWorkflowView {
     ComparedWorkflowView {
         path: path.to_owned(),
         runs: pairs.len() as u64,
+        not_compared: not_compared.len() as u64,
         differences: different.map(describe).collect(),
         millis: median(|pair| pair.run.finished_at.millis_since(pair.run.created_at)),
         forge_millis: median(|pair| pair.other.millis),

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
+use cluster_state::{MissingPermission, ReadPermission};
 use common::error::with_context;
 use containers::Lease;
 use domain::{Artifact, AttemptId, DockerAccess, Event, Fence, Influence, Repo, RepoId, Resources};
@@ -44,6 +45,8 @@ pub(crate) struct StepContext {
     pub(crate) is_builder: bool,
     /// Whether `github.token` is replaced while the job runs.
     pub(crate) renews_token: bool,
+    /// All values that `github.token` has had.
+    pub(crate) job_tokens: Vec<String>,
     /// The value of `HOME` among the container's variables from the workflow.
     pub(crate) container_home: Option<String>,
     pub(crate) docker: Option<DockerAccess>,
@@ -64,6 +67,17 @@ pub(crate) struct StepContext {
 }
 
 impl StepContext {
+    /// Fails if the job lacks the permission. In older editions, it only warns.
+    pub(crate) async fn require(&self, permission: ReadPermission) -> Result<(), MissingPermission> {
+        let missing = self.node.replica.view().missing_permission(self.attempt.job, permission);
+        match missing {
+            Some(missing) if missing.is_enforced => return Err(missing),
+            Some(missing) => self.output.warn(&missing.warning()).await,
+            None => {}
+        }
+        Ok(())
+    }
+
     /// Records what the step is about to give the job, and says in its log what follows from that.
     pub(crate) async fn add_influences(&self, influences: Vec<Influence>) -> io::Result<()> {
         let known = self.node.replica.view().influences_on(self.attempt).len();

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use cluster_state::ReadPermission;
 use domain::{BuiltinAction, Material, MaterialKind, Resource, RunId};
 use replication::JobSource;
 use storage::artifacts::catalog::{self, ListedArtifact};
@@ -89,6 +90,7 @@ async fn other_run(ctx: &StepContext, inputs: &ActionInputs) -> Result<Option<Ru
     } else if !may_read_all && ctx.event.cause.is_none() {
         return Err(DownloadError::OtherRunForFork);
     }
+    ctx.require(ReadPermission::Actions).await?;
     if may_read_all {
         ctx.node.peer.include_run(ctx.attempt, inputs.get("run-id").to_owned()).await?;
     }
@@ -103,7 +105,8 @@ async fn other_run(ctx: &StepContext, inputs: &ActionInputs) -> Result<Option<Ru
     let run = ctx.event.cause.filter(is_cause);
     let run = run.or_else(|| state.find_run(named.parse().ok()?).filter(|_| may_read_all));
     let repo = ctx.repo.as_ref().map(|(id, _)| *id);
-    let run = run.filter(|run| repo.is_some() && state.runs().get(run).is_some_and(|run| run.repo == repo));
+    let is_readable = |run: &domain::Run| run.repo == repo && ctx.event.may_read_run(&run.event);
+    let run = run.filter(|run| repo.is_some() && state.runs().get(run).is_some_and(is_readable));
     run.map(Some).ok_or_else(|| DownloadError::NoRun(named.to_owned()))
 }
 

@@ -2,6 +2,7 @@
 
 use std::io;
 
+use cluster_state::MissingPermission;
 use domain::{EventKind, Outcome};
 use replication::IndexError;
 use storage::{artifacts, caches};
@@ -49,6 +50,8 @@ pub(crate) struct InvalidInput {
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CheckoutError {
+    #[error(transparent)]
+    Permission(#[from] MissingPermission),
     #[error(transparent)]
     Input(#[from] InvalidInput),
     #[error("there is no repository to check out: this run belongs to none")]
@@ -165,6 +168,8 @@ pub(crate) enum UploadStepError {
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DownloadError {
+    #[error(transparent)]
+    Permission(#[from] MissingPermission),
     #[error(transparent)]
     Input(#[from] InvalidInput),
     #[error("{input}: {source}")]

@@ -6,6 +6,7 @@ use std::net::{SocketAddr, UdpSocket};
 use std::path::Path;
 use std::time::Duration;
 
+use cluster_state::ReadPermission;
 use containers::Reachable;
 use domain::{AttemptId, JobSpec, NewDefault, RunId};
 use egress::{Route, Trust};
@@ -85,6 +86,23 @@ pub(super) async fn settle(
         "GITHUB_API_URL leads through the node, because {why}; containers of `docker run` cannot reach it, and gh \
          sends it only GH_ENTERPRISE_TOKEN"
     )))
+}
+
+/// Returns a line for the log of a job that seems to ask about runs, but lacks the permission.
+pub(super) async fn permission_notice(
+    node: &NodeServices,
+    attempt: AttemptId,
+    root: &Path,
+) -> io::Result<Option<String>> {
+    let missing = {
+        let state = node.replica.view();
+        forge_api_url(&state, attempt.job.run)
+            .and_then(|_| state.missing_permission(attempt.job, ReadPermission::Actions))
+    };
+    // Where the permission is enforced, the refusal itself gives the reason.
+    let Some(missing) = missing.filter(|missing| !missing.is_enforced) else { return Ok(None) };
+    let asks = reads_runs(node, attempt, root).await?;
+    Ok(asks.then(|| format!("warning: this job may ask about runs, but {}", missing.warning())))
 }
 
 async fn reads_runs(node: &NodeServices, attempt: AttemptId, root: &Path) -> io::Result<bool> {

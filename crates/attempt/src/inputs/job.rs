@@ -289,6 +289,7 @@ impl JobInputs {
         }
         let why = match run.event.is_trial() {
             _ if is_rebuild => "this run is a rebuild",
+            _ if state.isolates_shadow(&run.event) => "this run is in shadow",
             _ if state.foreign_influence(own_attempt).is_some() => "this job is less trusted than its run",
             true => "this run is a trial",
             false => "this run's trust level is too low",
@@ -376,6 +377,12 @@ impl JobInputs {
     /// Returns whether `github.token` has a value.
     pub(crate) fn has_forge_token(&self) -> bool {
         self.secrets.contains_key(contexts::TOKEN)
+    }
+
+    /// Returns all values that `github.token` has had.
+    pub(crate) fn job_tokens(&self) -> Vec<String> {
+        let renewed = self.forge_tokens.iter().flat_map(|tokens| tokens.texts().map(str::to_owned));
+        renewed.chain(self.secrets.get(contexts::TOKEN).cloned()).collect()
     }
 
     /// Returns the token for the cache and artifact services. Empty if the job has none.

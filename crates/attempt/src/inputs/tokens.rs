@@ -44,6 +44,7 @@ pub(crate) async fn obtain(node: &NodeServices, attempt: AttemptId, root: &Path)
     let renewed = if matches!(forge, Some(Ok(_))) { ForgeTokens::read(root).await? } else { None };
     if let Some(access) = &mut toolkit {
         notices.extend(api_route::settle(node, attempt, root, access).await?);
+        notices.extend(api_route::permission_notice(node, attempt, root).await?);
     }
     Ok(Tokens { forge, renewed, notices, toolkit, secrets })
 }

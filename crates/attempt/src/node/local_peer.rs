@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use cluster_state::{ClusterState, JobView};
+use cluster_state::{ClusterState, JobView, ReadPermission};
 use containers::kernel::OBSTACLE_ATTRIBUTE;
 use domain::settings::CACHES_REPOSITORY_MIB;
 use domain::{AttemptId, Capability, Event, Fence, JobId, JobState, RepoId, Resource};
@@ -164,7 +164,14 @@ impl PeerServices for LocalPeer {
                 state = self.storage.overlay(vec![query], clock::now()).await?.complete()?.state;
             }
             let pages_url = self.connector.as_ref().map(Connector::base_url).unwrap_or_default();
-            Ok(run_api::answer(&state, reader, &request, &pages_url))
+            let answer = run_api::answer(&state, reader, &request, &pages_url);
+            // The forge checks the requests that are passed on.
+            Ok(match state.refused_read(attempt.job, ReadPermission::Actions) {
+                Some(missing) if answer != RunAnswer::PassOn => {
+                    RunAnswer::Refused { why: missing.to_string() }
+                }
+                _ => answer,
+            })
         })
     }
 

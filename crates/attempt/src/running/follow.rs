@@ -340,6 +340,7 @@ fn start_node_step(running: &RunningAttempt, mut order: StepOrder, state: &mut F
             event: Arc::clone(&inputs.event),
             is_builder: inputs.is_builder,
             renews_token: inputs.forge_tokens.is_some(),
+            job_tokens: inputs.job_tokens(),
             container_home: inputs.env.get("HOME").filter(|home| !home.is_empty()).cloned(),
             docker: inputs.containers.docker.clone(),
             visible_mirror: inputs.visible_mirror(),

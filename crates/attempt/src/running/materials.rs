@@ -30,9 +30,9 @@ pub(super) async fn collect(running: &RunningAttempt) -> Materials {
     materials
 }
 
-/// Returns the id for a rebuild, if the job asks for one. Nobody relies on the artifacts of forks and trials.
+/// Returns the id for a rebuild, if the job asks for one. Nobody relies on the artifacts of forks, trials and runs in shadow.
 pub(super) fn rebuild_id(RunningAttempt { inputs, .. }: &RunningAttempt) -> Option<RunId> {
-    let is_trusted = inputs.event.trust() > TrustLevel::Fork && !inputs.event.is_trial();
+    let is_trusted = inputs.event.trust() > TrustLevel::Fork && inputs.event.is_real();
     let is_wanted = *inputs.spec.reproduce && is_trusted && !inputs.is_builder && !inputs.is_rebuild;
     is_wanted.then(|| RunId::from_parts(clock::now(), rand::random()))
 }

@@ -31,6 +31,8 @@ impl Stamp {
         let began = state.attempts().get(&attempt).map_or(state.now(), |attempt| attempt.placed_at);
         // What an identity token opens usually depends on the ref.
         let identity = if has_identity { run.event.git_ref.as_str() } else { "" };
+        // A run in shadow has no identity, and real runs must not get the tools that it has installed.
+        let identity = if state.isolates_shadow(&run.event) { "shadow" } else { identity };
         Self::new(period_start(repo.created_at, began, lifetime), secrets, identity)
     }
 

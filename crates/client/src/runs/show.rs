@@ -133,6 +133,7 @@ fn print_details(run: &RunView, addr: &str) -> Result<(), Failure> {
         ),
         ("event", joined(&[("", &run.event), (" of ", &run.git_ref), (" by ", &run.sender)])),
         ("trial", if run.trial { "of a working tree" } else { "" }.to_owned()),
+        ("shadow", if run.shadow { "counts only for the comparison with the forge" } else { "" }.to_owned()),
         ("pull request", run.pull_request.as_ref().map(format_pull_request).unwrap_or_default()),
         ("inputs", lines(run.inputs.iter().map(|(name, value)| format!("{name}={value}")))),
         ("trust", run.trust.as_deref().unwrap_or_default().replace('_', " ")),

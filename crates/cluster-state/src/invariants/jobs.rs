@@ -214,6 +214,15 @@ pub(super) fn risky_repeats_have_an_approval(state: &ClusterState) -> Check {
     }
 }
 
+/// H-3: no job with an environment is queued in a run in shadow.
+pub(super) fn shadows_queue_no_deployments(state: &ClusterState) -> Check {
+    let deploys = |id: &JobId| state.jobs.get(id).is_some_and(|job| job.environment.is_some());
+    match state.queue.iter().map(|(key, ())| key.job).find(|id| deploys(id) && state.is_in_shadow(id.run)) {
+        Some(id) => violation("H-3", format!("job {id} has an environment, and is queued in shadow")),
+        None => Ok(()),
+    }
+}
+
 /// a reused job is finished, and the jobs that it needs and its members are reused, too.
 pub(super) fn reused_jobs_need_only_reused_jobs(state: &ClusterState) -> Check {
     for (id, _) in state.reused.iter() {

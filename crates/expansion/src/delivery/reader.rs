@@ -105,6 +105,7 @@ impl DeliveryReader<'_> {
                 workflow_commit,
                 has_committed_actions,
                 has_token_aliases: repo.edition().has(domain::NewDefault::TokenAliases).into(),
+                is_private: trust::is_private(state, delivery.repo, &event).into(),
                 ..verified
             }))
             .into();

@@ -2,7 +2,9 @@
 
 use cluster_state::ClusterState;
 use common::text::shorten;
-use domain::{Capability, Event, EventKind, PullRequest, Repo, TrustLevel, TrustSettings, VerifiedFacts};
+use domain::{
+    Capability, Event, EventKind, PullRequest, Repo, RepoId, TrustLevel, TrustSettings, VerifiedFacts,
+};
 use git::{Error, Mirrors, Source};
 use workflow::contexts;
 use workflow::expression::Value;
@@ -53,8 +55,19 @@ pub(super) async fn verify(
         workflow_commit: Default::default(),
         has_committed_actions: Default::default(),
         has_token_aliases: Default::default(),
+        is_private: Default::default(),
         shadow: Default::default(),
     })
+}
+
+/// Computes [`VerifiedFacts::is_private`]. Without a connection, only the webhook says what the forge shows.
+pub(super) fn is_private(state: &ClusterState, repo: RepoId, event: &Event) -> bool {
+    let status = state.repo_status(repo);
+    let is_public_in_forge = || match status.link {
+        Some(link) => link.is_public,
+        None => contexts::text_at(&contexts::payload(event), &["repository", "private"]) == "false",
+    };
+    state.release.has(Capability::ReadPermissions) && !status.is_public && !is_public_in_forge()
 }
 
 fn sender_id(event: &Event) -> String {

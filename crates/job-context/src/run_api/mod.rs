@@ -213,9 +213,10 @@ impl<'a> Reader<'a> {
     fn all_runs(&self) -> impl Iterator<Item = (RunId, &'a Run)> {
         let (state, event) = (self.objects.state, &self.own.event);
         let all = state.runs_of([self.objects.id], Bound::Unbounded).take(MAX_SEARCHED_RUNS);
-        all.filter(move |(id, _)| {
+        all.filter(move |(id, run)| {
             let is_near = *id == self.reader || event.cause == Some(*id);
-            is_near || event.may_use(Resource::OtherArtifacts) && state.purpose(*id).starts_workflows()
+            let may_read = event.may_use(Resource::OtherArtifacts) && event.may_read_run(&run.event);
+            is_near || may_read && state.purpose(*id).starts_workflows()
         })
     }
 

@@ -125,6 +125,7 @@ pub(crate) fn superseded_by(state: &ClusterState, id: RunId) -> Option<RunId> {
     let is_same = |other: &Run| {
         let group = other.concurrency.as_deref().map(|other| other.group.to_lowercase());
         group == Some(of.group.to_lowercase())
+            && state.isolates_shadow(&other.event) == state.isolates_shadow(&run.event)
             && (other.repo, &other.path, &other.event.git_ref) == (run.repo, &run.path, &run.event.git_ref)
     };
     // Search from the newest run back to the time of the delivery. Run ids come from different nodes'

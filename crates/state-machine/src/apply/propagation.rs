@@ -26,6 +26,9 @@ fn next_unsettled(state: &ClusterState, run: RunId, mut indices: Range<u16>) -> 
 impl ApplyContext<'_> {
     /// Handles a job whose needs have all finished: admits it, skips it, or hands it to the leader to decide.
     pub(super) fn start_or_skip(&mut self, id: JobId) {
+        if self.skip_behind_deployment_in_shadow(id) {
+            return;
+        }
         let Some(job) = self.state.jobs.get(&id) else { return };
         if job.form == JobForm::Undecided {
             self.move_job(id, JobState::Deciding);
@@ -131,6 +134,7 @@ impl ApplyContext<'_> {
             self.queue_run_status(id, Some(outcome));
             self.trigger_workflow_runs(id, Some(outcome));
         }
+        self.start_followers_in_shadow(id, outcome);
         self.state.possible_repeats.remove(&id);
         if let Some(of) = &run.concurrency {
             self.leave_group(GroupMember { run: id, job: None }, of);

@@ -2,8 +2,10 @@
 
 use std::sync::Arc;
 
+use domain::planted_bugs::{Rule, is_lifted};
 use domain::{
-    Delivery, JobId, JobState, Outcome, Reply, RepoId, Right, Shadow, Subject, VerifiedFacts, not_found,
+    Capability, Condition, Delivery, JobId, JobState, Outcome, Reply, RepoId, Right, RunId, RunPurpose,
+    Shadow, Subject, VerifiedFacts, not_found,
 };
 use serde::{Deserialize, Serialize};
 
@@ -54,14 +56,39 @@ impl ApplyContext<'_> {
     pub(super) fn skip_deployment_in_shadow(&mut self, id: JobId) -> bool {
         let deploys =
             self.state.jobs.get(&id).is_some_and(|job| job.environment.is_some() && job.outcome().is_none());
-        let is_skipped =
-            deploys && self.state.runs.get(&id.run).is_some_and(|run| run.event.shadow().is_some());
+        let is_skipped = deploys && self.state.is_in_shadow(id.run);
         if is_skipped {
-            self.state
-                .reasons
-                .insert(id, truncate_reason("a run in shadow skips the jobs that have an environment"));
-            self.move_job(id, JobState::Finished(Outcome::Skipped));
+            self.skip_in_shadow(id, "a run in shadow skips the jobs that have an environment");
         }
         is_skipped
+    }
+
+    /// Skips a job that comes after a skipped deployment, even if its `if` holds. It could otherwise publish what no
+    /// reviewer has seen. Returns whether it did.
+    pub(super) fn skip_behind_deployment_in_shadow(&mut self, id: JobId) -> bool {
+        let is_skipped = self.has(Capability::StrictShadows)
+            && self.state.is_behind_skipped_deployment(id)
+            // A job whose `if` is never true keeps that as its reason.
+            && self.state.jobs.get(&id).is_some_and(|job| job.condition != Condition::Never)
+            && !is_lifted(Rule::ShadowSkipsDependents);
+        if is_skipped {
+            self.skip_in_shadow(id, "a run in shadow skips the jobs that come after a skipped deployment");
+        }
+        is_skipped
+    }
+
+    /// Starts the workflows that follow the end of a run in shadow. `with_shadow` puts them in shadow too.
+    pub(super) fn start_followers_in_shadow(&mut self, id: RunId, outcome: Outcome) {
+        if self.has(Capability::StrictShadows)
+            && self.state.purpose(id) == RunPurpose::Shadow
+            && !is_lifted(Rule::ShadowFollowers)
+        {
+            self.trigger_workflow_runs(id, Some(outcome));
+        }
+    }
+
+    fn skip_in_shadow(&mut self, id: JobId, reason: &str) {
+        self.state.reasons.insert(id, truncate_reason(reason));
+        self.move_job(id, JobState::Finished(Outcome::Skipped));
     }
 }

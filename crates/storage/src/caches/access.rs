@@ -67,24 +67,27 @@ impl CacheAccess {
             Some(verified) => &verified.default_ref,
             None => state.triggers().get(&repo).map_or("", |triggers| &triggers.git_ref),
         };
+        // A run in shadow lacks secrets and skips jobs, so a real run must not build on what it has saved.
+        let prefix = if state.isolates_shadow(event) { "shadow/" } else { "" };
+        let scope_of = |git_ref: &str| format!("{prefix}{git_ref}");
         // A job takes files only from runs that could have had its secrets. Once a pull request is merged, its jobs have
         // the secrets of its base, which its earlier commits never had.
         let is_merged = event.builds_merged_pull_request();
         let scopes = [if is_merged { "" } else { own_scope }, &event.base_ref, default_ref].into_iter();
-        let scopes = scopes.filter(|scope| mode.restores() && !scope.is_empty()).map(str::to_owned).collect();
+        let scopes = scopes.filter(|scope| mode.restores() && !scope.is_empty()).map(scope_of).collect();
         // Less trusted runs save under a protected ref too, for the runs of their own kind.
         let is_into_protected = is_merged && event.privilege() == TrustLevel::ProtectedRef;
         let protected_scopes =
             [(default_ref, default_ref != own_scope), (&event.base_ref, is_into_protected)];
         let protected_scopes =
             protected_scopes.into_iter().filter(|(_, applies)| *applies && level == TrustLevel::Branch);
-        let protected_scopes = protected_scopes.map(|(scope, _)| scope.to_owned()).collect();
+        let protected_scopes = protected_scopes.map(|(scope, _)| scope_of(scope)).collect();
         let stored_level = state.release().has(Capability::TrustLevels).then_some(level);
         Self {
             repo,
             level,
             stored_level,
-            own_scope: own_scope.to_owned(),
+            own_scope: scope_of(own_scope),
             scopes,
             protected_scopes,
             save,
@@ -275,6 +278,7 @@ mod tests {
             workflow_commit: Default::default(),
             has_committed_actions: Default::default(),
             has_token_aliases: Default::default(),
+            is_private: Default::default(),
             shadow: Default::default(),
         };
         Event { verified: Some(verified.into()).into(), ..event }

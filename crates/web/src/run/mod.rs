@@ -161,7 +161,7 @@ impl RunPage<'_> {
             @if let Some(error) = &view.error { div.notice.failed { div { h2 { "This workflow cannot run" } pre { (error) } } } }
             (self.newer_run_notice())
             @if view.trial { p.notice.running { "This is a trial of a working tree. It sends no statuses and saves no caches." } }
-            @if view.shadow { p.notice.running { "This run is in shadow. It sends no statuses and skips deployments." } }
+            @if view.shadow { p.notice.running { "This run is in shadow. It skips deployments, and counts only for the comparison with the forge." } }
             @if view.needs_approval {
                 @let is_chain = queries.run(self.id).is_some_and(|run| run.event.ends_long_chain());
                 p.notice.held { (if is_chain { "Runs seem to start each other, so this one needs approval." } else { "This run comes from a fork and needs approval." }) (self.run_button("approve", "Approve")) }

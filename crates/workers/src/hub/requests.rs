@@ -157,13 +157,16 @@ fn include_run(
     let own = state
         .runs
         .get(&attempt.job.run)
-        .filter(|run| run.event.may_use(Resource::OtherArtifacts))
-        .and_then(|run| run.repo);
+        .filter(|run| run.event.may_use(Resource::OtherArtifacts) && run.repo.is_some())
+        .filter(|_| state.refused_read(attempt.job, cluster_state::ReadPermission::Actions).is_none());
+    let is_readable = |other: &domain::Run| {
+        own.is_some_and(|own| own.repo == other.repo && own.event.may_read_run(&other.event))
+    };
     let run = run
         .parse()
         .ok()
         .and_then(|key| state.find_run(key))
-        .filter(|run| own.is_some() && state.repo_of(*run) == own);
+        .filter(|run| state.runs.get(run).is_some_and(is_readable));
     let mut runs = worker.other_runs.lock();
     runs.retain(|(by, _)| own_fence(state, worker.id, *by).is_ok());
     if runs.len() >= MAX_OTHER_RUNS {

@@ -90,6 +90,10 @@ impl Runs<'_> {
 }
 
 impl RunQueries {
+    pub(crate) fn has_uncompared_jobs(&self, run: RunId) -> bool {
+        self.state.has_uncompared_jobs(run)
+    }
+
     /// For charts of the last day, whose runs stay in memory unless `queue.memory_seconds` is less. Oldest first.
     pub fn jobs_in_memory(&self) -> impl Iterator<Item = (&JobId, &Job)> {
         self.state.jobs.iter().filter(|(id, _)| self.can_see_run(id.run))

@@ -1,0 +1,109 @@
+//! Runs in shadow: what they skip, what follows them, and what they leave alone.
+
+use domain::{
+    Concurrency, Condition, JobForm, JobState, NewJob, NewRun, Outcome, Release, RunId, RunPurpose, Shadow,
+    Triggers, WorkflowRunTrigger,
+};
+use state_machine::{RaiseRelease, SetShadow};
+
+use crate::support::{Cluster, NODE, REPO, job, node_facts, push_to_main, run};
+
+const SKIPPED: JobState = JobState::Finished(Outcome::Skipped);
+const MOVE: SetShadow = SetShadow { repo: REPO, shadow: None };
+
+fn before_upgrade() -> Cluster {
+    let mut cluster = Cluster::of_fourth_release();
+    cluster.done(SetShadow { repo: REPO, shadow: Some(Shadow { has_secrets: true }) });
+    cluster
+}
+
+fn upgraded(mut cluster: Cluster) -> Cluster {
+    cluster.register(node_facts(NODE.0, "0.5.0"));
+    cluster.done(RaiseRelease { to: Release::FIFTH });
+    cluster
+}
+
+fn deployment() -> NewJob {
+    NewJob { environment: Some("production".to_owned()), ..NewJob::named("deploy") }
+}
+
+fn always_after(need: u16, key: &str) -> NewJob {
+    NewJob { needs: vec![need], condition: Condition::Always, ..NewJob::named(key) }
+}
+
+fn grouped(id: u128) -> NewRun {
+    let concurrency = Concurrency { group: "main".into(), cancel_in_progress: true, queue_all: false };
+    NewRun { concurrency: Some(concurrency), ..run(id, vec![NewJob::named("a")]) }
+}
+
+#[test]
+fn jobs_behind_a_called_deployment_are_skipped_whatever_their_condition() {
+    let old = [JobState::Queued, JobState::Waiting(1), JobState::Deciding];
+    for (mut cluster, expected) in [(upgraded(before_upgrade()), [SKIPPED; 3]), (before_upgrade(), old)] {
+        let jobs = vec![
+            NewJob { form: JobForm::Group { fail_fast: false, max_parallel: 0 }, ..NewJob::named("stage") },
+            NewJob { group: Some(0), ..NewJob::named("build") },
+            NewJob { group: Some(0), needs: vec![1], ..deployment() },
+            NewJob { needs: vec![0], ..NewJob::named("publish") },
+            always_after(3, "announce"),
+            NewJob { form: JobForm::Undecided, ..always_after(0, "computed") },
+        ];
+        cluster.push(vec![run(1, jobs)]);
+        cluster.finish(job(1, 1), Outcome::Succeeded);
+        assert_eq!(cluster.states(1)[3..], expected);
+        assert!(cluster.state.has_uncompared_jobs(RunId(1)));
+    }
+}
+
+#[test]
+fn deployment_that_its_condition_skips_holds_nothing_back() {
+    let mut cluster = upgraded(before_upgrade());
+    let never = NewJob { condition: Condition::Never, ..deployment() };
+    cluster.push(vec![run(1, vec![never, always_after(0, "report")])]);
+    assert_eq!(cluster.states(1), [SKIPPED, JobState::Queued]);
+    assert!(!cluster.state.has_uncompared_jobs(RunId(1)));
+}
+
+#[test]
+fn follower_stays_in_shadow_and_is_skipped_only_if_it_awaits_a_deployment() {
+    for (deploys, completed, expected) in
+        [(false, true, JobState::Queued), (true, true, SKIPPED), (true, false, JobState::Queued)]
+    {
+        let mut cluster = upgraded(before_upgrade());
+        let follow = WorkflowRunTrigger {
+            path: "f".into(),
+            workflows: vec!["ci".into()],
+            requested: !completed,
+            completed,
+        };
+        let triggers = Triggers { follows: [follow].into(), ..Triggers::default() };
+        let jobs = std::iter::once(NewJob::named("build")).chain(deploys.then(deployment)).collect();
+        cluster.event(push_to_main(), vec![run(1000, jobs)], Some(triggers));
+        cluster.done(MOVE);
+        cluster.finish(job(1000, 0), Outcome::Succeeded);
+        let delivery = *cluster.state.pending_deliveries.iter().next().expect("a follower waits").0;
+        cluster.expand(delivery, vec![run(2000, vec![NewJob::named("publish")])], None);
+        assert_eq!(cluster.state.purpose(RunId(2000)), RunPurpose::Shadow);
+        assert_eq!(cluster.states(2000), [expected], "deploys: {deploys}, completed: {completed}");
+    }
+}
+
+#[test]
+fn concurrency_group_keeps_shadows_and_real_runs_apart() {
+    let mut cluster = upgraded(before_upgrade());
+    cluster.push(vec![grouped(1)]);
+    cluster.push(vec![grouped(2)]);
+    assert_eq!(cluster.outcome(1), Some(Outcome::Cancelled));
+    cluster.done(MOVE);
+    cluster.push(vec![grouped(3)]);
+    assert_eq!([cluster.states(2), cluster.states(3)], [[JobState::Queued]; 2]);
+}
+
+#[test]
+fn shadow_leaves_the_group_that_it_joined_before_the_upgrade() {
+    let mut cluster = before_upgrade();
+    cluster.push(vec![grouped(1)]);
+    let mut cluster = upgraded(cluster);
+    cluster.finish(job(1, 0), Outcome::Succeeded);
+    assert!(cluster.state.groups.is_empty());
+}
