@@ -44,6 +44,7 @@ readonly PARTS=(
     "helm           the Helm chart"
     "aws            the provider for EC2"
     "gitea          pull requests in Gitea"
+    "one-status     a Gitea that requires only the status of the whole commit"
     "company        the guide with a default Gitea, also behind a proxy"
     "github         500 repositories on the mock of GitHub, whose calls must fit GitHub's description"
     "api-clients    gh, octokit, PyGithub and go-github at GITHUB_API_URL"
@@ -131,7 +132,7 @@ run_part() {
     docker | podman) run_on_engine "$1" ;;
     runner-image) scripts/dev/test-runner-image.sh all ;;
     systemd) scripts/dev/test-systemd.sh apparmor selinux ;;
-    hosts | helm | gitea | github | vault | teams | setups | systems | clients) "scripts/dev/test-$1.sh" ;;
+    hosts | helm | gitea | one-status | github | vault | teams | setups | systems | clients) "scripts/dev/test-$1.sh" ;;
     company) scripts/dev/test-company.sh lan && scripts/dev/test-company.sh proxy ;;
     api-clients) run_without_time_limit 'package(node) and test(/^api_clients::/)' ;;
     aws) scripts/dev/test-aws-provider.sh ;;

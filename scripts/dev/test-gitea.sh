@@ -10,47 +10,12 @@
 set -euo pipefail
 
 ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
-readonly ROOT PROGRAM=test-gitea SECRET=a-secret-for-webhooks
+readonly ROOT PROGRAM=test-gitea
 readonly REQUIRED='troupe / CI / test (pull_request)'
 # shellcheck source=scripts/lib/common.sh
 source "$ROOT/scripts/lib/common.sh"
-# shellcheck source=scripts/lib/gitea.sh
-source "$ROOT/scripts/lib/gitea.sh"
-
-create_repository() {
-    api POST user/repos '{"name": "app"}' >/dev/null
-    api POST users/team/tokens '{"name": "troupe", "scopes": ["write:repository"]}' | jq -r .sha1 >token
-    api POST repos/team/app/hooks "$(jq -n --arg secret "$SECRET" '{type: "gitea", active: true, events: ["push", "pull_request", "pull_request_label"],
-        config: {url: "http://127.0.0.1:7070/v1/hooks/team/app", content_type: "json", secret: $secret}}')" >/dev/null
-}
-
-start_node() {
-    { "$TROUPE_BIN" ca init && "$TROUPE_BIN" ca issue node-1; } >/dev/null
-    head -c 32 /dev/urandom | base64 >secrets.key
-    printf '%s\n' 'node.labels = ["self-hosted"]' 'runner.executor = "fake"' 'secrets.key_file = "secrets.key"' >node.toml
-    "$TROUPE_BIN" node --config node.toml >node.log 2>&1 &
-    wait_for "the node" test -s data/admin-token
-    TROUPE_TOKEN=$(cat data/admin-token)
-    export TROUPE_TOKEN
-    wait_for "the repository" "$TROUPE_BIN" repo add team/app "$FORGE/team/app.git" --secret "$SECRET" --build-merge true \
-        --job-statuses true --status-api "$FORGE/api/v1" --status-forge gitea --status-token-file token
-}
-
-# Commits the working copy to a branch, and pushes it. Arguments: BRANCH
-push() {
-    git -C app add --all
-    git -C app -c user.name=test -c user.email=test@example.com commit --quiet --message "Change $1"
-    git -C app push --quiet "http://$LOGIN@${FORGE#http://}/team/app.git" "HEAD:refs/heads/$1"
-}
-
-# Whether the status of the working copy's commit has this state. Arguments: CONTEXT STATE
-has_status() {
-    api GET "repos/team/app/commits/$(git -C app rev-parse HEAD)/status" |
-        jq --exit-status --arg context "$1" --arg state "$2" 'any(.statuses[]?; .context == $context and .status == $state)'
-}
-
-merge() { api POST repos/team/app/pulls/1/merge '{"Do": "merge"}'; }
-is_merge_refused() { [[ $(merge) == *'required status'* ]]; }
+# shellcheck source=scripts/lib/gitea-repository.sh
+source "$ROOT/scripts/lib/gitea-repository.sh"
 
 # Whether this many runs of the copy have succeeded, and the required status is red. Arguments: COUNT
 has_previews() {
@@ -62,7 +27,7 @@ has_previews() {
 # Arguments: COUNT WHAT
 still_refuses_merge() {
     wait_for "a green run after $2" has_previews "$1"
-    is_merge_refused || die "the pull request could be merged after $2"
+    is_merge_refused 1 || die "the pull request could be merged after $2"
 }
 
 check_other_runs() {
@@ -107,7 +72,7 @@ check() {
     push topic
     api POST repos/team/app/pulls '{"title": "Test the file", "head": "topic", "base": "main"}' >/dev/null
     wait_for "a red status" has_status "$REQUIRED" failure
-    wait_for "Gitea to refuse the merge" is_merge_refused
+    wait_for "Gitea to refuse the merge" is_merge_refused 1
     say "a pull request that passes alone and breaks when merged is red, and cannot be merged"
 
     check_other_runs
@@ -116,7 +81,7 @@ check() {
     push topic
     wait_for "a green status" has_status "$REQUIRED" success
     wait_for "a red run" has_status 'troupe / CI (pull_request)' failure
-    wait_for "the merge" merge
+    wait_for "the merge" merge 1
     say "it can be merged when the required job is green, although another job is red"
 }
 
