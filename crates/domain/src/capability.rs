@@ -199,12 +199,16 @@ capabilities! {
         RefHistory,
         /// Each workflow has a verdict on each branch and tag, which outlives its runs.
         RefVerdicts,
+        /// Runs record whether their repository is private, so that its jobs need permissions to read.
+        ReadPermissions,
         /// Jobs learn the versions of their secrets, and take nothing that was built with others.
         SecretVersions,
         /// Statements can be deleted.
         StatementDeletion,
         /// Every new default depends on the edition. Earlier releases gave some to all repositories.
         StrictEditions,
+        /// Runs in shadow skip what is behind a deployment, start followers, and share nothing with real runs.
+        StrictShadows,
         /// Nodes report their background tasks, and obstacles that only health shows.
         TaskReports,
         /// A commit's verdict outlives its runs and has a status of its own, and a run can fail before its end.

@@ -35,6 +35,7 @@ mod runner_images;
 mod scheduling;
 mod sessions;
 mod settings;
+mod shadows;
 mod shells;
 mod simulation;
 mod snapshots;

@@ -164,7 +164,7 @@ impl RunPage<'_> {
             (self.newer_run_notice())
             @if view.failing { p.notice.failed { "A job has failed, so this run can no longer succeed." } }
             @if view.trial { p.notice.running { "This is a trial of a working tree. It sends no statuses and saves no caches." } }
-            @if view.shadow { p.notice.running { "This run is in shadow. It sends no statuses and skips deployments." } }
+            @if view.shadow { p.notice.running { "This run is in shadow. It skips deployments, and counts only for the comparison with the forge." } }
             @if view.needs_approval {
                 @let is_chain = queries.run(self.id).is_some_and(|run| run.event.ends_long_chain());
                 @let is_tag = queries.run(self.id).is_some_and(|run| run.event.is_among_many_tags());
