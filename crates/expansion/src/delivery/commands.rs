@@ -3,7 +3,10 @@
 use std::sync::Arc;
 
 use cluster_state::ClusterState;
-use domain::{Capability, Coverage, Delivery, DeliveryId, Event, ExpansionSummary, Fence, MoveFinding, NewRun, Release, RepoId, Timestamp};
+use domain::{
+    Capability, Coverage, Delivery, DeliveryId, Event, ExpansionSummary, Fence, MoveFinding, NewRun, Release,
+    RepoId, Timestamp,
+};
 use state_machine::Command;
 
 use super::failure::{self, ExpansionError, FailureAction};
@@ -16,7 +19,8 @@ pub(super) async fn expansion_command(
     state: &Arc<ClusterState>,
     repo: RepoId,
 ) -> Result<Command, ExpansionError> {
-    let ExpansionInputs { event, workflows, triggers, is_late } = read.as_ref().map_err(ExpansionError::clone)?;
+    let ExpansionInputs { event, workflows, triggers, is_late } =
+        read.as_ref().map_err(ExpansionError::clone)?;
     let CreatedRuns { mut runs, reason, uses_run_numbers, summary } =
         workflows.create_runs(state, repo).await?;
     runs.iter_mut().for_each(|run| state.estimate_paths(repo, run));

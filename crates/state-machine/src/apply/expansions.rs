@@ -95,7 +95,7 @@ impl ApplyCommand for ExpandDelivery {
             |triggers: &Triggers| triggers.events.is_some() || !triggers.workflows.is_empty();
         if *self.finding != domain::MoveFinding::Unread {
             Capability::RefHistory.release()
-} else         if self.summary.is_some() {
+        } else if self.summary.is_some() {
             Capability::Verdicts.release()
         } else if self.verified.as_ref().is_some_and(|facts| {
             *facts.has_conflict || !facts.sender_id.is_empty() || *facts.chain_length > 0

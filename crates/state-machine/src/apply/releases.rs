@@ -42,7 +42,7 @@ impl ApplyCommand for RaiseRelease {
                 }
                 if !from.has(Capability::RefHistory) && self.to.has(Capability::RefHistory) {
                     start_ref_histories(state);
-}
+                }
                 if !from.has(Capability::RefVerdicts) && self.to.has(Capability::RefVerdicts) {
                     start_ref_verdicts(state);
                 }
