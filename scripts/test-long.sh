@@ -37,6 +37,7 @@ readonly PARTS=(
     "setups         fresh and reused set-ups of real package managers"
     "shortcuts      histories with all shortcuts and with none"
     "releases       the scenarios of releases 0.1 to 0.3, with their binaries and with this one"
+    "failure-kinds  100 pull requests with pytest, flaky tests, broken bases and real faults"
     "ledger         twenty simulated years of faults and restores"
     "soak           2,000 Docker jobs with cancels, restarts and SeaweedFS, in which only history may grow"
     "hosts          the package on three hosts"
@@ -57,7 +58,7 @@ run_without_time_limit() { cargo nextest run --workspace --profile long --no-cap
 
 run_on_worker() {
     TROUPE_TEST_WORKER=1 scripts/test.sh --ignore-default-filter -E 'package(node) and (
-        test(/^(artifacts|bad_sources|caches|cli_artifacts|cli_logs|failures|identity|pinned_actions|provenance|rebuilds|run_api)::/)
+        test(/^(artifacts|bad_sources|caches|cli_artifacts|cli_logs|failures|failure_kinds|identity|pinned_actions|provenance|rebuilds|run_api)::/)
         or test(/^(secrets|shells|test_results|toolkit|trials|trust|docker_rebuilds|docker_setup|docker_shells)::/))'
 }
 
@@ -106,6 +107,13 @@ compare_releases() {
         scripts/dev/compare-releases/compare.py "${CARGO_TARGET_DIR:-target}/debug/troupe" 0.1 0.2 0.3
 }
 
+# A subshell, so that a failed installation ends only this part.
+replay_pull_requests() (
+    install_python_packages pytest scripts/bench/again/pytest-requirements.txt &&
+        scripts/test.sh --no-tests=pass -E 'none()' &&
+        "$VENV/bin/python" scripts/bench/again/failure_kinds.py "${CARGO_TARGET_DIR:-target}/debug/troupe"
+)
+
 # scripts/test.sh builds the binary and the image, and starts Docker.
 run_soak() {
     local target=${CARGO_TARGET_DIR:-target}
@@ -120,6 +128,7 @@ run_part() {
     shortcuts) compare_shortcuts ;;
     releases) compare_releases ;;
     ledger) TROUPE_LEDGER_SEEDS=10 cargo nextest run --workspace --profile long -E 'package(ledger)' ;;
+    failure-kinds) replay_pull_requests ;;
     soak) run_soak ;;
     agent) run_through_agent ;;
     kills) TROUPE_CRASH_KILLS=$KILLS run_without_time_limit 'package(crash) and test(/^killed::/)' ;;

@@ -179,7 +179,8 @@ def started(binary: Path, directory: Path, image: str, settings: dict[str, str] 
     """)
     (directory / "secrets.key").write_text(run("openssl", "rand", "-hex", "32"))
     with ExitStack() as stack:
-        stack.callback(remove_leftovers, node)
+        if (settings or {}).get("TROUPE_RUNNER__EXECUTOR") != "fake":
+            stack.callback(remove_leftovers, node)
         log = stack.enter_context((directory / "node.log").open("w"))
         stack.enter_context(serving(directory / "git", PORT + 3))
         words: list[str | Path] = [binary, "node", "--config", directory / "config.toml"]
