@@ -134,6 +134,7 @@ impl History {
             workflow_commit: Default::default(),
             has_committed_actions: Default::default(),
             has_token_aliases: Default::default(),
+            base_commit: Default::default(),
             shadow: Default::default(),
         }))
         .into();

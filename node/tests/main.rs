@@ -52,6 +52,7 @@ mod docker_usage;
 mod doors;
 mod editions;
 mod events;
+mod failure_kinds;
 mod failures;
 mod forge_deployments;
 mod github_connection;

@@ -9,7 +9,7 @@ use serde::Serialize;
 use super::target::Target;
 use super::{Client, Failure, output, run_view, table};
 use api_model::Code;
-use api_model::dto::{FailedTestView, FailureView, JobView, LineView, RunView};
+use api_model::dto::{FailedTestView, FailureKindView, FailureView, JobView, LineView, RunView};
 use api_model::operations::failures::GetFailure;
 use api_model::operations::run_list::ListRuns;
 use common::text::count;
@@ -48,8 +48,11 @@ pub fn select(mut jobs: Vec<(JobId, &JobView)>) -> Vec<(JobId, &JobView)> {
     jobs
 }
 
-/// Prints the first failures of a finished run. They go to stderr, because programs read the lines of stdout.
+/// Prints the retries and first failures of a finished run. They go to stderr, because programs read the lines of stdout.
 pub async fn explain(client: &Client, id: RunId, run: &RunView) {
+    for retry in run.jobs.iter().filter_map(JobView::describe_flaky_retry) {
+        output::notice(&table::one_line(&retry));
+    }
     if run.outcome.as_deref().is_none_or(|outcome| matches!(outcome, "succeeded" | "cancelled")) {
         return;
     }
@@ -108,6 +111,9 @@ impl<'a> FailedJob<'a> {
             }
         }
         let (outcome, reason) = (job.outcome.as_deref(), job.reason.as_deref());
+        if outcome == Some("lost") {
+            failure.kind.get_or_insert_with(FailureKindView::for_lost_attempt);
+        }
         Ok(Self { job: &job.id, key: &job.key, attempt: job.attempts, outcome, reason, failure })
     }
 
@@ -125,6 +131,7 @@ impl<'a> FailedJob<'a> {
         let mut script = script.iter().flat_map(|script| script.lines());
         lines.extend(script.by_ref().take(SCRIPT_LINES).map(|line| format!("$ {line}")));
         lines.extend(script.next().map(|_| "$ ...".to_owned()));
+        lines.extend(self.failure.kind.iter().map(|kind| format!("  ({})", kind.description)));
         let is_shown_by_test = |test: &FailedTestView| test.log_line.is_none() || test.log_line == *log_line;
         if !*tests_are_earlier {
             lines.extend(self.test_lines("failed", TESTS_WITH_OUTPUT));

@@ -174,6 +174,9 @@ pub struct AddArgs {
     /// Start jobs from a snapshot of their set-up; an unpinned package may then be a day old.
     #[arg(long, value_name = "true|false")]
     reuse_setup: Option<bool>,
+    /// Retry a job once if all its failed tests are known to be flaky.
+    #[arg(long, value_name = "true|false")]
+    retry_flaky: Option<bool>,
     /// Build each pull request as merged into its base, rather than its head.
     #[arg(long, value_name = "true|false")]
     build_merge: Option<bool>,
@@ -217,6 +220,7 @@ impl AddArgs {
             shares_actions: self.share_actions,
             public_badges: self.public_badges,
             reuse_setup: self.reuse_setup,
+            retry_flaky: self.retry_flaky,
             builds_merge: self.build_merge,
             shares_status_names: self.share_status_names,
             job_statuses: self.job_statuses,
@@ -406,6 +410,7 @@ fn show(repo: &RepoView) -> Result<(), Failure> {
         ("public", repo.public),
         ("public badges", repo.public_badges),
         ("reuse set-up", repo.reuse_setup),
+        ("retry flaky", repo.retry_flaky),
         ("docker", repo.docker),
         ("shells", !repo.shells_off),
         ("trials", !repo.trials_off),

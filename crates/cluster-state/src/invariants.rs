@@ -1,6 +1,7 @@
 //! The invariants of the replicated state, numbered as in docs/internals/invariants.md. Unit tests, the
 //! simulation and the chaos tests check them.
 
+mod flaky_tests;
 mod jobs;
 mod nodes;
 mod queue;
@@ -43,6 +44,8 @@ pub fn check_state(state: &ClusterState) -> Check {
     nodes::nothing_is_held_by_a_lost_node(state)?;
     nodes::drain_records_are_consistent(state)?;
     tables::tables_agree(state)?;
+    flaky_tests::flakes_are_bounded(state)?;
+    flaky_tests::retried_jobs_are_repeatable(state)?;
     tables::records_have_their_owner(state)?;
     nodes::member_names_are_unique(state)?;
     jobs::paused_runs_queue_no_jobs(state)?;

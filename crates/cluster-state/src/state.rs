@@ -284,6 +284,8 @@ macro_rules! tables {
             deleted_statements: DeletedStatement(::domain::StatementScope => ::domain::LogIndex) of Cluster,
             /// The cluster's last release before 0.5, if that was newer than its edition. Switching the cluster removes it.
             recorded_kept_release: RecordedKeptRelease(() => ::domain::Release) of Cluster,
+            /// The last flakes of each test, oldest first, by the hash of its name. [`domain::Flake`] has the limits.
+            flaky_tests: FlakyTest((::domain::RepoId, u64) => ::std::vec::Vec<::domain::Flake>) of Repo,
         }
     };
 }

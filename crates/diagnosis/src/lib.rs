@@ -9,6 +9,7 @@ mod comparison;
 mod details;
 mod differences;
 mod evidence;
+mod failure_kind;
 pub mod junit;
 mod keywords;
 mod lacks;
@@ -20,6 +21,7 @@ mod verdict;
 
 pub use comparison::{Comparison, UsualOutput};
 pub use differences::Difference;
+pub use failure_kind::{BaseFailure, BaseOutcome, FailureEvidence, FailureKind, MissingEvidence};
 pub use junit::{ReportError, TestCase, TestStatus, read_junit};
 pub use keywords::{Level, guess_level};
 pub use lacks::{Lack, find_lack};

@@ -191,6 +191,8 @@ capabilities! {
         CommitFeatures,
         /// A peer whose disk is too small gives up copies.
         DiskRelief,
+        /// Runs record their base commit, the state records flaky tests, and a repository can have them retried.
+        FailureKinds,
         /// A ref that a workflow checks out by name is an influence of its own kind.
         NamedRefInfluences,
         /// Workers may stay behind the agreed release.

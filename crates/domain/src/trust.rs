@@ -157,6 +157,8 @@ pub struct VerifiedFacts {
     pub has_committed_actions: SinceFormat<5, bool>,
     /// Whether it had [`crate::NewDefault::TokenAliases`] then.
     pub has_token_aliases: SinceFormat<5, bool>,
+    /// Where the commit has left its base branch. Empty on that branch, and for a merge. Read it with [`Event::base_commit`].
+    pub base_commit: SinceFormat<5, String>,
 }
 
 impl VerifiedFacts {
@@ -174,6 +176,7 @@ impl VerifiedFacts {
             workflow_commit: Default::default(),
             has_committed_actions: Default::default(),
             has_token_aliases: Default::default(),
+            base_commit: Default::default(),
             shadow: None.into(),
         }
     }

@@ -10,6 +10,7 @@ use std::time::{Duration, SystemTime};
 
 mod access_error;
 mod actions;
+mod branch_point;
 mod changes;
 mod checkout;
 mod clone_url;

@@ -155,7 +155,11 @@ fn describe<'a>(
         }
         C::PutRepo(put) => {
             let rootless = put.rootless_docker.map(|who| format!(" rootless_docker={}", who.as_str()));
-            ("repo.put", format!("{} docker={}{}", put.clone_url, *put.docker, rootless.unwrap_or_default()))
+            let retries = if *put.retries_flaky { " retry_flaky=true" } else { "" };
+            (
+                "repo.put",
+                format!("{} docker={}{}{retries}", put.clone_url, *put.docker, rootless.unwrap_or_default()),
+            )
         }
         C::SwitchEdition(switch) => {
             let repos = switch.repos.iter().filter_map(|id| state.repos.get(id));

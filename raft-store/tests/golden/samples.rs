@@ -183,6 +183,7 @@ fn first_commands() -> Result<Vec<Command>> {
             reuses_setup: false.into(),
             rootless_docker: None.into(),
             poll_seconds: Default::default(),
+            retries_flaky: Default::default(),
         }),
         Command::from(state_machine::RemoveRepo { id: RepoId(1) }),
         Command::from(state_machine::CreateToken {

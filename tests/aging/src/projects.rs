@@ -84,6 +84,7 @@ impl Payloads {
             workflow_commit: Default::default(),
             has_committed_actions: Default::default(),
             has_token_aliases: Default::default(),
+            base_commit: Default::default(),
             shadow: None.into(),
         };
         Ok(Event { from_fork: false, verified: Some(Arc::new(verified)).into(), ..event })

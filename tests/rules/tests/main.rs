@@ -6,6 +6,7 @@ mod deliveries;
 mod doors;
 mod drain;
 mod editions;
+mod flaky_tests;
 mod grants;
 mod graph;
 mod holds;

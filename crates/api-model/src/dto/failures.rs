@@ -5,6 +5,8 @@ use domain::TestFailure;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::failure_kinds::FailureKindView;
+
 /// Why an attempt has failed. All fields are empty if it has not.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FailureView {
@@ -14,6 +16,9 @@ pub struct FailureView {
     pub step_name: Option<String>,
     /// Its script as the workflow file has it; null for an action.
     pub script: Option<String>,
+    /// Where the failure comes from; missing if failed tests explain it, because each of them has its own kind.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kind: Option<FailureKindView>,
     /// The first 100 tests that its test reports list as failed, or else its output. Those that also fail on the base
     /// branch come last.
     pub tests: Vec<FailedTestView>,
@@ -54,6 +59,9 @@ pub struct FailedTestView {
     pub flaky: bool,
     /// How the test last ended on the base branch; null if that is unknown.
     pub base: Option<BaseResultView>,
+    /// Where the failure comes from; missing for an ad hoc job.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kind: Option<FailureKindView>,
 }
 
 /// How a test last ended on the target branch of a pull request, or else on the default branch.
@@ -77,6 +85,15 @@ impl FailedTestView {
     /// Returns a few words for people on whether the failure is new; `None` if that is unknown.
     #[must_use]
     pub fn describe_history(&self) -> Option<String> {
+        if let Some(kind) = &self.kind {
+            // Without a result of the base commit, the branch's last result is the best hint.
+            let last = self.base.as_ref().filter(|_| kind.missing.is_some()).map(|base| {
+                let ended = if base.failing_since.is_some() { "failed" } else { "did not fail" };
+                format!("; it {ended} in the last run of {}", base.branch)
+            });
+            return Some(format!("{}{}", kind.description, last.unwrap_or_default()));
+        }
+        // A node of release 0.4 sends no kind.
         if self.flaky {
             return Some("flaky: it has also passed on this commit".to_owned());
         }

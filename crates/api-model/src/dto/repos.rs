@@ -65,6 +65,9 @@ pub struct PutRepo {
     /// True if jobs start from a snapshot of their set-up, which may be a day old. Default for a new repository: false.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reuse_setup: Option<bool>,
+    /// True to retry a job once if all its failed tests are known to be flaky. Default: false.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retry_flaky: Option<bool>,
     /// True to build the merge of a pull request with its base; false to build its head commit. Default for a
     /// new repository: true.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -234,6 +237,9 @@ pub struct RepoView {
     /// True if jobs start from a snapshot of their set-up.
     #[serde(default)]
     pub reuse_setup: bool,
+    /// True if a job is retried once if all its failed tests are known to be flaky.
+    #[serde(default)]
+    pub retry_flaky: bool,
     /// True if a pull request is built as merged into its base.
     #[serde(default)]
     pub builds_merge: bool,
@@ -337,6 +343,7 @@ impl RepoView {
             shares_actions: *repo.shares_actions,
             public_badges: *repo.public_badges,
             reuse_setup: *repo.reuses_setup,
+            retry_flaky: *repo.retries_flaky,
             builds_merge: repo.checks.builds_merge,
             shares_status_names: repo.checks.shares_status_names,
             job_statuses: repo.checks.has_job_statuses,

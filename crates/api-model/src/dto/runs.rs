@@ -414,12 +414,25 @@ pub struct JobView {
     /// How the tests of its last attempt have ended; missing if that is unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tests: Option<TestCounts>,
+    /// Number of the attempt that was retried because only flaky tests had failed; missing if none was.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub flaky_attempt: Option<u16>,
     /// The parts of the time from the job's last queueing to its end, in order; only in a single finished run.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub time: Vec<TimePart>,
 }
 
 impl JobView {
+    /// Returns a sentence for people if the job was retried for flaky tests.
+    #[must_use]
+    pub fn describe_flaky_retry(&self) -> Option<String> {
+        let attempt = self.flaky_attempt?;
+        Some(format!(
+            "job {} was retried, because only known flaky tests failed in attempt {attempt}",
+            self.key
+        ))
+    }
+
     #[must_use]
     pub fn from_state(state: &ClusterState, waits: &WaitExplainer<'_>, id: JobId, job: &Job) -> Self {
         let key = |index| state.jobs.get(&JobId { index, ..id }).map(|other| other.key.to_string());
@@ -469,6 +482,7 @@ impl JobView {
             setup: SetupView::from_state(state, id, job),
             build_cache: BuildCacheView::from_state(state, id, job),
             used: state.attempts.get(&job.attempt_id(id)).and_then(super::ResourceUseView::of_attempt),
+            flaky_attempt: state.flaky_attempt(id, job),
             tests: state
                 .attempts
                 .get(&job.attempt_id(id))

@@ -51,7 +51,7 @@ impl TestCounts {
 /// The flakiest and slowest tests of a repository, and the times of its workflows.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RepoTestsView {
-    /// Number of runs that this is based on: the last 500, without trials and the runs of outsiders.
+    /// Number of runs that this is based on: the last 500, without trials, shadow runs and the runs of outsiders.
     pub runs: u32,
     /// Up to 20 tests that both passed and failed on one commit, the most frequent first.
     pub flaky: Vec<FlakyTestView>,

@@ -10,7 +10,7 @@ use domain::{Outcome, StepSpec};
 use storage::logs::Section;
 
 use super::outlined::LogWithOutline;
-use crate::test_results::{self, FailedTestList};
+use crate::test_results::{self, FailedTestList, JobFailure};
 
 /// The node with the earlier log may be down.
 const COMPARISON_TIMEOUT: Duration = Duration::from_secs(1);
@@ -99,7 +99,8 @@ impl LogWithOutline<'_> {
             Some(section) => self.storage.failed_tests(self.stored_as, &self.outline, section).await?,
             None => FailedTests::default(),
         };
-        let mut list = test_results::failed_tests(self.api, self.queries, self.id, in_log).await;
+        let failure = self.failed_outcome().map(|outcome| JobFailure { outcome, step: self.failed_step() });
+        let mut list = test_results::failed_tests(self.api, self.queries, self.id, in_log, failure).await;
         let directory =
             self.failed_step().filter(|_| !list.are_earlier).map(|step| self.working_directory(step));
         for test in &mut list.tests {

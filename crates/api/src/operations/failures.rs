@@ -32,6 +32,7 @@ async fn explain(log: &LogWithOutline<'_>) -> io::Result<FailureView> {
         step_name: step.and_then(|step| log.step_name(step)).map(str::to_owned),
         script: step.and_then(|step| log.script(step)).map(str::to_owned),
         tests: list.tests,
+        kind: list.job_kind,
         has_more_tests: list.has_more,
         tests_are_earlier: list.are_earlier,
         log_line: cause.map(|cause| cause.anchor()),

@@ -28,6 +28,7 @@ pub(super) struct CheckedRegistration {
     pub(super) shares_actions: bool,
     pub(super) public_badges: bool,
     pub(super) reuses_setup: bool,
+    pub(super) retries_flaky: bool,
     pub(super) poll_seconds: u32,
     pub(super) checks: CheckSettings,
     pub(super) trust: TrustSettings,
@@ -126,6 +127,7 @@ pub(super) fn merge(
         shares_actions,
         public_badges,
         reuses_setup,
+        retries_flaky: input.retry_flaky.or(same_source.map(|repo| *repo.retries_flaky)).unwrap_or(false),
         poll_seconds,
         checks,
     })

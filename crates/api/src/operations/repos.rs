@@ -108,6 +108,7 @@ async fn put_repo(call: &mut Call<'_, PutRepo>) -> Result<PutRepoReply, Problem>
         shares_actions: registration.shares_actions.into(),
         public_badges: registration.public_badges.into(),
         reuses_setup: registration.reuses_setup.into(),
+        retries_flaky: registration.retries_flaky.into(),
         poll_seconds: registration.poll_seconds.into(),
         checks: registration.checks.into(),
         trust: registration.trust.into(),

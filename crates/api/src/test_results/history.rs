@@ -1,128 +1,211 @@
-//! Finds out whether a failed test is flaky, and whether it also fails on the base branch.
+//! Selects the attempts that a failed one is compared with, and reads what they say about their tests.
 
-use std::collections::BTreeSet;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use domain::{Attempt, AttemptId, JobId, Outcome, Run, RunId};
+use cluster_state::{RUNS_IN_MEMORY, TestVerdicts, TestedCode};
+use domain::{Attempt, AttemptId, Flake, Outcome, Run};
+use futures::future::join_all;
+use replication::ClusterStorage;
+use tokio::time::timeout;
 
-use super::{Verdicts, same_work};
-use crate::dto::{BaseResultView, FailedTestView};
+use super::stored::read;
 use crate::query::{RunList, RunQueries};
-use crate::services::Api;
 
 /// The failure matters more than its history, and the node with an older result may be down.
 const TIMEOUT: Duration = Duration::from_secs(1);
-/// Limits the attempts on the same commit, and the commits of the base branch.
-const MAX_COMPARED: usize = 50;
+/// Limits the attempts on the same code, the commits of the base branch, and the blobs that are read.
+pub(super) const MAX_COMPARED: usize = 50;
+/// The blobs of this many commits of the base are read before those that can only show a flake.
+const FIRST_BASE_COMMITS: usize = 10;
 
-/// Sets `flaky` and `base` of the tests that have failed in an attempt, as far as they can be found out in time.
-pub(super) async fn add(
-    api: &Api,
-    queries: &RunQueries,
-    id: AttemptId,
-    is_from_reports: bool,
-    tests: &mut [FailedTestView],
-) {
-    let Some(((run, job), attempt)) =
-        queries.run(id.job.run).zip(queries.job(id.job)).zip(queries.attempt(id))
-    else {
-        return;
-    };
-    if tests.is_empty() || run.repo.is_none() {
-        return;
+#[derive(Clone, Copy)]
+pub(super) struct JobAttempt<'a> {
+    pub(super) id: AttemptId,
+    pub(super) run: &'a Run,
+    pub(super) key: &'a str,
+    pub(super) attempt: &'a Attempt,
+}
+
+impl JobAttempt<'_> {
+    pub(super) fn has_test_result(&self) -> bool {
+        self.attempt.outcome == Some(Outcome::Succeeded)
+            || self.attempt.test_summary().is_some_and(|tests| tests.failed > 0)
     }
-    // The search has its own timeout, after which it still returns the runs in memory.
-    let first_run = queries.first_run_id(id.job.run);
-    let others = &queries.runs(api).runs_to_compare(run, first_run, base_ref(run), MAX_COMPARED).await;
-    let history =
-        History { storage: others.queries.storage(api), others, id: id.job.run, run, key: &job.key };
-    let both = async {
-        history.mark_flaky(attempt, tests).await;
-        history.compare_with_base(is_from_reports, tests).await;
-    };
-    if tokio::time::timeout(TIMEOUT, both).await.is_err() {
-        tracing::debug!(attempt = %id, "timed out reading the history of failed tests");
+
+    pub(super) fn has_retried_tests(&self) -> bool {
+        self.attempt.test_summary().is_some_and(|summary| summary.flaky > 0)
     }
 }
 
-/// Returns the ref that a pull request is to be merged into, or else the default branch.
-fn base_ref(run: &Run) -> &str {
-    let default = run.event.verified.as_ref().map_or("", |verified| &verified.default_ref);
-    if run.event.base_ref.is_empty() { default } else { &run.event.base_ref }
+/// The finished attempts on one commit of the base branch, newest first.
+pub(super) struct BaseCommit<'a> {
+    pub(super) commit: &'a str,
+    pub(super) attempts: Vec<JobAttempt<'a>>,
 }
 
-struct History<'a> {
-    storage: replication::ClusterStorage,
-    /// Runs of the same workflow.
-    others: &'a RunList,
-    id: RunId,
-    run: &'a Run,
-    /// Only the same job of the same workflow is compared, because another one may test another platform.
-    key: &'a str,
+/// Only the same job of the same workflow is compared, because another one may test another platform.
+pub(super) struct History<'a> {
+    pub(super) queries: &'a RunQueries,
+    pub(super) own: JobAttempt<'a>,
+    /// The other attempts on the same code.
+    pub(super) same_code: Vec<JobAttempt<'a>>,
+    pub(super) base_commit: Option<&'a str>,
+    /// That commit and those before it. Empty if it has no run.
+    pub(super) from_base_commit: Vec<BaseCommit<'a>>,
+    /// The commits of the base branch that were built before this run, newest first.
+    pub(super) before_run: Vec<BaseCommit<'a>>,
+    /// Groups of attempts on the same code that may show a flake.
+    repeated: Vec<Vec<JobAttempt<'a>>>,
+    pub(super) verdicts: BTreeMap<AttemptId, TestVerdicts<'a>>,
+    /// What `repeated` shows. The state has no record of the flakes that release 0.4 has run.
+    pub(super) flakes: Vec<Flake>,
 }
 
 impl<'a> History<'a> {
-    /// Returns the same job in the runs that pass the filter, newest first.
-    fn same_jobs(&self, is_wanted: impl Fn(RunId, &Run) -> bool) -> Vec<(&'a Run, JobId)> {
-        let job = |(id, run): (RunId, &'a Run)| {
-            Some((run, self.others.queries.jobs_of(id).find(|(_, job)| *job.key == *self.key)?.0))
-        };
-        self.others
-            .iter()
-            .filter(|(id, run)| is_wanted(*id, run))
-            .filter_map(job)
-            .take(MAX_COMPARED)
-            .collect()
-    }
-
-    async fn mark_flaky(&self, failed: &Attempt, tests: &mut [FailedTestView]) {
-        let jobs = self.same_jobs(|_, run| same_work(run) == same_work(self.run));
-        let attempts = jobs.into_iter().flat_map(|(_, job)| self.others.queries.attempts_of(job));
-        // An attempt that a rerun has reused keeps its fence.
-        let others =
-            Vec::from_iter(attempts.map(|(_, other)| other).filter(|other| other.fence != failed.fence));
-        for other in others {
-            let Ok(verdicts) = Verdicts::read(&self.storage, other).await else { continue };
-            for test in tests.iter_mut() {
-                test.flaky |= verdicts.has_passed(&test.name, failed);
-            }
-        }
-    }
-
-    async fn compare_with_base(&self, is_from_reports: bool, tests: &mut [FailedTestView]) {
-        let (event, base) = (&self.run.event, base_ref(self.run));
-        let branch = base.trim_start_matches("refs/heads/");
-        let is_on_base = |run: &Run| run.event.git_ref == base && run.event.counts_for_ref();
-        let is_own_commit = |run: &Run| is_on_base(self.run) && run.event.commit == event.commit;
-        // A rerun of an old commit belongs where its first run is.
-        let pushed = |id: RunId| self.others.queries.first_run_id(id);
-        let mut jobs =
-            self.same_jobs(|id, run| is_on_base(run) && !is_own_commit(run) && pushed(id) < pushed(self.id));
-        jobs.sort_by_key(|(_, job)| std::cmp::Reverse(pushed(job.run)));
-        let (mut judged, mut open) = (BTreeSet::new(), Vec::from_iter(tests.iter_mut()));
-        for (run, job) in jobs {
-            let Some((_, attempt)) = self.others.queries.attempts_of(job).last() else { continue };
-            let says_something = attempt.outcome == Some(Outcome::Succeeded)
-                || attempt.test_summary().is_some_and(|tests| tests.failed > 0);
-            // The newest run of a commit counts.
-            if !says_something || !judged.insert(&run.event.commit) {
+    /// `others` are runs of the same workflow.
+    pub(super) fn select(own: JobAttempt<'a>, others: &'a RunList) -> Self {
+        let queries = &others.queries;
+        let event = &own.run.event;
+        let code = TestedCode::from_run(own.run);
+        let is_on_base = |run: &Run| run.event.git_ref == event.compared_ref() && run.event.counts_for_ref();
+        let own_place = queries.first_run_id(own.id.job.run);
+        let mut same_code = Vec::new();
+        let mut by_code = BTreeMap::<_, Vec<_>>::new();
+        let mut on_base = Vec::new();
+        for (index, (id, run)) in others.iter().enumerate() {
+            let is_same_code = TestedCode::from_run(run) == code;
+            if index >= RUNS_IN_MEMORY && !is_same_code && !is_on_base(run) {
                 continue;
             }
-            let Ok(verdicts) = Verdicts::read(&self.storage, attempt).await else { return };
-            open.retain_mut(|test| {
-                let Some(has_failed) = verdicts.has_failed(&test.name, is_from_reports) else { return false };
-                let later = test.base.take().and_then(|base| base.failing_since);
-                let failing_since = if has_failed { Some(run.event.commit.clone()) } else { later };
-                test.base = Some(BaseResultView {
-                    branch: branch.to_owned(),
-                    failing_since,
-                    may_be_older: has_failed,
-                });
-                has_failed
-            });
-            if open.is_empty() {
-                return;
+            let job = queries.jobs_of(id).find(|(_, job)| *job.key == *own.key);
+            let all = job.into_iter().flat_map(|(job, _)| queries.attempts_of(job));
+            let finished = all.filter(|(_, attempt)| attempt.outcome.is_some());
+            let mut attempts = Vec::from_iter(finished.map(|(id, attempt)| JobAttempt {
+                id: *id,
+                run,
+                key: own.key,
+                attempt,
+            }));
+            attempts.reverse();
+            // A rerun of an old commit belongs where its first run is.
+            let place = queries.first_run_id(id);
+            for one in &attempts {
+                let is_evidence = queries.is_test_evidence(one.id);
+                if is_evidence {
+                    by_code.entry(TestedCode::from_run(run)).or_default().push(*one);
+                }
+                // The reruns of a fork or a trial say something about that run, though not about any other.
+                let is_own_rerun = place == own_place && queries.reused_from(one.id.job).is_none();
+                // A rerun has equal copies of the attempts that it reuses.
+                if is_same_code && (is_evidence || is_own_rerun) && one.attempt != own.attempt {
+                    same_code.push(*one);
+                }
+            }
+            let is_own_commit = is_on_base(own.run) && run.event.commit == event.commit;
+            if is_on_base(run) && !is_own_commit {
+                on_base.push((place, BaseCommit { commit: &run.event.commit, attempts }));
             }
         }
+        same_code.truncate(MAX_COMPARED);
+        on_base.sort_by_key(|(place, _)| Reverse(*place));
+        let before_run =
+            group_by_commit(on_base.iter().filter(|(place, _)| *place < own_place).map(|(_, run)| run));
+        // On the base branch itself, the change is all that came since the workflow last ran.
+        let base_commit = if is_on_base(own.run) {
+            before_run.first().map(|last| last.commit)
+        } else {
+            event.base_commit()
+        };
+        let from_base_commit = group_by_commit(
+            on_base.iter().map(|(_, run)| run).skip_while(|run| Some(run.commit) != base_commit),
+        );
+        Self {
+            queries,
+            own,
+            same_code,
+            base_commit,
+            from_base_commit,
+            before_run,
+            repeated: groups_that_may_show_flakes(by_code.into_values()),
+            verdicts: BTreeMap::new(),
+            flakes: Vec::new(),
+        }
     }
+
+    /// Fills in `verdicts` and `flakes`, as far as the results can be read in time.
+    pub(super) async fn read_verdicts(&mut self, storage: &ClusterStorage) {
+        let mut in_blobs = Vec::new();
+        let mut reads = Vec::new();
+        for one in self.attempts_by_importance() {
+            if let Some(verdicts) = TestVerdicts::from_record(one.attempt) {
+                self.verdicts.insert(one.id, verdicts);
+            } else if reads.len() < MAX_COMPARED {
+                in_blobs.push(one);
+                reads.push(timeout(TIMEOUT, read(storage, one.attempt)));
+            }
+        }
+        let results = join_all(reads).await;
+        for (one, results) in in_blobs.into_iter().zip(results) {
+            if let Ok(Ok(results)) = results {
+                self.verdicts.insert(one.id, TestVerdicts::from_results(one.attempt, &results));
+            }
+        }
+        self.flakes = self.find_flakes();
+    }
+
+    fn attempts_by_importance(&self) -> Vec<JobAttempt<'a>> {
+        let on_base = |commits: usize| {
+            let both = self.from_base_commit.iter().take(commits).chain(self.before_run.iter().take(commits));
+            Vec::from_iter(
+                both.filter_map(|base| base.attempts.iter().copied().find(JobAttempt::has_test_result)),
+            )
+        };
+        let mut all = [
+            on_base(FIRST_BASE_COMMITS),
+            self.same_code.clone(),
+            self.repeated.concat(),
+            on_base(MAX_COMPARED),
+        ]
+        .concat();
+        let mut seen = BTreeSet::new();
+        all.retain(|one| seen.insert(one.id));
+        all
+    }
+
+    fn find_flakes(&self) -> Vec<Flake> {
+        let mut flakes = Vec::new();
+        for group in &self.repeated {
+            let all = Vec::from_iter(group.iter().filter_map(|one| self.verdicts.get(&one.id)));
+            for one in group {
+                let tests = self.verdicts.get(&one.id).map(|own| own.flaky_among(&all)).unwrap_or_default();
+                flakes.extend(tests.into_iter().filter_map(|test| self.queries.flake_record(one.id, test)));
+            }
+        }
+        flakes
+    }
+}
+
+/// Each group has attempts on the same code. The groups with the newest attempts come first.
+pub(super) fn groups_that_may_show_flakes<'a>(
+    groups: impl Iterator<Item = Vec<JobAttempt<'a>>>,
+) -> Vec<Vec<JobAttempt<'a>>> {
+    let mut groups = Vec::from_iter(
+        groups.filter(|group| group.len() > 1 || group.iter().any(JobAttempt::has_retried_tests)),
+    );
+    groups.sort_by_key(|group| Reverse(group[0].id));
+    groups
+}
+
+fn group_by_commit<'a: 'b, 'b>(runs: impl Iterator<Item = &'b BaseCommit<'a>>) -> Vec<BaseCommit<'a>> {
+    let mut commits = Vec::<BaseCommit<'a>>::new();
+    for run in runs {
+        match commits.iter().position(|known| known.commit == run.commit) {
+            Some(index) => commits[index].attempts.extend_from_slice(&run.attempts),
+            None if commits.len() == MAX_COMPARED => break,
+            None => commits.push(BaseCommit { commit: run.commit, attempts: run.attempts.clone() }),
+        }
+    }
+    commits
 }

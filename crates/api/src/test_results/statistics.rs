@@ -4,12 +4,14 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use domain::{Attempt, Outcome, RepoId, Run, RunId, TrustLevel};
+use cluster_state::{TestVerdicts, TestedCode, test_fingerprint};
+use domain::{Outcome, RepoId, Run, RunId, TestResults, TestSummary, TrustLevel};
 use futures::future::join_all;
 use replication::ClusterStorage;
 use tokio::time::{Instant, timeout_at};
 
-use super::{Verdicts, read, same_work};
+use super::history::{JobAttempt, groups_that_may_show_flakes};
+use super::stored::read;
 use crate::dto::{FlakyTestView, RepoTestsView, SlowTestView, WorkflowTimesView};
 use crate::query::{Queries, RunSearch};
 use crate::services::Api;
@@ -23,26 +25,19 @@ const MAX_READS: usize = 50;
 /// A page waits for this, and a node with results may be down.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-#[derive(Clone, Copy)]
-struct JobAttempt<'a> {
-    id: RunId,
-    run: &'a Run,
-    key: &'a str,
-    attempt: &'a Attempt,
-}
-
 pub(crate) async fn statistics(api: &Api, queries: &Queries, repo: RepoId) -> RepoTestsView {
     let newest = queries.runs(api).search_available(&[RunSearch::in_repo(repo, SEARCHED_RUNS)]).await;
     let queries = &newest.queries;
     let storage = &queries.storage(api);
     // Outsiders must not be able to put text on the repository's page.
-    let counts = |run: &Run| run.event.trust() >= TrustLevel::Branch && !run.event.is_trial();
+    let counts = |run: &Run| run.event.trust() >= TrustLevel::Branch && run.event.is_real();
     let runs = Vec::from_iter(newest.iter().filter(|(_, run)| counts(run)));
     let mut attempts = Vec::new();
     for &(id, run) in &runs {
-        for (job, record) in queries.jobs_of(id).filter(|(job, _)| queries.reused_from(*job).is_none()) {
-            attempts.extend(queries.attempts_of(job).map(|(_, attempt)| JobAttempt {
-                id,
+        for (job, record) in queries.jobs_of(id) {
+            let counted = queries.attempts_of(job).filter(|(id, _)| queries.is_test_evidence(**id));
+            attempts.extend(counted.map(|(id, attempt)| JobAttempt {
+                id: *id,
                 run,
                 key: &record.key,
                 attempt,
@@ -69,32 +64,28 @@ async fn flaky(
 ) -> (Vec<FlakyTestView>, usize) {
     let mut on_commit = BTreeMap::<_, Vec<_>>::new();
     for one in newest_first {
-        on_commit.entry((&one.run.path, one.key, same_work(one.run))).or_default().push(*one);
+        on_commit.entry((one.key, TestedCode::from_run(one.run))).or_default().push(*one);
     }
-    let has_retried =
-        |one: &JobAttempt<'_>| one.attempt.test_summary().is_some_and(|summary| summary.flaky > 0);
-    let mut groups =
-        Vec::from_iter(on_commit.into_values().filter(|group| group.len() > 1 || has_retried(&group[0])));
-    groups.sort_by_key(|group| Reverse(group[0].id));
+    let groups = groups_that_may_show_flakes(on_commit.into_values());
     let (mut found, mut reads, mut unread) =
         (BTreeMap::<String, (JobAttempt<'_>, BTreeSet<&str>)>::new(), 0, 0);
     for group in groups {
-        let stored = group.iter().filter(|one| Verdicts::are_stored(one.attempt)).count();
+        let stored = group.iter().filter(|one| has_listed_tests(one)).count();
         reads += stored;
         if reads > MAX_READS {
             unread += stored;
             continue;
         }
-        let all =
-            join_all(group.iter().map(|one| timeout_at(deadline, Verdicts::read(storage, one.attempt))))
-                .await;
-        let all =
-            Vec::from_iter(group.iter().zip(all).filter_map(|(one, read)| Some((one, read.ok()?.ok()?))));
+        let all = join_all(group.iter().map(|one| timeout_at(deadline, read_lists(storage, one)))).await;
+        let all = Vec::from_iter(group.iter().zip(all).filter_map(|(one, read)| Some((one, read.ok()??))));
         unread += group.len() - all.len();
-        for (one, verdicts) in &all {
-            let has_passed =
-                |name: &&String| all.iter().any(|(_, other)| other.has_passed(name, one.attempt));
-            for name in verdicts.failed.iter().filter(has_passed).chain(&verdicts.flaky) {
+        let verdicts =
+            Vec::from_iter(all.iter().map(|(one, results)| TestVerdicts::from_results(one.attempt, results)));
+        let others = Vec::from_iter(&verdicts);
+        for ((one, results), own) in all.iter().zip(&verdicts) {
+            let hashes = BTreeSet::from_iter(own.flaky_among(&others).into_iter().map(|test| test.name));
+            let names = results.failed.iter().map(|test| &test.name).chain(&results.flaky);
+            for name in names.filter(|name| hashes.contains(&test_fingerprint(name, None).name)) {
                 let (_, commits) = found.entry(name.clone()).or_insert_with(|| (**one, BTreeSet::new()));
                 commits.insert(&one.run.event.commit);
             }
@@ -104,12 +95,21 @@ async fn flaky(
         name,
         commits: commits.len() as u32,
         job: last.key.to_owned(),
-        run: last.id.to_string(),
+        run: last.id.job.run.to_string(),
     };
     let mut all = Vec::from_iter(found.into_iter().map(view));
     all.sort_by_key(|test| Reverse(test.commits));
     all.truncate(MAX_LISTED);
     (all, unread)
+}
+
+fn has_listed_tests(one: &JobAttempt<'_>) -> bool {
+    one.attempt.test_summary().is_some_and(TestSummary::has_failed_or_flaky)
+}
+
+/// Reads the blob only if it lists failed or flaky tests.
+async fn read_lists(storage: &ClusterStorage, one: &JobAttempt<'_>) -> Option<TestResults> {
+    if has_listed_tests(one) { read(storage, one.attempt).await.ok() } else { Some(TestResults::default()) }
 }
 
 /// Also returns how many results could not be read.

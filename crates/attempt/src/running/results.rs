@@ -18,6 +18,7 @@ use crate::work::AttemptResult;
 pub(super) async fn store(mut running: RunningAttempt, conclusion: Conclusion) -> AttemptResult {
     let Conclusion { mut outcome, mut reason, was_oom_killed } = conclusion;
     let mut stored = Vec::new();
+    let mut has_other_trouble = was_oom_killed;
     if outcome != Outcome::Lost
         && running.has_files
         && !running.inputs.spec.artifacts.is_empty()
@@ -26,6 +27,7 @@ pub(super) async fn store(mut running: RunningAttempt, conclusion: Conclusion) -
         match store_artifacts(&mut running).await {
             Ok(artifacts) => stored = artifacts,
             Err(error) => {
+                has_other_trouble = true;
                 let (instead, why) = (error.outcome(), running.log.masked(&error.to_string()));
                 running.log.write_message(0, &why).await;
                 if outcome == Outcome::Succeeded {
@@ -43,6 +45,7 @@ pub(super) async fn store(mut running: RunningAttempt, conclusion: Conclusion) -
         has_details && running.has_files && outcome != Outcome::Lost && !running.inputs.is_builder;
     let (mut tally, warnings) =
         if has_tests { test_results::read_reports(&mut running, outcome).await } else { Default::default() };
+    has_other_trouble |= !warnings.is_empty();
     let mut warnings = Vec::from_iter(warnings.iter().map(|warning| (0, running.log.masked(warning))));
     if outcome == Outcome::Failed {
         match running.task.kill.run_until_cancelled(remedy::find_remedy(&running)).await {
@@ -72,7 +75,10 @@ pub(super) async fn store(mut running: RunningAttempt, conclusion: Conclusion) -
             tracing::warn!(attempt = %task.attempt, %error, "cannot search a log for failed tests");
         }
     }
-    if let Some((details, (summary, results))) = details.as_mut().zip(tally.finish()) {
+    let has_kinds = node.replica.view().release().has(Capability::FailureKinds);
+    let fingerprints = tally.fingerprints(&steps, has_other_trouble).filter(|_| has_kinds);
+    if let Some((details, (mut summary, results))) = details.as_mut().zip(tally.finish()) {
+        *summary.fingerprints = fingerprints;
         details.tests = Some(summary);
         match test_results::store(&node, results).await {
             Ok(file) => stored.push(file),

@@ -3,9 +3,10 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
+use cluster_state::test_fingerprint;
 use common::text::shorten;
 use diagnosis::{FailedTests, TestCase, TestStatus};
-use domain::{TestFailure, TestResults, TestSummary, Timestamp};
+use domain::{Outcome, StepResult, TestFailure, TestFingerprints, TestResults, TestSummary, Timestamp};
 
 const MAX_NAMES: usize = 1000;
 /// Further failures keep only their name.
@@ -13,6 +14,8 @@ const MAX_DETAILED: usize = 100;
 const MAX_SLOWEST: usize = 20;
 /// The first failed test's name is in the state of every node.
 const MAX_SUMMARY_CHARS: usize = 120;
+/// The time of a report is rounded up, so it can be after the end of the step that wrote it.
+const REPORT_TIME_SLACK_MS: u64 = 50;
 
 #[derive(Default)]
 pub(super) struct Tally {
@@ -23,12 +26,23 @@ pub(super) struct Tally {
     last_failure_at: Option<Timestamp>,
     /// Whether a later step has failed the job with an error of its own.
     has_other_cause: bool,
+    fingerprints: TestFingerprints,
+    /// Whether tests may have failed that are not counted.
+    is_incomplete: bool,
 }
 
 impl Tally {
     pub(super) fn add(&mut self, case: TestCase, written_at: Timestamp) {
         let TestCase { name, status, millis, message, location, details } = case;
-        let Self { summary, results, slowest, last_failure_at, .. } = self;
+        let Self { summary, results, slowest, last_failure_at, fingerprints, .. } = self;
+        let list = match status {
+            TestStatus::Failed => Some(&mut fingerprints.failed),
+            TestStatus::Flaky => Some(&mut fingerprints.flaky),
+            TestStatus::Passed | TestStatus::Skipped => None,
+        };
+        if let Some(list) = list.filter(|list| list.len() < TestFingerprints::MAX_TESTS) {
+            list.push(test_fingerprint(&name, Some(message.as_str())));
+        }
         summary.is_from_reports = true;
         let is_slow = slowest.len() < MAX_SLOWEST || slowest.peek().is_some_and(|least| least.0.0 < millis);
         if is_slow && millis > 0 {
@@ -70,11 +84,43 @@ impl Tally {
             self.has_other_cause = true;
             return;
         }
+        let failed = found.tests.iter().map(|test| test_fingerprint(&test.name, Some(test.message.as_str())));
+        let fingerprints = TestFingerprints { failed: failed.collect(), ..TestFingerprints::default() };
+        let is_incomplete = found.has_more || self.summary.failed > 0;
         let named =
             found.tests.into_iter().map(|test| TestFailure { name: test.name, ..TestFailure::default() });
         let results = TestResults { failed: named.collect(), ..TestResults::default() };
         let summary = TestSummary { failed: results.failed.len() as u32, ..TestSummary::default() };
-        *self = Self { summary, results, ..Self::default() };
+        *self = Self { summary, results, fingerprints, is_incomplete, ..Self::default() };
+    }
+
+    /// Returns None if no test has failed or was flaky. `has_other_trouble` is what the steps do not show, such as an
+    /// unreadable report.
+    pub(super) fn fingerprints(
+        &self,
+        steps: &[StepResult],
+        has_other_trouble: bool,
+    ) -> Option<Box<TestFingerprints>> {
+        let is_cut = self.summary.failed as usize > TestFingerprints::MAX_TESTS;
+        self.summary.has_failed_or_flaky().then(|| {
+            Box::new(TestFingerprints {
+                failed: if is_cut { Vec::new() } else { self.fingerprints.failed.clone() },
+                flaky: self.fingerprints.flaky.clone(),
+                are_only_cause: !is_cut && !has_other_trouble && self.explains_failed_steps(steps),
+            })
+        })
+    }
+
+    /// Returns whether only one step has failed, and the failed tests come from it.
+    fn explains_failed_steps(&self, steps: &[StepResult]) -> bool {
+        let failed =
+            Vec::from_iter(steps.iter().filter(|step| step.outcome.is_some_and(Outcome::is_failure)));
+        let [step] = failed[..] else { return false };
+        let during_step = step.started_at..=step.finished_at.plus_millis(REPORT_TIME_SLACK_MS);
+        let are_of_step =
+            !self.summary.is_from_reports || self.last_failure_at.is_some_and(|at| during_step.contains(&at));
+        let has_exited = step.outcome == Some(Outcome::Failed) && step.signal.is_none();
+        are_of_step && has_exited && !self.has_other_cause && !self.is_incomplete
     }
 
     /// Returns None if there was no test.
@@ -95,6 +141,29 @@ mod tests {
     fn case(name: &str, status: TestStatus, millis: u32) -> TestCase {
         let (message, details) = (format!("{name} is wrong"), "at a.js:1".to_owned());
         TestCase { name: name.to_owned(), status, millis, message, location: None, details }
+    }
+
+    #[test]
+    fn tests_are_the_only_cause_if_the_one_failed_step_has_reported_them_all() {
+        let step = |start: u64, outcome| StepResult {
+            exit_code: Some(1),
+            signal: None,
+            name: String::new(),
+            outcome: Some(outcome),
+            started_at: Timestamp(start),
+            finished_at: Timestamp(start + 1000),
+        };
+        let are_only_cause = |failures: usize, steps: &[StepResult]| {
+            let mut tally = Tally::default();
+            (0..failures).for_each(|_| tally.add(case("a", TestStatus::Failed, 0), Timestamp(1500)));
+            tally.fingerprints(steps, false).is_some_and(|tests| tests.are_only_cause)
+        };
+        let counts = [0, 1, 20, 21].map(|failures| are_only_cause(failures, &[step(1000, Outcome::Failed)]));
+        assert_eq!(counts, [false, true, true, false]);
+        assert!(!are_only_cause(1, &[step(1000, Outcome::Failed), step(2000, Outcome::Failed)]));
+        assert!(!are_only_cause(1, &[step(1000, Outcome::Succeeded), step(2000, Outcome::Failed)]));
+        assert!(!are_only_cause(1, &[step(0, Outcome::Failed), step(1000, Outcome::Succeeded)]));
+        assert!(!are_only_cause(1, &[step(1000, Outcome::TimedOut)]));
     }
 
     #[test]

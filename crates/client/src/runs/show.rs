@@ -153,6 +153,7 @@ fn print_details(run: &RunView, addr: &str) -> Result<(), Failure> {
         ("expected end", run.expected_end_at.map(|at| times::relative(Some(at))).unwrap_or_default()),
         ("error", run.error.clone().unwrap_or_default()),
         ("tests", lines(run.jobs.iter().filter_map(format_tests))),
+        ("retries", lines(run.jobs.iter().filter_map(|job| job.describe_flaky_retry()))),
         ("warnings", run.warnings.join("\n")),
         ("actions", lines(run.actions.iter().map(format_action))),
         ("page", format!("{addr}/runs/{}", run.id)),

@@ -47,6 +47,8 @@ pub struct Repo {
     /// The cluster's last release before 0.5, if that was newer than the edition of the cluster or of this repository.
     /// The defaults that it gave to all editions stay.
     pub kept_release: SinceFormat<5, Option<crate::Release>>,
+    /// If true, a job is retried once if all its failed tests are known to be flaky.
+    pub retries_flaky: SinceFormat<5, bool>,
 }
 
 /// Marks a repository that is built beside its forge's own CI, and its runs. They report nothing and deploy nothing.

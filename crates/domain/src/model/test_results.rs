@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Attempt, Blob};
+use crate::{Attempt, Blob, SinceFormat, TestFingerprints};
 
 /// The name under which an attempt lists the blob with its [`TestResults`]. No upload can have a name with a colon.
 pub const TEST_RESULTS: &str = ":tests";
@@ -18,9 +18,16 @@ pub struct TestSummary {
     pub flaky: u32,
     /// The name of the first failed test. Empty if none has failed, or if a later step has failed for another reason.
     pub first_failed: String,
+    /// None if no test has failed or was flaky, and before release 0.5.
+    pub fingerprints: SinceFormat<5, Option<Box<TestFingerprints>>>,
 }
 
 impl TestSummary {
+    #[must_use]
+    pub fn has_failed_or_flaky(&self) -> bool {
+        self.failed > 0 || self.flaky > 0
+    }
+
     #[must_use]
     pub fn total(&self) -> u64 {
         [self.passed, self.failed, self.skipped, self.flaky].into_iter().map(u64::from).sum()

@@ -5,6 +5,7 @@
 //! expanded, it is closed (see `failure`). The `workflow` crate turns an error in a workflow file into a
 //! failed run. The files are parsed only in a child process (see `isolation`).
 
+mod base_commit;
 mod capacity;
 mod commands;
 mod commit_files;

@@ -7,6 +7,7 @@ use git::{Error, Mirrors, Source};
 use workflow::contexts;
 use workflow::expression::Value;
 
+use super::base_commit;
 use super::commit_files::contains_word;
 use super::payloads::commit_at;
 
@@ -33,6 +34,7 @@ pub(super) async fn verify(
     has_conflict: bool,
 ) -> Result<VerifiedFacts, Error> {
     let is_protected = !event.is_trial() && repo.protects(event.ref_and_commit().0, &default_ref);
+    let base_commit = Box::pin(base_commit::find(state, mirrors, source.repo, event, &default_ref)).await;
     let cause = event.cause.and_then(|run| state.runs.get(&run)).map(|run| &run.event);
     let level = TrustLevel::decide(event, is_protected, cause.map(|cause| cause.trust()));
     let pull_request_head = match cause {
@@ -53,6 +55,7 @@ pub(super) async fn verify(
         workflow_commit: Default::default(),
         has_committed_actions: Default::default(),
         has_token_aliases: Default::default(),
+        base_commit: base_commit.into(),
         shadow: Default::default(),
     })
 }

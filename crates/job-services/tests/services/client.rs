@@ -104,6 +104,7 @@ impl Client {
             workflow_commit: Default::default(),
             has_committed_actions: Default::default(),
             has_token_aliases: Default::default(),
+            base_commit: Default::default(),
             shadow: Default::default(),
         };
         let event = Event { verified: Some(verified.into()).into(), ..event };

@@ -2,6 +2,7 @@
 
 use domain::{JobId, JobState, Outcome};
 
+use super::flaky_tests::record_flakes;
 use super::machine_lessons::{note_lost_job, note_work};
 use super::usage::count_usage;
 use super::{ApplyContext, truncate_reason};
@@ -76,5 +77,6 @@ impl ApplyContext<'_> {
             attempt.reason = truncate_reason(reason);
         });
         count_usage(self.state, attempt);
+        record_flakes(self.state, attempt);
     }
 }

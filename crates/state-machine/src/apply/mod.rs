@@ -28,6 +28,7 @@ mod environment_rules;
 mod environments;
 mod expansions;
 mod finishing;
+mod flaky_tests;
 mod groups;
 mod history;
 mod identity_keys;

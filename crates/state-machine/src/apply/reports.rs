@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use domain::{
     Annotation, Artifact, AttemptDetails, AttemptId, Fence, JobChange, JobState, NodeId, Outcome, Refusal,
-    Reply, ResourceUse, SinceFormat, StepResult, Timestamp, invalid, limits, not_found, planted_bugs,
-    shared_list, wrong_state,
+    Reply, ResourceUse, SinceFormat, StepResult, TestFingerprints, Timestamp, invalid, limits, not_found,
+    planted_bugs, shared_list, wrong_state,
 };
 use serde::{Deserialize, Serialize};
 
@@ -146,6 +146,7 @@ impl ApplyContext<'_> {
             } => {
                 check_steps(steps)?;
                 check_outputs_and_annotations(outputs, annotations)?;
+                check_fingerprints(details.as_deref())?;
                 let used = details.as_ref().and_then(|details| details.resources.as_deref());
                 if used.is_some_and(|used| used.samples.len() > ResourceUse::MAX_SAMPLES) {
                     return Err(invalid(
@@ -235,6 +236,14 @@ fn check_outputs_and_annotations(
     if bytes > limits::MAX_ANNOTATION_BYTES {
         let limit = limits::MAX_ANNOTATION_BYTES;
         return Err(invalid("annotations", format!("{bytes} bytes of text, the limit is {limit}")));
+    }
+    Ok(())
+}
+
+fn check_fingerprints(details: Option<&AttemptDetails>) -> Result<(), Refusal> {
+    let tests = details.and_then(|details| details.tests.as_ref()?.fingerprints.as_deref());
+    if tests.is_some_and(|tests| tests.failed.len().max(tests.flaky.len()) > TestFingerprints::MAX_TESTS) {
+        return Err(invalid("details", format!("more than {} tests", TestFingerprints::MAX_TESTS)));
     }
     Ok(())
 }

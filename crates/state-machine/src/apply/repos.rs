@@ -41,6 +41,7 @@ pub struct PutRepo {
     /// None follows the repository's edition.
     pub rootless_docker: SinceFormat<4, Option<RootlessDocker>>,
     pub poll_seconds: SinceFormat<4, u32>,
+    pub retries_flaky: SinceFormat<5, bool>,
     /// For optimistic locking: the version of the record from which unchanged fields were copied. The command
     /// is refused if the repository has changed since. None skips the check.
     pub expected_version: Option<Fence>,
@@ -79,6 +80,7 @@ impl PutRepo {
             reuses_setup: false.into(),
             rootless_docker: None.into(),
             poll_seconds: 0.into(),
+            retries_flaky: false.into(),
             expected_version: over,
         }
     }
@@ -101,6 +103,7 @@ impl ApplyCommand for PutRepo {
             has_options.then_some(Capability::RepoOptions),
             has_trust_levels.then_some(Capability::TrustLevels),
             has_restrictions.then_some(Capability::RepoRestrictions),
+            self.retries_flaky.then_some(Capability::FailureKinds),
         ];
         needed.into_iter().flatten().map(Capability::release).max().unwrap_or_default()
     }
@@ -133,6 +136,7 @@ impl ApplyCommand for PutRepo {
             recorded_edition: context.has(Capability::Editions).then_some(edition).into(),
             chosen_rootless_docker: self.rootless_docker,
             poll_seconds: self.poll_seconds,
+            retries_flaky: self.retries_flaky,
             kept_release: known
                 .map_or_else(|| context.state.kept_release(), |known| *known.kept_release)
                 .into(),

@@ -30,12 +30,14 @@ impl ApplyCommand for EndBackoff {
 }
 
 impl ApplyContext<'_> {
-    /// Ends the attempt and schedules a retry, if the job's retry settings allow it. Otherwise returns false
-    /// and changes nothing.
+    /// Ends the attempt and schedules a retry, if the job's retry settings allow it or only flaky tests have
+    /// failed. Otherwise returns false and changes nothing.
     pub(super) fn schedule_retry(&mut self, id: JobId, outcome: Outcome, reason: &str) -> bool {
         let (fence, now) = (self.fence, self.state.now);
         let wanted = |job: &&domain::Job| {
-            !job.cancel_requested && job.retry.should_retry(outcome, job.losses + job.failures + 1)
+            let is_flaky = outcome == Outcome::Failed && self.state.is_due_flaky_retry(id, job);
+            !job.cancel_requested
+                && (is_flaky || job.retry.should_retry(outcome, job.losses + job.failures + 1))
         };
         let Some(job) = self.state.jobs.get(&id).filter(wanted) else { return false };
         let wait = job.retry.backoff_millis(job.failures + 1);

@@ -130,6 +130,7 @@ impl Rewind {
             self.event(&mut entry.used_at);
         });
         state.repo_links.update_all(|link| self.event(&mut link.pushes_checked_until));
+        state.flaky_tests.update_all(|flakes| flakes.iter_mut().for_each(|flake| self.event(&mut flake.at)));
         state.contacts.update_all(|contact| self.event(&mut contact.at));
     }
 

@@ -275,6 +275,7 @@ mod tests {
             workflow_commit: Default::default(),
             has_committed_actions: Default::default(),
             has_token_aliases: Default::default(),
+            base_commit: Default::default(),
             shadow: Default::default(),
         };
         Event { verified: Some(verified.into()).into(), ..event }

@@ -1,6 +1,6 @@
 //! The failed jobs at the top of a run's page, with their failed tests and the lines that explain them.
 
-use api::dto::FailedTestView;
+use api::dto::{FailedTestView, FailureKindView};
 use api::test_results::FailedTestList;
 use common::text::count;
 use domain::{Job, JobForm, JobId};
@@ -19,7 +19,7 @@ const MAX_EXCERPTS: usize = 3;
 const SHOWN_TESTS: usize = 5;
 
 impl RunPage<'_> {
-    /// Renders the failed jobs, earliest first, because the first failure often causes the others.
+    /// Renders the retries for flaky tests. Then renders the failed jobs, earliest first, because the first failure often causes the others.
     pub(super) async fn failures(&self) -> Markup {
         let has_failed = |job: &Job| job.result().is_some_and(domain::Outcome::is_failure);
         let is_kept =
@@ -37,6 +37,14 @@ impl RunPage<'_> {
         }
         let shown = join_all(shown).await;
         html! {
+            @for job in &self.view.jobs {
+                @if let Some(attempt) = job.flaky_attempt {
+                    p.notice.held {
+                        "Job " (job.key) " was retried, because only known flaky tests failed in "
+                        a href={ "/jobs/" (job.id) "?attempt=" (attempt) } { "attempt " (attempt) } "."
+                    }
+                }
+            }
             @if !shown.is_empty() {
                 section.card.failed aria-label="Failed jobs" { ul.rows { @for one in shown { (one) } } (omitted_count(failed.len(), MAX_FAILURES)) }
             }
@@ -49,11 +57,17 @@ impl RunPage<'_> {
         } else {
             Excerpt::default()
         };
+        let is_lost = job.outcome() == Some(domain::Outcome::Lost);
+        let kind = excerpt.tests.job_kind.clone().or_else(|| is_lost.then(FailureKindView::for_lost_attempt));
         html! {
             li {
                 div.row {
                     (fragments::job_status(self.queries, id, job).icon())
-                    div.grow { (job_link(id, job)) div.muted { (self.reason(id).unwrap_or_default()) } }
+                    div.grow {
+                        (job_link(id, job))
+                        div.muted { (self.reason(id).unwrap_or_default()) }
+                        @if let Some(kind) = &kind { span.tag { (kind.description) } }
+                    }
                     div.actions {
                         @if job.attempts > 0 { a.button href={ "/jobs/" (id) } { "Open log" } }
                         @if self.run.outcome.is_some() && !self.queries.is_side_run(self.id) { (self.job_button(id, "rerun", "Rerun job")) }

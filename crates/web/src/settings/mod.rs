@@ -1,6 +1,7 @@
 //! The pages on which maintainers manage the settings of a repository, of its environments, or of a name prefix.
 
 mod dialogs;
+mod flaky_retries;
 mod notifications;
 mod overview;
 mod repository;
@@ -182,6 +183,8 @@ pub(super) async fn submit(visit: &Visit, owner: &str, form: &Form) -> Answer {
         notifications::EDIT => notifications::save(visit, repo?, form).await,
         notifications::REMOVE => notifications::remove(visit, repo?, form).await,
         notifications::TEST => notifications::test(visit, repo?, form).await,
+        flaky_retries::TURN_ON => flaky_retries::switch(visit, repo?, form, true).await,
+        flaky_retries::TURN_OFF => flaky_retries::switch(visit, repo?, form, false).await,
         repository::VISIBILITY => repository::set_visibility(visit, repo?, form).await,
         repository::DISABLE => repository::disable(visit, repo?, form).await,
         repository::ENABLE_WORKFLOW => repository::switch_workflow(visit, repo?, form, true).await,

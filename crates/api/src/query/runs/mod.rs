@@ -6,6 +6,7 @@
 mod commits;
 mod comparisons;
 mod deployments;
+mod flaky_tests;
 mod last_results;
 mod origins;
 mod pages;

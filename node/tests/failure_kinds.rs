@@ -1,0 +1,125 @@
+//! The kinds of failures, and the retry for flaky tests, on a real node.
+
+use serde_json::{Value, json};
+
+use crate::openapi_support::Description;
+use crate::project_support::{Project, assert_has, id};
+use crate::web::Browser;
+
+/// The file `message` makes the test fail in the first attempt. The file `lint` fails a step before it.
+const WORKFLOW: &str = r#"
+on: [push, pull_request]
+jobs:
+  test:
+    runs-on: linux
+    steps:
+      - uses: actions/checkout@v4
+      - run: test ! -s lint
+      - run: |
+          result=
+          if [ -s message ] && [ "$GITHUB_RUN_ATTEMPT" = 1 ]; then result="<failure message='$(cat message)'/>"; fi
+          echo "<testsuite><testcase name='gateway'>$result</testcase></testsuite>" > report.xml
+          [ -z "$result" ]
+"#;
+
+async fn failure(project: &Project, run: &Value) -> Value {
+    let path = format!("/v1/attempts/{}.0/1/failure", id(run));
+    Description::of(&project.node).await.call(&project.node, "GET", &path, None).await.body
+}
+
+/// Returns the finished run of a pull request that leaves main at the commit of the run `from`, and changes one file.
+async fn pull_request(project: &Project, number: u32, from: &Value, path: &str, text: &str) -> Value {
+    let git = |words: &[&str]| fixtures::git(&project.git.repo(), words).unwrap();
+    let branch = format!("change-{number}");
+    git(&["checkout", "-qb", &branch, from["commit"].as_str().unwrap()]);
+    let commit = project.git.commit(path, text).unwrap();
+    git(&["update-ref", &format!("refs/pull/{number}/head"), &commit]);
+    git(&["checkout", "-q", "main"]);
+    let repo = json!({ "id": 1, "full_name": "team/demo" });
+    let body = json!({ "action": "opened", "number": number, "pull_request": {
+        "number": number, "title": "A change", "state": "open",
+        "head": { "ref": branch, "sha": commit, "repo": repo },
+        "base": { "ref": "main", "sha": from["commit"], "repo": repo },
+    } });
+    let (_, receipt) = project.node.event("pull_request", &branch, &body).await;
+    project.finished(&project.node.runs_of(&receipt["delivery"]).await[0]).await
+}
+
+async fn configure(project: &Project, option: &str) {
+    let done = project.troupe(&["repo", "add", "demo", option, "true"]).await;
+    assert_eq!(done.code, 0, "{}", done.stderr);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn known_flaky_test_is_marked_at_its_first_failure_and_retried_by_choice() {
+    let project = Project::start(WORKFLOW).await;
+    let main = project.push("message", "timed out").await;
+    project.finished(project.troupe(&["run", "rerun", id(&main), "--failed"]).await.text().trim()).await;
+
+    let marked = pull_request(&project, 1, &main, "words", "one").await;
+    assert_eq!(marked["outcome"], "failed");
+    let test = failure(&project, &marked).await["tests"][0].clone();
+    assert_eq!(test["kind"]["name"], "flaky", "{test}");
+    assert_eq!(test["flaky"], false);
+    let mark = ["flaky: it both passed and failed on 1 commit"];
+    assert_has(&project.troupe(&["logs", id(&marked), "--failed"]).await.text(), &mark);
+    assert_has(&project.page(&format!("/runs/{}", id(&marked))).await, &mark);
+
+    configure(&project, "--retry-flaky").await;
+    // A request without the setting keeps it.
+    configure(&project, "--build-merge").await;
+    let retried = pull_request(&project, 2, &main, "words", "two").await;
+    assert_eq!(retried["outcome"], "succeeded", "{retried}");
+    assert_eq!(retried["jobs"][0]["flaky_attempt"], 1);
+    assert_has(&project.troupe(&["run", "show", id(&retried)]).await.text(), &["test was retried"]);
+    assert_has(&project.page(&format!("/runs/{}", id(&retried))).await, &["test was retried"]);
+
+    // A retry would hide this fault, because it shows only in the first attempt.
+    let faulty = pull_request(&project, 3, &main, "message", "wrong sum").await;
+    assert_eq!(faulty["outcome"], "failed");
+    assert_eq!(failure(&project, &faulty).await["tests"][0]["kind"]["name"], "new");
+    project.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn failure_is_compared_with_the_commit_that_was_branched_from_or_merged() {
+    let project = Project::start(WORKFLOW).await;
+    let broken = project.push("message", "wrong sum").await;
+    let still_broken = project.push("words", "one").await;
+    let fixed = project.push("message", "").await;
+
+    let stale = pull_request(&project, 1, &still_broken, "words", "two").await;
+    let test = failure(&project, &stale).await["tests"][0].clone();
+    assert_eq!(test["kind"]["name"], "base", "{test}");
+    assert_eq!(test["kind"]["base_commit"], still_broken["commit"]);
+    assert_eq!(test["kind"]["failing_since"], broken["commit"]);
+    assert_eq!(test["base"], json!({ "branch": "main", "failing_since": null, "may_be_older": false }));
+
+    configure(&project, "--build-merge").await;
+    let unlinted = project.push("lint", "wrong").await;
+    assert_eq!(failure(&project, &unlinted).await["kind"]["name"], "new");
+    let merged = pull_request(&project, 2, &fixed, "words", "three").await;
+    assert_eq!(failure(&project, &merged).await["kind"]["failing_since"], unlinted["commit"]);
+    assert_has(
+        &project.troupe(&["logs", id(&merged), "--failed"]).await.text(),
+        &["also fails on main, since"],
+    );
+
+    project.git.commit("unbuilt", "").unwrap();
+    let unknown = pull_request(&project, 3, &fixed, "words", "four").await;
+    assert_eq!(failure(&project, &unknown).await["kind"]["missing"], "base_run");
+    project.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn settings_page_turns_retries_on_and_off() {
+    let project = Project::start(WORKFLOW).await;
+    let browser = Browser::with_token(&project.node, &project.node.token).await;
+    for (form, is_on) in [("retry-flaky", true), ("stop-retrying-flaky", false)] {
+        assert_has(&browser.page("/settings/demo").await, &[&format!("form={form}")]);
+        let fields = browser.fields("/settings/demo").await;
+        assert_eq!(browser.post(&format!("/settings/demo?form={form}"), &fields).await.status(), 303);
+        assert_eq!(project.node.get("/v1/repos/demo").await.1["retry_flaky"], is_on);
+    }
+    project.node.stop().await;
+}
