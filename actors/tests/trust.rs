@@ -135,6 +135,7 @@ impl History {
             has_committed_actions: Default::default(),
             has_token_aliases: Default::default(),
             is_private: Default::default(),
+            base_commit: Default::default(),
             shadow: Default::default(),
         }))
         .into();

@@ -293,6 +293,8 @@ macro_rules! tables {
             commit_outbox: CommitNotice(::domain::StatusKey => ::domain::CommitNotice) of Repo,
             /// Open runs whose failure is already reported.
             failing_runs: FailingRun(::domain::RunId => ()) of Run,
+            /// The last flakes of each test, oldest first, by the hash of its name. [`domain::Flake`] has the limits.
+            flaky_tests: FlakyTest((::domain::RepoId, u64) => ::std::vec::Vec<::domain::Flake>) of Repo,
         }
     };
 }

@@ -160,6 +160,8 @@ pub struct VerifiedFacts {
     pub has_token_aliases: SinceFormat<5, bool>,
     /// True unless the repository was known to be public then, here or in its forge.
     pub is_private: SinceFormat<5, bool>,
+    /// Where the commit has left its base branch. Empty on that branch, and for a merge. Read it with [`Event::base_commit`].
+    pub base_commit: SinceFormat<5, String>,
 }
 
 impl VerifiedFacts {
@@ -178,6 +180,7 @@ impl VerifiedFacts {
             has_committed_actions: Default::default(),
             has_token_aliases: Default::default(),
             is_private: Default::default(),
+            base_commit: Default::default(),
             shadow: None.into(),
         }
     }

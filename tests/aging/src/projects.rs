@@ -85,6 +85,7 @@ impl Payloads {
             has_committed_actions: Default::default(),
             has_token_aliases: Default::default(),
             is_private: Default::default(),
+            base_commit: Default::default(),
             shadow: None.into(),
         };
         Ok(Event { from_fork: false, verified: Some(Arc::new(verified)).into(), ..event })

@@ -105,6 +105,7 @@ impl Client {
             has_committed_actions: Default::default(),
             has_token_aliases: Default::default(),
             is_private: Default::default(),
+            base_commit: Default::default(),
             shadow: Default::default(),
         };
         let event = Event { verified: Some(verified.into()).into(), ..event };

@@ -279,6 +279,7 @@ mod tests {
             has_committed_actions: Default::default(),
             has_token_aliases: Default::default(),
             is_private: Default::default(),
+            base_commit: Default::default(),
             shadow: Default::default(),
         };
         Event { verified: Some(verified.into()).into(), ..event }
