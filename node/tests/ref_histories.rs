@@ -30,6 +30,11 @@ async fn announce(node: &Alone, before: &str, after: &str) -> Value {
     answer
 }
 
+fn commit_that_skips_ci(server: &GitServer) -> String {
+    git(&server.repo(), &["commit", "--allow-empty", "-m", "[skip ci]"]).unwrap();
+    server.head().unwrap()
+}
+
 async fn count_runs(node: &Alone) -> usize {
     node.until_state("all is expanded", |state| state.pending_deliveries.is_empty()).await;
     node.store().state().runs.len()
@@ -74,6 +79,8 @@ async fn path_filter_sees_a_push_whose_webhook_is_lost() {
 
     let late = announce(&node, &asked, &lost).await;
     assert!(node.runs_of(&late["delivery"]).await.is_empty());
+    let (_, shown) = node.get(&format!("/v1/deliveries/{}", late["delivery"].as_str().unwrap())).await;
+    assert_has(&shown.to_string(), &[&format!("the forge sent it late: {last}")]);
     until_seen(&node, MAIN, &last).await;
     node.stop().await;
 }
@@ -166,5 +173,68 @@ async fn pull_request_without_a_sender_gets_the_pusher_of_its_branch() {
     assert_eq!(ended(&node, 1).await.0["sender"], "");
     announce(&node, &base, &commit).await;
     assert_eq!(ended(&node, 1).await.0["sender"], "ada");
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn late_push_is_built_if_the_newer_one_has_started_nothing() {
+    let node = Connected::node(240).await;
+    let server = GitServer::start(&format!("on: push\n{JOBS}")).unwrap();
+    register(&node, &server, 0).await;
+    let first = server.head().unwrap();
+    let late = server.commit("change", "").unwrap();
+    let skipped = commit_that_skips_ci(&server);
+    announce(&node, &late, &skipped).await;
+    assert_eq!(count_runs(&node).await, 0);
+    announce(&node, &first, &late).await;
+    assert_eq!(ended(&node, 1).await.0["commit"], late);
+    until_seen(&node, MAIN, &skipped).await;
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn path_filter_matches_if_git_has_lost_its_base() {
+    let node = Connected::node(240).await;
+    let server = GitServer::start(&format!("on: {{ push: {{ paths: ['src/**'] }} }}\n{JOBS}")).unwrap();
+    register(&node, &server, 0).await;
+    let lost = "1".repeat(40);
+    let skipped = commit_that_skips_ci(&server);
+    announce(&node, &lost, &skipped).await;
+    let last = server.commit("NOTES", "one").unwrap();
+    announce(&node, &skipped, &last).await;
+    assert_has(&ended(&node, 1).await.0.to_string(), &[&format!("git no longer has {lost}")]);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn webhooks_end_a_pull_request_and_its_branch() {
+    let node = Connected::node(240).await;
+    let server = GitServer::start(&format!("on: workflow_dispatch\n{JOBS}")).unwrap();
+    register(&node, &server, 0).await;
+    let commit = server.head().unwrap();
+    for name in ["refs/heads/topic", "refs/pull/7/head"] {
+        git(&server.repo(), &["update-ref", name, &commit]).unwrap();
+    }
+    let zeros = "0".repeat(40);
+    let repo = json!({ "id": 1, "full_name": "demo" });
+    let side = |branch: &str| json!({ "ref": branch, "sha": commit, "repo": repo });
+    let request = json!({ "number": 7, "head": side("topic"), "base": side("main") });
+    let pull =
+        |action: &str| json!({ "action": action, "number": 7, "pull_request": request, "repository": repo });
+    let push =
+        |before: &str, after: &str| json!({ "ref": "refs/heads/topic", "before": before, "after": after });
+    let webhooks = [
+        ("push", push(&zeros, &commit), 1),
+        ("pull_request", pull("opened"), 2),
+        ("pull_request", pull("closed"), 1),
+        ("pull_request", pull("reopened"), 2),
+        ("push", push(&commit, &zeros), 1),
+    ];
+    for (id, (event, body, live)) in webhooks.into_iter().enumerate() {
+        let (status, answer) = node.event(event, &id.to_string(), &body).await;
+        assert!(status.is_success(), "{answer}");
+        let state = node.store().state();
+        assert_eq!(state.live_heads(*state.repos.first().unwrap().0).count(), live, "{body}");
+    }
     node.stop().await;
 }

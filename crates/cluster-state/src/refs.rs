@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use domain::planted_bugs::{Rule, is_lifted};
 use domain::{
-    Capability, Delivery, EventKind, MAX_TAGS_AT_ONCE, MoveOrder, NewDefault, RefClass, RefHistory, RefStep,
-    RepoId,
+    Capability, Delivery, Event, EventKind, MAX_TAGS_AT_ONCE, MoveNews, MoveOrder, MoveSource, NewDefault,
+    RefClass, RefHistory, RefStep, RepoId,
 };
 
 use crate::ownership::owned_records;
@@ -157,22 +157,44 @@ impl ClusterState {
         self.repo_has(repo, NewDefault::ManyTagsWait) && tags.count() > MAX_TAGS_AT_ONCE
     }
 
-    /// Returns the moves that were reported before a delivery's, but may have happened after it, newest first. Returns
-    /// None if the ref's history lacks the delivery.
+    /// Decides whether the report of a move is news for its ref.
     #[must_use]
-    pub fn possibly_newer_steps(&self, delivery: &Delivery) -> Option<Vec<&RefStep>> {
-        let (history, index) = self.step_of(delivery)?;
-        let own = &history.steps[index];
-        let earlier = history.steps[..index].iter().rev().filter(|_| own.is_in_doubt());
-        Some(earlier.filter(|step| step.order != MoveOrder::Late && step.commit != own.commit).collect())
+    pub fn classify_move(&self, repo: RepoId, event: &Event, source: MoveSource) -> MoveNews {
+        let Some(history) = self.ref_history(repo, &event.git_ref) else { return MoveNews::Move };
+        let ignores_body = source.webhook().is_some() && self.repo_has(repo, NewDefault::OneBuildPerPush);
+        history
+            .match_newest_move(event)
+            .filter(|_| ignores_body)
+            .unwrap_or_else(|| history.classify(event, source))
     }
 
-    /// Returns the history of a delivery's ref, and the index of its move there.
-    fn step_of(&self, delivery: &Delivery) -> Option<(&RefHistory, usize)> {
-        let history =
-            self.ref_history(delivery.repo, &delivery.event.git_ref).filter(|_| delivery.moves_ref())?;
-        let is_own = |step: &RefStep| step.delivery.is_some() && step.accepted == *delivery.accepted;
-        Some((history, history.steps.iter().rposition(is_own)?))
+    /// Returns the moves that may have happened after a delivery's, but were reported or built before it. The last
+    /// report comes first. Returns None if the ref's history cannot tell, because it lacks the delivery.
+    #[must_use]
+    pub fn possibly_newer_steps(&self, delivery: &Delivery) -> Option<Vec<&RefStep>> {
+        let event = &delivery.event;
+        let steps = &self.ref_history(delivery.repo, &event.git_ref).filter(|_| delivery.moves_ref())?.steps;
+        let own =
+            steps.iter().rposition(|step| step.delivery.is_some() && step.accepted == *delivery.accepted);
+        let doubted = own.filter(|index| steps[*index].is_in_doubt());
+        let mut newer = Vec::new();
+        for (index, step) in steps.iter().enumerate().rev() {
+            // A delivery that waits for a retry does not block later ones.
+            let has_overtaken = step.is_built && step.accepted > *delivery.accepted;
+            let came_first = doubted.is_some_and(|doubted| index < doubted)
+                && (step.is_built || step.order != MoveOrder::Late);
+            if (has_overtaken || came_first) && *step.commit != *event.commit {
+                newer.push(step);
+            }
+        }
+        (own.is_some() || !newer.is_empty()).then_some(newer)
+    }
+
+    /// Returns whether git has already shown that a list with this move was stale.
+    #[must_use]
+    pub fn was_stale(&self, repo: RepoId, change: &RefMove) -> bool {
+        let last = self.ref_history(repo, &change.git_ref).and_then(|history| history.steps.last());
+        last.is_some_and(|step| step.is_stale_listing() && change.to.as_ref() == Some(&step.commit))
     }
 
     /// Returns whether filters were already asked for a move that came after this delivery's.

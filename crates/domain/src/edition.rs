@@ -157,6 +157,7 @@ new_defaults! {
     OneMemoryLimit: "one_memory_limit", V0_5, ByEdition;
     DeploymentTools: "deployment_tools", V0_5, ByEdition;
     ManyTagsWait: "many_tags_wait", V0_5, ByEdition;
+    OneBuildPerPush: "one_build_per_push", V0_5, ByEdition;
     QuietReturningRefs: "quiet_returning_refs", V0_5, ByEdition;
     FiltersSeeSkippedPushes: "filters_see_skipped_pushes", V0_5, ByEdition;
     NoOlderArtifacts: "no_older_artifacts", V0_5, ByEdition;

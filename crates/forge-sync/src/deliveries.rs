@@ -261,12 +261,16 @@ fn is_repeated_pull_request(state: &ClusterState, repo: RepoId, delivery: &Deliv
     else {
         return false;
     };
-    match history.classify(event, MoveSource::from_digest(&digest_in(repo, delivery))) {
+    let source = MoveSource::from_digest(&digest_in(repo, delivery));
+    match state.classify_move(repo, event, source) {
         MoveNews::Repeat { step, delivery } => {
             let is_old = |first: &domain::Delivery| {
                 now().millis_since(first.accepted_at) > domain::limits::KEY_WINDOW_MILLIS
             };
-            history.steps[step].is_found || state.deliveries.get(&delivery).is_none_or(is_old)
+            let known = &history.steps[step];
+            known.is_found
+                || known.webhook != source.webhook()
+                || state.deliveries.get(&delivery).is_none_or(is_old)
         }
         MoveNews::Move | MoveNews::Return => false,
     }

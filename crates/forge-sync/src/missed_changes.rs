@@ -21,6 +21,8 @@ use crate::{Error, Server};
 const MAX_PROTECTED_BRANCHES: usize = 1000;
 /// A forge lists a new commit some seconds before it says who has pushed it, and a job's push must start no run.
 const PUSHER_PATIENCE: Duration = Duration::from_secs(20);
+/// How long a move that git has refuted waits for its next try. It needs one, because a force push can make it true.
+const STALE_LIST_PATIENCE: Duration = Duration::from_secs(600);
 
 /// What the checks of one repository remember.
 #[derive(Default)]
@@ -68,9 +70,11 @@ impl MissedChanges {
         // Branches sort before pull requests, whose sender is found by the push.
         for change in changes {
             let since = earlier.iter().find(|(known, _)| *known == change).map(|(_, since)| *since);
+            let was_stale = before_list.was_stale(id, &change);
+            let wait = if was_stale { STALE_LIST_PATIENCE } else { patience };
             // A list of several pages can also leave a ref out, so that must be seen twice too.
-            let Some(since) = since.filter(|since| since.elapsed() >= patience) else {
-                findings.has_recent_change |= change.to.is_some();
+            let Some(since) = since.filter(|since| since.elapsed() >= wait) else {
+                findings.has_recent_change |= change.to.is_some() && !was_stale;
                 self.waiting.push((change, since.unwrap_or_else(Instant::now)));
                 continue;
             };

@@ -55,8 +55,12 @@ fn delivery(cluster: &Cluster, id: DeliveryId) -> Delivery {
 }
 
 fn expand(cluster: &mut Cluster, id: DeliveryId, finding: MoveFinding) {
+    expand_into(cluster, id, finding, Vec::new());
+}
+
+fn expand_into(cluster: &mut Cluster, id: DeliveryId, finding: MoveFinding, runs: Vec<NewRun>) {
     let Event { commit, git_ref, .. } = (*delivery(cluster, id).event).clone();
-    let Command::ExpandDelivery(usual) = expanded(cluster.assign(id), Vec::new(), None, None) else {
+    let Command::ExpandDelivery(usual) = expanded(cluster.assign(id), runs, None, None) else {
         unreachable!()
     };
     cluster.done(ExpandDelivery { commit, git_ref, finding: finding.into(), ..usual });
@@ -253,4 +257,86 @@ fn deleted_branches_are_forgotten_beyond_the_limit() {
     send(cluster, 1, creation("refs/heads/new", "b"));
     assert_eq!(cluster.state.ref_histories.len(), limits::MAX_IDLE_REFS + 2);
     assert_eq!(commits(cluster), "a");
+}
+
+#[test]
+fn refs_that_no_list_covers_are_forgotten_without_their_deletion() {
+    let mut without_lists = Cluster::of_fourth_release();
+    upgrade(&mut without_lists);
+    for (mut cluster, prefix) in [(without_lists, "refs/heads"), (cluster_in(Edition::V0_5), "refs/pull")] {
+        let listed = cluster.state.ref_histories.len();
+        let new_ref = |number| RefMove {
+            git_ref: format!("{prefix}/{number}/head").into(),
+            from: None,
+            to: Some("a".into()),
+        };
+        record(&mut cluster, (0..limits::MAX_IDLE_REFS + 50).map(new_ref).collect());
+        cluster.now += limits::DAY_MILLIS + 1;
+        send(&mut cluster, 1, creation("refs/heads/new", "b"));
+        assert_eq!(cluster.state.ref_histories.len(), listed + limits::MAX_IDLE_REFS + 1);
+    }
+}
+
+#[test]
+fn waiting_delivery_is_overtaken_only_by_a_move_with_runs() {
+    // The longer wait pushes the delivery's own move out of the history.
+    for skipped in [1, MAX_REF_STEPS as u8] {
+        let cluster = &mut cluster_in(Edition::V0_5);
+        let waiting = send(cluster, 100, push("a", "0")).expect("it is new");
+        let waiting = delivery(cluster, waiting);
+        for number in 0..skipped {
+            build(cluster, number, push(&number.to_string(), &(number + 1).to_string()), Skipped);
+        }
+        assert!(cluster.state.possibly_newer_steps(&waiting).unwrap_or_default().is_empty());
+        let last = send(cluster, 101, push(&skipped.to_string(), "z")).expect("it is new");
+        expand_into(
+            cluster,
+            last,
+            Filtered,
+            vec![NewRun::failed(RunId(1), "ci.yml".to_owned(), "x".to_owned())],
+        );
+        let newer = cluster.state.possibly_newer_steps(&waiting).expect("it is overtaken");
+        assert_eq!(Vec::from_iter(newer.iter().map(|step| &*step.commit)), ["z"]);
+    }
+}
+
+#[test]
+fn same_move_with_another_body_is_built_once_in_the_new_edition() {
+    for edition in [Edition::V0_4, Edition::V0_5] {
+        let cluster = &mut cluster_in(edition);
+        for (body, event) in [(1, push("a", "b")), (3, creation("refs/tags/v1", "b"))] {
+            build(cluster, body, event.clone(), Filtered);
+            assert_eq!(send(cluster, body + 1, event).is_some(), edition == Edition::V0_4);
+        }
+        for body in [5, 6] {
+            assert!(send(cluster, body, push("", "b")).is_some(), "a script asks for a build");
+        }
+    }
+}
+
+#[test]
+fn list_that_stays_stale_is_recognized_and_crowds_out_no_move() {
+    let cluster = &mut cluster_in(Edition::V0_5);
+    build(cluster, 1, push("a", "b"), Filtered);
+    let back = RefMove { git_ref: MAIN.into(), from: Some("b".into()), to: Some("a".into()) };
+    assert!(!cluster.state.was_stale(REPO, &back));
+    for _ in 0..MAX_REF_STEPS {
+        let stale = poll(cluster, &[(MAIN, "a")])[0];
+        expand(cluster, stale, Late);
+    }
+    assert!(cluster.state.was_stale(REPO, &back));
+    assert_eq!(commits(cluster), "ba");
+}
+
+#[test]
+fn feed_names_the_pusher_of_a_listed_move_and_builds_only_new_ones() {
+    let cluster = &mut cluster_in(Edition::V0_5);
+    let found = poll(cluster, &[(MAIN, "b")])[0];
+    let known = cluster.reply(accept(1001, "gitea:feed-1", 1, push("a", "b")));
+    assert_eq!(known, Reply::Delivery { id: found, duplicate: true });
+    assert_eq!(delivery(cluster, found).event.sender, "ada");
+    let new = cluster.reply(accept(1002, "gitea:feed-2", 2, push("b", "c")));
+    assert_eq!(new, Reply::Delivery { id: DeliveryId(1002), duplicate: false });
+    assert_eq!(send(cluster, 3, push("b", "c")), None);
+    assert_eq!(poll(cluster, &[(MAIN, "c")]), []);
 }

@@ -190,6 +190,9 @@ fn describe(default: NewDefault) -> &'static str {
         NewDefault::ManyTagsWait => {
             "if more than three tags are pushed at once, their runs wait for approval"
         }
+        NewDefault::OneBuildPerPush => {
+            "a second webhook for the same push starts no run, even if its body differs"
+        }
         NewDefault::QuietReturningRefs => {
             "a webhook starts no run for a deleted branch or tag that returns at its commit"
         }

@@ -63,6 +63,8 @@ pub struct RefStep {
     /// Whether Troupe has found the move in a list or a feed.
     pub is_found: bool,
     pub is_by_job: bool,
+    /// Whether its workflows have got runs, which may be deleted by now.
+    pub is_built: bool,
     pub order: MoveOrder,
     pub presence: RefPresence,
 }
@@ -91,7 +93,7 @@ pub enum MoveFinding {
     /// The expansion has failed.
     #[default]
     Unread,
-    /// A newer commit of the ref was reported first.
+    /// A newer commit of the ref was reported or built first.
     Late,
     /// The move is in order, but no filter was asked, as after `[skip ci]` or the push of a job.
     Skipped,
@@ -151,6 +153,7 @@ impl RefStep {
             webhook: None,
             is_found: false,
             is_by_job: false,
+            is_built: false,
             order: MoveOrder::InOrder,
             presence: RefPresence::Present,
         }
@@ -159,6 +162,12 @@ impl RefStep {
     #[must_use]
     pub fn is_late(&self) -> bool {
         matches!(self.order, MoveOrder::ProbablyLate | MoveOrder::Late)
+    }
+
+    /// Returns whether the step only records that the forge has listed an old commit.
+    #[must_use]
+    pub fn is_stale_listing(&self) -> bool {
+        self.order == MoveOrder::Late && self.is_found && self.webhook.is_none() && !self.is_built
     }
 
     #[must_use]
@@ -228,6 +237,20 @@ impl RefHistory {
         known.unwrap_or(if is_return { MoveNews::Return } else { MoveNews::Move })
     }
 
+    /// Recognizes the newest move by its two commits, whatever the body of the webhook is.
+    #[must_use]
+    pub fn match_newest_move(&self, event: &Event) -> Option<MoveNews> {
+        // Scripts that ask for another build of a branch often send zeros as `before`.
+        let is_new_tag = RefClass::from_name(&event.git_ref) == RefClass::Tag && !event.is_build_request();
+        let index = self.steps.iter().rposition(|step| !step.is_late())?;
+        let step = &self.steps[index];
+        let is_same = (is_new_tag || !event.before.is_empty())
+            && *step.before == *event.before
+            && *step.commit == *event.commit
+            && step.presence == RefPresence::Present;
+        step.delivery.filter(|_| is_same).map(|delivery| MoveNews::Repeat { step: index, delivery })
+    }
+
     /// Places a new move by its two commits alone.
     #[must_use]
     pub fn guess_order(&self, event: &Event, source: MoveSource) -> MoveOrder {
@@ -253,6 +276,8 @@ impl RefHistory {
 
     /// Adds a move. A full history forgets the oldest one that is not the head.
     pub fn push(&mut self, step: RefStep) {
+        // A list that stays stale must not crowd out the real moves.
+        self.steps.retain(|old| !(old.is_stale_listing() && old.commit == step.commit));
         // Most refs move once, and a growing vector would reserve four steps for each.
         self.steps.reserve_exact(1);
         self.steps.push(step);

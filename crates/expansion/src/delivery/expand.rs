@@ -19,7 +19,7 @@ use super::sources::WorkflowSources;
 const MAX_TRIES: usize = 5;
 
 pub async fn expand(replica: &SharedReplica, sources: &WorkflowSources, id: DeliveryId, fence: Fence) {
-    let state = replica.state();
+    let mut state = replica.state();
     let Some(delivery) = state.deliveries.get(&id).cloned() else { return };
     if !matches!(delivery.state, DeliveryState::Expanding { fence: present, .. } if present == fence) {
         return;
@@ -29,10 +29,21 @@ pub async fn expand(replica: &SharedReplica, sources: &WorkflowSources, id: Deli
     // Use an error-level span, so that the ids appear in the log at every log level.
     let span = error_span!(parent: None, "delivery", %id, repo = name.as_deref());
     let expansion = async {
-        let read = sources.mirrors.run_operation(|| reader::read(&state, sources, &delivery)).await;
+        let mut read = sources.mirrors.run_operation(|| reader::read(&state, sources, &delivery)).await;
+        // A slow fetch stops blocking the ref's later deliveries, so one of them may be built by now.
+        if read.is_ok() && is_overtaken(&replica.state(), &delivery) && !is_overtaken(&state, &delivery) {
+            // The first result holds a reservation that the second one may need.
+            drop(read);
+            state = replica.state();
+            read = sources.mirrors.run_operation(|| reader::read(&state, sources, &delivery)).await;
+        }
         propose_runs(replica, state, id, fence, &delivery, &read, name.as_deref()).await;
     };
     expansion.instrument(span).await;
+}
+
+fn is_overtaken(state: &ClusterState, delivery: &Delivery) -> bool {
+    state.possibly_newer_steps(delivery).into_iter().flatten().any(|step| step.accepted > *delivery.accepted)
 }
 
 /// Creates and proposes the runs. Retries if another delivery has taken their run numbers in the meantime.

@@ -72,6 +72,24 @@ enum Arrival {
     Outdated {
         newer: String,
     },
+    /// In time, but a newer commit got its runs while this event waited for git.
+    Overtaken {
+        newer: String,
+    },
+}
+
+impl Arrival {
+    fn skip_reason(&self, git_ref: &str) -> Option<String> {
+        match self {
+            Self::InOrder | Self::Late => None,
+            Self::Outdated { newer } => {
+                Some(format!("the forge sent it late: {newer}, pushed to {git_ref} after it, arrived first"))
+            }
+            Self::Overtaken { newer } => {
+                Some(format!("a newer commit of {git_ref} was built while it waited: {newer}"))
+            }
+        }
+    }
 }
 
 impl DeliveryReader<'_> {
@@ -92,11 +110,7 @@ impl DeliveryReader<'_> {
         event.commit = commit;
         let arrival = self.check_order(&event).await?;
         let is_late = !matches!(arrival, Arrival::InOrder);
-        if let Arrival::Outdated { newer } = arrival {
-            let why = format!(
-                "the forge sent it late: {newer}, pushed to {} after it, arrived first",
-                event.git_ref
-            );
+        if let Some(why) = arrival.skip_reason(&event.git_ref) {
             return Ok(ExpansionInputs {
                 event,
                 workflows: Workflows::Skipped(why),
@@ -219,7 +233,7 @@ impl DeliveryReader<'_> {
         Ok(self.mirrors.resolve_ref(&self.source(git_ref, ""), self.since).await?.commit)
     }
 
-    /// Asks git whether a later move of the same ref was reported before this event.
+    /// Asks git whether a later move of the same ref was reported or built before this event.
     async fn check_order(&self, event: &Event) -> Result<Arrival, Error> {
         if let Some(steps) = self.state.possibly_newer_steps(self.delivery) {
             return self.compare_with_steps(event, steps).await;
@@ -252,6 +266,8 @@ impl DeliveryReader<'_> {
         };
         let is_pushed_over = event.kind == EventKind::Push
             && !mirrors.history_contains(delivery.repo, &tip, &event.commit).await;
+        let history = self.state.ref_history(delivery.repo, &event.git_ref);
+        let is_repeat = history.is_some_and(|one| one.steps_to(&event.commit).any(|step| step.is_built));
         for step in steps {
             let is_newer = mirrors.history_contains(delivery.repo, &step.commit, &event.commit).await
                 || is_pushed_over && mirrors.history_contains(delivery.repo, &tip, &step.commit).await;
@@ -259,9 +275,15 @@ impl DeliveryReader<'_> {
                 continue;
             }
             // Only a webhook or a feed can bring an old move that still needs its runs. A list is just stale.
-            let is_built = step.delivery.is_some() && !step.is_by_job;
-            if is_built && !event.is_build_request() || payloads::of_found_push(event).is_some() {
-                return Ok(Arrival::Outdated { newer: step.commit.to_string() });
+            let is_about_to_build = !step.is_by_job
+                && step.delivery.is_some_and(|id| self.state.pending_deliveries.contains(&id));
+            let is_covered = step.is_built || is_about_to_build || is_repeat;
+            if is_covered && !event.is_build_request() || payloads::of_found_push(event).is_some() {
+                let newer = step.commit.to_string();
+                return Ok(match step.accepted > *delivery.accepted {
+                    true => Arrival::Overtaken { newer },
+                    false => Arrival::Outdated { newer },
+                });
             }
             arrival = Arrival::Late;
         }

@@ -21,7 +21,7 @@ pub(super) struct ExpansionInputs {
     pub(super) event: Event,
     pub(super) workflows: Workflows,
     pub(super) triggers: Option<Triggers>,
-    /// Whether a newer commit of the ref was reported first.
+    /// Whether a newer commit of the ref was reported or built first.
     pub(super) is_late: bool,
 }
 

@@ -140,12 +140,8 @@ impl AcceptDelivery {
             context.release_key(&by_body, known);
         }
         let is_recovered = self.is_recovered();
-        let news = (has_histories && event.moves_ref() && announces_commit(event, only_path)).then(|| {
-            context
-                .state
-                .ref_history(repo, &event.git_ref)
-                .map_or(MoveNews::Move, |one| one.classify(event, source))
-        });
+        let news = (has_histories && event.moves_ref() && announces_commit(event, only_path))
+            .then(|| context.state.classify_move(repo, event, source));
         if let Some(MoveNews::Repeat { step, delivery }) = news {
             context.record_repeat(repo, event, step, source);
             return Ok(Reply::Delivery { id: delivery, duplicate: true });

@@ -112,6 +112,7 @@ impl ApplyContext<'_> {
             }
             let Some(index) = history.steps.iter().position(|step| step.delivery == Some(id)) else { return };
             let step = &mut history.steps[index];
+            step.is_built = has_runs && finding != MoveFinding::Unread;
             // Bitbucket shortens the commits of pull requests, and a webhook may name a tag's object.
             let is_resolved = class == RefClass::Tag && !step.is_found || commit.starts_with(&*step.commit);
             if is_resolved && finding != MoveFinding::Unread {
@@ -133,6 +134,7 @@ fn new_step(history: &RefHistory, id: DeliveryId, delivery: &Delivery, source: M
         webhook: source.webhook(),
         is_found: source.webhook().is_none(),
         is_by_job: !delivery.only_path.is_empty(),
+        is_built: matches!(&delivery.state, DeliveryState::Expanded { runs, .. } if !runs.is_empty()),
         order: history.guess_order(event, source),
         presence: RefPresence::Present,
     }
@@ -167,10 +169,12 @@ pub(super) fn forget_oldest_refs(state: &mut ClusterState, repo: RepoId) {
     }
     let before = state.clone();
     let is_compared = before.has_seen_all_refs(repo);
+    let lists_pull_requests = before.repo_status(repo).link.is_some();
     let default_ref = before.triggers.get(&repo).map_or("", |triggers| triggers.git_ref.as_str());
     // Without lists, a lost webhook can hide that a ref is gone.
     let idle = before.branches_and_pull_requests(repo).filter(|(name, history)| {
-        (!is_compared || history.head().is_none())
+        let is_listed = is_compared && (lists_pull_requests || RefClass::from_name(name) == RefClass::Branch);
+        (!is_listed || history.head().is_none())
             && ***name != *default_ref
             && before.now.millis_since(history.changed_at) > DAY_MILLIS
     });
