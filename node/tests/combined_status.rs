@@ -147,3 +147,18 @@ jobs:
     world.team.node.finished(&runs[0]).await;
     world.team.node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn protected_branch_waits_only_for_an_open_pull_request() {
+    let world = World::start(&format!("on: [push, pull_request]\n{PASSES}")).await;
+    world.team.register("team/demo", json!({ "protected_refs": [TOPIC] })).await;
+    let first = world.propose("first");
+    world.team.push(TOPIC).await;
+    assert_eq!(world.shown(&first, "troupe").await.state, "success");
+
+    world.announce("opened").await;
+    let second = world.propose("second");
+    world.team.push(TOPIC).await;
+    assert_eq!(world.shown(&second, "troupe").await.state, "pending");
+    world.team.node.stop().await;
+}

@@ -208,7 +208,10 @@ async fn webhooks_that_cannot_reach_the_cluster_are_fetched_once() {
         world.restart_watcher().await;
         assert_eq!(world.ended(number).await.0["commit"], commit);
     }
-    let check = world.forge.wait_for_check_run(|check| check.conclusion == "success").unwrap();
+    let check = world
+        .forge
+        .wait_for_check_run(|check| check.conclusion == "success" && check.name != "troupe")
+        .unwrap();
     world.forge.request_rerun(&check, "bob").unwrap();
     world.node.run_until(|run| run["rerun_by"] == "bob").await;
     assert_eq!(world.count_runs().await, 3);

@@ -68,6 +68,7 @@ impl Connector {
             return Ok(Admission { deliveries: Vec::new(), reason, is_by_job });
         }
         let is_from_member = self.is_from_member(repo, &reported).await;
+        name_head_in_target_event(&self.state(), repo, &mut reported);
         let is_ignored = |one: &Delivery| ignore_reason(&self.state(), repo, one).is_some();
         if reported.all.iter().chain(&reported.implied).any(is_ignored) {
             // Catch up before dropping an event: this node may not have applied the push that added its workflow.
@@ -193,6 +194,20 @@ fn waiting_runs_of(state: &ClusterState, repo: RepoId, closing: &Event) -> Vec<R
     open.map(|(id, _)| id)
         .filter(|id| state.run_and_causes(*id).last().is_some_and(|(_, first)| is_of_request(&first.event)))
         .collect()
+}
+
+/// Lets a commit's verdict wait for a `pull_request_target`, which has that commit only in its payload.
+fn name_head_in_target_event(state: &ClusterState, repo: RepoId, reported: &mut Deliveries) {
+    let is_needed = state.release.has(Capability::Verdicts)
+        && state.repos.get(&repo).is_some_and(|repo| repo.access.status.is_some());
+    let request = reported.all.iter().find(|one| {
+        one.event.kind == EventKind::PullRequest
+            && one.event.commit.len() != domain::ABBREVIATED_COMMIT_DIGITS
+    });
+    let Some(request) = request.filter(|_| is_needed) else { return };
+    for one in reported.implied.iter_mut().filter(|one| one.event.kind == EventKind::PullRequestTarget) {
+        one.event.set_pull_request_head(&request.event.commit);
+    }
 }
 
 fn only_path(delivery: &Delivery, is_by_job: bool) -> String {

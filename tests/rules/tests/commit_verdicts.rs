@@ -5,15 +5,15 @@ use std::sync::Arc;
 use cluster_state::{COMBINED_STATUS, RECENT_COMMITS, RerunScope, VerdictGap};
 use domain::StatusResult::{Cancelled, Failed, Skipped, Succeeded, Unfinished};
 use domain::{
-    ALL_WORKFLOWS, Coverage, Edition, Event, EventKind, ExpansionSummary, JobForm, NewJob, NewRun, Outcome,
-    Release, RunId, Sealed, SkipCause, SkippedWorkflow, StatusApi, StatusResult,
+    ALL_WORKFLOWS, Coverage, Edition, Event, EventKind, ExpansionSummary, JobForm, MoveFacts, NewJob, NewRun,
+    Outcome, Release, Retry, RunId, Sealed, Shadow, SkipCause, SkippedWorkflow, StatusApi, StatusResult,
 };
 use state_machine::{
-    CancelDelivery, Command, CommitStatusSent, DeleteRun, ForgetRuns, RaiseRelease, ReportStatus,
+    CancelDelivery, Command, CommitStatusSent, DeleteRun, ForgetRuns, RaiseRelease, ReportStatus, SetShadow,
     SwitchEdition,
 };
 
-use crate::support::{Cluster, NODE, REPO, expanded, job, node_facts, push_to_main, rerun, run};
+use crate::support::{Cluster, MAIN, NODE, REPO, expanded, job, node_facts, push_to_main, rerun, run};
 
 const PATH: &str = "ci.yml";
 
@@ -59,11 +59,12 @@ fn skipping(cause: SkipCause) -> ExpansionSummary {
 
 fn deliver(cluster: &mut Cluster, event: Event, runs: Vec<NewRun>, summary: ExpansionSummary) {
     let delivery = cluster.accept(cluster.index.into(), event.clone());
-    assert!(!result(cluster, &event.commit).passes(), "a delivery is pending");
+    assert!(!result(cluster, event.status_commit()).passes(), "a delivery is pending");
     let mut command = expanded(cluster.assign(delivery), runs, None, None);
     if let Command::ExpandDelivery(expansion) = &mut command {
         expansion.commit = event.commit;
         expansion.git_ref = event.git_ref;
+        expansion.verified = event.verified;
         expansion.summary = Some(Arc::new(summary)).into();
     }
     cluster.done(command);
@@ -138,9 +139,11 @@ fn filtered_push_follows_the_last_result_of_its_branch() {
 fn each_base_of_a_pull_request_needs_a_complete_expansion() {
     let mut cluster = cluster_of(Edition::V0_5);
     let partial = || ExpansionSummary::new(Coverage::Partial);
-    for base in ["develop", "main"] {
+    for (base, gap) in
+        [("develop", VerdictGap::Awaited(EventKind::PullRequest)), ("main", VerdictGap::NewBase)]
+    {
         deliver(&mut cluster, pull_request("a", base), Vec::new(), partial());
-        assert_eq!(cluster.state.verdict(REPO, "a").gaps, [VerdictGap::Awaited(EventKind::PullRequest)]);
+        assert_eq!(cluster.state.verdict(REPO, "a").gaps, [gap]);
         deliver(&mut cluster, pull_request("a", base), Vec::new(), complete());
         deliver(&mut cluster, pull_request("a", base), Vec::new(), partial());
         assert_eq!(result(&cluster, "a"), Skipped);
@@ -212,4 +215,93 @@ fn run_is_red_once_it_cannot_succeed() {
         cluster.finish(job(1, 3), Outcome::Succeeded);
         assert_eq!(result(&cluster, "a"), Failed);
     }
+}
+
+#[test]
+fn run_is_not_red_while_a_retry_is_left() {
+    let mut cluster = cluster_of(Edition::V0_5);
+    let retry = Retry { failed: true, backoff_seconds: 0, ..Retry::only_on_loss(2) };
+    let jobs = vec![NewJob { retry, ..NewJob::named("lint") }, NewJob::named("test")];
+    deliver(&mut cluster, push("", "a"), vec![run(1, jobs)], complete());
+    for shown in [Unfinished, Failed] {
+        cluster.finish(job(1, 0), Outcome::Failed);
+        assert_eq!(result(&cluster, "a"), shown);
+    }
+}
+
+#[test]
+fn reopening_ends_the_wait_for_earlier_bases() {
+    let mut cluster = cluster_of(Edition::V0_5);
+    for base in ["second", "main"] {
+        deliver(&mut cluster, pull_request("a", base), Vec::new(), ExpansionSummary::new(Coverage::Partial));
+    }
+    // The webhook for the first base is late.
+    deliver(&mut cluster, pull_request("a", "first"), Vec::new(), complete());
+    assert_eq!(cluster.state.verdict(REPO, "a").gaps, [VerdictGap::NewBase]);
+    let facts = MoveFacts { is_reopening: true, ..MoveFacts::default() };
+    let reopened = Event { ref_move: Some(Arc::new(facts)).into(), ..pull_request("a", "main") };
+    deliver(&mut cluster, reopened, Vec::new(), complete());
+    assert_eq!(result(&cluster, "a"), Skipped);
+}
+
+#[test]
+fn each_target_event_counts_before_it_is_expanded() {
+    let mut cluster = cluster_of(Edition::V0_5);
+    let mut target = Event::new(EventKind::PullRequestTarget);
+    target.set_pull_request_head("a");
+    let resolved = Event { git_ref: MAIN.to_owned(), commit: "base".to_owned(), ..target.clone() };
+    deliver(&mut cluster, resolved.clone(), Vec::new(), complete());
+    assert_eq!(result(&cluster, "a"), Skipped);
+    send(&mut cluster);
+
+    let delivery = cluster.accept(200, target);
+    assert_eq!(result(&cluster, "a"), Unfinished);
+    assert_eq!(send(&mut cluster), ["a"]);
+    cluster.done(CancelDelivery { delivery, sender: "ada".to_owned() });
+    assert_eq!(result(&cluster, "a"), Cancelled);
+    deliver(&mut cluster, resolved, Vec::new(), complete());
+    assert_eq!(result(&cluster, "a"), Skipped);
+}
+
+#[test]
+fn push_of_a_merge_queue_waits_for_its_group() {
+    let mut cluster = cluster_of(Edition::V0_5);
+    let queued = Event { git_ref: "refs/heads/gh-readonly-queue/main/pr-1".to_owned(), ..push("", "a") };
+    let summary = ExpansionSummary { awaited: vec![EventKind::MergeGroup], ..complete() };
+    deliver(&mut cluster, queued.clone(), Vec::new(), summary);
+    assert_eq!(result(&cluster, "a"), Unfinished);
+    deliver(&mut cluster, Event { kind: EventKind::MergeGroup, ..queued }, ci(1), complete());
+    cluster.finish(job(1, 0), Outcome::Succeeded);
+    assert_eq!(result(&cluster, "a"), Succeeded);
+}
+
+#[test]
+fn shadow_leaves_neither_a_status_nor_a_result() {
+    let mut cluster = cluster_of(Edition::V0_5);
+    cluster.done(SetShadow { repo: REPO, shadow: Some(Shadow { has_secrets: false }) });
+    deliver(&mut cluster, push("", "a"), ci(1), complete());
+    deliver(&mut cluster, push("a", "b"), Vec::new(), skipping(SkipCause::Paths));
+    cluster.done(SetShadow { repo: REPO, shadow: None });
+    cluster.finish(job(1, 0), Outcome::Failed);
+    assert!(cluster.state.outbox.is_empty());
+    cluster.done(DeleteRun { run: RunId(1) });
+    assert!(cluster.state.commits.is_empty() && cluster.state.commit_outbox.is_empty());
+}
+
+#[test]
+fn nightly_runs_do_not_displace_the_failure_of_a_push() {
+    let mut cluster = cluster_of(Edition::V0_5);
+    deliver(&mut cluster, push("", "c"), ci(1), complete());
+    cluster.finish(job(1, 0), Outcome::Failed);
+    cluster.done(ForgetRuns { runs: vec![RunId(1)] });
+    for id in 100..205 {
+        let delivery = cluster.accept(id, Event::new(EventKind::Schedule));
+        cluster.expand(delivery, ci(id), None);
+        cluster.finish(job(id, 0), Outcome::Succeeded);
+        cluster.done(ForgetRuns { runs: vec![RunId(id)] });
+    }
+    let results = &cluster.state.commits.get(&(REPO, "c".into())).unwrap().results;
+    assert_eq!(results.len(), 100);
+    assert!(results.iter().any(|run| run.id == RunId(204)));
+    assert_eq!(result(&cluster, "c"), Failed);
 }

@@ -14,7 +14,7 @@ use state_machine::{
     SealLogs, SwitchEdition,
 };
 
-use crate::support::{Cluster, NODE, START, job, rerun, run};
+use crate::support::{Cluster, NODE, REPO, START, job, node_facts, rerun, run};
 
 const RECORDS: Blob = blob(200);
 
@@ -141,7 +141,7 @@ fn busy_repository_keeps_only_its_newest_runs_beyond_a_day() {
     for id in 1..=count {
         let failed = domain::NewRun::failed(RunId(id), "ci.yml".to_owned(), "invalid".to_owned());
         // Without the invariants, which would take their time.
-        let accept = crate::support::accept_for(crate::support::REPO, domain::DeliveryId(id));
+        let accept = crate::support::accept_for(REPO, domain::DeliveryId(id));
         let assign = state_machine::AssignExpansion { delivery: domain::DeliveryId(id), node: NODE };
         let fence = domain::Fence(cluster.index + 2);
         let expand = crate::support::expanded((domain::DeliveryId(id), fence), vec![failed], None, None);
@@ -259,4 +259,19 @@ fn bundled_log_stays_while_a_fetched_backup_counts_as_kept() {
     }
     cluster.done(state_machine::ReportBackups { node: NODE, is_bucket: false, folder: Arc::default() });
     assert!(cluster.state.replaced_blobs.is_empty() && cluster.state.unlisted_backups.is_empty());
+}
+
+#[test]
+fn verdict_is_the_same_while_its_run_is_archived() {
+    let mut cluster = with_finished_run();
+    cluster.register(node_facts(NODE.0, "0.5.0"));
+    cluster.done(state_machine::RaiseRelease { to: domain::Release::FIFTH });
+    let verdict = cluster.state.verdict(REPO, "c");
+    assert!(verdict.result.is_red());
+    let group = cluster.state.run_group(&[RunId(1)]);
+    cluster.done(archive(&group));
+    assert_eq!(cluster.state.verdict(REPO, "c"), verdict);
+    cluster.done(restore(cluster.index, group));
+    assert_eq!(cluster.state.verdict(REPO, "c"), verdict);
+    assert!(cluster.state.commits.is_empty());
 }

@@ -53,6 +53,8 @@ pub enum VerdictGap {
     Expanding,
     /// The commit has workflows for an event that has not arrived.
     Awaited(EventKind),
+    /// The pull request was tested against another base than it has now.
+    NewBase,
     NotBuilt,
     Cancelled,
     GivenUp,
@@ -62,7 +64,9 @@ impl VerdictGap {
     #[must_use]
     pub fn result(self) -> StatusResult {
         match self {
-            Self::NoEvent | Self::Expanding | Self::Awaited(_) | Self::NotBuilt => StatusResult::Unfinished,
+            Self::NoEvent | Self::Expanding | Self::Awaited(_) | Self::NewBase | Self::NotBuilt => {
+                StatusResult::Unfinished
+            }
             Self::Cancelled => StatusResult::Cancelled,
             Self::GivenUp => StatusResult::Failed,
         }
@@ -75,6 +79,7 @@ impl VerdictGap {
             Self::NoEvent => "no_event",
             Self::Expanding => "expanding",
             Self::Awaited(_) => "awaited",
+            Self::NewBase => "new_base",
             Self::NotBuilt => "not_built",
             Self::Cancelled => "cancelled",
             Self::GivenUp => "given_up",
@@ -90,6 +95,12 @@ impl fmt::Display for VerdictGap {
             Self::Awaited(EventKind::PullRequest) => {
                 "waiting for a pull request; if there is one, reopen it or push a new commit"
             }
+            Self::Awaited(EventKind::Push) => {
+                "waiting for the push event; if it was lost or a job has pushed, push a new commit"
+            }
+            Self::Awaited(EventKind::MergeGroup) => {
+                "waiting for the merge_group event; if it was lost, queue the pull request again"
+            }
             Self::Awaited(event) => {
                 return write!(
                     f,
@@ -97,7 +108,10 @@ impl fmt::Display for VerdictGap {
                     event.as_str()
                 );
             }
-            Self::NotBuilt => "not built: its message skips CI, or its branch has moved on",
+            Self::NewBase => "the base has changed; close and reopen the pull request, or push a new commit",
+            Self::NotBuilt => {
+                "not built: its message skips CI, or its branch has moved on; push a new commit"
+            }
             Self::Cancelled => "an event was cancelled before it started its runs; push a new commit",
             Self::GivenUp => "the workflows could not be read; push a new commit",
         })
@@ -223,7 +237,8 @@ impl ClusterState {
 
 /// Bitbucket abbreviates the commit of a pull request.
 fn names_commit(delivery: &Delivery, commit: &str) -> bool {
-    !delivery.event.commit.is_empty() && commit.starts_with(delivery.event.commit.as_str())
+    let named = delivery.event.status_commit();
+    !named.is_empty() && commit.starts_with(named)
 }
 
 /// Returns whether the run stands for an expansion that was given up, and has succeeded since. No run could replace it.
@@ -245,10 +260,16 @@ fn find_gaps(expansions: &[CommitExpansion], results: &[Arc<RunResult>]) -> Vec<
         [EventKind::Push, EventKind::PullRequest, EventKind::MergeGroup].into_iter().any(has_arrived);
     let is_on_default_branch =
         expansions.iter().any(|one| one.event == EventKind::Push && one.is_of_default_branch);
+    let has_tested_base = |request: &CommitExpansion| {
+        expansions.iter().any(|one| {
+            one.event == request.event && one.git_ref == request.git_ref && one.completed_by.is_some()
+        })
+    };
     let mut gaps = Vec::new();
     for one in expansions {
         gaps.extend(match one.summary.coverage {
             Coverage::NotBuilt => (!is_built).then_some(VerdictGap::NotBuilt),
+            Coverage::Partial if has_tested_base(one) => Some(VerdictGap::NewBase),
             Coverage::Partial => Some(VerdictGap::Awaited(one.event)),
             Coverage::Complete => None,
             Coverage::Cancelled => Some(VerdictGap::Cancelled),
@@ -260,6 +281,8 @@ fn find_gaps(expansions: &[CommitExpansion], results: &[Arc<RunResult>]) -> Vec<
             gaps.extend(missing.map(VerdictGap::Awaited));
         }
     }
-    gaps.retain(|gap| !(matches!(gap, VerdictGap::Awaited(_)) && is_lifted(Rule::AwaitedEvents)));
+    gaps.retain(|gap| {
+        !(matches!(gap, VerdictGap::Awaited(_) | VerdictGap::NewBase) && is_lifted(Rule::AwaitedEvents))
+    });
     gaps
 }

@@ -111,7 +111,19 @@ impl ClusterState {
             completed_by: (summary.coverage == Coverage::Complete).then_some(index),
             summary,
         };
-        self.change_commit_record(repo, event.status_commit(), |record| add_expansion(record, new));
+        // Only a reopening settles the base. A push and a change of the base often come together, in either order.
+        let settles_base =
+            new.completed_by.is_some() && event.ref_move.as_ref().is_some_and(|facts| facts.is_reopening);
+        self.change_commit_record(repo, event.status_commit(), |record| {
+            if settles_base {
+                record.expansions.retain(|one| {
+                    one.summary.coverage == Coverage::Complete
+                        || one.base_ref == new.base_ref
+                        || !is_of_same_ref(one, &new)
+                });
+            }
+            add_expansion(record, new);
+        });
         self.forget_old_commits(repo);
     }
 
@@ -214,11 +226,16 @@ impl ClusterState {
     }
 }
 
+/// The ref of a `pull_request_target` tells nothing apart: it is the default branch, or empty before the expansion.
+fn is_of_same_ref(known: &CommitExpansion, new: &CommitExpansion) -> bool {
+    known.event == EventKind::PullRequestTarget || known.git_ref == new.git_ref
+}
+
 fn add_expansion(record: &mut CommitRecord, new: CommitExpansion) {
     let same = record
         .expansions
         .iter_mut()
-        .find(|one| one.event == new.event && one.git_ref == new.git_ref && one.base_ref == new.base_ref);
+        .find(|one| one.event == new.event && is_of_same_ref(one, &new) && one.base_ref == new.base_ref);
     let Some(known) = same else { return record.expansions.push(new) };
     known.ended_by = new.ended_by;
     known.is_of_default_branch |= new.is_of_default_branch;
@@ -227,6 +244,7 @@ fn add_expansion(record: &mut CommitRecord, new: CommitExpansion) {
     known.summary.awaited.extend(new.summary.awaited);
     if new.completed_by.is_some() {
         known.completed_by = new.completed_by;
+        known.git_ref = new.git_ref;
         let old = std::mem::replace(&mut known.summary.skipped, new.summary.skipped);
         // Pushing the same commit again must not drop what it carries.
         for workflow in known.summary.skipped.iter_mut().filter(|workflow| workflow.carried_from.is_none()) {

@@ -4,10 +4,13 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{DeliveryId, EventKind, Fence, LogIndex, Outcome, RepoId, RunId};
+use crate::{DeliveryId, Event, EventKind, Fence, LogIndex, Outcome, RepoId, RunId, VerifiedFacts};
 
 /// The path of the failed run that stands for a whole expansion.
 pub const ALL_WORKFLOWS: &str = "workflows";
+
+/// Bitbucket Cloud names the commit of a pull request with this many digits.
+pub const ABBREVIATED_COMMIT_DIGITS: usize = 12;
 
 /// What a job or a run adds to a status. Ordered from best to worst. The variant order is part of the stored format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -49,6 +52,14 @@ impl StatusResult {
             Self::Lost => "lost",
             Self::Failed => "failed",
         }
+    }
+}
+
+impl Event {
+    /// Sets the commit that an unexpanded `pull_request_target` reports on. Grants no trust.
+    pub fn set_pull_request_head(&mut self, commit: &str) {
+        let facts = VerifiedFacts { pull_request_head: commit.to_owned(), ..VerifiedFacts::none() };
+        self.verified = Some(Arc::new(facts)).into();
     }
 }
 

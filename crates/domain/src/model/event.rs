@@ -38,7 +38,7 @@ pub struct Event {
     /// The merge commit that a pull request's jobs build. `commit` remains the pull request's head. Set
     /// during expansion.
     pub merge: SinceFormat<3, Option<Arc<Merge>>>,
-    /// Set during expansion. See [`Event::trust`].
+    /// Set during expansion, which replaces what [`Event::set_pull_request_head`] has stored. See [`Event::trust`].
     pub verified: SinceFormat<3, Option<Arc<VerifiedFacts>>>,
     pub trial: SinceFormat<3, Option<Arc<Trial>>>,
     /// If true, the forge lets both the fork's owner and the sender push to this repository.

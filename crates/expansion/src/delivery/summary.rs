@@ -46,13 +46,17 @@ struct Expansion<'a> {
 
 impl Expansion<'_> {
     fn coverage(&self) -> Coverage {
-        let is_partial = self.event.kind == PullRequest
-            && match self.action {
-                "opened" | "synchronize" => false,
-                "reopened" => self.enabled.iter().any(|one| one.ignores_reopening),
-                // Even a workflow that runs for a label often skips its tests then.
-                _ => self.tests_pull_requests(),
-            };
+        let is_partial = match self.event.kind {
+            _ if matches!(self.action, "opened" | "synchronize") => false,
+            PullRequest if self.action == "reopened" => self.enabled.iter().any(|one| one.ignores_reopening),
+            // Even a workflow that runs for a label often skips its tests then.
+            PullRequest => self.tests_pull_requests(),
+            // Without a listener for each of these, no complete event might ever follow.
+            PullRequestTarget if self.action != "reopened" => ["opened", "synchronize", "reopened"]
+                .into_iter()
+                .all(|action| self.state.has_listener(self.repo, PullRequestTarget, action) == Some(true)),
+            _ => false,
+        };
         if is_partial { Coverage::Partial } else { Coverage::Complete }
     }
 
@@ -65,6 +69,7 @@ impl Expansion<'_> {
             Push if event.git_ref.starts_with(MERGE_QUEUE_PREFIX) => {
                 Vec::from_iter(self.enabled.iter().any(|one| one.tests_merge_groups).then_some(MergeGroup))
             }
+            Push if self.is_protected_without_pull_request() => Vec::new(),
             PullRequest => {
                 let awaits_push =
                     !event.has_foreign_head() && self.enabled.iter().any(|one| one.tests_head_branch);
@@ -78,6 +83,13 @@ impl Expansion<'_> {
             PullRequestTarget => vec![PullRequest],
             _ => Vec::from_iter(self.tests_pull_requests().then_some(PullRequest)),
         }
+    }
+
+    /// A release branch gets merges, and may never be proposed itself.
+    fn is_protected_without_pull_request(&self) -> bool {
+        let mut refs = self.state.branches_and_pull_requests(self.repo);
+        self.event.verified.as_ref().is_some_and(|facts| facts.is_protected)
+            && !refs.any(|(_, one)| *one.branch == *self.event.git_ref && one.head().is_some())
     }
 
     /// The default branch counts too, because the merge of a pull request brings its workflows.

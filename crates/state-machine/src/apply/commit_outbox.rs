@@ -5,16 +5,13 @@ use std::sync::Arc;
 use cluster_state::COMBINED_STATUS;
 use domain::limits::MAX_UNSENT_STATUSES;
 use domain::{
-    Capability, CommitNotice, ContactKind, Delivery, DeliveryId, Event, EventKind, ExpansionSummary, Fence,
-    Outcome, PathStatus, Reply, RepoId, RunId, StatusKey,
+    ABBREVIATED_COMMIT_DIGITS, Capability, CommitNotice, ContactKind, Delivery, DeliveryId, Event, EventKind,
+    ExpansionSummary, Fence, Outcome, PathStatus, Reply, RepoId, RunId, StatusKey,
 };
 use serde::{Deserialize, Serialize};
 
 use super::{ApplyCommand, ApplyContext, ApplyResult};
 use crate::{Authority, Effect};
-
-/// Bitbucket Cloud names the commit of a pull request with this many digits.
-const ABBREVIATED_COMMIT_DIGITS: usize = 12;
 
 /// Records that a status of `commit_outbox` was sent to the forge, or is no longer needed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,7 +66,7 @@ impl ApplyContext<'_> {
             return;
         };
         let repo = delivery.repo;
-        let commit = Arc::<str>::from(delivery.event.commit.as_str());
+        let commit = Arc::<str>::from(delivery.event.status_commit());
         if !self.has_combined_status(repo) || commit.is_empty() {
             return;
         }
@@ -83,6 +80,8 @@ impl ApplyContext<'_> {
 
     /// Adds the end of a delivery to its commit's verdict. `event` is the delivery's, as far as it was resolved.
     pub(super) fn add_to_verdict(&mut self, delivery: &Delivery, event: &Event, summary: ExpansionSummary) {
+        // An expansion that has failed reports no head for a `pull_request_target`.
+        let event = if event.status_commit().is_empty() { &*delivery.event } else { event };
         let commit = event.status_commit();
         // A closed pull request whose branch is gone runs on its base, and says nothing about that commit.
         let is_of_base =

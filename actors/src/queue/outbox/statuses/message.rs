@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use cluster_state::{COMBINED_STATUS, ClusterState, CommitStatus, CommitVerdict, WorkResult};
+use cluster_state::{COMBINED_STATUS, ClusterState, CommitStatus, CommitVerdict, VerdictGap, WorkResult};
 use common::duration;
 use common::text::count;
 use domain::{
-    Annotation, Event, Job, JobId, JobState, Outcome, Repo, RepoId, Review, Run, RunId, Sealed, StatusApi,
-    StatusKey, StatusResult,
+    Annotation, Event, EventKind, Job, JobId, JobState, Outcome, Repo, RepoId, Review, Run, RunId, Sealed,
+    StatusApi, StatusKey, StatusResult,
 };
 use forge::Forge;
 use forge::status::State;
@@ -18,6 +18,11 @@ use workflow::contexts;
 const MAX_CHECK_ANNOTATIONS: usize = 250;
 /// Limits the requests for one status.
 const MAX_REFS: usize = 10;
+/// GitLab refuses to update a pending status, so its first description must fit each later reason to wait.
+const PENDING_ON_GITLAB: &str =
+    "waiting or running; if all runs have ended, open or reopen the merge request, or push a new commit";
+const PENDING_IF_POLLED: &str =
+    "waiting for a pull request, which polling cannot find; add a webhook, then open or reopen it";
 
 /// A commit status and its destination. The forge token is still encrypted.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -144,7 +149,15 @@ pub(super) fn build_combined(state: &ClusterState, repo: RepoId, commit: &str) -
         Some(run) => Subject::Run(run.id).page(),
         None => repo_page(state, repo)?,
     };
-    let description = describe_verdict(&verdict, deciding);
+    let (forge, settings, _) = destination(state, repo)?;
+    let awaits_request = deciding.is_none() && verdict.gaps == [VerdictGap::Awaited(EventKind::PullRequest)];
+    let description = match verdict.result {
+        StatusResult::Unfinished if forge == Forge::GitLab => PENDING_ON_GITLAB.to_owned(),
+        StatusResult::Unfinished if awaits_request && *settings.poll_seconds > 0 => {
+            PENDING_IF_POLLED.to_owned()
+        }
+        _ => describe_verdict(&verdict, deciding),
+    };
     let content = StatusContent {
         state: forge_state(verdict.result),
         context: COMBINED_STATUS.to_owned(),
