@@ -75,7 +75,7 @@ async fn newest_artifact_skips_a_red_commit_and_stops_at_a_deletion() {
 
     std::fs::remove_file(&broken).unwrap();
     delete(&project, &project.push("note", "3").await).await;
-    assert_has(&newest_artifact(&project).await, &["artifacts of a later run were deleted"]);
+    assert_has(&newest_artifact(&project).await, &["the newest artifact was deleted"]);
     let fourth = project.push("note", "4").await;
     assert_eq!(newest_artifact(&project).await, commit(&fourth));
     project.node.stop().await;
@@ -105,5 +105,35 @@ async fn failure_is_sent_while_another_job_runs_and_not_again() {
     project.finished(early["data"]["run"].as_str().unwrap()).await;
     project.push("note", "mended").await;
     assert_eq!(message(2)["type"], "run.recovered");
+    project.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deletion_leaves_the_urls_of_other_artifacts_alone() {
+    let project = Project::start(BUILD).await;
+    let first = project.push("note", "1").await;
+    let other = BUILD.replace("name: dist", "name: manual").replace("; ! test -e $SHARED/broken", "");
+    let second = project.push(".github/workflows/ci.yml", &other).await;
+    assert_eq!(second["outcome"], "succeeded");
+    delete(&project, &second).await;
+    assert_eq!(newest_artifact(&project).await, commit(&first));
+    project.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn invalid_file_is_red_until_it_is_removed() {
+    let project = Project::start(BUILD).await;
+    let path = ".github/workflows/bad.yml";
+    project.push(path, "on: push\njobs: [").await;
+    project.node.until_runs_are_at_rest().await;
+    assert_has(&project.page("/badges/demo.svg").await, &["failing"]);
+    assert_has(&project.page("/badges/demo.svg?workflow=bad.yml").await, &["failing"]);
+    assert_has(&project.page("/badges/demo.svg?workflow=ci.yml").await, &["passing"]);
+    assert_has(&project.page("/").await, &["Failing on a default branch"]);
+
+    fixtures::git(&project.git.repo(), &["rm", "-q", path]).unwrap();
+    project.push("note", "removed").await;
+    assert_has(&project.page("/badges/demo.svg").await, &["passing"]);
+    assert!(!project.page("/").await.contains("Failing on a default branch"));
     project.node.stop().await;
 }

@@ -2,6 +2,8 @@
 
 use job_context::run_api::{self, RunAnswer, RunRequest};
 use serde_json::json;
+use warp::Filter as _;
+use warp::http::StatusCode;
 
 use crate::cli_support;
 use crate::openapi_support::Description;
@@ -53,8 +55,13 @@ async fn failure_outlives_its_run_and_a_skipped_push() {
 
     let commit = project.git.commit("NOTES", "").unwrap();
     let push = json!({ "ref": "refs/heads/main", "before": run["commit"], "after": commit });
-    project.node.event("push", "notes", &push).await;
+    let (_, receipt) = project.node.event("push", "notes", &push).await;
+    assert!(project.node.runs_of(&receipt["delivery"]).await.is_empty());
     fixtures::git(&checkout, &["pull", "-q", "--ff-only"]).unwrap();
+    let watched = project.troupe_in(&checkout, &project.node.token, &["run", "watch", "--wait", "1"]).await;
+    assert_eq!(watched.code, 3, "{}", watched.stderr);
+    let switched = project.troupe(&["repo", "add", "demo", "--combined-status", "true"]).await;
+    assert_eq!(switched.code, 0, "{}", switched.stderr);
     let watched = project.troupe_in(&checkout, &project.node.token, &["run", "watch"]).await;
     assert_eq!(watched.code, 1, "{}", watched.stderr);
     assert_has(&watched.stderr, &["did not succeed: demo#1", " of commit "]);
@@ -62,7 +69,7 @@ async fn failure_outlives_its_run_and_a_skipped_push() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn run_that_skips_a_failed_job_is_not_listed_as_successful() {
+async fn run_that_skips_a_failed_job_is_listed_as_successful_but_leaves_the_verdict_red() {
     let workflow = "on: {pull_request: {types: [opened, labeled]}}
 jobs:
   test: {if: github.event.action == 'opened', runs-on: linux, steps: [run: exit 1]}
@@ -83,7 +90,8 @@ jobs:
     }
     assert_eq!(project.troupe(&["run", "delete", "demo#1", "--yes"]).await.code, 0);
     let state = project.node.state_with_run(runs[1]).await;
-    for (status, count) in [("completed", 1), ("success", 0)] {
+    assert_eq!(project.node.get(&format!("/v1/verdicts/demo/{commit}")).await.1["state"], "failure");
+    for (status, count) in [("success", 1), ("failure", 0)] {
         let request = RunRequest {
             method: "GET".to_owned(),
             api_url: String::new(),
@@ -184,5 +192,30 @@ async fn commands_in_a_checkout_need_no_repository() {
         let said = done.text() + &done.stderr;
         assert!(done.code == code && said.contains(words), "{line}: {} {said}", done.code);
     }
+    project.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn watching_a_commit_on_a_node_without_verdicts_fails_with_advice() {
+    let project = Project::start("on: push\njobs: {a: {runs-on: linux, steps: [run: 'true']}}").await;
+    project.push("a", "").await;
+    let (_, runs) = project.node.get("/v1/runs").await;
+    let answers = warp::path::full().map(move |path: warp::path::FullPath| {
+        if path.as_str() == "/v1/runs" {
+            warp::reply::with_status(warp::reply::json(&runs), StatusCode::OK)
+        } else {
+            let problem = api::Problem::new(api::Code::NoRoute, "this API has no such path");
+            warp::reply::with_status(warp::reply::json(&problem), StatusCode::NOT_FOUND)
+        }
+    });
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    let mut server = tokio::task::JoinSet::new();
+    server.spawn(warp::serve(answers).incoming(listener).run());
+
+    let mut command = cli_support::command(&[&url], &project.node.token, &["run", "watch"]);
+    let watched = cli_support::finish(command.current_dir(project.clone_repo()).spawn().unwrap()).await;
+    assert_eq!(watched.code, 2, "{}", watched.stderr);
+    assert_has(&watched.stderr, &["runs a release before 0.5", "name a run"]);
     project.node.stop().await;
 }

@@ -2,13 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
+use std::sync::Arc;
 
-use domain::limits::MAX_WORKFLOW_RUN_DEPTH;
+use domain::limits::{MAX_DELETED_ARTIFACTS, MAX_WORKFLOW_RUN_DEPTH};
 use domain::{
-    Capability, EventKind, LatestResult, Outcome, RefResult, RefVerdict, RepoId, Run, RunId, RunSeries,
-    StatusResult, truncate_field,
+    Capability, DeliveryId, EventKind, LatestResult, Outcome, RefResult, RefVerdict, RepoId, Run, RunId,
+    RunSeries, StatusResult, truncate_field,
 };
 
+use crate::verdict::names::hash_text;
 use crate::{ClusterState, WorkResult};
 
 impl ClusterState {
@@ -148,32 +150,60 @@ impl ClusterState {
     /// [`Self::verdict`].
     #[must_use]
     pub fn failures_of_workflow(&self, run: &Run) -> Vec<WorkResult> {
+        self.works_of_workflow(run).into_iter().filter(has_failed).collect()
+    }
+
+    /// Returns whether a run's workflow has failed for the push of the run's commit and ref. Schedules and dispatches
+    /// do not count, because they also fail for reasons outside the commit.
+    #[must_use]
+    pub fn has_failed_push(&self, run: &Run) -> bool {
+        let Some(repo) = run.repo else { return false };
+        // The commit's verdict is unfinished while a rerun is open, but the ref stays red.
+        let latest = self.latest_results.get(&RunSeries::new(repo, &run.path, &run.event.git_ref));
+        let is_ref_red = latest
+            .and_then(|latest| latest.verdict.as_deref())
+            .is_some_and(|verdict| verdict.is_red() && verdict.commit == run.event.commit);
+        self.works_of_workflow(run)
+            .iter()
+            .any(|work| work.event == EventKind::Push && (has_failed(work) || work.is_open && is_ref_red))
+    }
+
+    /// Returns whether somebody has deleted this artifact from a later run of the same workflow and ref.
+    #[must_use]
+    pub fn is_deleted_in_later_run(&self, run: &Run, artifact: &str) -> bool {
+        let Some(repo) = run.repo else { return false };
+        let key = hash_text(artifact);
+        self.results_on_ref(repo, &run.path, &run.event.git_ref)
+            .any(|latest| latest.deleted_artifacts.get(&key).copied() > run.delivery)
+    }
+
+    pub fn record_deleted_artifacts(&mut self, series: &RunSeries, delivery: DeliveryId, names: &[Arc<str>]) {
+        self.latest_results.update(series, |latest| {
+            let deleted = &mut *latest.deleted_artifacts;
+            for name in names {
+                let newest = deleted.entry(hash_text(name)).or_insert(delivery);
+                *newest = delivery.max(*newest);
+                if deleted.len() > MAX_DELETED_ARTIFACTS
+                    && let Some(oldest) = deleted.keys().copied().min_by_key(|key| deleted[key])
+                {
+                    deleted.remove(&oldest);
+                }
+            }
+        });
+    }
+
+    fn works_of_workflow(&self, run: &Run) -> Vec<WorkResult> {
         let Some(repo) = run.repo else { return Vec::new() };
         let mut works = self.verdict(repo, &run.event.commit).works;
         works.retain(|work| {
-            matches!(work.result, StatusResult::Failed | StatusResult::Lost)
-                && work.counts_for_ref
-                && work.path == run.path
-                && *work.git_ref == *run.event.git_ref
+            work.counts_for_ref && work.path == run.path && *work.git_ref == *run.event.git_ref
         });
         works
     }
+}
 
-    /// Returns whether a run's workflow is red on the run's commit and ref, as after a failed rerun.
-    #[must_use]
-    pub fn is_workflow_red_on_commit(&self, run: &Run) -> bool {
-        let commit = &self.root_run(run).event.commit;
-        // The ref stays red while a rerun is open, but the commit's verdict is then unfinished.
-        let standing = run.repo.and_then(|repo| self.ref_verdict(repo, &run.path, &run.event.git_ref));
-        // The followers of all branches share one commit and ref.
-        let has_same_cause = |work: &WorkResult| {
-            let failed = work.run.and_then(|failed| self.runs.get(&failed.id));
-            work.event != EventKind::WorkflowRun
-                || failed.is_some_and(|failed| self.root_run(failed).event.commit == *commit)
-        };
-        standing.is_some_and(|verdict| verdict.is_red() && verdict.commit == *commit)
-            || self.failures_of_workflow(run).iter().any(has_same_cause)
-    }
+fn has_failed(work: &WorkResult) -> bool {
+    matches!(work.result, StatusResult::Failed | StatusResult::Lost)
 }
 
 /// A cancelled or skipped run says nothing about the code.

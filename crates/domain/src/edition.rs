@@ -159,7 +159,7 @@ new_defaults! {
     ManyTagsWait: "many_tags_wait", V0_5, ByEdition;
     QuietReturningRefs: "quiet_returning_refs", V0_5, ByEdition;
     FiltersSeeSkippedPushes: "filters_see_skipped_pushes", V0_5, ByEdition;
-    NoOlderArtifacts: "no_older_artifacts", V0_5, ByEdition;
+    StrictNewestArtifact: "strict_newest_artifact", V0_5, ByEdition;
     MailToMaintainers: "mail_to_maintainers", V0_5, ByEdition;
     DisabledIsNotRemoved: "disabled_is_not_removed", V0_5, ByEdition;
     StatementsGoWithArtifacts: "statements_go_with_artifacts", V0_5, ByEdition;

@@ -150,6 +150,8 @@ pub const NOTIFICATION_MILLIS: u64 = 3 * 24 * 3600 * 1000;
 pub const MAX_SERIES: usize = 2000;
 /// Maximum number of failed commits that the verdict of a workflow on a ref remembers.
 pub const MAX_FAILED_COMMITS: usize = 16;
+/// Maximum number of deleted artifacts that a workflow remembers on a ref. That of the oldest build is evicted first.
+pub const MAX_DELETED_ARTIFACTS: usize = 256;
 /// Maximum number of steps per job.
 pub const MAX_STEPS: usize = 256;
 /// Maximum number of artifacts that one attempt can upload.

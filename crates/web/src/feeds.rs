@@ -7,7 +7,7 @@ use api::{Answer, Api, Code, Problem};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use common::text::rfc3339;
-use domain::{RefResult, RefVerdict, RepoName, RunId, Timestamp, names_workflow};
+use domain::{RefResult, RefVerdict, RepoName, RunId, Timestamp};
 use maud::{Markup, PreEscaped, html};
 use warp::http::{StatusCode, header};
 
@@ -42,14 +42,9 @@ pub(super) async fn badge(api: &Api, request: &Request, file: &str) -> Answer {
         || Problem::new(Code::NotFound, format!("{name} does not exist, or its badges are private"));
     let (repo, _) = queries.find_repo(&name).ok_or_else(missing)?;
     let workflow = form_value(&request.query, "workflow");
-    let all = queries.runs(api).workflow_statuses(Some(repo), form_value(&request.query, "branch")).await?;
-    let verdicts = all.iter().filter_map(|((_, path), status)| {
-        status
-            .verdict
-            .as_ref()
-            .filter(|one| workflow.is_empty() || names_workflow(workflow, &one.workflow, path))
-    });
-    let worst = verdicts.max_by_key(|one| (one.is_red(), one.result != RefResult::Passed));
+    let verdicts =
+        queries.runs(api).badge_verdicts(repo, form_value(&request.query, "branch"), workflow).await?;
+    let worst = verdicts.iter().max_by_key(|one| (one.is_red(), one.result != RefResult::Passed));
     let label = worst.filter(|_| !workflow.is_empty()).map_or("build", |one| &one.workflow);
     Ok(reply::text("image/svg+xml", badge::draw(label, worst.map(badge_status))))
 }

@@ -4,15 +4,16 @@
 
 use std::sync::Arc;
 
-use cluster_state::RerunScope;
+use cluster_state::{ClusterState, RerunScope};
 use domain::Outcome::{Cancelled, Failed, Succeeded};
 use domain::{
     Condition, ConnectionKind, ConnectionSettings, DeliveryId, Edition, Event, EventKind, Fence, NewJob,
     NewRun, NotificationRule, NotificationTarget, Outcome, PersonId, Profile, Release, Right, RunId, Sealed,
-    TokenId, limits, person_as_rule,
+    Shadow, TokenId, Trial, limits, person_as_rule,
 };
 use state_machine::{
-    Command, DeleteRun, ForgetRuns, PutConnection, PutRule, RaiseRelease, SignIn, SwitchEdition,
+    AcceptTrial, Command, DeleteRun, ForgetRuns, PutConnection, PutRule, RaiseRelease, SetShadow, SignIn,
+    SwitchEdition,
 };
 
 use crate::support::{
@@ -128,8 +129,77 @@ fn dispatch_does_not_hide_the_failed_push_of_its_commit() {
     build(&mut cluster, 1, push(1), Failed);
     build(&mut cluster, 2, event(EventKind::WorkflowDispatch, 1), Succeeded);
     assert_eq!(red_since(&cluster), Some(1));
-    build_again(&mut cluster, 3, 1, Succeeded);
+    assert!(has_failed_push(&cluster, 2));
+    cluster.reply(rerun(3, 1, RerunScope::Job(0)).into());
+    assert!(has_failed_push(&cluster, 2));
+    cluster.finish(job(3, 0), Succeeded);
     assert_eq!(red_since(&cluster), None);
+    assert!(!has_failed_push(&cluster, 2));
+    build(&mut cluster, 4, push(2), Succeeded);
+    assert_eq!(told(&cluster, "all"), [(1, false), (3, false)]);
+}
+
+fn has_failed_push(cluster: &Cluster, id: u128) -> bool {
+    cluster.state.has_failed_push(cluster.state.runs.get(&RunId(id)).unwrap())
+}
+
+#[test]
+fn failed_dispatch_or_schedule_turns_the_ref_red_but_not_the_push() {
+    for kind in [EventKind::WorkflowDispatch, EventKind::Schedule] {
+        let mut cluster = cluster(Edition::V0_5);
+        build(&mut cluster, 1, push(1), Succeeded);
+        build(&mut cluster, 2, event(kind, 1), Failed);
+        assert_eq!(red_since(&cluster), Some(1));
+        assert!(!has_failed_push(&cluster, 1), "{kind:?}");
+    }
+}
+
+#[test]
+fn trials_and_shadows_change_nothing_and_tell_nobody() {
+    for (real, other) in [(Failed, Succeeded), (Succeeded, Failed)] {
+        let mut cluster = cluster(Edition::V0_5);
+        build(&mut cluster, 1, push(1), real);
+        let messages = told(&cluster, "all");
+        let trial = AcceptTrial {
+            repo: REPO,
+            trial: Trial { delivery: DeliveryId(2), base: commit(1), has_secrets: false },
+            event: event(EventKind::Push, 9).into(),
+            path: PATH.to_owned(),
+            pack: vec![0].into(),
+        };
+        cluster.reply(trial.into());
+        let jobs = || Vec::from(["lint", "test"].map(NewJob::named));
+        expand(&mut cluster, 2, commit(9), jobs());
+        cluster.done(SetShadow { repo: REPO, shadow: Some(Shadow { has_secrets: false }) });
+        begin(&mut cluster, 3, push(2), jobs());
+        for id in [job(2, 0), job(2, 1), job(3, 0), job(3, 1)] {
+            cluster.finish(id, other);
+        }
+        assert_eq!(shown_runs(&cluster.state), [RunId(1)]);
+        assert_eq!(told(&cluster, "all"), messages);
+    }
+}
+
+fn shown_runs(state: &ClusterState) -> Vec<RunId> {
+    state.ref_verdicts_with_unrecorded(REPO, MAIN).values().map(|verdict| verdict.run).collect()
+}
+
+#[test]
+fn failure_that_left_the_state_before_the_upgrade_is_read_from_an_overlay_and_recovers() {
+    let mut cluster = Cluster::of_fourth_release();
+    build(&mut cluster, 1, push(1), Failed);
+    let old = cluster.state.run_group(&[RunId(1)]);
+    cluster.done(ForgetRuns { runs: vec![RunId(1)] });
+    upgrade(&mut cluster);
+    assert!(shown_runs(&cluster.state).is_empty());
+    let shown_with_old_run = |cluster: &Cluster| {
+        let mut overlay = cluster.state.clone();
+        assert_eq!(overlay.show_group(old.clone()), [RunId(1)]);
+        shown_runs(&overlay)
+    };
+    assert_eq!(shown_with_old_run(&cluster), [RunId(1)]);
+    build(&mut cluster, 2, push(2), Succeeded);
+    assert_eq!(shown_with_old_run(&cluster), [RunId(2)]);
 }
 
 #[test]

@@ -152,8 +152,8 @@ fn describe(default: NewDefault) -> &'static str {
             "a job and its services draw on one memory limit, instead of dividing it"
         }
         NewDefault::DeploymentTools => "the runner image has aws, helm and similar tools in /usr/local/bin",
-        NewDefault::NoOlderArtifacts => {
-            "after a deletion, the URL of the newest artifact serves no older build"
+        NewDefault::StrictNewestArtifact => {
+            "the URL of the newest artifact skips failed pushes, and serves no older build after a deletion"
         }
         NewDefault::MailToMaintainers => "maintainers get mail about a failure whose pusher is unknown",
         NewDefault::StatementsGoWithArtifacts => "deleting an artifact also deletes its signed statement",

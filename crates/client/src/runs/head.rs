@@ -23,7 +23,8 @@ pub(super) async fn wait_for_build(client: &Client, wait: Duration) -> Result<Co
     let git = Git::in_dir(Path::new("."));
     let head = git.run(&["rev-parse", "--verify", "HEAD"]).await?;
     let commit = run_view::short_commit(&head);
-    let repos = checkout_repo::find_all(client, &git).await?;
+    // The commit's runs also name their repositories, so the command works without this list.
+    let repos = checkout_repo::find_all(client, &git).await.unwrap_or_default();
     let repos = Vec::from_iter(repos.into_iter().map(|repo| repo.name).take(MAX_REPOS));
     let started = Instant::now();
     let mut found = CommitReport::fetch(client, &head, BTreeSet::from_iter(repos.clone())).await?;

@@ -6,7 +6,7 @@ use crate::{Client, Failure, output, resolve, run_view, table};
 use api_model::dto::{RunView, VerdictGapView, VerdictView, WorkflowResultView};
 use api_model::operations::run_list::ListRuns;
 use api_model::operations::verdicts::GetVerdict;
-use api_model::page;
+use api_model::{Code, page};
 
 /// What the cluster knows of a commit at one moment.
 #[derive(Default)]
@@ -34,7 +34,12 @@ impl CommitReport {
         repos.extend(runs.iter().filter_map(|run| run.repo.clone()));
         let mut verdicts = Vec::new();
         for repo in repos {
-            verdicts.push(client.get(&GetVerdict { repo, commit: commit.to_owned() }).await?);
+            match client.get(&GetVerdict { repo, commit: commit.to_owned() }).await {
+                Err(failure) if failure.has_code(Code::NoRoute) => {
+                    return Err(Failure::VerdictsUnsupported { addr: client.addr().to_owned() });
+                }
+                verdict => verdicts.push(verdict?),
+            }
         }
         Ok(Self { commit: commit.to_owned(), verdicts, runs })
     }
@@ -49,9 +54,11 @@ impl CommitReport {
         self.verdicts.iter().flat_map(|verdict| select_checks(verdict, watched)).collect()
     }
 
-    /// Leaves out repositories without any result, such as a fork that the commit was never pushed to.
+    /// Returns the gaps that the status `troupe` shows. Leaves out repositories without any result, such as a fork that
+    /// the commit was never pushed to.
     pub fn gaps(&self) -> Vec<&VerdictGapView> {
-        let built = self.verdicts.iter().filter(|verdict| !verdict.workflows.is_empty());
+        let built =
+            self.verdicts.iter().filter(|verdict| verdict.combined_status && !verdict.workflows.is_empty());
         built.flat_map(|verdict| &verdict.gaps).collect()
     }
 
@@ -74,11 +81,12 @@ fn select_checks<'a>(verdict: &'a VerdictView, watched: &BTreeSet<String>) -> Ve
         "workflow_run" => one.run.as_ref().is_some_and(|run| run.removed),
         _ => one.counts || one.open || one.run.as_ref().is_some_and(|run| watched.contains(&run.id)),
     };
-    // A commit passes without any run only where its status on the forge says so.
-    let skips_pass = verdict.combined_status && verdict.gaps.is_empty();
-    let mut chosen = Vec::from_iter(
-        verdict.workflows.iter().filter(|one| one.skipped.is_none() || one.state != "success" || skips_pass),
-    );
+    // Only the status `troupe` gives a skipped workflow a result. Without it, scripts expect the runs alone to decide.
+    let has_result = |one: &&WorkflowResultView| {
+        one.skipped.is_none()
+            || verdict.combined_status && (one.state != "success" || verdict.gaps.is_empty())
+    };
+    let mut chosen = Vec::from_iter(verdict.workflows.iter().filter(has_result));
     if chosen.iter().copied().any(matters) {
         chosen.retain(|one| matters(one));
     }
@@ -193,9 +201,9 @@ mod tests {
     }
 
     #[test]
-    fn skipped_workflow_passes_only_with_the_combined_status_but_always_fails() {
+    fn skipped_workflow_counts_only_with_the_combined_status() {
         for (state, combined_status, count) in
-            [("success", false, 0), ("success", true, 1), ("failure", false, 1)]
+            [("success", false, 0), ("success", true, 1), ("failure", false, 0), ("failure", true, 1)]
         {
             let skipped = WorkflowResultView {
                 skipped: Some("paths".to_owned()),

@@ -1,7 +1,7 @@
 //! Decides a commit's verdict and its statuses, from the results of its runs (docs/adr/0060 and 0084).
 
 mod combined;
-mod names;
+pub(crate) mod names;
 mod records;
 mod run_results;
 mod statuses;

@@ -26,7 +26,7 @@ pub(super) fn name_with_workflow(repo: &Repo, event: EventKind, workflow: &str, 
 }
 
 /// These hashes are stored, so the function must never change.
-pub(super) fn hash_text(text: &str) -> u64 {
+pub(crate) fn hash_text(text: &str) -> u64 {
     SipHasher13::new().hash(text.as_bytes())
 }
 

@@ -1,5 +1,6 @@
 //! Notification rules for failed, recovered and waiting workflows, and the notifications waiting to be sent.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -218,6 +219,7 @@ pub struct LatestResult {
     pub number: u64,
     /// None if the series does not count for a branch or tag, or if a release before 0.5 has archived the run.
     pub verdict: SinceFormat<5, Option<Arc<RefVerdict>>>,
-    /// The delivery of the newest successful run of which somebody has deleted an artifact.
-    pub last_deleted_build: SinceFormat<5, Option<DeliveryId>>,
+    /// For each artifact, the delivery of the newest successful run from which somebody has deleted it. The key is a
+    /// hash, because the name may be the leak.
+    pub deleted_artifacts: SinceFormat<5, BTreeMap<u64, DeliveryId>>,
 }

@@ -8,7 +8,7 @@ mod readers;
 use std::ops::Bound;
 
 use cluster_state::ClusterState;
-use domain::{NewDefault, Outcome, Repo, RepoId, Resource, Run, RunId, RunKey};
+use domain::{NewDefault, Repo, RepoId, Resource, Run, RunId, RunKey};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use url::form_urlencoded;
@@ -257,7 +257,6 @@ impl<'a> Reader<'a> {
                 && commit.as_ref().is_none_or(|commit| run.event.commit == *commit)
                 && status.as_deref().is_none_or(has_status)
                 && branch.as_ref().is_none_or(|branch| head_branch(&run.event) == *branch)
-                && !(status.as_deref() == Some("success") && self.has_red_verdict(*id, run))
         });
         let runs = Vec::from_iter(runs);
         // Actions look for the last green run. The forge's other runs are not those that they mean.
@@ -273,29 +272,6 @@ impl<'a> Reader<'a> {
             }
             None => self.page("workflow_runs", runs, |(id, run)| self.objects.run(id, run)),
         }
-    }
-
-    /// Returns whether the commit's verdict has a failure of the run's workflow, event and ref. Whoever asks for
-    /// successful runs usually deploys the first.
-    fn has_red_verdict(&self, id: RunId, run: &Run) -> bool {
-        let state = self.objects.state;
-        let commit = run.event.status_commit();
-        // A verdict reads every job of its commit, so a long list needs a cheaper test first.
-        let record = state.commits.get(&(self.objects.id, commit.into()));
-        let removed = record.into_iter().flat_map(|record| &record.results);
-        let kept = state.runs_of_same_commit(run).map(|(other, run)| (other, run.outcome));
-        let has_other_result =
-            kept.chain(removed.map(|result| (result.id, result.outcome))).any(|(other, outcome)| {
-                other != id && !matches!(outcome, Some(Outcome::Succeeded | Outcome::Skipped))
-            });
-        has_other_result
-            && run.event.kind.checks_commit()
-            && state.verdict(self.objects.id, commit).works.iter().any(|work| {
-                work.result.is_red()
-                    && work.path == run.path
-                    && work.event == run.event.kind
-                    && *work.git_ref == *run.event.git_ref
-            })
     }
 
     fn list_artifacts(&self, runs: impl Iterator<Item = RunId>) -> RunAnswer {

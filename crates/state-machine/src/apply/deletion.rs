@@ -12,7 +12,7 @@ use domain::{
 use serde::{Deserialize, Serialize};
 
 use super::commit_outbox::Removal;
-use super::latest_results::{remember_deleted_artifact, remember_deleted_runs};
+use super::latest_results::{remember_deleted_artifacts, remember_deleted_runs};
 use super::statements::delete_statements;
 use super::{ApplyCommand, ApplyContext, ApplyResult};
 use crate::Authority;
@@ -100,7 +100,7 @@ impl ApplyCommand for DeleteRunArtifact {
         if uploads.is_empty() && listing.is_empty() {
             return Err(not_found("artifact", format!("{:?}", self.name)));
         }
-        remember_deleted_artifact(state, self.run);
+        remember_deleted_artifacts(state, self.run, std::slice::from_ref(&self.name));
         for run in Vec::from_iter(state.run_family(self.run).into_iter().map(|(run, _)| run)) {
             state.remove_artifacts(run, |_, upload| uploads.contains(&upload));
         }

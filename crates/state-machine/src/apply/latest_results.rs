@@ -13,7 +13,7 @@ use domain::{Capability, EventKind, LatestResult, Outcome, RefVerdict, RepoId, R
 pub(super) enum PreviousResult {
     NoFailure,
     Failure,
-    /// A later run already has a result.
+    /// A later run already has a result, or a failure on the same commit outweighs this run's success.
     Superseded,
 }
 
@@ -36,7 +36,7 @@ pub(super) fn record_result(state: &mut ClusterState, id: RunId) -> PreviousResu
             state.order_in_ref(series.repo, &root.event.git_ref, &root.event.commit, &standing.commit)
         })
         .unwrap_or(Ordering::Equal);
-    let previous = match known {
+    let mut previous = match known {
         Some(known)
             if by_commit.then((accepted, run.number).cmp(&(known.accepted, known.number))).is_lt() =>
         {
@@ -57,6 +57,16 @@ pub(super) fn record_result(state: &mut ClusterState, id: RunId) -> PreviousResu
             Some(standing) => Some(next_verdict(state, run, standing, own, previous)),
             None => (previous != PreviousResult::Superseded).then_some(own),
         };
+        // Messages follow the verdict, so that a recovery is told exactly when it turns green.
+        if let Some((old, new)) = standing.zip(verdict.as_ref()) {
+            latest.failed = new.is_red();
+            previous = match (old.is_red(), new.is_red()) {
+                (true, false) => PreviousResult::Failure,
+                (false, true) => PreviousResult::NoFailure,
+                (true, true) if run.outcome == Some(Outcome::Succeeded) => PreviousResult::Superseded,
+                _ => previous,
+            };
+        }
         *latest.verdict = verdict.map(Arc::new);
     }
     if known.is_none() {
@@ -133,8 +143,9 @@ pub(super) fn remember_deleted_runs(state: &mut ClusterState, runs: &[RunId]) {
     for &id in runs {
         // The run may have been archived when the cluster began to record verdicts.
         add_missing_verdict(state, id);
-        if state.uploads(id).next().is_some() {
-            remember_deleted_artifact(state, id);
+        let names = Vec::from_iter(state.uploads(id).map(|((_, name), _)| Arc::clone(name)));
+        if !names.is_empty() {
+            remember_deleted_artifacts(state, id, &names);
         }
         if is_lifted(Rule::LastingRefVerdict)
             && let Some((series, _)) = deciding_run(state, id)
@@ -144,16 +155,15 @@ pub(super) fn remember_deleted_runs(state: &mut ClusterState, runs: &[RunId]) {
     }
 }
 
-/// Keeps the URL of the newest artifact from going back to a run before this one.
-pub(super) fn remember_deleted_artifact(state: &mut ClusterState, id: RunId) {
+/// Keeps the stable URLs of these artifacts from going back to a run before this one.
+pub(super) fn remember_deleted_artifacts(state: &mut ClusterState, id: RunId, names: &[Arc<str>]) {
     // A partial rerun that has succeeded shares the artifacts of the run that has failed.
     let family = state.run_family(id).into_iter().filter_map(|(id, _)| deciding_run(state, id));
     let succeeded = family.rev().find(|(_, run)| run.outcome == Some(Outcome::Succeeded));
-    if let Some((series, run)) = succeeded.filter(|(_, run)| !state.is_workflow_red_on_commit(run)) {
-        let delivery = run.delivery;
-        state.latest_results.update(&series, |latest| {
-            *latest.last_deleted_build = delivery.max(*latest.last_deleted_build);
-        });
+    if let Some((series, run)) = succeeded.filter(|(_, run)| !state.has_failed_push(run))
+        && let Some(delivery) = run.delivery
+    {
+        state.record_deleted_artifacts(&series, delivery, names);
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use domain::{RefResult, RefVerdict, RepoId, Right, Run, RunId, RunSeries, Subject};
+use domain::{RefResult, RefVerdict, RepoId, Right, Run, RunId, RunSeries, Subject, names_workflow};
 use history::RunQuery;
 
 use super::{RunQueries, Runs};
@@ -23,6 +23,27 @@ pub struct RedWorkflow {
 }
 
 impl Runs<'_> {
+    /// Returns the verdicts of the workflows that `workflow` names, or of all if it is empty. Reads no runs if the branch
+    /// is the default one and each of these workflows has a recorded verdict. The caller must see the repository.
+    pub async fn badge_verdicts(
+        &self,
+        repo: RepoId,
+        branch: &str,
+        workflow: &str,
+    ) -> Result<Vec<RefVerdict>, Problem> {
+        let recorded = if branch.is_empty() { self.known.recorded_statuses(repo, workflow) } else { None };
+        let all = if let Some(recorded) = recorded {
+            recorded
+        } else {
+            let found = self.workflow_statuses(Some(repo), branch).await?;
+            found.into_iter().map(|((_, path), status)| (path, status)).collect()
+        };
+        let named = all.into_iter().filter_map(|(path, status)| {
+            status.verdict.filter(|one| workflow.is_empty() || names_workflow(workflow, &one.workflow, &path))
+        });
+        Ok(named.collect())
+    }
+
     /// Returns the status of each workflow on a branch, by repository and path. An empty `branch` means the default
     /// one. Cost: O(runs).
     pub async fn workflow_statuses(
@@ -92,16 +113,35 @@ impl Runs<'_> {
 }
 
 impl RunQueries {
-    fn statuses_on_ref(
+    /// Returns the default branch's statuses without their runs. None if only runs can tell a named workflow's verdict.
+    fn recorded_statuses(&self, repo: RepoId, workflow: &str) -> Option<BTreeMap<String, WorkflowStatus>> {
+        let triggers = self.triggers(repo)?;
+        let is_recorded = |path: &str| {
+            let results = Vec::from_iter(self.state.results_on_ref(repo, path, &triggers.git_ref));
+            !results.is_empty() && results.iter().all(|latest| latest.verdict.is_some())
+        };
+        let named = Vec::from_iter(
+            triggers
+                .workflows
+                .iter()
+                .filter(|one| workflow.is_empty() || names_workflow(workflow, &one.name, &one.path)),
+        );
+        if named.is_empty() || !named.iter().all(|one| is_recorded(&one.path)) {
+            return None;
+        }
+        let verdicts = self.state.ref_verdicts(repo, &triggers.git_ref);
+        let verdicts = BTreeMap::from_iter(verdicts.map(|(series, one)| (series.clone(), one.clone())));
+        Some(self.statuses_from_verdicts(&verdicts, true))
+    }
+
+    fn statuses_from_verdicts(
         &self,
-        repo: RepoId,
-        git_ref: &str,
+        verdicts: &BTreeMap<RunSeries, RefVerdict>,
         hides_removed: bool,
     ) -> BTreeMap<String, WorkflowStatus> {
-        let verdicts = self.state.ref_verdicts_with_unrecorded(repo, git_ref);
         let mut by_path = BTreeMap::<&str, Vec<&RefVerdict>>::new();
-        for (series, verdict) in &verdicts {
-            if !hides_removed || self.still_exists(series, verdict, &verdicts) {
+        for (series, verdict) in verdicts {
+            if !hides_removed || self.still_exists(series, verdict, verdicts) {
                 by_path.entry(&series.path).or_default().push(verdict);
             }
         }
@@ -109,6 +149,17 @@ impl RunQueries {
         for (path, own) in by_path {
             all.entry(path.to_owned()).or_default().verdict = RefVerdict::standing(own).cloned();
         }
+        all
+    }
+
+    fn statuses_on_ref(
+        &self,
+        repo: RepoId,
+        git_ref: &str,
+        hides_removed: bool,
+    ) -> BTreeMap<String, WorkflowStatus> {
+        let verdicts = self.state.ref_verdicts_with_unrecorded(repo, git_ref);
+        let mut all = self.statuses_from_verdicts(&verdicts, hides_removed);
         for (id, run) in self.state.runs_on_ref(repo, git_ref) {
             if !hides_removed || self.is_on_default_branch(repo, &run.path) {
                 let status = all.entry(run.path.to_string()).or_default();

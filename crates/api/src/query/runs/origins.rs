@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use domain::{AttemptId, JobId, NewDefault, Outcome, RepoId, Run};
+use domain::{AttemptId, EventKind, JobId, NewDefault, Outcome, RepoId, Run};
 use history::{Condition, Limit, RunFilter, RunQuery, RunSearch};
 use storage::artifacts::catalog::ListedArtifact;
 
@@ -24,7 +24,7 @@ pub(crate) struct WantedArtifact {
 
 impl Runs<'_> {
     /// Finds an artifact in the newest successful run that has it, and returns it with a snapshot that has this run.
-    /// Skips the commits on which the workflow is red.
+    /// With [`NewDefault::StrictNewestArtifact`], skips the commits whose push has failed.
     pub(crate) async fn newest_artifact(
         &self,
         wanted: WantedArtifact,
@@ -47,17 +47,19 @@ impl Runs<'_> {
         let holders = RunSearch { limit: Limit::Runs(MAX_OLD_HOLDERS), ..last_run.clone() };
         let holders = holders.with(Condition::ArtifactNamed(wanted.name.clone()));
         let mut searches: Vec<RunQuery> = vec![last_run.into(), holders.into()];
+        let is_strict = self.known.state.repo_has(wanted.repo, NewDefault::StrictNewestArtifact);
         let mut loaded_commits = BTreeSet::new();
         // The verdict of an old commit needs its other runs. Each round ends the search, or loads one more holder's commit.
         loop {
             let queries = self.load(searches.clone()).await?;
             let artifact = find(&queries).await??;
             let id = artifact.attempt.job.run;
-            let old = queries.run(id).filter(|_| !self.known.state.runs.contains(&id));
+            let old = queries.run(id).filter(|_| is_strict && !self.known.state.runs.contains(&id));
             let Some(run) = old.filter(|run| loaded_commits.insert(run.event.commit.clone())) else {
                 return Ok((queries, artifact));
             };
-            let of_commit = RunSearch::in_repo(wanted.repo, MAX_OLD_RUNS_OF_COMMIT)
+            let filter = RunFilter { event: Some(EventKind::Push.as_str()), ..RunFilter::default() };
+            let of_commit = RunSearch { filter, ..RunSearch::in_repo(wanted.repo, MAX_OLD_RUNS_OF_COMMIT) }
                 .with(Condition::StatusCommit(run.event.commit.clone()))
                 .with(Condition::Path(run.path.to_string()));
             searches.push(of_commit.into());
@@ -99,17 +101,24 @@ impl RunQueries {
         let mut runs = Vec::from_iter(self.loaded_runs(Some(*repo)).filter(|(_, run)| counts(run)));
         // By delivery first, so that a rerun of an old commit does not become the newest.
         runs.sort_by_key(|(_, run)| std::cmp::Reverse((run.delivery, run.number)));
+        let is_strict = self.state.repo_has(*repo, NewDefault::StrictNewestArtifact);
         let mut first_doubt = None;
         let mut red_commits = BTreeSet::new();
         for (id, run) in &runs {
             for artifact in self.run_artifacts(*id).filter(|one| one.name == *name) {
-                let commit = (&run.path, &self.state.root_run(run).event.commit);
+                let commit = (&run.path, &run.event.commit);
                 if let Some(doubt) = provenance::describe::doubt(&self.state, artifact.attempt) {
                     first_doubt.get_or_insert(doubt);
-                } else if red_commits.contains(&commit) || self.state.is_workflow_red_on_commit(run) {
+                } else if is_strict && (red_commits.contains(&commit) || self.state.has_failed_push(run)) {
                     red_commits.insert(commit);
+                } else if is_strict && self.state.is_deleted_in_later_run(run, name) {
+                    // A deletion must not downgrade whoever installs the newest artifact.
+                    let why = format!(
+                        "the newest artifact was deleted, and run #{} has only an older one; run the workflow again",
+                        run.number
+                    );
+                    return Err(Problem::new(Code::NotFound, why));
                 } else {
-                    self.check_no_later_deletion(*repo, run)?;
                     return Ok(artifact);
                 }
             }
@@ -117,7 +126,7 @@ impl RunQueries {
         let which = if let Some(doubt) = first_doubt {
             format!(" with a trusted artifact; the newest is not, because {doubt}")
         } else if !red_commits.is_empty() {
-            ", except on commits where the workflow has also failed; rerun the failed run".to_owned()
+            ", except on commits whose push has failed; rerun the failed run".to_owned()
         } else if runs.is_empty() {
             String::new()
         } else if name.is_empty() {
@@ -129,20 +138,5 @@ impl RunQueries {
             Code::NotFound,
             format!("found no successful run of {workflow:?} on {git_ref}{which}"),
         ))
-    }
-
-    /// Whoever installs the newest artifact must not be downgraded by a deletion.
-    fn check_no_later_deletion(&self, repo: RepoId, run: &Run) -> Result<(), Problem> {
-        let mut results = self.state.results_on_ref(repo, &run.path, &run.event.git_ref);
-        if self.state.repo_has(repo, NewDefault::NoOlderArtifacts)
-            && results.any(|latest| *latest.last_deleted_build > run.delivery)
-        {
-            let why = format!(
-                "found the artifact only in run #{}, and artifacts of a later run were deleted; run the workflow again",
-                run.number
-            );
-            return Err(Problem::new(Code::NotFound, why));
-        }
-        Ok(())
     }
 }
