@@ -196,7 +196,7 @@ impl RunQueries {
         verdict: &RefVerdict,
         all: &BTreeMap<RunSeries, RefVerdict>,
     ) -> bool {
-        // The triggers lack an invalid file, as they lack a removed one. But an invalid file fails on every push.
+        // The triggers lack an unreadable file, as they lack a removed one. But an unreadable file fails on every push.
         let has_later_push = || {
             let head =
                 self.state.head_of(series.repo, &series.git_ref).filter(|head| **head != *verdict.commit);
