@@ -11,7 +11,7 @@ fn docker(args: &[&str]) -> String {
 }
 
 #[tokio::test]
-async fn installed_tools_stay_until_the_image_changes() {
+async fn installed_tools_stay_until_the_image_changes_or_the_shadow_ends() {
     let dir = tempfile::tempdir().unwrap();
     let program = dir.path().join("provided/node24/bin/node");
     std::fs::create_dir_all(program.parent().unwrap()).unwrap();
@@ -38,11 +38,28 @@ async fn installed_tools_stay_until_the_image_changes() {
         images.push(docker(&["build", "-q", "-t", &image, context.to_str().unwrap()]));
         seen += &node.build(delivery, commit.clone()).await;
     }
+    let raise = state_machine::RaiseRelease { to: domain::Release::FIFTH };
+    node.copy.apply(raise.into());
+    // Another image gives both kinds of runs an empty volume.
+    std::fs::write(
+        context.join("Dockerfile"),
+        "FROM troupe/busybox:local\nWORKDIR /opt/hostedtoolcache/last\n",
+    )
+    .unwrap();
+    docker(&["build", "-q", "-t", &image, context.to_str().unwrap()]);
+    let mut finds_tool = Vec::new();
+    for (delivery, is_shadow) in (4..).zip([true, true, false]) {
+        let shadow = is_shadow.then_some(domain::Shadow { has_secrets: false });
+        node.copy.apply(state_machine::SetShadow { repo: REPO, shadow }.into());
+        let commit = server.commit("change", &format!("{delivery}")).unwrap();
+        finds_tool.push(node.build(delivery, commit).await.contains("installed last"));
+    }
     let label = format!("--filter=label=troupe.node={}", node.node);
     node.end().await;
     for volume in docker(&["volume", "ls", "-q", &label]).lines() {
         docker(&["volume", "rm", volume]);
     }
-    docker(&["rmi", images[0].trim(), &image]);
+    docker(&["rmi", images[0].trim(), images[2].trim(), &image]);
     assert_eq!(seen, "old\ninstalled old\nnew\n");
+    assert_eq!(finds_tool, [false, true, false]);
 }

@@ -56,7 +56,7 @@ impl JobView {
         let Some((run, id)) = run.and_then(|run| Some((run, run.repo?))) else { return VolumeSet::OF_JOB };
         let scope = self.repos().get(&id).map_or(VolumeScope::Job, |repo| repo.volume_scope(&run.event));
         let is_rebuild = self.purpose(attempt.job.run).rebuild_origin().is_some();
-        // A worker of release 0.4 asks for the usual volumes, and could not start the job if they were refused.
+        // A worker of release 0.4 may have got the job before the upgrade. It cannot start without the usual volumes.
         let is_isolated = self.isolates_shadow(&run.event)
             && self
                 .nodes()

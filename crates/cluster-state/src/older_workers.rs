@@ -63,10 +63,14 @@ impl ClusterState {
             run.event.verified.as_ref().is_some_and(|facts| *facts.has_committed_actions);
         let of_run = (has_committed_actions || run.event.commit.len() > SHA1_DIGITS)
             .then_some(Capability::CommitFeatures.release());
-        of_run.max(Some(edition.release())).filter(|needed| *needed > self.release.oldest_worker())
+        let of_shadow = self.isolates_shadow(&run.event).then_some(Capability::StrictShadows.release());
+        of_run
+            .max(of_shadow)
+            .max(Some(edition.release()))
+            .filter(|needed| *needed > self.release.oldest_worker())
     }
 
-    /// Applies changed editions to the jobs that may still be placed.
+    /// Applies a changed edition or release to the jobs that may still be placed.
     pub fn refresh_needed_releases(&mut self) {
         let before = self.clone();
         for (id, run) in before.runs.iter().filter(|(_, run)| run.open_jobs > 0) {

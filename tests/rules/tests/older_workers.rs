@@ -1,7 +1,7 @@
 //! Workers of release 0.4 in a cluster that has agreed on 0.5.
 
-use domain::{Edition, JobState, NodeId, Release};
-use state_machine::{NodeRegistration, PutPool, RaiseRelease, SwitchEdition};
+use domain::{Edition, JobState, NodeId, Release, Shadow};
+use state_machine::{NodeRegistration, PutPool, RaiseRelease, SetShadow, SwitchEdition};
 
 use crate::support::workers::{announcement, job_for, join, pool, registration, worker_token};
 use crate::support::{Cluster, NODE, REPO, job, node_facts, push_to_main, run};
@@ -73,6 +73,21 @@ fn queued_job_follows_the_edition_of_its_repository() {
     // The worker can restart with its job, also after another switch.
     cluster.done(switch(Edition::V0_5));
     cluster.register(worker(2, "0.4.0"));
+}
+
+#[test]
+fn shadow_run_waits_for_a_newer_worker_even_if_it_was_queued_before_the_agreement() {
+    let mut cluster = with_upgraded_peer();
+    cluster.done(SetShadow { repo: REPO, shadow: Some(Shadow { has_secrets: false }) });
+    cluster.push(vec![run(1, vec![job_for("cloud")])]);
+    cluster.done(RaiseRelease { to: Release::FIFTH });
+    boot(&mut cluster, 2, "0.4.0");
+    cluster.push(vec![run(2, vec![job_for("cloud")])]);
+    cluster.place_all();
+    assert_eq!([cluster.states(1), cluster.states(2)], [[JobState::Queued]; 2]);
+    cluster.register(worker(2, "0.5.0"));
+    cluster.place_all();
+    assert_eq!(cluster.states(1), [JobState::Placed]);
 }
 
 #[test]

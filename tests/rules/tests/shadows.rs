@@ -1,8 +1,8 @@
 //! Runs in shadow: what they skip, what follows them, and what they leave alone.
 
 use domain::{
-    Concurrency, Condition, JobForm, JobState, NewJob, NewRun, Outcome, Release, RunId, RunPurpose, Shadow,
-    Triggers, WorkflowRunTrigger,
+    AttemptId, Concurrency, Condition, JobForm, JobState, NewJob, NewRun, Outcome, Release, RunId,
+    RunPurpose, Shadow, Triggers, TrustLevel, VerifiedFacts, VolumeSet, WorkflowRunTrigger,
 };
 use state_machine::{RaiseRelease, SetShadow};
 
@@ -21,6 +21,10 @@ fn upgraded(mut cluster: Cluster) -> Cluster {
     cluster.register(node_facts(NODE.0, "0.5.0"));
     cluster.done(RaiseRelease { to: Release::FIFTH });
     cluster
+}
+
+fn of_branch() -> VerifiedFacts {
+    VerifiedFacts { level: TrustLevel::Branch, ..VerifiedFacts::none() }
 }
 
 fn deployment() -> NewJob {
@@ -97,6 +101,21 @@ fn concurrency_group_keeps_shadows_and_real_runs_apart() {
     cluster.done(MOVE);
     cluster.push(vec![grouped(3)]);
     assert_eq!([cluster.states(2), cluster.states(3)], [[JobState::Queued]; 2]);
+}
+
+#[test]
+fn named_volumes_of_a_shadow_end_with_its_job() {
+    let mut cluster = before_upgrade();
+    cluster.push_with_facts(vec![run(1, vec![NewJob::named("a")])], of_branch());
+    let volumes = |cluster: &Cluster, id: u128| {
+        cluster.state.volumes_for(AttemptId { job: job(id, 0), number: 1 }, NODE)
+    };
+    let shared = volumes(&cluster, 1);
+    assert_ne!(shared, VolumeSet::OF_JOB);
+    let mut cluster = upgraded(cluster);
+    cluster.done(MOVE);
+    cluster.push_with_facts(vec![run(2, vec![NewJob::named("a")])], of_branch());
+    assert_eq!([volumes(&cluster, 1), volumes(&cluster, 2)], [VolumeSet::OF_JOB, shared]);
 }
 
 #[test]

@@ -49,6 +49,9 @@ impl ApplyCommand for RaiseRelease {
                 if !from.has(Capability::StrictEditions) && self.to.has(Capability::StrictEditions) {
                     keep_behaviour_of(state, from);
                 }
+                if !from.has(Capability::StrictShadows) && self.to.has(Capability::StrictShadows) {
+                    state.refresh_needed_releases();
+                }
                 if !from.has(Capability::MachineTrust) && self.to.has(Capability::MachineTrust) {
                     // Earlier releases have trusted every pool.
                     for pool in Vec::from_iter(context.state.pools.iter().map(|(name, _)| name.clone())) {

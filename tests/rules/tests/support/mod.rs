@@ -149,6 +149,15 @@ impl Cluster {
         self.event(Event::new(EventKind::Push), runs, None);
     }
 
+    pub fn push_with_facts(&mut self, runs: Vec<NewRun>, facts: domain::VerifiedFacts) {
+        let delivery = self.accept(u128::from(self.index), Event::new(EventKind::Push));
+        let mut command = expanded(self.assign(delivery), runs, None, None);
+        if let Command::ExpandDelivery(expansion) = &mut command {
+            *expansion.verified = Some(facts.into());
+        }
+        self.done(command);
+    }
+
     /// Tries to place the job on the node. Returns whether that succeeded.
     pub fn try_place(&mut self, job: JobId) -> bool {
         let number = self.state.jobs.get(&job).map_or(0, |job| job.attempts) + 1;
