@@ -22,9 +22,14 @@ jobs:
         continue-on-error: true
         uses: actions/download-artifact@v4
         with: { name: dist, run-id: '${{ vars.FIRST }}', github-token: '${{ github.token }}' }
+      - id: personal
+        continue-on-error: true
+        uses: actions/download-artifact@v4
+        with: { name: dist, path: again, run-id: '${{ vars.FIRST }}', github-token: '${{ secrets.PERSONAL }}' }
       - run: |
-          code=$(curl --silent --output /dev/null --write-out '%{http_code}' "$GITHUB_API_URL/repos/acme/app/actions/runs")
-          echo "runs=$code download=${{ steps.download.outcome }} checkout=${{ steps.checkout.outcome }}"
+          ask() { curl --silent --output /dev/null --write-out '%{http_code}' --header "Authorization: Bearer $1" "$GITHUB_API_URL/repos/acme/app/actions/runs"; }
+          echo "runs=$(ask '${{ github.token }}') download=${{ steps.download.outcome }} checkout=${{ steps.checkout.outcome }}"
+          echo "invented=$(ask invented) personal=$(ask '${{ secrets.PERSONAL }}'),${{ steps.personal.outcome }}"
 "#;
 const ALL_ALLOWED: &str = "runs=200 download=success checkout=success";
 const ONLY_CHECKOUT: &str = "runs=403 download=failure checkout=success";
@@ -38,6 +43,8 @@ async fn start(is_public: bool) -> OnGitHub {
     let (status, _) =
         world.node.put("/v1/repos/acme/app/variables/FIRST", json!({ "value": first["id"] })).await;
     assert!(status.is_success());
+    let secret = json!({ "value": "a-stored-token" });
+    assert!(world.node.put("/v1/repos/acme/app/secrets/PERSONAL", secret).await.0.is_success());
     world
 }
 
@@ -53,14 +60,22 @@ async fn private_repository_needs_the_permission_for_each_read() {
     let world = start(false).await;
     assert_has(
         &read_with(&world, 2, "{ contents: read }").await,
-        &[ONLY_CHECKOUT, "Resource not accessible by integration", "lack `actions: read`"],
+        &[
+            ONLY_CHECKOUT,
+            "invented=403 personal=200,success",
+            "Resource not accessible by integration",
+            "lack `actions: read`",
+        ],
     );
     assert_has(
         &read_with(&world, 3, "{ actions: read }").await,
         &["runs=200 download=success checkout=failure"],
     );
     assert_eq!(world.troupe("policy set acme/app --permissions contents=read").await.code, 0);
-    assert_has(&read_with(&world, 4, "read-all").await, &[ONLY_CHECKOUT, "a policy does not allow"]);
+    assert_has(
+        &read_with(&world, 4, "read-all").await,
+        &[ONLY_CHECKOUT, "personal=403,failure", "a policy does not allow"],
+    );
     world.node.stop().await;
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use domain::{JobId, NewDefault};
+use domain::{Capability, JobId, NewDefault};
 
 use crate::JobView;
 
@@ -29,8 +29,11 @@ impl ReadPermission {
 #[error("Resource not accessible by integration: {}", self.cause_text())]
 pub struct MissingPermission {
     permission: ReadPermission,
-    is_removed_by_policy: bool,
-    /// False if the repository's edition lets the job read anyway.
+    /// If so, no other token replaces the permission, because Troupe cannot check what that token may read.
+    pub is_removed_by_policy: bool,
+    /// Whether the job may need no permission, because its repository may be public.
+    is_uncertain: bool,
+    /// False if the job may read anyway, with a warning.
     pub is_enforced: bool,
 }
 
@@ -38,6 +41,9 @@ impl MissingPermission {
     /// Returns the warning for a job that may read anyway.
     #[must_use]
     pub fn warning(self) -> String {
+        if self.is_uncertain {
+            return format!("{}; GitHub refuses such reads if the repository is private", self.cause_text());
+        }
         let edition = NewDefault::ReadsNeedPermissions.since();
         format!("{}; edition {edition} refuses such reads, as GitHub does", self.cause_text())
     }
@@ -58,7 +64,8 @@ impl JobView {
     pub fn missing_permission(&self, job: JobId, permission: ReadPermission) -> Option<MissingPermission> {
         let run = self.runs().get(&job.run)?;
         let repo = self.repos().get(&run.repo?)?;
-        if !*run.event.verified.as_ref()?.is_private {
+        let is_private = *run.event.verified.as_ref()?.is_private;
+        if is_private == Some(false) || !self.release().has(Capability::ReadPermissions) {
             return None;
         }
         let name = permission.as_str();
@@ -66,16 +73,22 @@ impl JobView {
         let is_requested = self.stated_permissions(job).is_none_or(|stated| stated.contains_key(name));
         let mut allowed = BTreeMap::from([(name.to_owned(), "read".to_owned())]);
         let _violations = self.limit_permissions(&repo.name, &mut allowed);
-        (!is_requested || allowed.is_empty()).then(|| MissingPermission {
+        let is_removed_by_policy = allowed.is_empty();
+        // Many public projects check out with `permissions: {}`, so a guess must not fail their builds.
+        let is_uncertain = is_private.is_none() && !is_removed_by_policy;
+        (!is_requested || is_removed_by_policy).then(|| MissingPermission {
             permission,
-            is_removed_by_policy: allowed.is_empty(),
-            is_enforced: self.has_default(repo, NewDefault::ReadsNeedPermissions),
+            is_removed_by_policy,
+            is_uncertain,
+            is_enforced: !is_uncertain && self.has_default(repo, NewDefault::ReadsNeedPermissions),
         })
     }
 
-    /// Like [`Self::missing_permission`], but returns None where the edition only warns.
+    /// Returns the refusal if a policy keeps the job from reading runs. Peers check this for their workers. They leave the
+    /// job's own `permissions` to its node, because only that node sees which token a request has.
     #[must_use]
-    pub fn refused_read(&self, job: JobId, permission: ReadPermission) -> Option<MissingPermission> {
-        self.missing_permission(job, permission).filter(|missing| missing.is_enforced)
+    pub fn policy_against_run_reads(&self, job: JobId) -> Option<MissingPermission> {
+        self.missing_permission(job, ReadPermission::Actions)
+            .filter(|missing| missing.is_enforced && missing.is_removed_by_policy)
     }
 }

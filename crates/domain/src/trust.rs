@@ -158,8 +158,8 @@ pub struct VerifiedFacts {
     pub has_committed_actions: SinceFormat<5, bool>,
     /// Whether it had [`crate::NewDefault::TokenAliases`] then.
     pub has_token_aliases: SinceFormat<5, bool>,
-    /// True unless the repository was known to be public then, here or in its forge.
-    pub is_private: SinceFormat<5, bool>,
+    /// Whether the repository was private then, both here and in its forge. None if that was not known.
+    pub is_private: SinceFormat<5, Option<bool>>,
 }
 
 impl VerifiedFacts {

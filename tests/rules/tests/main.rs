@@ -23,6 +23,7 @@ mod output;
 mod pool_waste;
 mod pools;
 mod queue;
+mod read_permissions;
 mod ref_histories;
 mod ref_verdicts;
 mod release;

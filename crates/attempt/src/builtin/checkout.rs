@@ -135,14 +135,9 @@ fn parse_sparse_patterns(text: &str) -> Result<Vec<String>, CheckoutError> {
     }
 }
 
-/// Returns whether the published action would need `github.token` to fetch the run's repository.
-fn relies_on_job_token(ctx: &StepContext, repo: &Repo, given: &Credentials) -> bool {
-    let needs_login = !matches!(repo.access.clone, CloneCredential::Nobody)
-        || CloneUrl::parse(&repo.clone_url).is_ok_and(|url| url.embedded_token().is_some());
-    let has_other_login =
-        !given.key.is_empty() || !given.token.is_empty() && !ctx.job_tokens.contains(&given.token);
-    // A side run may lack the secret with which its original has checked out.
-    needs_login && !has_other_login && !ctx.node.replica.view().purpose(ctx.attempt.job.run).is_side_run()
+fn is_cloned_with_credentials(repo: &Repo) -> bool {
+    !matches!(repo.access.clone, CloneCredential::Nobody)
+        || CloneUrl::parse(&repo.clone_url).is_ok_and(|url| url.embedded_token().is_some())
 }
 
 pub(super) async fn run(ctx: &StepContext, with: &RawInputs) -> Result<BuiltinOutput, CheckoutError> {
@@ -164,8 +159,9 @@ pub(super) async fn run(ctx: &StepContext, with: &RawInputs) -> Result<BuiltinOu
         }
         return check_out_other_repository(ctx, request).await;
     }
-    if relies_on_job_token(ctx, repo, &request.credentials) {
-        ctx.require(ReadPermission::Contents).await?;
+    if is_cloned_with_credentials(repo) {
+        let given = [request.credentials.token.as_str(), request.credentials.key.as_str()];
+        ctx.require(ReadPermission::Contents, &given).await?;
     }
     let url = ctx.node.mirrors.clone_url(repo)?;
     let web = if url.is_http() { None } else { web_url(repo) };

@@ -67,10 +67,20 @@ pub(crate) struct StepContext {
 }
 
 impl StepContext {
-    /// Fails if the job lacks the permission. In older editions, it only warns.
-    pub(crate) async fn require(&self, permission: ReadPermission) -> Result<(), MissingPermission> {
+    /// Fails or warns if the job lacks the permission. `credentials` are the tokens and keys among the step's inputs.
+    /// As on GitHub, the job's `permissions` limit only `github.token`.
+    pub(crate) async fn require(
+        &self,
+        permission: ReadPermission,
+        credentials: &[&str],
+    ) -> Result<(), MissingPermission> {
+        let is_other =
+            |given: &str| !given.is_empty() && self.job_tokens.iter().all(|own| own.as_str() != given);
+        // A side run may lack the secret that its original has used.
+        let has_other_login = credentials.iter().copied().any(is_other)
+            || self.node.replica.view().purpose(self.attempt.job.run).is_side_run();
         let missing = self.node.replica.view().missing_permission(self.attempt.job, permission);
-        match missing {
+        match missing.filter(|missing| missing.is_removed_by_policy || !has_other_login) {
             Some(missing) if missing.is_enforced => return Err(missing),
             Some(missing) => self.output.warn(&missing.warning()).await,
             None => {}

@@ -90,7 +90,7 @@ async fn other_run(ctx: &StepContext, inputs: &ActionInputs) -> Result<Option<Ru
     } else if !may_read_all && ctx.event.cause.is_none() {
         return Err(DownloadError::OtherRunForFork);
     }
-    ctx.require(ReadPermission::Actions).await?;
+    ctx.require(ReadPermission::Actions, &[inputs.get("github-token")]).await?;
     if may_read_all {
         ctx.node.peer.include_run(ctx.attempt, inputs.get("run-id").to_owned()).await?;
     }

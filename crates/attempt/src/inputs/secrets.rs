@@ -10,7 +10,7 @@ use job_context::job_secrets::JobSecrets;
 use super::reads::job_reads;
 
 /// The secret that turns debug logging on, as on GitHub.
-pub(super) const STEP_DEBUG: &str = "ACTIONS_STEP_DEBUG";
+pub(crate) const STEP_DEBUG: &str = "ACTIONS_STEP_DEBUG";
 
 /// Leaves out the secrets that the job does not mention.
 pub(crate) fn only_mentioned(state: &JobView, job: JobId, mut secrets: JobSecrets) -> JobSecrets {

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use cluster_state::{ClusterState, JobView, ReadPermission};
+use cluster_state::{ClusterState, JobView};
 use containers::kernel::OBSTACLE_ATTRIBUTE;
 use domain::settings::CACHES_REPOSITORY_MIB;
 use domain::{AttemptId, Capability, Event, Fence, JobId, JobState, RepoId, Resource};
@@ -165,13 +165,7 @@ impl PeerServices for LocalPeer {
             }
             let pages_url = self.connector.as_ref().map(Connector::base_url).unwrap_or_default();
             let answer = run_api::answer(&state, reader, &request, &pages_url);
-            // The forge checks the requests that are passed on.
-            Ok(match state.refused_read(attempt.job, ReadPermission::Actions) {
-                Some(missing) if answer != RunAnswer::PassOn => {
-                    RunAnswer::Refused { why: missing.to_string() }
-                }
-                _ => answer,
-            })
+            Ok(answer.unless_refused(state.policy_against_run_reads(attempt.job)))
         })
     }
 

@@ -10,9 +10,9 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use cluster_state::JobView;
+use cluster_state::{JobView, ReadPermission};
 use domain::{AttemptId, Fence, NewDefault, RunId};
-use job_context::contexts::urls;
+use job_context::contexts::{TOKEN, urls};
 use job_context::run_api::RunAnswer;
 use job_protocol::selinux::with_sockets_for_containers;
 use job_protocol::wire::{TOOLKIT_ADDRESS, TOOLKIT_SOCKET};
@@ -23,6 +23,7 @@ use job_services::{
 use storage::caches::CacheAccess;
 use storage::traced::blocking;
 use tokio::runtime::Handle;
+use tokio::sync::OnceCell;
 
 use super::run_commits::describe_commits;
 use super::services::NodeServices;
@@ -31,6 +32,7 @@ use crate::disk::stored;
 use crate::executor::{JobLayout, Machine};
 use crate::inputs::api_route::default_route;
 use crate::inputs::permissions::JobPermissions;
+use crate::inputs::secrets::{STEP_DEBUG, only_mentioned};
 
 const ACCESS_FILE: &str = "access.json";
 
@@ -89,11 +91,35 @@ pub(crate) fn forge_api_url(state: &JobView, run: RunId) -> Option<String> {
     Some(urls::forge_urls(state.repos().get(&id)?).api).filter(|url| !url.is_empty())
 }
 
+/// Returns the values of the job's secrets, except `github.token`. Any of them may be a personal token.
+async fn stored_tokens(node: &NodeServices, attempt: AttemptId) -> io::Result<Vec<String>> {
+    let secrets = node.peer.secrets(attempt).await.map_err(io::Error::other)?;
+    let mut values = only_mentioned(&node.replica.view(), attempt.job, secrets).all();
+    values.remove(TOKEN);
+    // Every job gets this secret, and anyone can guess its value.
+    values.remove(STEP_DEBUG);
+    Ok(values.into_values().flatten().collect())
+}
+
 fn run_source(node: Arc<NodeServices>, attempt: AttemptId) -> RunSource {
-    Box::new(move |request| {
+    // Each time that a worker fetches secrets, the audit log grows.
+    let known_tokens = Arc::new(OnceCell::<Vec<String>>::new());
+    Box::new(move |request, token| {
         let node = Arc::clone(&node);
+        let known_tokens = Arc::clone(&known_tokens);
         Box::pin(async move {
-            let mut answer = node.peer.read_runs(attempt, request).await.map_err(io::Error::other)?;
+            let missing = node.replica.view().missing_permission(attempt.job, ReadPermission::Actions);
+            let mut refusal = missing.filter(|missing| missing.is_enforced);
+            if refusal.is_some()
+                && let Some(token) = token
+            {
+                let known = known_tokens.get_or_try_init(|| stored_tokens(&node, attempt)).await?;
+                if known.iter().any(|secret| secret.trim() == token) {
+                    refusal = None;
+                }
+            }
+            let answer = node.peer.read_runs(attempt, request).await.map_err(io::Error::other)?;
+            let mut answer = answer.unless_refused(refusal);
             if let RunAnswer::Artifact { run, .. } = answer {
                 node.peer.include_run(attempt, run.to_string()).await.map_err(io::Error::other)?;
             }

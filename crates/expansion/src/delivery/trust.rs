@@ -61,13 +61,14 @@ pub(super) async fn verify(
 }
 
 /// Computes [`VerifiedFacts::is_private`]. Without a connection, only the webhook says what the forge shows.
-pub(super) fn is_private(state: &ClusterState, repo: RepoId, event: &Event) -> bool {
+pub(super) fn is_private(state: &ClusterState, repo: RepoId, event: &Event) -> Option<bool> {
     let status = state.repo_status(repo);
-    let is_public_in_forge = || match status.link {
-        Some(link) => link.is_public,
-        None => contexts::text_at(&contexts::payload(event), &["repository", "private"]) == "false",
+    let is_private: Option<bool> = match status.link {
+        _ if status.is_public => Some(false),
+        Some(link) => Some(!link.is_public),
+        None => contexts::text_at(&contexts::payload(event), &["repository", "private"]).parse().ok(),
     };
-    state.release.has(Capability::ReadPermissions) && !status.is_public && !is_public_in_forge()
+    is_private.filter(|_| state.release.has(Capability::ReadPermissions))
 }
 
 fn sender_id(event: &Event) -> String {

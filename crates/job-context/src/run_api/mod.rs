@@ -7,7 +7,7 @@ mod readers;
 
 use std::ops::Bound;
 
-use cluster_state::ClusterState;
+use cluster_state::{ClusterState, MissingPermission};
 use domain::{NewDefault, Outcome, Repo, RepoId, Resource, Run, RunId, RunKey};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -101,6 +101,17 @@ pub enum RunAnswer {
     NoRuns {
         path: String,
     },
+}
+
+impl RunAnswer {
+    /// Replaces Troupe's own answer with the refusal, if there is one. The forge checks the requests that are passed on.
+    #[must_use]
+    pub fn unless_refused(self, refusal: Option<MissingPermission>) -> Self {
+        match refusal {
+            Some(missing) if self != Self::PassOn => Self::Refused { why: missing.to_string() },
+            _ => self,
+        }
+    }
 }
 
 /// Returns false if [`answer`] would pass the request on whatever the state is.

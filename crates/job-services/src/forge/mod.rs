@@ -47,8 +47,10 @@ const HOP_HEADERS: [HeaderName; 7] = [
 
 static CLIENT: OnceCell<CheckedClient> = OnceCell::const_new();
 
-/// Asks the cluster about runs. If the answer names an artifact, the job's view has it afterwards.
-pub type RunSource = Box<dyn Fn(RunRequest) -> BoxFuture<'static, io::Result<RunAnswer>> + Send + Sync>;
+/// Asks the cluster about runs, given a request and its token. If the answer names an artifact, the job's view has it
+/// afterwards.
+pub type RunSource =
+    Box<dyn Fn(RunRequest, Option<String>) -> BoxFuture<'static, io::Result<RunAnswer>> + Send + Sync>;
 
 pub struct ForgeRelay {
     /// The forge's own URL, without a `/` at its end.
@@ -70,8 +72,15 @@ impl ForgeRelay {
             path: path.to_owned(),
             query: query.to_owned(),
         };
-        let answer =
-            if run_api::may_answer(path) { (self.runs)(asked.clone()).await? } else { RunAnswer::PassOn };
+        let token = request
+            .header(header::AUTHORIZATION)
+            .and_then(|value| value.split_whitespace().nth(1))
+            .map(str::to_owned);
+        let answer = if run_api::may_answer(path) {
+            (self.runs)(asked.clone(), token).await?
+        } else {
+            RunAnswer::PassOn
+        };
         let response = match answer {
             RunAnswer::PassOn => return pass_on(job, request, &url, addresses).await,
             RunAnswer::NoRuns { path } => {

@@ -158,7 +158,7 @@ fn include_run(
         .runs
         .get(&attempt.job.run)
         .filter(|run| run.event.may_use(Resource::OtherArtifacts) && run.repo.is_some())
-        .filter(|_| state.refused_read(attempt.job, cluster_state::ReadPermission::Actions).is_none());
+        .filter(|_| state.policy_against_run_reads(attempt.job).is_none());
     let is_readable = |other: &domain::Run| {
         own.is_some_and(|own| own.repo == other.repo && own.event.may_read_run(&other.event))
     };
