@@ -2,6 +2,7 @@
 
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a command that reports")]
 
+mod changes;
 mod logs;
 mod measure;
 mod past;

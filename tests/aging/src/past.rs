@@ -1,35 +1,42 @@
 //! Applies the commands of many days to a state, as the actors of a cluster would propose them.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::fs;
+use std::mem::{Discriminant, discriminant};
 use std::sync::Arc;
 use std::time::Instant;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use cluster_state::{ClusterState, Retention};
+use cluster_state::{ClusterState, Retention, test_fingerprint};
 use domain::limits::DAY_MILLIS;
 use domain::settings::MEMORY_SECONDS;
 use domain::{
-    AttemptDetails, AttemptId, CopyLocation, DeliveryId, Event, Fence, JobId, JobSpec, JobState, LogIndex,
-    Material, MaterialKind, Materials, NewRun, NodeId, Outcome, Phase, Reply, RepoId, ResourceUse, Resources,
-    RunId, StepResult, Timestamp, Verdict,
+    AttemptDetails, AttemptId, CopyLocation, Coverage, DeliveryId, Event, EventKind, ExpansionSummary, Fence,
+    JobId, JobSpec, JobState, LogIndex, Material, MaterialKind, Materials, MoveFinding, NewRun, NodeId,
+    Outcome, Phase, Reply, RepoId, ResourceUse, Resources, RunId, SkipCause, SkippedWorkflow, StepResult,
+    TestFingerprints, TestSummary, Timestamp, Verdict,
 };
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use replication::SegmentBuilder;
 use state_machine::{
-    AcceptDelivery, Apply, AssignExpansion, AttemptReport, Command, DecideJob, Entry, ExpandDelivery, Place,
-    Placement, Progress, SealLogs,
+    AcceptDelivery, Apply, AssignExpansion, AttemptReport, Command, DecideJob, Entry, ExpandDelivery,
+    MoveRefs, Place, Placement, Progress, SealLogs,
 };
 use storage::blobs::Blobs;
 
+use crate::changes::{Changes, Target};
 use crate::logs::Logs;
 use crate::projects::{Payloads, Project};
 
 /// How often the retention of the leader gets its turn.
 const UPKEEP_MILLIS: u64 = DAY_MILLIS / 24;
 const FAILING_JOBS: f64 = 0.02;
-const PULL_REQUESTS: f64 = 0.6;
+/// The share of successful jobs in which the test runner has retried a test.
+const FLAKY_JOBS: f64 = 0.02;
+const TESTS: u32 = 2000;
+/// The share of events for which a filter skips one workflow.
+const FILTERED_EVENTS: f64 = 0.2;
 
 pub struct Past {
     state: ClusterState,
@@ -41,9 +48,9 @@ pub struct Past {
     millis_per_job: u64,
     finished_jobs: u64,
     last_run: RunId,
-    /// The runs of a project's first push and first pull request. Events that will not stay in memory repeat them, which
+    /// The runs of a project's first event for each kind of ref. Events that will not stay in memory repeat them, which
     /// saves most of the time.
-    known_runs: BTreeMap<(usize, bool), Vec<NewRun>>,
+    known_runs: HashMap<(usize, Discriminant<Target>), Vec<NewRun>>,
     random: StdRng,
     logs: Logs,
     blobs: Blobs,
@@ -61,7 +68,7 @@ impl Past {
             millis_per_job: 0,
             finished_jobs: 0,
             last_run: RunId(0),
-            known_runs: BTreeMap::new(),
+            known_runs: HashMap::new(),
             random: StdRng::seed_from_u64(1),
             state,
             index,
@@ -82,18 +89,40 @@ impl Past {
         let turns =
             Vec::from_iter((0..projects.len()).flat_map(|at| std::iter::repeat_n(at, 120 / (at + 1))));
         let (began, mut upkeep_at, mut reported) = (Instant::now(), self.state.now, 0);
+        let mut changes = vec![Changes::default(); projects.len()];
         while self.finished_jobs < jobs {
             let at = turns[self.random.random_range(0..turns.len())];
-            let pull_request = self.random.random_bool(PULL_REQUESTS).then_some(1 + self.finished_jobs / 200);
-            let event = payloads.event(projects[at].default_branch(), pull_request, &mut self.random)?;
-            let runs = match self.known_runs.get(&(at, pull_request.is_some())) {
-                Some(runs) if !self.is_recent() => runs.clone(),
-                _ => projects[at].expand(&event),
-            };
-            self.known_runs.entry((at, pull_request.is_some())).or_insert_with(|| runs.clone());
             let repo = self.state.repos.iter().find(|(_, repo)| repo.name.to_string() == projects[at].name);
-            for run in self.deliver(*repo.context("a repository is missing")?.0, event, runs)? {
-                self.execute(run)?;
+            let repo = *repo.context("a repository is missing")?.0;
+            let change = changes[at].draw(&mut self.random);
+            let mut moves = Vec::new();
+            for target in change.targets {
+                let event = payloads.event(
+                    projects[at].default_branch(),
+                    target,
+                    &change.commit,
+                    &mut self.random,
+                )?;
+                let key = (at, discriminant(&target));
+                let runs = match self.known_runs.get(&key) {
+                    Some(runs) if !self.is_recent() => runs.clone(),
+                    _ => projects[at].expand(&event),
+                };
+                self.known_runs.entry(key).or_insert_with(|| runs.clone());
+                let git_ref = event.git_ref.clone();
+                for run in self.deliver(repo, event, runs)? {
+                    self.execute(run)?;
+                }
+                if change.ends_refs {
+                    moves.push(
+                        self.state
+                            .end_of_ref(repo, &git_ref, &change.commit)
+                            .context("a ref has no history")?,
+                    );
+                }
+            }
+            if change.ends_refs {
+                self.apply(MoveRefs { repo, moves, deliveries: Vec::new() })?;
             }
             if self.state.now >= upkeep_at {
                 self.keep_up()?;
@@ -114,6 +143,14 @@ impl Past {
             state.copies.len(),
             state.count_archived_runs(),
             state.history.len()
+        );
+        eprintln!(
+            "beyond their runs: {} refs, {} commits, {} results of refs, {} flaky tests, {} unsent statuses",
+            state.ref_histories.len(),
+            state.commits.len(),
+            state.latest_results.len(),
+            state.flaky_tests.len(),
+            state.commit_outbox.len()
         );
         Ok(())
     }
@@ -137,6 +174,19 @@ impl Past {
         let (id, verified) =
             (DeliveryId::from_parts(self.state.now, self.random.random()), event.verified.take());
         let (commit, git_ref) = (event.commit.clone(), event.git_ref.clone());
+        if event.kind == EventKind::Push {
+            self.state.head_of(repo, &git_ref).unwrap_or_default().clone_into(&mut event.before);
+            *event.ref_move = event.before.is_empty().then(Arc::default);
+        }
+        let mut summary = ExpansionSummary::new(Coverage::Complete);
+        if self.random.random_bool(FILTERED_EVENTS) {
+            summary.skipped.extend(runs.pop().map(|run| SkippedWorkflow {
+                path: run.path.into(),
+                name: run.name.into(),
+                cause: SkipCause::Paths,
+                carried_from: None,
+            }));
+        }
         let (key, digest) = (format!("github:{id}"), self.random.random());
         self.apply(AcceptDelivery { id, repo, key, digest, event, only_path: String::new() })?;
         let fence = self.apply(AssignExpansion { delivery: id, node: self.node })?;
@@ -152,10 +202,10 @@ impl Past {
             git_ref,
             payload: String::new(),
             runs,
-            summary: None.into(),
+            summary: Some(Arc::new(summary)).into(),
             reason: String::new(),
             triggers: None,
-            finding: Default::default(),
+            finding: MoveFinding::Filtered.into(),
             numbers_from: None,
             merge: None.into(),
             verified: verified.into(),
@@ -191,7 +241,8 @@ impl Past {
             if self.random.random_bool(FAILING_JOBS) { Outcome::Failed } else { Outcome::Succeeded };
         let steps = self.steps(job, began, outcome)?;
         let (log, log_bytes) = self.logs.seal(attempt, &steps, self.is_recent())?;
-        let details = Some(Arc::new(self.details(job.run))).into();
+        let tests = self.tests(outcome);
+        let details = Some(Arc::new(AttemptDetails { tests, ..self.details(job.run) })).into();
         self.apply(report(Progress::Finished {
             outcome,
             reason: String::new(),
@@ -222,6 +273,27 @@ impl Past {
             }
         };
         Ok((0..).zip(specs).map(result).collect())
+    }
+
+    /// Only the jobs with a failed or flaky test report their tests.
+    fn tests(&mut self, outcome: Outcome) -> Option<TestSummary> {
+        let has_failed = outcome == Outcome::Failed;
+        if !has_failed && !self.random.random_bool(FLAKY_JOBS) {
+            return None;
+        }
+        let name = format!("test_{}", self.random.random_range(0..TESTS));
+        let mut fingerprints = TestFingerprints { are_only_cause: has_failed, ..TestFingerprints::default() };
+        let list = if has_failed { &mut fingerprints.failed } else { &mut fingerprints.flaky };
+        list.push(test_fingerprint(&name, Some("timed out")));
+        Some(TestSummary {
+            is_from_reports: true,
+            passed: TESTS - 1,
+            failed: has_failed.into(),
+            skipped: 0,
+            flaky: (!has_failed).into(),
+            first_failed: if has_failed { name } else { String::new() },
+            fingerprints: Some(Box::new(fingerprints)).into(),
+        })
     }
 
     fn details(&mut self, run: RunId) -> AttemptDetails {

@@ -5,7 +5,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, ensure};
-use domain::{ActionSource, Event, NewJob, NewRun, PullRequest, Release, TrustLevel, VerifiedFacts};
+use domain::{
+    ActionSource, Event, MoveFacts, NewJob, NewRun, PullRequest, Release, TrustLevel, VerifiedFacts,
+};
 use expansion::run_factory::RunFactory;
 use rand::RngExt as _;
 use rand::rngs::StdRng;
@@ -13,6 +15,8 @@ use serde_json::{Value, json};
 use workflow::contexts::RunFacts;
 use workflow::model::{Files, PinResult};
 use workflow::{ExpansionInput, Remote};
+
+use crate::changes::Target;
 
 const WORKFLOWS: &str = ".github/workflows";
 const PEOPLE: u32 = 40;
@@ -38,15 +42,20 @@ impl Payloads {
         Ok(Self { push: read(&files[0])?, pull_request: read(&files[1])? })
     }
 
-    /// Returns a push to `branch`, or a pull request for it, with a commit, title and sender of its own.
-    pub fn event(&self, branch: &str, pull_request: Option<u64>, random: &mut StdRng) -> Result<Event> {
-        let commit = format!("{:032x}{:08x}", random.random::<u128>(), random.random::<u32>());
+    /// Returns an event with a title and sender of its own. `branch` is the default branch.
+    pub fn event(&self, branch: &str, target: Target, commit: &str, random: &mut StdRng) -> Result<Event> {
         let (verb, thing) =
             (VERBS[random.random_range(0..VERBS.len())], THINGS[random.random_range(0..THINGS.len())]);
         let title = format!("{verb} the {thing} (#{})", random.random_range(1..100_000));
-        let git_ref = format!("refs/heads/{branch}");
-        let pull_request =
-            pull_request.map(|number| PullRequest { number, branch: format!("topic-{number}") });
+        let default_ref = format!("refs/heads/{branch}");
+        let git_ref = match target {
+            Target::DefaultBranch => default_ref.clone(),
+            Target::Topic(number) | Target::PullRequest(number) => format!("refs/heads/topic-{number}"),
+        };
+        let pull_request = match target {
+            Target::PullRequest(number) => Some(PullRequest { number, branch: format!("topic-{number}") }),
+            Target::DefaultBranch | Target::Topic(_) => None,
+        };
         let (name, mut body) = match &pull_request {
             Some(PullRequest { number, branch: own }) => {
                 let mut body = self.pull_request.clone();
@@ -65,17 +74,20 @@ impl Payloads {
             }
         };
         body["sender"]["login"] = json!(format!("person-{}", random.random_range(0..PEOPLE)));
-        let webhook = forge::recover(forge::Forge::GitHub, &commit, name, &serde_json::to_vec(&body)?)?;
+        let webhook = forge::recover(forge::Forge::GitHub, commit, name, &serde_json::to_vec(&body)?)?;
         let mut deliveries = webhook.deliveries();
         let event = deliveries
             .all
             .pop()
             .with_context(|| format!("the payload starts nothing: {:?}", deliveries.no_runs))?
             .event;
+        let ref_move =
+            pull_request.is_some().then(|| Arc::new(MoveFacts { branch: git_ref, ..MoveFacts::default() }));
+        let is_protected = target == Target::DefaultBranch;
         let verified = VerifiedFacts {
-            level: if pull_request.is_some() { TrustLevel::Branch } else { TrustLevel::ProtectedRef },
-            is_protected: pull_request.is_none(),
-            default_ref: git_ref,
+            level: if is_protected { TrustLevel::ProtectedRef } else { TrustLevel::Branch },
+            is_protected,
+            default_ref,
             pull_request_head: String::new(),
             pull_request,
             has_conflict: false.into(),
@@ -88,7 +100,12 @@ impl Payloads {
             base_commit: Default::default(),
             shadow: None.into(),
         };
-        Ok(Event { from_fork: false, verified: Some(Arc::new(verified)).into(), ..event })
+        Ok(Event {
+            from_fork: false,
+            verified: Some(Arc::new(verified)).into(),
+            ref_move: ref_move.into(),
+            ..event
+        })
     }
 }
 
