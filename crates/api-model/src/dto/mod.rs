@@ -21,6 +21,7 @@ mod failures;
 mod health;
 mod identity;
 mod images;
+mod jobs;
 mod logs;
 mod members;
 mod migrations;
@@ -80,6 +81,7 @@ pub use failures::{BaseResultView, FailedTestView, FailureView, LineView};
 pub use health::{FindingView, HealthView, TaskView};
 pub use identity::{IdentityKeyView, IdentityView, KeySet, OpenIdConfiguration, PublicKey, RotateKey};
 pub use images::{BuiltImageView, ImageBuildView, ImageFailureView, ImageView, ImagesRefreshed};
+pub use jobs::JobView;
 pub use logs::StepEvent;
 pub use members::{MemberRemoved, MemberRole, MemberView, NewLeader, TransferLeader};
 pub use migrations::{
@@ -107,7 +109,7 @@ pub use requirements::RequirementsView;
 pub use run_origin::dispatch_inputs;
 pub use run_origin::{PullRequestView, RunAttemptView};
 pub use runs::{
-    ActionView, ApproveReply, CancelReply, CreatedRun, JobView, PauseReply, ResumeReply, ReviewReply, RunView,
+    ActionView, ApproveReply, CancelReply, CreatedRun, PauseReply, ResumeReply, ReviewReply, RunView,
 };
 pub use secret_keys::SecretKeyView;
 pub use secrets::{
