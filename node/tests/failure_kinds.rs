@@ -73,6 +73,7 @@ async fn known_flaky_test_is_marked_at_its_first_failure_and_retried_by_choice()
     assert_eq!(retried["jobs"][0]["flaky_attempt"], 1);
     assert_has(&project.troupe(&["run", "show", id(&retried)]).await.text(), &["test was retried"]);
     assert_has(&project.page(&format!("/runs/{}", id(&retried))).await, &["test was retried"]);
+    project.forge.wait_for_status(|told| told.description.ends_with("with a retry for flaky tests")).unwrap();
 
     // A retry would hide this fault, because it shows only in the first attempt.
     let faulty = pull_request(&project, 3, &main, "message", "wrong sum").await;
@@ -108,6 +109,76 @@ async fn failure_is_compared_with_the_commit_that_was_branched_from_or_merged() 
     project.git.commit("unbuilt", "").unwrap();
     let unknown = pull_request(&project, 3, &fixed, "words", "four").await;
     assert_eq!(failure(&project, &unknown).await["kind"]["missing"], "base_run");
+    project.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn verdict_stands_in_for_a_base_whose_run_was_skipped_or_deleted() {
+    let filtered = "{ push: { paths: [message] }, pull_request: {} }";
+    let project = Project::start(&WORKFLOW.replace("[push, pull_request]", filtered)).await;
+    let push = async |path: &str, text: &str| {
+        let before = project.git.head().unwrap();
+        let commit = project.git.commit(path, text).unwrap();
+        let body = json!({ "ref": "refs/heads/main", "before": before, "after": commit });
+        let (_, receipt) = project.node.event("push", &commit, &body).await;
+        let runs = project.node.runs_of(&receipt["delivery"]).await;
+        match runs.first() {
+            Some(run) => project.finished(run).await,
+            None => json!({ "commit": commit }),
+        }
+    };
+    let kind = async |run: &Value| failure(&project, run).await["tests"][0]["kind"].clone();
+    let delete = async |run: &Value| {
+        assert_eq!(project.troupe(&["run", "delete", id(run), "--yes"]).await.code, 0);
+    };
+    let green = push("message", "").await;
+    let broken = push("message", "wrong sum").await;
+    let still_broken = push("message", "wrong sum 2").await;
+    let skipped = push("words", "one").await;
+    assert_eq!(skipped["id"], Value::Null);
+
+    let harmless = pull_request(&project, 1, &skipped, "words", "two").await;
+    let carried = kind(&harmless).await;
+    assert_eq!(carried["name"], "base", "{carried}");
+    assert_eq!(carried["base_commit"], still_broken["commit"]);
+    assert_eq!(carried["may_be_older"], false);
+
+    delete(&broken).await;
+    assert_eq!(kind(&harmless).await["may_be_older"], true);
+    let unknown = kind(&still_broken).await;
+    assert_eq!(unknown["missing"], "removed_run", "{unknown}");
+    let since = format!("since {:.7}", broken["commit"].as_str().unwrap());
+    assert_has(unknown["description"].as_str().unwrap(), &[&since]);
+
+    delete(&green).await;
+    let faulty = pull_request(&project, 2, &green, "message", "wrong sum").await;
+    assert_eq!(kind(&faulty).await["name"], "new");
+    project.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn failed_checkout_and_job_that_never_started_have_an_unknown_origin() {
+    let workflow = "
+on: push
+jobs:
+  fetch:
+    runs-on: linux
+    steps:
+      - uses: actions/checkout@v4
+        with: { ref: nowhere }
+  unstarted:
+    needs: fetch
+    if: always() && fromJSON(needs.fetch.result)
+    runs-on: linux
+    steps:
+      - run: exit 0
+";
+    let project = Project::start(workflow).await;
+    let run = project.push("words", "one").await;
+    assert_eq!(run["jobs"][1]["attempts"], 0, "{run}");
+    let kinds = ["origin unknown: a checkout can fail", "origin unknown: no step has failed"];
+    assert_has(&project.troupe(&["logs", id(&run), "--failed"]).await.text(), &kinds);
+    assert_has(&project.page(&format!("/runs/{}", id(&run))).await, &kinds);
     project.node.stop().await;
 }
 

@@ -51,7 +51,9 @@ pub async fn explain(client: &Client, id: RunId, run: &RunView) {
     for retry in run.jobs.iter().filter_map(JobView::describe_flaky_retry) {
         output::notice(&table::one_line(&retry));
     }
-    if !run.failing && run.outcome.as_deref().is_none_or(|outcome| matches!(outcome, "succeeded" | "cancelled")) {
+    if !run.failing
+        && run.outcome.as_deref().is_none_or(|outcome| matches!(outcome, "succeeded" | "cancelled"))
+    {
         return;
     }
     let failed = select(Target::Run(id).jobs(run).unwrap_or_default());
@@ -96,6 +98,8 @@ impl<'a> FailedJob<'a> {
         let (outcome, reason) = (job.outcome.as_deref(), job.reason.as_deref());
         if outcome == Some("lost") {
             failure.kind.get_or_insert_with(FailureKindView::for_lost_attempt);
+        } else if job.attempts == 0 {
+            failure.kind = Some(FailureKindView::for_unstarted_job());
         }
         Ok(Self { job: &job.id, key: &job.key, attempt: job.attempts, outcome, reason, failure })
     }

@@ -1,6 +1,6 @@
 //! Which tests are known to be flaky, and which jobs get a retry for them (docs/adr/0087).
 
-use domain::{AttemptId, Flake, Job, JobId, Outcome, RepoId, RunPurpose, TestFingerprint, TrustLevel};
+use domain::{AttemptId, Flake, Job, JobId, Outcome, RepoId, RunId, RunPurpose, TestFingerprint, TrustLevel};
 
 use crate::ClusterState;
 use crate::test_verdicts::hash_text;
@@ -70,6 +70,12 @@ impl ClusterState {
             && summary.failed > 0
             && tests.failed.len() == summary.failed as usize
             && tests.failed.iter().all(|test| self.flake_record(id, *test).is_some_and(is_known))
+    }
+
+    /// Returns whether any job of the run was retried for flaky tests.
+    #[must_use]
+    pub fn has_flaky_retry(&self, run: RunId) -> bool {
+        self.jobs_of(run).any(|(id, job)| self.flaky_attempt(id, job).is_some())
     }
 
     /// Returns the number of the attempt after which a job was retried for flaky tests.

@@ -22,8 +22,12 @@ pub enum MissingEvidence {
     BaseResult,
     /// The stored results of that run, which were deleted or are out of reach.
     StoredResults,
+    /// That run itself. It has failed, and was deleted or has expired.
+    RemovedRun,
     /// A step to compare. Without one, the cause may be the workflow file or a service such as a registry.
     FailedStep,
+    /// The code to test. A checkout can fail because of the forge, so its success on the base proves nothing.
+    Checkout,
     /// One more attempt, to tell a flaky test from a broken one.
     AnotherAttempt,
 }

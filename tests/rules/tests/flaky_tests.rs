@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use cluster_state::test_fingerprint;
 use domain::{
-    AttemptDetails, Concurrency, Event, EventKind, Flake, JobId, JobState, Material, MaterialKind, Materials,
-    Merge, NewJob, Outcome, Release, Retry, Shadow, TestFingerprints, TestSummary, TrustLevel, VerifiedFacts,
+    AttemptDetails, Concurrency, DeliveryId, Event, EventKind, Flake, JobId, JobState, Material,
+    MaterialKind, Materials, Merge, NewJob, Outcome, Release, Retry, Shadow, TestFingerprints, TestSummary,
+    Trial, TrustLevel, VerifiedFacts,
 };
-use state_machine::{Command, ExpandDelivery, Progress, RaiseRelease};
+use state_machine::{AcceptTrial, Command, ExpandDelivery, Progress, RaiseRelease};
 
-use crate::support::{Cluster, NODE, REPO, START, expanded, job, node_facts, run};
+use crate::support::{Cluster, NODE, REPO, START, expanded, job, node_facts, push_to_main, run};
 
 const FLAKE: (&str, &str) = ("gateway", "timed out after 31 ms");
 
@@ -166,6 +167,36 @@ fn outsiders_shadows_and_the_last_release_record_no_flakes() {
         fail_and_pass(&mut cluster, "a", &[FLAKE], at_level(level));
         assert_eq!(cluster.state.flaky_tests.len(), expected, "{level}");
     }
+}
+
+#[test]
+fn trials_record_no_flakes() {
+    let mut reported = details(&[]);
+    let summary = reported.tests.as_mut().unwrap();
+    summary.flaky = 1;
+    summary.fingerprints.as_mut().unwrap().flaky.push(test_fingerprint("gateway", None));
+
+    let mut cluster = with_retries();
+    let delivery = DeliveryId(900);
+    let accept = AcceptTrial {
+        repo: REPO,
+        trial: Trial { delivery, base: "b".repeat(40), has_secrets: true },
+        event: push_to_main().into(),
+        path: "ci.yml".to_owned(),
+        pack: vec![0].into(),
+    };
+    cluster.reply(accept.into());
+    let mut command =
+        expanded(cluster.assign(delivery), vec![run(1, vec![NewJob::named("test")])], None, None);
+    let Command::ExpandDelivery(expansion) = &mut command else { panic!("{command:?}") };
+    at_level(TrustLevel::Branch)(expansion);
+    cluster.done(command);
+    finish(&mut cluster, job(1, 0), Outcome::Succeeded, reported.clone());
+    assert!(cluster.state.flaky_tests.is_empty());
+
+    let real = add_run(&mut cluster, "a", at_level(TrustLevel::Branch));
+    finish(&mut cluster, real, Outcome::Succeeded, reported);
+    assert_eq!(cluster.state.flaky_tests.len(), 1);
 }
 
 #[test]

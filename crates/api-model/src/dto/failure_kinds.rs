@@ -17,7 +17,8 @@ pub struct FailureKindView {
     pub name: String,
     /// The kind and its evidence, for people.
     pub description: String,
-    /// The commit that the change was merged with or branched from; null if that is unknown.
+    /// The commit that the change was merged with or branched from; null if that is unknown. If a filter has skipped the
+    /// workflow there, the last commit before it that ran the workflow.
     pub base_commit: Option<String>,
     /// The commit since which the base branch has failed in the same test or step; null unless `base_commit` fails there.
     pub failing_since: Option<String>,
@@ -25,8 +26,8 @@ pub struct FailureKindView {
     pub may_be_older: bool,
     /// Number of recent commits on which the test both passed and failed with this message.
     pub flaky_commits: u32,
-    /// What an `unknown` failure lacks: `base_commit`, `base_run`, `base_result`, `stored_results`, `failed_step` or
-    /// `another_attempt`. Null for the other kinds.
+    /// What an `unknown` failure lacks: `base_commit`, `base_run`, `base_result`, `stored_results`, `removed_run`,
+    /// `failed_step`, `checkout` or `another_attempt`. Null for the other kinds.
     pub missing: Option<String>,
 }
 
@@ -77,6 +78,13 @@ impl FailureKindView {
         let nothing = FailureEvidence::from_base(BaseOutcome::Missing(MissingEvidence::BaseCommit));
         Self::from_evidence(&FailureEvidence { is_lost: true, ..nothing }, "", None)
     }
+
+    /// Returns the kind of a job that has failed without an attempt, as after an error in an expression.
+    #[must_use]
+    pub fn for_unstarted_job() -> Self {
+        let nothing = FailureEvidence::from_base(BaseOutcome::Missing(MissingEvidence::FailedStep));
+        Self::from_evidence(&nothing, "", None)
+    }
 }
 
 fn abbreviate(commit: &str) -> &str {
@@ -103,7 +111,15 @@ fn describe_missing(missing: MissingEvidence, base: &str) -> (&'static str, Stri
         MissingEvidence::StoredResults => {
             ("stored_results", format!("cannot read the test results of {base}"))
         }
-        MissingEvidence::FailedStep => ("failed_step", "the job failed outside of its steps".to_owned()),
+        MissingEvidence::RemovedRun => {
+            ("removed_run", format!("the workflow failed on {base}, but that run is gone"))
+        }
+        MissingEvidence::FailedStep => {
+            ("failed_step", "no step has failed, so there is nothing to compare".to_owned())
+        }
+        MissingEvidence::Checkout => {
+            ("checkout", "a checkout can fail because of the change, the forge or the network".to_owned())
+        }
         MissingEvidence::AnotherAttempt => (
             "another_attempt",
             "the test is flaky, but failed twice on this commit and may be broken".to_owned(),

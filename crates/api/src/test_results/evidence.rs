@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use cluster_state::{have_same_materials, test_fingerprint};
-use diagnosis::{BaseFailure, BaseOutcome, FailureEvidence, MissingEvidence};
-use domain::{Flake, Outcome, StepSpec, TestFingerprint};
+use diagnosis::{BaseFailure, BaseOutcome, FailureEvidence, FailureKind, MissingEvidence};
+use domain::{Action, BuiltinAction, Flake, Outcome, StatusResult, StepSpec, TestFingerprint};
 
-use super::history::{BaseCommit, History, JobAttempt};
+use super::history::{BaseCommit, History, JobAttempt, removed_result};
 use crate::dto::{BaseResultView, FailedTestView, FailureKindView};
 
 impl History<'_> {
@@ -48,6 +48,9 @@ impl History<'_> {
     pub(super) fn classify_job(&self, step: Option<usize>) -> FailureKindView {
         let specs = self.queries.step_specs(self.own.id.job);
         let base = match step.and_then(|index| Some((index, specs.get(index)?))) {
+            Some((_, StepSpec { action: Action::Native { what: BuiltinAction::Checkout, .. }, .. })) => {
+                BaseOutcome::Missing(MissingEvidence::Checkout)
+            }
             Some((index, spec)) => self.compare_with_base(|base| {
                 base.attempts.iter().find_map(|other| self.step_in_attempt(other, index, spec))
             }),
@@ -69,7 +72,13 @@ impl History<'_> {
     }
 
     fn kind_view(&self, evidence: &FailureEvidence) -> FailureKindView {
-        FailureKindView::from_evidence(evidence, self.base_branch(), self.base_commit)
+        let mut view = FailureKindView::from_evidence(evidence, self.base_branch(), self.base_commit);
+        if evidence.kind() == FailureKind::Unknown(MissingEvidence::RemovedRun)
+            && let Some(since) = self.queries.base_red_since(self.own.run)
+        {
+            view.description = format!("{}; it has been failing there since {since:.7}", view.description);
+        }
+        view
     }
 
     /// `on_commit` returns None for a commit whose runs say nothing. Only commits before the base commit may do so.
@@ -80,10 +89,27 @@ impl History<'_> {
         let Some((base, older)) =
             self.from_base_commit.split_first().filter(|(base, _)| !base.attempts.is_empty())
         else {
-            return BaseOutcome::Missing(MissingEvidence::BaseRun);
+            return self.base_without_attempts();
         };
         let first = on_commit(base).unwrap_or(BaseOutcome::Missing(MissingEvidence::BaseResult));
-        trace_failure(std::iter::once(first).chain(older.iter().filter_map(on_commit)))
+        let mut outcome = trace_failure(std::iter::once(first).chain(older.iter().filter_map(on_commit)));
+        // The failure may have begun in a run that is gone.
+        if let BaseOutcome::Failed(failure) = &mut outcome
+            && let Some((_, before)) = self.queries.result_before(self.own.run, &failure.since)
+        {
+            failure.may_be_older |= removed_result(&before) == Some(StatusResult::Failed);
+        }
+        outcome
+    }
+
+    /// A verdict outlives its run, but does not say which test or step has failed.
+    fn base_without_attempts(&self) -> BaseOutcome {
+        let may_fail = self.queries.job(self.own.id.job).is_none_or(|job| job.may_fail);
+        match self.removed_result {
+            Some(StatusResult::Succeeded) if !may_fail => BaseOutcome::Passed,
+            Some(StatusResult::Failed) => BaseOutcome::Missing(MissingEvidence::RemovedRun),
+            _ => BaseOutcome::Missing(MissingEvidence::BaseRun),
+        }
     }
 
     fn test_on_commit(

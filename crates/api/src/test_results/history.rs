@@ -4,8 +4,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use cluster_state::{RUNS_IN_MEMORY, TestVerdicts, TestedCode};
-use domain::{Attempt, AttemptId, Flake, Outcome, Run};
+use cluster_state::{RUNS_IN_MEMORY, TestVerdicts, TestedCode, WorkResult};
+use domain::{Attempt, AttemptId, Flake, Outcome, Run, StatusResult};
 use futures::future::join_all;
 use replication::ClusterStorage;
 use tokio::time::timeout;
@@ -39,6 +39,33 @@ impl JobAttempt<'_> {
     }
 }
 
+/// The commit that a run is compared with.
+pub(super) struct Base {
+    /// If a filter has skipped the workflow on the base commit, this is the commit whose result was carried there.
+    pub(super) commit: Option<String>,
+    /// The workflow's result there, if its run was deleted or has expired.
+    pub(super) removed_result: Option<StatusResult>,
+}
+
+impl Base {
+    pub(super) fn find(queries: &RunQueries, run: &Run) -> Self {
+        let event = &run.event;
+        let found = if event.git_ref == event.compared_ref() && event.counts_for_ref() {
+            queries.result_before(run, &event.commit)
+        } else {
+            event.base_commit().and_then(|commit| queries.result_on_base(run, commit))
+        };
+        match found {
+            Some((commit, work)) => Self { commit: Some(commit), removed_result: removed_result(&work) },
+            None => Self { commit: event.base_commit().map(str::to_owned), removed_result: None },
+        }
+    }
+}
+
+pub(super) fn removed_result(work: &WorkResult) -> Option<StatusResult> {
+    work.run?.is_gone.then_some(work.result)
+}
+
 /// The finished attempts on one commit of the base branch, newest first.
 pub(super) struct BaseCommit<'a> {
     pub(super) commit: &'a str,
@@ -52,7 +79,9 @@ pub(super) struct History<'a> {
     /// The other attempts on the same code.
     pub(super) same_code: Vec<JobAttempt<'a>>,
     pub(super) base_commit: Option<&'a str>,
-    /// That commit and those before it. Empty if it has no run.
+    /// See [`Base::removed_result`].
+    pub(super) removed_result: Option<StatusResult>,
+    /// The base commit and those before it. Empty if it has no run.
     pub(super) from_base_commit: Vec<BaseCommit<'a>>,
     /// The commits of the base branch that were built before this run, newest first.
     pub(super) before_run: Vec<BaseCommit<'a>>,
@@ -65,7 +94,7 @@ pub(super) struct History<'a> {
 
 impl<'a> History<'a> {
     /// `others` are runs of the same workflow.
-    pub(super) fn select(own: JobAttempt<'a>, others: &'a RunList) -> Self {
+    pub(super) fn select(own: JobAttempt<'a>, base: &'a Base, others: &'a RunList) -> Self {
         let queries = &others.queries;
         let event = &own.run.event;
         let code = TestedCode::from_run(own.run);
@@ -112,12 +141,9 @@ impl<'a> History<'a> {
         on_base.sort_by_key(|(place, _)| Reverse(*place));
         let before_run =
             group_by_commit(on_base.iter().filter(|(place, _)| *place < own_place).map(|(_, run)| run));
-        // On the base branch itself, the change is all that came since the workflow last ran.
-        let base_commit = if is_on_base(own.run) {
-            before_run.first().map(|last| last.commit)
-        } else {
-            event.base_commit()
-        };
+        // A ref's history has only its last moves. For an older commit of the base branch, the runs give the order.
+        let last_built = before_run.first().filter(|_| is_on_base(own.run)).map(|last| last.commit);
+        let base_commit = base.commit.as_deref().or(last_built);
         let from_base_commit = group_by_commit(
             on_base.iter().map(|(_, run)| run).skip_while(|run| Some(run.commit) != base_commit),
         );
@@ -126,6 +152,7 @@ impl<'a> History<'a> {
             own,
             same_code,
             base_commit,
+            removed_result: base.removed_result,
             from_base_commit,
             before_run,
             repeated: groups_that_may_show_flakes(by_code.into_values()),

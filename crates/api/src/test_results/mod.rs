@@ -8,7 +8,7 @@ mod stored;
 use diagnosis::FailedTests;
 use domain::{AttemptId, Outcome};
 
-use self::history::{History, JobAttempt, MAX_COMPARED};
+use self::history::{Base, History, JobAttempt, MAX_COMPARED};
 use self::stored::read;
 use crate::dto::{FailedTestView, FailureKindView};
 use crate::query::RunQueries;
@@ -86,11 +86,12 @@ async fn classify(
     if run.repo.is_none() {
         return (own.attempt.outcome == Some(Outcome::Lost)).then(FailureKindView::for_lost_attempt);
     }
+    let base = Base::find(queries, run);
     // The search has its own timeout, after which it still returns the runs in memory.
     let first_run = queries.first_run_id(id.job.run);
     let others =
-        queries.runs(api).runs_to_compare(run, first_run, run.event.compared_ref(), MAX_COMPARED).await;
-    let mut history = History::select(own, &others);
+        queries.runs(api).runs_to_compare(run, first_run, base.commit.as_deref(), MAX_COMPARED).await;
+    let mut history = History::select(own, &base, &others);
     if !tests.is_empty() {
         history.read_verdicts(&others.queries.storage(api)).await;
     }

@@ -19,7 +19,8 @@ const MAX_EXCERPTS: usize = 3;
 const SHOWN_TESTS: usize = 5;
 
 impl RunPage<'_> {
-    /// Renders the retries for flaky tests. Then renders the failed jobs, earliest first, because the first failure often causes the others.
+    /// Renders the retries for flaky tests. Then renders the failed jobs, earliest first, because the first failure
+    /// often causes the others.
     pub(super) async fn failures(&self) -> Markup {
         let has_failed = |job: &Job| job.result().is_some_and(domain::Outcome::is_failure);
         let is_kept =
@@ -57,8 +58,11 @@ impl RunPage<'_> {
         } else {
             Excerpt::default()
         };
-        let is_lost = job.outcome() == Some(domain::Outcome::Lost);
-        let kind = excerpt.tests.job_kind.clone().or_else(|| is_lost.then(FailureKindView::for_lost_attempt));
+        let kind = match job.outcome() {
+            Some(domain::Outcome::Lost) => Some(FailureKindView::for_lost_attempt()),
+            _ if job.attempts == 0 => Some(FailureKindView::for_unstarted_job()),
+            _ => excerpt.tests.job_kind.clone(),
+        };
         html! {
             li {
                 div.row {
@@ -66,7 +70,7 @@ impl RunPage<'_> {
                     div.grow {
                         (job_link(id, job))
                         div.muted { (self.reason(id).unwrap_or_default()) }
-                        @if let Some(kind) = &kind { span.tag { (kind.description) } }
+                        @if let Some(kind) = &kind { (kind_label(Some(kind), &kind.description)) }
                     }
                     div.actions {
                         @if job.attempts > 0 { a.button href={ "/jobs/" (id) } { "Open log" } }
@@ -111,7 +115,7 @@ impl RunPage<'_> {
                         @else { (location) }
                     }
                 }
-                @if let Some(history) = test.describe_history() { " " span.tag { (history) } }
+                @if let Some(history) = test.describe_history() { " " (kind_label(test.kind.as_ref(), &history)) }
                 @if !test.message.is_empty() { pre { (test.message) } }
                 @if !test.details.is_empty() && test.details != test.message {
                     details { summary.muted { "Details" } pre { (test.details) } }
@@ -119,4 +123,9 @@ impl RunPage<'_> {
             }
         }
     }
+}
+
+/// The label is red if the change is at fault, amber if something else is, and grey if that is unknown.
+fn kind_label(kind: Option<&FailureKindView>, text: &str) -> Markup {
+    html! { div.failure-kind data-kind=[kind.map(|kind| &kind.name)] { (text) } }
 }

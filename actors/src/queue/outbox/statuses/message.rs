@@ -144,7 +144,10 @@ pub(super) fn build_combined(state: &ClusterState, repo: RepoId, commit: &str) -
         Some(run) => Subject::Run(run.id).page(),
         None => repo_page(state, repo)?,
     };
-    let description = describe_verdict(&verdict, deciding);
+    let mut checks = verdict.works.iter().filter(|work| work.event.checks_commit() && work.skipped.is_none());
+    let was_retried = checks.any(|work| work.run.is_some_and(|run| state.has_flaky_retry(run.id)));
+    let description =
+        with_flaky_retry(describe_verdict(&verdict, deciding), was_retried && verdict.result.passes());
     let content = StatusContent {
         state: forge_state(verdict.result),
         context: COMBINED_STATUS.to_owned(),
@@ -336,7 +339,12 @@ fn describe_job(state: &ClusterState, id: JobId, job: &Job) -> String {
         None => format!("{how} after {}", duration::format(job.finished_at.millis_since(job.started_at))),
     };
     let test = state.failed_test(job.attempt_id(id)).filter(|_| outcome == Outcome::Failed);
-    with_test(description, test)
+    let was_retried = outcome == Outcome::Succeeded && state.flaky_attempt(id, job).is_some();
+    with_flaky_retry(with_test(description, test), was_retried)
+}
+
+fn with_flaky_retry(description: String, was_retried: bool) -> String {
+    if was_retried { format!("{description}, with a retry for flaky tests") } else { description }
 }
 
 fn with_test(description: String, test: Option<&str>) -> String {
@@ -365,7 +373,7 @@ fn describe_run(state: &ClusterState, id: RunId, run: &Run) -> String {
     let took = duration::format(run.finished_at.millis_since(run.created_at));
     let jobs = || job_names_with_outcome(state, id, outcome);
     match outcome {
-        Outcome::Succeeded => format!("succeeded in {took}"),
+        Outcome::Succeeded => with_flaky_retry(format!("succeeded in {took}"), state.has_flaky_retry(id)),
         Outcome::Skipped => "nothing to do".to_owned(),
         Outcome::Cancelled => format!("cancelled after {took}"),
         Outcome::Failed => with_test(format!("failed in {took}: {}", jobs()), state.first_failed_test(id)),

@@ -3,6 +3,7 @@
 //! [`Runs`] looks in the state and in the index of old runs. It answers with a finished list or view, or with a
 //! [`RunQueries`], which reads the records that were asked for.
 
+mod base_results;
 mod commits;
 mod comparisons;
 mod deployments;

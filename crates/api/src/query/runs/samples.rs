@@ -65,21 +65,22 @@ impl Runs<'_> {
         RunList { ids, queries }
     }
 
-    /// Returns runs of the same workflow. They include up to `limit` of the same commit, as many of its base
-    /// commit, and as many of the ref `base` that came before `first_run`.
+    /// Returns runs of the same workflow. They include up to `limit` of the same commit, as many of
+    /// `base_commit`, and as many of the base branch that came before `first_run`.
     pub(crate) async fn runs_to_compare(
         &self,
         run: &Run,
         first_run: RunId,
-        base: &str,
+        base_commit: Option<&str>,
         limit: usize,
     ) -> RunList {
         let mut searches = Vec::new();
         if let Some(same) = same_workflow(run, limit) {
-            for commit in std::iter::once(run.event.commit.as_str()).chain(run.event.base_commit()) {
+            for commit in std::iter::once(run.event.commit.as_str()).chain(base_commit) {
                 let filter = RunFilter { commit: commit.to_owned(), ..RunFilter::default() };
                 searches.push(RunSearch { filter, ..same.clone() });
             }
+            let base = run.event.compared_ref();
             let on_base =
                 same.with(Condition::Ref(base.to_owned())).with(Condition::CountsForRef).before(first_run);
             searches.push(RunSearch { max_scanned: Some(SEARCHED_RUNS), ..on_base });
