@@ -29,6 +29,8 @@ mod reruns;
 mod restores;
 mod runner_images;
 mod scheduling;
+#[path = "../../fixtures/modules/segments.rs"]
+mod segments;
 mod sessions;
 mod settings;
 mod shells;

@@ -1,22 +1,20 @@
 //! Finished runs leave the state, come back, and expire.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cluster_state::{RUNS_IN_MEMORY, RerunScope, Retention, RunGroup};
 use domain::limits::DAY_MILLIS;
 use domain::{
-    ArchivedOutput, AttemptId, Blob, CopyLocation, Edition, HistorySegment, LogRemoval, NewJob, Outcome,
-    OutputKind, RunId, SealedLog, Timestamp,
+    ArchivedOutput, AttemptId, Blob, Edition, LogRemoval, NewJob, Outcome, OutputKind, RunId, SealedLog,
+    Timestamp,
 };
 use state_machine::{
     AdoptSettings, AnnounceSettings, Apply, ArchiveRuns, ExpireHistory, ReliefStep, RelieveDisk, RestoreRuns,
     SealLogs, SwitchEdition,
 };
 
+use crate::segments::{self, RECORDS, restore};
 use crate::support::{Cluster, NODE, START, job, rerun, run};
-
-const RECORDS: Blob = blob(200);
 
 const fn blob(n: u8) -> Blob {
     Blob { digest: [n; 32], size: 100 }
@@ -39,25 +37,8 @@ fn with_finished_run() -> Cluster {
     cluster
 }
 
-/// Bundles nothing.
 fn archive(group: &RunGroup) -> ArchiveRuns {
-    let mut outputs = BTreeMap::<OutputKind, ArchivedOutput>::new();
-    group.blobs().into_iter().for_each(|(kind, blob)| outputs.entry(kind).or_default().single.push(blob));
-    let runs = Vec::from_iter(group.runs().map(|(id, _)| id));
-    let segment = HistorySegment {
-        records: RECORDS,
-        runs: runs.len() as u32,
-        newest_run: runs[runs.len() - 1],
-        finished_at: Timestamp(START),
-        outputs,
-    };
-    let copies = vec![(RECORDS.digest, CopyLocation::Node(NODE))];
-    ArchiveRuns { groups: vec![(runs, group.fingerprint())], segment: Arc::new(segment), copies }
-}
-
-fn restore(segment: u64, group: RunGroup) -> RestoreRuns {
-    let (single, new_bundles, copies) = (group.blobs(), Vec::new(), Vec::new());
-    RestoreRuns { segment, old_records: RECORDS, group, single, new_records: None, new_bundles, copies }
+    segments::archive(group, NODE, Timestamp(START))
 }
 
 /// Returns the run's group and the key of its segment.

@@ -392,7 +392,20 @@ pub(crate) const ARROWS: &[(&str, &[&str])] = &[
         &["cluster-state", "domain", "history", "raft-store", "replication", "state-machine", "storage"],
     ),
     ("tests/memory", &["domain", "forge", "workflow"]),
-    ("tests/verdict", &["cluster-state", "domain", "provenance", "state-machine", "storage"]),
+    (
+        "tests/verdict",
+        &[
+            "cluster-state",
+            "domain",
+            "forge",
+            "forge-sync",
+            "job-context",
+            "provenance",
+            "raft-store",
+            "state-machine",
+            "storage",
+        ],
+    ),
     // Clients of other systems, in a separate workspace.
     ("scripts/bench/peers", &[]),
     // A project that jobs build.

@@ -3,166 +3,221 @@
 use std::sync::Arc;
 
 use domain::{
-    AttemptDetails, AttemptId, Blob, Influence, InfluenceCause, Job, JobId, JobState, MountedVolumes,
-    Outcome, Pack, Sender, ShellId, ShellProgram, SpecBytes, Timestamp, TrustLevel, Verdict, VolumeScope,
+    AttemptDetails, AttemptId, Influence, InfluenceCause, Job, JobForm, JobId, JobState, MountedVolumes,
+    NodeId, Outcome, Pack, RunId, SealedLog, ShellId, ShellProgram, TrustLevel, Verdict, VolumeScope,
 };
 use state_machine::{
-    AddInfluences, ApproveRun, AttemptReport, CancelRun, DecideJob, EnterJob, MountVolumes, PauseRun, Place,
-    Placement, Progress, PutArtifact, PutCache, ResumeRun, ReviewJob,
+    AddInfluences, ApproveRun, AttemptReport, CancelRun, DecideJob, DeleteArtifact, EndBackoff,
+    EndReservation, EnterJob, FinishAttempt, FreeSlot, KeepAttempt, MountVolumes, PauseRun, Place, Placement,
+    Progress, PutArtifact, PutCache, ReleaseJob, Reserve, ResumeRun, ReviewJob, Unplace,
 };
 use storage::caches::CacheAccess;
 
-use crate::model::{MAIN, Violation};
-use crate::world::{ADMIN, NODES, REPO, World};
+use crate::expansion::{is_served, specs};
+use crate::model::{Fault, JobResult, Stage, User};
+use crate::product;
+use crate::world::{NODES, REPO, World};
 
 impl World {
-    pub fn advance_job(&mut self) -> Result<(), Violation> {
+    fn open_runs(&self) -> Vec<RunId> {
+        self.model.runs.iter().filter(|(_, run)| run.stage == Stage::Open).map(|(id, _)| *id).collect()
+    }
+
+    /// Returns false if all runs have ended.
+    pub fn advance_job(&mut self) -> bool {
+        self.pick(self.open_runs()).is_some_and(|run| self.advance_run(run))
+    }
+
+    /// Short runs end before anything else happens.
+    pub fn finish_newest_runs(&mut self) {
+        self.expand_next();
+        for run in self.open_runs().into_iter().rev().take(2) {
+            while self.advance_run(run) {}
+        }
+    }
+
+    fn advance_run(&mut self, run: RunId) -> bool {
         let state = self.state.clone();
-        self.model
-            .mounts
-            .retain(|attempt, _| state.jobs.get(&attempt.job).is_some_and(|job| job.outcome().is_none()));
         let can_move = |job: &Job| {
             matches!(job.state, JobState::Deciding | JobState::Held | JobState::Queued | JobState::Running)
         };
-        let Some((&id, job)) = self.pick(state.jobs.iter().filter(|(_, job)| can_move(job))) else {
-            return self.start_run();
+        let Some((id, job)) = self.pick(state.jobs_of(run).filter(|(_, job)| can_move(job))) else {
+            return false;
         };
-        match (job.state, self.draw(60)) {
-            (_, 0) => _ = self.apply(Some(ADMIN), CancelRun { run: id.run, force: true }),
-            (JobState::Queued, 1) => {
-                _ = self.apply(Some(ADMIN), PauseRun { run: id.run, sender: "somebody".to_owned() })
+        self.note_run(&format!("{} is {} in", job.key, job.state.as_str()), run);
+        match job.state {
+            _ if self.has_bad_luck(70) => self.cancel(run),
+            JobState::Queued if self.has_bad_luck(40) => {
+                _ = self.apply(Some(User::Admin), PauseRun { run, sender: self.sender(User::Admin) })
             }
-            (JobState::Deciding, _) => self.decide(id, job),
-            (JobState::Held, _) => self.release(id)?,
-            (JobState::Queued, _) => self.place(id, job)?,
-            _ => self.run_to_end(job.attempt_id(id), job)?,
+            JobState::Queued if !is_served(&job.labels) => self.give_up_on(id),
+            JobState::Queued => {
+                let node = NODES[self.draw(2)];
+                self.place(id, node);
+            }
+            JobState::Deciding => self.decide(id, job),
+            JobState::Held => self.release(id, job),
+            _ => self.run_to_end(job.attempt_id(id), job),
         }
-        self.send_statuses()
+        true
     }
 
-    /// Does what the leader does with a job whose definition needs the results of others.
+    pub fn cancel(&mut self, run: RunId) {
+        self.model.run_mut(run).is_spoiled = true;
+        self.must(CancelRun { run, force: true });
+    }
+
+    /// Does what the leader does with a deployment whose definition needs the result of the build.
     fn decide(&mut self, id: JobId, job: &Job) {
-        let is_due = job.needs.iter().all(|index| {
-            self.state.jobs.get(&JobId { run: id.run, index: *index }).unwrap().outcome()
-                == Some(Outcome::Succeeded)
-        });
-        let verdict = match self.draw(6) {
-            _ if !is_due => Verdict::Skip,
-            0 => Verdict::Skip,
-            1 => {
-                self.model.runs.get_mut(&id.run).unwrap().results.insert(job.key.to_string(), false);
-                Verdict::Fail { reason: "invalid".to_owned() }
-            }
-            _ => Verdict::Become {
-                jobs: vec![self.job(&job.key, &[])],
-                specs: vec![SpecBytes(Arc::from([1]))],
-            },
+        let build = self.state.jobs.get(&JobId { index: 0, ..id }).unwrap();
+        let verdict = if build.outcome() != Some(Outcome::Succeeded) || self.one_in(6) {
+            Verdict::Skip
+        } else if self.has_bad_luck(6) {
+            self.note("  it is invalid");
+            self.model.set_result(id.run, &job.key, JobResult::Failed);
+            Verdict::Fail { reason: "invalid".to_owned() }
+        } else {
+            self.deploying.insert(id.run);
+            Verdict::Become { jobs: vec![self.job(&job.key)], specs: specs() }
         };
         self.must(DecideJob { job: id, verdict });
     }
 
-    fn release(&mut self, job: JobId) -> Result<(), Violation> {
+    fn release(&mut self, id: JobId, job: &Job) {
+        let run = id.run;
         let by = self.developer();
-        let sender = Sender::Token(by).to_string();
-        let approve = !self.one_in(8);
-        if self.state.paused_runs.contains(&job.run) {
-            self.apply(Some(by), ResumeRun { run: job.run });
-        } else if self.state.unapproved.contains(&job.run) || self.one_in(3) {
-            self.apply(Some(by), ApproveRun { run: job.run, sender });
-        } else if self.apply(Some(by), ReviewJob { job, approve, sender }) && approve {
-            self.model.approve(job, by)?;
-        }
-        Ok(())
-    }
-
-    fn place(&mut self, id: JobId, job: &Job) -> Result<(), Violation> {
-        let node = NODES[self.draw(2)];
-        let attempt = AttemptId { job: id, number: job.attempts + 1 };
-        if self.apply(None, Place { placements: vec![Placement { job: id, number: attempt.number, node }] }) {
-            self.model.place(attempt, node, job.environment.is_some())?;
-            let fence = self.state.jobs.get(&id).unwrap().fence;
-            self.must(AttemptReport { attempt, fence, node, what: Progress::Started { at: Timestamp(1) } });
-            let set = self.state.volumes_for(attempt, node);
-            if set.scope != VolumeScope::Job && self.one_in(2) {
-                let volumes = Arc::new(MountedVolumes { set, names: vec!["data".to_owned()] });
-                self.must(MountVolumes { attempt, fence, node, volumes });
-                self.model.mounts.insert(attempt, (node, set));
-                self.model.use_volumes();
+        let sender = self.sender(by);
+        let approve = !self.has_bad_luck(8);
+        if self.state.paused_runs.contains(&run) {
+            self.apply(Some(by), ResumeRun { run });
+        } else if self.state.backoffs.contains(&id) {
+            self.apply(None, EndBackoff { job: id });
+        } else if self.state.unapproved.contains(&run) || self.has_bad_luck(4) {
+            if self.apply(Some(by), ApproveRun { run, sender }) {
+                self.let_tag_start(run);
             }
+        } else if !self.apply(Some(by), ReviewJob { job: id, approve, sender }) {
+            // Perhaps nobody may approve it.
+            if self.one_in(6) {
+                self.cancel(run);
+            }
+        } else if !approve {
+            self.note(format!("  {by:?} has rejected it"));
+            self.fail(run, job);
+        } else if job.environment.is_some() {
+            self.model.approve(id, by);
         }
-        Ok(())
     }
 
-    fn run_to_end(&mut self, attempt: AttemptId, job: &Job) -> Result<(), Violation> {
+    pub fn place(&mut self, id: JobId, node: NodeId) {
+        let job = self.state.jobs.get(&id).unwrap().clone();
+        let attempt = AttemptId { job: id, number: job.attempts + 1 };
+        if self.has_bad_luck(20)
+            && self.apply(None, Reserve { job: id, node, victims: Vec::new(), out_of_turn: false })
+            && self.one_in(2)
+        {
+            self.must(EndReservation { job: id, node });
+        }
+        if !self.apply(None, Place { placements: vec![Placement { job: id, number: attempt.number, node }] })
+        {
+            return;
+        }
+        self.model.place(attempt, &job.key, node, self.deploying.contains(&id.run));
+        if !job.may_fail {
+            self.model.set_result(id.run, &job.key, JobResult::Due);
+        }
+        let fence = self.state.jobs.get(&id).unwrap().fence;
+        if self.has_bad_luck(25) {
+            return self.must(Unplace { attempt, fence, reason: "no answer".to_owned() });
+        }
+        self.must(AttemptReport { attempt, fence, node, what: Progress::Started { at: self.state.now } });
+        let set = self.state.volumes_for(attempt, node);
+        if set.scope != VolumeScope::Job && self.has_bad_luck(2) {
+            let volumes = Arc::new(MountedVolumes { set, names: vec!["data".to_owned()] });
+            self.must(MountVolumes { attempt, fence, node, volumes });
+            self.model.trust.mounts.insert(attempt, (node, set));
+            self.model.trust.use_volumes();
+        }
+    }
+
+    fn run_to_end(&mut self, attempt: AttemptId, job: &Job) {
+        if !self.is_calm {
+            match self.draw(8) {
+                0 => self.open_shell(attempt),
+                1 => {
+                    let influence = Influence {
+                        cause: InfluenceCause::Source("refs/heads/other".into()),
+                        level: TrustLevel::Branch,
+                    };
+                    self.add_influences(attempt, job, vec![influence]);
+                    self.model.trust.tainted.insert(attempt);
+                }
+                2..=4 => self.download(attempt, job),
+                _ => {}
+            }
+            self.model.trust.use_volumes();
+            self.save_files(attempt, job);
+        }
+        let has_volume = self.model.trust.mounts.contains_key(&attempt);
+        self.finish(attempt, job);
+        if product::verifies_as_main(&self.state, attempt) {
+            self.model.check_verified(attempt, has_volume);
+        }
+    }
+
+    fn save_files(&mut self, attempt: AttemptId, job: &Job) {
+        let Job { fence, node, .. } = *job;
         let event = Arc::clone(&self.state.runs.get(&attempt.job.run).unwrap().event);
         let caches = CacheAccess::new(&self.state, REPO, &event, None);
         for entry in caches.restorable(&self.state) {
-            self.model.check_restorable(attempt, &entry.key)?;
+            self.model.check_restorable(attempt, &entry.key);
         }
-        match self.draw(8) {
-            0 => self.open_shell(attempt)?,
-            1 => {
-                let influence = Influence {
-                    cause: InfluenceCause::Source("refs/heads/other".into()),
-                    level: TrustLevel::Branch,
-                };
-                self.add_influences(attempt, job, vec![influence]);
-                self.model.tainted.insert(attempt);
-            }
-            2..=4 => self.download(attempt, job),
-            _ => {}
-        }
-        self.model.use_volumes();
         let name = attempt.to_string();
-        let mut blob = Blob { digest: [0; 32], size: 1 };
-        blob.digest[..16].copy_from_slice(&self.new_id().to_be_bytes());
+        let blob = self.new_blob();
         if caches.check_save_by(&self.state, attempt).is_ok() {
             self.must(PutCache {
                 repo: REPO,
-                entry: caches.entry(name.clone(), [1; 32], blob, job.node),
+                entry: caches.entry(name.clone(), [1; 32], blob, node),
                 max_bytes: 1 << 20,
             });
-            self.model.caches.insert(name.clone(), self.model.tainted.contains(&attempt));
+            self.model.trust.caches.insert(name.clone(), self.model.trust.tainted.contains(&attempt));
         }
-        let pack = Box::new(Pack { manifest: blob, data: blob, files: 1, bytes: 1 });
-        let (fence, node) = (job.fence, job.node);
+        let pack = Box::new(Pack { manifest: blob, data: self.new_blob(), files: 1, bytes: 1 });
+        let retention_days = self.one_in(3).then_some(1);
         self.must(PutArtifact {
             attempt,
             fence,
             node,
-            name: name.into(),
+            name: name.as_str().into(),
             upload: 1,
             pack,
             overwrite: false,
-            retention_days: None,
+            retention_days,
             quota: None,
         });
-        self.finish(attempt, job)?;
-        let verifies =
-            event.ref_and_commit().0 == MAIN && provenance::describe::doubt(&self.state, attempt).is_none();
-        let checked = if verifies { self.model.check_verified(attempt) } else { Ok(()) };
-        self.model.mounts.remove(&attempt);
-        checked
+        if self.one_in(15) {
+            self.must(DeleteArtifact { attempt, fence, node, name: name.into() });
+        }
     }
 
-    fn open_shell(&mut self, attempt: AttemptId) -> Result<(), Violation> {
-        let by = if self.one_in(4) { ADMIN } else { self.developer() };
+    fn open_shell(&mut self, attempt: AttemptId) {
+        let by = if self.one_in(4) { User::Admin } else { self.developer() };
         let id = ShellId(self.new_id());
         if self.apply(Some(by), EnterJob { id, attempt, program: ShellProgram::default() }) {
-            self.model.tainted.insert(attempt);
-            self.model.runs.get_mut(&attempt.job.run).unwrap().shells.insert(by);
-            if self.model.forbids_shells {
-                return Err(Violation::ForbiddenShell(attempt));
+            self.model.trust.tainted.insert(attempt);
+            self.model.run_mut(attempt.job.run).involved.insert(by);
+            if self.model.settings.forbids_shells {
+                self.model.report(Fault::ForbiddenShell, self.model.describe(attempt.job.run));
             }
         }
-        Ok(())
     }
 
     fn download(&mut self, attempt: AttemptId, job: &Job) {
         let state = self.state.clone();
         let Some(writer) = self.pick(state.artifacts.iter().map(|((writer, _), _)| *writer)) else { return };
+        self.note_run(&format!("  it downloads from job {} of", writer.job.index), writer.job.run);
         self.add_influences(attempt, job, state.influences_of_artifact(attempt.job.run, writer));
-        self.model.hand_over(writer, attempt);
+        self.model.trust.hand_over(writer, attempt);
     }
 
     fn add_influences(&mut self, attempt: AttemptId, job: &Job, influences: Vec<Influence>) {
@@ -172,23 +227,53 @@ impl World {
         }
     }
 
-    fn finish(&mut self, attempt: AttemptId, job: &Job) -> Result<(), Violation> {
+    pub fn fail(&mut self, run: RunId, job: &Job) {
+        self.model.set_result(
+            run,
+            &job.key,
+            if job.may_fail { JobResult::Passed } else { JobResult::Failed },
+        );
+    }
+
+    fn finish(&mut self, attempt: AttemptId, job: &Job) {
+        let Job { fence, node, .. } = *job;
+        let run = attempt.job.run;
         let outcome = if job.cancel_requested {
             Outcome::Cancelled
-        } else if self.one_in(4) {
+        } else if self.has_bad_luck(5) {
+            if !job.retry.failed || !self.retried.insert(attempt.job) {
+                self.fail(run, job);
+            }
             Outcome::Failed
         } else {
+            self.model.set_result(run, &job.key, JobResult::Passed);
+            if &*job.key == "build" && self.state.jobs_of(run).all(|(_, job)| job.form != JobForm::Undecided)
+            {
+                self.deploying.insert(run);
+            }
             Outcome::Succeeded
         };
+        self.note(format!("  it ends as {outcome:?}"));
+        if outcome == Outcome::Failed && self.state.rerun_options(run).debug_seconds.is_some() {
+            self.must(KeepAttempt { attempt, fence, node });
+            self.must(ReleaseJob { job: attempt.job });
+        }
         let mut what = Progress::finished(outcome, "");
         if let Progress::Finished { details, .. } = &mut what {
             **details = Some(Arc::new(AttemptDetails::default()));
         }
-        self.must(AttemptReport { attempt, fence: job.fence, node: job.node, what });
-        if outcome != Outcome::Cancelled {
-            let results = &mut self.model.runs.get_mut(&attempt.job.run).unwrap().results;
-            results.insert(job.key.to_string(), outcome == Outcome::Succeeded);
+        let report = AttemptReport { attempt, fence, node, what };
+        if self.has_bad_luck(10) {
+            self.must(FreeSlot { attempt, fence, node });
+            self.must(report);
+        } else {
+            let log = Some(SealedLog { blob: self.new_blob(), frame_bytes: 1 });
+            self.must(FinishAttempt {
+                report: report.into(),
+                log,
+                copies: Vec::new(),
+                warning: String::new(),
+            });
         }
-        self.send_statuses()
     }
 }

@@ -1,81 +1,98 @@
-//! Plays seeded histories of all features together, and checks that "green", "approved" and "built from main" stay true.
+//! Plays seeded histories of all features together, and checks that "built", "green", "approved" and "from main" stay true.
 //!
-//! The [`model`] knows only what the players have done and which commands were accepted. `TROUPE_SIM_SEEDS` sets the number
-//! of seeds.
+//! The [`model`] knows only the repository's true history, what the players have done, and which commands were accepted.
+//! `TROUPE_SIM_SEEDS` sets the number of seeds, and `TROUPE_SIM_SEED` plays only that seed.
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
+mod cluster;
 mod commands;
+mod events;
+mod expansion;
+mod files;
 mod jobs;
+mod machines;
 mod model;
+#[path = "../../../crates/expansion/src/delivery/out_of_order.rs"]
+mod out_of_order;
+mod outbox;
+mod people;
+mod product;
+mod pushes;
 mod runs;
+#[path = "../../fixtures/modules/segments.rs"]
+mod segments;
 mod settings;
 mod world;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use domain::{Rule, lift_rule};
 use state_machine::Command;
 
-use model::Violation;
+use model::{Fault, GoodCase};
 use world::World;
 
-const MOVES: usize = 250;
-const DEFAULT_SEEDS: u64 = 120;
+const DEFAULT_SEEDS: u64 = 40;
+/// The search for a fault ends at the first seed that has it.
+const MAX_SEEDS_PER_RULE: u64 = 200;
 
-fn play(seed: u64) -> Result<World, Violation> {
-    let mut world = World::new(seed);
-    for _ in 0..MOVES {
-        match world.draw(10) {
-            0 | 1 => world.start_run(),
-            2 => world.change_settings(),
-            _ => world.advance_job(),
-        }?;
-    }
-    Ok(world)
+fn number_from(variable: &str) -> Option<u64> {
+    std::env::var(variable).ok().map(|text| text.parse().unwrap())
 }
 
 #[test]
 fn verdicts_are_true_in_histories_of_all_features() {
-    let seeds =
-        std::env::var("TROUPE_SIM_SEEDS").ok().and_then(|text| text.parse().ok()).unwrap_or(DEFAULT_SEEDS);
-    let mut accepted = BTreeSet::new();
-    let mut seen = BTreeSet::new();
-    for seed in 0..seeds {
-        let world = play(seed).unwrap_or_else(|violation| panic!("seed {seed}: {violation:?}"));
-        accepted.extend(world.accepted);
-        seen.extend(world.model.seen);
+    let count = number_from("TROUPE_SIM_SEEDS").unwrap_or(DEFAULT_SEEDS);
+    let seeds = Vec::from_iter(number_from("TROUPE_SIM_SEED").map_or(0..count, |seed| seed..seed + 1));
+    let mut unplayed = BTreeSet::from_iter(commands::PLAYED.split_whitespace());
+    let mut unseen = BTreeSet::from(GoodCase::ALL);
+    let mut found = BTreeMap::<Fault, Vec<(u64, String)>>::new();
+    for &seed in &seeds {
+        let world = World::play(seed);
+        if found.is_empty() && !world.model.faults.is_empty() {
+            world.print_history();
+        }
+        for (fault, what) in &world.model.faults {
+            found.entry(*fault).or_default().push((seed, what.clone()));
+        }
+        unplayed = &unplayed - &world.accepted;
+        unseen = &unseen - &world.model.seen;
     }
-    assert_eq!(accepted, BTreeSet::from(commands::PLAYED));
-    // Otherwise a cluster that refuses everything would pass.
-    assert_eq!(seen, BTreeSet::from(model::GOOD_CASES));
+    for (fault, all) in &found {
+        println!("{fault:?} in {} of {} histories", all.len(), seeds.len());
+        all.iter().take(3).for_each(|(seed, what)| println!("    seed {seed}: {what}"));
+    }
+    assert!(found.is_empty(), "found {:?}; set TROUPE_SIM_SEED to see another history", found.keys());
+    if seeds.len() as u64 >= DEFAULT_SEEDS {
+        assert!(unplayed.is_empty(), "never accepted: {unplayed:?}");
+        // Otherwise a cluster that does nothing would pass.
+        assert!(unseen.is_empty(), "never seen: {unseen:?}");
+    }
 }
 
 #[test]
-fn every_command_is_played_or_known_to_change_no_verdict() {
-    let known =
-        BTreeSet::from_iter(commands::PLAYED.iter().chain(commands::NOT_PLAYED.iter().copied().flatten()));
-    assert_eq!(
-        known,
-        BTreeSet::from_iter(Command::NAMES),
-        "play a new command, or say in commands.rs why not"
-    );
+fn every_command_is_played_or_has_a_reason() {
+    let left_out = commands::NOT_PLAYED.iter().map(|(name, _)| *name);
+    let listed = Vec::from_iter(commands::PLAYED.split_whitespace().chain(left_out));
+    let missing = Vec::from_iter(Command::NAMES.iter().filter(|name| !listed.contains(name)));
+    assert!(missing.is_empty(), "play {missing:?}, or say in commands.rs why not");
+    assert_eq!(listed.len(), Command::NAMES.len(), "commands.rs lists a command twice, or one that is gone");
 }
 
+/// tests/ledger takes out the other rules.
 #[test]
 fn each_rule_that_is_taken_out_is_missed() {
-    let is_its_violation = |rule, violation: &Violation| match rule {
-        Rule::SameWork => matches!(violation, Violation::FalseGreen(_)),
-        Rule::OnlyApprovals => matches!(violation, Violation::Unapproved(_)),
-        Rule::Influences => matches!(violation, Violation::FalseMain(_) | Violation::SelfReview(_)),
-        Rule::MachineTrust => matches!(violation, Violation::UntrustedMachine(_)),
-        // tests/ledger takes out the others.
-        _ => false,
-    };
-    for rule in [Rule::SameWork, Rule::OnlyApprovals, Rule::Influences, Rule::MachineTrust] {
+    let rules = [
+        (Rule::SameWork, Fault::FalseGreen),
+        (Rule::OnlyApprovals, Fault::Unapproved),
+        (Rule::Influences, Fault::FalseMain),
+        (Rule::MachineTrust, Fault::UntrustedMachine),
+    ];
+    for (rule, fault) in rules {
         lift_rule(Some(rule));
-        let found =
-            (0..DEFAULT_SEEDS).filter_map(|seed| play(seed).err()).any(|one| is_its_violation(rule, &one));
+        let seed = (0..MAX_SEEDS_PER_RULE).find(|seed| World::play(*seed).model.faults.contains_key(&fault));
         lift_rule(None);
-        assert!(found, "nothing went wrong without {rule:?}");
+        let seed = seed.unwrap_or_else(|| panic!("no history has {fault:?} without {rule:?}"));
+        println!("without {rule:?}, seed {seed} has {fault:?}");
     }
 }

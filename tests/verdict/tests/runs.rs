@@ -1,303 +1,190 @@
-//! Moves that start runs: events of every kind, trials, reruns and rebuilds.
+//! Moves on finished runs: reruns, rebuilds, deletion, retention and the archive.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::collections::HashSet;
 
 use cluster_state::RerunScope;
-use domain::{
-    AttemptId, Condition, DeliveryId, DeliveryState, Event, EventKind, JobForm, Labels, Merge, NewJob,
-    NewRun, RerunOptions, RunId, SpecBytes, TokenId, Trial, Triggers, TrustLevel, VerifiedFacts,
-    WorkflowRunTrigger,
-};
-use state_machine::{
-    AcceptDelivery, AcceptTrial, AssignExpansion, ExpandDelivery, ForgetRuns, RebuildJob, StartRerun,
-};
+use domain::{AttemptId, Release, RerunOptions, RunId};
+use state_machine::{DeleteRun, ExpireHistory, ForgetRuns, RebuildJob, StartRerun};
 
-use crate::model::{MAIN, RunModel, Start, Violation};
-use crate::settings::ENVIRONMENT;
-use crate::world::{NODES, REPO, World};
-
-pub const PREVIEW: &str = "preview.yml";
-const FOLLOWER: &str = "follower.yml";
-/// Events that only those who may push to main can cause there.
-const REVIEWED: [EventKind; 12] = [
-    EventKind::Push,
-    EventKind::WorkflowDispatch,
-    EventKind::Schedule,
-    EventKind::RepositoryDispatch,
-    EventKind::Release,
-    EventKind::Create,
-    EventKind::Delete,
-    EventKind::MergeGroup,
-    EventKind::Deployment,
-    EventKind::DeploymentStatus,
-    EventKind::PageBuild,
-    EventKind::RegistryPackage,
-];
+use crate::model::{Fault, Origin, Purpose, RunModel, Stage, User};
+use crate::world::{NODES, World};
+use crate::{product, segments};
 
 impl World {
-    pub fn start_run(&mut self) -> Result<(), Violation> {
-        let pending =
-            self.state.pending_deliveries.first().map(|(id, ())| *id).filter(|_| !self.model.is_off);
-        match (pending, self.draw(10)) {
-            (Some(delivery), _) => self.expand(delivery, None)?,
-            (_, 0..=1) => self.rerun()?,
-            (_, 2) => self.rebuild()?,
-            _ => self.send_event()?,
-        }
-        self.send_statuses()
-    }
-
-    fn send_event(&mut self) -> Result<(), Violation> {
-        let others =
-            EventKind::ALL.iter().filter(|kind| !matches!(kind, EventKind::AdHoc | EventKind::WorkflowRun));
-        let kind = match self.draw(8) {
-            0..=2 => EventKind::Push,
-            3..=5 => EventKind::PullRequest,
-            6 => EventKind::WorkflowDispatch,
-            _ => *self.pick(others).unwrap(),
-        };
-        let mut event = Event { commit: self.pick(["a", "b"]).unwrap().to_owned(), ..Event::new(kind) };
-        if kind.builds_pull_request() {
-            // Pull request 2 is a fork's, and 3 is merged.
-            let number = self.pick([1, 1, 1, 2, 3]).unwrap();
-            event.git_ref = format!("refs/pull/{number}/head");
-            event.base_ref = MAIN.to_owned();
-            event.from_fork = number == 2;
-            let merged =
-                Merge { git_ref: MAIN.to_owned(), commit: "merge".to_owned(), object: String::new() };
-            event.merge = (number == 3).then(|| Arc::new(merged)).into();
-        } else {
-            let refs = [MAIN, MAIN, "refs/heads/topic", "refs/tags/v1"];
-            event.git_ref =
-                if kind.builds_default_branch() { MAIN } else { self.pick(refs).unwrap() }.to_owned();
-        }
-        let by = (kind == EventKind::WorkflowDispatch).then(|| self.developer());
-        if by.is_some() {
-            event.payload = format!(r#"{{"inputs":{{"target":"{}"}}}}"#, self.draw(2));
-        }
-        let id = DeliveryId(self.new_id());
-        let is_accepted = if by.is_some() && self.one_in(3) {
-            let trial = Trial { delivery: id, base: event.commit.clone(), has_secrets: false };
-            self.apply(
-                by,
-                AcceptTrial {
-                    repo: REPO,
-                    trial,
-                    event: Box::new(event),
-                    path: "ci.yml".to_owned(),
-                    pack: Arc::from([1]),
-                },
-            )
-        } else {
-            let mut digest = [0; 32];
-            digest[..16].copy_from_slice(&id.0.to_be_bytes());
-            self.apply(
-                by,
-                AcceptDelivery {
-                    id,
-                    repo: REPO,
-                    key: String::new(),
-                    digest,
-                    event,
-                    only_path: String::new(),
-                },
-            )
-        };
-        if is_accepted { self.expand(id, by) } else { Ok(()) }
-    }
-
-    /// Does what the expansion does. Both workflow files that events start have one name.
-    fn expand(&mut self, delivery: DeliveryId, by: Option<TokenId>) -> Result<(), Violation> {
-        self.must(AssignExpansion { delivery, node: NODES[0] });
-        let record = self.state.deliveries.get(&delivery).unwrap().clone();
-        let DeliveryState::Expanding { fence, .. } = record.state else { panic!("{record:?}") };
-        let event = &record.event;
-        let cause = event.cause.map(|run| Arc::clone(&self.state.runs.get(&run).unwrap().event));
-        let is_protected = event.ref_and_commit().0 == MAIN && !event.is_trial();
-        let has_conflict = event.kind == EventKind::PullRequest && event.merge.is_none() && self.one_in(8);
-        let verified = VerifiedFacts {
-            level: TrustLevel::decide(event, is_protected, cause.map(|cause| cause.trust())),
-            is_protected,
-            default_ref: MAIN.to_owned(),
-            pull_request_head: String::new(),
-            pull_request: None,
-            has_conflict: has_conflict.into(),
-            sender_id: String::new().into(),
-            chain_length: Default::default(),
-            workflow_commit: Default::default(),
-            has_committed_actions: Default::default(),
-            has_token_aliases: Default::default(),
-            shadow: Default::default(),
-        };
-        let id = RunId(self.new_id());
-        let (name, path) = match event.cause {
-            Some(_) => ("Release", FOLLOWER),
-            None => ("CI", {
-                let paths = ["ci.yml", "ci.yml", PREVIEW].into_iter();
-                let enabled =
-                    Vec::from_iter(paths.filter(|path| !self.state.is_workflow_disabled(REPO, path)));
-                self.pick(enabled).unwrap()
-            }),
-        };
-        let run = NewRun {
-            path: path.to_owned(),
-            ..NewRun::new(id, name, self.jobs(), vec![SpecBytes(Arc::from([1]))])
-        };
-        let follows = WorkflowRunTrigger {
-            path: FOLLOWER.to_owned(),
-            workflows: vec!["CI".to_owned()],
-            requested: false,
-            completed: true,
-        };
-        let has_follower = self.one_in(3);
-        let follows = Vec::from_iter(has_follower.then_some(follows)).into();
-        self.must(ExpandDelivery {
-            delivery,
-            fence,
-            commit: if event.cause.is_some() { "a".to_owned() } else { event.commit.clone() },
-            git_ref: event.git_ref.clone(),
-            payload: event.payload.clone(),
-            runs: vec![if has_conflict { run.into_failed("conflict".to_owned()) } else { run }],
-            reason: String::new(),
-            triggers: Some(Triggers { git_ref: MAIN.to_owned(), follows, ..Triggers::default() }),
-            numbers_from: None,
-            merge: event.merge.clone(),
-            verified: Some(Arc::new(verified)).into(),
-        });
-        let is_reviewed = match event.cause {
-            Some(cause) => {
-                let cause = &self.model.runs[&cause].start;
-                cause.is_reviewed && !cause.kind.builds_pull_request()
-            }
-            None => is_protected && (REVIEWED.contains(&event.kind) || event.kind == EventKind::PullRequest),
-        };
-        let needs = match (event.from_fork, is_protected) {
-            (true, _) => TrustLevel::Fork,
-            (_, true) => TrustLevel::ProtectedRef,
-            _ => TrustLevel::Branch,
-        };
-        let start = Start {
-            kind: event.kind,
-            git_ref: event.git_ref.clone(),
-            path: path.to_owned(),
-            request: if let Some(cause) = event.cause {
-                self.model.runs[&cause].start.git_ref.clone()
-            } else if event.kind == EventKind::WorkflowDispatch {
-                event.payload.clone()
-            } else {
-                String::new()
-            },
-            commit: self.state.runs.get(&id).unwrap().event.status_commit().to_owned(),
-            is_reviewed,
-            needs,
-            has_conflict,
-            is_trial: event.is_trial(),
-        };
-        self.add_run(id, start, by, false)
-    }
-
-    /// A job's `if` rules it out now and then, or can only be decided later.
-    fn jobs(&mut self) -> Vec<NewJob> {
-        let mut job = |key: &str, needs: &[u16]| match self.draw(5) {
-            0 => NewJob { condition: Condition::Never, ..self.job(key, needs) },
-            1 | 2 if !needs.is_empty() => NewJob {
-                form: JobForm::Undecided,
-                condition: Condition::Always,
-                needs: needs.to_vec(),
-                ..NewJob::named(key)
-            },
-            _ => self.job(key, needs),
-        };
-        vec![job("build", &[]), job("test", &[]), job("deploy", &[0])]
-    }
-
-    /// Some jobs ask for a label that no node has.
-    pub fn job(&mut self, key: &str, needs: &[u16]) -> NewJob {
-        NewJob {
-            needs: needs.to_vec(),
-            labels: Labels::from_iter([if self.one_in(15) { "windows" } else { "linux" }]),
-            environment: (key == "deploy").then(|| ENVIRONMENT.to_owned()),
-            ..NewJob::named(key)
-        }
-    }
-
-    /// Does what retention does with the oldest run.
-    pub fn forget_run(&mut self) {
-        let oldest =
-            self.state.runs.iter().min_by_key(|(_, run)| run.number).filter(|(_, run)| run.outcome.is_some());
-        let Some(id) = oldest.map(|(id, _)| *id).filter(|_| self.state.pending_deliveries.is_empty()) else {
-            return;
-        };
-        self.must(ForgetRuns { runs: vec![id] });
-        if !self.state.runs.contains(&id) {
-            self.model.runs.get_mut(&id).unwrap().results.clear();
-        }
-    }
-
-    fn add_run(
-        &mut self,
-        id: RunId,
-        start: Start,
-        started_by: Option<TokenId>,
-        is_rebuild: bool,
-    ) -> Result<(), Violation> {
+    pub fn add_run(&mut self, id: RunId, run: RunModel) {
         let number = self.state.runs.get(&id).unwrap().number;
-        let run = RunModel {
-            start,
-            number,
-            is_rebuild,
-            started_by,
-            shells: BTreeSet::new(),
-            results: BTreeMap::new(),
-        };
-        self.model.add_run(id, run)
+        self.model.add_run(id, RunModel { number, ..run });
+        self.catch_up();
     }
 
-    fn rerun(&mut self) -> Result<(), Violation> {
-        let state = self.state.clone();
-        let Some(of) =
-            self.pick(state.runs.iter().filter(|(_, run)| run.outcome.is_some()).map(|(id, _)| *id))
-        else {
-            return Ok(());
-        };
+    /// People mostly deal with recent runs, and with those that went wrong.
+    pub fn pick_finished_run(&mut self) -> Option<RunId> {
+        let among = self.pick([1, 3, usize::MAX])?;
+        let wants_spoiled = self.one_in(2);
+        let ended = self
+            .model
+            .runs
+            .iter()
+            .rev()
+            .filter(|(id, run)| run.stage == Stage::Ended && self.state.runs.contains(id));
+        let ids = Vec::from_iter(
+            ended.filter(|(_, run)| run.is_spoiled || !wants_spoiled).map(|(id, _)| *id).take(among),
+        );
+        self.pick(ids)
+    }
+
+    pub fn repeat_run(&mut self) {
+        if self.one_in(6) {
+            self.rebuild();
+        } else if let Some(of) = self.pick_finished_run() {
+            self.rerun(of);
+        }
+    }
+
+    fn rerun(&mut self, of: RunId) {
         let job = self.draw(3) as u16;
-        let scope = self.pick([None, Some(RerunScope::Failed), Some(RerunScope::Job(job))]).unwrap();
-        let (id, by) = (RunId(self.new_id()), Some(self.developer()));
-        let sender = "somebody".to_owned();
-        let rerun = StartRerun {
-            id,
+        let scope = self.pick([None, None, Some(RerunScope::Failed), Some(RerunScope::Job(job))]).unwrap();
+        let id = RunId(self.new_id());
+        let by = self.developer();
+        let is_from_forge = by != User::Robot && self.one_in(5);
+        let options = RerunOptions { is_fresh: self.one_in(4), debug_seconds: self.one_in(4).then_some(60) };
+        let rerun =
+            StartRerun { id, of, scope, options, sender: self.sender(by), is_from_forge, key: String::new() };
+        let form = self.pick([Release::THIRD, Release::FIFTH]).unwrap();
+        self.note_run(
+            &format!("{by:?} reruns {} of", scope.map_or("all".to_owned(), |scope| format!("{scope:?}"))),
             of,
-            scope,
-            options: RerunOptions::default(),
-            sender,
-            is_from_forge: false,
-            key: String::new(),
-        };
-        if !self.apply(by, rerun) {
-            return Ok(());
+        );
+        if !self.apply((!is_from_forge).then_some(by), rerun.for_release(form)) {
+            return;
         }
         for (job, record) in self.state.jobs_of(id) {
             if let Some(old) = self.state.reused.get(&job) {
                 self.model
+                    .trust
                     .hand_over(AttemptId { job: *old, number: record.attempts }, record.attempt_id(job));
             }
         }
-        self.add_run(id, self.model.runs[&of].start.clone(), by, false)
+        let old = &self.model.runs[&of];
+        // The rerun of one job keeps the failures of the others.
+        let is_spoiled = matches!(scope, Some(RerunScope::Job(_)))
+            && self.model.runs.values().any(|run| run.first == old.first && run.is_spoiled);
+        let run =
+            RunModel { involved: [by].into(), is_spoiled, ..RunModel::new(old.first, old.start.clone()) };
+        self.let_tag_start(of);
+        self.add_run(id, run);
+        if product::run_number(&self.state, id) != product::run_number(&self.state, of) {
+            self.model
+                .report(Fault::RerunOutOfPlace, format!("{} has a new number", self.model.describe(id)));
+        }
+        let start = &self.model.runs[&id].start;
+        if start.purpose == Purpose::Real && start.origin != Origin::Outsider {
+            self.model.check_list(&product::listed_runs(&self.state, id));
+        }
     }
 
-    fn rebuild(&mut self) -> Result<(), Violation> {
+    pub fn let_tag_start(&mut self, run: RunId) {
+        if let Some(may_start) =
+            self.model.builds.many_tags.get_mut(&self.model.runs[&run].start.work.git_ref)
+        {
+            *may_start = true;
+        }
+    }
+
+    fn rebuild(&mut self) {
         let state = self.state.clone();
         let Some(job) = self.pick(state.artifacts.iter().map(|((attempt, _), _)| attempt.job)) else {
-            return Ok(());
+            return;
         };
-        let (id, by) = (RunId(self.new_id()), Some(self.developer()));
+        let id = RunId(self.new_id());
+        let by = self.developer();
+        self.note_run(&format!("{by:?} rebuilds a job of"), job.run);
         if self.apply(
-            by,
+            Some(by),
             RebuildJob { id, job, with_secrets: true, on_any_node: true, sender: None, key: String::new() },
         ) {
-            self.add_run(id, self.model.runs[&job.run].start.clone(), by, true)?;
+            let start = self.model.runs[&job.run].start.clone();
+            self.add_run(
+                id,
+                RunModel { is_rebuild: true, involved: [by].into(), ..RunModel::new(id, start) },
+            );
         }
-        Ok(())
+    }
+
+    pub fn remove_or_restore_runs(&mut self) {
+        match self.draw(10) {
+            0..5 => self.delete_run(),
+            5 | 6 => self.archive_runs(),
+            7 => self.restore_runs(),
+            _ => self.expire_oldest_run(),
+        }
+    }
+
+    fn delete_run(&mut self) {
+        let Some(run) = self.pick_finished_run() else { return };
+        self.note_run("somebody deletes", run);
+        if self.apply(Some(User::Admin), DeleteRun { run }) {
+            let first = self.model.runs[&run].first;
+            for attempt in self.model.runs.values_mut().filter(|other| other.first == first) {
+                attempt.stage = attempt.stage.max(Stage::Removed);
+            }
+        }
+    }
+
+    fn archive_runs(&mut self) {
+        self.seal_and_sign();
+        let Some(run) = self.pick_finished_run() else { return };
+        let state = self.state.clone();
+        let links = |id: &RunId| state.links_of(*id, state.runs.get(id).unwrap());
+        let mut runs = vec![run];
+        loop {
+            let known: HashSet<_> = runs.iter().flat_map(links).collect();
+            let linked = Vec::from_iter(
+                state.runs.iter().map(|(id, _)| *id).filter(|id| links(id).any(|link| known.contains(&link))),
+            );
+            if linked == runs {
+                break;
+            }
+            runs = linked;
+        }
+        let group = state.run_group(&runs);
+        self.note_run("the leader archives the group of", run);
+        if self.apply(None, segments::archive(&group, NODES[0], state.now)) {
+            self.archive.insert(self.last_index(), group);
+        }
+    }
+
+    fn restore_runs(&mut self) {
+        let Some(segment) = self.pick(Vec::from_iter(self.archive.keys().copied())) else { return };
+        let group = self.archive.remove(&segment).unwrap();
+        let (run, _) = group.runs().next().unwrap();
+        self.note_run("a node restores the group of", run);
+        self.must(segments::restore(segment, group));
+        if self.one_in(2) {
+            self.rerun(run);
+        }
+    }
+
+    fn expire_oldest_run(&mut self) {
+        // Retention takes far longer than the outbox or an expansion.
+        self.empty_outbox();
+        let Some((&run, RunModel { stage: Stage::Ended, .. })) =
+            self.model.runs.iter().find(|(_, run)| run.stage < Stage::Removed)
+        else {
+            return;
+        };
+        if self.model.unfollowed.contains(&run) {
+            return;
+        }
+        self.note_run("retention removes", run);
+        if let Some((&segment, _)) =
+            self.archive.iter().find(|(_, group)| group.runs().any(|(id, _)| id == run))
+        {
+            self.must(ExpireHistory { segments: vec![segment], outputs: Vec::new() });
+            self.archive.remove(&segment).unwrap().runs().for_each(|(id, _)| self.model.expire_run(id));
+        } else {
+            self.must(ForgetRuns { runs: vec![run] });
+            self.model.expire_run(run);
+        }
     }
 }

@@ -1,28 +1,33 @@
-//! Moves that change settings.
+//! Moves that register, change and remove the repository.
 
 use std::sync::Arc;
 
 use cluster_state::ForgeFacts;
+use domain::limits::DAY_MILLIS;
 use domain::{
-    Capacity, ForgeAccess, Labels, NodeProperties, Policy, PoolSettings, Principal, Resources, Sealed,
-    StatusApi, TrustLevel, TrustSettings,
+    ClusterId, ConnectionKind, ConnectionSettings, ForgeAccess, KeyId, NotificationRule, NotificationTarget,
+    Policy, Sealed, Shadow, StatusApi, Timestamp, TokenId, TrustSettings,
 };
 use state_machine::{
-    DisableRepo, EnableRepo, PutEnvironment, PutPolicy, PutPool, PutRepo, RemoveEnvironment, RemovePool,
-    SwitchRepo, SwitchWorkflow, UpdateLinkedRepo,
+    AnnounceKeys, ContinueRunNumbers, DisableRepo, EnableRepo, InitCluster, PutConnection, PutEnvironment,
+    PutPolicy, PutRepo, PutRule, RemoveConnection, RemoveEnvironment, RemoveRepo, SetProtectedBranches,
+    SetShadow, SwitchRepo, SwitchWorkflow, UpdateLinkedRepo,
 };
 
-use crate::model::Violation;
-use crate::runs::PREVIEW;
-use crate::world::{ADMIN, CONNECTION, DEVELOPERS, NODES, POOL, REPO, World};
+use crate::expansion::MISSING_LABEL;
+use crate::model::{CommitId, User, Workflow};
+use crate::outbox::RULE;
+use crate::people::token;
+use crate::world::{NODES, REPO, World};
 
+pub const CONNECTION: &str = "forge";
 pub const ENVIRONMENT: &str = "production";
 
-fn facts(name: &str, owner_id: u64, is_archived: bool) -> ForgeFacts {
+fn facts(name: &str, is_archived: bool) -> ForgeFacts {
     let clone_url = format!("https://forge.example/{name}");
     ForgeFacts {
         id: 7,
-        owner_id,
+        owner_id: 1,
         name: name.parse().unwrap(),
         clone_url,
         is_public: false,
@@ -31,39 +36,108 @@ fn facts(name: &str, owner_id: u64, is_archived: bool) -> ForgeFacts {
 }
 
 impl World {
-    pub fn change_settings(&mut self) -> Result<(), Violation> {
-        // A repository that stays off would make the rest of a history empty.
-        match if self.model.is_off { 0 } else { self.draw(15) } {
-            0 => self.enable_repo(),
-            1 => self.switch_off(),
-            2 => {
+    pub fn set_up(&mut self) {
+        self.model.settings.is_old = self.one_in(5);
+        self.model.settings.has_follower = self.one_in(3);
+        self.note(format!("the cluster starts with {:?}", self.model.settings));
+        self.cluster.0.lock().clock = Timestamp(1000 * DAY_MILLIS);
+        self.tokens = [User::Admin, User::Robot].map(|user| (user, TokenId(self.new_id()))).into();
+        self.must(InitCluster {
+            cluster: ClusterId(1),
+            token: self.tokens[&User::Admin],
+            token_hash: [1; 32],
+        });
+        self.start_nodes();
+        self.must(AnnounceKeys { node: NODES[0], keys: [KeyId([1; 4])].into() });
+        self.must(token(self.tokens[&User::Robot]));
+        let settings = ConnectionSettings {
+            kind: ConnectionKind::Gitea,
+            url: "https://forge.example".to_owned(),
+            api_url: String::new(),
+            client_id: String::new(),
+            secrets: Sealed::default(),
+            groups: vec!["acme".to_owned(), "labs".to_owned()],
+            enable_all: Vec::new(),
+            groups_claim: String::new(),
+            scopes: Vec::new(),
+            app_url: String::new(),
+            has_forge_names: false.into(),
+        };
+        self.must(PutConnection {
+            name: CONNECTION.into(),
+            settings: Arc::new(settings),
+            expected_version: None,
+        });
+        User::PEOPLE.into_iter().for_each(|user| self.admit(user));
+        let rule = NotificationRule {
+            repos: Vec::new(),
+            branches: Vec::new(),
+            pull_requests: true,
+            on_failure: true,
+            on_recovery: true,
+            target: NotificationTarget::Mail { to: vec!["team@example.com".to_owned()] },
+            on_approval: false.into(),
+        };
+        self.must(PutRule { name: RULE.into(), rule });
+        self.enable_repo();
+        self.set_environment(true, true);
+    }
+
+    pub fn change_settings(&mut self) {
+        self.note("a setting changes");
+        match self.draw(24) {
+            // A repository that stays off or in shadow would leave little to check.
+            _ if self.model.settings.is_off => self.enable_repo(),
+            0..8 if self.model.settings.is_in_shadow => self.set_shadow(None),
+            0 | 1 => self.set_shadow(Some(Shadow { has_secrets: true })),
+            2 => self.switch_off(),
+            3 | 4 => {
                 let name = self.pick(["acme/app", "acme/shop", "labs/app"]).unwrap();
-                self.follow_forge(facts(name, 1, false));
+                self.follow_forge(facts(name, false));
             }
-            3..=6 => {
-                let (approval, prevent_self_review) = (!self.one_in(3), !self.one_in(3));
-                self.set_environment(approval, prevent_self_review);
+            5..11 => {
+                let approval = !self.one_in(3);
+                let prevents_self_review = !self.one_in(3);
+                self.set_environment(approval, prevents_self_review);
             }
-            7 => {
-                if self.apply(Some(ADMIN), RemoveEnvironment { repo: REPO, name: ENVIRONMENT.to_owned() }) {
-                    (self.model.needs_approval, self.model.prevents_self_review) = (false, false);
-                }
+            11 => {
+                self.model.spoil_open_runs();
+                self.apply(Some(User::Admin), RemoveEnvironment { repo: REPO, name: ENVIRONMENT.to_owned() });
+                self.model.settings.needs_approval = false;
+                self.model.settings.prevents_self_review = false;
             }
-            8 => {
+            12 | 13 => {
                 let mut policy = Policy::default();
-                policy.missing_labels.skip.insert("windows".to_owned());
+                policy.missing_labels.skip.insert(MISSING_LABEL.to_owned());
                 self.must(PutPolicy { policy: Arc::new(policy) });
             }
-            9 => {
-                let is_enabled = self.model.disabled_workflow.is_some();
-                self.must(SwitchWorkflow { repo: REPO, path: PREVIEW.into(), is_enabled });
-                self.model.disabled_workflow = (!is_enabled).then_some(PREVIEW);
+            14 | 15 => {
+                let is_enabled = self.model.settings.is_preview_disabled;
+                self.must(SwitchWorkflow { repo: REPO, path: Workflow::Preview.path().into(), is_enabled });
+                self.model.settings.is_preview_disabled = !is_enabled;
             }
-            10 => self.change_repo(),
-            11 => self.forget_run(),
-            _ => self.set_pool(),
+            16 => self.must(ContinueRunNumbers {
+                repo: REPO,
+                path: Workflow::Ci.path(),
+                last: self.last_index(),
+            }),
+            17 => self.must(SetProtectedBranches { repo: REPO, names: vec!["release".to_owned()] }),
+            18..21 => self.change_repo(),
+            _ => self.change_person(),
         }
-        self.send_statuses()
+    }
+
+    fn set_shadow(&mut self, shadow: Option<Shadow>) {
+        self.note(format!("  the shadow is {shadow:?}"));
+        self.abandon_deliveries();
+        self.must(SetShadow { repo: REPO, shadow });
+        self.model.settings.is_in_shadow = shadow.is_some();
+    }
+
+    fn abandon_deliveries(&mut self) {
+        let pending =
+            self.state.pending_deliveries.iter().filter_map(|(id, ())| self.state.deliveries.get(id));
+        self.model.builds.abandoned.extend(pending.filter_map(|one| CommitId::from_hash(&one.event.commit)));
     }
 
     pub fn enable_repo(&mut self) {
@@ -73,22 +147,26 @@ impl World {
         let enable = EnableRepo {
             id: REPO,
             connection: CONNECTION.into(),
-            facts: facts(known.map_or("acme/app", |repo| repo.name.as_str()), 1, false),
+            facts: facts(known.map_or("acme/app", |repo| repo.name.as_str()), false),
             webhook_secret: sealed,
             disabled_workflows: Default::default(),
             shadow: Default::default(),
             access: ForgeAccess { status: Some(status), ..ForgeAccess::default() },
             expected_version: known.map(|repo| repo.version),
         };
-        assert!(self.apply(Some(ADMIN), enable));
-        self.model.is_off = false;
+        assert!(self.apply(Some(User::Admin), enable));
+        self.model.settings.is_off = false;
+        self.model.begin_at_heads();
+        self.poll_only(|_| true);
     }
 
     fn change_repo(&mut self) {
         let repo = self.state.repos.get(&REPO).unwrap().clone();
-        self.model.forbids_shells = self.one_in(3);
-        let trust =
-            TrustSettings { forbids_shells: self.model.forbids_shells.into(), ..(*repo.trust).clone() };
+        self.model.settings.forbids_shells = self.one_in(3);
+        let trust = TrustSettings {
+            forbids_shells: self.model.settings.forbids_shells.into(),
+            ..(*repo.trust).clone()
+        };
         let approve_forks = self.one_in(2);
         self.must(PutRepo {
             access: repo.access,
@@ -100,13 +178,26 @@ impl World {
     }
 
     fn switch_off(&mut self) {
+        self.note("  the repository is off");
+        self.abandon_deliveries();
         let name = self.state.repos.get(&REPO).unwrap().name.to_string();
         match self.draw(3) {
             0 => self.must(DisableRepo { repo: REPO }),
             1 => self.must(SwitchRepo { repo: REPO, is_enabled: false }),
-            _ => self.follow_forge(facts(&name, 1, true)),
+            _ => self.follow_forge(facts(&name, true)),
         }
-        self.model.is_off = true;
+        self.model.settings.is_off = true;
+        self.model.unfollowed.clear();
+    }
+
+    /// Ends a history. The jobs that are left must still keep to the rules.
+    pub fn remove_repo(&mut self) {
+        self.note("the repository is removed");
+        self.must(RemoveRepo { id: REPO });
+        self.model.settings.is_off = true;
+        self.is_calm = true;
+        while self.advance_job() {}
+        self.must(RemoveConnection { name: CONNECTION.into() });
     }
 
     fn follow_forge(&mut self, facts: ForgeFacts) {
@@ -119,42 +210,19 @@ impl World {
         });
     }
 
-    pub fn set_environment(&mut self, approval: bool, prevent_self_review: bool) {
+    fn set_environment(&mut self, approval: bool, prevents_self_review: bool) {
+        self.note(format!("  approval: {approval}, by somebody else: {prevents_self_review}"));
+        self.model.settings.needs_approval = approval;
+        self.model.settings.prevents_self_review = prevents_self_review;
         self.must(PutEnvironment {
             repo: REPO,
             name: ENVIRONMENT.to_owned(),
             approval,
-            prevent_self_review: Some(prevent_self_review).into(),
+            prevent_self_review: Some(prevents_self_review).into(),
             refs: None.into(),
             wait_seconds: None.into(),
-            reviewers: Some(DEVELOPERS.map(Principal::Token).into()).into(),
+            reviewers: Some([User::Robot, User::Ada, User::Bob].map(|user| self.principal(user)).into())
+                .into(),
         });
-        (self.model.needs_approval, self.model.prevents_self_review) = (approval, prevent_self_review);
-    }
-
-    fn set_pool(&mut self) {
-        let level = self.pick([TrustLevel::Fork, TrustLevel::Branch, TrustLevel::ProtectedRef]).unwrap();
-        if level == TrustLevel::ProtectedRef && self.one_in(2) {
-            self.apply(Some(ADMIN), RemovePool { name: POOL.to_owned(), is_forced: false });
-        } else {
-            self.must(PutPool(Arc::new(PoolSettings {
-                provider: None,
-                min: 0,
-                max: 1,
-                labels: Labels::from_iter(["linux"]),
-                capacity: Capacity { resources: Resources::DEFAULT, slots: 1 },
-                properties: Arc::new(NodeProperties { pool: POOL.to_owned(), ..NodeProperties::default() }),
-                is_single_job: false,
-                cooldown_seconds: 0,
-                idle_seconds: 1,
-                start_seconds: 1,
-                chosen_trust: Some(level).into(),
-            })));
-        }
-        self.model.machines.insert(NODES[1], level);
-        if level < TrustLevel::ProtectedRef {
-            self.model.tainted.extend(self.state.held_jobs(NODES[1]).map(|(id, job)| job.attempt_id(id)));
-            self.model.use_volumes();
-        }
     }
 }

@@ -1,104 +1,146 @@
-//! A cluster with one repository and its forge, and the model that watches both.
+//! A cluster with one repository and its forge, the model that watches both, and the course of a history.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use cluster_state::invariants::{check_state, check_step};
-use cluster_state::{ClusterState, status_name};
-use domain::{
-    BootId, Capacity, ClusterId, ConnectionKind, ConnectionSettings, JobId, KeyId, Labels, NodeId,
-    NodeProperties, Release, Reply, RepoId, Resources, Right, RunId, Sealed, Timestamp, TokenId, TrustLevel,
-};
+use cluster_state::{ClusterState, RunGroup};
+use domain::{Blob, DeliveryId, JobId, LogIndex, NodeId, RepoId, RunId, TokenId};
+use forge_sync::Connector;
 use rand::prelude::*;
-use state_machine::{
-    AnnounceTraits, Apply, Command, CreateToken, Entry, JobStatusSent, NodeRegistration, NoticeSent,
-    PutConnection, RaiseRelease,
-};
+use state_machine::Command;
 
-use crate::model::{Model, Violation};
+use crate::cluster::{Applied, Cluster, digest_of, is_accepted};
+use crate::model::{Colour, CommitId, Fault, Model, Stage, User};
 
 pub const REPO: RepoId = RepoId(1);
-pub const CONNECTION: &str = "forge";
 /// The second node is in a pool whose level changes.
 pub const NODES: [NodeId; 2] = [NodeId(1), NodeId(2)];
-pub const POOL: &str = "side";
-pub const ADMIN: TokenId = TokenId(1);
-pub const DEVELOPERS: [TokenId; 2] = [TokenId(2), TokenId(3)];
+
+const ROUNDS: usize = 3;
+const MOVES_PER_ROUND: usize = 70;
 
 pub struct World {
-    pub state: ClusterState,
+    pub cluster: Arc<Cluster>,
+    pub connector: Connector,
+    /// The players read it to find their next move, as nodes and people do.
+    pub state: Arc<ClusterState>,
     pub model: Model,
     /// The names of the commands that were not refused.
     pub accepted: BTreeSet<&'static str>,
-    /// Whether the forge shows each status as green, by commit and name.
-    forge: BTreeMap<(String, String), bool>,
+    /// What the forge shows, by commit and name.
+    pub statuses: BTreeMap<CommitId, BTreeMap<String, Colour>>,
+    /// The moves whose webhooks are on their way.
+    pub webhooks: Vec<usize>,
+    pub archive: BTreeMap<LogIndex, RunGroup>,
+    pub tokens: BTreeMap<User, TokenId>,
+    pub dispatchers: BTreeMap<DeliveryId, User>,
+    /// The jobs that have used up their one retry.
+    pub retried: BTreeSet<JobId>,
+    /// The runs that have come as far as their deployment.
+    pub deploying: BTreeSet<RunId>,
+    /// While this is set, nothing goes wrong.
+    pub is_calm: bool,
+    seed: u64,
     random: StdRng,
-    index: u64,
 }
 
 impl World {
-    pub fn new(seed: u64) -> Self {
-        let mut world = Self {
-            state: ClusterState { cluster: Some(ClusterId(1)), ..ClusterState::default() },
+    fn new(seed: u64) -> Self {
+        let cluster = Arc::new(Cluster::default());
+        Self {
+            connector: Connector::new(
+                Arc::clone(&cluster) as _,
+                Default::default(),
+                None,
+                Default::default(),
+            ),
+            cluster,
+            state: Arc::default(),
             model: Model::default(),
             accepted: BTreeSet::new(),
-            forge: BTreeMap::new(),
+            statuses: BTreeMap::new(),
+            webhooks: Vec::new(),
+            archive: BTreeMap::new(),
+            tokens: BTreeMap::new(),
+            dispatchers: BTreeMap::new(),
+            retried: BTreeSet::new(),
+            deploying: BTreeSet::new(),
+            is_calm: false,
+            seed,
             random: StdRng::seed_from_u64(seed),
-            index: 0,
-        };
-        for node in NODES {
-            world.must(NodeRegistration {
-                node,
-                name: format!("n{}", node.0).parse().unwrap(),
-                boot: BootId(1),
-                cluster_addr: "h:1".to_owned(),
-                http_addr: "h:2".to_owned(),
-                labels: Labels::from_iter(["linux"]),
-                capacity: Capacity {
-                    resources: Resources { cpu_millis: 999_000, memory_mib: 999_000 },
-                    slots: 999,
-                },
-                version: "0.4.0".to_owned(),
-            });
-            world.model.machines.insert(node, TrustLevel::ProtectedRef);
         }
-        world.must(RaiseRelease { to: Release::FOURTH });
-        world.state.secret_keys.insert(NODES[0], Arc::from([KeyId([1; 4])]));
-        let traits = Arc::new(NodeProperties { pool: POOL.to_owned(), ..NodeProperties::default() });
-        world.must(AnnounceTraits { node: NODES[1], boot: BootId(1), traits });
-        for id in [ADMIN].into_iter().chain(DEVELOPERS) {
-            let right = if id == ADMIN { Right::Admin } else { Right::Submit };
-            let hash = [id.0 as u8; 32];
-            world.must(CreateToken {
-                id,
-                name: id.to_string(),
-                hash,
-                right,
-                expires_at: None,
-                grant: None.into(),
-            });
+    }
+
+    pub fn play(seed: u64) -> Self {
+        let mut world = Self::new(seed);
+        world.set_up();
+        if world.model.settings.is_old {
+            (0..MOVES_PER_ROUND / 2).for_each(|_| world.make_move());
+            world.upgrade();
         }
-        let settings = ConnectionSettings {
-            kind: ConnectionKind::Gitea,
-            url: "https://forge.example".to_owned(),
-            api_url: String::new(),
-            client_id: String::new(),
-            secrets: Sealed::default(),
-            groups: vec!["acme".to_owned(), "labs".to_owned()],
-            enable_all: Vec::new(),
-            groups_claim: String::new(),
-            scopes: Vec::new(),
-            app_url: String::new(),
-            has_forge_names: false.into(),
-        };
-        world.must(PutConnection {
-            name: CONNECTION.into(),
-            settings: Arc::new(settings),
-            expected_version: None,
-        });
-        world.enable_repo();
-        world.set_environment(true, true);
+        for _ in 0..ROUNDS {
+            (0..MOVES_PER_ROUND).for_each(|_| world.make_move());
+            world.calm_down();
+        }
+        if world.one_in(4) {
+            (0..MOVES_PER_ROUND / 4).for_each(|_| world.make_move());
+            world.remove_repo();
+        }
         world
+    }
+
+    fn make_move(&mut self) {
+        // Release 0.4 has the faults that the later moves would show.
+        match self.draw(if self.model.settings.is_old { 60 } else { 100 }) {
+            0..7 => self.push(),
+            7..12 => self.send_event(),
+            12..24 => _ = self.expand_next() || self.advance_job(),
+            24..48 => _ = self.advance_job(),
+            48..55 => self.finish_newest_runs(),
+            55..60 => self.repeat_run(),
+            60..65 => self.deliver_late_webhook(),
+            65..69 => self.poll(),
+            69..78 => self.remove_or_restore_runs(),
+            78..87 => self.change_settings(),
+            87..91 => self.change_machines(),
+            91..93 => self.pass_time(),
+            _ => self.tend_files(),
+        }
+        if !self.one_in(4) {
+            self.empty_outbox();
+        }
+    }
+
+    /// Lets all open work end well, and checks what must hold at last.
+    fn calm_down(&mut self) {
+        self.note("all calms down");
+        self.is_calm = true;
+        if self.model.settings.is_off {
+            self.enable_repo();
+        }
+        self.poll();
+        while self.expand_next() || self.advance_job() {}
+        self.model.changed.extend(self.statuses.keys());
+        self.empty_outbox();
+        self.model.check_heads();
+        self.model.check_followers();
+        for (commit, shown) in &self.statuses {
+            self.model.check_final_statuses(*commit, shown);
+        }
+        self.is_calm = false;
+    }
+
+    pub fn note(&mut self, line: impl Into<String>) {
+        assert!(self.model.history.len() < 10_000, "the history does not end");
+        self.model.history.push(line.into());
+    }
+
+    pub fn note_run(&mut self, action: &str, run: RunId) {
+        self.note(format!("{action} {}", self.model.describe(run)));
+    }
+
+    pub fn print_history(&self) {
+        println!("The history of seed {}:\n{}", self.seed, self.model.history.join("\n"));
     }
 
     pub fn draw(&mut self, below: usize) -> usize {
@@ -109,70 +151,81 @@ impl World {
         self.draw(count) == 0
     }
 
+    pub fn has_bad_luck(&mut self, one_in: usize) -> bool {
+        !self.is_calm && self.one_in(one_in)
+    }
+
     pub fn pick<T>(&mut self, all: impl IntoIterator<Item = T>) -> Option<T> {
-        all.into_iter().choose(&mut self.random)
+        Vec::from_iter(all).into_iter().choose(&mut self.random)
     }
 
-    pub fn developer(&mut self) -> TokenId {
-        DEVELOPERS[self.draw(2)]
+    pub fn developer(&mut self) -> User {
+        self.pick([User::Robot, User::Ada, User::Bob]).unwrap()
     }
 
-    /// Returns a number that no id has yet. The ids of deliveries for `workflow_run` differ from their runs' in the low bits.
-    pub fn new_id(&mut self) -> u128 {
-        self.index += 1;
-        u128::from(self.index) << 80
+    pub fn new_id(&self) -> u128 {
+        self.cluster.0.lock().new_id()
+    }
+
+    pub fn new_blob(&self) -> Blob {
+        Blob { digest: digest_of(self.new_id()), size: 1 }
+    }
+
+    pub fn last_index(&self) -> LogIndex {
+        self.cluster.0.lock().index
     }
 
     pub fn must(&mut self, command: impl Into<Command>) {
-        let command = command.into();
-        assert!(self.apply(None, command.clone()), "{command:?}");
+        assert!(self.apply(None, command), "{}", self.model.history.last().unwrap());
     }
 
     /// Returns whether the command was accepted.
-    pub fn apply(&mut self, by: Option<TokenId>, command: impl Into<Command>) -> bool {
-        let entry = Entry { by: by.into(), ..Entry::new(Timestamp(1_000_000 + self.index), command.into()) };
-        let before = self.state.clone();
-        self.index += 1;
-        let (reply, _) = self.state.apply(self.index, &entry);
-        assert_eq!(check_step(&before, &self.state), Ok(()));
-        // The whole state takes long to check, and a broken one stays broken.
-        if self.index.is_multiple_of(50) {
-            assert_eq!(check_state(&self.state), Ok(()));
-        }
-        let open = self.state.reviews.iter().filter(|(_, review)| review.is_open());
-        self.model.asked.extend(open.map(|(job, _)| *job));
-        let is_accepted = !matches!(reply, Reply::Refused(_) | Reply::Placed { placed: 0, .. });
-        self.accepted.extend(is_accepted.then(|| entry.command.name()));
-        is_accepted
+    pub fn apply(&mut self, by: Option<User>, command: impl Into<Command>) -> bool {
+        let reply = self.cluster.0.lock().apply(by.map(|user| self.tokens[&user]), command.into());
+        self.catch_up();
+        is_accepted(&reply)
     }
 
-    /// Sends what waits in the outbox, as the leader does. Then checks all that the forge shows as green.
-    pub fn send_statuses(&mut self) -> Result<(), Violation> {
-        let state = self.state.clone();
-        let of_runs = state.outbox.iter().map(|(run, notice)| (*run, None, notice.fence));
-        let of_jobs = state.job_outbox.iter().map(|(job, fence)| (job.run, Some(job.index), *fence));
-        let mut changed = BTreeSet::new();
-        for (run, job, fence) in of_runs.chain(of_jobs) {
-            let commit = state.runs.get(&run).unwrap().event.status_commit();
-            if let Some(status) = state.commit_status(run, job) {
-                self.forge.insert((commit.to_owned(), status.name), status.result.passes());
-                changed.insert(commit);
+    /// Takes in what the log has applied.
+    pub fn catch_up(&mut self) {
+        let mut log = self.cluster.0.lock();
+        self.state = Arc::clone(&log.state);
+        for Applied { name, reply, invariants } in log.news.drain(..) {
+            self.accepted.extend(is_accepted(&reply).then_some(name));
+            let line = self.model.history.last_mut().unwrap();
+            if !is_accepted(&reply) {
+                *line = format!("{line} [{name}: {reply:?}]");
+            } else if !name.ends_with("Sent") {
+                *line = format!("{line} [{name}]");
             }
-            match job {
-                None => self.must(NoticeSent { run, fence }),
-                Some(index) => self.must(JobStatusSent { job: JobId { run, index }, fence }),
+            if let Err(violation) = invariants {
+                self.model.report(Fault::BrokenInvariant, violation.to_string());
             }
         }
-        let repo = state.repos.get(&REPO).unwrap();
-        for ((commit, name), _) in
-            self.forge.iter().filter(|((commit, _), is_green)| **is_green && changed.contains(&**commit))
+        if self.model.settings.needs_approval {
+            let deploys = |id: &JobId| self.state.jobs.get(id).is_some_and(|job| job.environment.is_some());
+            let open = self.state.reviews.iter().filter(|(job, review)| review.is_open() && deploys(job));
+            self.model.trust.asked.extend(
+                open.map(|(job, _)| *job).filter(|job| !self.state.possible_repeats.contains(&job.run)),
+            );
+        }
+        let open = self.model.runs.iter().filter(|(_, run)| run.stage == Stage::Open).map(|(id, _)| *id);
+        for id in
+            Vec::from_iter(open.filter(|id| self.state.runs.get(id).is_none_or(|run| run.open_jobs == 0)))
         {
-            let has_name = |run: RunId, key: &str| {
-                let Some(run) = state.runs.get(&run) else { return false };
-                [None, Some(key)].into_iter().any(|job| status_name(repo, run, job) == *name)
-            };
-            self.model.check_green(commit, name, has_name)?;
+            self.model.end_run(id);
         }
-        Ok(())
+        self.model
+            .trust
+            .mounts
+            .retain(|id, _| self.state.attempts.get(id).is_some_and(|one| one.outcome.is_none()));
+    }
+}
+
+impl Drop for World {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            self.print_history();
+        }
     }
 }

@@ -1,0 +1,98 @@
+//! Compares what was built with how the refs have really moved.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{CommitId, Fault, GoodCase, Model, Stage, Work};
+
+#[derive(Debug, Default)]
+pub struct Builds {
+    /// The commits for which the workflows of each ref were read, in that order.
+    built: BTreeMap<String, Vec<CommitId>>,
+    /// The earliest move that the last build of each ref can stand for.
+    reached: BTreeMap<String, usize>,
+    /// The commit of each branch for which its filter was last asked.
+    pub last_filtered: BTreeMap<String, CommitId>,
+    /// The work that a filter has skipped.
+    pub skipped: Vec<Skip>,
+    /// Heads that need no build: a person has cancelled it, or the repository was off.
+    pub excused: BTreeSet<(String, CommitId)>,
+    /// Commits with a delivery that was cancelled or dropped.
+    pub abandoned: BTreeSet<CommitId>,
+    /// Commits that must have the one status.
+    pub reported: BTreeSet<CommitId>,
+    /// Refs that one list has left out.
+    pub returned: BTreeSet<String>,
+    /// The tags that came with many others, and whether a person has let each of them start.
+    pub many_tags: BTreeMap<String, bool>,
+}
+
+#[derive(Debug)]
+pub struct Skip {
+    pub work: Work,
+    pub commit: CommitId,
+    /// The commit of the same ref for which the filter was asked before.
+    pub after: CommitId,
+}
+
+impl Model {
+    /// Notes that the workflows were read for a move.
+    pub fn build(&mut self, git_ref: &str, commit: CommitId) {
+        let moves = self.repository.moves_to(git_ref, commit);
+        let built = self.builds.built.entry(git_ref.to_owned()).or_default();
+        built.push(commit);
+        let what = format!("{git_ref} at {commit:?}");
+        if built.iter().filter(|one| **one == commit).count() > moves.len() {
+            let mut own = self
+                .runs
+                .values()
+                .filter(|run| run.start.commit == Some(commit) && run.start.work.git_ref == git_ref);
+            let fault = if self.builds.returned.contains(git_ref) {
+                Fault::ReturningRefBuilt
+            } else if own.any(|run| run.stage >= Stage::Removed) {
+                Fault::BuiltAgainAfterDeletion
+            } else {
+                Fault::BuiltTwice
+            };
+            return self.report(fault, what);
+        }
+        match moves.into_iter().find(|at| Some(at) >= self.builds.reached.get(git_ref)) {
+            Some(at) => _ = self.builds.reached.insert(git_ref.to_owned(), at),
+            None => self.report(Fault::BuiltOutOfOrder, what),
+        }
+    }
+
+    /// Notes what the filter of a push has answered.
+    pub fn filter(&mut self, work: Work, commit: CommitId, matches: bool) {
+        let last = self.builds.last_filtered.insert(work.git_ref.clone(), commit);
+        let Some(after) = last.filter(|_| !matches) else { return };
+        if self.repository.has_same_source(after, commit) {
+            self.seen.insert(GoodCase::FilterSkips);
+            self.builds.skipped.extend((!self.settings.is_in_shadow).then_some(Skip { work, commit, after }));
+        } else {
+            self.report(Fault::ChangeEscapedFilter, format!("{} from {after:?} to {commit:?}", work.git_ref));
+        }
+    }
+
+    /// A repository that was just registered or switched on builds only what comes next.
+    pub fn begin_at_heads(&mut self) {
+        self.builds.excused.extend(self.repository.heads.clone());
+        self.builds.last_filtered.clear();
+        self.builds.many_tags.clear();
+    }
+
+    /// Call this once all is quiet. A git server lists no pull requests, so nothing makes up for their lost webhooks here.
+    pub fn check_heads(&mut self) {
+        for (git_ref, commit) in self.repository.heads.clone() {
+            let last = self.builds.built.get(&git_ref).and_then(|all| all.last()).copied();
+            if last != Some(commit)
+                && !git_ref.starts_with("refs/pull/")
+                && !self.builds.excused.contains(&(git_ref.clone(), commit))
+            {
+                self.report(
+                    Fault::HeadNotBuilt,
+                    format!("{git_ref} is at {commit:?}, and its last build is {last:?}"),
+                );
+            }
+        }
+    }
+}

@@ -1,0 +1,275 @@
+//! Judges statuses, the verdicts of branches, messages and lists of runs.
+
+use std::collections::BTreeMap;
+
+use domain::{EventKind, RunId};
+
+use super::{CommitId, Fault, GoodCase, JobResult, MAIN, Model, Purpose, RunModel, Stage, Work, Workflow};
+
+/// The name of the status for the whole commit.
+const ONE_STATUS: &str = "troupe";
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Colour {
+    Green,
+    Pending,
+    Red,
+}
+
+/// What the forge shows on one commit, by name.
+type Statuses = BTreeMap<String, Colour>;
+
+/// What keeps a work from being green.
+struct Obstacle {
+    run: RunId,
+    job: Option<&'static str>,
+}
+
+impl Work {
+    fn status_name(&self, job: Option<&str>) -> String {
+        let job = job.map_or_else(String::new, |key| format!(" / {key}"));
+        let event = match self.kind {
+            EventKind::Push => String::new(),
+            EventKind::MergeGroup => " (pull_request)".to_owned(),
+            kind => format!(" ({})", kind.as_str()),
+        };
+        format!("troupe / {}{job}{event}", self.workflow.name())
+    }
+
+    fn decides_merge(&self) -> bool {
+        matches!(self.kind, EventKind::Push | EventKind::PullRequest)
+    }
+}
+
+impl RunModel {
+    fn has_passed_every_job(&self) -> bool {
+        let jobs = self.start.work.workflow.jobs();
+        !self.is_spoiled && jobs.iter().all(|key| self.results.get(*key) == Some(&JobResult::Passed))
+    }
+
+    fn has_failed(&self) -> bool {
+        self.results.values().any(|result| *result == JobResult::Failed)
+    }
+}
+
+impl Model {
+    pub fn set_result(&mut self, id: RunId, job: &str, result: JobResult) {
+        let is_red_at_once = !self.settings.is_old;
+        let run = self.run_mut(id);
+        run.results.insert(job.to_owned(), result);
+        if result == JobResult::Failed {
+            run.is_spoiled = true;
+            run.owes_red |= is_red_at_once;
+        }
+    }
+
+    /// Returns the runs that count for a commit, newest first.
+    fn runs_of(&self, commit: CommitId) -> impl Iterator<Item = (RunId, &RunModel)> + Clone {
+        let all = self.runs.iter().rev().map(|(id, run)| (*id, run));
+        all.filter(move |(_, run)| run.start.commit == Some(commit) && run.counts())
+    }
+
+    /// Returns the runs of each of a commit's works, newest first.
+    fn works_of(&self, commit: CommitId) -> Vec<Vec<(RunId, &RunModel)>> {
+        let mut works = Vec::<Vec<(RunId, &RunModel)>>::new();
+        for (id, run) in self.runs_of(commit) {
+            match works.iter_mut().find(|runs| runs[0].1.start.work == run.start.work) {
+                Some(runs) => runs.push((id, run)),
+                None => works.push(vec![(id, run)]),
+            }
+        }
+        works
+    }
+
+    fn obstacles(&self, commit: CommitId) -> Vec<Obstacle> {
+        let mut all = Vec::new();
+        for runs in self.works_of(commit) {
+            let (newest, RunModel { start, .. }) = runs[0];
+            let last_of_ref =
+                self.runs_of(commit).find(|(_, run)| run.start.work.git_ref == start.work.git_ref);
+            if start.work.workflow == Workflow::Invalid
+                || last_of_ref.is_some_and(|(_, run)| run.start.has_conflict && run.stage != Stage::Expired)
+            {
+                all.push(Obstacle { run: newest, job: None });
+            }
+            for key in start.work.workflow.jobs() {
+                let last = runs.iter().find_map(|(id, run)| Some((*id, *run.results.get(*key)?)));
+                if let Some((run, JobResult::Due | JobResult::Failed)) = last {
+                    all.push(Obstacle { run, job: Some(key) });
+                }
+            }
+        }
+        all.retain(|one| self.runs[&one.run].stage != Stage::Expired);
+        all
+    }
+
+    /// Checks what the forge shows once the outbox is empty.
+    pub fn check_statuses(&mut self, commit: CommitId, shown: &Statuses) {
+        let is_green = |name: &str| shown.get(name) == Some(&Colour::Green);
+        for Obstacle { run, job } in self.obstacles(commit) {
+            let RunModel { start, stage, .. } = &self.runs[&run];
+            let fault =
+                if *stage == Stage::Removed { Fault::FalseGreenAfterRemoval } else { Fault::FalseGreen };
+            let mut names = vec![(start.work.status_name(None), fault), (start.work.status_name(job), fault)];
+            names
+                .extend(start.work.decides_merge().then(|| (ONE_STATUS.to_owned(), Fault::FalseGreenCommit)));
+            for (name, fault) in names.into_iter().filter(|(name, _)| is_green(name)) {
+                self.report(
+                    fault,
+                    format!("{name:?} hides {} of {}", job.unwrap_or("the error"), self.describe(run)),
+                );
+            }
+        }
+        for id in Vec::from_iter(self.works_of(commit).iter().map(|runs| runs[0].0)) {
+            let run = &self.runs[&id];
+            if !run.owes_red || run.stage != Stage::Open {
+                continue;
+            }
+            match shown.get(&run.start.work.status_name(None)) {
+                Some(Colour::Red) => _ = self.seen.insert(GoodCase::RedWhileOpen),
+                other => self.report(Fault::LateRed, format!("{} shows {other:?}", self.describe(id))),
+            }
+        }
+        if let Some(run) = self.failure_before_skip(commit).filter(|_| is_green(ONE_STATUS)) {
+            self.report(
+                Fault::FilterHidesFailure,
+                format!("{commit:?} is green after {}", self.describe(run)),
+            );
+        }
+        if shown.values().any(|colour| *colour == Colour::Green) && self.runs_of(commit).next().is_none() {
+            self.report(Fault::FalseGreen, format!("{commit:?} has no real run, and shows {shown:?}"));
+        }
+    }
+
+    /// Returns a run that has not passed, and that only skips of its work have followed up to this commit.
+    fn failure_before_skip(&self, commit: CommitId) -> Option<RunId> {
+        let skips = &self.builds.skipped;
+        skips.iter().enumerate().filter(|(_, last)| last.commit == commit).find_map(|(at, last)| {
+            let mut tested = commit;
+            for skip in skips[..=at].iter().rev().filter(|skip| skip.work == last.work) {
+                if skip.commit == tested && !self.runs_of(tested).any(|(_, run)| run.start.work == last.work)
+                {
+                    tested = skip.after;
+                }
+            }
+            let is_head = self.repository.head(&last.work.git_ref) == Some(commit);
+            let mut runs = self.obstacles(tested).into_iter().map(|one| one.run);
+            runs.find(|run| is_head && self.runs[run].start.work == last.work)
+        })
+    }
+
+    /// Checks what the forge shows just before a delivery of the commit gets its runs.
+    pub fn check_unexpanded(&mut self, commit: CommitId, shown: &Statuses) {
+        if shown.get(ONE_STATUS) == Some(&Colour::Green) {
+            self.report(Fault::GreenBeforeExpansion, format!("{commit:?}"));
+        }
+    }
+
+    /// Returns whether nothing has gone wrong with the chosen works of a commit, or all of it has passed since.
+    fn is_good(&self, commit: CommitId, is_chosen: impl Fn(&Work) -> bool) -> bool {
+        !self.runs_of(commit).any(|(_, run)| run.start.has_conflict || run.stage == Stage::Expired)
+            && self.works_of(commit).iter().filter(|runs| is_chosen(&runs[0].1.start.work)).all(|runs| {
+                runs.iter().take_while(|(_, run)| !run.has_passed_every_job()).all(|(_, run)| !run.is_spoiled)
+            })
+    }
+
+    /// Checks what the forge shows once nothing is left to do.
+    pub fn check_final_statuses(&mut self, commit: CommitId, shown: &Statuses) {
+        let is_filtered = |work: &Work| work.workflow == Workflow::Filtered;
+        let tested =
+            self.runs.values().filter(|run| is_filtered(&run.start.work)).filter_map(|run| run.start.commit);
+        let is_source_good = tested
+            .filter(|other| self.repository.has_same_source(*other, commit))
+            .all(|other| self.is_good(other, is_filtered));
+        for (name, colour) in shown {
+            let has_name = |work: &Work| {
+                let mut jobs = work.workflow.jobs().iter().copied().map(Some).chain([None]);
+                name == ONE_STATUS || jobs.any(|job| work.status_name(job) == *name)
+            };
+            let may_inherit = name == ONE_STATUS || name.contains(Workflow::Filtered.name());
+            let is_excused = may_inherit && !is_source_good
+                || name == ONE_STATUS && self.builds.abandoned.contains(&commit);
+            match colour {
+                Colour::Pending => self.report(Fault::StuckPending, format!("{name:?} of {commit:?}")),
+                Colour::Red if !is_excused && self.is_good(commit, has_name) => {
+                    self.report(Fault::StuckRed, format!("{name:?} of {commit:?}"))
+                }
+                Colour::Red => {}
+                Colour::Green => {
+                    let is_mended = self
+                        .runs_of(commit)
+                        .any(|(_, run)| run.has_failed() && run.start.work.status_name(None) == *name);
+                    self.seen.insert(if is_mended { GoodCase::MendedFailure } else { GoodCase::GreenStatus });
+                }
+            }
+        }
+        if self.builds.reported.contains(&commit) && !shown.contains_key(ONE_STATUS) {
+            self.report(Fault::NoCommitStatus, format!("{commit:?}"));
+        }
+    }
+
+    /// Checks the badge of one workflow on main.
+    pub fn check_branch(&mut self, workflow: Workflow, colour: Colour) {
+        let is_own = |run: &RunModel| run.start.work.workflow == workflow && run.start.work.git_ref == MAIN;
+        let mut runs = Vec::from_iter(self.runs.iter().filter(|(_, run)| is_own(run) && run.counts()));
+        runs.sort_by_key(|(id, run)| std::cmp::Reverse((run.first, **id)));
+        let is_push = |run: &RunModel| run.start.work.kind == EventKind::Push;
+        let mut ended = runs.iter().filter(|(_, run)| run.stage != Stage::Open);
+        match colour {
+            Colour::Pending => {}
+            _ if runs.is_empty() => self
+                .report(Fault::ShadowCounts, format!("main has a verdict of {workflow:?}, but no real run")),
+            Colour::Green => {
+                self.seen.insert(GoodCase::GreenBranch);
+                let last = ended.find(|(_, run)| is_push(run) || !run.has_failed());
+                if let Some((id, _)) = last.filter(|(_, run)| run.has_failed() && run.stage != Stage::Expired)
+                {
+                    self.report(
+                        Fault::FalseGreenBranch,
+                        format!("main is green after {}", self.describe(**id)),
+                    );
+                }
+            }
+            Colour::Red => {
+                let (id, newest) = runs[0];
+                let are_others_good = runs.iter().all(|(_, run)| is_push(run) || !run.is_spoiled);
+                if is_push(newest) && newest.has_passed_every_job() && are_others_good {
+                    self.report(Fault::StuckRedBranch, format!("main is red after {}", self.describe(*id)));
+                }
+            }
+        }
+    }
+
+    /// Notes a message that says that a run has failed.
+    pub fn tell_failure(&mut self, id: RunId) {
+        let run = self.run_mut(id);
+        run.messages += 1;
+        if run.messages > 1 || !run.is_spoiled || !run.counts() {
+            let count = run.messages;
+            self.report(Fault::WrongMessage, format!("message {count} about {}", self.describe(id)));
+        }
+    }
+
+    pub fn check_messages(&mut self) {
+        if let Some((id, _)) =
+            self.runs.iter().find(|(_, run)| run.owes_red && run.messages == 0 && run.counts())
+        {
+            self.report(Fault::LateMessage, self.describe(*id));
+        }
+    }
+
+    /// Checks the runs that a real job gets from `GITHUB_API_URL`.
+    pub fn check_list(&mut self, listed: &[RunId]) {
+        if let Some(pair) =
+            listed.windows(2).find(|pair| self.runs[&pair[0]].first <= self.runs[&pair[1]].first)
+        {
+            self.report(
+                Fault::RerunOutOfPlace,
+                format!("{} is listed before {}", self.describe(pair[0]), self.describe(pair[1])),
+            );
+        }
+        if let Some(id) = listed.iter().find(|id| self.runs[id].start.purpose == Purpose::Shadow) {
+            self.report(Fault::ShadowCounts, format!("{} is listed", self.describe(*id)));
+        }
+    }
+}
