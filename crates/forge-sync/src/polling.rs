@@ -42,13 +42,8 @@ impl Connector {
                 self.read_triggers(id, git_ref.clone(), commit.clone()).await?;
             }
         }
-        self.poll_list(id, &listed).await
-    }
-
-    /// Builds what has changed in a list of a repository's branches and tags.
-    pub async fn poll_list(&self, id: RepoId, listed: &crate::comparison::Refs) -> Result<(), Error> {
         let (gone, pushed): (Vec<_>, Vec<_>) =
-            self.compare(id, listed).await?.into_iter().partition(|one| one.to.is_none());
+            self.compare(id, &listed).await?.into_iter().partition(|one| one.to.is_none());
         self.record_moves(id, &gone).await?;
         for change in pushed {
             let push = found_push(&change, None);

@@ -8,7 +8,7 @@ pub const PLAYED: &str = "
     CancelRun PauseRun ResumeRun ApproveRun ReviewJob ClosePullRequest
     DecideJob Place Unplace Reserve EndReservation EndBackoff ExpireJobs Report FreeSlot FinishAttempt
     KeepAttempt ReleaseJob EnterJob AddInfluences MountVolumes
-    NoticeSent JobStatusSent DeploymentSent ReportStatus PutRule ReportNotification
+    NoticeSent JobStatusSent CommitStatusSent DeploymentSent ReportStatus PutRule ReportNotification
     DeleteRun DeleteLogs DeleteRunArtifact ForgetRuns ArchiveRuns RestoreRuns ExpireHistory
     PutArtifact DeleteArtifact ExpireArtifacts SealLogs ExpireLogs PutCache UseCache RemoveCaches
     AddCopies DropCopies DropObjects ForgetLostOutput RelieveDisk RecordBackup ReportBackups ArchiveAudit

@@ -28,7 +28,7 @@ impl World {
             "{} of {} at {:?} arrives",
             kind.as_str(),
             event.git_ref,
-            CommitId::from_hash(&event.commit).unwrap()
+            CommitId::from_hash(&event.commit)
         ));
         let accept = AcceptDelivery {
             id,
@@ -50,7 +50,7 @@ impl World {
             let git_ref = self.pick([OWN_REQUEST, OWN_REQUEST, OWN_REQUEST, FORK_REQUEST, MERGED_REQUEST])?;
             pull_request_event(kind, git_ref, "labeled")
         } else {
-            let git_ref = if kind.builds_default_branch() {
+            let git_ref = if kind.builds_default_branch() || kind == EventKind::MergeGroup {
                 MAIN
             } else {
                 self.pick([MAIN, MAIN, TOPIC, "refs/tags/old"])?
@@ -63,6 +63,8 @@ impl World {
                 Merge { git_ref: MAIN.to_owned(), commit: "merge".to_owned(), object: String::new() };
             event.merge = Some(Arc::new(merged)).into();
             CommitId::ROOT.hash()
+        } else if kind.builds_default_branch() {
+            String::new()
         } else {
             self.model.repository.head(&event.git_ref)?.hash()
         };

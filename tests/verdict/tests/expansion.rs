@@ -3,14 +3,16 @@
 use std::sync::Arc;
 
 use domain::{
-    Condition, Delivery, DeliveryId, Event, EventKind, Fence, JobForm, Labels, NewJob, NewRun, Retry, RunId,
-    Schedule, SpecBytes, Timestamp, Triggers, TrustLevel, VerifiedFacts, WorkflowRunTrigger,
+    Condition, Coverage, Delivery, DeliveryId, Event, EventKind, ExpansionSummary, Fence, JobForm, Labels,
+    MoveFinding, NewJob, NewRun, Retry, RunId, Schedule, SkipCause, SkippedWorkflow, SpecBytes, Timestamp,
+    Triggers, TrustLevel, VerifiedFacts, WorkflowRunTrigger,
 };
 use state_machine::{AssignExpansion, CancelDelivery, DeferDelivery, ExpandDelivery};
 
 use crate::events::CRON;
 use crate::model::{
-    CommitId, GoodCase, JobResult, MAIN, Origin, Purpose, RunModel, Start, User, Work, Workflow, is_tag,
+    CommitId, GoodCase, JobResult, MAIN, OWN_REQUEST, Origin, Purpose, RunModel, Start, TOPIC, User, Work,
+    Workflow, is_tag,
 };
 use crate::product;
 use crate::settings::ENVIRONMENT;
@@ -52,6 +54,32 @@ fn is_move(event: &Event) -> bool {
         || ["opened", "synchronize"].iter().any(|action| event.payload.contains(action))
 }
 
+/// Returns what an expansion reports if the workflows listen for both pushes and pull requests.
+fn summarize(event: &Event, started: &[Workflow]) -> ExpansionSummary {
+    if started.is_empty() {
+        return ExpansionSummary::new(Coverage::NotBuilt);
+    }
+    let awaited = match (event.kind, &*event.git_ref) {
+        (EventKind::Push, TOPIC) => vec![EventKind::PullRequest],
+        (EventKind::PullRequest, OWN_REQUEST) => vec![EventKind::Push],
+        (EventKind::Push | EventKind::PullRequest | EventKind::MergeGroup, _) => Vec::new(),
+        _ => vec![EventKind::PullRequest],
+    };
+    let is_skipped = is_move(event) && !is_tag(&event.git_ref) && !started.contains(&Workflow::Filtered);
+    let skipped = is_skipped.then(|| SkippedWorkflow {
+        path: Workflow::Filtered.path().into(),
+        name: Workflow::Filtered.name().into(),
+        cause: SkipCause::Paths,
+        carried_from: None,
+    });
+    let coverage = if event.kind == EventKind::PullRequest && !is_move(event) {
+        Coverage::Partial
+    } else {
+        Coverage::Complete
+    };
+    ExpansionSummary { coverage, awaited, skipped: Vec::from_iter(skipped) }
+}
+
 impl World {
     /// Returns false if no delivery waits.
     pub fn expand_next(&mut self) -> bool {
@@ -91,12 +119,10 @@ impl World {
         let event = &*delivery.event;
         let start = self.start_of(id, event, commit);
         let workflows = self.choose_workflows(delivery, &start, commit);
-        if !workflows.is_empty()
-            && is_move(event)
-            && start.purpose == Purpose::Real
-            && !self.model.settings.is_old
-        {
-            self.model.builds.reported.insert(commit);
+        let is_new = !self.model.settings.is_old;
+        let finding = if workflows.is_empty() { MoveFinding::Late } else { MoveFinding::Filtered };
+        if !workflows.is_empty() && is_move(event) && start.purpose == Purpose::Real {
+            self.model.builds.tested.insert((commit, event.git_ref.clone()), is_new);
             if self.one_in(2) {
                 self.empty_outbox();
                 self.model.check_unexpanded(commit, self.statuses.entry(commit).or_default());
@@ -123,6 +149,10 @@ impl World {
             reason: String::new(),
             triggers: Some(self.triggers()),
             numbers_from: None,
+            finding: if is_new { finding } else { MoveFinding::Unread }.into(),
+            summary: (is_new && event.kind.checks_commit())
+                .then(|| Arc::new(summarize(event, &workflows)))
+                .into(),
             merge: event.merge.clone(),
             verified: Some(Arc::new(verified)).into(),
         });
@@ -159,10 +189,11 @@ impl World {
         }
         if is_move(event) && !is_tag(&event.git_ref) {
             let is_push = event.kind == EventKind::Push;
-            let base =
-                if is_push { product::filter_base(&self.state, delivery) } else { Some(CommitId::ROOT) };
-            let matches = base.is_none_or(|base| !self.model.repository.has_same_source(base, commit));
-            self.note(format!("  the filter compares {commit:?} with {base:?}"));
+            let bases = if is_push { product::filter_bases(&self.state, delivery) } else { vec![None] };
+            let matches = bases
+                .iter()
+                .any(|base| !self.model.repository.has_same_source(base.unwrap_or(CommitId::ROOT), commit));
+            self.note(format!("  the filter compares {commit:?} with {bases:?}"));
             if is_push {
                 self.model.filter(
                     Work { workflow: Workflow::Filtered, ..start.work.clone() },

@@ -214,7 +214,13 @@ impl World {
 
     fn download(&mut self, attempt: AttemptId, job: &Job) {
         let state = self.state.clone();
-        let Some(writer) = self.pick(state.artifacts.iter().map(|((writer, _), _)| *writer)) else { return };
+        let event_of = |attempt: &AttemptId| &state.runs.get(&attempt.job.run).unwrap().event;
+        let writers = state.artifacts.iter().map(|((writer, _), _)| *writer);
+        let Some(writer) =
+            self.pick(writers.filter(|writer| event_of(&attempt).may_read_run(event_of(writer))))
+        else {
+            return;
+        };
         self.note_run(&format!("  it downloads from job {} of", writer.job.index), writer.job.run);
         self.add_influences(attempt, job, state.influences_of_artifact(attempt.job.run, writer));
         self.model.trust.hand_over(writer, attempt);

@@ -12,8 +12,6 @@ mod files;
 mod jobs;
 mod machines;
 mod model;
-#[path = "../../../crates/expansion/src/delivery/out_of_order.rs"]
-mod out_of_order;
 mod outbox;
 mod people;
 mod product;
@@ -87,6 +85,19 @@ fn each_rule_that_is_taken_out_is_missed() {
         (Rule::OnlyApprovals, Fault::Unapproved),
         (Rule::Influences, Fault::FalseMain),
         (Rule::MachineTrust, Fault::UntrustedMachine),
+        (Rule::MovesOutliveRuns, Fault::BuiltAgainAfterDeletion),
+        (Rule::FiltersSeeGaps, Fault::ChangeEscapedFilter),
+        (Rule::ReturningRefs, Fault::ReturningRefBuilt),
+        (Rule::UnknownPushers, Fault::SelfReviewOfFoundPush),
+        (Rule::LatePushers, Fault::WrongPusher),
+        (Rule::LastingResults, Fault::FalseGreenAfterRemoval),
+        (Rule::CarriedResults, Fault::FilterHidesFailure),
+        (Rule::AwaitedEvents, Fault::GreenWithoutEvent),
+        (Rule::LastingRefVerdict, Fault::FalseGreenBranch),
+        (Rule::RerunKeepsPlace, Fault::RerunOutOfPlace),
+        (Rule::ShadowSkipsDependents, Fault::ShadowPassesDeployment),
+        (Rule::ShadowCountsForNothing, Fault::ShadowCounts),
+        (Rule::ShadowFollowers, Fault::NoFollower),
     ];
     for (rule, fault) in rules {
         lift_rule(Some(rule));

@@ -1,6 +1,8 @@
 //! Plays the leader that sends statuses, deployments and messages, and lets the model check what has arrived.
 
-use state_machine::{DeploymentResult, DeploymentSent, ReportNotification, ReportStatus, SendResult};
+use state_machine::{
+    Command, DeploymentResult, DeploymentSent, ReportNotification, ReportStatus, SendResult,
+};
 
 use crate::model::Workflow;
 use crate::product::{self, Status};
@@ -29,12 +31,12 @@ impl World {
             self.model.check_statuses(commit, self.statuses.entry(commit).or_default());
         }
         for workflow in [Workflow::Ci, Workflow::Filtered] {
-            self.model.check_branch(workflow, product::badge(&state, &self.archive, workflow));
+            self.model.check_branch(workflow, product::badge(&state, workflow));
         }
     }
 
     fn send_statuses(&mut self) {
-        for notice in product::notices(&self.state, &self.archive) {
+        for notice in product::notices(&self.state) {
             for Status { commit, name, colour } in notice.statuses {
                 if self.statuses.entry(commit).or_default().insert(name.clone(), colour) != Some(colour) {
                     self.note(format!("    {commit:?} shows {name:?} as {colour:?}"));
@@ -46,7 +48,10 @@ impl World {
     }
 
     fn refuse_a_status(&mut self) {
-        let Some(notice) = self.pick(product::notices(&self.state, &self.archive)) else { return };
+        let Some(mut notice) = self.pick(product::notices(&self.state)) else { return };
+        if let Command::CommitStatusSent(sent) = &mut notice.receipt {
+            sent.should_resend = true;
+        }
         self.note("the forge refuses a status, and then accepts the token again");
         self.must(ReportStatus { repo: REPO, refusal: Some("bad token".to_owned()), resend: notice.run });
         self.must(notice.receipt);

@@ -1,16 +1,12 @@
 //! The product's answers that the model judges.
 
-use std::collections::BTreeMap;
-
-use cluster_state::{ClusterState, RunGroup, StatusResult};
-use domain::{AttemptId, Delivery, EventKind, LogIndex, Outcome, RunId};
+use cluster_state::{COMBINED_STATUS, ClusterState, StatusResult};
+use domain::{AttemptId, Delivery, EventKind, RunId};
 use job_context::run_api::{self, RunAnswer, RunRequest};
-use state_machine::{Command, JobStatusSent, NoticeSent};
+use state_machine::{Command, CommitStatusSent, JobStatusSent, NoticeSent};
 
 use crate::model::{Colour, CommitId, MAIN, Repository, Workflow};
 use crate::world::REPO;
-
-type Archive = BTreeMap<LogIndex, RunGroup>;
 
 pub struct Status {
     pub commit: CommitId,
@@ -34,19 +30,11 @@ fn colour_of(result: StatusResult) -> Colour {
     }
 }
 
-fn with_old_runs(state: &ClusterState, archive: &Archive) -> ClusterState {
-    let mut state = state.clone();
-    for group in archive.values() {
-        state.show_group(group.clone());
-    }
-    state
-}
-
-pub fn notices(state: &ClusterState, archive: &Archive) -> Vec<Notice> {
-    let whole = std::cell::LazyCell::new(|| with_old_runs(state, archive));
+/// Loads no archived runs, because the verdicts of these few commits must do without them.
+pub fn notices(state: &ClusterState) -> Vec<Notice> {
     let notice = |run: RunId, job, receipt| {
         let commit = CommitId::from_hash(state.runs.get(&run).unwrap().event.status_commit());
-        let status = commit.zip(whole.commit_status(run, job));
+        let status = commit.zip(state.commit_status(run, job));
         let status = status.map(|(commit, status)| Status {
             commit,
             name: status.name,
@@ -60,35 +48,50 @@ pub fn notices(state: &ClusterState, archive: &Archive) -> Vec<Notice> {
         .job_outbox
         .iter()
         .map(|(&job, &fence)| notice(job.run, Some(job.index), JobStatusSent { job, fence }.into()));
-    of_runs.chain(of_jobs).collect()
+    let of_commits = state.commit_outbox.iter().filter(|(_, one)| !one.is_refused).map(|(key, one)| {
+        let (repo, hash, name) = key;
+        let result = if **name == *COMBINED_STATUS {
+            Some(state.verdict(*repo, hash).result)
+        } else {
+            state.queued_status(key).map(|status| status.result)
+        };
+        let commit = CommitId::from_hash(hash).unwrap();
+        let status =
+            result.map(|result| Status { commit, name: name.to_string(), colour: colour_of(result) });
+        let receipt = CommitStatusSent { key: key.clone(), fence: one.fence, should_resend: false }.into();
+        Notice { run: None, statuses: Vec::from_iter(status), receipt }
+    });
+    of_runs.chain(of_jobs).chain(of_commits).collect()
 }
 
-/// Repeats what crates/web/src/feeds.rs derives from the runs.
-pub fn badge(state: &ClusterState, archive: &Archive, workflow: Workflow) -> Colour {
-    let path = workflow.path();
-    let all = state.runs.iter().map(|(id, run)| (*id, run)).chain(archive.values().flat_map(RunGroup::runs));
-    let own = all.filter(|(_, run)| {
-        run.delivery.is_some() && *run.path == path && run.event.git_ref == MAIN && run.event.counts_for_ref()
-    });
-    let decided =
-        own.filter(|(_, run)| !matches!(run.outcome, None | Some(Outcome::Cancelled | Outcome::Skipped)));
-    match decided.max_by_key(|(id, run)| (run.delivery, *id)).and_then(|(_, run)| run.outcome) {
+pub fn badge(state: &ClusterState, workflow: Workflow) -> Colour {
+    match state.ref_verdict(REPO, &workflow.path(), MAIN) {
         None => Colour::Pending,
-        Some(Outcome::Succeeded) => Colour::Green,
-        Some(_) => Colour::Red,
+        Some(verdict) if verdict.is_red() => Colour::Red,
+        Some(_) => Colour::Green,
     }
 }
 
 pub fn is_late(state: &ClusterState, delivery: &Delivery, git: &Repository) -> bool {
     let Some(commit) = CommitId::from_hash(&delivery.event.commit) else { return false };
-    let newer = crate::out_of_order::possibly_newer_commits(state, delivery, &delivery.event.commit);
-    newer.into_iter().filter_map(CommitId::from_hash).any(|later| git.contains(later, commit))
-        && git.head(&delivery.event.git_ref) != Some(commit)
+    let tip = git.head(&delivery.event.git_ref);
+    let mut others = state
+        .possibly_newer_steps(delivery)
+        .into_iter()
+        .flatten()
+        .filter_map(|step| CommitId::from_hash(&step.commit));
+    let has_replaced = |other| tip.is_some_and(|tip| !git.contains(tip, commit) && git.contains(tip, other));
+    tip != Some(commit) && others.any(|other| git.contains(other, commit) || has_replaced(other))
 }
 
-/// Returns the commit that the filters of a push compare with.
-pub fn filter_base(_: &ClusterState, delivery: &Delivery) -> Option<CommitId> {
-    CommitId::from_hash(&delivery.event.before)
+/// Returns the commits that the filters of a push compare with. None stands for the start of the branch.
+pub fn filter_bases(state: &ClusterState, delivery: &Delivery) -> Vec<Option<CommitId>> {
+    state
+        .filter_base(delivery)
+        .into_iter()
+        .chain([&*delivery.event.before])
+        .map(CommitId::from_hash)
+        .collect()
 }
 
 /// Returns whom the runs of a push name as its sender.

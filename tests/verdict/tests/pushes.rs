@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use domain::{Event, EventKind};
+use cluster_state::RefMove;
+use domain::{Event, EventKind, RECOVERED_PUSH};
 use futures::FutureExt as _;
 use serde_json::json;
-use state_machine::{AcceptPossibleRepeat, Command};
+use state_machine::{AcceptPossibleRepeat, Command, MoveRefs};
 
 use crate::cluster::digest_of;
 use crate::model::{Commit, CommitId, FORK_REQUEST, Fault, MAIN, Move, OWN_REQUEST, TOPIC, User, Workflow};
@@ -21,7 +22,9 @@ pub fn pull_request_event(kind: EventKind, git_ref: &str, action: &str) -> Event
         git_ref: git_ref.to_owned(),
         base_ref: MAIN.to_owned(),
         from_fork: git_ref == FORK_REQUEST,
-        payload: json!({ "action": action, "pull_request": { "number": number } }).to_string(),
+        payload:
+            json!({ "action": action, "pull_request": { "number": number, "head": { "ref": "topic" } } })
+                .to_string(),
         ..Event::new(kind)
     }
 }
@@ -114,10 +117,11 @@ impl World {
         let Move { git_ref, from, to, pusher } = self.model.repository.moves[at].clone();
         let is_push = !git_ref.starts_with("refs/pull/");
         let action = match (from, to) {
-            // The webhook of a deleted branch has no push.
-            (_, None) if is_push => return,
             _ if is_push => "",
             (_, None) => "closed",
+            (None, _) if self.model.repository.moves[..at].iter().any(|one| one.git_ref == git_ref) => {
+                "reopened"
+            }
             (None, _) => "opened",
             _ => "synchronize",
         };
@@ -132,7 +136,7 @@ impl World {
         event.commit = to.or(from).unwrap().hash();
         event.before = to.and(from).map(CommitId::hash).unwrap_or_default();
         event.sender = pusher.name();
-        if to.is_none() {
+        if action == "closed" {
             self.model.spoil_open_runs();
         }
         let delivery = forge::Delivery {
@@ -141,11 +145,13 @@ impl World {
             action: action.to_owned(),
             event,
         };
-        let admission = self.connector.admit(REPO, delivery.into()).now_or_never().unwrap().unwrap();
-        self.catch_up();
+        let mut reported = forge::Deliveries::from(delivery);
+        if is_push && to.is_none() {
+            let commit = reported.all.remove(0).event.commit;
+            reported.deleted.push(forge::RefChange { git_ref: git_ref.clone(), commit });
+        }
         let is_fetched = !self.model.settings.is_old && self.one_in(12);
-        for mut command in admission.commands() {
-            self.cluster.0.lock().renumber(&mut command);
+        for command in self.commands_for(reported) {
             match command {
                 Command::AcceptDelivery(accept) if is_fetched => {
                     self.must(AcceptPossibleRepeat(accept.into()))
@@ -156,6 +162,13 @@ impl World {
         if let Some(commit) = to.filter(|_| is_push && !self.model.settings.is_off) {
             self.check_pusher(&git_ref, commit, pusher);
         }
+    }
+
+    fn commands_for(&mut self, reported: forge::Deliveries) -> Vec<Command> {
+        let mut commands = self.connector.admit(REPO, reported).now_or_never().unwrap().unwrap().commands();
+        self.catch_up();
+        commands.iter_mut().for_each(|command| self.cluster.0.lock().renumber(command));
+        commands
     }
 
     fn check_pusher(&mut self, git_ref: &str, commit: CommitId, pusher: User) {
@@ -176,12 +189,7 @@ impl World {
         }
         self.poll_only(|_| true);
         if self.has_bad_luck(5) {
-            let lost = self
-                .model
-                .repository
-                .heads
-                .keys()
-                .filter(|name| *name != MAIN && !name.starts_with("refs/pull/"));
+            let lost = self.model.repository.heads.keys().filter(|name| *name != MAIN);
             self.model.builds.returned.extend(lost.cloned());
             self.poll_only(|name| name == MAIN);
         }
@@ -189,10 +197,35 @@ impl World {
 
     pub fn poll_only(&mut self, is_listed: fn(&str) -> bool) {
         let mut heads = self.model.repository.heads.clone();
-        heads.retain(|name, _| !name.starts_with("refs/pull/") && is_listed(name));
+        heads.retain(|name, _| self.model.is_listed(name) && is_listed(name));
         self.note(format!("a poll lists {heads:?}"));
         let listed = BTreeMap::from_iter(heads.into_iter().map(|(name, commit)| (name, commit.hash())));
-        self.connector.poll_list(REPO, &listed).now_or_never().unwrap().unwrap();
+        for change in self.state.compare_refs(REPO, &listed).missed {
+            if change.to.is_some() && change.git_ref.starts_with("refs/pull/") {
+                self.find_pull_request(change);
+            }
+        }
+        self.connector.poll_list(REPO, &listed, &self.state).now_or_never().unwrap().unwrap();
         self.catch_up();
+    }
+
+    /// Does what a connection does if the forge cannot say who has pushed.
+    fn find_pull_request(&mut self, change: RefMove) {
+        let action = if change.from.is_some() { "synchronize" } else { "opened" };
+        let [before, commit] =
+            [&change.from, &change.to].map(|hash| hash.as_deref().unwrap_or_default().to_owned());
+        let mut event =
+            Event { before, commit, ..pull_request_event(EventKind::PullRequest, &change.git_ref, action) };
+        event.payload = event.payload.replacen('{', r#"{"found":true,"#, 1);
+        let found = forge::Delivery {
+            key: format!("github:{RECOVERED_PUSH}"),
+            digest: [0; 32],
+            action: action.to_owned(),
+            event,
+        };
+        let Some(Command::AcceptDelivery(accept)) = self.commands_for(found.into()).pop() else {
+            panic!("{change:?} was dropped")
+        };
+        self.must(MoveRefs { repo: REPO, moves: vec![change], deliveries: vec![accept] });
     }
 }

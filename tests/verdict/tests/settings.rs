@@ -38,6 +38,7 @@ fn facts(name: &str, is_archived: bool) -> ForgeFacts {
 impl World {
     pub fn set_up(&mut self) {
         self.model.settings.is_old = self.one_in(5);
+        self.model.settings.is_linked = self.one_in(2);
         self.model.settings.has_follower = self.one_in(3);
         self.note(format!("the cluster starts with {:?}", self.model.settings));
         self.cluster.0.lock().clock = Timestamp(1000 * DAY_MILLIS);
@@ -91,7 +92,7 @@ impl World {
             0..8 if self.model.settings.is_in_shadow => self.set_shadow(None),
             0 | 1 => self.set_shadow(Some(Shadow { has_secrets: true })),
             2 => self.switch_off(),
-            3 | 4 => {
+            3 | 4 if self.model.settings.is_linked => {
                 let name = self.pick(["acme/app", "acme/shop", "labs/app"]).unwrap();
                 self.follow_forge(facts(name, false));
             }
@@ -154,7 +155,21 @@ impl World {
             access: ForgeAccess { status: Some(status), ..ForgeAccess::default() },
             expected_version: known.map(|repo| repo.version),
         };
-        assert!(self.apply(Some(User::Admin), enable));
+        if self.model.settings.is_linked {
+            assert!(self.apply(Some(User::Admin), enable));
+        } else if known.is_some() {
+            self.must(SwitchRepo { repo: REPO, is_enabled: true });
+        } else {
+            let EnableRepo { facts, webhook_secret, access, .. } = enable;
+            let (checks, trust) = self.state.edition().settings_of_new_repo(&facts.name);
+            self.must(PutRepo {
+                access,
+                checks: checks.into(),
+                trust: trust.into(),
+                poll_seconds: 60.into(),
+                ..PutRepo::new(REPO, facts.name, facts.clone_url, webhook_secret)
+            });
+        }
         self.model.settings.is_off = false;
         self.model.begin_at_heads();
         self.poll_only(|_| true);
@@ -172,6 +187,7 @@ impl World {
             access: repo.access,
             approve_forks,
             checks: repo.checks,
+            poll_seconds: repo.poll_seconds,
             trust: trust.into(),
             ..PutRepo::new(REPO, repo.name, repo.clone_url, repo.webhook_secret)
         });
@@ -181,9 +197,9 @@ impl World {
         self.note("  the repository is off");
         self.abandon_deliveries();
         let name = self.state.repos.get(&REPO).unwrap().name.to_string();
-        match self.draw(3) {
-            0 => self.must(DisableRepo { repo: REPO }),
-            1 => self.must(SwitchRepo { repo: REPO, is_enabled: false }),
+        match self.draw(if self.model.settings.is_linked { 3 } else { 1 }) {
+            0 => self.must(SwitchRepo { repo: REPO, is_enabled: false }),
+            1 => self.must(DisableRepo { repo: REPO }),
             _ => self.follow_forge(facts(&name, true)),
         }
         self.model.settings.is_off = true;

@@ -18,8 +18,8 @@ pub struct Builds {
     pub excused: BTreeSet<(String, CommitId)>,
     /// Commits with a delivery that was cancelled or dropped.
     pub abandoned: BTreeSet<CommitId>,
-    /// Commits that must have the one status.
-    pub reported: BTreeSet<CommitId>,
+    /// The moves that have got real runs, and whether the cluster had the one status by then.
+    pub tested: BTreeMap<(CommitId, String), bool>,
     /// Refs that one list has left out.
     pub returned: BTreeSet<String>,
     /// The tags that came with many others, and whether a person has let each of them start.
@@ -80,12 +80,16 @@ impl Model {
         self.builds.many_tags.clear();
     }
 
-    /// Call this once all is quiet. A git server lists no pull requests, so nothing makes up for their lost webhooks here.
+    pub fn is_listed(&self, git_ref: &str) -> bool {
+        self.settings.is_linked || !git_ref.starts_with("refs/pull/")
+    }
+
+    /// Call this once all is quiet. Nothing makes up for the lost webhook of a ref that no list has.
     pub fn check_heads(&mut self) {
         for (git_ref, commit) in self.repository.heads.clone() {
             let last = self.builds.built.get(&git_ref).and_then(|all| all.last()).copied();
             if last != Some(commit)
-                && !git_ref.starts_with("refs/pull/")
+                && self.is_listed(&git_ref)
                 && !self.builds.excused.contains(&(git_ref.clone(), commit))
             {
                 self.report(

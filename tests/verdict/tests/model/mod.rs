@@ -31,6 +31,7 @@ pub enum Fault {
     FalseGreenAfterRemoval,
     FalseGreenCommit,
     GreenBeforeExpansion,
+    GreenWithoutEvent,
     FilterHidesFailure,
     FalseGreenBranch,
     StuckPending,
@@ -57,6 +58,7 @@ pub enum Fault {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum GoodCase {
     GreenStatus,
+    GreenCommit,
     GreenBranch,
     MendedFailure,
     RedWhileOpen,
@@ -71,7 +73,8 @@ pub enum GoodCase {
 }
 
 impl GoodCase {
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 13] = [
+        Self::GreenCommit,
         Self::GreenStatus,
         Self::GreenBranch,
         Self::MendedFailure,
@@ -244,6 +247,8 @@ impl RunModel {
 pub struct Settings {
     /// The cluster still has release 0.4.
     pub is_old: bool,
+    /// The repository is enabled through a connection, whose lists also have pull requests.
+    pub is_linked: bool,
     pub is_off: bool,
     pub is_in_shadow: bool,
     pub is_preview_disabled: bool,

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use domain::{EventKind, RunId};
 
-use super::{CommitId, Fault, GoodCase, JobResult, MAIN, Model, Purpose, RunModel, Stage, Work, Workflow};
+use super::{
+    CommitId, Fault, GoodCase, JobResult, MAIN, Model, Purpose, RunModel, Stage, Work, Workflow, is_tag,
+};
 
 /// The name of the status for the whole commit.
 const ONE_STATUS: &str = "troupe";
@@ -37,7 +39,7 @@ impl Work {
     }
 
     fn decides_merge(&self) -> bool {
-        matches!(self.kind, EventKind::Push | EventKind::PullRequest)
+        self.kind.builds_pull_request() || matches!(self.kind, EventKind::Push | EventKind::MergeGroup)
     }
 }
 
@@ -130,6 +132,11 @@ impl Model {
                 other => self.report(Fault::LateRed, format!("{} shows {other:?}", self.describe(id))),
             }
         }
+        if is_green(ONE_STATUS)
+            && self.required_moves(commit).any(|key| key.1 != MAIN && !self.builds.tested.contains_key(&key))
+        {
+            self.report(Fault::GreenWithoutEvent, format!("{commit:?}"));
+        }
         if let Some(run) = self.failure_before_skip(commit).filter(|_| is_green(ONE_STATUS)) {
             self.report(
                 Fault::FilterHidesFailure,
@@ -139,6 +146,13 @@ impl Model {
         if shown.values().any(|colour| *colour == Colour::Green) && self.runs_of(commit).next().is_none() {
             self.report(Fault::FalseGreen, format!("{commit:?} has no real run, and shows {shown:?}"));
         }
+    }
+
+    /// Returns the commit with each branch and pull request that has had it as its head.
+    fn required_moves(&self, commit: CommitId) -> impl Iterator<Item = (CommitId, String)> {
+        let own =
+            self.repository.moves.iter().filter(move |one| one.to == Some(commit) && !is_tag(&one.git_ref));
+        own.map(move |one| (commit, one.git_ref.clone()))
     }
 
     /// Returns a run that has not passed, and that only skips of its work have followed up to this commit.
@@ -181,6 +195,8 @@ impl Model {
         let is_source_good = tested
             .filter(|other| self.repository.has_same_source(*other, commit))
             .all(|other| self.is_good(other, is_filtered));
+        let is_tested = commit != CommitId::ROOT
+            && self.required_moves(commit).all(|key| self.builds.tested.get(&key) == Some(&true));
         for (name, colour) in shown {
             let has_name = |work: &Work| {
                 let mut jobs = work.workflow.jobs().iter().copied().map(Some).chain([None]);
@@ -190,6 +206,9 @@ impl Model {
             let is_excused = may_inherit && !is_source_good
                 || name == ONE_STATUS && self.builds.abandoned.contains(&commit);
             match colour {
+                // A commit that lacks one of its events has no result.
+                Colour::Pending if name == ONE_STATUS && !is_tested => {}
+                Colour::Green if name == ONE_STATUS => _ = self.seen.insert(GoodCase::GreenCommit),
                 Colour::Pending => self.report(Fault::StuckPending, format!("{name:?} of {commit:?}")),
                 Colour::Red if !is_excused && self.is_good(commit, has_name) => {
                     self.report(Fault::StuckRed, format!("{name:?} of {commit:?}"))
@@ -203,7 +222,7 @@ impl Model {
                 }
             }
         }
-        if self.builds.reported.contains(&commit) && !shown.contains_key(ONE_STATUS) {
+        if is_tested && !shown.contains_key(ONE_STATUS) {
             self.report(Fault::NoCommitStatus, format!("{commit:?}"));
         }
     }
