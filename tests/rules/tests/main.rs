@@ -35,6 +35,8 @@ mod restores;
 mod run_attempts;
 mod runner_images;
 mod scheduling;
+#[path = "../../fixtures/modules/segments.rs"]
+mod segments;
 mod sessions;
 mod settings;
 mod shadows;
