@@ -1,7 +1,6 @@
 //! What a forge shows for a commit whose workflows are filtered, still to come, still running or deleted.
 
 use fixtures::{MockForge, Told};
-use node::server::RunningNode as _;
 use serde_json::json;
 
 use crate::provenance::id;

@@ -14,7 +14,7 @@ use state_machine::{
 };
 
 use crate::segments::{self, RECORDS, restore};
-use crate::support::{Cluster, NODE, REPO, START, job, rerun, run};
+use crate::support::{Cluster, NODE, REPO, START, job, node_facts, rerun, run};
 
 const fn blob(n: u8) -> Blob {
     Blob { digest: [n; 32], size: 100 }

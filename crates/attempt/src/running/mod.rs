@@ -134,7 +134,7 @@ async fn run_to_end(mut owned: RunningAttempt) -> AttemptResult {
         let line = format!("preempted by job {by}, which has a higher priority; this job will run again");
         running.log.write_message(0, &line).await;
     }
-    results::store(owned, conclusion).await
+    Box::pin(results::store(owned, conclusion)).await
 }
 
 /// Returns the job that preempted this attempt, or `None` if the attempt was cancelled instead.
