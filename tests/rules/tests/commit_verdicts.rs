@@ -5,8 +5,9 @@ use std::sync::Arc;
 use cluster_state::{COMBINED_STATUS, RECENT_COMMITS, RerunScope, VerdictGap};
 use domain::StatusResult::{Cancelled, Failed, Skipped, Succeeded, Unfinished};
 use domain::{
-    ALL_WORKFLOWS, Coverage, Edition, Event, EventKind, ExpansionSummary, JobForm, MoveFacts, NewJob, NewRun,
-    Outcome, Release, Retry, RunId, Sealed, Shadow, SkipCause, SkippedWorkflow, StatusApi, StatusResult,
+    ALL_WORKFLOWS, Coverage, Edition, Event, EventKind, ExpansionSummary, JobForm, MoveFacts, MoveFinding,
+    NewJob, NewRun, Outcome, Release, Retry, RunId, Sealed, Shadow, SkipCause, SkippedWorkflow, StatusApi,
+    StatusResult,
 };
 use state_machine::{
     CancelDelivery, Command, CommitStatusSent, DeleteRun, ForgetRuns, RaiseRelease, ReportStatus, SetShadow,
@@ -65,6 +66,12 @@ fn deliver(cluster: &mut Cluster, event: Event, runs: Vec<NewRun>, summary: Expa
         expansion.commit = event.commit;
         expansion.git_ref = event.git_ref;
         expansion.verified = event.verified;
+        expansion.finding = match summary.coverage {
+            Coverage::Complete | Coverage::Partial => MoveFinding::Filtered,
+            Coverage::NotBuilt => MoveFinding::Skipped,
+            Coverage::Cancelled | Coverage::GivenUp => MoveFinding::Unread,
+        }
+        .into();
         expansion.summary = Some(Arc::new(summary)).into();
     }
     cluster.done(command);
@@ -88,6 +95,7 @@ fn send(cluster: &mut Cluster) -> Vec<String> {
 fn removed_failure_is_sent_and_stands_until_the_same_work_runs() {
     for removal in [Command::from(DeleteRun { run: RunId(1) }), ForgetRuns { runs: vec![RunId(1)] }.into()] {
         let mut cluster = cluster_of(Edition::V0_5);
+        cluster.state.repos.update(&REPO, |repo| repo.checks.has_job_statuses = true);
         deliver(&mut cluster, pull_request("a", "main"), ci(1), complete());
         cluster.finish(job(1, 0), Outcome::Failed);
         cluster.done(removal);
