@@ -7,6 +7,7 @@
 
 mod agreed_settings;
 mod archiving;
+mod arrival;
 mod artifacts;
 mod authorization;
 mod caches;
@@ -70,6 +71,7 @@ mod verdict;
 mod workflow_policies;
 
 pub use archiving::*;
+pub use arrival::*;
 pub use authorization::*;
 pub use copies::*;
 pub use disk_pressure::*;

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use cluster_state::ClusterState;
+use cluster_state::{Ancestry, Arrival, ClusterState};
 use common::text::shorten;
 use domain::{
-    Capability, Delivery, Event, EventKind, MAX_CHAIN_LENGTH, MAX_TAGS_AT_ONCE, ONLY_TRIGGERS, RefStep, Repo,
+    Capability, Delivery, Event, EventKind, MAX_CHAIN_LENGTH, MAX_TAGS_AT_ONCE, ONLY_TRIGGERS, Repo,
     Triggers, VerifiedFacts,
 };
 use git::{CloneUrl, Error, Mirrors, Source};
@@ -63,32 +63,9 @@ struct WorkflowOrigin {
     conflict: Option<String>,
 }
 
-/// When an event has arrived, compared with the other moves of its ref.
-enum Arrival {
-    InOrder,
-    /// After a newer commit that nothing has built. Or somebody asks for an old commit.
-    Late,
-    /// After a newer commit whose runs cover it.
-    Outdated {
-        newer: String,
-    },
-    /// In time, but a newer commit got its runs while this event waited for git.
-    Overtaken {
-        newer: String,
-    },
-}
-
-impl Arrival {
-    fn skip_reason(&self, git_ref: &str) -> Option<String> {
-        match self {
-            Self::InOrder | Self::Late => None,
-            Self::Outdated { newer } => {
-                Some(format!("the forge sent it late: {newer}, pushed to {git_ref} after it, arrived first"))
-            }
-            Self::Overtaken { newer } => {
-                Some(format!("a newer commit of {git_ref} was built while it waited: {newer}"))
-            }
-        }
+impl Ancestry for DeliveryReader<'_> {
+    async fn is_ancestor(&self, earlier: &str, later: &str) -> bool {
+        self.mirrors.history_contains(self.delivery.repo, later, earlier).await
     }
 }
 
@@ -236,7 +213,11 @@ impl DeliveryReader<'_> {
     /// Asks git whether a later move of the same ref was reported or built before this event.
     async fn check_order(&self, event: &Event) -> Result<Arrival, Error> {
         if let Some(steps) = self.state.possibly_newer_steps(self.delivery) {
-            return self.compare_with_steps(event, steps).await;
+            return if steps.is_empty() {
+                Ok(Arrival::InOrder)
+            } else {
+                self.compare_with_steps(event).await
+            };
         }
         let Event { git_ref, commit, .. } = event;
         for later in out_of_order::possibly_newer_commits(self.state, self.delivery, commit) {
@@ -250,44 +231,15 @@ impl DeliveryReader<'_> {
         Ok(Arrival::InOrder)
     }
 
-    async fn compare_with_steps(&self, event: &Event, steps: Vec<&RefStep>) -> Result<Arrival, Error> {
-        let Self { mirrors, delivery, .. } = *self;
-        let mut arrival = Arrival::InOrder;
-        if steps.is_empty() {
-            return Ok(arrival);
-        }
+    async fn compare_with_steps(&self, event: &Event) -> Result<Arrival, Error> {
         // This fetch also brings the newer commits into a mirror that lacks them.
         let tip = match self.current_commit(&event.git_ref).await {
-            Ok(tip) if tip == event.commit => return Ok(arrival),
-            Ok(tip) => tip,
+            Ok(tip) => Some(tip),
             // Some forges have no refs for pull requests.
-            Err(Error::NoSuchCommit { .. }) => event.commit.clone(),
+            Err(Error::NoSuchCommit { .. }) => None,
             Err(error) => return Err(error),
         };
-        let is_pushed_over = event.kind == EventKind::Push
-            && !mirrors.history_contains(delivery.repo, &tip, &event.commit).await;
-        let history = self.state.ref_history(delivery.repo, &event.git_ref);
-        let is_repeat = history.is_some_and(|one| one.steps_to(&event.commit).any(|step| step.is_built));
-        for step in steps {
-            let is_newer = mirrors.history_contains(delivery.repo, &step.commit, &event.commit).await
-                || is_pushed_over && mirrors.history_contains(delivery.repo, &tip, &step.commit).await;
-            if !is_newer {
-                continue;
-            }
-            // Only a webhook or a feed can bring an old move that still needs its runs. A list is just stale.
-            let is_about_to_build = !step.is_by_job
-                && step.delivery.is_some_and(|id| self.state.pending_deliveries.contains(&id));
-            let is_covered = step.is_built || is_about_to_build || is_repeat;
-            if is_covered && !event.is_build_request() || payloads::of_found_push(event).is_some() {
-                let newer = step.commit.to_string();
-                return Ok(match step.accepted > *delivery.accepted {
-                    true => Arrival::Overtaken { newer },
-                    false => Arrival::Outdated { newer },
-                });
-            }
-            arrival = Arrival::Late;
-        }
-        Ok(arrival)
+        Ok(self.state.arrival(self.delivery, &event.commit, tip.as_deref(), self).await)
     }
 
     /// Returns a skip reason if the commit message contains a marker such as `[skip ci]`.
