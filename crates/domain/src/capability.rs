@@ -203,6 +203,8 @@ capabilities! {
         RefVerdicts,
         /// Runs record whether their repository is private, so that its jobs need permissions to read.
         ReadPermissions,
+        /// The rules of a removed repository's environments still hold back the jobs of its open runs.
+        RulesOutlastRepos,
         /// Jobs learn the versions of their secrets, and take nothing that was built with others.
         SecretVersions,
         /// Statements can be deleted.

@@ -261,6 +261,11 @@ impl ApplyContext<'_> {
         let repo = self.state.repos.remove(&id).ok_or_else(|| not_found("repository", id))?;
         refresh_scopes(self.state);
         self.cancel_unreviewed(id);
+        if self.has(Capability::RulesOutlastRepos) {
+            for environment in Vec::from_iter(self.state.environments_of(id).cloned()) {
+                self.fail_jobs_of_environment(id, &environment.name);
+            }
+        }
         self.state.repo_names.remove(&repo.name);
         self.forget_pending_deliveries(id);
         self.forget_rules(id);
