@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use cluster_state::{Owner, found_key};
 use domain::{
-    Capability, ContactKind, Delivery, DeliveryId, DeliveryState, Event, EventKind, KeyTarget, MoveNews,
-    MoveSource, NewDefault, RECOVERED_PUSH, RefPresence, Refusal, Release, Reply, RepoId, Right, SinceFormat,
-    Subject, TokenId, announces_commit, invalid, limits, not_found, shared_str,
+    Capability, ContactKind, Coverage, Delivery, DeliveryId, DeliveryState, Event, EventKind,
+    ExpansionSummary, KeyTarget, MoveNews, MoveSource, NewDefault, RECOVERED_PUSH, RefPresence, Refusal,
+    Release, Reply, RepoId, Right, SinceFormat, Subject, TokenId, announces_commit, invalid, limits,
+    not_found, shared_str,
 };
 use serde::{Deserialize, Serialize};
 
@@ -262,12 +263,16 @@ impl ApplyContext<'_> {
             && ended.is_some_and(|commit| *commit == event.before)
     }
 
-    /// Removes the pending deliveries of a removed repository, because they cannot be expanded any more.
+    /// Removes the pending deliveries of a removed or disabled repository, because they cannot be expanded any more.
     pub(super) fn forget_pending_deliveries(&mut self, repo: RepoId) {
         let of_repo = |id: &DeliveryId| self.state.deliveries.get(id).is_some_and(|one| one.repo == repo);
         let gone: Vec<DeliveryId> =
             self.state.pending_deliveries.iter().map(|(id, ())| *id).filter(of_repo).collect();
         for id in gone {
+            // The commit's combined status would otherwise wait for this delivery forever.
+            if let Some(delivery) = self.state.deliveries.get(&id).cloned() {
+                self.add_to_verdict(&delivery, &delivery.event, ExpansionSummary::new(Coverage::Cancelled));
+            }
             self.state.remove_records_of(Owner::Delivery(id));
         }
     }
