@@ -84,7 +84,7 @@ impl ClusterState {
             name: Arc::clone(if run.name.is_empty() { &run.path } else { &run.name }),
             event: run.event.kind,
             git_ref: run.event.git_ref.as_str().into(),
-            request: hash_text(&self.request_of_event(&run.event)),
+            request: hash_text(&self.request_of_event(run.repo?, &run.event)),
             built: hash_text(run.event.ref_and_commit().1),
             counts_for_ref: run.event.counts_for_ref(),
             has_conflict: run.event.has_conflict(),
@@ -96,7 +96,17 @@ impl ClusterState {
         })
     }
 
-    fn request_of_event(&self, event: &Event) -> String {
+    /// Returns the ref of the run that an event follows, also if that run was deleted.
+    fn ref_of_cause(&self, repo: RepoId, event: &Event) -> Option<&str> {
+        let cause = event.cause?;
+        if let Some(run) = self.runs.get(&cause) {
+            return Some(&run.event.git_ref);
+        }
+        let stored = &self.commit_record(repo, &event.before)?.results;
+        stored.iter().find(|result| result.id == cause).map(|result| &*result.git_ref)
+    }
+
+    fn request_of_event(&self, repo: RepoId, event: &Event) -> String {
         let field = |path: &str| {
             let payload = serde_json::from_str::<serde_json::Value>(&event.payload).unwrap_or_default();
             payload.pointer(path).map(ToString::to_string).unwrap_or_default()
@@ -111,7 +121,7 @@ impl ClusterState {
             EventKind::WorkflowRun => {
                 let cause = event
                     .cause
-                    .map(|id| self.runs.get(&id).map_or(id.to_string(), |run| run.event.git_ref.clone()));
+                    .map(|id| self.ref_of_cause(repo, event).map_or(id.to_string(), str::to_owned));
                 format!("{} {}", event.title, cause.unwrap_or_default())
             }
             _ => String::new(),
