@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use domain::planted_bugs::{Rule, is_lifted};
-use domain::{JobId, NewDefault, Repo, RunId, RunResult, StatusKey, StatusResult};
+use domain::{JobId, NewDefault, Repo, RepoId, RunId, RunResult, StatusKey, StatusResult};
 
 use super::names::{hash_name, name_with_workflow, status_name};
 use super::works::{works_of, worst};
@@ -87,6 +87,16 @@ impl ClusterState {
             None => None,
         };
         Some(status_name(self.repos.get(&run.repo?)?, run, key))
+    }
+
+    /// Returns the names of the statuses that workflows have on a commit and ref from runs that have left the state.
+    #[must_use]
+    pub fn stored_status_names(&self, repo: RepoId, commit: &str, git_ref: &str) -> BTreeSet<String> {
+        let Some((settings, record)) = self.repos.get(&repo).zip(self.commit_record(repo, commit)) else {
+            return BTreeSet::new();
+        };
+        let of_ref = record.results.iter().filter(|run| *run.git_ref == *git_ref);
+        of_ref.map(|run| name_with_workflow(settings, run.event, &run.name, None)).collect()
     }
 
     fn status_among(&self, repo: &Repo, results: &[Arc<RunResult>], name: &str) -> Option<CommitStatus> {

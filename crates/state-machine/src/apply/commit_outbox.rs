@@ -160,6 +160,19 @@ impl ApplyContext<'_> {
         }
     }
 
+    /// After a run has found a conflict, queues the statuses of its pull request whose runs have left the state.
+    pub(super) fn queue_stored_statuses(&mut self, id: RunId) {
+        let state = &*self.state;
+        let Some(((repo, commit), run)) = state.reported_commit(id).zip(state.runs.get(&id)) else { return };
+        if run.event.has_conflict() && state.repos.get(&repo).is_some_and(|repo| repo.access.status.is_some())
+        {
+            let commit = Arc::<str>::from(commit);
+            for name in state.stored_status_names(repo, &commit, &run.event.git_ref) {
+                self.queue_notice((repo, Arc::clone(&commit), name.into()), None);
+            }
+        }
+    }
+
     pub(super) fn resend_commit_statuses(&mut self, repo: RepoId) {
         for key in self.refused_notices(repo) {
             let of_path = self.state.commit_outbox.get(&key).and_then(|notice| notice.of_path.clone());

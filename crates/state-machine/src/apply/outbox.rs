@@ -173,6 +173,7 @@ impl ApplyContext<'_> {
                 None => self.queue_run_status(run, outcome),
             }
         }
+        self.queue_stored_statuses(id);
     }
 
     /// Puts the run's commit status in the outbox, if its repository reports statuses. Replaces an older
