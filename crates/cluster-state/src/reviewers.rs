@@ -170,7 +170,12 @@ impl ClusterState {
     }
 
     fn has_had_shell(&self, token: TokenId, run: RunId) -> bool {
-        self.influences_around(run).iter().any(|influence| match influence.cause {
+        let mut influences = self.influences_around(run);
+        if self.release.has(Capability::ShellsOutlastRetries) {
+            let attempts = self.run_and_causes(run).flat_map(|(run, _)| self.attempts_of_run(run));
+            influences.extend(attempts.flat_map(|attempt| self.influences_on(attempt)));
+        }
+        influences.iter().any(|influence| match influence.cause {
             InfluenceCause::Shell { token: other, .. } => self.is_same_holder(token, other),
             _ => false,
         })

@@ -207,6 +207,8 @@ capabilities! {
         RulesOutlastRepos,
         /// Jobs learn the versions of their secrets, and take nothing that was built with others.
         SecretVersions,
+        /// A shell keeps its user from approving, also after its job was retried.
+        ShellsOutlastRetries,
         /// Statements can be deleted.
         StatementDeletion,
         /// Every new default depends on the edition. Earlier releases gave some to all repositories.
