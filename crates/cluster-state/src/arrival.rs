@@ -57,8 +57,12 @@ impl ClusterState {
             return Arrival::InOrder;
         };
         let tip = tip.unwrap_or(commit);
-        let is_pushed_over = event.kind == EventKind::Push && !git.is_ancestor(commit, tip).await;
         let is_repeat = history.steps_to(commit).any(|step| step.is_built);
+        // A forge may send the webhook before it moves a pull request's ref. That must not cost a commit its only build.
+        let may_lag = event.kind != EventKind::Push
+            && !is_repeat
+            && (tip == event.before || git.is_ancestor(tip, commit).await);
+        let is_pushed_over = !may_lag && !git.is_ancestor(commit, tip).await;
         // Only a webhook or a feed can bring an old move that still needs its runs. A list is just stale.
         let is_from_list = event.kind == EventKind::Push
             && serde_json::from_str::<serde_json::Value>(&event.payload)

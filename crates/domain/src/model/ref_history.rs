@@ -266,7 +266,12 @@ impl RefHistory {
             let has_doubt = was_there || self.steps.last().is_some_and(RefStep::is_in_doubt);
             if has_doubt { MoveOrder::ProbablyInOrder } else { newest.order }
         } else if *newest.commit == *event.commit {
-            newest.order
+            // A move that seems late may yet turn out to have left this commit.
+            if self.steps.iter().any(RefStep::is_in_doubt) {
+                MoveOrder::ProbablyInOrder
+            } else {
+                newest.order
+            }
         } else if was_there || was_passed {
             MoveOrder::ProbablyLate
         } else {
