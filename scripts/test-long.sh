@@ -38,6 +38,7 @@ readonly PARTS=(
     "shortcuts      histories with all shortcuts and with none"
     "releases       the scenarios of releases 0.1 to 0.3, with their binaries and with this one"
     "failure-kinds  100 pull requests with pytest, flaky tests, broken bases and real faults"
+    "verdicts       histories of refs, statuses and approvals"
     "ledger         twenty simulated years of faults and restores"
     "soak           2,000 Docker jobs with cancels, restarts and SeaweedFS, in which only history may grow"
     "hosts          the package on three hosts"
@@ -128,6 +129,7 @@ run_part() {
     worker) run_on_worker ;;
     shortcuts) compare_shortcuts ;;
     releases) compare_releases ;;
+    verdicts) TROUPE_SIM_SEEDS=600 cargo nextest run --workspace --profile long -E 'package(verdict)' ;;
     ledger) TROUPE_LEDGER_SEEDS=10 cargo nextest run --workspace --profile long -E 'package(ledger)' ;;
     failure-kinds) replay_pull_requests ;;
     soak) run_soak ;;

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use cluster_state::Arrival;
 use domain::{
     Condition, Coverage, Delivery, DeliveryId, Event, EventKind, ExpansionSummary, Fence, JobForm, Labels,
     MoveFinding, NewJob, NewRun, Retry, RunId, Schedule, SkipCause, SkippedWorkflow, SpecBytes, Timestamp,
@@ -118,9 +119,16 @@ impl World {
     fn expand(&mut self, id: DeliveryId, delivery: &Delivery, fence: Fence, commit: CommitId) {
         let event = &*delivery.event;
         let start = self.start_of(id, event, commit);
-        let workflows = self.choose_workflows(delivery, &start, commit);
+        let arrival = product::arrival(&self.state, delivery, &self.model.repository);
+        let workflows = match arrival {
+            Arrival::InOrder | Arrival::Late => self.choose_workflows(delivery, &start, commit),
+            Arrival::Outdated { .. } | Arrival::Overtaken { .. } => {
+                self.note("  it is outdated");
+                Vec::new()
+            }
+        };
         let is_new = !self.model.settings.is_old;
-        let finding = if workflows.is_empty() { MoveFinding::Late } else { MoveFinding::Filtered };
+        let finding = if arrival == Arrival::InOrder { MoveFinding::Filtered } else { MoveFinding::Late };
         if !workflows.is_empty() && is_move(event) && start.purpose == Purpose::Real {
             self.model.builds.tested.insert((commit, event.git_ref.clone()), is_new);
             if self.one_in(2) {
@@ -176,11 +184,6 @@ impl World {
         let event = &*delivery.event;
         if event.cause.is_some() {
             return vec![Workflow::Follower];
-        }
-        if product::is_late(&self.state, delivery, &self.model.repository) {
-            self.note("  it is late");
-            self.model.builds.abandoned.insert(commit);
-            return Vec::new();
         }
         let mut workflows = vec![Workflow::Ci];
         if is_move(event) {

@@ -33,8 +33,8 @@ impl World {
     }
 
     fn remove_output(&mut self) {
+        self.must(ExpireArtifacts { artifacts: self.state.expired_artifacts(self.state.now) });
         let state = self.state.clone();
-        self.must(ExpireArtifacts { artifacts: state.expired_artifacts(state.now) });
         let Some(run) = self.pick_finished_run() else { return };
         match (self.draw(4), self.pick(state.uploads(run))) {
             (0 | 1, Some(((_, name), _))) => self.must(DeleteRunArtifact { run, name: Arc::clone(name) }),

@@ -90,8 +90,9 @@ impl World {
         let approve = !self.has_bad_luck(8);
         if self.state.paused_runs.contains(&run) {
             self.apply(Some(by), ResumeRun { run });
-        } else if self.state.backoffs.contains(&id) {
-            self.apply(None, EndBackoff { job: id });
+        } else if let Some(&until) = self.state.backoffs.get(&id) {
+            self.set_clock(until.max(self.state.now));
+            self.must(EndBackoff { job: id });
         } else if self.state.unapproved.contains(&run) || self.has_bad_luck(4) {
             if self.apply(Some(by), ApproveRun { run, sender }) {
                 self.let_tag_start(run);

@@ -192,7 +192,7 @@ impl World {
         User::PEOPLE.into_iter().for_each(|user| self.sign_in(user));
     }
 
-    fn set_clock(&mut self, to: Timestamp) {
+    pub fn set_clock(&mut self, to: Timestamp) {
         self.cluster.0.lock().clock = to;
         self.must(SetTime { to });
     }

@@ -1,7 +1,7 @@
 //! Plays seeded histories of all features together, and checks that "built", "green", "approved" and "from main" stay true.
 //!
 //! The [`model`] knows only the repository's true history, what the players have done, and which commands were accepted.
-//! `TROUPE_SIM_SEEDS` sets the number of seeds, and `TROUPE_SIM_SEED` plays only that seed.
+//! `TROUPE_SIM_SEEDS` sets the number of seeds. `TROUPE_SIM_SEED` sets the first one, and alone plays only that.
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod cluster;
@@ -40,8 +40,9 @@ fn number_from(variable: &str) -> Option<u64> {
 
 #[test]
 fn verdicts_are_true_in_histories_of_all_features() {
-    let count = number_from("TROUPE_SIM_SEEDS").unwrap_or(DEFAULT_SEEDS);
-    let seeds = Vec::from_iter(number_from("TROUPE_SIM_SEED").map_or(0..count, |seed| seed..seed + 1));
+    let first = number_from("TROUPE_SIM_SEED");
+    let count = number_from("TROUPE_SIM_SEEDS").unwrap_or(if first.is_some() { 1 } else { DEFAULT_SEEDS });
+    let seeds = Vec::from_iter(first.unwrap_or(0)..first.unwrap_or(0) + count);
     let mut unplayed = BTreeSet::from_iter(commands::PLAYED.split_whitespace());
     let mut unseen = BTreeSet::from(GoodCase::ALL);
     let mut found = BTreeMap::<Fault, Vec<(u64, String)>>::new();
@@ -58,7 +59,7 @@ fn verdicts_are_true_in_histories_of_all_features() {
     }
     for (fault, all) in &found {
         println!("{fault:?} in {} of {} histories", all.len(), seeds.len());
-        all.iter().take(3).for_each(|(seed, what)| println!("    seed {seed}: {what}"));
+        all.iter().take(5).for_each(|(seed, what)| println!("    seed {seed}: {what}"));
     }
     assert!(found.is_empty(), "found {:?}; set TROUPE_SIM_SEED to see another history", found.keys());
     if seeds.len() as u64 >= DEFAULT_SEEDS {
@@ -93,7 +94,7 @@ fn each_rule_that_is_taken_out_is_missed() {
         (Rule::LastingResults, Fault::FalseGreenAfterRemoval),
         (Rule::CarriedResults, Fault::FilterHidesFailure),
         (Rule::AwaitedEvents, Fault::GreenWithoutEvent),
-        (Rule::LastingRefVerdict, Fault::FalseGreenBranch),
+        (Rule::LastingRefVerdict, Fault::BranchHidesFailure),
         (Rule::RerunKeepsPlace, Fault::RerunOutOfPlace),
         (Rule::ShadowSkipsDependents, Fault::ShadowPassesDeployment),
         (Rule::ShadowCountsForNothing, Fault::ShadowCounts),

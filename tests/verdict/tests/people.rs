@@ -47,7 +47,7 @@ impl World {
         let token = TokenId(self.new_id()).for_person(person);
         let profile = Profile {
             name: user.name().into(),
-            groups: vec!["acme".to_owned()],
+            groups: vec!["acme".to_owned(), "labs".to_owned()],
             roles: Vec::new(),
             mail: String::new().into(),
         };

@@ -1,7 +1,8 @@
 //! The product's answers that the model judges.
 
-use cluster_state::{COMBINED_STATUS, ClusterState, StatusResult};
+use cluster_state::{Ancestry, Arrival, COMBINED_STATUS, ClusterState, StatusResult};
 use domain::{AttemptId, Delivery, EventKind, RunId};
+use futures::FutureExt as _;
 use job_context::run_api::{self, RunAnswer, RunRequest};
 use state_machine::{Command, CommitStatusSent, JobStatusSent, NoticeSent};
 
@@ -72,16 +73,19 @@ pub fn badge(state: &ClusterState, workflow: Workflow) -> Colour {
     }
 }
 
-pub fn is_late(state: &ClusterState, delivery: &Delivery, git: &Repository) -> bool {
-    let Some(commit) = CommitId::from_hash(&delivery.event.commit) else { return false };
-    let tip = git.head(&delivery.event.git_ref);
-    let mut others = state
-        .possibly_newer_steps(delivery)
-        .into_iter()
-        .flatten()
-        .filter_map(|step| CommitId::from_hash(&step.commit));
-    let has_replaced = |other| tip.is_some_and(|tip| !git.contains(tip, commit) && git.contains(tip, other));
-    tip != Some(commit) && others.any(|other| git.contains(other, commit) || has_replaced(other))
+impl Ancestry for Repository {
+    fn is_ancestor(&self, earlier: &str, later: &str) -> impl Future<Output = bool> + Send {
+        let [earlier, later] = [earlier, later].map(|hash| CommitId::from_hash(hash).unwrap());
+        std::future::ready(self.contains(later, earlier))
+    }
+}
+
+pub fn arrival(state: &ClusterState, delivery: &Delivery, git: &Repository) -> Arrival {
+    if state.possibly_newer_steps(delivery).is_none_or(|steps| steps.is_empty()) {
+        return Arrival::InOrder;
+    }
+    let tip = git.head(&delivery.event.git_ref).map(CommitId::hash);
+    state.arrival(delivery, &delivery.event.commit, tip.as_deref(), git).now_or_never().unwrap()
 }
 
 /// Returns the commits that the filters of a push compare with. None stands for the start of the branch.
@@ -94,14 +98,24 @@ pub fn filter_bases(state: &ClusterState, delivery: &Delivery) -> Vec<Option<Com
         .collect()
 }
 
-/// Returns whom the runs of a push name as its sender.
+/// Returns whom the runs of a push name as its sender. Leaves out those that were archived, because they learn nothing there.
 pub fn pushers(state: &ClusterState, git_ref: &str, commit: CommitId) -> Vec<String> {
     let hash = commit.hash();
-    let events =
-        state.runs.iter().filter(|(id, _)| !state.purpose(**id).is_side_run()).map(|(_, run)| &run.event);
+    let events = state
+        .runs
+        .iter()
+        .filter(|(id, _)| {
+            !state.purpose(**id).is_side_run() && !state.restored_runs.contains(&state.first_run_id(**id))
+        })
+        .map(|(_, run)| &run.event);
     let own = events
         .filter(|event| event.kind == EventKind::Push && event.git_ref == git_ref && event.commit == hash);
     own.map(|event| event.sender.clone()).collect()
+}
+
+/// Returns whether stable URLs and the histories of tests take the run as one of its ref.
+pub fn counts_for_ref(state: &ClusterState, run: RunId) -> bool {
+    state.runs.get(&run).unwrap().event.counts_for_ref()
 }
 
 pub fn run_number(state: &ClusterState, run: RunId) -> u64 {

@@ -75,9 +75,6 @@ impl World {
             self.model.repository.head(git_ref)
         ));
         self.model.builds.returned.remove(git_ref);
-        if to.is_none() {
-            self.model.builds.last_filtered.remove(git_ref);
-        }
         self.model.repository.move_ref(git_ref, to, pusher)
     }
 
@@ -136,6 +133,7 @@ impl World {
         event.commit = to.or(from).unwrap().hash();
         event.before = to.and(from).map(CommitId::hash).unwrap_or_default();
         event.sender = pusher.name();
+        self.model.builds.reopenings.extend((action == "reopened").then_some(at));
         if action == "closed" {
             self.model.spoil_open_runs();
         }
@@ -159,7 +157,10 @@ impl World {
                 command => self.must(command),
             }
         }
-        if let Some(commit) = to.filter(|_| is_push && !self.model.settings.is_off) {
+        // Once the ref is back where the move began, its webhook may as well announce another push.
+        let is_undone =
+            self.model.repository.moves[at..].iter().any(|one| one.git_ref == git_ref && one.to == from);
+        if let Some(commit) = to.filter(|_| is_push && !is_undone && !self.model.settings.is_off) {
             self.check_pusher(&git_ref, commit, pusher);
         }
     }

@@ -13,6 +13,9 @@ use crate::{product, segments};
 impl World {
     pub fn add_run(&mut self, id: RunId, run: RunModel) {
         let number = self.state.runs.get(&id).unwrap().number;
+        if run.start.purpose == Purpose::Shadow && product::counts_for_ref(&self.state, id) {
+            self.model.report(Fault::ShadowCounts, format!("#{number} counts for its ref"));
+        }
         self.model.add_run(id, RunModel { number, ..run });
         self.catch_up();
     }
@@ -173,7 +176,12 @@ impl World {
         else {
             return;
         };
-        if self.model.unfollowed.contains(&run) {
+        if self
+            .state
+            .deliveries
+            .iter()
+            .any(|(id, one)| one.event.cause == Some(run) && self.state.pending_deliveries.contains(id))
+        {
             return;
         }
         self.note_run("retention removes", run);

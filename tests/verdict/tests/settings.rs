@@ -122,7 +122,9 @@ impl World {
                 path: Workflow::Ci.path(),
                 last: self.last_index(),
             }),
-            17 => self.must(SetProtectedBranches { repo: REPO, names: vec!["release".to_owned()] }),
+            17 if self.model.settings.is_linked => {
+                self.must(SetProtectedBranches { repo: REPO, names: vec!["release".to_owned()] })
+            }
             18..21 => self.change_repo(),
             _ => self.change_person(),
         }
@@ -130,15 +132,18 @@ impl World {
 
     fn set_shadow(&mut self, shadow: Option<Shadow>) {
         self.note(format!("  the shadow is {shadow:?}"));
-        self.abandon_deliveries();
+        self.model
+            .builds
+            .overshadowed
+            .extend(self.unexpanded_commits().into_iter().filter(|_| shadow.is_some()));
         self.must(SetShadow { repo: REPO, shadow });
         self.model.settings.is_in_shadow = shadow.is_some();
     }
 
-    fn abandon_deliveries(&mut self) {
+    fn unexpanded_commits(&self) -> Vec<CommitId> {
         let pending =
             self.state.pending_deliveries.iter().filter_map(|(id, ())| self.state.deliveries.get(id));
-        self.model.builds.abandoned.extend(pending.filter_map(|one| CommitId::from_hash(&one.event.commit)));
+        pending.filter_map(|one| CommitId::from_hash(&one.event.commit)).collect()
     }
 
     pub fn enable_repo(&mut self) {
@@ -195,7 +200,7 @@ impl World {
 
     fn switch_off(&mut self) {
         self.note("  the repository is off");
-        self.abandon_deliveries();
+        self.model.builds.abandoned.extend(self.unexpanded_commits());
         let name = self.state.repos.get(&REPO).unwrap().name.to_string();
         match self.draw(if self.model.settings.is_linked { 3 } else { 1 }) {
             0 => self.must(SwitchRepo { repo: REPO, is_enabled: false }),

@@ -118,8 +118,11 @@ impl World {
         if self.model.settings.is_off {
             self.enable_repo();
         }
-        self.poll();
-        while self.expand_next() || self.advance_job() {}
+        // A list cannot correct a move that still waits for its expansion, but the next list can.
+        for _ in 0..2 {
+            self.poll();
+            while self.expand_next() || self.advance_job() {}
+        }
         self.model.changed.extend(self.statuses.keys());
         self.empty_outbox();
         self.model.check_heads();

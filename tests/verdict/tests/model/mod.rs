@@ -33,7 +33,7 @@ pub enum Fault {
     GreenBeforeExpansion,
     GreenWithoutEvent,
     FilterHidesFailure,
-    FalseGreenBranch,
+    BranchHidesFailure,
     StuckPending,
     StuckRed,
     StuckRedBranch,

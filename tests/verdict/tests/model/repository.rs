@@ -114,6 +114,11 @@ impl Repository {
         all.filter(|(_, one)| one.to == Some(commit) && one.git_ref == git_ref).map(|(at, _)| at).collect()
     }
 
+    pub fn was_pushed_over(&self, git_ref: &str, commit: CommitId) -> bool {
+        let heads = self.moves.iter().filter(|one| one.git_ref == git_ref).filter_map(|one| one.to);
+        heads.skip_while(|head| *head != commit).any(|head| !self.contains(head, commit))
+    }
+
     /// Returns None if several people have taken the ref to this commit.
     pub fn pusher(&self, git_ref: &str, commit: CommitId) -> Option<User> {
         let mut all = self.moves_to(git_ref, commit).into_iter().map(|at| self.moves[at].pusher);

@@ -196,6 +196,7 @@ impl Model {
             .filter(|other| self.repository.has_same_source(*other, commit))
             .all(|other| self.is_good(other, is_filtered));
         let is_tested = commit != CommitId::ROOT
+            && !self.builds.overshadowed.contains(&commit)
             && self.required_moves(commit).all(|key| self.builds.tested.get(&key) == Some(&true));
         for (name, colour) in shown {
             let has_name = |work: &Work| {
@@ -235,17 +236,19 @@ impl Model {
         let is_push = |run: &RunModel| run.start.work.kind == EventKind::Push;
         let mut ended = runs.iter().filter(|(_, run)| run.stage != Stage::Open);
         match colour {
-            Colour::Pending => {}
-            _ if runs.is_empty() => self
+            Colour::Green | Colour::Red if runs.is_empty() => self
                 .report(Fault::ShadowCounts, format!("main has a verdict of {workflow:?}, but no real run")),
-            Colour::Green => {
-                self.seen.insert(GoodCase::GreenBranch);
+            Colour::Green | Colour::Pending => {
+                self.seen.extend((colour == Colour::Green).then_some(GoodCase::GreenBranch));
                 let last = ended.find(|(_, run)| is_push(run) || !run.has_failed());
-                if let Some((id, _)) = last.filter(|(_, run)| run.has_failed() && run.stage != Stage::Expired)
-                {
+                if let Some((id, _)) = last.filter(|(_, run)| {
+                    run.has_failed()
+                        && run.stage != Stage::Expired
+                        && !self.repository.was_pushed_over(MAIN, run.start.commit.unwrap())
+                }) {
                     self.report(
-                        Fault::FalseGreenBranch,
-                        format!("main is green after {}", self.describe(**id)),
+                        Fault::BranchHidesFailure,
+                        format!("main is not red after {}", self.describe(**id)),
                     );
                 }
             }
