@@ -226,6 +226,13 @@ pub(super) fn start_ref_histories(state: &mut ClusterState) {
         let latest = &deliveries[deliveries.len().saturating_sub(MAX_REF_STEPS - 1)..];
         let changed_at = latest.last().map_or(old.now, |(_, one)| one.accepted_at);
         let mut history = RefHistory { changed_at, ..RefHistory::default() };
+        // A push that still waits may never be expanded, and the filters of the next one must then see its changes.
+        let waiting = latest.iter().find(|(id, _)| old.pending_deliveries.contains(id));
+        if RefClass::from_name(&key.1) == RefClass::Branch {
+            history.filtered = waiting
+                .filter(|(_, one)| !one.event.before.is_empty())
+                .map(|(_, one)| one.event.before.as_str().into());
+        }
         for (id, one) in latest {
             let source = match old.keys.contains(&found_key(one.repo, &one.event.git_ref, &one.event.commit))
             {
