@@ -305,3 +305,46 @@ fn nightly_runs_do_not_displace_the_failure_of_a_push() {
     assert!(results.iter().any(|run| run.id == RunId(204)));
     assert_eq!(result(&cluster, "c"), Failed);
 }
+
+#[test]
+fn delivery_that_disabling_drops_ends_the_combined_status() {
+    let mut cluster = cluster_of(Edition::V0_5);
+    cluster.accept(1, push("a", "b"));
+    send(&mut cluster);
+    cluster.done(state_machine::SwitchRepo { repo: REPO, is_enabled: false });
+    assert_eq!(result(&cluster, "b"), Cancelled);
+    assert_eq!(send(&mut cluster), ["b"]);
+}
+
+#[test]
+fn conflict_turns_the_status_of_a_deleted_run_red() {
+    let mut cluster = cluster_of(Edition::V0_5);
+    deliver(&mut cluster, pull_request("a", "main"), ci(1), complete());
+    cluster.finish(job(1, 0), Outcome::Succeeded);
+    cluster.done(DeleteRun { run: RunId(1) });
+    send(&mut cluster);
+    let facts = domain::VerifiedFacts { has_conflict: true.into(), ..domain::VerifiedFacts::none() };
+    let event = Event { verified: Some(Arc::new(facts)).into(), ..pull_request("a", "main") };
+    deliver(
+        &mut cluster,
+        event,
+        vec![NewRun::failed(RunId(2), "label.yml".to_owned(), "conflict".to_owned())],
+        complete(),
+    );
+    let status = cluster.state.queued_status(&(REPO, "a".into(), "troupe / ci (pull_request)".into()));
+    assert_eq!(status.unwrap().result, Failed);
+}
+
+#[test]
+fn replaced_failure_of_a_follower_stays_replaced_when_its_cause_is_deleted() {
+    let mut cluster = cluster_of(Edition::V0_5);
+    for (cause, outcome) in [(1, Outcome::Failed), (3, Outcome::Succeeded)] {
+        deliver(&mut cluster, pull_request("a", "main"), ci(cause), complete());
+        cluster.finish(job(cause, 0), Outcome::Succeeded);
+        let event = Event { kind: EventKind::WorkflowRun, cause: Some(RunId(cause)), ..push("a", "c") };
+        cluster.event(event, ci(cause + 1), None);
+        cluster.finish(job(cause + 1, 0), outcome);
+    }
+    cluster.done(DeleteRun { run: RunId(1) });
+    assert_eq!(cluster.state.commit_status(RunId(4), None).unwrap().result, Succeeded);
+}

@@ -14,6 +14,7 @@ mod holds;
 mod identity_keys;
 mod keys;
 mod language;
+mod lasting_reviews;
 mod machines;
 mod members;
 mod notifications;

@@ -340,3 +340,24 @@ fn feed_names_the_pusher_of_a_listed_move_and_builds_only_new_ones() {
     assert_eq!(send(cluster, 3, push("b", "c")), None);
     assert_eq!(poll(cluster, &[(MAIN, "c")]), []);
 }
+
+#[test]
+fn move_back_to_the_head_is_compared_with_one_that_seems_late() {
+    let mut cluster = cluster_in(Edition::V0_5);
+    let undone = send(&mut cluster, 1, push("a", "b")).unwrap();
+    send(&mut cluster, 3, push("a", "c")).unwrap();
+    expand(&mut cluster, undone, Late);
+    let back = send(&mut cluster, 2, push("b", "a")).unwrap();
+    let newer = cluster.state.possibly_newer_steps(&delivery(&cluster, back)).unwrap();
+    assert!(newer.iter().any(|step| &*step.commit == "c"));
+}
+
+#[test]
+fn filters_see_a_push_that_is_cancelled_after_the_upgrade() {
+    let mut cluster = Cluster::of_fourth_release();
+    let cancelled = send(&mut cluster, 1, push("a", "b")).unwrap();
+    let next = send(&mut cluster, 2, push("b", "c")).unwrap();
+    upgrade(&mut cluster);
+    cluster.done(CancelDelivery { delivery: cancelled, sender: "ada".to_owned() });
+    assert_eq!(cluster.state.filter_base(&delivery(&cluster, next)), Some("a"));
+}

@@ -14,7 +14,7 @@ use state_machine::{
 use storage::caches::CacheAccess;
 
 use crate::expansion::{is_served, specs};
-use crate::model::{Fault, JobResult, Stage, User};
+use crate::model::{Fault, JobResult, Stage, User, Workflow};
 use crate::product;
 use crate::world::{NODES, REPO, World};
 
@@ -245,9 +245,11 @@ impl World {
     fn finish(&mut self, attempt: AttemptId, job: &Job) {
         let Job { fence, node, .. } = *job;
         let run = attempt.job.run;
+        // A filter can hide only a failure that is the sole one, so this workflow fails more often.
+        let is_filtered = self.model.runs[&run].start.work.workflow == Workflow::Filtered;
         let outcome = if job.cancel_requested {
             Outcome::Cancelled
-        } else if self.has_bad_luck(5) {
+        } else if self.has_bad_luck(5) || is_filtered && self.one_in(3) {
             if !job.retry.failed || !self.retried.insert(attempt.job) {
                 self.fail(run, job);
             }

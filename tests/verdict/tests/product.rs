@@ -1,7 +1,7 @@
 //! The product's answers that the model judges.
 
 use cluster_state::{Ancestry, Arrival, COMBINED_STATUS, ClusterState, StatusResult};
-use domain::{AttemptId, Delivery, EventKind, RunId};
+use domain::{AttemptId, Delivery, EventKind, RefVerdict, RunId};
 use futures::FutureExt as _;
 use job_context::run_api::{self, RunAnswer, RunRequest};
 use state_machine::{Command, CommitStatusSent, JobStatusSent, NoticeSent};
@@ -66,7 +66,9 @@ pub fn notices(state: &ClusterState) -> Vec<Notice> {
 }
 
 pub fn badge(state: &ClusterState, workflow: Workflow) -> Colour {
-    match state.ref_verdict(REPO, &workflow.path(), MAIN) {
+    let all = state.ref_verdicts_with_unrecorded(REPO, MAIN);
+    let own = all.iter().filter(|(series, _)| series.path == workflow.path());
+    match RefVerdict::standing(own.map(|(_, verdict)| verdict)) {
         None => Colour::Pending,
         Some(verdict) if verdict.is_red() => Colour::Red,
         Some(_) => Colour::Green,

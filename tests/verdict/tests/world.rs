@@ -38,7 +38,7 @@ pub struct World {
     pub retried: BTreeSet<JobId>,
     /// The runs that have come as far as their deployment.
     pub deploying: BTreeSet<RunId>,
-    /// While this is set, nothing goes wrong.
+    /// While this is set, only the filtered workflow can fail.
     pub is_calm: bool,
     seed: u64,
     random: StdRng,
@@ -111,7 +111,7 @@ impl World {
         }
     }
 
-    /// Lets all open work end well, and checks what must hold at last.
+    /// Lets all open work end, and checks what must hold at last.
     fn calm_down(&mut self) {
         self.note("all calms down");
         self.is_calm = true;

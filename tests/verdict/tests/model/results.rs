@@ -190,11 +190,12 @@ impl Model {
     /// Checks what the forge shows once nothing is left to do.
     pub fn check_final_statuses(&mut self, commit: CommitId, shown: &Statuses) {
         let is_filtered = |work: &Work| work.workflow == Workflow::Filtered;
-        let tested =
-            self.runs.values().filter(|run| is_filtered(&run.start.work)).filter_map(|run| run.start.commit);
-        let is_source_good = tested
-            .filter(|other| self.repository.has_same_source(*other, commit))
-            .all(|other| self.is_good(other, is_filtered));
+        // A run in shadow does not replace the failure of an older source.
+        let is_source_good = self.runs.values().filter(|run| is_filtered(&run.start.work)).all(|run| {
+            let tested = run.start.commit.unwrap();
+            !self.repository.has_same_source(tested, commit)
+                || run.start.purpose == Purpose::Real && self.is_good(tested, is_filtered)
+        });
         let is_tested = commit != CommitId::ROOT
             && !self.builds.overshadowed.contains(&commit)
             && self.required_moves(commit).all(|key| self.builds.tested.get(&key) == Some(&true));
