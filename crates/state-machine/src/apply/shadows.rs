@@ -32,6 +32,12 @@ impl ApplyCommand for SetShadow {
             Some(shadow) => context.state.shadow_repos.insert(self.repo, shadow),
             None => context.state.shadow_repos.remove(&self.repo),
         };
+        // Once the shadow ends, the deliveries that still wait count for their commits.
+        for (id, ()) in context.state.pending_deliveries.clone().iter() {
+            if context.state.deliveries.get(id).is_some_and(|one| one.repo == self.repo) {
+                context.queue_status_of_delivery(*id);
+            }
+        }
         Ok(Reply::Done)
     }
 }
