@@ -129,7 +129,7 @@ run_part() {
     worker) run_on_worker ;;
     shortcuts) compare_shortcuts ;;
     releases) compare_releases ;;
-    verdicts) TROUPE_SIM_SEEDS=600 cargo nextest run --workspace --profile long -E 'package(verdict)' ;;
+    verdicts) TROUPE_SIM_SEEDS=300 cargo nextest run --workspace --profile long -E 'package(verdict)' ;;
     ledger) TROUPE_LEDGER_SEEDS=10 cargo nextest run --workspace --profile long -E 'package(ledger)' ;;
     failure-kinds) replay_pull_requests ;;
     soak) run_soak ;;

@@ -65,6 +65,8 @@ impl Model {
         }
         match moves.into_iter().find(|at| Some(at) >= self.builds.reached.get(git_ref)) {
             Some(at) => _ = self.builds.reached.insert(git_ref.to_owned(), at),
+            // Git cannot tell how a ref that is gone has moved.
+            None if self.repository.head(git_ref).is_none() => {}
             None => self.report(Fault::BuiltOutOfOrder, what),
         }
     }

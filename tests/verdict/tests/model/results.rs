@@ -132,7 +132,11 @@ impl Model {
                 other => self.report(Fault::LateRed, format!("{} shows {other:?}", self.describe(id))),
             }
         }
+        // Release 0.4 has not recorded which other events a commit needs.
+        let is_from_old_release =
+            self.required_moves(commit).any(|key| self.builds.tested.get(&key) == Some(&false));
         if is_green(ONE_STATUS)
+            && !is_from_old_release
             && self.required_moves(commit).any(|key| key.1 != MAIN && !self.builds.tested.contains_key(&key))
         {
             self.report(Fault::GreenWithoutEvent, format!("{commit:?}"));
@@ -256,7 +260,11 @@ impl Model {
             Colour::Red => {
                 let (id, newest) = runs[0];
                 let are_others_good = runs.iter().all(|(_, run)| is_push(run) || !run.is_spoiled);
-                if is_push(newest) && newest.has_passed_every_job() && are_others_good {
+                if is_push(newest)
+                    && newest.has_passed_every_job()
+                    && are_others_good
+                    && self.is_good(newest.start.commit.unwrap(), |work| *work == newest.start.work)
+                {
                     self.report(Fault::StuckRedBranch, format!("main is red after {}", self.describe(*id)));
                 }
             }
