@@ -203,8 +203,12 @@ capabilities! {
         RefVerdicts,
         /// Runs record whether their repository is private, so that its jobs need permissions to read.
         ReadPermissions,
+        /// The rules of a removed repository's environments still hold back the jobs of its open runs.
+        RulesOutlastRepos,
         /// Jobs learn the versions of their secrets, and take nothing that was built with others.
         SecretVersions,
+        /// A shell keeps its user from approving, also after its job was retried.
+        ShellsOutlastRetries,
         /// Statements can be deleted.
         StatementDeletion,
         /// Every new default depends on the edition. Earlier releases gave some to all repositories.

@@ -38,7 +38,7 @@ pub struct World {
     pub retried: BTreeSet<JobId>,
     /// The runs that have come as far as their deployment.
     pub deploying: BTreeSet<RunId>,
-    /// While this is set, nothing goes wrong.
+    /// While this is set, only the filtered workflow can fail.
     pub is_calm: bool,
     seed: u64,
     random: StdRng,
@@ -111,15 +111,18 @@ impl World {
         }
     }
 
-    /// Lets all open work end well, and checks what must hold at last.
+    /// Lets all open work end, and checks what must hold at last.
     fn calm_down(&mut self) {
         self.note("all calms down");
         self.is_calm = true;
         if self.model.settings.is_off {
             self.enable_repo();
         }
-        self.poll();
-        while self.expand_next() || self.advance_job() {}
+        // A list cannot correct a move that still waits for its expansion, but the next list can.
+        for _ in 0..2 {
+            self.poll();
+            while self.expand_next() || self.advance_job() {}
+        }
         self.model.changed.extend(self.statuses.keys());
         self.empty_outbox();
         self.model.check_heads();

@@ -132,7 +132,11 @@ impl Model {
                 other => self.report(Fault::LateRed, format!("{} shows {other:?}", self.describe(id))),
             }
         }
+        // Release 0.4 has not recorded which other events a commit needs.
+        let is_from_old_release =
+            self.required_moves(commit).any(|key| self.builds.tested.get(&key) == Some(&false));
         if is_green(ONE_STATUS)
+            && !is_from_old_release
             && self.required_moves(commit).any(|key| key.1 != MAIN && !self.builds.tested.contains_key(&key))
         {
             self.report(Fault::GreenWithoutEvent, format!("{commit:?}"));
@@ -190,12 +194,14 @@ impl Model {
     /// Checks what the forge shows once nothing is left to do.
     pub fn check_final_statuses(&mut self, commit: CommitId, shown: &Statuses) {
         let is_filtered = |work: &Work| work.workflow == Workflow::Filtered;
-        let tested =
-            self.runs.values().filter(|run| is_filtered(&run.start.work)).filter_map(|run| run.start.commit);
-        let is_source_good = tested
-            .filter(|other| self.repository.has_same_source(*other, commit))
-            .all(|other| self.is_good(other, is_filtered));
+        // A run in shadow does not replace the failure of an older source.
+        let is_source_good = self.runs.values().filter(|run| is_filtered(&run.start.work)).all(|run| {
+            let tested = run.start.commit.unwrap();
+            !self.repository.has_same_source(tested, commit)
+                || run.start.purpose == Purpose::Real && self.is_good(tested, is_filtered)
+        });
         let is_tested = commit != CommitId::ROOT
+            && !self.builds.overshadowed.contains(&commit)
             && self.required_moves(commit).all(|key| self.builds.tested.get(&key) == Some(&true));
         for (name, colour) in shown {
             let has_name = |work: &Work| {
@@ -235,24 +241,30 @@ impl Model {
         let is_push = |run: &RunModel| run.start.work.kind == EventKind::Push;
         let mut ended = runs.iter().filter(|(_, run)| run.stage != Stage::Open);
         match colour {
-            Colour::Pending => {}
-            _ if runs.is_empty() => self
+            Colour::Green | Colour::Red if runs.is_empty() => self
                 .report(Fault::ShadowCounts, format!("main has a verdict of {workflow:?}, but no real run")),
-            Colour::Green => {
-                self.seen.insert(GoodCase::GreenBranch);
+            Colour::Green | Colour::Pending => {
+                self.seen.extend((colour == Colour::Green).then_some(GoodCase::GreenBranch));
                 let last = ended.find(|(_, run)| is_push(run) || !run.has_failed());
-                if let Some((id, _)) = last.filter(|(_, run)| run.has_failed() && run.stage != Stage::Expired)
-                {
+                if let Some((id, _)) = last.filter(|(_, run)| {
+                    run.has_failed()
+                        && run.stage != Stage::Expired
+                        && !self.repository.was_pushed_over(MAIN, run.start.commit.unwrap())
+                }) {
                     self.report(
-                        Fault::FalseGreenBranch,
-                        format!("main is green after {}", self.describe(**id)),
+                        Fault::BranchHidesFailure,
+                        format!("main is not red after {}", self.describe(**id)),
                     );
                 }
             }
             Colour::Red => {
                 let (id, newest) = runs[0];
                 let are_others_good = runs.iter().all(|(_, run)| is_push(run) || !run.is_spoiled);
-                if is_push(newest) && newest.has_passed_every_job() && are_others_good {
+                if is_push(newest)
+                    && newest.has_passed_every_job()
+                    && are_others_good
+                    && self.is_good(newest.start.commit.unwrap(), |work| *work == newest.start.work)
+                {
                     self.report(Fault::StuckRedBranch, format!("main is red after {}", self.describe(*id)));
                 }
             }
