@@ -8,6 +8,7 @@ mod measure;
 mod past;
 mod projects;
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::BufWriter;
 use std::path::{Path, PathBuf};
@@ -148,12 +149,13 @@ fn copy_blobs(state: &ClusterState, from: &Blobs, cluster: &Cluster) -> Result<(
     let stores = Vec::from_iter(cluster.nodes.iter().map(|node| Blobs::new(node.data().join("blobs"))));
     let with_sums = |path: PathBuf| [path.with_extension("sums"), path];
     let create_parent = |path: &Path| fs::create_dir_all(path.parent().unwrap_or(path));
-    for blob in state.used_blobs() {
+    // Jobs with equal logs share a blob.
+    for digest in BTreeSet::from_iter(state.used_blobs().map(|blob| blob.digest)) {
         for (part, source) in
-            with_sums(from.path(&blob.digest)).iter().enumerate().filter(|(_, path)| path.exists())
+            with_sums(from.path(&digest)).iter().enumerate().filter(|(_, path)| path.exists())
         {
             let targets =
-                Vec::from_iter(stores.iter().map(|store| with_sums(store.path(&blob.digest))[part].clone()));
+                Vec::from_iter(stores.iter().map(|store| with_sums(store.path(&digest))[part].clone()));
             targets.iter().try_for_each(|target| create_parent(target))?;
             fs::copy(source, &targets[0]).with_context(|| format!("cannot copy {}", source.display()))?;
             targets[1..].iter().try_for_each(|target| fs::hard_link(&targets[0], target))?;
