@@ -1,5 +1,6 @@
 //! What runs may touch, from the signed webhook to the job's output (docs/operations/security.md).
 
+use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
 
@@ -106,10 +107,13 @@ async fn outside_events_check_out_forks_only_when_allowed_and_report_to_the_pull
     team.in_git(&["branch", "topic", &own]);
     team.run("pull_request", &team.pull_request(8, "team/demo")).await.is("outside_event", "succeeded");
 
-    let ended =
-        |told: &[fixtures::Told]| Vec::from_iter(told.iter().filter(|one| one.state != "pending").cloned());
+    // A failure may be sent twice: at once, and when its run ends.
+    let ended = |told: &[fixtures::Told]| {
+        let ended = told.iter().filter(|one| one.state != "pending");
+        BTreeSet::from_iter(ended.map(|one| (one.commit.clone(), one.context.clone(), one.state.clone())))
+    };
     let told = ended(&forge.wait(Duration::from_secs(60), |told, _| ended(told).len() >= 4).unwrap());
-    let mut told = Vec::from_iter(told.iter().map(|one| (one.commit.as_str(), one.state.as_str())));
+    let mut told = Vec::from_iter(told.iter().map(|(commit, _, state)| (commit.as_str(), state.as_str())));
     let main = team.in_git(&["rev-parse", "main"]);
     let mut wanted = [(&*main, "success"), (&of_fork, "failure"), (&of_fork, "failure"), (&own, "success")];
     told.sort_unstable();

@@ -50,12 +50,6 @@ impl ClusterState {
             .filter_map(|(_, history)| history.head().map(|commit| &**commit))
     }
 
-    /// Cost: O(branches and pull requests of the repository).
-    #[must_use]
-    pub fn is_live_head(&self, repo: RepoId, commit: &str) -> bool {
-        self.live_heads(repo).any(|head| head == commit)
-    }
-
     /// Returns the last heads of a ref, newest first.
     pub fn commits_of_ref<'a>(
         &'a self,

@@ -182,9 +182,9 @@ fn ref_that_returns_is_built_only_at_another_commit() {
     for edition in [Edition::V0_4, Edition::V0_5] {
         let cluster = &mut cluster_in(edition);
         poll(cluster, &[]);
-        assert!(!cluster.state.is_live_head(REPO, "a"));
+        assert_eq!(cluster.state.head_of(REPO, MAIN), None);
         assert_eq!(poll(cluster, &[(MAIN, "a")]), []);
-        assert!(cluster.state.is_live_head(REPO, "a"));
+        assert_eq!(cluster.state.head_of(REPO, MAIN), Some("a"));
         assert_eq!(send(cluster, 1, creation(MAIN, "a")).is_some(), edition == Edition::V0_4);
         poll(cluster, &[]);
         assert_eq!(poll(cluster, &[(MAIN, "b")]).len(), 1);
