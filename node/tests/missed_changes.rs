@@ -1,5 +1,6 @@
 //! Changes that no webhook brings are found by comparing refs, and are built once.
 
+use cluster_state::VerdictGap;
 use fixtures::mock_forge::PullRequest;
 use fixtures::{GitServer, git, wait};
 use serde_json::{Value, json};
@@ -122,5 +123,41 @@ jobs:
         (&json!(["read_api", "read_repository"]), &json!(20))
     );
     assert_ne!(world.forge.wait_for_revoked_tokens(1).unwrap(), std::slice::from_ref(&world.token));
+    world.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_base_without_a_webhook_is_found_once() {
+    let workflow = "on: { pull_request: { branches: [main] } }
+jobs: { test: { runs-on: linux, steps: [run: exit 1] } }";
+    let world = OnGitHub::connect(workflow).await;
+    world.enable().await;
+    let commit = world.git.commit("change", "").unwrap();
+    git(&world.git.repo(), &["update-ref", "refs/heads/stack", &format!("{commit}^")]).unwrap();
+    git(&world.git.repo(), &["update-ref", "refs/pull/7/head", &commit]).unwrap();
+    let request = PullRequest {
+        number: 7,
+        author: "bob".to_owned(),
+        branch: "topic".to_owned(),
+        commit: commit.clone(),
+        fork_owner: None,
+    };
+    // The forge lists main as the base, but its only webhook names another branch.
+    let mut opened = world.forge.put_pull_request(world.id, &request).unwrap();
+    opened["action"] = "opened".into();
+    opened["pull_request"]["base"]["ref"] = "stack".into();
+    world.forge.send_webhook(world.id, "pull_request", opened, "bob").unwrap();
+    assert_eq!(world.count_runs().await, 0);
+
+    world.restart_watcher().await;
+    let repo = *world.node.store().state().repos.first().unwrap().0;
+    world
+        .node
+        .until_state("the new base is found", |state| {
+            state.verdict(repo, &commit).gaps == [VerdictGap::NewBase]
+        })
+        .await;
+    let state = world.node.store().state();
+    assert!(state.expansion_with_old_base(repo, "refs/pull/7/head", &commit, "refs/heads/main").is_none());
     world.node.stop().await;
 }

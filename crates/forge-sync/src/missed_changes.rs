@@ -1,15 +1,16 @@
 //! Finds what has changed in an enabled repository without a webhook: in Gitea's feed, and by comparing the forge's
 //! branches and pull requests.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use clock::now;
 use cluster_state::{ClusterState, RefMove};
-use domain::{Capability, EventKind, NewDefault, ONLY_TRIGGERS, RefClass, RepoId, Timestamp};
+use domain::{Capability, EventKind, LogIndex, NewDefault, ONLY_TRIGGERS, RefClass, RepoId, Timestamp};
 use forge::{Deliveries, Forge, Person};
 use forge_api::{ForgeApi, ForgeRepo, OpenPullRequest};
 use serde_json::json;
+use sha2::{Digest, Sha256};
 use state_machine::{SetProtectedBranches, UpdateLinkedRepo};
 use tokio::time::Instant;
 
@@ -29,6 +30,8 @@ const STALE_LIST_PATIENCE: Duration = Duration::from_secs(600);
 pub(crate) struct MissedChanges {
     /// The moves whose webhooks may still come, each with the time when it was first seen.
     waiting: Vec<(RefMove, Instant)>,
+    /// When each changed base was first seen, by its pull request's ref and the entry that recorded the old base.
+    new_bases: HashMap<(String, LogIndex), Instant>,
 }
 
 #[derive(Default)]
@@ -98,7 +101,57 @@ impl MissedChanges {
                 Err(error) => return Err(error),
             }
         }
-        server.connector.record_moves(id, &gone).await.and(failure).map(|()| findings)
+        server.connector.record_moves(id, &gone).await?;
+        self.find_new_bases(&finder, &pull_requests, patience).await?;
+        findings.has_recent_change |= !self.new_bases.is_empty();
+        failure.map(|()| findings)
+    }
+
+    /// Delivers `edited` for each pull request whose base has changed without a webhook.
+    async fn find_new_bases(
+        &mut self,
+        finder: &Finder<'_>,
+        requests: &[OpenPullRequest],
+        patience: Duration,
+    ) -> Result<(), Error> {
+        let connector = &finder.server.connector;
+        let earlier = std::mem::take(&mut self.new_bases);
+        let state = connector.state();
+        if !state.repos.get(&finder.id).is_some_and(|repo| *repo.checks.has_combined_status) {
+            return Ok(());
+        }
+        for request in requests {
+            let Some(name) = request.description["base"]["ref"].as_str() else { continue };
+            let base = format!("refs/heads/{name}");
+            let Some(old) =
+                state.expansion_with_old_base(finder.id, &request.git_ref, &request.commit, &base)
+            else {
+                continue;
+            };
+            let key = (request.git_ref.clone(), old.ended_by);
+            let since = earlier.get(&key).copied();
+            if since.is_none_or(|since| since.elapsed() < patience) {
+                self.new_bases.insert(key, since.unwrap_or_else(Instant::now));
+                continue;
+            }
+            let activity = json!({
+                "action": "edited",
+                "changes": { "base": { "ref": { "from": old.base_ref.strip_prefix("refs/heads/") } } },
+            });
+            let mut event = finder.webhook(request, &Person::default(), activity)?;
+            // Two leaders must agree on the digest, but the next change to the same base needs another one.
+            for one in event.all.iter_mut().chain(&mut event.implied) {
+                one.digest = Sha256::new()
+                    .chain_update(one.digest)
+                    .chain_update(old.ended_by.to_string())
+                    .finalize()
+                    .into();
+            }
+            for command in connector.admit(finder.id, event).await?.commands() {
+                connector.commit(command).await?;
+            }
+        }
+        Ok(())
     }
 }
 
@@ -190,12 +243,11 @@ impl Finder<'_> {
         change: &RefMove,
         request: &OpenPullRequest,
     ) -> Result<Option<Deliveries>, Error> {
-        let (state, repo, mut description) =
-            (self.server.connector.state(), self.repo, request.description.clone());
+        let state = self.server.connector.state();
+        let description = &request.description;
         let text = |value: &serde_json::Value| value.as_str().unwrap_or_default().to_owned();
-        let is_own = description["head"]["repo"]["id"] == repo.id;
-        let [branch, base] =
-            ["head", "base"].map(|side| format!("refs/heads/{}", text(&description[side]["ref"])));
+        let is_own = description["head"]["repo"]["id"] == self.repo.id;
+        let branch = format!("refs/heads/{}", text(&description["head"]["ref"]));
         let push = find_branch_push(&state, self.id, &branch, &request.commit).filter(|_| is_own);
         let sender = match (&change.from, push) {
             (None, _) => {
@@ -209,16 +261,31 @@ impl Finder<'_> {
                 None => Person::default(),
             },
         };
+        let activity = json!({
+            "action": if change.from.is_some() { "synchronize" } else { "opened" },
+            "before": change.from.as_deref(),
+            "after": request.commit,
+        });
+        self.webhook(request, &sender, activity).map(Some)
+    }
+
+    /// `activity` has the fields of the payload that say what has happened.
+    fn webhook(
+        &self,
+        request: &OpenPullRequest,
+        sender: &Person,
+        activity: serde_json::Value,
+    ) -> Result<Deliveries, Error> {
+        let repo = self.repo;
+        let mut description = request.description.clone();
+        let base = format!("refs/heads/{}", description["base"]["ref"].as_str().unwrap_or_default());
         if let Some(fields) = description["base"].as_object_mut() {
             fields.entry("sha").or_insert_with(|| json!(self.listed.get(&base)));
         }
         let (owner, name) = repo.full_name.rsplit_once('/').unwrap_or_default();
-        let payload = json!({
+        let mut payload = json!({
             "found": true,
-            "action": if change.from.is_some() { "synchronize" } else { "opened" },
             "number": description["number"],
-            "before": change.from.as_deref(),
-            "after": request.commit,
             "pull_request": description,
             "repository": {
                 "id": repo.id,
@@ -231,6 +298,9 @@ impl Finder<'_> {
             },
             "sender": { "login": sender.login, "name": sender.name },
         });
+        if let (Some(fields), serde_json::Value::Object(more)) = (payload.as_object_mut(), activity) {
+            fields.extend(more);
+        }
         let webhook =
             forge::recover(Forge::GitHub, &found_id(), "pull_request", payload.to_string().as_bytes());
         let mut event = webhook
@@ -239,7 +309,7 @@ impl Finder<'_> {
         for one in event.all.iter_mut().filter(|one| one.event.kind == EventKind::PullRequest) {
             one.event.git_ref.clone_from(&request.git_ref);
         }
-        Ok(Some(event))
+        Ok(event)
     }
 }
 

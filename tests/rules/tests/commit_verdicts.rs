@@ -252,6 +252,85 @@ fn reopening_ends_the_wait_for_earlier_bases() {
     assert_eq!(result(&cluster, "a"), Skipped);
 }
 
+fn opened(number: u64, base: &str) -> Event {
+    Event {
+        git_ref: format!("refs/pull/{number}/head"),
+        ref_move: Some(Arc::new(MoveFacts::default())).into(),
+        ..pull_request("a", base)
+    }
+}
+
+/// Moves a ref as a list does. Returns the commits whose combined status that sends.
+fn list_ref(cluster: &mut Cluster, git_ref: &str, to: Option<&str>) -> Vec<String> {
+    send(cluster);
+    let from = cluster.state.head_of(REPO, git_ref).map(Arc::from);
+    let moves = vec![cluster_state::RefMove { git_ref: git_ref.into(), from, to: to.map(Arc::from) }];
+    cluster.done(state_machine::MoveRefs { repo: REPO, moves, deliveries: Vec::new() });
+    send(cluster)
+}
+
+#[test]
+fn pull_request_is_pending_once_its_base_is_gone() {
+    let mut cluster = cluster_of(Edition::V0_5);
+    list_ref(&mut cluster, "refs/heads/stack", Some("s"));
+    deliver(&mut cluster, opened(1, "stack"), Vec::new(), complete());
+    for (head, shown) in [(None, Unfinished), (Some("s"), Skipped), (None, Unfinished)] {
+        assert_eq!(list_ref(&mut cluster, "refs/heads/stack", head), ["a"]);
+        assert_eq!(result(&cluster, "a"), shown);
+    }
+    assert_eq!(cluster.state.verdict(REPO, "a").gaps, [VerdictGap::NewBase]);
+    deliver(&mut cluster, pull_request("a", "main"), Vec::new(), complete());
+    assert_eq!(result(&cluster, "a"), Skipped);
+}
+
+#[test]
+fn failure_of_a_closed_pull_request_counts_until_another_runs_its_job() {
+    let other_job = vec![NewRun { path: PATH.to_owned(), ..run(2, vec![NewJob::named("lint")]) }];
+    let other_workflow = vec![NewRun { path: "other.yml".to_owned(), ..run(2, vec![NewJob::named("test")]) }];
+    for (runs, shown) in [(ci(2), Succeeded), (other_job, Failed), (other_workflow, Failed)] {
+        let mut cluster = cluster_of(Edition::V0_5);
+        deliver(&mut cluster, opened(1, "wrong"), ci(1), complete());
+        cluster.finish(job(1, 0), Outcome::Failed);
+        deliver(
+            &mut cluster,
+            pull_request("a", "other"),
+            Vec::new(),
+            ExpansionSummary::new(Coverage::Partial),
+        );
+        deliver(&mut cluster, opened(2, "main"), runs, complete());
+        cluster.finish(job(2, 0), Outcome::Succeeded);
+        assert_eq!(result(&cluster, "a"), Failed);
+        for git_ref in ["refs/pull/1/head", "refs/pull/2/head"] {
+            assert_eq!(list_ref(&mut cluster, git_ref, None), ["a"]);
+            assert_eq!(result(&cluster, "a"), shown);
+        }
+        assert_eq!(list_ref(&mut cluster, "refs/pull/1/head", Some("a")), ["a"]);
+        assert_eq!(result(&cluster, "a"), Failed);
+    }
+}
+
+#[test]
+fn declined_tags_do_not_count_beside_another_push() {
+    for (is_approved, shown) in [(false, Succeeded), (true, Cancelled)] {
+        let mut cluster = cluster_of(Edition::V0_5);
+        for id in [1, 2] {
+            let mut tag = Event { git_ref: format!("refs/tags/v{id}"), ..push("", "a") };
+            tag.mark_as_among_many_tags();
+            deliver(&mut cluster, tag, ci(id), complete());
+            if is_approved {
+                cluster.done(state_machine::ApproveRun { run: RunId(id), sender: "ada".to_owned() });
+            }
+            cluster.done(state_machine::CancelRun { run: RunId(id), force: false });
+        }
+        assert_eq!(result(&cluster, "a"), Cancelled);
+        deliver(&mut cluster, push("", "a"), ci(3), complete());
+        cluster.finish(job(3, 0), Outcome::Succeeded);
+        assert_eq!(result(&cluster, "a"), shown);
+        cluster.done(ForgetRuns { runs: vec![RunId(1), RunId(2)] });
+        assert_eq!(result(&cluster, "a"), shown);
+    }
+}
+
 #[test]
 fn each_target_event_counts_before_it_is_expanded() {
     let mut cluster = cluster_of(Edition::V0_5);

@@ -96,6 +96,7 @@ impl World {
         } else if self.state.unapproved.contains(&run) || self.has_bad_luck(4) {
             if self.apply(Some(by), ApproveRun { run, sender }) {
                 self.let_tag_start(run);
+                self.model.run_mut(run).is_held_tag = false;
             }
         } else if !self.apply(Some(by), ReviewJob { job: id, approve, sender }) {
             // Perhaps nobody may approve it.

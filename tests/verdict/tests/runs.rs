@@ -12,11 +12,13 @@ use crate::{product, segments};
 
 impl World {
     pub fn add_run(&mut self, id: RunId, run: RunModel) {
-        let number = self.state.runs.get(&id).unwrap().number;
+        let record = self.state.runs.get(&id).unwrap();
+        let number = record.number;
+        let is_held_tag = record.event.is_among_many_tags() && record.rerun_of.is_none();
         if run.start.purpose == Purpose::Shadow && product::counts_for_ref(&self.state, id) {
             self.model.report(Fault::ShadowCounts, format!("#{number} counts for its ref"));
         }
-        self.model.add_run(id, RunModel { number, ..run });
+        self.model.add_run(id, RunModel { number, is_held_tag, ..run });
         self.catch_up();
     }
 

@@ -53,7 +53,7 @@ pub enum VerdictGap {
     Expanding,
     /// The commit has workflows for an event that has not arrived.
     Awaited(EventKind),
-    /// The pull request was tested against another base than it has now.
+    /// The pull request was tested against another base than it has now, or its base is gone.
     NewBase,
     NotBuilt,
     Cancelled,
@@ -122,11 +122,15 @@ impl ClusterState {
     /// `commit` is a full id. Cost: O(jobs of the commit's runs + pending deliveries).
     #[must_use]
     pub fn verdict(&self, repo: RepoId, commit: &str) -> CommitVerdict {
-        let expansions =
-            self.commit_record(repo, commit).map_or(&[][..], |record| record.expansions.as_slice());
+        let expansions = self.expansions_of_commit(repo, commit);
         let mut results = self.results_of_commit(repo, commit);
         results.retain(|run| !is_mended_expansion(run, expansions));
-        let mut works = Vec::from_iter(works_of(&results).iter().map(|work| self.work_result(work)));
+        let mut counted = works_of(&results);
+        counted.retain(|work| {
+            !is_declined_tag(work, expansions, &results)
+                && !self.is_replaced_work(repo, work, expansions, &results)
+        });
+        let mut works = Vec::from_iter(counted.iter().map(|work| self.work_result(work)));
         for expansion in expansions {
             for workflow in &expansion.summary.skipped {
                 let is_same = |work: &WorkResult| {
@@ -142,7 +146,11 @@ impl ClusterState {
         works.sort_by_key(|work| Arc::clone(&work.path));
 
         let mut gaps = Vec::from_iter(self.is_being_expanded(repo, commit).then_some(VerdictGap::Expanding));
-        for gap in find_gaps(expansions, &results) {
+        let current = Vec::from_iter(
+            expansions.iter().filter(|one| !self.is_replaced_expansion(repo, one, expansions)),
+        );
+        let lost_base = self.has_lost_base(repo, commit).then_some(VerdictGap::NewBase);
+        for gap in find_gaps(&current, &results).into_iter().chain(lost_base) {
             if !gaps.contains(&gap) {
                 gaps.push(gap);
             }
@@ -176,7 +184,7 @@ impl ClusterState {
             || self.is_being_expanded(repo, commit)
     }
 
-    fn is_being_expanded(&self, repo: RepoId, commit: &str) -> bool {
+    pub(super) fn is_being_expanded(&self, repo: RepoId, commit: &str) -> bool {
         self.unexpanded_deliveries_of(repo)
             .any(|one| names_commit(one, commit) && self.is_check_of_commit(one))
     }
@@ -249,7 +257,20 @@ fn is_mended_expansion(run: &RunResult, expansions: &[CommitExpansion]) -> bool 
     *run.path == *ALL_WORKFLOWS && expansions.iter().any(mends)
 }
 
-fn find_gaps(expansions: &[CommitExpansion], results: &[Arc<RunResult>]) -> Vec<VerdictGap> {
+/// Returns whether nobody has wanted the runs of a tag, and another push checks the commit.
+fn is_declined_tag(work: &Work<'_>, expansions: &[CommitExpansion], results: &[Arc<RunResult>]) -> bool {
+    let is_branch_push = |one: &CommitExpansion| {
+        one.event == EventKind::Push && one.completed_by.is_some() && one.git_ref.starts_with("refs/heads/")
+    };
+    let is_of_other_push = |run: &Arc<RunResult>| {
+        run.event == EventKind::Push
+            && !results.iter().any(|one| one.is_declined && one.git_ref == run.git_ref)
+    };
+    work.runs.iter().all(|run| run.is_declined)
+        && (expansions.iter().any(is_branch_push) || results.iter().any(is_of_other_push))
+}
+
+fn find_gaps(expansions: &[&CommitExpansion], results: &[Arc<RunResult>]) -> Vec<VerdictGap> {
     let is_complete =
         |event: EventKind| expansions.iter().any(|one| one.event == event && one.completed_by.is_some());
     // A push that release 0.4 has expanded has left only its runs.

@@ -2,6 +2,7 @@
 
 mod combined;
 pub(crate) mod names;
+mod pull_requests;
 mod records;
 mod run_results;
 mod statuses;

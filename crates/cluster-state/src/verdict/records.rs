@@ -27,6 +27,10 @@ impl ClusterState {
         self.commits.get(&(repo, Arc::from(commit))).map(|record| &**record)
     }
 
+    pub(super) fn expansions_of_commit(&self, repo: RepoId, commit: &str) -> &[CommitExpansion] {
+        self.commit_record(repo, commit).map_or(&[][..], |record| record.expansions.as_slice())
+    }
+
     fn commit_records(&self, repo: RepoId) -> impl Iterator<Item = (&Arc<str>, &CommitRecord)> {
         owned_records(&self.commits, repo).map(|((_, commit), record)| (commit, &**record))
     }

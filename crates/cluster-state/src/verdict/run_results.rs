@@ -91,6 +91,10 @@ impl ClusterState {
             has_error: run.error.is_some(),
             outcome: run.outcome,
             is_failing: self.failing_runs.contains(&id),
+            is_declined: run.event.is_among_many_tags()
+                && run.outcome == Some(Outcome::Cancelled)
+                && run.rerun_of.is_none()
+                && !self.approved.contains(&id),
             segment: None,
             jobs: self.job_results(repo, id, run),
         })

@@ -102,6 +102,8 @@ pub struct RunResult {
     pub outcome: Option<Outcome>,
     /// Whether the run is open and already shows its failures.
     pub is_failing: bool,
+    /// Whether the run is for one of many tags, and was cancelled before anybody approved it.
+    pub is_declined: bool,
     /// The segment of old runs that the run has moved to.
     pub segment: Option<LogIndex>,
     /// By the jobs' indices.

@@ -189,6 +189,12 @@ impl RefHistory {
         self.newest().filter(|step| step.presence != RefPresence::Gone).map(|step| &step.commit)
     }
 
+    /// Returns whether the ref was deleted, or its pull request was closed.
+    #[must_use]
+    pub fn is_gone(&self) -> bool {
+        self.newest().is_some_and(|step| step.presence == RefPresence::Gone)
+    }
+
     /// Returns the last moves to a commit, newest first.
     pub fn steps_to(&self, commit: &str) -> impl Iterator<Item = &RefStep> {
         self.steps.iter().rev().filter(move |step| *step.commit == *commit)

@@ -6,7 +6,7 @@ use cluster_state::COMBINED_STATUS;
 use domain::limits::MAX_UNSENT_STATUSES;
 use domain::{
     ABBREVIATED_COMMIT_DIGITS, Capability, CommitNotice, ContactKind, Delivery, DeliveryId, Event, EventKind,
-    ExpansionSummary, Fence, Outcome, PathStatus, Reply, RepoId, RunId, StatusKey,
+    ExpansionSummary, Fence, Outcome, PathStatus, RefHistory, Reply, RepoId, RunId, StatusKey,
 };
 use serde::{Deserialize, Serialize};
 
@@ -110,6 +110,15 @@ impl ApplyContext<'_> {
         commits.push(commit.into());
         for commit in commits {
             self.queue_combined_status(repo, commit);
+        }
+    }
+
+    /// Queues the combined statuses that depend on a ref, whose history was `old`.
+    pub(super) fn queue_statuses_of_ref(&mut self, repo: RepoId, git_ref: &str, old: &RefHistory) {
+        if self.has_combined_status(repo) && !self.state.shadow_repos.contains(&repo) {
+            for commit in self.state.commits_affected_by_ref(repo, git_ref, old) {
+                self.queue_combined_status(repo, commit);
+            }
         }
     }
 

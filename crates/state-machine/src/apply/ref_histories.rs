@@ -18,13 +18,15 @@ const TAG_BURST_MILLIS: u64 = 10_000;
 impl ApplyContext<'_> {
     /// Changes a ref's history, which begins empty.
     pub(super) fn update_ref(&mut self, repo: RepoId, git_ref: &str, change: impl FnOnce(&mut RefHistory)) {
-        let mut history = self.state.ref_history(repo, git_ref).cloned().unwrap_or_default();
-        let head = history.head().cloned();
+        let key = (repo, Arc::<str>::from(git_ref));
+        let old = self.state.ref_histories.get(&key).cloned().unwrap_or_default();
+        let mut history = RefHistory::clone(&old);
         change(&mut history);
-        if history.head() != head.as_ref() {
+        if history.head() != old.head() {
             history.changed_at = self.state.now;
         }
-        self.state.ref_histories.insert((repo, git_ref.into()), Arc::new(history));
+        self.state.ref_histories.insert(key, Arc::new(history));
+        self.queue_statuses_of_ref(repo, git_ref, &old);
     }
 
     /// Adds the move of a new delivery to its ref.

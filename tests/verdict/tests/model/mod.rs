@@ -209,6 +209,8 @@ pub struct RunModel {
     /// The run that this one is an attempt of, or its own id. Ids grow with time.
     pub first: RunId,
     pub is_rebuild: bool,
+    /// The run is for one of many tags, and nobody has approved it.
+    pub is_held_tag: bool,
     /// Who has asked for the rerun or the rebuild, or has had a shell.
     pub involved: BTreeSet<User>,
     pub results: BTreeMap<String, JobResult>,
@@ -228,6 +230,7 @@ impl RunModel {
             number: 0,
             first,
             is_rebuild: false,
+            is_held_tag: false,
             involved: BTreeSet::new(),
             results: BTreeMap::new(),
             is_spoiled: is_broken,

@@ -109,12 +109,13 @@ impl Model {
     pub fn check_statuses(&mut self, commit: CommitId, shown: &Statuses) {
         let is_green = |name: &str| shown.get(name) == Some(&Colour::Green);
         for Obstacle { run, job } in self.obstacles(commit) {
-            let RunModel { start, stage, .. } = &self.runs[&run];
+            let RunModel { start, stage, is_held_tag, .. } = &self.runs[&run];
+            let is_declined = *is_held_tag && *stage != Stage::Open && job.is_some();
+            let decides_merge = start.work.decides_merge() && !is_declined;
             let fault =
                 if *stage == Stage::Removed { Fault::FalseGreenAfterRemoval } else { Fault::FalseGreen };
             let mut names = vec![(start.work.status_name(None), fault), (start.work.status_name(job), fault)];
-            names
-                .extend(start.work.decides_merge().then(|| (ONE_STATUS.to_owned(), Fault::FalseGreenCommit)));
+            names.extend(decides_merge.then(|| (ONE_STATUS.to_owned(), Fault::FalseGreenCommit)));
             for (name, fault) in names.into_iter().filter(|(name, _)| is_green(name)) {
                 self.report(
                     fault,
