@@ -69,6 +69,28 @@ async fn failure_outlives_its_run_and_a_skipped_push() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn corrected_workflow_runs_once_in_spite_of_its_filter() {
+    let project = Project::start("on: [push").await;
+    let invalid = project.push("source", "").await;
+    assert_eq!(invalid["outcome"], "failed");
+    let mut before = invalid["commit"].clone();
+    let workflow = "on: {push: {paths: [source]}}\njobs: {a: {runs-on: linux, steps: [run: 'true']}}";
+    for (path, text, count) in [(".github/workflows/ci.yml", workflow, 1), ("NOTES", "", 0)] {
+        let commit = project.git.commit(path, text).unwrap();
+        let push = json!({ "ref": "refs/heads/main", "before": before, "after": commit });
+        let (_, receipt) = project.node.event("push", &commit, &push).await;
+        let runs = project.node.runs_of(&receipt["delivery"]).await;
+        assert_eq!(runs.len(), count, "{path}");
+        for run in &runs {
+            assert_has(&project.finished(run).await["warnings"].to_string(), &["path filters were ignored"]);
+        }
+        assert_eq!(project.node.get(&format!("/v1/verdicts/demo/{commit}")).await.1["state"], "success");
+        before = json!(commit);
+    }
+    project.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn run_that_skips_a_failed_job_is_listed_as_successful_but_leaves_the_verdict_red() {
     let workflow = "on: {pull_request: {types: [opened, labeled]}}
 jobs:

@@ -45,11 +45,22 @@ impl ClusterState {
     /// Returns whether a job whose present attempt has failed gets its one retry for flaky tests.
     #[must_use]
     pub fn is_due_flaky_retry(&self, id: JobId, job: &Job) -> bool {
+        self.qualifies_for_flaky_retry(id, job) && self.is_repeatable(id)
+    }
+
+    /// Returns whether a failed job lacks that retry only because it is not safe to run twice.
+    #[must_use]
+    pub fn is_flaky_retry_unsafe(&self, id: JobId, job: &Job) -> bool {
+        job.outcome() == Some(Outcome::Failed)
+            && self.qualifies_for_flaky_retry(id, job)
+            && !self.is_repeatable(id)
+    }
+
+    fn qualifies_for_flaky_retry(&self, id: JobId, job: &Job) -> bool {
         let is_chosen = |repo: &RepoId| self.repos.get(repo).is_some_and(|repo| *repo.retries_flaky);
         let Some(repo) = self.repo_of(id.run).filter(is_chosen) else { return false };
         job.failures == 0
             && job.losses + 1 < job.retry.attempts
-            && self.is_repeatable(id)
             && !self.purpose(id.run).is_side_run()
             // Whoever starts a debug run wants to see the failure.
             && self.rerun_options(id.run).debug_seconds.is_none()

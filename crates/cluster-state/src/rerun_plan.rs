@@ -118,7 +118,9 @@ impl ClusterState {
     pub fn check_rerunnable(&self, id: RunId) -> Result<&Run, Refusal> {
         let run = self.runs.get(&id).ok_or_else(|| not_found("run", id))?;
         if run.outcome.is_none() || run.jobs == 0 {
-            let state = if run.jobs == 0 {
+            let state = if run.jobs == 0 && run.event.has_conflict() {
+                "without jobs (resolve the pull request's conflicts, and push again)"
+            } else if run.jobs == 0 {
                 "without jobs (correct its workflow, and push again)"
             } else {
                 "not finished"

@@ -97,6 +97,7 @@ fn approval(visit: &Visit, queries: &RunQueries, id: RunId, job: Option<JobId>) 
                 div.muted {
                     (label) " · " b { (shorten(&what, 100)) } " · " (cause(queries, run))
                     @if let Some(pull) = run.event.pull_request() { " · PR " (pull.number) }
+                    @if let Some(tag) = run.event.git_ref.strip_prefix("refs/tags/") { " · tag " (shorten(tag, 100)) }
                     " · " code { (short_commit(&run.event.commit)) } " · " (visit.time(run.created_at.0))
                 }
             }

@@ -185,6 +185,7 @@ impl Past {
                 name: run.name.into(),
                 cause: SkipCause::Paths,
                 carried_from: None,
+                renamed_from: None,
             }));
         }
         let (key, digest) = (format!("github:{id}"), self.random.random());

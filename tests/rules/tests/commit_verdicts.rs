@@ -54,7 +54,13 @@ fn complete() -> ExpansionSummary {
 }
 
 fn skipping(cause: SkipCause) -> ExpansionSummary {
-    let workflow = SkippedWorkflow { path: PATH.into(), name: "ci".into(), cause, carried_from: None };
+    let workflow = SkippedWorkflow {
+        path: PATH.into(),
+        name: "ci".into(),
+        cause,
+        carried_from: None,
+        renamed_from: None,
+    };
     ExpansionSummary { skipped: vec![workflow], ..complete() }
 }
 
@@ -141,6 +147,37 @@ fn filtered_push_follows_the_last_result_of_its_branch() {
     cluster.finish(job(2, 0), Outcome::Succeeded);
     assert_eq!(result(&cluster, "d"), Succeeded);
     assert_eq!(send(&mut cluster), ["a", "c", "d"]);
+}
+
+fn skipping_file(path: &str) -> ExpansionSummary {
+    let mut summary = skipping(SkipCause::Paths);
+    summary.skipped[0].path = path.into();
+    summary.skipped[0].name = path.into();
+    summary
+}
+
+#[test]
+fn renamed_workflow_keeps_its_result() {
+    let mut cluster = cluster_of(Edition::V0_5);
+    deliver(&mut cluster, push("", "a"), ci(1), complete());
+    cluster.finish(job(1, 0), Outcome::Failed);
+    for (before, commit, path) in [("a", "b", "test.yml"), ("b", "c", "test.yml"), ("c", "d", "check.yml")] {
+        deliver(&mut cluster, push(before, commit), Vec::new(), skipping_file(path));
+        assert_eq!(result(&cluster, commit), Failed, "{commit}");
+    }
+    cluster.reply(rerun(2, 1, RerunScope::Job(0)).into());
+    cluster.finish(job(2, 0), Outcome::Succeeded);
+    assert_eq!(result(&cluster, "d"), Succeeded);
+}
+
+#[test]
+fn new_workflow_takes_no_result_from_one_that_stays() {
+    let mut cluster = cluster_of(Edition::V0_5);
+    deliver(&mut cluster, push("", "a"), ci(1), complete());
+    cluster.finish(job(1, 0), Outcome::Failed);
+    deliver(&mut cluster, push("a", "b"), ci(2), skipping_file("docs.yml"));
+    cluster.finish(job(2, 0), Outcome::Succeeded);
+    assert_eq!(result(&cluster, "b"), Succeeded);
 }
 
 #[test]

@@ -128,6 +128,22 @@ fn only_the_same_safe_job_is_retried() {
 }
 
 #[test]
+fn retry_that_concurrency_prevents_is_reported() {
+    let group = Concurrency { group: "g".to_owned(), cancel_in_progress: false, queue_all: false };
+    for (test, is_reported) in [(FLAKE, true), (("cart", "wrong sum"), false)] {
+        let mut cluster = with_flaky_test();
+        let id = add_run(&mut cluster, "b", |expansion| {
+            expansion.runs[0].jobs[0].concurrency = Some(group.clone())
+        });
+        finish(&mut cluster, id, Outcome::Failed, details(&[test]));
+        assert_eq!(
+            cluster.state.is_flaky_retry_unsafe(id, cluster.state.jobs.get(&id).unwrap()),
+            is_reported
+        );
+    }
+}
+
+#[test]
 fn retry_needs_the_setting_and_a_recent_flake() {
     let mut off = with_flaky_test();
     off.state.repos.update(&REPO, |repo| *repo.retries_flaky = false);

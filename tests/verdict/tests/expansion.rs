@@ -72,6 +72,7 @@ fn summarize(event: &Event, started: &[Workflow]) -> ExpansionSummary {
         name: Workflow::Filtered.name().into(),
         cause: SkipCause::Paths,
         carried_from: None,
+        renamed_from: None,
     });
     let coverage = if event.kind == EventKind::PullRequest && !is_move(event) {
         Coverage::Partial

@@ -118,7 +118,7 @@ fn describe_missing(missing: MissingEvidence, base: &str) -> (&'static str, Stri
             ("failed_step", "no step has failed, so there is nothing to compare".to_owned())
         }
         MissingEvidence::Checkout => {
-            ("checkout", "a checkout can fail because of the change, the forge or the network".to_owned())
+            ("checkout", "a checkout is not compared with the base; see its error for the cause".to_owned())
         }
         MissingEvidence::AnotherAttempt => (
             "another_attempt",

@@ -117,15 +117,29 @@ pub struct JobView {
     /// Number of the attempt that was retried because only flaky tests had failed; missing if none was.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub flaky_attempt: Option<u16>,
+    /// Whether only flaky tests failed, but the job was not retried because it is not safe to run twice.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub flaky_retry_unsafe: bool,
     /// The parts of the time from the job's last queueing to its end, in order; only in a single finished run.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub time: Vec<TimePart>,
 }
 
 impl JobView {
-    /// Returns a sentence for people if the job was retried for flaky tests.
+    /// Returns a sentence for people if the job was retried for flaky tests, or if that was not safe.
     #[must_use]
     pub fn describe_flaky_retry(&self) -> Option<String> {
+        if self.flaky_retry_unsafe {
+            let cause = if self.environment.is_some() {
+                "its environment"
+            } else {
+                "`concurrency` or `x-troupe.retry`"
+            };
+            return Some(format!(
+                "job {} was not retried for its flaky tests, because {cause} marks it as unsafe to run twice",
+                self.key
+            ));
+        }
         let attempt = self.flaky_attempt?;
         Some(format!(
             "job {} was retried, because only known flaky tests failed in attempt {attempt}",
@@ -183,6 +197,7 @@ impl JobView {
             build_cache: BuildCacheView::from_state(state, id, job),
             used: state.attempts.get(&job.attempt_id(id)).and_then(super::ResourceUseView::of_attempt),
             flaky_attempt: state.flaky_attempt(id, job),
+            flaky_retry_unsafe: state.is_flaky_retry_unsafe(id, job),
             tests: state
                 .attempts
                 .get(&job.attempt_id(id))

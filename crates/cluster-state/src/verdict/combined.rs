@@ -96,7 +96,7 @@ impl fmt::Display for VerdictGap {
                 "waiting for a pull request; if there is one, reopen it or push a new commit"
             }
             Self::Awaited(EventKind::Push) => {
-                "waiting for the push event; if it was lost or a job has pushed, push a new commit"
+                "waiting for the push event; if it was lost, or came from a job or in shadow, push a new commit"
             }
             Self::Awaited(EventKind::MergeGroup) => {
                 "waiting for the merge_group event; if it was lost, queue the pull request again"
@@ -224,7 +224,9 @@ impl ClusterState {
         let Some(source) = &skipped.carried_from else { return skipped };
         let mut results = self.results_of_commit(repo, source);
         results.retain(|run| {
-            run.path == workflow.path && run.event == expansion.event && run.git_ref == expansion.git_ref
+            run.path == *workflow.carried_path()
+                && run.event == expansion.event
+                && run.git_ref == expansion.git_ref
         });
         let carried = works_of(&results).first().map(|work| self.work_result(work));
         match carried {

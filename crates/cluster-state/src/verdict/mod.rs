@@ -1,5 +1,6 @@
 //! Decides a commit's verdict and its statuses, from the results of its runs (docs/adr/0060 and 0084).
 
+mod carried;
 mod combined;
 pub(crate) mod names;
 mod records;

@@ -2,18 +2,17 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound;
 use std::sync::Arc;
 
 use domain::planted_bugs::{Rule, is_lifted};
 use domain::{
     Capability, CommitExpansion, CommitNotice, CommitRecord, Coverage, Event, EventKind, ExpansionSummary,
-    LogIndex, Outcome, RepoId, Run, RunId, RunResult, StatusKey,
+    LogIndex, Outcome, RepoId, RunId, RunResult, StatusKey,
 };
 
 use super::works::works_of;
+use crate::ClusterState;
 use crate::ownership::owned_records;
-use crate::{ClusterState, RUNS_IN_MEMORY};
 
 /// Beyond the commits that its refs need, a repository keeps this many of the newest.
 pub const RECENT_COMMITS: usize = 50;
@@ -27,7 +26,7 @@ impl ClusterState {
         self.commits.get(&(repo, Arc::from(commit))).map(|record| &**record)
     }
 
-    fn commit_records(&self, repo: RepoId) -> impl Iterator<Item = (&Arc<str>, &CommitRecord)> {
+    pub(super) fn commit_records(&self, repo: RepoId) -> impl Iterator<Item = (&Arc<str>, &CommitRecord)> {
         owned_records(&self.commits, repo).map(|((_, commit), record)| (commit, &**record))
     }
 
@@ -91,17 +90,11 @@ impl ClusterState {
         &mut self,
         repo: RepoId,
         event: &Event,
-        mut summary: ExpansionSummary,
+        summary: ExpansionSummary,
         index: LogIndex,
     ) {
         let is_of_default_branch =
             event.verified.as_ref().is_some_and(|facts| facts.default_ref == event.git_ref);
-        // The filters of a new branch see all its changes, and an earlier branch of that name is another one.
-        if event.kind == EventKind::Push && (is_of_default_branch || !event.before.is_empty()) {
-            for workflow in &mut summary.skipped {
-                workflow.carried_from = self.last_commit_that_ran(repo, event, &workflow.path);
-            }
-        }
         let new = CommitExpansion {
             event: event.kind,
             git_ref: event.git_ref.as_str().into(),
@@ -138,47 +131,6 @@ impl ClusterState {
             record.results.shrink_to_fit();
             self.commits.insert(key, Arc::new(record));
         }
-    }
-
-    /// Returns the last commit before this push that ran the workflow on the same ref.
-    fn last_commit_that_ran(&self, repo: RepoId, push: &Event, path: &str) -> Option<Arc<str>> {
-        let git_ref = push.git_ref.as_str();
-        let is_same_work = |run: &Run| {
-            run.event.kind == EventKind::Push && run.event.git_ref == git_ref && *run.path == *path
-        };
-        let is_same_result = |run: &Arc<RunResult>| {
-            run.event == EventKind::Push && *run.git_ref == *git_ref && *run.path == *path
-        };
-        let pushes = self.commit_records(repo).filter_map(|(commit, record)| {
-            Some((commit, record, record.built_pushes().find(|one| *one.git_ref == *git_ref)?))
-        });
-        let previous = pushes.max_by_key(|(commit, _, one)| (***commit == *push.before, one.completed_by));
-        if let Some((commit, record, expansion)) = previous {
-            let has_run = record.results.iter().any(is_same_result)
-                || self.runs_reporting_on(Some(repo), commit).any(|(_, run)| is_same_work(run));
-            if has_run {
-                return Some(Arc::clone(commit));
-            }
-            return expansion
-                .summary
-                .skipped
-                .iter()
-                .find(|workflow| *workflow.path == *path)?
-                .carried_from
-                .clone();
-        }
-        // The pushes that release 0.4 has expanded have left only their runs.
-        let mut commits = BTreeMap::<u64, &str>::new();
-        for (id, run) in self.runs_of([repo], Bound::Unbounded).take(RUNS_IN_MEMORY) {
-            if is_same_work(run) && run.rerun_of.is_none() && self.purpose(id).reports_result() {
-                commits.insert(run.number, run.event.status_commit());
-            }
-        }
-        for (commit, record) in self.commit_records(repo) {
-            let runs = record.results.iter().filter(|run| is_same_result(run) && !run.is_rerun);
-            commits.extend(runs.map(|run| (run.number, &**commit)));
-        }
-        commits.pop_last().map(|(_, commit)| Arc::from(commit))
     }
 
     /// Cost: O(records and refs of the repository).
@@ -248,8 +200,10 @@ fn add_expansion(record: &mut CommitRecord, new: CommitExpansion) {
         let old = std::mem::replace(&mut known.summary.skipped, new.summary.skipped);
         // Pushing the same commit again must not drop what it carries.
         for workflow in known.summary.skipped.iter_mut().filter(|workflow| workflow.carried_from.is_none()) {
-            workflow.carried_from =
-                old.iter().find(|one| one.path == workflow.path).and_then(|one| one.carried_from.clone());
+            if let Some(earlier) = old.iter().find(|one| one.path == workflow.path) {
+                workflow.carried_from.clone_from(&earlier.carried_from);
+                workflow.renamed_from.clone_from(&earlier.renamed_from);
+            }
         }
     }
 }

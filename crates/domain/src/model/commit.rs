@@ -188,6 +188,16 @@ pub struct SkippedWorkflow {
     pub cause: SkipCause,
     /// For a push, the ref's last commit that ran the workflow. The state machine sets it.
     pub carried_from: Option<Arc<str>>,
+    /// The workflow's path at that commit, if it had another one. The state machine sets it.
+    pub renamed_from: Option<Arc<str>>,
+}
+
+impl SkippedWorkflow {
+    /// Returns the workflow's path at the commit whose result it carries.
+    #[must_use]
+    pub fn carried_path(&self) -> &Arc<str> {
+        self.renamed_from.as_ref().unwrap_or(&self.path)
+    }
 }
 
 /// The variant order is part of the stored format.

@@ -1,10 +1,13 @@
 //! Decides which changes the path filters of a push see: all since they were last asked (docs/adr/0064).
 
 use cluster_state::ClusterState;
-use domain::{Delivery, Event, EventKind, RepoId};
+use domain::{Delivery, Event, EventKind, NewDefault, RepoId};
 use git::{Error, MAX_CHANGED_PATHS, Mirrors};
 
 use super::commit_files::contains_word;
+
+const AFTER_INVALID_RUN: &str =
+    "path filters were ignored, because the last run of this workflow could not start";
 
 pub(super) enum FilterRange {
     /// The event's own changes.
@@ -59,9 +62,22 @@ impl FilterRange {
     }
 
     /// Returns a path and a warning for each workflow that may have path filters, if they see more than on GitHub.
-    pub(super) fn warnings(&self, files: &[(String, Vec<u8>)]) -> Vec<(Option<String>, String)> {
-        let warning = match self {
-            Self::Event => return Vec::new(),
+    pub(super) fn warnings(
+        &self,
+        files: &[(String, Vec<u8>)],
+        unfiltered: &[String],
+    ) -> Vec<(Option<String>, String)> {
+        let of_range = self.warning();
+        let warnings = files.iter().filter_map(|(path, bytes)| {
+            let warning = if unfiltered.contains(path) { AFTER_INVALID_RUN } else { of_range.as_deref()? };
+            contains_word(bytes, "paths").then(|| (Some(path.clone()), warning.to_owned()))
+        });
+        warnings.collect()
+    }
+
+    fn warning(&self) -> Option<String> {
+        Some(match self {
+            Self::Event => return None,
             Self::Since(base) => {
                 let start = if base.is_empty() { "the start of the branch" } else { base.as_str() };
                 format!(
@@ -71,8 +87,25 @@ impl FilterRange {
             Self::Lost(base) => {
                 format!("path filters were ignored, because git no longer has {base} to compare with")
             }
-        };
-        let filtered = files.iter().filter(|(_, bytes)| contains_word(bytes, "paths"));
-        filtered.map(|(path, _)| (Some(path.clone()), warning.clone())).collect()
+        })
     }
+}
+
+/// Returns the workflows that run whatever has changed. Their last run could not start, so changes may be unbuilt.
+pub(super) fn unfiltered_workflows(
+    state: &ClusterState,
+    delivery: &Delivery,
+    event: &Event,
+    files: &[(String, Vec<u8>)],
+) -> Vec<String> {
+    if event.kind != EventKind::Push
+        || !state.is_check_of_commit(delivery)
+        || !state.repo_has(delivery.repo, NewDefault::FiltersSeeSkippedPushes)
+    {
+        return Vec::new();
+    }
+    let invalid = files.iter().filter(|(path, bytes)| {
+        contains_word(bytes, "paths") && state.follows_invalid_run(delivery.repo, event, path)
+    });
+    invalid.map(|(path, _)| path.clone()).collect()
 }

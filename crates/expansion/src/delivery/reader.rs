@@ -16,7 +16,7 @@ use workflow::contexts::RunFacts;
 
 use super::commit_files::CommitFiles;
 use super::failure::{ExpansionError, failed_run};
-use super::filter_range::FilterRange;
+use super::filter_range::{FilterRange, unfiltered_workflows};
 use super::pins::ActionPins;
 use super::runs::{ExpansionInputs, WorkflowSet, Workflows};
 use super::sources::WorkflowSources;
@@ -186,7 +186,8 @@ impl DeliveryReader<'_> {
         });
         let range = FilterRange::find(state, mirrors, delivery, &default_ref).await;
         let of_all = warning.into_iter().chain(of_chain).chain(of_tags).map(|text| (None, text));
-        let warnings = of_all.chain(unknown_ids).chain(range.warnings(&task.files)).collect();
+        let warnings =
+            of_all.chain(unknown_ids).chain(range.warnings(&task.files, &task.unfiltered)).collect();
         let (commit_files, isolation) = (Arc::new(commit_files.with_range(range)), sources.isolation.clone());
         let files =
             WorkflowSet { task, commit_files, isolation, conflict, warnings, _reservation: reservation };
@@ -386,6 +387,14 @@ impl DeliveryReader<'_> {
             event.payload =
                 payloads::with_repository(&event.payload, &facts, default_ref).unwrap_or(event.payload);
         }
-        Expand { files, event, only_path: Arc::clone(&delivery.only_path), facts, release: state.release }
+        let unfiltered = unfiltered_workflows(state, delivery, &event, &files);
+        Expand {
+            files,
+            event,
+            unfiltered,
+            only_path: Arc::clone(&delivery.only_path),
+            facts,
+            release: state.release,
+        }
     }
 }

@@ -25,6 +25,7 @@ pub(super) fn summarize(
         name: one.name.as_str().into(),
         cause: if is_disabled(one) { SkipCause::Disabled } else { SkipCause::Paths },
         carried_from: None,
+        renamed_from: None,
     });
     let enabled = Vec::from_iter(listeners.iter().filter(|one| !is_disabled(one)));
     let action = contexts::text_at(&contexts::payload(event), &["action"]);

@@ -67,6 +67,8 @@ pub struct Expand {
     pub files: WorkflowFiles,
     pub event: Event,
     pub only_path: Arc<str>,
+    /// The workflow files whose path filters are ignored.
+    pub unfiltered: Vec<String>,
     pub facts: RunFacts,
     pub release: Release,
 }
@@ -82,10 +84,15 @@ impl Task for Expand {
 
     fn perform(self, repository: &dyn Repository) -> Expanded {
         faults::exhaust_memory();
-        let Self { files, event, only_path, facts, release } = &self;
+        let Self { files, event, only_path, unfiltered, facts, release } = &self;
         let occasion =
             ExpansionInput { event, only_path, facts, files: repository, changed: &|| repository.changed() };
-        let runs = workflow::expand(files, &occasion, &mut RunFactory { release: *release });
+        let runs = workflow::expand_with_unfiltered(
+            files,
+            unfiltered,
+            &occasion,
+            &mut RunFactory { release: *release },
+        );
         // Until all nodes run release 0.3, the size limit is lower. Fail an oversized run by itself, so that
         // it does not make the whole delivery's command too large.
         let limit = domain::limits::spec_bytes(*release);

@@ -145,7 +145,9 @@ impl ApplyCommand for ExpandDelivery {
         let facts = context.with_shadow(&delivery, verified.as_ref());
         let event = Arc::new(Event { merge: merge.clone(), verified: facts.into(), ..event });
         if let Some(summary) = self.summary.as_deref() {
-            context.add_to_verdict(&delivery, &event, summary.clone());
+            let mut summary = summary.clone();
+            context.state.carry_results(delivery.repo, &event, runs, &mut summary.skipped);
+            context.add_to_verdict(&delivery, &event, summary);
         }
         for run in runs {
             let number = context.take_number(Some(delivery.repo));

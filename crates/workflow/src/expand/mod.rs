@@ -90,6 +90,17 @@ pub fn expand(
     input: &ExpansionInput<'_>,
     mint: &mut dyn RunIdsAndEncoding,
 ) -> Vec<NewRun> {
+    expand_with_unfiltered(files, &[], input, mint)
+}
+
+/// Like [`expand`], but ignores the path filters of the files in `unfiltered`, unless `only_path` is set.
+pub fn expand_with_unfiltered(
+    files: &[(String, Vec<u8>)],
+    unfiltered: &[String],
+    input: &ExpansionInput<'_>,
+    mint: &mut dyn RunIdsAndEncoding,
+) -> Vec<NewRun> {
+    let any_paths = ExpansionInput { changed: &|| None, ..*input };
     let only = input.only_path;
     let (own_files, payload) = (OwnFiles(input.files), contexts::payload(input.event));
     let own_source = contexts::own_source(input.event, &input.facts.repository);
@@ -102,6 +113,7 @@ pub fn expand(
     if only.is_empty() {
         let mut runs = Vec::new();
         for (path, bytes) in files {
+            let input = if unfiltered.contains(path) { &any_paths } else { input };
             runs.extend(expand_file(path, bytes, &caches, runs.len(), input, &payload, mint).ok());
         }
         return runs;

@@ -158,7 +158,10 @@ pub(super) fn build_combined(state: &ClusterState, repo: RepoId, commit: &str) -
         StatusResult::Unfinished if awaits_request && *settings.poll_seconds > 0 => {
             PENDING_IF_POLLED.to_owned()
         }
-        _ => with_flaky_retry(describe_verdict(&verdict, deciding), was_retried && verdict.result.passes()),
+        _ => with_flaky_retry(
+            describe_verdict(state, &verdict, deciding),
+            was_retried && verdict.result.passes(),
+        ),
     };
     let content = StatusContent {
         state: forge_state(verdict.result),
@@ -251,23 +254,34 @@ fn forge_state(result: StatusResult) -> State {
 }
 
 /// `deciding` is a work that has the verdict's result.
-fn describe_verdict(verdict: &CommitVerdict, deciding: Option<&WorkResult>) -> String {
+fn describe_verdict(state: &ClusterState, verdict: &CommitVerdict, deciding: Option<&WorkResult>) -> String {
     if let Some(work) = deciding.filter(|work| work.result > StatusResult::Succeeded) {
         let is_own = work.carried_from.is_none();
-        let words = work.run.map_or_else(
-            || "its result is forgotten".to_owned(),
-            |run| describe_result(run.number, work.result, run.is_gone && is_own),
-        );
+        let words = match work.run {
+            None => "its result is forgotten".to_owned(),
+            Some(run) if work.result == StatusResult::Unfinished && state.needs_approval(run.id) => {
+                format!("waiting for approval in run #{}", run.number)
+            }
+            Some(run) => describe_result(run.number, work.result, run.is_gone && is_own),
+        };
+        let is_invalid = |id: RunId| state.runs.get(&id).is_some_and(|run| run.error.is_some());
         return match &work.carried_from {
-            Some(commit) if work.run.is_none_or(|run| run.is_gone) => {
+            Some(commit) if work.run.is_none_or(|run| run.is_gone || is_invalid(run.id)) => {
                 format!("{} at {commit:.7}: {words}; push a change to its paths", work.name)
+            }
+            Some(commit) if work.result.is_red() => {
+                format!("{} at {commit:.7}: {words}; rerun it, or push a change to its paths", work.name)
             }
             Some(commit) => format!("{} at {commit:.7}: {words}", work.name),
             None => format!("{}: {words}", work.name),
         };
     }
     if let Some(gap) = verdict.gaps.iter().find(|gap| gap.result() == verdict.result) {
-        return gap.to_string();
+        // Reopening does not bring a missing push, but a new commit brings both events.
+        let push = VerdictGap::Awaited(EventKind::Push);
+        let needs_push = matches!(gap, VerdictGap::Awaited(EventKind::PullRequest) | VerdictGap::NewBase)
+            && verdict.gaps.contains(&push);
+        return if needs_push { push.to_string() } else { gap.to_string() };
     }
     let checks = verdict.works.iter().filter(|work| work.event.checks_commit());
     let (skipped, passed): (Vec<&WorkResult>, Vec<&WorkResult>) =
