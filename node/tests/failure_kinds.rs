@@ -176,7 +176,7 @@ jobs:
     let project = Project::start(workflow).await;
     let run = project.push("words", "one").await;
     assert_eq!(run["jobs"][1]["attempts"], 0, "{run}");
-    let kinds = ["origin unknown: a checkout can fail", "origin unknown: no step has failed"];
+    let kinds = ["origin unknown: a checkout is not compared", "origin unknown: no step has failed"];
     assert_has(&project.troupe(&["logs", id(&run), "--failed"]).await.text(), &kinds);
     assert_has(&project.page(&format!("/runs/{}", id(&run))).await, &kinds);
     project.node.stop().await;
