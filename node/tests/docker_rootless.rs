@@ -26,6 +26,8 @@ COPY lock /
 RUN cat /proc/sys/kernel/random/uuid >/stamp && rm /bin/yes
 COPY source /app/"#;
 
+const WRITABLE_CONTEXT: &str = "RUN --mount=type=bind,target=/context,rw touch /context/new";
+
 const BUILD: &str = "on: [push, pull_request]
 jobs:
   test:
@@ -136,6 +138,19 @@ async fn job_and_containers_share_ports_files_and_memory() {
 async fn folders_share_files_but_no_sockets() {
     let project = project(include_str!("inputs/docker/relayed-folders.yml"), 1).await;
     project.push().await;
+    project.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn context_that_a_step_mounts_writable_is_not_kept() {
+    let count = "$(docker buildx du --verbose | grep -c 'local source for context' || true)";
+    let counting = format!("before={count}; docker build --quiet --tag app .; echo contexts $before {count}");
+    let project = project(&BUILD.replace("docker build --quiet --tag app .", &counting), 1).await;
+    project.commit("Dockerfile", &format!("{DOCKERFILE}\n{WRITABLE_CONTEXT}"));
+    let first = stamp(&project.push().await);
+    let second = project.push().await;
+    assert_eq!(stamp(&second), first);
+    assert_eq!(line(&second, "contexts"), "0 1");
     project.stop().await;
 }
 

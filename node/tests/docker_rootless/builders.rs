@@ -1,6 +1,6 @@
 //! The kept layers of the builders that `docker/setup-buildx-action` creates.
 
-use super::{DOCKERFILE, IMAGE, kept_layers, stamp};
+use super::{DOCKERFILE, IMAGE, WRITABLE_CONTEXT, kept_layers, stamp};
 use crate::docker_engines::CAPABILITIES;
 use crate::setup_support::{Project, docker, line};
 
@@ -64,7 +64,10 @@ docker tag troupe/buildkit:local localhost:1/buildkit
 name=builder-$(cat /proc/sys/kernel/random/uuid)
 docker buildx create --name $name --driver docker-container --driver-opt image=localhost:1/buildkit --use
 docker buildx inspect --bootstrap
+contexts() { docker buildx du --verbose | grep -c 'local source for context' || true; }
+before=$(contexts)
 docker buildx build --load --tag app .
+echo contexts $before $(contexts)
 docker buildx rm $name
 docker run --rm app sh -ec 'test ! -e /bin/yes; echo stamp $(cat /stamp); echo sources $(cat /sources)'";
 
@@ -72,12 +75,12 @@ docker run --rm app sh -ec 'test ! -e /bin/yes; echo stamp $(cat /stamp); echo s
 async fn real_buildkit_keeps_layers_and_cache_mounts() {
     let project = super::project(WORKFLOW, 1).await;
     let step = "RUN --mount=type=cache,target=/cache cat /app/source >>/cache/sources && cp /cache/sources /";
-    project.commit("Dockerfile", &format!("{DOCKERFILE}\n{step}"));
+    project.commit("Dockerfile", &format!("{DOCKERFILE}\n{step}\n{WRITABLE_CONTEXT}"));
     add_builder(&project, "troupe/buildkit:local", REAL_BUILD);
     let first = stamp(project.push().await.says(0, "kept the built layers"));
     project.commit("source", "2");
     let second = project.push().await;
     assert_eq!(stamp(&second), first);
-    assert_eq!(line(&second, "sources"), "1 2");
+    assert_eq!([line(&second, "sources"), line(&second, "contexts")], ["1 2", "0 1"]);
     project.stop().await;
 }

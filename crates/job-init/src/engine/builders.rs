@@ -20,10 +20,17 @@ use crate::docker::json;
 pub const KEPT: &str = "troupe-builders";
 /// The file in a state that lists the ids of BuildKit's records.
 const RECORDS_FILE: &str = "troupe-records";
-/// Filters for the copies of contexts. The clone behind a checkout has no type of its own, and its configuration has
-/// the password of its URL.
-const CONTEXTS: [&str; 3] =
-    ["type==source.local", "type==source.git.checkout", "description~=^shared.git.repo"];
+/// Filters for the copies of contexts. A context loses its type when a step mounts it writable. The clone behind a
+/// checkout has no type, and its configuration has the password of its URL.
+const CONTEXTS: [&str; 5] = [
+    "type==source.local",
+    "type==source.git.checkout",
+    "description~=^local.source.for",
+    "description~=^git.snapshot.for",
+    "description~=^shared.git.repo",
+];
+/// A cache mount looks idle whenever its step is a cache hit, but the next miss needs it.
+const NO_CACHE_MOUNTS: &str = "type!=exec.cachemount";
 const MAX_BUILDERS: usize = 8;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 const NOT_FOUND: u16 = 404;
@@ -160,7 +167,9 @@ impl Builder {
         let megabytes = IDLE_LAYERS_BYTES / 1_000_000;
         api.buildctl(
             &self.name,
-            &format!("prune --all --keep-duration {seconds}s --keep-storage {megabytes}"),
+            &format!(
+                "prune --all --keep-duration {seconds}s --keep-storage {megabytes} --filter {NO_CACHE_MOUNTS}"
+            ),
         )?;
         let usage = api.buildctl(&self.name, "du --verbose")?;
         let ids = usage.lines().filter_map(|line| line.strip_prefix("ID:"));

@@ -77,7 +77,16 @@ impl BuildCache {
 
 /// Removes the copies of build contexts, which every job sends again and which may hold its token.
 pub fn remove_contexts(daemon: &Daemon) -> io::Result<()> {
-    daemon.request("POST", &format!("/build/prune?all=1&{}", filter("type", "source.local"))).map(drop)
+    let prune = |name, value| daemon.request("POST", &format!("/build/prune?all=1&{}", filter(name, value)));
+    prune("type", "source.local")?;
+    // A context loses its type when a step mounts it writable, and the daemon has no filter for part of a description.
+    let usage = daemon.request("GET", "/system/df?type=build-cache")?;
+    for (id, description) in usage.texts("ID").into_iter().zip(usage.texts("Description")) {
+        if description.starts_with("local source for ") {
+            prune("id", id)?;
+        }
+    }
+    Ok(())
 }
 
 /// Removes everything but the build cache. `age` is how long the daemon has run.
