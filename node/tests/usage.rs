@@ -1,5 +1,6 @@
 //! What builds cost, by month, repository and workflow.
 
+use fixtures::wait::Wait;
 use serde_json::json;
 
 use crate::project_support::{Project, assert_has, id};
@@ -68,5 +69,33 @@ async fn commit_that_is_built_twice_is_named_to_those_with_a_role() {
             project.troupe_in(project.dir.path(), token, &["--json", "usage", "--waste"]).await.json();
         assert_eq!(usage["waste"]["built_twice"].as_array().unwrap().len(), findings, "{usage}");
     }
+    project.node.stop().await;
+}
+
+/// No job is flagged in its first minute, so this test waits that long.
+#[tokio::test(flavor = "multi_thread")]
+async fn job_far_beyond_its_usual_time_is_flagged_while_it_runs() {
+    let workflow = "on: push\njobs:\n  a: {runs-on: linux, steps: [run: 'while test -e $SHARED/hang; do sleep 1; done']}";
+    let project = Project::start(workflow).await;
+    for text in ["1", "2", "3"] {
+        project.push("file", text).await;
+    }
+    let hang = project.dir.path().join("hang");
+    std::fs::write(&hang, "").unwrap();
+    let commit = project.git.commit("file", "4").unwrap();
+    let push = json!({ "ref": "refs/heads/main", "after": commit });
+    let (_, receipt) = project.node.event("push", &commit, &push).await;
+    let run = project.node.runs_of(&receipt["delivery"]).await.remove(0);
+
+    let overrun = async || {
+        project.node.get(&format!("/v1/runs/{run}")).await.1["jobs"][0]["overrun"]["limit_millis"].as_u64()
+    };
+    let limit =
+        Wait::long("the job is flagged").every(std::time::Duration::from_secs(1)).until(overrun).await;
+    assert!(limit >= 60_000, "{limit}");
+    assert_has(&project.page(&format!("/runs/{run}")).await, &["unusually slow"]);
+    assert_has(&project.troupe(&["why", &format!("{run}.0")]).await.text(), &["unusually slow"]);
+    std::fs::remove_file(hang).unwrap();
+    assert_eq!(project.finished(&run).await["jobs"][0]["overrun"], json!(null));
     project.node.stop().await;
 }
