@@ -7,7 +7,8 @@ use cluster_state::{Owner, found_key};
 use domain::{
     Capability, ContactKind, Coverage, Delivery, DeliveryId, DeliveryState, Event, EventKind,
     ExpansionSummary, KeyTarget, MoveNews, MoveSource, NewDefault, RefPresence, Refusal, Release, Reply,
-    RepoId, Right, SinceFormat, Subject, TokenId, announces_commit, invalid, limits, not_found, shared_str,
+    RepoId, Right, SinceFormat, Subject, TokenId, announces_commit, invalid, is_recovered_delivery, limits,
+    not_found, shared_str,
 };
 use serde::{Deserialize, Serialize};
 
@@ -65,17 +66,16 @@ impl ApplyCommand for AcceptDelivery {
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
-        let source =
-            if self.is_recovered() { MoveSource::Feed } else { MoveSource::from_digest(&self.digest) };
+        let source = if is_recovered_delivery(&self.key) {
+            MoveSource::Feed
+        } else {
+            MoveSource::from_digest(&self.digest)
+        };
         self.accept(context, source)
     }
 }
 
 impl AcceptDelivery {
-    fn is_recovered(&self) -> bool {
-        domain::is_recovered_delivery(&self.key)
-    }
-
     fn check_event(&self) -> Result<(), Refusal> {
         let Self { key, event, .. } = self;
         if event.is_trial() {
@@ -139,7 +139,7 @@ impl AcceptDelivery {
             }
             context.release_key(&by_body, known);
         }
-        let is_recovered = self.is_recovered();
+        let is_recovered = is_recovered_delivery(&self.key);
         let news = (has_histories && event.moves_ref() && announces_commit(event, only_path))
             .then(|| context.state.classify_move(repo, event, source));
         if let Some(MoveNews::Repeat { step, delivery }) = news {
@@ -229,7 +229,7 @@ impl ApplyContext<'_> {
         // The webhook may have arrived since the proposer looked.
         let arrived = self
             .last_push_if_same(by_ref, event)
-            .filter(|_| new.is_recovered() && self.has(Capability::RefComparison));
+            .filter(|_| is_recovered_delivery(&new.key) && self.has(Capability::RefComparison));
         let is_same = |known: &DeliveryId| {
             event.kind == EventKind::Push && !self.continues_last_push(*known, by_ref, event)
         };
