@@ -59,6 +59,7 @@ macro_rules! job_view_tables {
             influences: Influences(::domain::AttemptId => ::std::sync::Arc<[::domain::Influence]>),
             volume_generations: VolumeGeneration((::domain::RepoId, ::domain::NodeId, ::domain::VolumeScope) => u32),
             recorded_kept_release: RecordedKeptRelease(() => ::domain::Release),
+            run_orders: RunOrder(::domain::RunId => ::domain::RunOrder),
         }
     };
 }

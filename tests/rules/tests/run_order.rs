@@ -5,8 +5,8 @@ use std::sync::Arc;
 use cluster_state::{ClusterState, RerunScope};
 use domain::{
     Action, Concurrency, Condition, DeliveryId, Edition, Event, EventKind, Fence, JobForm, JobId, JobSpec,
-    MoveFinding, NewJob, NewRun, Outcome, Release, RepoId, RunId, SpecBytes, StepSpec, Timestamp, TrustLevel,
-    Verdict, VerifiedFacts,
+    MoveFinding, NewJob, NewRun, Outcome, Release, RepoId, Resources, RunId, SpecBytes, StepSpec, Timestamp,
+    TrustLevel, Verdict, VerifiedFacts,
 };
 use state_machine::{
     AcceptDelivery, AssignExpansion, Command, DecideJob, ExpandDelivery, MoveRefs, PrioritizeRun,
@@ -148,6 +148,36 @@ fn current_work_goes_first_and_older_editions_keep_their_order() {
             told,
             if edition == Edition::V0_5 { "replaced scheduled fork routine keeps_order awaited" } else { "" }
         );
+    }
+}
+
+#[test]
+fn work_that_nobody_waits_for_yields_its_cpus_unless_it_states_a_size_or_deploys() {
+    for (edition, expected) in
+        [(Edition::V0_5, [250, 250, 1000, 1000, 1000, 1000, 1000]), (Edition::V0_4, [1000; 7])]
+    {
+        let cluster = &mut cluster_in(edition);
+        let events = [
+            pull(1, "a"),
+            schedule(),
+            push(MAIN, "l", "m"),
+            pull(1, "b"),
+            schedule(),
+            schedule(),
+            schedule(),
+        ];
+        for (id, event) in (1..).zip(events) {
+            let mut run = if id == 7 { deployment(id, 1) } else { checks(id, 1) };
+            run.jobs[0].resources = Resources::DEFAULT;
+            *run.jobs[0].is_unsized = id != 5;
+            send(cluster, event, run);
+        }
+        cluster.done(PrioritizeRun { run: RunId(6) });
+        let weight = |id| {
+            let record = cluster.state.jobs.get(&job(id, 0)).expect("it is there");
+            cluster.state.cpu_weight_millis(RunId(id), record)
+        };
+        assert_eq!(Vec::from_iter((1..=7).map(weight)), expected);
     }
 }
 

@@ -8,14 +8,13 @@ use workflow::contexts;
 const HEADS: [&str; 2] =
     ["${{github.event.pull_request.head.sha}}", "${{github.event.pull_request.head.sha||github.sha}}"];
 
-/// Returns the job without the `ref` of its first step, if that step checks out `event.commit`.
-pub(super) fn without_head_ref(spec: &JobSpec, event: &Event) -> Option<JobSpec> {
-    let index = find_head_ref(spec, event)?;
+/// Returns the job without the input that [`find_head_ref`] has found.
+pub(super) fn without_head_ref(spec: &JobSpec, index: usize) -> JobSpec {
     let mut spec = spec.clone();
     if let Action::Native { with, .. } = &mut spec.steps[0].action {
         with.remove(index);
     }
-    Some(spec)
+    spec
 }
 
 /// Returns the index of the `ref` among the inputs of the first step, if that step checks out `event.commit`.

@@ -150,6 +150,7 @@ impl JobInputs {
         let capacity = state.nodes().get(&node.options.node).map(|node| node.capacity).unwrap_or_default();
         let mut size =
             JobSize::on_node(job, capacity, std::thread::available_parallelism().map_or(1, usize::from));
+        size.reserved_cpu_millis = state.cpu_weight_millis(own_attempt.job.run, job);
         size.is_divided = !edition.has(NewDefault::OneMemoryLimit);
         let may_borrow = edition.has(NewDefault::IdleMemory) && run.event.may_use(Resource::IdleMemory);
         if job.sizing.has_fair_memory && may_borrow && !is_remote {
@@ -376,19 +377,19 @@ impl JobInputs {
     /// Returns the inputs with which a snapshot is built.
     pub(crate) fn setup_inputs(&self) -> steps::SequencerInput {
         let mut inputs = self.whole_job_inputs();
-        if self.edition.has(NewDefault::WarmFirstPushes)
-            && let Some(spec) = without_head_ref(&self.spec, &self.event)
-        {
-            inputs.spec = Arc::new(spec);
+        if let Some(index) = self.head_ref() {
+            inputs.spec = Arc::new(without_head_ref(&self.spec, index));
         }
         setup::builder_inputs(inputs)
     }
 
     /// Returns whether the set-up gets the event's own commit, even if the run builds a merge.
     pub(crate) fn checks_out_head(&self) -> bool {
-        !self.is_builder
-            && self.edition.has(NewDefault::WarmFirstPushes)
-            && find_head_ref(&self.spec, &self.event).is_some()
+        !self.is_builder && self.head_ref().is_some()
+    }
+
+    fn head_ref(&self) -> Option<usize> {
+        find_head_ref(&self.spec, &self.event).filter(|_| self.edition.has(NewDefault::WarmFirstPushes))
     }
 
     /// Returns whether `github.token` has a value.

@@ -1,12 +1,12 @@
 //! Says who waits for a run, and why its jobs stand where they do (docs/adr/0088).
 
 use domain::{
-    Condition, EventKind, FAILED_HEAD_START_MILLIS, Job, JobForm, JobId, RefClass, Run, RunId, RunOrder,
-    Timestamp, TrustLevel, Urgency, jobs_per_turn,
+    Condition, EventKind, FAILED_HEAD_START_MILLIS, Job, JobForm, JobId, NewDefault, RefClass, Run, RunId,
+    RunOrder, Timestamp, TrustLevel, Urgency, jobs_per_turn,
 };
 
 use super::hints::text_hash;
-use crate::ClusterState;
+use crate::{ClusterState, JobView};
 
 /// Something that decides a queued job's position, beyond its age and its priority.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -80,6 +80,25 @@ fn path_millis(run: &Run, job: &Job) -> u64 {
     let millis =
         if *job.waits_since == Timestamp(0) { 0 } else { run.created_at.millis_since(*job.waits_since) };
     millis.min(FAILED_HEAD_START_MILLIS - 1)
+}
+
+impl JobView {
+    /// Returns the CPU time that a starting job keeps on a busy node.
+    #[must_use]
+    pub fn cpu_weight_millis(&self, id: RunId, job: &Job) -> u32 {
+        let reserved = job.resources.cpu_millis;
+        let Some((run, order)) = self.runs().get(&id).zip(self.run_orders().get(&id)) else {
+            return reserved;
+        };
+        let has_edition = run.repo.is_some_and(|repo| self.repo_has(repo, NewDefault::CurrentWorkFirst));
+        // An urgent run may have to wait for a deployment, or for the clean-up of a cancelled run.
+        let may_hold_up_others = order.keeps_order() || run.cancel_requested;
+        if has_edition && job.sizing.has_idle_cpus && !may_hold_up_others {
+            order.urgency.cpu_weight_millis(reserved)
+        } else {
+            reserved
+        }
+    }
 }
 
 impl ClusterState {

@@ -66,6 +66,16 @@ impl Urgency {
             Self::Prioritized | Self::Stated | Self::Background => 0,
         }
     }
+
+    /// Returns a job's weight when the jobs of a busy node share its CPUs.
+    #[must_use]
+    pub fn cpu_weight_millis(self, reserved_millis: u32) -> u32 {
+        match self {
+            Self::Prioritized | Self::Stated | Self::Awaited | Self::Routine | Self::Fork => reserved_millis,
+            // A smaller weight would gain little more, and could make such jobs reach their timeouts.
+            Self::Scheduled | Self::Replaced | Self::Abandoned | Self::Background => reserved_millis / 4,
+        }
+    }
 }
 
 /// Returns how many jobs a run of this size starts in a row.

@@ -64,6 +64,9 @@ impl View {
         if !release.has(Capability::StrictEditions) {
             self.recorded_kept_release.clear();
         }
+        if !release.has(Capability::RunOrder) {
+            self.run_orders.clear();
+        }
         if !release.has(Capability::SecretVersions) {
             // These releases give layers that hold a stored `GITHUB_TOKEN` to jobs without it.
             self.caches.retain(|_, entry| entry.version != CacheEntry::LAYERS);
@@ -114,6 +117,24 @@ mod tests {
             let mut view = super::View::of(&state, NodeId(1), &super::OtherRuns::new());
             view.limit_to(release);
             assert_eq!(view.recorded_kept_release.len(), rows);
+        }
+    }
+
+    #[test]
+    fn worker_gets_the_order_of_a_run_only_if_it_can_read_it() {
+        use domain::{Release, RunId, RunOrder, Urgency};
+
+        for (release, rows) in [(Release::FOURTH, 0), (Release::FIFTH, 1)] {
+            let mut view = super::View::default();
+            let order = RunOrder {
+                hints: std::sync::Arc::default(),
+                urgency: Urgency::Scheduled,
+                since: None,
+                started: 0,
+            };
+            view.run_orders.insert(RunId(1), order);
+            view.limit_to(release);
+            assert_eq!(view.run_orders.len(), rows);
         }
     }
 

@@ -77,7 +77,7 @@ impl Selector<'_> {
         copy!(self, attempt => attempts, paused_attempts, kept_attempts, influences);
         copy!(self, id => devices, preempted);
         copy!(self, (self.worker, id) => held);
-        copy!(self, id.run => paused_runs, fresh_runs, debug_runs, snapshot_builders, rebuild_origins);
+        copy!(self, id.run => paused_runs, fresh_runs, debug_runs, snapshot_builders, rebuild_origins, run_orders);
         copy!(self, state.repo_of(id.run) => artifact_bytes);
         state.shells_of(attempt).for_each(|(shell, _)| copy!(self, (attempt, shell) => shells));
         state

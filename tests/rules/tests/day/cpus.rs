@@ -1,4 +1,4 @@
-//! How the jobs on one node share its CPUs. They have equal weights, and may use what the others leave idle.
+//! How the jobs on one node share its CPUs. They share by weight, and may use what the others leave idle.
 
 use std::collections::BTreeMap;
 
@@ -42,9 +42,24 @@ impl Work {
     }
 }
 
+struct RunningJob {
+    work: Work,
+    weight: f64,
+}
+
+impl RunningJob {
+    fn cpus(&self, cpus_per_weight: f64) -> f64 {
+        self.work.phase().width.min(self.weight * cpus_per_weight)
+    }
+
+    fn width_per_weight(&self) -> f64 {
+        self.work.phase().width / self.weight
+    }
+}
+
 pub struct Host {
     cpus: f64,
-    pub jobs: BTreeMap<JobId, Work>,
+    jobs: BTreeMap<JobId, RunningJob>,
 }
 
 impl Host {
@@ -52,49 +67,48 @@ impl Host {
         Self { cpus: f64::from(cpus), jobs: BTreeMap::new() }
     }
 
-    fn widths(&self) -> impl Iterator<Item = f64> {
-        self.jobs.values().map(|work| work.phase().width)
+    pub fn start(&mut self, id: JobId, work: Work, weight: u32) {
+        self.jobs.insert(id, RunningJob { work, weight: f64::from(weight) });
     }
 
-    /// Returns the most CPUs that one job gets now.
-    fn fair_share(&self) -> f64 {
-        let mut widths = Vec::from_iter(self.widths());
-        widths.sort_by(f64::total_cmp);
+    pub fn remove(&mut self, id: JobId) {
+        self.jobs.remove(&id);
+    }
+
+    /// Returns how many CPUs a job gets for each unit of its weight, if it can use them.
+    fn cpus_per_weight(&self) -> f64 {
+        let mut jobs = Vec::from_iter(self.jobs.values());
+        jobs.sort_by(|one, other| one.width_per_weight().total_cmp(&other.width_per_weight()));
         let mut left = self.cpus;
-        for (served, width) in widths.iter().enumerate() {
-            let share = left / (widths.len() - served) as f64;
-            if *width > share {
-                return share;
+        let mut weights: f64 = jobs.iter().map(|job| job.weight).sum();
+        for job in jobs {
+            if job.width_per_weight() > left / weights {
+                return left / weights;
             }
-            left -= width;
+            left -= job.work.phase().width;
+            weights -= job.weight;
         }
-        self.cpus
+        f64::INFINITY
     }
 
     pub fn is_mostly_idle(&self) -> bool {
-        self.widths().sum::<f64>() < self.cpus / 2.0
+        self.jobs.values().map(|job| job.work.phase().width).sum::<f64>() < self.cpus / 2.0
     }
 
     /// Returns the time until the next phase ends. None if the node has no job.
     pub fn millis_to_next_change(&self) -> Option<u64> {
-        let share = self.fair_share();
-        let phases = self.jobs.values().map(Work::phase);
-        phases.map(|phase| (phase.cpu_millis / phase.width.min(share)).ceil() as u64).min()
+        let share = self.cpus_per_weight();
+        self.jobs.values().map(|job| (job.work.phase().cpu_millis / job.cpus(share)).ceil() as u64).min()
     }
 
     /// Lets time pass, at most until the next change. Returns the CPU time that was used.
     pub fn advance(&mut self, millis: u64) -> f64 {
-        let share = self.fair_share();
-        let mut used = 0.0;
-        for work in self.jobs.values_mut() {
-            let cpus = work.phase().width.min(share);
-            used += work.spend(cpus * millis as f64);
-        }
-        used
+        let share = self.cpus_per_weight();
+        self.jobs.values_mut().map(|job| job.work.spend(job.cpus(share) * millis as f64)).sum()
     }
 
     pub fn finished_job(&self) -> Option<JobId> {
-        self.jobs.iter().find(|(_, work)| work.cpu_millis() <= 0.0).map(|(id, _)| *id)
+        self.jobs.iter().find(|(_, job)| job.work.cpu_millis() <= 0.0).map(|(id, _)| *id)
     }
 }
 
@@ -107,7 +121,7 @@ fn jobs_use_idle_cpus_and_slow_each_other_down() {
     assert_eq!(work.millis_alone(32), 2000);
     for (jobs, expected_millis) in [(1_u16, 2000), (4, 2000), (16, 5000), (64, 18_000)] {
         let mut host = Host::new(32);
-        host.jobs.extend((0..jobs).map(|index| (crate::support::job(1, index), work)));
+        (0..jobs).for_each(|index| host.start(crate::support::job(1, index), work, 1000));
         let mut millis = 0;
         let mut used = 0.0;
         while host.finished_job().is_none() {

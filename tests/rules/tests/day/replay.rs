@@ -249,7 +249,7 @@ impl<'a> Replay<'a> {
     fn finish_jobs(&mut self) {
         while let Some((id, outcome)) = self.next_ending_job() {
             for host in self.hosts.values_mut() {
-                host.jobs.remove(&id);
+                host.remove(id);
             }
             self.report(id, Progress::finished(outcome, ""));
             let is_red = match self.side.red {
@@ -280,7 +280,9 @@ impl<'a> Replay<'a> {
                 let run = &self.runs[&placement.job.run];
                 let name = run.names[usize::from(placement.job.index)].expect("no group is placed");
                 let work = run.planned.work[name.stage][name.member];
-                self.hosts.get_mut(&placement.node).expect("a known node").jobs.insert(placement.job, work);
+                let job = self.state.jobs.get(&placement.job).expect("a known job");
+                let weight = self.state.cpu_weight_millis(placement.job.run, job);
+                self.hosts.get_mut(&placement.node).expect("a known node").start(placement.job, work, weight);
                 self.report(placement.job, Progress::Started { at: now });
             }
         }
