@@ -6,8 +6,9 @@ use std::sync::Arc;
 
 use domain::limits::SNAPSHOT_MILLIS;
 use domain::{
-    AttemptDetails, AttemptId, Capability, DeliveryState, Event, EventKind, JobId, KeyRecord, KeyTarget,
-    MaterialKind, NewDefault, Outcome, RepoId, Reuse, Run, RunPurpose, TrustLevel, WarmUp, WarmUpWork,
+    AttemptDetails, AttemptId, Capability, DeliveryState, Event, EventKind, JobId, JobSpec, KeyRecord,
+    KeyTarget, MaterialKind, NewDefault, Outcome, RepoId, Reuse, Run, RunPurpose, TrustLevel, WarmUp,
+    WarmUpWork,
 };
 
 use crate::ClusterState;
@@ -44,7 +45,7 @@ impl ClusterState {
         let details = attempt.details.as_ref().filter(|_| !self.rerun_options(id.job.run).is_fresh)?;
         let occasion = match work {
             WarmUpWork::Setup => setup_occasion(&run.event, details)?,
-            WarmUpWork::Job => self.job_occasion(run, details)?,
+            WarmUpWork::Job => self.job_occasion(id.job, run, details)?,
         };
         let job = self.jobs.get(&id.job)?.key.to_string();
         let of_repo = format!("warm-up:{repo}:");
@@ -112,14 +113,18 @@ impl ClusterState {
     }
 
     /// Returns the number of the day for which the work would last. Days count as for the stamps of shortcuts.
-    fn job_occasion(&self, run: &Run, details: &AttemptDetails) -> Option<String> {
+    fn job_occasion(&self, job: JobId, run: &Run, details: &AttemptDetails) -> Option<String> {
         let repo = run.repo.filter(|_| run.event.trust() == TrustLevel::Branch)?;
         let has_used = |kind| details.materials.of_kind(kind).next().is_some();
         let has_compiled = details.build_cache.stored > details.build_cache.hits;
         let has_built_all_layers = details.layers.has_saved && !details.layers.has_restored;
+        let has_missed_own_cache = || {
+            ![MaterialKind::Cache, MaterialKind::Snapshot].into_iter().any(has_used)
+                && self.has_own_compiler_cache(repo, job, run)
+        };
         // A warm-up has no secrets, and a job takes nothing that was built with others than its own.
         if [MaterialKind::Credential, MaterialKind::Artifact].into_iter().any(has_used)
-            || !(has_compiled || has_built_all_layers)
+            || !(has_compiled || has_built_all_layers || has_missed_own_cache())
             || self.secrets_for(repo, None).iter().any(|(_, secret)| secret.name == "GITHUB_TOKEN")
         {
             return None;
@@ -129,6 +134,15 @@ impl ClusterState {
         let refs = BTreeSet::from_iter(events.filter(|one| base_of(one).is_some()).map(|one| &one.git_ref));
         // On its first day, nothing shows yet that a repository is quiet.
         (day == 0 || refs.len() >= MIN_REFS_PER_DAY).then(|| day.to_string())
+    }
+
+    /// Returns whether a step such as `setup-go` caches a compiler's directory in place of Troupe, and the ref has a cache.
+    fn has_own_compiler_cache(&self, repo: RepoId, job: JobId, run: &Run) -> bool {
+        let caches_tools =
+            |spec: JobSpec| spec.steps.iter().any(|step| !step.action.cached_tools().is_empty());
+        self.repos.get(&repo).is_some_and(|repo| *repo.reuses_setup)
+            && self.job_spec(job).ok().flatten().is_some_and(caches_tools)
+            && self.caches_of(repo).any(|(_, entry)| entry.scope == run.event.git_ref)
     }
 
     /// Looks at the earlier requests for the same job and base.
@@ -160,14 +174,7 @@ impl ClusterState {
 
 /// Returns the branch whose caches an open pull request or an unprotected branch starts with.
 fn base_of(event: &Event) -> Option<&str> {
-    let is_proposal = match event.kind {
-        EventKind::PullRequest => !event.builds_merged_pull_request(),
-        EventKind::Push => event.git_ref.starts_with("refs/heads/"),
-        _ => false,
-    };
-    let base = event.compared_ref();
-    (is_proposal && event.privilege() < TrustLevel::ProtectedRef && base.starts_with("refs/heads/"))
-        .then_some(base)
+    Some(event.compared_ref()).filter(|base| event.is_proposal() && base.starts_with("refs/heads/"))
 }
 
 /// Returns a text that is the same for all jobs that lack a snapshot for the same reason.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use cluster_state::JobView;
 use containers::ContainerId;
 use containers::prepared::ContainerChanges;
-use domain::{Blob, CacheEntry, Outcome, RunId};
+use domain::{Blob, CacheEntry, JobSpec, Outcome, RunId};
 use futures::TryStreamExt;
 use job_context::contexts;
 use job_protocol::trace::{self, Access};
@@ -150,6 +150,12 @@ fn complete_recording(
     {
         return Err(Obstacle::PassesToken.into());
     }
+    // Pull requests would skip that step for a day, and so never restore the cache that they save themselves.
+    if running.inputs.event.warm_up.is_some()
+        && let Some(step) = find_missed_compiler_cache(&running.inputs.spec, &recording)
+    {
+        return Err(BuildError::CacheMissing(step));
+    }
     let state = running.node.replica.view();
     for (index, with) in cache_inputs {
         let (order, found) = (
@@ -162,6 +168,15 @@ fn complete_recording(
         order.cache = found.map(|entry| entry.digest);
     }
     Ok(recording)
+}
+
+/// Returns the index of a step such as `setup-go` that has not found its cache.
+fn find_missed_compiler_cache(spec: &JobSpec, recording: &Recording) -> Option<u16> {
+    let missed = recording.orders.iter().filter(|order| order.output("cache-hit") == Some("false"));
+    let caches_tools = |index: &u16| {
+        spec.steps.get(usize::from(*index)).is_some_and(|step| !step.action.cached_tools().is_empty())
+    };
+    missed.map(|order| order.step).find(caches_tools)
 }
 
 /// Returns the tracked files that the set-up has used. `checkout` is the path of its checkout.

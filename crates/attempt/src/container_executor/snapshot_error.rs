@@ -67,6 +67,9 @@ pub(super) enum BuildError {
     /// Holds the step's index.
     #[error("the cache of step {} has changed meanwhile", .0 + 1)]
     CacheChanged(u16),
+    /// Holds the step's index.
+    #[error("the base branch has no cache for step {} yet", .0 + 1)]
+    CacheMissing(u16),
     #[error(transparent)]
     Listing(#[from] ListingError),
     #[error(transparent)]

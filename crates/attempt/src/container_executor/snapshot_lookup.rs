@@ -8,7 +8,7 @@ use cluster_state::JobView;
 use domain::limits::MAX_NAME_BYTES;
 use domain::{
     CacheEntry, Capability, JobId, Material, MaterialKind, NewDefault, RepoId, Reuse, RunId, SetupReport,
-    SnapshotKey, Timestamp, TrustLevel,
+    SnapshotKey, Timestamp,
 };
 use git::Listing;
 use job_context::contexts;
@@ -118,11 +118,10 @@ pub(super) async fn decide(
 }
 
 /// Returns whether the job may take the snapshot of a warm-up. An action may have restored a cache of another warm-up
-/// into it, so protected refs do not.
+/// into it, so the rule for those caches applies.
 fn takes_warm_ups(inputs: &JobInputs) -> bool {
-    inputs.event.warm_up.is_some()
-        || inputs.edition.has(NewDefault::WarmFirstPushes)
-            && inputs.event.privilege() < TrustLevel::ProtectedRef
+    inputs.event.takes_warm_ups()
+        && (inputs.event.warm_up.is_some() || inputs.edition.has(NewDefault::WarmFirstPushes))
 }
 
 /// Ends the build of a snapshot that nobody needs. The job that has caused a warm-up may have missed only through its own

@@ -1,7 +1,7 @@
 //! Chooses the compilers that a job's init connects to the build cache (docs/reference/caches.md).
 
 use cluster_state::JobView;
-use domain::{Action, BuiltinAction, Event, EventKind, JobId, JobSpec, NewDefault, Resource, StepSpec};
+use domain::{Event, EventKind, JobId, JobSpec, NewDefault, Resource, StepSpec};
 
 use crate::shortcuts::{self, Shortcut};
 
@@ -39,7 +39,7 @@ pub(super) fn choose(state: &JobView, job: JobId, spec: &JobSpec) -> Option<Stri
 
 /// Single objects serve what a directory does not. A fork finds no directory of a branch, so pushes store both.
 fn with_directories(names: Vec<&'static str>, steps: &[StepSpec], event: &Event) -> Vec<&'static str> {
-    let own = Vec::from_iter(steps.iter().flat_map(|step| cached_by(&step.action)));
+    let own = Vec::from_iter(steps.iter().flat_map(|step| step.action.cached_tools()));
     Vec::from_iter(names.into_iter().flat_map(|name| match (name, own.contains(&name)) {
         ("go", true) => vec!["go-additions"],
         ("go", false) if event.kind == EventKind::Push => vec!["go", "go-directory", "go-sharing"],
@@ -48,47 +48,6 @@ fn with_directories(names: Vec<&'static str>, steps: &[StepSpec], event: &Event)
         ("cargo", true) | (_, false) => vec![name],
         (_, true) => Vec::new(),
     }))
-}
-
-/// Returns the tools whose directories an action keeps itself.
-fn cached_by(action: &Action) -> Vec<&'static str> {
-    match action {
-        Action::Composite { steps, .. } => steps.iter().flat_map(|step| cached_by(&step.action)).collect(),
-        Action::Native {
-            what: BuiltinAction::Cache | BuiltinAction::CacheRestore | BuiltinAction::CacheSave,
-            with,
-            ..
-        } => input(with, "path").lines().filter_map(tool_of_path).collect(),
-        Action::Program(program) => {
-            let repository = program.source.as_ref().map_or("", |source| source.repository.as_str());
-            Vec::from_iter(tool_of_action(repository, input(&program.inputs, "cache")))
-        }
-        _ => Vec::new(),
-    }
-}
-
-fn input<'a>(inputs: &'a [(String, String)], name: &str) -> &'a str {
-    inputs.iter().find(|(known, _)| known.eq_ignore_ascii_case(name)).map_or("", |(_, value)| value.trim())
-}
-
-fn tool_of_path(path: &str) -> Option<&'static str> {
-    let path = path.trim().trim_end_matches(['/', '*']);
-    if path.split('/').any(|part| part == "target") {
-        Some("cargo")
-    } else {
-        path.ends_with("/.cache").then_some("go")
-    }
-}
-
-/// `cache` is the input of that name, with the action's default filled in.
-fn tool_of_action(repository: &str, cache: &str) -> Option<&'static str> {
-    match repository.rsplit('/').next()?.to_ascii_lowercase().as_str() {
-        "rust-cache" => Some("cargo"),
-        "setup-go" if !cache.is_empty() && !cache.eq_ignore_ascii_case("false") => Some("go"),
-        "setup-java" if cache == "maven" => Some("maven-downloads"),
-        "setup-java" if cache == "gradle" => Some("gradle-downloads"),
-        _ => None,
-    }
 }
 
 #[cfg(test)]
@@ -101,17 +60,5 @@ mod tests {
         assert_eq!(tools(&Event::new(EventKind::Push)), "go,go-directory,go-sharing,cargo,cargo-directory");
         let fork = Event { from_fork: true, ..Event::new(EventKind::PullRequest) };
         assert_eq!(tools(&fork), "go,cargo,cargo-directory");
-    }
-
-    #[test]
-    fn cache_of_the_job_is_recognised() {
-        let go = ["true", "${{ matrix.cache }}", "false", ""]
-            .map(|cache| tool_of_action("actions/setup-go", cache));
-        assert_eq!(go, [Some("go"), Some("go"), None, None]);
-        assert_eq!(tool_of_action("Swatinem/rust-cache", ""), Some("cargo"));
-        assert_eq!(tool_of_action("actions/setup-java", "maven"), Some("maven-downloads"));
-        let with = vec![("path".to_owned(), "app/target/\n~/.cache/pip\ntargets\n~/.cache/**".to_owned())];
-        let action = Action::Native { what: BuiltinAction::Cache, with, version: 4_u16.into() };
-        assert_eq!(cached_by(&action), ["cargo", "go"]);
     }
 }

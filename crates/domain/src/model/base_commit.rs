@@ -1,6 +1,6 @@
 //! Says which branch and commit an event's failures are compared with.
 
-use crate::Event;
+use crate::{Event, EventKind, TrustLevel};
 
 impl Event {
     /// Returns the ref that a pull request is to be merged into, or else the default branch.
@@ -10,7 +10,24 @@ impl Event {
         if self.base_ref.is_empty() { default } else { &self.base_ref }
     }
 
-    /// Returns the commit of that ref with which the event's commit was merged, or from which it has branched.
+    /// Returns whether this is an open pull request or a push to an unprotected branch. Nothing is released from those.
+    #[must_use]
+    pub fn is_proposal(&self) -> bool {
+        let is_change = match self.kind {
+            EventKind::PullRequest => !self.builds_merged_pull_request(),
+            EventKind::Push => self.git_ref.starts_with("refs/heads/"),
+            _ => false,
+        };
+        is_change && self.privilege() < TrustLevel::ProtectedRef
+    }
+
+    /// Returns whether the event's jobs may use what a warm-up has built as for a pull request.
+    #[must_use]
+    pub fn takes_warm_ups(&self) -> bool {
+        self.warm_up.is_some() || self.is_proposal()
+    }
+
+    /// Returns the commit of the compared ref with which the event's commit was merged, or from which it has branched.
     #[must_use]
     pub fn base_commit(&self) -> Option<&str> {
         let first_parent = self

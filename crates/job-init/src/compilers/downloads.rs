@@ -107,7 +107,7 @@ impl Downloads {
                     lock_files.iter().map(|path| fs::read_to_string(path).unwrap_or_default()),
                 );
                 // Maven copies from a repository in the project, where a file can change under the same version.
-                if contents.iter().any(|text| text.contains("<url>file:")) {
+                if contents.iter().any(|text| names_local_repository(text)) {
                     return None;
                 }
                 // The init of release 0.4 stores another format, under the name without this suffix.
@@ -131,6 +131,11 @@ impl Downloads {
     }
 }
 
+/// The URL may come from a property, and `project.baseUri` is the project's own `file:` URL.
+fn names_local_repository(pom: &str) -> bool {
+    ["<url>file:", "file:/", "file:$", "baseUri}"].iter().any(|sign| pom.contains(sign))
+}
+
 fn upload(directory: &Path, miss: &Miss) -> io::Result<()> {
     let mut files = archive::list(directory)?;
     files.retain(|(path, found)| found.is_file() && (miss.store.is_download)(directory, path));
@@ -139,4 +144,18 @@ fn upload(directory: &Path, miss: &Miss) -> io::Result<()> {
         return Ok(());
     }
     archive::store(&miss.object, directory, files, &miss.temp)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn repository_in_the_project_is_recognized() {
+        for url in ["file:lib", "\n  file://${basedir}/lib", " file:${basedir}/lib", "${project.baseUri}lib"]
+        {
+            assert!(names_local_repository(&format!("<url>{url}</url>")), "{url}");
+        }
+        assert!(!names_local_repository("<url>https://example.com/profile:a</url>"));
+    }
 }

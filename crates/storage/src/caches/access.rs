@@ -75,13 +75,11 @@ impl CacheAccess {
         let is_merged = event.builds_merged_pull_request();
         let scopes = [if is_merged { "" } else { own_scope }, &event.base_ref, default_ref].into_iter();
         let refs = scopes.filter(|scope| mode.restores() && !scope.is_empty());
-        // A warm-up builds as for a pull request, so the jobs that release from its branch must not restore that.
-        let takes_warm_ups = event.warm_up.is_some() || event.privilege() < TrustLevel::ProtectedRef;
         let warm_scope_of = |git_ref: &str| format!("{prefix}warm-up/{git_ref}");
         let mut scopes = Vec::new();
         for git_ref in refs {
             scopes.push(scope_of(git_ref));
-            scopes.extend(takes_warm_ups.then(|| warm_scope_of(git_ref)));
+            scopes.extend(event.takes_warm_ups().then(|| warm_scope_of(git_ref)));
         }
         // Less trusted runs save under a protected ref too, for the runs of their own kind.
         let is_into_protected = is_merged && event.privilege() == TrustLevel::ProtectedRef;
@@ -351,14 +349,16 @@ mod tests {
     }
 
     #[test]
-    fn caches_of_a_warm_up_serve_pull_requests_but_not_the_base() {
+    fn caches_of_a_warm_up_serve_pull_requests_but_not_the_base_or_a_tag() {
         let push = event(EventKind::Push, MAIN, "");
         let wanted = domain::WarmUp { job: "test".to_owned(), work: WarmUpWork::Job, setup_millis: 0 };
         let warm_up = Event { warm_up: Some(std::sync::Arc::new(wanted)).into(), ..push.clone() };
         let access = CacheAccess::new(&state(&[]), REPO, &warm_up, None);
         let state = state(&[entry(access.own_scope(), "a", 1)]);
         let request = event(EventKind::PullRequest, "refs/pull/7/head", MAIN);
-        assert_eq!([&request, &push].map(|event| find(&state, event, &["a"]).is_some()), [true, false]);
+        let tag = event(EventKind::Push, "refs/tags/v1", "");
+        let found = [&request, &push, &tag].map(|event| find(&state, event, &["a"]).is_some());
+        assert_eq!(found, [true, false, false]);
     }
 
     /// Row 29.

@@ -31,6 +31,12 @@ pub(in crate::compilers) fn connect(step: &Step, command: &mut Command, control:
     if step.leaves_to_init(ADDITIONS, &["GOCACHE"]) {
         return extend_own_cache(step, command, control, &path);
     }
+    // An earlier script has filled Go's own directory, but this step has turned the caches off.
+    if super::is_kept(control, &path) && !step.leaves_to_init(TOOL, &[]) && step.variable("GOCACHE").is_none()
+    {
+        command.env("GOCACHE", step.temp.join("troupe-fresh-go-build"));
+        return Ok(());
+    }
     if !step.leaves_to_init(TOOL, &["GOCACHE"]) || step.files_named(&["go.mod", "go.work"]).is_empty() {
         return go::connect(step, command);
     }
