@@ -20,7 +20,6 @@ impl Project {
         let step = json!({ "run": format!("cd {}; . ./script", directory.path().display()) });
         let workflow = format!("on: push\njobs: {{ test: {{ runs-on: linux, steps: [{step}] }} }}");
         let project = Self { team: Team::start(&workflow, |_| {}).await, directory };
-        project.team.set("repo add team/demo --reuse-setup true").await;
         files.iter().for_each(|(path, text)| project.write(path, text));
         project
     }
@@ -34,7 +33,6 @@ impl Project {
         );
         let project =
             Self { team: Team::start(&workflow, |_| {}).await, directory: tempfile::tempdir().unwrap() };
-        project.team.set("repo add team/demo --reuse-setup true").await;
         files.iter().for_each(|(path, text)| drop(project.team.git.commit(path, text).unwrap()));
         project
     }
@@ -275,6 +273,18 @@ async fn go_gets_its_directory_in_one_request() {
     assert!(!of_fork.is("fork", "succeeded").logs[0].contains("unicode/utf8"), "{}", of_fork.logs[0]);
     project.team.git.commit("a.go", &source.replace("RuneLen", "Missing")).unwrap();
     project.push("failed").await.says(0, "undefined: utf8.Missing");
+    project.team.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn step_that_turns_the_caches_off_does_not_see_gos_directory() {
+    let steps = "      - run: echo first $(go env GOCACHE)
+      - { run: echo second $(go env GOCACHE), env: { TROUPE_COMPILER_CACHES: false } }";
+    let project = Project::checked_out(steps, &[("go.mod", "module a")]).await;
+    let ended = project.push("succeeded").await;
+    let [first, second] =
+        ["first /", "second /"].map(|start| ended.logs[0].split(start).nth(1).unwrap().lines().next());
+    assert_ne!(first, second);
     project.team.node.stop().await;
 }
 

@@ -24,7 +24,11 @@ fn assert_hit(ended: &Ended) {
 /// Pushes, and waits for the snapshot.
 async fn push_and_build(project: &Project) -> Ended {
     let ended = project.push().await;
-    project.builder(&ended).await.is("protected_ref", "succeeded");
+    project
+        .builder(&ended)
+        .await
+        .is("protected_ref", "succeeded")
+        .says(0, "0.25 CPUs and those that are idle");
     ended
 }
 
@@ -456,6 +460,32 @@ async fn new_pull_request_gets_the_set_up_of_its_base_and_nothing_of_a_fork() {
     assert!(state.runs.iter().all(|(_, run)| run.outcome == Some(domain::Outcome::Succeeded)));
     let listed = project.team.node.get("/v1/runs").await.1;
     assert_eq!(listed["items"].as_array().unwrap().len(), 3);
+    project.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn warm_up_fills_the_jobs_own_cache_and_freezes_no_miss() {
+    let workflow = "on: pull_request
+jobs:
+  test:
+    runs-on: linux
+    steps:
+      - uses: actions/checkout@v4
+      - uses: Swatinem/rust-cache@v1
+      - run: make || true
+      - { uses: actions/cache@v4, with: { path: target, key: k } }
+      - run: echo got $(cat target/code || echo nothing); mkdir -p target; cp src/code target";
+    let project = Project::reusing(workflow, |_| {}).await;
+    project.add_action("Swatinem/rust-cache", "echo cache-hit=false >>$GITHUB_OUTPUT", "true");
+    project.register_action("Swatinem/rust-cache").await;
+    for (number, wanted) in [(1, "nothing"), (2, "code-1")] {
+        let ended = open_pull_request(&project, number, "team/demo", "src/code").await;
+        assert_miss(ended.is("branch", "succeeded"), "there is no snapshot yet");
+        assert_eq!(line(&ended, "got"), wanted);
+    }
+    let state = project.team.node.store().state();
+    let is_refused = |attempt: &domain::Attempt| attempt.reason.contains("has no cache for step 2");
+    assert!(state.attempts.iter().any(|(_, attempt)| is_refused(attempt)));
     project.stop().await;
 }
 

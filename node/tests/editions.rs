@@ -46,6 +46,24 @@ async fn one_command_shows_what_changes_and_switches() {
 }
 
 #[tokio::test]
+async fn reuse_comes_with_edition_0_5_unless_it_is_turned_off() {
+    let team = Team::start(WORKFLOW, |_| {}).await;
+    let reuses =
+        async |name: &str| team.node.get(&format!("/v1/repos/{name}")).await.1["reuse_setup"] == true;
+    assert!(reuses("team/demo").await);
+    team.set("repo add team/demo --reuse-setup false").await;
+    team.register("team/demo", serde_json::json!({ "clone_url": team.url("team/moved") })).await;
+    assert!(!reuses("team/demo").await, "another URL must not turn it on again");
+
+    team.set("edition upgrade --to 0.4").await;
+    team.register("team/old", serde_json::json!({})).await;
+    assert!(!reuses("team/old").await);
+    assert!(team.set("edition upgrade team/old").await.contains("on:  jobs reuse set-ups"));
+    assert!(reuses("team/old").await);
+    team.node.stop().await;
+}
+
+#[tokio::test]
 async fn choice_of_rootless_docker_outlasts_other_changes_and_editions() {
     let team = Team::start(WORKFLOW, |_| {}).await;
     team.set("repo add team/demo --rootless-docker off").await;

@@ -57,13 +57,12 @@ impl Edition {
 
     /// Returns the settings with which a repository of this edition begins.
     #[must_use]
-    pub fn settings_of_new_repo(self, name: &RepoName) -> (CheckSettings, TrustSettings) {
-        let mut checks = CheckSettings::default();
-        let mut trust = TrustSettings::default();
+    pub fn settings_of_new_repo(self, name: &RepoName) -> EditionSettings {
+        let mut settings = EditionSettings::default();
         for default in NewDefault::ALL.into_iter().filter(|default| self.has(*default)) {
-            default.set(Switches { name, shares_actions: false, checks: &mut checks, trust: &mut trust });
+            default.set(&mut settings, name, false);
         }
-        (checks, trust)
+        settings
     }
 }
 
@@ -186,14 +185,15 @@ new_defaults! {
     PullRequestBranches: "pull_request_branches", V0_3, Imposed;
     VolumeEviction: "volume_eviction", V0_3, Imposed;
     WarmContainers: "warm_containers", V0_3, Imposed;
+    ReuseSetup: "reuse_setup", V0_5, ByEdition;
 }
 
 /// The settings of a repository that an edition sets.
-struct Switches<'a> {
-    name: &'a RepoName,
-    shares_actions: bool,
-    checks: &'a mut CheckSettings,
-    trust: &'a mut TrustSettings,
+#[derive(Debug, Default)]
+pub struct EditionSettings {
+    pub checks: CheckSettings,
+    pub trust: TrustSettings,
+    pub reuses_setup: bool,
 }
 
 impl NewDefault {
@@ -206,13 +206,15 @@ impl NewDefault {
     }
 
     /// Stores the default, if it has a setting of its own. The readers of the others ask the edition.
-    fn set(self, Switches { name, shares_actions, checks, trust }: Switches<'_>) {
+    fn set(self, settings: &mut EditionSettings, name: &RepoName, shares_actions: bool) {
+        let EditionSettings { checks, trust, reuses_setup } = settings;
         match self {
             Self::BuildMerge => checks.builds_merge = true,
             Self::ShareStatusNames => checks.shares_status_names = true,
             Self::SeparateVolumes => trust.separates_volumes = true,
             Self::JobStatuses => checks.has_job_statuses = true,
             Self::CombinedStatus => *checks.has_combined_status = true,
+            Self::ReuseSetup => *reuses_setup = true,
             Self::ListedSubmodules => drop(trust.submodules.get_or_insert_default()),
             Self::ListedActionUsers if shares_actions => trust.share_actions_with_owner(name),
             _ => {}
@@ -228,6 +230,7 @@ impl NewDefault {
             Self::ListedActionUsers => repo.trust.action_users.is_some(),
             Self::JobStatuses => repo.checks.has_job_statuses,
             Self::CombinedStatus => *repo.checks.has_combined_status,
+            Self::ReuseSetup => *repo.reuses_setup,
             Self::RootlessDocker => !*repo.docker && repo.rootless_docker() != crate::RootlessDocker::Off,
             _ => repo.has(self),
         }
@@ -251,19 +254,24 @@ impl Repo {
     /// keeps the stored settings, because they may be protections.
     #[must_use]
     pub fn in_edition(&self, edition: Edition) -> Self {
-        let mut repo = Self { recorded_edition: Some(edition).into(), ..self.clone() };
-        // Whoever chooses an older edition gets exactly its defaults.
-        repo.kept_release = self.kept_release.filter(|kept| *kept <= edition.release()).into();
+        let mut settings = EditionSettings {
+            checks: *self.checks,
+            trust: (*self.trust).clone(),
+            reuses_setup: *self.reuses_setup,
+        };
         let is_new = |default: &NewDefault| edition.has(*default) && !self.edition().has(*default);
         for default in NewDefault::ALL.into_iter().filter(is_new) {
-            default.set(Switches {
-                name: &self.name,
-                shares_actions: *self.shares_actions,
-                checks: &mut repo.checks,
-                trust: &mut repo.trust,
-            });
+            default.set(&mut settings, &self.name, *self.shares_actions);
         }
-        repo
+        Self {
+            recorded_edition: Some(edition).into(),
+            // Whoever chooses an older edition gets exactly its defaults.
+            kept_release: self.kept_release.filter(|kept| *kept <= edition.release()).into(),
+            checks: settings.checks.into(),
+            trust: settings.trust.into(),
+            reuses_setup: settings.reuses_setup.into(),
+            ..self.clone()
+        }
     }
 
     /// Returns the defaults that another edition would turn on (true) or off (false).

@@ -54,8 +54,15 @@ pub struct Project {
 }
 
 impl Project {
-    /// Its Node.js is a shell, so that the programs of JavaScript actions are shell scripts.
+    /// Turns reuse off, so that no build of a snapshot takes the node's only slot.
     pub async fn start(workflow: &str, change: impl FnOnce(&mut Config)) -> Self {
+        let project = Self::reusing(workflow, change).await;
+        project.team.set("repo add team/demo --reuse-setup false").await;
+        project
+    }
+
+    /// Its Node.js is a shell, so that the programs of JavaScript actions are shell scripts.
+    pub async fn reusing(workflow: &str, change: impl FnOnce(&mut Config)) -> Self {
         LazyLock::force(&METRICS);
         let runtimes = tempfile::tempdir().unwrap();
         write_program(&runtimes.path().join("node24/bin/node"), "#!/bin/sh\nexec /bin/sh \"$@\"\n");
@@ -72,12 +79,6 @@ impl Project {
         for (path, text) in [("package-lock.json", "lock-1"), ("more", "true"), ("src/code", "code-1")] {
             project.commit(path, text);
         }
-        project
-    }
-
-    pub async fn reusing(workflow: &str, change: impl FnOnce(&mut Config)) -> Self {
-        let project = Self::start(workflow, change).await;
-        project.team.set("repo add team/demo --reuse-setup true").await;
         project
     }
 

@@ -166,12 +166,12 @@ impl World {
             self.must(SwitchRepo { repo: REPO, is_enabled: true });
         } else {
             let EnableRepo { facts, webhook_secret, access, .. } = enable;
-            let (checks, trust) = self.state.edition().settings_of_new_repo(&facts.name);
+            let settings = self.state.edition().settings_of_new_repo(&facts.name);
             self.must(PutRepo {
                 access,
                 cancels_replaced: (!self.model.settings.is_old).into(),
-                checks: checks.into(),
-                trust: trust.into(),
+                checks: settings.checks.into(),
+                trust: settings.trust.into(),
                 poll_seconds: 60.into(),
                 ..PutRepo::new(REPO, facts.name, facts.clone_url, webhook_secret)
             });
@@ -195,7 +195,7 @@ impl World {
             cancels_replaced: (!*repo.cancels_replaced).into(),
             checks: repo.checks,
             poll_seconds: repo.poll_seconds,
-            trust: trust.into(),
+            trust: settings.trust.into(),
             ..PutRepo::new(REPO, repo.name, repo.clone_url, repo.webhook_secret)
         });
     }

@@ -142,6 +142,7 @@ fn describe(default: NewDefault) -> &'static str {
         NewDefault::LongestPathFirst => {
             "of a run's jobs, the one with the longest path to the run's end starts first"
         }
+        NewDefault::ReuseSetup => "jobs reuse set-ups and compiled code of the last day (--reuse-setup)",
         NewDefault::KeptDirectories => "with --reuse-setup, Go and Cargo get their directories back whole",
         NewDefault::SlowShortcutsDrop => "a node drops a shortcut that costs a job more time than it saves",
         NewDefault::CompilerCaches => "with --reuse-setup, compilers use the build cache by themselves",

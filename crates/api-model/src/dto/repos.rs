@@ -62,7 +62,8 @@ pub struct PutRepo {
     /// True if the repository's badges can be read without a token. Default for a new repository: false.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub public_badges: Option<bool>,
-    /// True if jobs start from a snapshot of their set-up, which may be a day old. Default for a new repository: false.
+    /// True if jobs start from a snapshot of their set-up, which may be a day old. Default for a new repository:
+    /// true from edition 0.5 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reuse_setup: Option<bool>,
     /// True to retry a job once if all its failed tests are known to be flaky. Default: false.

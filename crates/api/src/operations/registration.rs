@@ -98,17 +98,18 @@ pub(super) fn merge(
         .or(same_source.map(|repo| *repo.shares_actions))
         .unwrap_or(false);
     let public_badges = input.public_badges.or(same_source.map(|repo| *repo.public_badges)).unwrap_or(false);
-    let reuses_setup = input.reuse_setup.or(same_source.map(|repo| *repo.reuses_setup)).unwrap_or(false);
     let edition = api.queries(None).edition();
-    let (new_checks, new_trust) = edition.settings_of_new_repo(name);
-    let known = before.map_or(new_checks, |repo| *repo.checks);
+    let defaults = edition.settings_of_new_repo(name);
+    let may_reuse = before.is_none_or(|repo| *repo.reuses_setup) && defaults.reuses_setup;
+    let reuses_setup = input.reuse_setup.or(same_source.map(|repo| *repo.reuses_setup)).unwrap_or(may_reuse);
+    let known = before.map_or(defaults.checks, |repo| *repo.checks);
     let checks = CheckSettings {
         builds_merge: input.builds_merge.unwrap_or(known.builds_merge),
         shares_status_names: input.shares_status_names.unwrap_or(known.shares_status_names),
         has_job_statuses: input.job_statuses.unwrap_or(known.has_job_statuses),
         has_combined_status: input.combined_status.unwrap_or(*known.has_combined_status).into(),
     };
-    let mut trust = same_source.map_or(new_trust, |repo| (*repo.trust).clone());
+    let mut trust = same_source.map_or(defaults.trust, |repo| (*repo.trust).clone());
     // Like the rules of environments, these grant nothing, and so pass to another repository.
     if let Some(before) = before {
         trust.forbids_shells = before.trust.forbids_shells;

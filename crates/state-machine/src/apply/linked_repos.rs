@@ -139,12 +139,13 @@ impl EnableRepo {
     fn registration(&self, edition: Edition) -> PutRepo {
         let ForgeFacts { name, clone_url, .. } = self.facts.clone();
         // Connections came with release 0.3.
-        let (checks, trust) = edition.max(Edition::V0_3).settings_of_new_repo(&name);
+        let settings = edition.max(Edition::V0_3).settings_of_new_repo(&name);
         PutRepo {
             access: self.access.clone(),
             approve_forks: true,
-            checks: checks.into(),
-            trust: trust.into(),
+            checks: settings.checks.into(),
+            trust: settings.trust.into(),
+            reuses_setup: settings.reuses_setup.into(),
             ..PutRepo::new(self.id, name, clone_url, self.webhook_secret.clone())
         }
     }

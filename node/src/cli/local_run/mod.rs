@@ -172,6 +172,8 @@ async fn register(
         approve_forks: Some(false),
         // Build the working tree itself, not a merge with the pull request's base.
         builds_merge: Some(false),
+        // The node ends with this run, so no later job could use a snapshot.
+        reuse_setup: Some(false),
         ..body
     };
     client.call_with(&PutRepo { repo: repo.to_string() }, &body).await?;
