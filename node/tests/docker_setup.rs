@@ -24,11 +24,7 @@ fn assert_hit(ended: &Ended) {
 /// Pushes, and waits for the snapshot.
 async fn push_and_build(project: &Project) -> Ended {
     let ended = project.push().await;
-    project
-        .builder(&ended)
-        .await
-        .is("protected_ref", "succeeded")
-        .says(0, "0.25 CPUs and those that are idle");
+    project.builder(&ended).await.is("protected_ref", "succeeded");
     ended
 }
 
@@ -89,10 +85,11 @@ async fn second_push_skips_the_set_up_and_sees_the_same() {
 async fn each_miss_names_what_has_changed() {
     let project = Project::reusing(WORKFLOW, |_| {}).await;
     let team = &project.team;
+    team.set("edition upgrade --to 0.4").await;
     // As `pip install .` does.
     project.commit("more", "cp -r src node_modules/own");
     push_and_build(&project).await;
-    // A failed job asks for no snapshot, so every push is compared with the first.
+    // In this edition, a failed job asks for no snapshot, so every push is compared with the first.
     project.set_workflow(&format!("{WORKFLOW}      - run: exit 1"));
     let base = team.in_git(&["rev-parse", "HEAD"]);
     let image = format!("troupe-test/other:{}", std::process::id());
@@ -117,6 +114,25 @@ async fn each_miss_names_what_has_changed() {
     assert_miss(&team.push(MAIN).await, "step 1: the variable FLAVOR has changed");
     project.stop().await;
     docker(&format!("rmi {image}"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn failed_test_leaves_a_snapshot_unless_its_files_keep_changing() {
+    let project = Project::reusing(&format!("{WORKFLOW}      - run: exit 1"), |_| {}).await;
+    project.commit("more", "cp -r src node_modules/own");
+    for (path, text, is_built) in
+        [("src/code", "1", true), ("src/code", "2", true), ("src/code", "3", false), ("README", "4", true)]
+    {
+        project.commit(path, text);
+        let ended = project.team.push(MAIN).await;
+        assert_eq!(setup(ended.is("protected_ref", "failed"))["builder"].is_string(), is_built, "{text}");
+        if is_built {
+            let builder = project.builder(&ended).await;
+            builder.is("protected_ref", "succeeded").says(0, "0.25 CPUs and those that are idle");
+        }
+    }
+    assert_hit(&project.team.push(MAIN).await);
+    project.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use domain::limits::SNAPSHOT_MILLIS;
 use domain::{
     AttemptDetails, AttemptId, Capability, DeliveryState, Event, EventKind, JobId, JobSpec, KeyRecord,
-    KeyTarget, MaterialKind, NewDefault, Outcome, RepoId, Reuse, Run, RunPurpose, TrustLevel, WarmUp,
-    WarmUpWork,
+    KeyTarget, MaterialKind, NewDefault, Outcome, RepoId, Reuse, Run, RunPurpose, StepResult, TrustLevel,
+    WarmUp, WarmUpWork,
 };
 
 use crate::ClusterState;
@@ -41,7 +41,10 @@ impl ClusterState {
         let run = self.runs.get(&id.job.run)?;
         let repo = run.repo.filter(|repo| self.has_warm_ups(*repo))?;
         let base = base_of(&run.event).filter(|_| self.purpose(id.job.run) == RunPurpose::Build)?;
-        let attempt = self.attempts.get(&id).filter(|one| one.outcome == Some(Outcome::Succeeded))?;
+        let attempt = self.attempts.get(&id).filter(|one| match work {
+            WarmUpWork::Setup => self.has_finished_setup(id),
+            WarmUpWork::Job => one.outcome == Some(Outcome::Succeeded),
+        })?;
         let details = attempt.details.as_ref().filter(|_| !self.rerun_options(id.job.run).is_fresh)?;
         let occasion = match work {
             WarmUpWork::Setup => setup_occasion(&run.event, details)?,
@@ -77,6 +80,24 @@ impl ClusterState {
             ..Event::new(run.event.kind)
         };
         Some(WarmUpRequest { repo, key, event, path: Arc::clone(&run.path) })
+    }
+
+    /// Returns whether the attempt has shown that its set-up works. A push with a failed test is soon followed by another,
+    /// so a snapshot is most useful then.
+    #[must_use]
+    pub fn has_finished_setup(&self, id: AttemptId) -> bool {
+        let Some(attempt) = self.attempts.get(&id) else { return false };
+        let has_passed =
+            |step: &StepResult| matches!(step.outcome, Some(Outcome::Succeeded | Outcome::Skipped));
+        match attempt.outcome {
+            Some(Outcome::Succeeded) => true,
+            Some(Outcome::Failed) if self.run_has(id.job.run, NewDefault::WarmFirstPushes) => {
+                let setup = attempt.details.as_ref().and_then(|details| details.setup.as_ref());
+                let steps = setup.and_then(|setup| attempt.steps.get(..usize::from(setup.steps)));
+                steps.is_some_and(|steps| !steps.is_empty() && steps.iter().all(has_passed))
+            }
+            _ => false,
+        }
     }
 
     /// Returns whether a warm-up of this job's base is requested or runs.

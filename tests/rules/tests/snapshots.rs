@@ -1,12 +1,13 @@
 //! The runs that build snapshots, and how many snapshots are kept.
 
 use domain::{
-    AttemptDetails, CacheEntry, JobId, NewJob, Outcome, Reuse, RunId, SetupReport, SnapshotKey, Timestamp,
-    TrustLevel,
+    AttemptDetails, CacheEntry, Edition, JobId, NewJob, Outcome, Reuse, RunId, SetupReport, SnapshotKey,
+    StepResult, Timestamp, TrustLevel,
 };
 use state_machine::Progress;
 
 use crate::support::{Cluster, NODE, REPO, job, run};
+use crate::warm_ups::cluster_of;
 
 /// Runs a job that asks for a snapshot. Returns the job that builds it, if there is one.
 fn miss(cluster: &mut Cluster, id: u128, outcome: Outcome) -> Option<JobId> {
@@ -38,6 +39,28 @@ fn successful_job_gets_one_builder_at_a_time() {
     cluster.finish(builder, Outcome::Failed);
     assert_eq!(cluster.outcome(2), Some(Outcome::Succeeded));
     assert!(miss(&mut cluster, 4, Outcome::Succeeded).is_some());
+}
+
+#[test]
+fn failed_job_gets_a_builder_only_in_edition_0_5_and_after_its_set_up() {
+    for (edition, of_setup, is_built) in [
+        (Edition::V0_5, Outcome::Succeeded, true),
+        (Edition::V0_5, Outcome::Failed, false),
+        (Edition::V0_4, Outcome::Succeeded, false),
+    ] {
+        let mut cluster = cluster_of(edition);
+        cluster.push(vec![run(1, vec![NewJob::named("test")])]);
+        cluster.start(job(1, 0));
+        let reuse = Reuse::Miss { why: String::new(), builder: Some(RunId(2)) };
+        let setup = Some(SetupReport { steps: 1, millis: 1, reuse });
+        let mut finished = Progress::finished(Outcome::Failed, "");
+        if let Progress::Finished { details, steps, .. } = &mut finished {
+            *details = Some(AttemptDetails { setup, ..AttemptDetails::default() }.into()).into();
+            *steps = vec![StepResult { outcome: Some(of_setup), ..StepResult::default() }];
+        }
+        cluster.report(job(1, 0), finished);
+        assert_eq!(cluster.state.runs.contains(&RunId(2)), is_built, "{edition} {of_setup:?}");
+    }
 }
 
 #[test]

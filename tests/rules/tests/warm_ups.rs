@@ -16,7 +16,7 @@ use crate::support::{Cluster, MAIN, NODE, REPO, expanded, job, node_facts, run};
 const HOUR: u64 = 3600 * 1000;
 const NEXT: &str = "refs/heads/next";
 
-fn cluster_of(edition: Edition) -> Cluster {
+pub fn cluster_of(edition: Edition) -> Cluster {
     let mut cluster = Cluster::of_fourth_release();
     cluster.register(node_facts(NODE.0, "0.5.0"));
     cluster.done(RaiseRelease { to: Release::FIFTH });

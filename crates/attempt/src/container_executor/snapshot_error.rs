@@ -7,7 +7,7 @@ use workflow::setup::NoSetup;
 
 use crate::inputs::listing::ListingError;
 use crate::setup::error::{Difference, Obstacle};
-use crate::shortcuts::Denial;
+use crate::shortcuts::{ChangedFiles, Denial};
 
 /// Why this node cannot read or write a snapshot's files.
 #[derive(Debug, thiserror::Error)]
@@ -39,6 +39,8 @@ pub(super) enum Miss {
     Expired,
     #[error(transparent)]
     Different(#[from] Difference),
+    #[error("{difference}")]
+    DifferentFiles { difference: Difference, files: ChangedFiles },
     #[error("fetching the snapshot took too long")]
     TimedOut,
     #[error("cannot use the snapshot: {0}")]

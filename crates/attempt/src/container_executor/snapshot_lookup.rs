@@ -31,7 +31,7 @@ use crate::running::attempt::RunningAttempt;
 use crate::setup::error::Difference;
 use crate::setup::facts::Facts;
 use crate::setup::manifest::{DryRun, MAX_MANIFEST_BYTES, Manifest};
-use crate::shortcuts::{self, Denial, Shortcut};
+use crate::shortcuts::{self, ChangedFiles, Denial, Shortcut};
 use crate::steps::replay::{ReplayEntry, SetupDecision};
 
 /// After this time the job runs its set-up itself.
@@ -82,6 +82,12 @@ pub(super) async fn decide(
                 None if is_being_built(&state, job) => {
                     (format!("{miss}; a snapshot is being built"), builder_id(&state, job))
                 }
+                None if !is_worth_building(running, &miss) => (
+                    format!(
+                        "{miss}; the next snapshot waits until two commits agree on the files of the set-up"
+                    ),
+                    None,
+                ),
                 None => (miss.to_string(), builder_id(&state, job)),
             })
         }
@@ -97,6 +103,7 @@ pub(super) async fn decide(
             ..
         }) => {
             image = Some(name);
+            running.payoffs.record_snapshot_hit();
             let is_renewed = is_aged
                 && state.release().has(Capability::SnapshotRenewal)
                 && recent_failure(&state, job).is_none();
@@ -200,6 +207,13 @@ fn recent_failure(state: &JobView, job: JobId) -> Option<String> {
     ))
 }
 
+fn is_worth_building(running: &RunningAttempt, miss: &Miss) -> bool {
+    match miss {
+        Miss::DifferentFiles { files, .. } => running.payoffs.record_changed_files(files.clone()),
+        _ => true,
+    }
+}
+
 fn is_being_built(state: &JobView, job: JobId) -> bool {
     state.latest_snapshot_builder(job).is_some_and(|(_, run)| run.outcome.is_none())
 }
@@ -286,7 +300,13 @@ impl Lookup<'_> {
         let mut checkout = Vec::new();
         if let Some(tracked) = &manifest.tracked {
             let (commit, listing) = self.listing.get_or_try_init(|| list_commit(node, inputs)).await?;
-            tracked.check_same(listing)?;
+            tracked.check_same(listing).map_err(|difference| Miss::DifferentFiles {
+                difference,
+                files: ChangedFiles {
+                    commit: inputs.event.commit.clone(),
+                    digest: tracked.digest_of(listing),
+                },
+            })?;
             let outputs = [("ref", inputs.event.ref_and_commit().0), ("commit", commit)];
             checkout.extend(outputs.map(|(name, value)| (name.to_owned(), value.to_owned())));
         }

@@ -9,13 +9,19 @@ use cluster_state::JobView;
 use domain::{AttemptDetails, JobId, NewDefault, Phase, Reuse, StepResult};
 use parking_lot::Mutex;
 
-use crate::shortcuts::{self, Denial, Loss, Payoff, Shortcut, Usage};
+use crate::shortcuts::{self, ChangedFiles, Churn, Denial, Loss, Payoff, Shortcut, Usage};
 
 const MEASURED: [Shortcut; 3] = [Shortcut::Setup, Shortcut::Compilers, Shortcut::Layers];
 const MAX_JOBS: usize = 4096;
 
-/// One for each of [`MEASURED`].
-type SharedPayoffs = Arc<Mutex<[Payoff; MEASURED.len()]>>;
+#[derive(Default)]
+struct JobPayoffs {
+    /// One for each of [`MEASURED`].
+    times: [Payoff; MEASURED.len()],
+    churn: Churn,
+}
+
+type SharedPayoffs = Arc<Mutex<JobPayoffs>>;
 
 #[derive(Default)]
 pub(crate) struct NodePayoffs {
@@ -43,7 +49,7 @@ impl NodePayoffs {
         // A fork must not be able to take a shortcut from other runs.
         let key = self.hasher.hash_one((run.repo, &run.path, &job.key, &job.name, run.event.trust()));
         let shared = self.find_or_add(key);
-        let losses = shared.lock().each_ref().map(Payoff::loss);
+        let losses = shared.lock().times.each_ref().map(Payoff::loss);
         let allowed = MEASURED
             .into_iter()
             .zip(losses)
@@ -67,10 +73,19 @@ impl AttemptPayoffs {
         loss.map_or(Ok(()), |loss| Err(Denial::Slower(loss)))
     }
 
+    pub(crate) fn record_snapshot_hit(&self) {
+        self.shared.lock().churn.record_hit();
+    }
+
+    /// Returns whether a new snapshot is worth building.
+    pub(crate) fn record_changed_files(&self, files: ChangedFiles) -> bool {
+        self.shared.lock().churn.record_miss(files)
+    }
+
     /// Call only for an attempt that has succeeded.
     pub(crate) fn record(&self, details: &AttemptDetails, steps: &[StepResult]) {
         let mut payoffs = self.shared.lock();
-        for (shortcut, payoff) in MEASURED.into_iter().zip(payoffs.iter_mut()) {
+        for (shortcut, payoff) in MEASURED.into_iter().zip(&mut payoffs.times) {
             let usage = match self.allowed.iter().find(|(known, _)| *known == shortcut) {
                 None => continue,
                 Some((_, Some(_))) => Usage::Dropped,
@@ -136,7 +151,8 @@ mod tests {
             details.build_cache.hits = hits;
             attempt.record(&details, &[]);
         }
-        let dropped = |key| node.find_or_add(key).lock().each_ref().map(|payoff| payoff.loss().is_some());
+        let dropped =
+            |key| node.find_or_add(key).lock().times.each_ref().map(|payoff| payoff.loss().is_some());
         assert_eq!([1, 2].map(dropped), [[false, true, true], [false; 3]]);
     }
 }

@@ -9,10 +9,11 @@ use std::ops::Bound;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
+use domain::Digest;
 use git::{Listing, TrackedKind};
 use job_protocol::trace::Access;
 use serde::{Deserialize, Serialize};
-use sha2::{Digest, Sha256};
+use sha2::{Digest as _, Sha256};
 
 use super::error::{Difference, Obstacle};
 use crate::disk::hashes;
@@ -112,6 +113,12 @@ impl TrackedInputs {
             self.ask(Question::Content(path.as_os_str().as_bytes().to_vec()), listing);
         }
         self.ask(Question::Matches(patterns.to_vec()), listing);
+    }
+
+    /// Returns a digest that is equal for all commits which one snapshot with these questions would fit.
+    pub(crate) fn digest_of(&self, listing: &Listing) -> Digest {
+        let answers = self.answers.keys().map(|question| self.answer(question, listing).unwrap_or_default());
+        answers.fold(Sha256::new(), Sha256::chain_update).finalize().into()
     }
 
     /// Fails with the first difference.

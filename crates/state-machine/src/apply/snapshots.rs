@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use domain::limits::{MAX_SNAPSHOTS_PER_JOB, SNAPSHOT_MILLIS};
-use domain::{AttemptId, CacheEntry, JobDefinition, Outcome, RepoId, Requirements, Reuse, SnapshotKey};
+use domain::{AttemptId, CacheEntry, JobDefinition, RepoId, Requirements, Reuse, SnapshotKey};
 
 use super::ApplyContext;
 use super::side_runs::{side_job, side_run};
@@ -11,11 +11,11 @@ use super::side_runs::{side_job, side_run};
 pub(super) const LOWEST_PRIORITY: i8 = -100;
 
 impl ApplyContext<'_> {
-    /// Creates the side run that builds a snapshot, if the attempt has succeeded and asked for one.
+    /// Creates the side run that builds a snapshot, if the attempt has finished its set-up and asked for one.
     pub(super) fn queue_snapshot_builder(&mut self, attempt: AttemptId) {
         let (state, origin) = (&*self.state, attempt.job);
-        let succeeded = state.attempts.get(&attempt).filter(|one| one.outcome == Some(Outcome::Succeeded));
-        let reuse = succeeded.and_then(|one| Some(&one.details.as_ref()?.setup.as_ref()?.reuse));
+        let finished = state.attempts.get(&attempt).filter(|_| state.has_finished_setup(attempt));
+        let reuse = finished.and_then(|one| Some(&one.details.as_ref()?.setup.as_ref()?.reuse));
         let Some(id) = reuse.and_then(Reuse::next_builder) else { return };
         let (Some(run), Some(job)) = (state.runs.get(&origin.run), state.jobs.get(&origin)) else {
             return;
