@@ -49,6 +49,7 @@ mod sidecars;
 mod snapshots;
 mod subnets;
 mod triggers;
+mod upper_layer;
 mod volume_sizes;
 
 use std::path::{Path, PathBuf};

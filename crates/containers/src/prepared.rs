@@ -20,7 +20,7 @@ pub struct ContainerChanges {
     pub removed: Vec<PathBuf>,
     /// Where the image has asked for volumes. Changes there are not listed.
     pub volumes: Vec<String>,
-    /// All files of the container, as a tar archive.
+    /// A tar archive with the changed files, and maybe others.
     pub export: Bytestream,
 }
 

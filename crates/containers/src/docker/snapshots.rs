@@ -25,7 +25,7 @@ impl Engine {
         let docker = &self.images.long_timeout_client;
         let inspected = parse_leniently(docker.inspect_container(&id.0, None).await);
         let inspected = inspected.map_err(|e| request_error("inspect the container", &e))?;
-        let (image_id, mounts) = (inspected.image.unwrap_or_default(), inspected.mounts.unwrap_or_default());
+        let mounts = inspected.mounts.as_deref().unwrap_or_default();
         let volumes = mounts.iter().filter(|mount| mount.typ.as_deref() == Some("volume"));
         let volumes = volumes.filter_map(|mount| mount.destination.clone()).collect();
         let mount_points = Vec::from_iter(mounts.iter().filter_map(|mount| mount.destination.as_deref()));
@@ -37,10 +37,11 @@ impl Engine {
             let chosen = listed.iter().filter(move |change| (change.kind == ChangeType::_2) == is_removed);
             chosen.map(|change| PathBuf::from(change.path.trim_start_matches('/')))
         };
-        let export =
-            docker.export_container(&id.0).map_err(|e| request_error("export the container", &e)).boxed();
+        let export = self.read_upper_layer(&inspected).await?.unwrap_or_else(|| {
+            docker.export_container(&id.0).map_err(|e| request_error("export the container", &e)).boxed()
+        });
         Ok(ContainerChanges {
-            image_id,
+            image_id: inspected.image.clone().unwrap_or_default(),
             changed: paths(false).collect(),
             removed: paths(true).collect(),
             volumes,

@@ -81,7 +81,7 @@ pub enum Reuse {
     },
     Miss {
         why: String,
-        /// The id for a run that builds a snapshot. The run is created only if the job succeeds.
+        /// The id for a run that builds a snapshot. The run is created only once the set-up has worked.
         builder: Option<RunId>,
     },
 }
