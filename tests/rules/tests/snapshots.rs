@@ -56,7 +56,14 @@ fn failed_job_gets_a_builder_only_in_edition_0_5_and_after_its_set_up() {
         let mut finished = Progress::finished(Outcome::Failed, "");
         if let Progress::Finished { details, steps, .. } = &mut finished {
             *details = Some(AttemptDetails { setup, ..AttemptDetails::default() }.into()).into();
-            *steps = vec![StepResult { outcome: Some(of_setup), ..StepResult::default() }];
+            *steps = vec![StepResult {
+                outcome: Some(of_setup),
+                exit_code: None,
+                signal: None,
+                name: String::new(),
+                started_at: Timestamp(0),
+                finished_at: Timestamp(0),
+            }];
         }
         cluster.report(job(1, 0), finished);
         assert_eq!(cluster.state.runs.contains(&RunId(2)), is_built, "{edition} {of_setup:?}");

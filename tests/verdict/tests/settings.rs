@@ -195,7 +195,7 @@ impl World {
             cancels_replaced: (!*repo.cancels_replaced).into(),
             checks: repo.checks,
             poll_seconds: repo.poll_seconds,
-            trust: settings.trust.into(),
+            trust: trust.into(),
             ..PutRepo::new(REPO, repo.name, repo.clone_url, repo.webhook_secret)
         });
     }
