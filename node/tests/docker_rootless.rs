@@ -143,7 +143,7 @@ async fn folders_share_files_but_no_sockets() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn context_that_a_step_mounts_writable_is_not_kept() {
-    let count = "$(docker buildx du --verbose | grep -c 'local source for context' || true)";
+    let count = "$(docker buildx du --verbose | grep -m1 -c 'local source for context' || true)";
     let counting = format!("before={count}; docker build --quiet --tag app .; echo contexts $before {count}");
     let project = project(&BUILD.replace("docker build --quiet --tag app .", &counting), 1).await;
     project.commit("Dockerfile", &format!("{DOCKERFILE}\n{WRITABLE_CONTEXT}"));

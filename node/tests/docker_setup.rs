@@ -438,6 +438,8 @@ jobs:
         let branch = format!("refs/heads/case-{number}");
         project.team.commit_at(&branch, "");
         project.builder(&project.team.push(&branch).await).await.is("branch", outcome).says(0, text);
+        // Without a hit in between, the node would ask for no snapshot of the next change.
+        assert_hit(&project.team.push("refs/heads/case-0").await);
     }
     project.stop().await;
 }
@@ -492,11 +494,11 @@ jobs:
       - { uses: actions/cache@v4, with: { path: target, key: k } }
       - run: echo got $(cat target/code || echo nothing); mkdir -p target; cp src/code target";
     let project = Project::reusing(workflow, |_| {}).await;
-    project.add_action("Swatinem/rust-cache", "echo cache-hit=false >>$GITHUB_OUTPUT", "true");
+    project.add_action("Swatinem/rust-cache", r"printf 'cache-hit<<E\nfalse\nE\n' >>$GITHUB_OUTPUT", "true");
     project.register_action("Swatinem/rust-cache").await;
     for (number, wanted) in [(1, "nothing"), (2, "code-1")] {
         let ended = open_pull_request(&project, number, "team/demo", "src/code").await;
-        assert_miss(ended.is("branch", "succeeded"), "there is no snapshot yet");
+        assert_eq!(setup(ended.is("branch", "succeeded"))["why"], "there is no snapshot yet");
         assert_eq!(line(&ended, "got"), wanted);
     }
     let state = project.team.node.store().state();

@@ -64,7 +64,7 @@ docker tag troupe/buildkit:local localhost:1/buildkit
 name=builder-$(cat /proc/sys/kernel/random/uuid)
 docker buildx create --name $name --driver docker-container --driver-opt image=localhost:1/buildkit --use
 docker buildx inspect --bootstrap
-contexts() { docker buildx du --verbose | grep -c 'local source for context' || true; }
+contexts() { docker buildx du --verbose | grep -m1 -c 'local source for context' || true; }
 before=$(contexts)
 docker buildx build --load --tag app .
 echo contexts $before $(contexts)

@@ -172,7 +172,7 @@ fn complete_recording(
 
 /// Returns the index of a step such as `setup-go` that has not found its cache.
 fn find_missed_compiler_cache(spec: &JobSpec, recording: &Recording) -> Option<u16> {
-    let missed = recording.orders.iter().filter(|order| order.output("cache-hit") == Some("false"));
+    let missed = recording.orders.iter().filter(|order| order.has_missed_cache());
     let caches_tools = |index: &u16| {
         spec.steps.get(usize::from(*index)).is_some_and(|step| !step.action.cached_tools().is_empty())
     };

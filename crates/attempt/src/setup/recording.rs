@@ -99,6 +99,15 @@ impl RecordedOrder {
         after_name.any(|rest| rest.starts_with(b"=") || rest.starts_with(b"<<"))
     }
 
+    /// Returns whether an action has said that it found no cache. GitHub's library writes each value on a line of its own.
+    pub(crate) fn has_missed_cache(&self) -> bool {
+        let [output, ..] = &self.files;
+        let text = String::from_utf8_lossy(output);
+        let lines = Vec::from_iter(text.lines());
+        lines.contains(&"cache-hit=false")
+            || lines.windows(2).any(|pair| pair[0].starts_with("cache-hit<<") && pair[1] == "false")
+    }
+
     pub(crate) fn output(&self, name: &str) -> Option<&str> {
         self.outputs.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
     }
