@@ -15,7 +15,7 @@ use job_context::contexts;
 use storage::caches::CacheAccess;
 use storage::traced::blocking;
 use tokio::sync::OnceCell;
-use workflow::setup::Setup;
+use workflow::setup::{NoSetup, Setup};
 
 use super::ContainerExecutor;
 use super::machine::ContainerMachine;
@@ -113,7 +113,12 @@ pub(super) async fn decide(
         }
         Err((why, builder)) => {
             let why: String = running.log.masked(&why).chars().take(MAX_REASON_CHARS).collect();
-            running.log.write_message(0, &format!("the set-up is not reused: {}", why.escape_debug())).await;
+            if has_work_to_reuse(machine, &running.inputs) {
+                running
+                    .log
+                    .write_message(0, &format!("the set-up is not reused: {}", why.escape_debug()))
+                    .await;
+            }
             SetupDecision {
                 report: SetupReport { steps, millis: 0, reuse: Reuse::Miss { why, builder } },
                 recording: None,
@@ -205,6 +210,12 @@ fn recent_failure(state: &JobView, job: JobId) -> Option<String> {
         "the next snapshot waits an hour or for `rerun --fresh`, because run {run} failed: {}",
         attempt.reason
     ))
+}
+
+/// Reuse is on by default, so a job that has nothing to gain gets no line about it in its log.
+fn has_work_to_reuse(machine: &ContainerMachine, inputs: &JobInputs) -> bool {
+    machine.executor.engine.preparing().is_some()
+        && !matches!(inputs.setup, Err(NoSetup::InstallsNothing { .. } | NoSetup::OnlySetup))
 }
 
 fn is_worth_building(running: &RunningAttempt, miss: &Miss) -> bool {
