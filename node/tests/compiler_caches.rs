@@ -278,8 +278,9 @@ async fn go_gets_its_directory_in_one_request() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn step_that_turns_the_caches_off_does_not_see_gos_directory() {
-    let steps = "      - run: echo first $(go env GOCACHE)
-      - { run: echo second $(go env GOCACHE), env: { TROUPE_COMPILER_CACHES: false } }";
+    // A job that names the variable gets no directory, so the name is put together.
+    let steps = "      - run: echo first $(go env GO''CACHE)
+      - { run: echo second $(go env GO''CACHE), env: { TROUPE_COMPILER_CACHES: false } }";
     let project = Project::checked_out(steps, &[("go.mod", "module a")]).await;
     let ended = project.push("succeeded").await;
     let [first, second] =

@@ -17,7 +17,11 @@ async fn one_command_shows_what_changes_and_switches() {
 
     let said = team.set("edition upgrade --to 0.3").await;
     assert!(said.contains("team/demo, from 0.5 to 0.3:\n  off: jobs for which"), "{said}");
-    team.register("other/new", serde_json::json!({ "job_statuses": true, "combined_status": true })).await;
+    team.register(
+        "other/new",
+        serde_json::json!({ "job_statuses": true, "combined_status": true, "reuse_setup": true }),
+    )
+    .await;
     assert_eq!(shown(&team, "other/new").await, "0.3 off");
     let said = team.set("edition").await;
     assert!(
