@@ -60,7 +60,8 @@ impl Engine {
 
 impl Drop for Reader {
     fn drop(&mut self) {
-        let (docker, id) = (self.docker.clone(), std::mem::take(&mut self.id));
+        let docker = self.docker.clone();
+        let id = std::mem::take(&mut self.id);
         self.runtime.spawn(async move {
             let options = query::RemoveContainerOptions { force: true, v: true, ..Default::default() };
             if let Err(error) = docker.remove_container(&id, Some(options)).await {
