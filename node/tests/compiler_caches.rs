@@ -277,6 +277,48 @@ async fn go_gets_its_directory_in_one_request() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn go_is_warm_on_a_branch_that_misses_its_own_cache() {
+    // The first script leaves an entry that is no package, as `go env` does.
+    let steps = r#"      - run: sh before
+      - { uses: actions/cache@v4, with: { path: own/.cache, key: "${{ hashFiles('go.mod') }}" } }
+      - run: go build -v -trimpath; echo own cache is $(grep -rqa '!<arch>' own && echo filled || echo empty)
+    env: { XDG_CACHE_HOME: "${{ github.workspace }}/own/.cache", GOTOOLCHAIN: local, GOPROXY: "off" }"#;
+    let source = "package a\nimport \"unicode/utf8\"\nvar One = utf8.RuneLen('a')";
+    let before = "mkdir -p own/.cache/go-build/00; touch -d yesterday own/.cache/go-build/00/00-a";
+    let files = [("go.mod", "module a\ngo 1.24"), ("a.go", source), ("before", before)];
+    let project = Project::checked_out(steps, &files).await;
+    let team = &project.team;
+    let has_compiled = |ended: &Ended| ended.logs[0].contains("unicode/utf8");
+    let change_module =
+        |note: &str| team.git.commit("go.mod", &format!("module a // {note}\ngo 1.24")).unwrap();
+    let push_branch = async |name: &str| {
+        change_module(name);
+        team.in_git(&["branch", name]);
+        team.in_git(&["reset", "-q", "--hard", "HEAD^"]);
+        let ended = team.push(&format!("refs/heads/{name}")).await;
+        assert!(!has_compiled(ended.says(0, "own cache is empty")), "{}", ended.logs[0]);
+    };
+    assert!(has_compiled(project.push("succeeded").await.says(0, "own cache is filled")));
+    push_branch("first").await;
+    let hit = project.push("succeeded").await;
+    assert!(!has_compiled(&hit) && count(&hit, "stored") == 0, "{}", usage(&hit));
+
+    // A new secret ends all shortcuts, but not the job's own cache.
+    team.set("secret set team/demo GITHUB_TOKEN").await;
+    let hit = project.push("succeeded").await;
+    assert!(!has_compiled(&hit) && count(&hit, "stored") == 1, "{}", usage(&hit));
+    push_branch("second").await;
+
+    change_module("merged");
+    assert!(has_compiled(project.push("succeeded").await.says(0, "own cache is filled")));
+    team.git.commit("a.go", &source.replace("RuneLen", "Missing")).unwrap();
+    change_module("broken");
+    team.in_git(&["branch", "broken"]);
+    team.push("refs/heads/broken").await.says(0, "undefined: utf8.Missing");
+    project.team.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn step_that_turns_the_caches_off_does_not_see_gos_directory() {
     // A job that names the variable gets no directory, so the name is put together.
     let steps = "      - run: echo first $(go env GO''CACHE)

@@ -41,6 +41,7 @@ pub(super) fn choose(state: &JobView, job: JobId, spec: &JobSpec) -> Option<Stri
 fn with_directories(names: Vec<&'static str>, steps: &[StepSpec], event: &Event) -> Vec<&'static str> {
     let own = Vec::from_iter(steps.iter().flat_map(|step| step.action.cached_tools()));
     Vec::from_iter(names.into_iter().flat_map(|name| match (name, own.contains(&name)) {
+        ("go", true) if event.is_proposal() && event.warm_up.is_none() => vec!["go-additions", "go-fallback"],
         ("go", true) => vec!["go-additions"],
         ("go", false) if event.kind == EventKind::Push => vec!["go", "go-directory", "go-sharing"],
         ("go", false) if event.may_use(Resource::Secrets) => vec!["go", "go-directory"],

@@ -28,6 +28,10 @@ impl BuildCache {
         self.request("GET", name, &mut io::empty(), 0, to) == Some(200)
     }
 
+    pub(super) fn has(&mut self, name: &str) -> bool {
+        self.request("HEAD", name, &mut io::empty(), 0, &mut io::sink()) == Some(200)
+    }
+
     pub(super) fn put(&mut self, name: &str, content: &mut impl Read, size: u64) -> io::Result<()> {
         match self.request("PUT", name, content, size, &mut io::sink()) {
             Some(200..300) => Ok(()),
@@ -54,7 +58,11 @@ impl BuildCache {
         let answer = open.map_or_else(|| connect(address), Ok).and_then(|mut connection| {
             connection.get_mut().write_all(head.as_bytes())?;
             io::copy(body, connection.get_mut())?;
-            Ok((read_response(&mut connection, to)?, connection))
+            let status = match method {
+                "HEAD" => ResponseHead::read(&mut connection)?.status,
+                _ => read_response(&mut connection, to)?,
+            };
+            Ok((status, connection))
         });
         match answer {
             Ok((status, connection)) => {

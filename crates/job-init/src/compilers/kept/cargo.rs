@@ -134,7 +134,7 @@ impl Compilation {
 fn prepare(step: &Step, control: &Path, directory: &Path, compiler: &OsStr) -> io::Result<String> {
     let lock = File::create(directory.with_extension("lock"))?;
     lock.lock()?;
-    if !super::is_kept(control, directory) {
+    if !super::is_kept(control, TOOL, directory) {
         let kept =
             KeptDirectory { tool: TOOL, path: directory, base: Path::new(""), key: user_id()?.to_string() };
         kept.restore(step, control, |draft| fs::rename(draft, directory))?;

@@ -19,6 +19,8 @@ use crate::compilers::step::Step;
 pub(super) const TOOL: &str = "go-directory";
 /// For a job that has a cache of its own.
 const ADDITIONS: &str = "go-additions";
+/// For such a job if nothing is released from its cache. The object has all that a run has used of both.
+const FALLBACK: &str = "go-fallback";
 /// For a job whose work forks may read.
 const SHARING: &str = "go-sharing";
 /// Go takes an output as the result of a test only if its last line begins so.
@@ -32,45 +34,84 @@ pub(in crate::compilers) fn connect(step: &Step, command: &mut Command, control:
         return extend_own_cache(step, command, control, &path);
     }
     // An earlier script has filled Go's own directory, but this step has turned the caches off.
-    if super::is_kept(control, &path) && !step.leaves_to_init(TOOL, &[]) && step.variable("GOCACHE").is_none()
-    {
+    let is_kept = super::is_kept(control, TOOL, &path);
+    if is_kept && !step.leaves_to_init(TOOL, &[]) && step.variable("GOCACHE").is_none() {
         command.env("GOCACHE", step.temp.join("troupe-fresh-go-build"));
         return Ok(());
     }
-    if !step.leaves_to_init(TOOL, &["GOCACHE"]) || step.files_named(&["go.mod", "go.work"]).is_empty() {
+    if !step.leaves_to_init(TOOL, &["GOCACHE"]) || !sees_module(step) {
         return go::connect(step, command);
     }
-    if super::is_kept(control, &path) {
+    if is_kept {
         return Ok(());
     }
-    let kept =
-        KeptDirectory { tool: TOOL, path: &path, base: Path::new(""), key: step.toolchain_key(&["cc"]) };
-    kept.restore(step, control, |draft| merge(draft, &path))
+    directory(step, TOOL, &path).restore(step, control, |draft| merge(draft, &path))
 }
 
-/// Gives scripts a copy of the cache that the job has restored, plus what earlier runs have compiled beyond it. So the
-/// job never saves a shortcut's files. After a miss, scripts fill the job's cache as usual.
-fn extend_own_cache(step: &Step, command: &mut Command, control: &Path, base: &Path) -> io::Result<()> {
-    let path = step.temp.join("troupe-go-build");
-    if !super::is_kept(control, &path) {
+fn sees_module(step: &Step) -> bool {
+    !step.files_named(&["go.mod", "go.work"]).is_empty()
+}
+
+fn directory<'a>(step: &Step, tool: &'static str, path: &'a Path) -> KeptDirectory<'a> {
+    KeptDirectory { tool, path, base: Path::new(""), key: step.toolchain_key(&["cc"]) }
+}
+
+/// Gives scripts a copy of the job's `own` cache, so that the job never saves a shortcut's files. If there is
+/// nothing to put into the copy, scripts fill the job's cache as usual.
+fn extend_own_cache(step: &Step, command: &mut Command, control: &Path, own: &Path) -> io::Result<()> {
+    let copy = step.temp.join("troupe-go-build");
+    if !super::is_kept(control, ADDITIONS, &copy) {
         let began = control.join("plan").metadata()?.modified()?;
-        let files = archive::list(base)?;
-        if !files.iter().any(|(name, found)| is_action(name) && found.modified().is_ok_and(|at| at < began)) {
-            return Ok(());
-        }
-        let kept = KeptDirectory { tool: ADDITIONS, path: &path, base, key: step.toolchain_key(&["cc"]) };
-        kept.restore(step, control, |draft| merge(draft, &path))?;
-        fs::create_dir_all(&path)?;
-        // Go ignores the results of tests from before this time.
-        fs::write(path.join("testexpire.txt"), format!("{}\n", i64::MAX))?;
-        for (name, _) in files {
-            let copy = path.join(&name);
-            fs::create_dir_all(copy.parent().unwrap_or(&path))?;
-            super::link_or_copy(&base.join(name), &copy)?;
+        let files = archive::list(own)?;
+        let mut restored = files.iter().filter(|(_, found)| found.modified().is_ok_and(|at| at < began));
+        // Other entries prove no hit: `setup-go` calls `go env`, which caches what the C compiler supports.
+        if restored.any(|(name, _)| is_package(&own.join(name))) {
+            copy_own_cache(step, control, own, &files, &copy)?;
+        } else if sees_module(step) {
+            cover_miss(step, control, own, &copy)?;
         }
     }
-    command.env("GOCACHE", path);
+    if copy.is_dir() {
+        command.env("GOCACHE", copy);
+    }
     Ok(())
+}
+
+/// The copy also gets what earlier runs have compiled beyond the job's own cache.
+fn copy_own_cache(step: &Step, control: &Path, own: &Path, files: &Files, copy: &Path) -> io::Result<()> {
+    let additions = KeptDirectory { base: own, ..directory(step, ADDITIONS, copy) };
+    additions.restore(step, control, |draft| merge(draft, copy))?;
+    fs::create_dir_all(copy)?;
+    // Go ignores the results of tests from before this time.
+    fs::write(copy.join("testexpire.txt"), format!("{}\n", i64::MAX))?;
+    for (name, _) in files {
+        let link = copy.join(name);
+        fs::create_dir_all(link.parent().unwrap_or(copy))?;
+        super::link_or_copy(&own.join(name), &link)?;
+    }
+    // A script that ran before the cache was restored has seen a miss.
+    super::forget(control, FALLBACK, own)?;
+    let fallback = KeptDirectory { tool: FALLBACK, base: Path::new(""), ..additions };
+    if !step.leaves_to_init(FALLBACK, &[]) && step.may_save() && !fallback.is_stored() {
+        fallback.keep(step, control)?;
+    }
+    Ok(())
+}
+
+/// A pull request that changes a dependency starts with the fallback. A protected branch compiles everything,
+/// because releases and forks restore the cache that it saves.
+fn cover_miss(step: &Step, control: &Path, own: &Path, copy: &Path) -> io::Result<()> {
+    if !step.leaves_to_init(FALLBACK, &[]) {
+        return directory(step, FALLBACK, own).keep(step, control);
+    }
+    // `setup-go` warns if it has no directory to save.
+    fs::create_dir_all(own)?;
+    directory(step, FALLBACK, copy).restore(step, control, |draft| merge(draft, copy))
+}
+
+fn is_package(path: &Path) -> bool {
+    let mut start = [0; PACKAGE_START.len()];
+    File::open(path).and_then(|mut file| file.read_exact(&mut start)).is_ok() && start == *PACKAGE_START
 }
 
 fn is_action(path: &Path) -> bool {

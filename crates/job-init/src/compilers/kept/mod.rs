@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use super::archive;
-use super::build_cache::warn;
+use super::build_cache::{BuildCache, warn};
 use super::step::{Step, digest};
 
 const NOTE_PREFIX: &str = "kept-directory-";
@@ -41,25 +41,47 @@ impl KeptDirectory<'_> {
         control: &Path,
         place: impl FnOnce(&Path) -> io::Result<()>,
     ) -> io::Result<()> {
-        let mut note = match File::create_new(note_path(control, self.path)) {
+        let fetch = || archive::fetch(&self.object(), self.path, SystemTime::now() - RESTORED_AGE, place);
+        self.write_note(step, control, || fetch().unwrap_or_default())
+    }
+
+    /// Has the directory stored when the job succeeds, but restores nothing.
+    fn keep(&self, step: &Step, control: &Path) -> io::Result<()> {
+        self.write_note(step, control, Vec::new)
+    }
+
+    fn is_stored(&self) -> bool {
+        BuildCache::from_environment().has(&self.object())
+    }
+
+    fn object(&self) -> String {
+        format!("{}/{}/{}", archive::FOLDER, self.tool, self.key)
+    }
+
+    /// Only the process that creates the note calls `restore`.
+    fn write_note(
+        &self,
+        step: &Step,
+        control: &Path,
+        restore: impl FnOnce() -> Vec<PathBuf>,
+    ) -> io::Result<()> {
+        let mut note = match File::create_new(note_path(control, self.tool, self.path)) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => return Ok(()),
             created => created?,
         };
-        let object = format!("{}/{}/{}", archive::FOLDER, self.tool, self.key);
-        let restored =
-            archive::fetch(&object, self.path, SystemTime::now() - RESTORED_AGE, place).unwrap_or_default();
+        let restored = restore();
         if !step.may_save() {
             return Ok(());
         }
         let paths =
             [self.path, &step.temp, self.base].into_iter().chain(restored.iter().map(PathBuf::as_path));
         let paths = Vec::from_iter(paths.map(Path::to_string_lossy)).join("\n");
-        writeln!(note, "{}\n{object}\n{paths}", self.tool)
+        writeln!(note, "{}\n{}\n{paths}", self.tool, self.object())
     }
 }
 
-fn note_path(control: &Path, directory: &Path) -> PathBuf {
-    control.join(format!("{NOTE_PREFIX}{}", digest(directory)))
+fn note_path(control: &Path, tool: &str, directory: &Path) -> PathBuf {
+    control.join(format!("{NOTE_PREFIX}{}", digest((tool, directory))))
 }
 
 /// Leaves a file that exists as it is.
@@ -71,8 +93,15 @@ fn link_or_copy(from: &Path, to: &Path) -> io::Result<()> {
     }
 }
 
-fn is_kept(control: &Path, directory: &Path) -> bool {
-    note_path(control, directory).exists()
+fn is_kept(control: &Path, tool: &str, directory: &Path) -> bool {
+    note_path(control, tool, directory).exists()
+}
+
+fn forget(control: &Path, tool: &str, directory: &Path) -> io::Result<()> {
+    match fs::remove_file(note_path(control, tool, directory)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed,
+    }
 }
 
 /// Call only after a job has succeeded. A tool that was stopped may leave half a file.
