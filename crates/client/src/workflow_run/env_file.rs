@@ -15,7 +15,8 @@ pub(super) struct MalformedLine {
 
 /// Returns the upper-cased names with their values.
 pub(super) fn parse(text: &str) -> Result<Vec<(String, String)>, MalformedLine> {
-    let (mut found, mut rest) = (Vec::new(), text);
+    let text = with_line_feeds(text);
+    let (mut found, mut rest) = (Vec::new(), text.as_str());
     while !rest.is_empty() {
         let line = rest.lines().next().unwrap_or_default();
         if matches!(line.trim_start().chars().next(), None | Some('#')) {
@@ -41,6 +42,7 @@ pub(super) fn parse(text: &str) -> Result<Vec<(String, String)>, MalformedLine> 
 
 /// Returns the names whose values are one line in double quotes, with an escape. Release 0.1 took those literally.
 pub(super) fn names_with_escapes<'a>(text: &str, parsed: &'a [(String, String)]) -> Vec<&'a str> {
+    let text = with_line_feeds(text);
     let changed = text.lines().filter_map(|line| {
         let (name, written) = line.split_once('=')?;
         let literal = written.trim().strip_prefix('"')?.strip_suffix('"')?;
@@ -49,6 +51,11 @@ pub(super) fn names_with_escapes<'a>(text: &str, parsed: &'a [(String, String)])
         (literal.contains('\\') && value != literal).then_some(name.as_str())
     });
     changed.collect()
+}
+
+/// Lines may end in LF, CRLF or CR.
+fn with_line_feeds(text: &str) -> String {
+    text.replace("\r\n", "\n").replace('\r', "\n")
 }
 
 fn after_first_line(text: &str) -> &str {
@@ -89,7 +96,6 @@ fn quoted_value(text: &str) -> Option<(String, &str)> {
                 value.push(escaped);
                 chars.next();
             }
-            None if next == '\r' && behind.starts_with('\n') => {}
             None => value.push(next),
         }
     }
@@ -108,6 +114,7 @@ mod tests {
                 vec![("A", "1"), ("B", "two = 2"), ("C", "3"), ("D", "")],
             ),
             ("# mine\r\nA=val\r\n", vec![("A", "val")]),
+            ("# mine\rA=1\rB='x\ry'\rC=3\n", vec![("A", "1"), ("B", "x\ny"), ("C", "3")]),
             ("A=val # remark\nB=a#b\nC= # fill in", vec![("A", "val"), ("B", "a#b"), ("C", "")]),
             ("export A=\"val\" # remark\na_b='#1'\n", vec![("A", "val"), ("A_B", "#1")]),
             (
@@ -124,9 +131,12 @@ B='a\nb'"#,
             let expected: Vec<_> = expected.iter().map(|(a, b)| ((*a).to_owned(), (*b).to_owned())).collect();
             assert_eq!(parse(text), Ok(expected), "{text}");
         }
-        for (text, line) in
-            [("A=1\nhunter2\n", "line 2:"), ("A='1\n2'\nhunter 2=x\n", "line 3:"), ("=x", "line 1:")]
-        {
+        for (text, line) in [
+            ("A=1\nhunter2\n", "line 2:"),
+            ("A='1\n2'\nhunter 2=x\n", "line 3:"),
+            ("=x", "line 1:"),
+            ("A=1\rhunter2", "line 2:"),
+        ] {
             let wrong = parse(text).unwrap_err().to_string();
             assert!(wrong.starts_with(line) && !wrong.contains("hunter"), "{wrong}");
         }
