@@ -77,19 +77,7 @@ pub(super) async fn decide(
                 }
                 Err(denial) => Err(denial.into()),
             };
-            found.map_err(|miss| match recent_failure(&state, job) {
-                Some(failure) => (format!("{miss}; {failure}"), None),
-                None if is_being_built(&state, job) => {
-                    (format!("{miss}; a snapshot is being built"), builder_id(&state, job))
-                }
-                None if !is_worth_building(running, &miss) => (
-                    format!(
-                        "{miss}; the next snapshot waits until two commits agree on the files of the set-up"
-                    ),
-                    None,
-                ),
-                None => (miss.to_string(), builder_id(&state, job)),
-            })
+            found.map_err(|miss| plan_next_snapshot(running, &state, &miss))
         }
     };
     let steps = running.inputs.setup.as_ref().map_or(0, |setup| setup.steps as u16);
@@ -218,11 +206,23 @@ fn has_work_to_reuse(machine: &ContainerMachine, inputs: &JobInputs) -> bool {
         && !matches!(inputs.setup, Err(NoSetup::InstallsNothing { .. } | NoSetup::OnlySetup))
 }
 
-fn is_worth_building(running: &RunningAttempt, miss: &Miss) -> bool {
-    match miss {
-        Miss::DifferentFiles { files, .. } => running.payoffs.record_changed_files(files.clone()),
-        _ => true,
+/// Returns the explanation of a miss, and the id of the run that is to build the next snapshot. Records changed files.
+fn plan_next_snapshot(running: &RunningAttempt, state: &JobView, miss: &Miss) -> (String, Option<RunId>) {
+    let job = running.task.attempt.job;
+    if let Some(failure) = recent_failure(state, job) {
+        return (format!("{miss}; {failure}"), None);
     }
+    if is_being_built(state, job) {
+        return (format!("{miss}; a snapshot is being built"), builder_id(state, job));
+    }
+    if let Miss::DifferentFiles { files, .. } = miss {
+        let is_worth_building = running.payoffs.record_changed_files(files.clone());
+        if !is_worth_building {
+            let wait = "the next snapshot waits until two commits agree on the files of the set-up";
+            return (format!("{miss}; {wait}"), None);
+        }
+    }
+    (miss.to_string(), builder_id(state, job))
 }
 
 fn is_being_built(state: &JobView, job: JobId) -> bool {

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use workflow::steps::commands::Command;
 use workflow::steps::{
-    BuiltInResult, EnvironmentFiles, OrderResult, PostState, StepOrder, StepSequencer, StepWork,
+    BuiltInResult, EnvironmentFiles, OrderResult, PostState, StepOrder, StepSequencer, StepWork, last_value,
 };
 
 use super::error::Obstacle;
@@ -94,18 +94,13 @@ impl RecordedOrder {
     /// Returns whether the order has set a variable for later steps.
     pub(crate) fn sets_variable(&self, name: &str) -> bool {
         let [_, env, ..] = &self.files;
-        let mut after_name =
-            env.split(|byte| *byte == b'\n').filter_map(|line| line.strip_prefix(name.as_bytes()));
-        after_name.any(|rest| rest.starts_with(b"=") || rest.starts_with(b"<<"))
+        last_value(env, name).is_some()
     }
 
-    /// Returns whether an action has said that it found no cache. GitHub's library writes each value on a line of its own.
+    /// Returns whether an action has said that it found no cache.
     pub(crate) fn has_missed_cache(&self) -> bool {
         let [output, ..] = &self.files;
-        let text = String::from_utf8_lossy(output);
-        let lines = Vec::from_iter(text.lines());
-        lines.contains(&"cache-hit=false")
-            || lines.windows(2).any(|pair| pair[0].starts_with("cache-hit<<") && pair[1] == "false")
+        last_value(output, "cache-hit").is_some_and(|value| value == "false")
     }
 
     pub(crate) fn output(&self, name: &str) -> Option<&str> {

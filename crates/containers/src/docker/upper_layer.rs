@@ -9,7 +9,7 @@ use futures::StreamExt;
 use tokio::runtime::Handle;
 
 use super::body::bind;
-use super::classify_error::{request_error, start_error};
+use super::classify_error::request_error;
 use super::engine::Engine;
 use super::labels::WARM;
 use crate::Error;
@@ -27,7 +27,7 @@ struct Reader {
 }
 
 impl Engine {
-    /// Returns the layer as a tar archive. None if the engine stores its containers in another way.
+    /// Returns the layer as a tar archive. None if the engine stores its containers in another way, or refuses.
     pub(super) async fn read_upper_layer(
         &self,
         container: &ContainerInspectResponse,
@@ -46,7 +46,14 @@ impl Engine {
             Some(vec![bind(Path::new(directory), MOUNT_POINT, "ro")?]);
         let docker = self.images.long_timeout_client.clone();
         let created = docker.create_container(None::<query::CreateContainerOptions>, body).await;
-        let id = created.map_err(|e| start_error("create the container", &e))?.id;
+        let id = match created {
+            Ok(created) => created.id,
+            // A proxy or a plug-in of the engine may refuse the mount.
+            Err(error) => {
+                tracing::warn!(%error, "cannot read the top layer of a container, so its whole image is read");
+                return Ok(None);
+            }
+        };
         let options = query::DownloadFromContainerOptions { path: format!("{MOUNT_POINT}/.") };
         let archive = docker.download_from_container(&id, Some(options));
         let reader = Reader { docker, id, runtime: Handle::current() };

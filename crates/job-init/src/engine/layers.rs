@@ -53,6 +53,8 @@ pub fn discard() -> io::Result<()> {
 #[derive(Default)]
 pub struct BuildCache {
     ids: BTreeSet<String>,
+    /// The ids of the copies of build contexts.
+    contexts: Vec<String>,
     /// The tags of the images that builds have pulled.
     pub bases: Vec<String>,
 }
@@ -64,7 +66,10 @@ impl BuildCache {
             usage.texts("Description").into_iter().filter_map(|text| text.strip_prefix("pulled from "));
         let names = pulled.filter_map(|name| name.split('@').next());
         let tags = names.filter(|name| name.rsplit('/').next().is_some_and(|last| last.contains(':')));
+        let records = usage.texts("ID").into_iter().zip(usage.texts("Description"));
+        let contexts = records.filter(|(_, description)| description.starts_with("local source for "));
         Ok(Self {
+            contexts: contexts.map(|(id, _)| id.to_owned()).collect(),
             ids: usage.texts("ID").into_iter().map(str::to_owned).collect(),
             bases: tags.map(str::to_owned).collect(),
         })
@@ -75,18 +80,21 @@ impl BuildCache {
     }
 }
 
-/// Removes the copies of build contexts, which every job sends again and which may hold its token.
-pub fn remove_contexts(daemon: &Daemon) -> io::Result<()> {
-    let prune = |name, value| daemon.request("POST", &format!("/build/prune?all=1&{}", filter(name, value)));
+/// Removes the copies of build contexts, which every job sends again and which may hold its token. Returns the rest.
+pub fn remove_contexts(daemon: &Daemon) -> io::Result<BuildCache> {
+    let prune = |name: &str, value: &str| {
+        daemon.request("POST", &format!("/build/prune?all=1&{}", filter(name, value)))
+    };
     prune("type", "source.local")?;
     // A context loses its type when a step mounts it writable, and the daemon has no filter for part of a description.
-    let usage = daemon.request("GET", "/system/df?type=build-cache")?;
-    for (id, description) in usage.texts("ID").into_iter().zip(usage.texts("Description")) {
-        if description.starts_with("local source for ") {
-            prune("id", id)?;
-        }
+    let cache = BuildCache::read(daemon)?;
+    if cache.contexts.is_empty() {
+        return Ok(cache);
     }
-    Ok(())
+    for id in &cache.contexts {
+        prune("id", id)?;
+    }
+    BuildCache::read(daemon)
 }
 
 /// Removes everything but the build cache. `age` is how long the daemon has run.

@@ -232,8 +232,7 @@ fn finish(
     let until = format!("{}.{:09}", now.as_secs(), now.subsec_nanos());
     let pulls = daemon
         .request("GET", &format!("/events?since=1&until={until}&{}", layers::filter("event", "pull")))?;
-    layers::remove_contexts(&daemon)?;
-    let cache = BuildCache::read(&daemon)?;
+    let cache = layers::remove_contexts(&daemon)?;
     // An image that was pulled by its digest has no name to be saved under.
     let tags = pulls.texts("ID").into_iter().filter(|name| !name.contains('@')).map(str::to_owned);
     // Kept layers include those of the bases, so a copy from the node would only delay the next engine.

@@ -24,6 +24,12 @@ enum LineProblem {
     NoName,
 }
 
+/// Returns the value that an environment file gives to a name. None for a malformed file, which fails its step.
+#[must_use]
+pub fn last_value(file: &[u8], name: &str) -> Option<String> {
+    parse_pairs(file).ok()?.into_iter().rev().find_map(|(known, value)| (known == name).then_some(value))
+}
+
 /// Parses `NAME=value` lines and multi-line `NAME<<DELIMITER` blocks. Returns the pairs in file order.
 pub(super) fn parse_pairs(bytes: &[u8]) -> Result<Vec<(String, String)>, LineError> {
     let text = String::from_utf8_lossy(bytes);

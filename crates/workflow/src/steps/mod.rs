@@ -28,6 +28,7 @@ mod shell;
 
 pub use crate::expression::from_json;
 pub use error::{FieldError, FieldProblem, ServicesError};
+pub use files::last_value;
 pub use order::{
     ActionLookup, ActionRequest, Args, Image, Mode, NextAction, SequencerInput, StepOrder, StepWork,
 };
