@@ -148,6 +148,20 @@ jobs:
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn red_status_names_no_job_that_may_fail() {
+    let workflow = "name: CI
+on: push
+jobs:
+  lint: { runs-on: linux, continue-on-error: true, steps: [run: exit 1] }
+  test: { runs-on: linux, steps: [run: exit 1] }";
+    let world = World::start(workflow).await;
+    world.team.push(MAIN).await;
+    let told = world.shown(&world.team.in_git(&["rev-parse", MAIN]), "troupe / CI").await;
+    assert!(told.description.ends_with(": test"), "{told:?}");
+    world.team.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn protected_branch_waits_only_for_an_open_pull_request() {
     let world = World::start(&format!("on: [push, pull_request]\n{PASSES}")).await;
     world.team.register("team/demo", json!({ "protected_refs": [TOPIC] })).await;

@@ -6,7 +6,7 @@ use crate::setup_support::{MAIN, Project, WORKFLOW, docker, line, setup, until};
 use crate::trust_support::Ended;
 
 #[track_caller]
-fn assert_miss(ended: &Ended, why: &str) {
+pub fn assert_miss(ended: &Ended, why: &str) {
     assert_eq!(
         (&setup(ended)["reuse"], &setup(ended)["why"]),
         (&json!("miss"), &json!(why)),
@@ -17,7 +17,7 @@ fn assert_miss(ended: &Ended, why: &str) {
 }
 
 #[track_caller]
-fn assert_hit(ended: &Ended) {
+pub fn assert_hit(ended: &Ended) {
     assert_eq!(setup(ended)["reuse"], "hit", "{}", ended.logs[0]);
 }
 
@@ -441,96 +441,5 @@ jobs:
         // Without a hit in between, the node would ask for no snapshot of the next change.
         assert_hit(&project.team.push("refs/heads/case-0").await);
     }
-    project.stop().await;
-}
-
-/// Opens a pull request that changes one file, and waits for its run and all that this causes.
-async fn open_pull_request(project: &Project, number: u32, from: &str, path: &str) -> Ended {
-    let team = &project.team;
-    team.in_git(&["checkout", "-q", "-b", &format!("topic-{number}")]);
-    project.commit(path, &format!("change-{number}"));
-    team.in_git(&["update-ref", &format!("refs/pull/{number}/head"), "HEAD"]);
-    team.in_git(&["checkout", "-q", "main"]);
-    let ended = team.run("pull_request", &team.pull_request(number, from)).await;
-    project.until_idle().await;
-    ended
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn new_pull_request_gets_the_set_up_of_its_base_and_nothing_of_a_fork() {
-    let of_head = "checkout@v4\n        with: { ref: '${{ github.event.pull_request.head.sha }}' }";
-    let workflow = WORKFLOW.replace("on: push", "on: pull_request").replace("checkout@v4", of_head);
-    let project = Project::reusing(&workflow, |_| {}).await;
-    project.team.set("repo add team/demo --build-merge true").await;
-    let first = open_pull_request(&project, 1, "eve/demo", "package-lock.json").await;
-    assert_miss(first.is("fork", "succeeded"), "there is no snapshot yet");
-    let second = open_pull_request(&project, 2, "team/demo", "src/code").await;
-    assert_hit(second.is("branch", "succeeded"));
-    assert!(line(&second, "got").starts_with("change-2 lock-1 "), "{}", second.logs[0]);
-    assert_eq!(project.builder(&second).await.is("protected_ref", "succeeded").run["warm_up"], "setup");
-
-    // This miss is the pull request's own, so the base keeps its one snapshot.
-    let third = open_pull_request(&project, 3, "eve/demo", "package-lock.json").await;
-    assert_miss(&third, "package-lock.json has changed");
-    let state = project.team.node.store().state();
-    let snapshots = state.caches.iter().filter(|(_, entry)| entry.snapshot_key().is_some());
-    assert_eq!(Vec::from_iter(snapshots.map(|(_, entry)| entry.scope.as_str())), [MAIN; 2]);
-    assert!(state.runs.iter().all(|(_, run)| run.outcome == Some(domain::Outcome::Succeeded)));
-    let listed = project.team.node.get("/v1/runs").await.1;
-    assert_eq!(listed["items"].as_array().unwrap().len(), 3);
-    project.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn warm_up_fills_the_jobs_own_cache_and_freezes_no_miss() {
-    let workflow = "on: pull_request
-jobs:
-  test:
-    runs-on: linux
-    steps:
-      - uses: actions/checkout@v4
-      - uses: Swatinem/rust-cache@v1
-      - run: make || true
-      - { uses: actions/cache@v4, with: { path: target, key: k } }
-      - run: echo got $(cat target/code || echo nothing); mkdir -p target; cp src/code target";
-    let project = Project::reusing(workflow, |_| {}).await;
-    project.add_action("Swatinem/rust-cache", r"printf 'cache-hit<<E\nfalse\nE\n' >>$GITHUB_OUTPUT", "true");
-    project.register_action("Swatinem/rust-cache").await;
-    for (number, wanted) in [(1, "nothing"), (2, "code-1")] {
-        let ended = open_pull_request(&project, number, "team/demo", "src/code").await;
-        assert_eq!(setup(ended.is("branch", "succeeded"))["why"], "there is no snapshot yet");
-        assert_eq!(line(&ended, "got"), wanted);
-    }
-    let state = project.team.node.store().state();
-    let is_refused = |attempt: &domain::Attempt| attempt.reason.contains("has no cache for step 2");
-    assert!(state.attempts.iter().any(|(_, attempt)| is_refused(attempt)));
-    project.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn new_pull_request_gets_what_its_base_compiles_and_nothing_of_another() {
-    // This `wget` cannot upload. The pipe keeps the connection open until the answer has come.
-    let workflow = r#"on: pull_request
-jobs:
-  test:
-    runs-on: linux
-    steps:
-      - uses: actions/checkout@v4
-      - run: |
-          if wget -qO object $TROUPE_BUILD_CACHE_URL/object; then echo got $(cat object); exit; fi
-          echo got nothing; url=${TROUPE_BUILD_CACHE_URL#http://}; host=${url%%/*}; mkfifo answer
-          {
-            printf '%s\r\n' "PUT /${url#*/}/object HTTP/1.0" "Host: $host" "Content-Length: $(wc -c <src/code)" ''
-            cat src/code; head -1 answer >&2
-          } | nc ${host%:*} ${host##*:} >answer
-"#;
-    let project = Project::start(workflow, |_| {}).await;
-    for (number, wanted) in [(1, "nothing"), (2, "code-1")] {
-        let ended = open_pull_request(&project, number, "team/demo", "src/code").await;
-        assert_eq!(line(ended.is("branch", "succeeded"), "got"), wanted);
-    }
-    let state = project.team.node.store().state();
-    let warm_ups = Vec::from_iter(state.runs.iter().filter_map(|(_, run)| run.event.warm_up_work()));
-    assert_eq!(warm_ups, [domain::WarmUpWork::Job]);
     project.stop().await;
 }

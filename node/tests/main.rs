@@ -51,6 +51,7 @@ mod docker_shells;
 mod docker_shortcuts;
 mod docker_trust;
 mod docker_usage;
+mod docker_warm_ups;
 mod doors;
 mod editions;
 mod events;

@@ -64,6 +64,13 @@ async fn pull_request_passes_a_matrix_and_its_replaced_commit() {
     assert_has(&project.troupe(&["run", "prioritize", &matrix]).await.text(), &["is moved forward"]);
     assert_eq!(queued_runs(&project).await, [&*matrix, &*new, &*old]);
     assert_has(&project.troupe(&["audit"]).await.text(), &["run.prioritize"]);
+    let (_, queue) = node.get("/v1/queue?limit=50").await;
+    let last_job = queue["next"].as_array().unwrap().last().unwrap()["job"]["id"].as_str().unwrap();
+    assert_has(&project.troupe(&["why", last_job]).await.text(), &["replaced: "]);
+    assert_eq!(project.troupe(&["run", "pause", &matrix]).await.code, 0);
+    let held = project.troupe(&["run", "prioritize", &matrix]).await;
+    assert_has(&held.stderr, &["still cannot start: its run is paused"]);
+    assert_eq!(project.troupe(&["run", "resume", &matrix]).await.code, 0);
 
     let browser = Browser::with_token(node, &node.token).await;
     let fields = browser.fields("/settings/demo").await;

@@ -93,6 +93,7 @@ async fn job_far_beyond_its_usual_time_is_flagged_while_it_runs() {
     let limit =
         Wait::long("the job is flagged").every(std::time::Duration::from_secs(1)).until(overrun).await;
     assert!(limit >= 60_000, "{limit}");
+    assert_eq!(project.node.get(&format!("/v1/runs/{run}")).await.1["expected_end_at"], json!(null));
     assert_has(&project.page(&format!("/runs/{run}")).await, &["unusually slow"]);
     assert_has(&project.troupe(&["why", &format!("{run}.0")]).await.text(), &["unusually slow"]);
     std::fs::remove_file(hang).unwrap();

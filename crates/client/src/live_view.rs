@@ -147,7 +147,7 @@ mod tests {
     fn line_of_a_slow_job_names_its_usual_time() {
         let overrun = Some(api_model::dto::OverrunView { usual_millis: 40_000, limit_millis: 120_000 });
         let line = job_line(&JobView { overrun, ..job("running", None) }, 6, 200_000, str::to_owned);
-        assert!(line.ends_with("unusually slow: over 2m00s, and it usually takes 40s"), "{line}");
+        assert!(line.ends_with("unusually slow: it usually takes 40s"), "{line}");
     }
 
     #[test]

@@ -20,7 +20,7 @@ use super::reference::{NEWEST, Reference, RunName};
 use super::resolve::{self, RUN_HELP, TargetArgs};
 use super::target::Target;
 use super::watch::WatchOptions;
-use super::{Client, Failure, artifacts, deletion, deliveries, logs, output, run_view, watch};
+use super::{Client, Failure, artifacts, deletion, deliveries, logs, output, run_view, table, watch};
 use api_model::Operation;
 use api_model::Problem;
 use api_model::dto::{CreatedRun, JobView};
@@ -178,9 +178,7 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
         Command::Resume { run } => {
             control_run(client, &run, |run| ResumeRun { run }, "is resumed", json).await.map(|_| 0)
         }
-        Command::Prioritize { run } => {
-            control_run(client, &run, |run| PrioritizeRun { run }, "is moved forward", json).await.map(|_| 0)
-        }
+        Command::Prioritize { run } => prioritize(client, &run, json).await,
         Command::Approve { run } => {
             control_run(client, &run, |run| ApproveRun { run }, "is approved", json).await.map(|_| 0)
         }
@@ -202,6 +200,16 @@ async fn control_run<O: Operation<Body = ()>>(
     let id = resolve::run(client, run).await?;
     let answer = client.call(&operation(id.to_string())).await?;
     output::print_result(&answer, &format!("run {id} {result}"), json).map(|()| id)
+}
+
+async fn prioritize(client: &Client, run: &RunName, json: bool) -> Result<u8, Failure> {
+    let id = control_run(client, run, |run| PrioritizeRun { run }, "is moved forward", json).await?;
+    let jobs = run_view::fetch(client, id).await?.jobs;
+    if let Some(job) = jobs.iter().find(|job| job.state == "held") {
+        let reason = job.reason.as_deref().unwrap_or("it is held");
+        output::notice(&table::sanitize(&format!("job {} still cannot start: {reason}", job.key)));
+    }
+    Ok(0)
 }
 
 async fn rerun(

@@ -148,8 +148,7 @@ impl OverrunView {
     /// Returns a few words for people.
     #[must_use]
     pub fn describe(self) -> String {
-        let limit = duration::format(self.limit_millis);
-        format!("unusually slow: over {limit}, and it usually takes {}", duration::format(self.usual_millis))
+        format!("unusually slow: it usually takes {}", duration::format(self.usual_millis))
     }
 }
 

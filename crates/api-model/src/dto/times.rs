@@ -66,6 +66,10 @@ impl SetupView {
         let time = format_millis(self.millis);
         match (&self.why, self.from_run) {
             (Some(why), _) => format!("The set-up was not reused: {why}."),
+            // Only a warm-up has no number.
+            (None, Some(0)) => {
+                format!("The set-up was reused from the base branch, which saved about {time}.")
+            }
             (None, Some(number)) => {
                 format!("The set-up was reused from run #{number}, which saved about {time}.")
             }

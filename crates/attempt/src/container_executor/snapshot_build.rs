@@ -8,7 +8,7 @@ use std::sync::Arc;
 use cluster_state::JobView;
 use containers::ContainerId;
 use containers::prepared::ContainerChanges;
-use domain::{Blob, CacheEntry, JobSpec, Outcome, RunId};
+use domain::{Blob, CacheEntry, JobSpec, Outcome, RunId, StepResult};
 use futures::TryStreamExt;
 use job_context::contexts;
 use job_protocol::trace::{self, Access};
@@ -70,6 +70,7 @@ async fn build(
     let access = contexts::cache_access(&state, job).ok_or(BuildError::RepositoryGone)?;
     let driver = running.log.driver().ok_or(BuildError::LogDamaged)?;
     let recording = complete_recording(running, &access, driver.recorder.clone().unwrap_or_default())?;
+    let head_millis = head_millis(&recording, &driver.progress.steps).unwrap_or(0);
     let checked_out = CheckedOut::read(&running.directories).await?;
     let (checkout, index) = checked_out.map(|CheckedOut { path, index }| (path, index)).unzip();
     let listing = Arc::new(match checkout {
@@ -95,7 +96,7 @@ async fn build(
     }
     let manifest = Manifest {
         run_number: state.runs().get(&job.run).map_or(0, |run| run.number),
-        millis: origin_millis(&state, job.run).unwrap_or(0),
+        millis: origin_millis(&state, job.run).unwrap_or(0).saturating_add(head_millis),
         container: container_facts(machine, inputs, &base_image),
         recording,
         tracked,
@@ -126,6 +127,13 @@ fn origin_millis(state: &JobView, builder: RunId) -> Option<u32> {
     }
     let (_, attempt) = state.attempts_of(state.purpose(builder).snapshot_origin()?).last()?;
     Some(attempt.details.as_ref()?.setup.as_ref()?.millis)
+}
+
+/// Only a builder can time the head of a split script, because the job that asked ran the whole script.
+fn head_millis(recording: &Recording, steps: &[StepResult]) -> Option<u32> {
+    let head = recording.orders.last().filter(|order| order.is_head())?;
+    let step = steps.get(usize::from(head.step))?;
+    u32::try_from(step.finished_at.millis_since(step.started_at)).ok()
 }
 
 fn token_variables(running: &RunningAttempt) -> &[String] {

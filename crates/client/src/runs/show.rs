@@ -77,6 +77,10 @@ fn print_times(run: &RunView, all_parts: bool) -> Result<(), Failure> {
         table::print(&["job", "part", "took", "usually"], rows.into_iter())?;
     }
     for (job, setup) in run.jobs.iter().filter_map(|job| Some((job, job.setup.as_ref()?))) {
+        // Reuse is on by default, and many jobs have no set-up to reuse.
+        if setup.steps == 0 && !all_parts {
+            continue;
+        }
         let builder = match (setup.reuse.as_str(), &setup.builder) {
             ("hit", Some(run)) => format!(" Run {run} built the snapshot."),
             (_, Some(run)) => format!(" Run {run} is for the next snapshot."),
@@ -116,8 +120,8 @@ fn print_details(run: &RunView, addr: &str) -> Result<(), Failure> {
         let shown = parts.iter().filter(|(_, text)| !text.is_empty());
         shown.map(|(before, text)| format!("{before}{text}")).collect::<String>()
     };
-    let merged =
-        run.merge_commit.as_ref().map(|merge| format!(", built as the merge {}", short_commit(merge)));
+    let merge_commit = run.merge_commit.as_ref().filter(|merge| **merge != run.commit);
+    let merged = merge_commit.map(|merge| format!(", built as the merge {}", short_commit(merge)));
     let commit = format!("{}{}", short_commit(&run.commit), merged.unwrap_or_default());
     table::print_fields(&[
         ("run", run.id.clone()),

@@ -410,7 +410,7 @@ fn describe_run(state: &ClusterState, id: RunId, run: &Run) -> String {
 
 fn job_names_with_outcome(state: &ClusterState, id: RunId, outcome: Outcome) -> String {
     let all: Vec<&Job> = state
-        .jobs_of(id)
+        .lasting_failures(id)
         .map(|(_, job)| job)
         .filter(|job| job.state == JobState::Finished(outcome))
         .collect();
