@@ -87,6 +87,8 @@ list_skips() {
     skip_unless can_get_go "Go 1.24, or micromamba to install it" \
         node/tests/compiler_caches.rs::go_reuses_packages_but_runs_its_tests \
         node/tests/compiler_caches.rs::go_gets_its_directory_in_one_request \
+        node/tests/compiler_caches.rs::go_is_warm_on_a_branch_that_misses_its_own_cache \
+        node/tests/compiler_caches.rs::step_that_turns_the_caches_off_does_not_see_gos_directory \
         node/tests/compiler_caches.rs::go_and_maven_find_their_downloads_but_not_what_a_job_has_installed
     skip_unless has_corpora "third-party test data (TROUPE_CORPORA)" \
         crates/forge/tests/corpus.rs::every_github_payload_is_normalised_or_answered \

@@ -16,7 +16,8 @@ pub(super) struct MalformedLine {
 /// Returns the upper-cased names with their values.
 pub(super) fn parse(text: &str) -> Result<Vec<(String, String)>, MalformedLine> {
     let text = with_line_feeds(text);
-    let (mut found, mut rest) = (Vec::new(), text.as_str());
+    let mut found = Vec::new();
+    let mut rest = text.as_str();
     while !rest.is_empty() {
         let line = rest.lines().next().unwrap_or_default();
         if matches!(line.trim_start().chars().next(), None | Some('#')) {
