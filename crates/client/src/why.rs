@@ -96,8 +96,7 @@ fn print_with_queue(mut fields: Vec<(&str, String)>, queue: &ExplanationView) ->
         ("position", format!("{} in its share", queue.position)),
         ("due", format!("{}\n{}", queue.describe_due_time(times::now()), ExplanationView::DUE_TIME_NOTE)),
     ]);
-    let describe = |one: &OrderView| format!("{}: {}", one.code.replace('_', " "), one.reason);
-    let order = Vec::from_iter(queue.order.iter().map(describe));
+    let order = Vec::from_iter(queue.order.iter().map(|one| format!("{}: {}", one.name(), one.reason)));
     fields.extend((!order.is_empty()).then(|| ("order", order.join("\n"))));
     table::print_fields(&fields)?;
     output::print("")?;

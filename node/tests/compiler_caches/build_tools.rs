@@ -125,7 +125,8 @@ async fn turborepo_reuses_builds_but_runs_its_tests() {
     let tasks = json!({ "tasks": {
         "build:web": { "outputs": ["dist/**"] }, "test": { "dependsOn": ["build:web"], "outputs": ["report"] },
     } });
-    let (package, tasks) = (package.to_string(), tasks.to_string());
+    let package = package.to_string();
+    let tasks = tasks.to_string();
     let lock = r#"{ "name": "app", "lockfileVersion": 3, "packages": { "": { "name": "app" } } }"#;
     let files = [
         ("package.json", &*package),

@@ -78,13 +78,17 @@ impl OrderView {
         Self { code: reason.code().to_owned(), reason: reason.message().to_owned() }
     }
 
+    /// Returns the code as people read it.
+    #[must_use]
+    pub fn name(&self) -> String {
+        self.code.replace('_', " ")
+    }
+
     /// Appends the codes to a job's reason, for a row of a table. Leaves out the usual one.
     #[must_use]
     pub fn annotate(reason: &str, order: &[Self]) -> String {
         let usual = OrderReason::Urgency(Urgency::Awaited).code();
-        let codes = Vec::from_iter(
-            order.iter().filter(|one| one.code != usual).map(|one| one.code.replace('_', " ")),
-        );
+        let codes = Vec::from_iter(order.iter().filter(|one| one.code != usual).map(Self::name));
         if codes.is_empty() { reason.to_owned() } else { format!("{reason} (order: {})", codes.join(", ")) }
     }
 }
