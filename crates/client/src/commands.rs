@@ -9,8 +9,8 @@ use super::{
     Client, Failure, Host, artifacts, audit, caches, checkout_repo, cluster, compare, connections,
     deliveries, dispatches, drain, editions, environments, events, health, identity, images, jobs, login,
     logs, migrate, nodes, notify, people, pools, queue, rebuild, reference, repos, resolve, roles, runs,
-    secrets, shell, statements, submit, test_statistics, tokens, top, ui, usage, variables, verify, why,
-    workflow_policies, workflows,
+    search, secrets, shell, statements, stored_settings, submit, test_statistics, tokens, top, ui, usage,
+    variables, verify, why, workflow_policies, workflows,
 };
 
 #[derive(Debug, Subcommand)]
@@ -144,6 +144,12 @@ pub enum RemoteCommand {
     /// Manage the roles that do not come from a forge.
     #[command(subcommand)]
     Role(roles::Command),
+    /// Search runs, or the logs of many runs.
+    #[command(subcommand)]
+    Search(search::Command),
+    /// Export the stored settings, compare them with a file, or apply one.
+    #[command(subcommand)]
+    Settings(stored_settings::Command),
     /// Print who changed what as JSON lines, newest first.
     Audit(audit::Args),
     /// Check the cluster's health and suggest fixes; the exit code is 1 if it is unhealthy.
@@ -227,6 +233,8 @@ async fn run_remote<H: Host>(client: &Client, command: RemoteCommand, json: bool
         RemoteCommand::Connection(command) => connections::run(client, command, json).await,
         RemoteCommand::Person(command) => people::run(client, command, json).await,
         RemoteCommand::Role(command) => roles::run(client, command, json).await,
+        RemoteCommand::Search(command) => search::run(client, command, json).await,
+        RemoteCommand::Settings(command) => stored_settings::run(client, command, json).await,
         RemoteCommand::Audit(args) => audit::run(client, args).await,
         RemoteCommand::Health { tasks } => health::run(client, tasks, json).await,
         RemoteCommand::Status => nodes::status(client, json).await,

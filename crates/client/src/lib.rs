@@ -72,6 +72,7 @@ pub mod runs;
 #[cfg(test)]
 mod samples;
 pub mod saved_logins;
+mod search;
 pub mod secrets;
 mod settings_owner;
 mod shell;
@@ -79,6 +80,7 @@ mod sse;
 pub mod standalone;
 mod statements;
 mod storage;
+mod stored_settings;
 mod submit;
 mod system;
 pub mod table;

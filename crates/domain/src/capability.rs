@@ -183,6 +183,8 @@ capabilities! {
         UnifiedCommands,
     }
     FIFTH {
+        /// Audit records say which settings have changed, and maintainers change more options of a repository.
+        AuditedSettings,
         /// Blobs stay as long as a backup needs them.
         BackupsKeepBlobs,
         /// Archives of caches keep all symbolic links.
@@ -203,10 +205,14 @@ capabilities! {
         RefVerdicts,
         /// Runs record whether their repository is private, so that its jobs need permissions to read.
         ReadPermissions,
+        /// A review has a comment.
+        ReviewComments,
         /// The rules of a removed repository's environments still hold back the jobs of its open runs.
         RulesOutlastRepos,
         /// Runs have a place in their repository's order, can be moved forward, and can be cancelled when they are replaced.
         RunOrder,
+        /// An attempt records the names of its failed tests and its error, so that a search finds them.
+        SearchedFailures,
         /// Jobs learn the versions of their secrets, and take nothing that was built with others.
         SecretVersions,
         /// A shell keeps its user from approving, also after its job was retried.

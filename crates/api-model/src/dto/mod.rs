@@ -22,6 +22,7 @@ mod health;
 mod identity;
 mod images;
 mod jobs;
+pub mod log_search;
 mod logs;
 mod members;
 mod migrations;

@@ -22,6 +22,7 @@ pub mod hooks;
 pub mod identity;
 pub mod images;
 pub mod jobs;
+pub mod log_search;
 pub mod logs;
 pub mod members;
 pub mod migrations;

@@ -23,6 +23,7 @@ pub mod hooks;
 pub mod identity;
 pub mod images;
 pub mod jobs;
+pub mod log_search;
 pub mod logs;
 pub mod members;
 pub mod migrations;
@@ -171,6 +172,7 @@ pub(crate) const ALL: &[&Endpoint] = &[
     queue::PlanJob::ENDPOINT,
     queue::ExplainJob::ENDPOINT,
     logs::ReadLog::ENDPOINT,
+    log_search::SearchLogs::ENDPOINT,
     failures::GetFailure::ENDPOINT,
     failures::GetRepoTests::ENDPOINT,
     usage::GetUsage::ENDPOINT,

@@ -12,18 +12,24 @@ pub(crate) const CSS: &str = "text/css; charset=utf-8";
 pub(crate) const JAVASCRIPT: &str = "text/javascript; charset=utf-8";
 
 macro_rules! asset {
-    ($name:literal, $content_type:expr) => {
+    ($name:literal $(+ $part:literal)*, $content_type:expr) => {
         Asset {
             name: $name,
             content_type: $content_type,
-            text: include_str!(concat!("../../assets/", $name)),
+            text: concat!(
+                include_str!(concat!("../../assets/", $name)),
+                $(include_str!(concat!("../../assets/", $part)),)*
+            ),
         }
     };
 }
 
 /// The assets that every page loads.
-pub(crate) const COMMON: &[Asset] =
-    &[asset!("app.css", CSS), asset!("app.js", JAVASCRIPT), asset!("icon.svg", "image/svg+xml")];
+pub(crate) const COMMON: &[Asset] = &[
+    asset!("app.css" + "repo.css" + "run.css" + "search.css" + "admin.css" + "capacity.css", CSS),
+    asset!("app.js", JAVASCRIPT),
+    asset!("icon.svg", "image/svg+xml"),
+];
 
 /// The additional assets of a job's log page.
 pub const LOG: &[Asset] = &[asset!("log.css", CSS), asset!("log.js", JAVASCRIPT)];

@@ -11,14 +11,13 @@ use warp::http::{Method, StatusCode, header};
 use warp::reply::Response;
 
 use crate::account::{self, mail, terminal, tokens};
-use crate::admin::{audit, connection_form, connections, github_app, people, roles, trust};
 use crate::forms::Fields;
 use crate::html::Viewer;
 use crate::reply::{self, no_page};
 use crate::visit::{Form, Visit, parse};
 use crate::{
-    actions, cluster, compare, deletion, deployments, dispatch, enable, feeds, find, home, log, login,
-    migrate, nodes, queue, repos, run, runs, settings, sign_in, usage,
+    actions, compare, deletion, deployments, dispatch, enable, feeds, find, home, login, migrate, nodes,
+    queue, repos, settings, sign_in, usage,
 };
 use Handler::{Get, Post, Public};
 
@@ -37,6 +36,11 @@ macro_rules! page {
     };
 }
 
+// These follow the macro, which they use.
+mod admin;
+mod results;
+mod search;
+
 /// Who may open a route's page.
 #[derive(Clone, Copy)]
 enum Access {
@@ -48,22 +52,17 @@ enum Access {
 }
 
 /// In a route's pattern, `*` matches one segment, and `**` one or more. The first match wins.
-const ROUTES: [(Access, &[(&str, Handler)]); 5] = [
-    (Access::Repo, REPO_ROUTES),
-    (Access::Session, SESSION_ROUTES),
-    (Access::Right(Right::Read, Subject::Cluster), CLUSTER_ROUTES),
-    (Access::Right(Right::Admin, Subject::Operations), OPERATOR_ROUTES),
-    (Access::Right(Right::Admin, Subject::Cluster), ADMIN_ROUTES),
+const ROUTES: [&[RouteGroup]; 4] = [
+    results::ROUTES,
+    search::ROUTES,
+    &[(Access::Repo, REPO_ROUTES), (Access::Session, SESSION_ROUTES)],
+    admin::ROUTES,
 ];
 
-const REPO_ROUTES: &[(&str, Handler)] = &[
-    ("runs", page!(|visit, _| runs::page(visit).await?)),
-    ("runs/*", page!(|visit, key| run::page(visit, parse("run", key)?).await?)),
-    ("jobs/*", page!(|visit, id| log::page(visit, parse("job", id)?).await?)),
-    ("attempts/**", Get(|visit, _| Box::pin(visit.download()))),
-    ("latest/**", Get(|visit, _| Box::pin(visit.download()))),
-    ("repos/**", page!(|visit, name| repos::page(visit, &parse("repository", name)?).await?)),
-];
+type RouteGroup = (Access, &'static [(&'static str, Handler)]);
+
+const REPO_ROUTES: &[(&str, Handler)] =
+    &[("repos/**", page!(|visit, name| repos::page(visit, &parse("repository", name)?).await?))];
 
 const SESSION_ROUTES: &[(&str, Handler)] = &[
     ("assets/*", Public(Method::GET, |_, request, name| Box::pin(async { reply::asset(request, name) }))),
@@ -115,37 +114,11 @@ const SESSION_ROUTES: &[(&str, Handler)] = &[
     ("account/tokens/*/revoke", Post(|visit, form, id| Box::pin(tokens::revoke(visit, id, form)))),
 ];
 
-const CLUSTER_ROUTES: &[(&str, Handler)] = &[("cluster", page!(|visit, _| cluster::page(visit).await?))];
-
-const OPERATOR_ROUTES: &[(&str, Handler)] = &[
-    ("nodes/**", page!(|visit, _| actions::confirmation(visit).await?)),
-    ("nodes/**", Post(|visit, form, _| Box::pin(actions::perform(visit, form)))),
-];
-
-const ADMIN_ROUTES: &[(&str, Handler)] = &[
-    ("connections", page!(|visit, _| connections::page(visit).await?)),
-    ("connections/new", page!(|visit, _| connection_form::new_dialog(visit)?)),
-    ("connections/new", Post(|visit, form, _| Box::pin(connection_form::add(visit, form)))),
-    ("connections/github-app", Get(|visit, _| Box::pin(github_app::finish(visit)))),
-    ("connections/*/edit", page!(|visit, name| connection_form::edit_dialog(visit, name).await?)),
-    ("connections/*/edit", Post(|visit, form, name| Box::pin(connection_form::edit(visit, name, form)))),
-    ("connections/*/check", Post(|visit, form, name| Box::pin(connections::check(visit, name, form)))),
-    ("connections/*/remove", page!(|visit, name| connections::remove_dialog(visit, name).await?)),
-    ("connections/*/remove", Post(|visit, form, name| Box::pin(connections::remove(visit, name, form)))),
-    ("people", page!(|visit, _| people::page(visit).await?)),
-    ("people/roles/give", page!(|visit, _| roles::give_dialog(visit, Fields::STORED).await?)),
-    ("people/roles/give", Post(|visit, form, _| Box::pin(roles::give(visit, form)))),
-    ("people/roles/take", page!(|visit, _| roles::take_dialog(visit).await?)),
-    ("people/roles/take", Post(|visit, form, _| Box::pin(roles::take(visit, form)))),
-    ("people/*/remove", page!(|visit, id| people::remove_dialog(visit, parse("person", id)?)?)),
-    ("people/*/remove", Post(|visit, form, id| Box::pin(people::remove(visit, id, form)))),
-    ("audit", page!(|visit, _| audit::page(visit).await?)),
-    ("trust", page!(|visit, _| trust::page(visit).await?)),
-];
-
 fn all_routes() -> impl Iterator<Item = (Access, &'static str, &'static Handler)> {
     ROUTES
         .into_iter()
+        .flatten()
+        .copied()
         .flat_map(|(access, routes)| routes.iter().map(move |(pattern, handler)| (access, *pattern, handler)))
 }
 

@@ -1,0 +1,1 @@
+//! Commands that are typed as for `gh`.

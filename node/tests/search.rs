@@ -1,0 +1,1 @@
+//! Searches for runs, and in their logs.

@@ -1,0 +1,1 @@
+//! Exporting, comparing and applying the stored settings.

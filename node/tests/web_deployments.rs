@@ -1,0 +1,1 @@
+//! The pages for approvals and deployments.

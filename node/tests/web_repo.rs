@@ -1,0 +1,1 @@
+//! The pages of repositories, commits and pull requests.

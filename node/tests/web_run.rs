@@ -1,0 +1,1 @@
+//! A run's page, and those of its tests and artifacts.
