@@ -24,6 +24,15 @@ pub struct ListArgs {
     limit: Limit,
 }
 
+#[derive(Debug, clap::Args)]
+pub struct ReviewArgs {
+    #[command(flatten)]
+    target: TargetArgs,
+    /// Say why; everybody who sees the run can read it.
+    #[arg(long, value_name = "TEXT")]
+    comment: Option<String>,
+}
+
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
     /// List jobs, newest first.
@@ -34,10 +43,10 @@ pub enum Command {
     Logs(Box<logs::Args>),
     /// Approve a job for its environment, so that it can start.
     #[command(mut_arg("target", resolve::required))]
-    Approve(TargetArgs),
+    Approve(ReviewArgs),
     /// Reject a job that waits for approval; it ends as failed.
     #[command(mut_arg("target", resolve::required))]
-    Reject(TargetArgs),
+    Reject(ReviewArgs),
     /// Release the jobs that `run rerun --debug` keeps, so that they finish.
     Release(TargetArgs),
 }
@@ -47,8 +56,8 @@ pub async fn run(client: &Client, command: &Command, json: bool) -> Result<u8, F
         Command::List(args) => list(client, args, json).await,
         Command::Show(target) => show(client, target, json).await.map(|()| 0),
         Command::Logs(args) => logs::run(client, args, json).await,
-        Command::Approve(target) => review(client, target, true, json).await,
-        Command::Reject(target) => review(client, target, false, json).await,
+        Command::Approve(args) => review(client, args, true, json).await,
+        Command::Reject(args) => review(client, args, false, json).await,
         Command::Release(target) => shell::release(client, target, json).await,
     }
 }
@@ -72,6 +81,7 @@ async fn show(client: &Client, target: &TargetArgs, json: bool) -> Result<(), Fa
         ("name", job.name),
         ("environment", job.environment.unwrap_or_default()),
         ("approved by", job.approved_by.unwrap_or_default()),
+        ("comment", job.approval_comment.unwrap_or_default()),
         ("labels", job.labels.join(",")),
         ("tests", job.tests.map(|tests| tests.describe()).unwrap_or_default()),
         ("used", job.used.map(|used| used.describe()).unwrap_or_default()),
@@ -79,8 +89,9 @@ async fn show(client: &Client, target: &TargetArgs, json: bool) -> Result<(), Fa
     table::print_fields(&fields)
 }
 
-async fn review(client: &Client, target: &TargetArgs, approve: bool, json: bool) -> Result<u8, Failure> {
-    let id = resolve_job(client, target).await?;
+async fn review(client: &Client, args: &ReviewArgs, approve: bool, json: bool) -> Result<u8, Failure> {
+    let id = resolve_job(client, &args.target).await?;
+    let comment = args.comment.clone();
     if approve {
         let run = run_view::fetch(client, id.run).await?;
         let job = run.jobs.into_iter().find(|job| job.id == id.to_string() && job.outcome.is_none());
@@ -93,8 +104,10 @@ async fn review(client: &Client, target: &TargetArgs, approve: bool, json: bool)
         }
     }
     let (answer, done) = match approve {
-        true => (client.call(&ApproveJob { job: id.to_string() }).await?, "is approved"),
-        false => (client.call(&RejectJob { job: id.to_string() }).await?, "is rejected and has failed"),
+        true => (client.call(&ApproveJob { job: id.to_string(), comment }).await?, "is approved"),
+        false => {
+            (client.call(&RejectJob { job: id.to_string(), comment }).await?, "is rejected and has failed")
+        }
     };
     output::print_result(&answer, &format!("job {id} {done}"), json)?;
     Ok(0)

@@ -83,6 +83,12 @@ impl<'a> EarlierJobs<'a> {
         (now.millis_since(job.placed_at) > limit_millis).then_some(Overrun { usual_millis, limit_millis })
     }
 
+    /// Returns how long a running job will probably go on. The usual time says nothing about a job that is far beyond it.
+    pub(crate) fn remaining_millis(&self, id: JobId, job: &Job, now: Timestamp) -> Option<u64> {
+        let usual = self.usual_millis(&job.key).filter(|_| self.overrun(id, job, now).is_none())?;
+        Some(usual.saturating_sub(now.millis_since(job.placed_at)))
+    }
+
     /// A group counts from the placement of its first job.
     fn millis_of(&self, id: JobId, job: &Job) -> u64 {
         let first_placed = || {
@@ -168,7 +174,7 @@ impl ClusterState {
     }
 
     /// Returns when an unfinished run will probably end. None if it waits for a person or a timer, or if one of its
-    /// remaining jobs has not succeeded lately.
+    /// remaining jobs overruns or has not succeeded lately.
     #[must_use]
     pub fn expected_end(&self, id: RunId, now: Timestamp) -> Option<Timestamp> {
         let run = self.runs.get(&id).filter(|run| run.outcome.is_none() && run.repo.is_some())?;
@@ -177,14 +183,12 @@ impl ClusterState {
         }
         let earlier = EarlierJobs::before(self, id, run.repo, &run.path);
         let (mut tasks, mut started, mut has_waiting_job) = (Vec::new(), 0, false);
-        for (_, job) in self.jobs_of(id) {
+        for (job_id, job) in self.jobs_of(id) {
             let usual = || earlier.own_millis(&job.key, job.form);
             let millis = match job.state {
                 JobState::Finished(_) => 0,
                 JobState::Held if job.environment.is_some() => return None,
-                JobState::Placed | JobState::Running => {
-                    usual()?.saturating_sub(now.millis_since(job.placed_at))
-                }
+                JobState::Placed | JobState::Running => earlier.remaining_millis(job_id, job, now)?,
                 _ if matches!(job.condition, Condition::Never | Condition::Failure) => 0,
                 // It may have been skipped each time.
                 _ if job.form == JobForm::Undecided => usual().unwrap_or(0),

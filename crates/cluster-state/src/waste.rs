@@ -61,15 +61,20 @@ pub struct HourlyWait {
 impl WasteTally {
     /// Runs must be added newest first.
     pub fn add(&mut self, state: &ClusterState, id: RunId, run: &Run, now: Timestamp) {
-        if is_awaited(run) {
-            self.add_waits(own_jobs(state, id).filter_map(|(_, job)| last_wait(job, now)).collect());
-        }
+        self.add_waits_of(state, id, run, now);
         let Some(repo) = run.repo.filter(|_| !run.event.is_trial()) else { return };
         let workflow = RepoWorkflow { repo, path: Arc::clone(&run.path) };
         if run.event.kind == EventKind::Schedule {
             self.add_scheduled_run(state, workflow, id, run);
         } else if run.rerun_of.is_none() {
             self.add_build(state, workflow, id, run);
+        }
+    }
+
+    /// Counts a run only for [`Self::waiting_hours`].
+    pub fn add_waits_of(&mut self, state: &ClusterState, id: RunId, run: &Run, now: Timestamp) {
+        if is_awaited(run) {
+            self.add_waits(own_jobs(state, id).filter_map(|(_, job)| last_wait(job, now)).collect());
         }
     }
 

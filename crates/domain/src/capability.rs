@@ -225,6 +225,8 @@ capabilities! {
         StrictShadows,
         /// Nodes report their background tasks, and obstacles that only health shows.
         TaskReports,
+        /// Usage counts the attempts that have succeeded, and those that have failed.
+        UsageOutcomes,
         /// A commit's verdict outlives its runs and has a status of its own, and a run can fail before its end.
         Verdicts,
         /// A job that has started cold can cause a warm-up of its base branch.

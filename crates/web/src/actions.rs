@@ -186,12 +186,14 @@ async fn perform_on_run(
                     .id,
             ))
         }
-        RunAction::ApproveJob(job) => {
-            visit.post(jobs::ApproveJob { job: job.to_string() }, form, &()).await.map(|_| None)
-        }
-        RunAction::RejectJob(job) => {
-            visit.post(jobs::RejectJob { job: job.to_string() }, form, &()).await.map(|_| None)
-        }
+        RunAction::ApproveJob(job) => visit
+            .post(jobs::ApproveJob { job: job.to_string(), comment: form.optional("comment") }, form, &())
+            .await
+            .map(|_| None),
+        RunAction::RejectJob(job) => visit
+            .post(jobs::RejectJob { job: job.to_string(), comment: form.optional("comment") }, form, &())
+            .await
+            .map(|_| None),
         RunAction::ReleaseJob(job) => {
             visit.post(shells::ReleaseJob { job: job.to_string() }, form, &()).await.map(|_| None)
         }

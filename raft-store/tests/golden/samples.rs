@@ -321,7 +321,7 @@ fn first_commands() -> Result<Vec<Command>> {
             reviewers: None.into(),
         }),
         Command::from(state_machine::RemoveEnvironment { repo: RepoId(1), name: "live".to_owned() }),
-        Command::from(state_machine::ReviewJob { job: JOB, approve: true, sender: "s".to_owned() }),
+        Command::from(state_machine::ReviewJob::new(JOB, true, "s".to_owned())),
         Command::from(state_machine::EndBackoff { job: JOB }),
         RaiseRelease { to: Release { major: 0, minor: 2 } }.into(),
         Reseal { repo: RepoId(1), old: sealed(), new: Sealed::default() }.into(),

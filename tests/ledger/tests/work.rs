@@ -182,7 +182,7 @@ impl Year {
                 self.count("review");
                 let approve = self.random.random_bool(0.5);
                 self.ledger.permitted.extend(approve.then_some(job.run));
-                self.cluster.apply(state_machine::ReviewJob { job: *job, approve, sender: "ada".to_owned() });
+                self.cluster.apply(state_machine::ReviewJob::new(*job, approve, "ada".to_owned()));
             }
         }
     }

@@ -48,7 +48,7 @@ fn secrets_of_an_environment_are_for_its_jobs_once_they_are_approved() {
         |cluster: &Cluster, index| cluster.state.granted_environment(job(1, index)).map(str::to_owned);
     assert_eq!((cluster.states(1), granted(&cluster, 0)), (vec![Held, Queued], None));
     assert_eq!(granted(&cluster, 1), None, "a job that is for no environment has none of its secrets");
-    cluster.done(state_machine::ReviewJob { job: job(1, 0), approve: true, sender: "ada".to_owned() });
+    cluster.done(state_machine::ReviewJob::new(job(1, 0), true, "ada".to_owned()));
     assert_eq!(granted(&cluster, 0).as_deref(), Some("live"));
     let (environment, name) = ("live".to_owned(), "OTHER".to_owned());
     cluster.done(RemoveEnvironmentSecret { repo: REPO, environment, name });
@@ -58,7 +58,7 @@ fn secrets_of_an_environment_are_for_its_jobs_once_they_are_approved() {
 }
 
 fn approve(job: JobId) -> Command {
-    Command::from(state_machine::ReviewJob { job, approve: true, sender: "token".to_owned() })
+    Command::from(state_machine::ReviewJob::new(job, true, "token".to_owned()))
 }
 
 #[test]

@@ -35,7 +35,7 @@ fn limited_token_changes_only_its_own_repositories() {
     for command in [
         state_machine::CancelRun { run: RunId(1), force: false }.into(),
         state_machine::Rerun { id: RunId(2), of: RunId(1), sender: sender.clone(), key }.into(),
-        state_machine::ReviewJob { job: job(1, 0), approve: true, sender }.into(),
+        state_machine::ReviewJob::new(job(1, 0), true, sender).into(),
         put_environment("live", false, None),
     ] {
         assert_eq!(check(21, &command), Ok(Some(TokenId(21))), "{command:?}");

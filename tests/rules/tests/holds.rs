@@ -119,7 +119,7 @@ fn put_environment(cluster: &mut Cluster, name: &str, approval: bool) {
 }
 
 fn review(cluster: &mut Cluster, job: JobId, approve: bool) -> Reply {
-    cluster.apply(state_machine::ReviewJob { job, approve, sender: "ada".to_owned() })
+    cluster.apply(state_machine::ReviewJob::new(job, approve, "ada".to_owned()))
 }
 
 #[test]

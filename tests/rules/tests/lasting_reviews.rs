@@ -38,7 +38,7 @@ fn shell_in_an_earlier_attempt_keeps_its_user_from_approving() {
     assert_eq!(cluster.apply_by(DEVELOPER, enter.into()), Reply::Done);
     cluster.finish(job(1, 0), Outcome::Failed);
     cluster.finish(job(1, 0), Outcome::Succeeded);
-    let approve = ReviewJob { job: job(1, 1), approve: true, sender: "developer".to_owned() };
+    let approve = ReviewJob::new(job(1, 1), true, "developer".to_owned());
     let reply = cluster.apply_by(DEVELOPER, approve.into());
     assert!(matches!(&reply, Reply::Refused(why) if why.to_string().contains("had a shell")), "{reply:?}");
 }

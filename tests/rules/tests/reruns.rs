@@ -112,7 +112,7 @@ fn rerun_of_a_fork_needs_no_approval_but_its_review_and_its_turn() {
     cluster.event(Event { from_fork: true, ..push_to_main() }, vec![new], None);
     cluster.done(state_machine::ApproveRun { run: RunId(1), sender: "s".to_owned() });
     cluster.finish(job(1, 0), Succeeded);
-    cluster.done(state_machine::ReviewJob { job: job(1, 1), approve: true, sender: "s".to_owned() });
+    cluster.done(state_machine::ReviewJob::new(job(1, 1), true, "s".to_owned()));
     cluster.finish(job(1, 1), Failed);
     for (id, hold) in [(2, HoldReason::Review), (3, HoldReason::RunGroup)] {
         cluster.reply(rerun(id, 1, RerunScope::Failed).into());

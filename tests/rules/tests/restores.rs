@@ -48,7 +48,7 @@ fn approval_from_before_the_backup_is_asked_for_again() {
     let mut cluster = Cluster::of_fourth_release();
     cluster.done(put_environment("live", true, None));
     cluster.push(deployment(1));
-    let approve = || ReviewJob { job: job(1, 0), approve: true, sender: "ada".to_owned() };
+    let approve = || ReviewJob::new(job(1, 0), true, "ada".to_owned());
     cluster.done(approve());
     restore(&mut cluster, false);
     cluster.done(ApproveRun { run: RunId(1), sender: "bob".to_owned() });
@@ -141,6 +141,6 @@ fn rollback_after_a_rejected_deployment_waits_too() {
     };
     cluster.reply(state_machine::AcceptPossibleRepeat(fetched.into()).into());
     cluster.expand(domain::DeliveryId(1), runs, None);
-    cluster.done(ReviewJob { job: job(1, 0), approve: false, sender: "ada".to_owned() });
+    cluster.done(ReviewJob::new(job(1, 0), false, "ada".to_owned()));
     assert_eq!(cluster.states(1), [JobState::Finished(Outcome::Failed), JobState::Held]);
 }

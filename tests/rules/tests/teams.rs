@@ -216,8 +216,7 @@ fn only_reviewers_review_and_not_their_own_push() {
     cluster.done(environment(Principal::Person(PersonId(ADA))));
     let deploy = NewJob { environment: Some("live".to_owned()), ..NewJob::named("deploy") };
     cluster.event(Event { sender: "Ada".to_owned(), ..push_to_main() }, vec![run(1, vec![deploy])], None);
-    let review =
-        |approve| Command::from(state_machine::ReviewJob { job: job(1, 0), approve, sender: "x".to_owned() });
+    let review = |approve| Command::from(state_machine::ReviewJob::new(job(1, 0), approve, "x".to_owned()));
     assert!(refusal(cluster.apply_by(BOB, review(false))).contains("the reviewers forge:ada"));
     assert!(refusal(cluster.apply_by(ADA, review(true))).contains("approving it yourself"));
     cluster.done(environment(Principal::Group { connection: "forge".into(), name: "acme".to_owned() }));

@@ -108,11 +108,7 @@ fn wait_timer_runs_once_and_beside_the_review() {
     cluster.done(environment(true, None, Some(60)));
     cluster.push(vec![run(1, vec![deploy()]), run(2, vec![deploy()])]);
     let id = job(1, 0);
-    cluster.at(START + 59_999).done(state_machine::ReviewJob {
-        job: id,
-        approve: true,
-        sender: "ada".to_owned(),
-    });
+    cluster.at(START + 59_999).done(state_machine::ReviewJob::new(id, true, "ada".to_owned()));
     assert_eq!(cluster.state.hold_reason(id), Some(HoldReason::WaitTimer));
     cluster.refused(state_machine::EndBackoff { job: id });
     cluster.at(START + 60_000).done(state_machine::EndBackoff { job: id });

@@ -127,3 +127,16 @@ fn job_overruns_far_beyond_its_earlier_times_unless_it_is_paused() {
         assert!(!overruns_after(&cluster, 1000));
     }
 }
+
+#[test]
+fn expected_starts_follow_the_usual_times_until_one_is_unknown() {
+    let mut cluster = with_history(Cluster::of_fourth_release());
+    let resources = domain::Resources { cpu_millis: 9000, memory_mib: 1 };
+    let fills_the_node = |key| NewJob { resources, ..NewJob::named(key) };
+    cluster.push(vec![run(2, ["docs", "lint", "test", "new", "build"].map(fills_the_node).into())]);
+    cluster.start(job(2, 0));
+    let now = cluster.now + 5 * SECOND;
+    let starts = cluster.state.expected_starts(Timestamp(now), &cluster_state::UnavailableNodes::new());
+    let seconds = Vec::from_iter(starts.iter().map(|(id, at)| (id.index, (at.0 - now) / SECOND)));
+    assert_eq!(seconds, [(1, 25), (2, 45), (3, 145)]);
+}

@@ -102,7 +102,7 @@ impl World {
                 self.let_tag_start(run);
                 self.model.run_mut(run).is_held_tag = false;
             }
-        } else if !self.apply(Some(by), ReviewJob { job: id, approve, sender }) {
+        } else if !self.apply(Some(by), ReviewJob::new(id, approve, sender)) {
             // Perhaps nobody may approve it.
             if self.one_in(6) {
                 self.cancel(run);

@@ -68,6 +68,9 @@ pub struct JobView {
     /// Who approved the job for its environment.
     #[serde(default)]
     pub approved_by: Option<String>,
+    /// What the approver wrote; missing if nothing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub approval_comment: Option<String>,
     /// Time of the next attempt after a failed one.
     #[serde(default)]
     pub retry_at: Option<u64>,
@@ -204,6 +207,7 @@ impl JobView {
             cancel_requested: job.cancel_requested,
             environment: job.environment.as_deref().map(str::to_owned),
             approved_by: state.approval_of(id).map(|review| review.by.to_string()),
+            approval_comment: state.approval_of(id).and_then(domain::Review::written_comment),
             retry_at: state.backoffs.get(&id).filter(|_| job.attempts > 0).and_then(|at| time(*at)),
             priority: job.priority,
             labels: job.labels.iter().map(str::to_owned).collect(),

@@ -331,10 +331,6 @@ impl RunView {
             for (view, (id, job)) in view.jobs.iter_mut().zip(state.jobs_of(id)) {
                 view.overrun = earlier.overrun(id, job, now).map(Into::into);
             }
-            // The usual times say nothing about a job that is far beyond them.
-            if view.jobs.iter().any(|job| job.overrun.is_some()) {
-                view.expected_end_at = None;
-            }
         }
         view
     }

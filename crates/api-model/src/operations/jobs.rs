@@ -1,10 +1,15 @@
 //! Declares the operations for jobs.
 
 use crate::declaration::operation;
-use crate::declaration::parameters::{JOB_CURSOR, LIMIT, flag, one_of};
+use crate::declaration::parameters::{JOB_CURSOR, LIMIT, Parameter, any_text, flag, one_of};
 use crate::dto::names::JOB_STATES;
 use crate::dto::{AttemptView, JobView, ReviewReply};
 use crate::page::Page;
+
+const COMMENT: Parameter = any_text(
+    "Why you decide so, in at most 1,000 characters. Everybody who sees the run can read it.",
+    "Tested on staging",
+);
 
 operation! {
     /// List jobs, newest first
@@ -60,6 +65,7 @@ operation! {
     access: Submit,
     limited_tokens: true,
     tag: "jobs",
+    query: { comment: String = COMMENT },
     answer: ReviewReply { 202 => "The approval was committed by a quorum." },
     errors: [NotFound, Conflict],
 }
@@ -70,6 +76,7 @@ operation! {
     access: Submit,
     limited_tokens: true,
     tag: "jobs",
+    query: { comment: String = COMMENT },
     answer: ReviewReply { 202 => "The rejection was committed by a quorum." },
     errors: [NotFound, Conflict],
 }

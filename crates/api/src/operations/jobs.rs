@@ -75,7 +75,15 @@ async fn reject_job(call: &Call<'_, RejectJob>) -> Result<ReviewReply, Problem> 
 async fn review(call: &Context<'_>, approve: bool) -> Result<ReviewReply, Problem> {
     let job = call.visible_path_job().await?;
     call.runs().check_reviewer(job, approve).await?;
-    call.commit(Command::from(state_machine::ReviewJob { job, approve, sender: call.caller.sender() }))
-        .await?;
+    // Terminals and commit statuses show the comment too.
+    let comment =
+        common::text::one_line(&call.request.param::<String>("comment")?.unwrap_or_default()).into();
+    call.commit(Command::from(state_machine::ReviewJob {
+        job,
+        approve,
+        sender: call.caller.sender(),
+        comment,
+    }))
+    .await?;
     Ok(ReviewReply { job: job.to_string(), approved: approve })
 }

@@ -3,6 +3,7 @@
 
 mod counting;
 mod explain;
+mod forecast;
 mod hints;
 mod host;
 mod limiting;

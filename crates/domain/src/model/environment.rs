@@ -39,12 +39,21 @@ pub struct Review {
     pub asked_at: Timestamp,
     /// Who approved the job. Empty until then.
     pub by: Arc<str>,
+    /// What the approver wrote. May be empty.
+    pub comment: SinceFormat<5, Arc<str>>,
 }
 
 impl Review {
+    pub const MAX_COMMENT_CHARS: usize = 1000;
+
     /// Returns whether the job still waits for the review.
     #[must_use]
     pub fn is_open(&self) -> bool {
         self.by.is_empty()
+    }
+
+    #[must_use]
+    pub fn written_comment(&self) -> Option<String> {
+        (!self.comment.is_empty()).then(|| self.comment.to_string())
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{RepoId, Resources};
+use crate::{RepoId, Resources, SinceFormat};
 
 /// What the job's own container has used. Its services and its Docker engine do not count.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -60,4 +60,7 @@ pub struct Usage {
     /// In the queue, while only a node was missing.
     pub waiting_millis: u64,
     pub processor_millis: u64,
+    /// This and `failed` leave out cancelled attempts, and those before release 0.5.
+    pub succeeded: SinceFormat<5, u64>,
+    pub failed: SinceFormat<5, u64>,
 }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use cluster_state::{HoldReason, environment_key};
 use domain::{
-    GroupMember, JobChange, JobId, JobState, Outcome, Reply, RepoId, Review, Right, RunId, Subject, invalid,
-    not_found, shared_str, wrong_state,
+    Capability, GroupMember, JobChange, JobId, JobState, Outcome, Release, Reply, RepoId, Review, Right,
+    RunId, SinceFormat, Subject, invalid, not_found, shared_str, wrong_state,
 };
 use serde::{Deserialize, Serialize};
 
@@ -20,6 +20,15 @@ pub struct ReviewJob {
     pub job: JobId,
     pub approve: bool,
     pub sender: String,
+    /// May be empty. The comment of a rejection becomes part of the job's reason.
+    pub comment: SinceFormat<5, String>,
+}
+
+impl ReviewJob {
+    #[must_use]
+    pub fn new(job: JobId, approve: bool, sender: String) -> Self {
+        Self { job, approve, sender, comment: SinceFormat::default() }
+    }
 }
 
 impl ApplyCommand for ReviewJob {
@@ -27,8 +36,12 @@ impl ApplyCommand for ReviewJob {
         Authority::Person(Right::Submit, Subject::Run(self.job.run))
     }
 
+    fn since(&self) -> Release {
+        if self.comment.is_empty() { Release::default() } else { Capability::ReviewComments.release() }
+    }
+
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
-        let Self { job: id, approve, ref sender } = *self;
+        let Self { job: id, approve, ref sender, ref comment } = *self;
         let job = context.state.jobs.get(&id).ok_or_else(|| not_found("job", id))?;
         if context.state.hold_reason(id) != Some(HoldReason::Review) || job.state != JobState::Held {
             return Err(wrong_state(format!("job {id}"), job.state.as_str(), "reviewing it"));
@@ -36,13 +49,22 @@ impl ApplyCommand for ReviewJob {
         if sender.is_empty() {
             return Err(invalid("sender", "is empty"));
         }
+        if comment.chars().count() > Review::MAX_COMMENT_CHARS {
+            return Err(invalid(
+                "comment",
+                format!("has more than {} characters", Review::MAX_COMMENT_CHARS),
+            ));
+        }
         if let Some(token) = context.token {
             context.state.check_reviewer(id, token, approve)?;
         }
         if approve {
             context.state.check_active(context.state.repo_of(id.run), "approving a job")?;
             context.open_review(id);
-            context.state.reviews.update(&id, |review| review.by = shared_str(sender));
+            context.state.reviews.update(&id, |review| {
+                review.by = shared_str(sender);
+                *review.comment = shared_str(comment);
+            });
             context.job_changed(id, JobChange::Approved);
             context.queue_run_status(id.run, None);
         } else {
@@ -52,6 +74,7 @@ impl ApplyCommand for ReviewJob {
                 }
                 None => format!("{sender} did not approve it after the restore"),
             };
+            let reason = if comment.is_empty() { reason } else { format!("{reason}: {}", **comment) };
             context.state.reasons.insert(id, truncate_reason(&reason));
             context.move_job(id, JobState::Finished(Outcome::Failed));
         }
@@ -71,7 +94,9 @@ impl ApplyContext<'_> {
 
     fn open_review(&mut self, id: JobId) {
         if !self.state.reviews.contains(&id) {
-            self.state.reviews.insert(id, Review { asked_at: self.state.now, by: shared_str("") });
+            let review =
+                Review { asked_at: self.state.now, by: shared_str(""), comment: shared_str("").into() };
+            self.state.reviews.insert(id, review);
             self.job_changed(id, JobChange::AwaitsReview);
             self.queue_run_status(id.run, None);
         }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cluster_state::ClusterState;
-use domain::{AttemptId, Capability, Usage, UsageKey};
+use domain::{AttemptId, Capability, Outcome, Usage, UsageKey};
 
 /// Beyond this, the oldest month loses its records.
 const MAX_RECORDS: usize = 100_000;
@@ -23,12 +23,15 @@ pub(super) fn count_usage(state: &mut ClusterState, id: AttemptId) {
     let used = attempt.resource_use();
     let repo = run.repo.and_then(|repo| state.repos.get(&repo));
     let old = state.usage.get(&key).cloned().unwrap_or_default();
+    let outcome = attempt.outcome.filter(|_| state.release.has(Capability::UsageOutcomes));
     let usage = Usage {
         repo_name: repo.map_or(old.repo_name, |repo| repo.name.to_string()),
         attempts: old.attempts + 1,
         machine_millis: old.machine_millis.saturating_add(state.now.millis_since(attempt.placed_at)),
         waiting_millis: old.waiting_millis.saturating_add(attempt.placed_at.millis_since(job.queued_at)),
         processor_millis: old.processor_millis.saturating_add(used.map_or(0, |used| used.processor_millis)),
+        succeeded: (*old.succeeded + u64::from(outcome == Some(Outcome::Succeeded))).into(),
+        failed: (*old.failed + u64::from(outcome.is_some_and(Outcome::is_failure))).into(),
     };
     state.usage.insert(key, usage);
     if let Some(oldest) =

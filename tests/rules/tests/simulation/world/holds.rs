@@ -37,7 +37,7 @@ impl World {
             self.state.reviews.iter().filter(|(_, review)| review.is_open()).map(|(id, _)| *id).collect();
         let Some(job) = pick(&open, one.a).copied() else { return Ok(()) };
         let approve = one.b & 1 == 0;
-        let reply = self.apply(state_machine::ReviewJob { job, approve, sender: "someone".to_owned() })?;
+        let reply = self.apply(state_machine::ReviewJob::new(job, approve, "someone".to_owned()))?;
         self.seen.reviewed += u64::from(reply == Reply::Done);
         Ok(())
     }
