@@ -45,9 +45,10 @@ pub fn lifted_protections(before: &ClusterState, after: &ClusterState) -> Vec<St
         let scope = ValueScope::Prefix(prefix.to_string());
         add(format!("the secret {}", scope.qualify(secret)), of_secret(&old.limits, after, &scope, secret));
     }
+    let has_rename = before.repos.iter().any(|(id, old)| name(id).is_some_and(|new| *new != old.name));
     for (repos, old) in before.workflow_policies.iter().filter(|(_, old)| old.is_enforced) {
         // Only a rename moves a policy to another name.
-        if before.repo_names.content_hash() == after.repo_names.content_hash() {
+        if !has_rename {
             add(
                 format!("the policy for {repos}"),
                 of_policy(old, after.workflow_policies.get(repos).map(|new| &**new)),

@@ -72,6 +72,8 @@ pub const MAX_PREFIX_SETTINGS: usize = 10_000;
 pub const MAX_UNSENT_STATUSES: usize = 100;
 /// Number of audit records in one archive. The state keeps up to twice as many.
 pub const AUDIT_ARCHIVE_RECORDS: usize = 5000;
+/// The most bytes of changed settings in one audit record. Further changes are only counted.
+pub const MAX_AUDITED_CHANGE_BYTES: u64 = 32 * 1024;
 /// A further archive removes the oldest.
 pub const MAX_AUDIT_ARCHIVES: usize = 20_000;
 /// How long an expired token stays in the token list (24 hours).

@@ -3,10 +3,10 @@
 
 use std::sync::Arc;
 
-use cluster_state::ClusterState;
+use cluster_state::{ClusterState, audited_changes};
 use domain::{
-    Actor, AuditRecord, Capability, Grant, LogIndex, Principal, Reply, Sender, Subject, TokenId, shared_str,
-    split_rule_name,
+    Actor, AttemptId, AuditDetails, AuditRecord, Capability, Grant, JobId, LogIndex, Principal, Reply, Right,
+    RunId, Sender, Subject, TokenId, shared_str, split_rule_name,
 };
 
 use crate::apply::update_action;
@@ -16,8 +16,15 @@ use crate::{AcceptTrial, Authority, Command, Entry, PutEnvironment, ReliefStep, 
 /// Long enough for the names of a job's secrets.
 const MAX_TEXT_CHARS: usize = 8000;
 
+/// A record whose entry has yet to be applied.
+pub(crate) struct AuditDraft {
+    record: AuditRecord,
+    /// The state before a command that may change settings.
+    before: Option<Box<ClusterState>>,
+}
+
 /// Describes an entry before it is applied. Returns None for the cluster's own work, such as placing jobs.
-pub(crate) fn audit_record(state: &ClusterState, entry: &Entry) -> Option<AuditRecord> {
+pub(crate) fn audit_record(state: &ClusterState, entry: &Entry) -> Option<AuditDraft> {
     if !state.release.has(Capability::AuditLog) {
         return None;
     }
@@ -56,13 +63,32 @@ pub(crate) fn audit_record(state: &ClusterState, entry: &Entry) -> Option<AuditR
         _ => None,
     };
     let prefix = prefix.map(shorten);
-    Some(AuditRecord { at: state.now, actor, action, repo, prefix, target, refusal })
+    let details = AuditDetails { target_name: name_target(state, &target), ..AuditDetails::default() }.into();
+    let may_change_settings = matches!(command.authority(), Authority::Person(Right::Admin, _))
+        || matches!(command, Command::UpdateLinkedRepo(_));
+    let compares = may_change_settings && state.release.has(Capability::AuditedSettings);
+    Some(AuditDraft {
+        record: AuditRecord { at: state.now, actor, action, repo, prefix, target, refusal, details },
+        before: compares.then(|| Box::new(state.clone())),
+    })
+}
+
+/// Names the run, job or attempt whose id is the target's first word.
+fn name_target(state: &ClusterState, target: &str) -> Option<Arc<str>> {
+    let id = target.split(' ').next().filter(|_| state.release.has(Capability::AuditedSettings))?;
+    let job = id.parse::<JobId>().ok().or_else(|| id.parse::<AttemptId>().ok().map(|attempt| attempt.job));
+    let run = state.runs.get(&job.map(|job| job.run).or_else(|| id.parse::<RunId>().ok())?)?;
+    let name = match job {
+        Some(job) => &state.jobs.get(&job)?.name,
+        None => &run.name,
+    };
+    Some(shorten(&format!("#{} {name}", run.number)))
 }
 
 pub(crate) fn store_audit_record(
     state: &mut ClusterState,
     index: LogIndex,
-    mut record: AuditRecord,
+    AuditDraft { mut record, before }: AuditDraft,
     reply: &Reply,
 ) {
     match reply {
@@ -71,6 +97,10 @@ pub(crate) fn store_audit_record(
         Reply::Refused(refusal) => record.refusal = Some(shorten(&refusal.to_string())),
         _ => {}
     }
+    // A submitted run exists only now.
+    let target_name = record.details.target_name.take().or_else(|| name_target(state, &record.target));
+    let changes = before.map(|before| audited_changes(&before, state)).unwrap_or_default();
+    *record.details = AuditDetails { target_name, ..changes };
     state.audit.insert(index, Arc::new(record));
 }
 
@@ -174,6 +204,7 @@ fn describe<'a>(
             ("edition.switch", format!("{} cluster={} {names}", switch.to, switch.includes_cluster))
         }
         C::RefreshImages(_) => ("image.refresh", String::new()),
+        C::SetRepoOptions(_) => ("repo.options", String::new()),
         C::RemoveRepo(_) => ("repo.remove", String::new()),
         C::EnableRepo(enable) => ("repo.enable", enable.connection.to_string()),
         C::DisableRepo(_) => ("repo.disable", String::new()),

@@ -30,9 +30,9 @@ use crate::{
     ReportBackups, ReportConnection, ReportContact, ReportImage, ReportNotification, ReportPool,
     ReportStatus, Rerun, RerunDebug, RerunFresh, RerunFromForge, RerunJobs, Reseal, ResealShared, Reserve,
     RestoreRuns, ResumeRun, RetireMachine, ReviewJob, RevokeOwnToken, RevokeToken, RotateIdentityKey,
-    RotateProvenanceKey, SealLogs, SetDrain, SetProtectedBranches, SetPublic, SetShadow, SetTime, SignIn,
-    StartRerun, StatementsErased, StoreSecret, StoreVariable, SubmitRun, SwitchEdition, SwitchRepo,
-    SwitchWorkflow, Tick, Unplace, UpdateLinkedRepo, UseCache,
+    RotateProvenanceKey, SealLogs, SetDrain, SetProtectedBranches, SetPublic, SetRepoOptions, SetShadow,
+    SetTime, SignIn, StartRerun, StatementsErased, StoreSecret, StoreVariable, SubmitRun, SwitchEdition,
+    SwitchRepo, SwitchWorkflow, Tick, Unplace, UpdateLinkedRepo, UseCache,
 };
 
 /// A Raft log entry: a command and the time it was proposed. `apply` advances the replicated time to `at`,
@@ -193,6 +193,7 @@ commands! {
             AcceptPossibleRepeat,
             CommitStatusSent,
             PrioritizeRun,
+            SetRepoOptions,
         }
     }
 }

@@ -916,6 +916,13 @@ fn commands_of_upkeep() -> Vec<Command> {
         .into(),
         state_machine::PrioritizeRun { run: RunId(1) }.into(),
         StatementsErased { scopes: vec![(RunId(5), Some("n".into()))] }.into(),
+        state_machine::SetRepoOptions {
+            repo: RepoId(2),
+            reuses_setup: Some(true),
+            retries_flaky: Some(false),
+            cancels_replaced: None,
+        }
+        .into(),
     ]
 }
 

@@ -55,6 +55,7 @@ pub const NOT_PLAYED: &[(&str, &str)] = &[
     ("CloseSession", "signs a browser out"),
     ("ReplaceCredentials", "stores a person's tokens for their provider"),
     ("BindGroups", "remembers the forge's ids of groups, which sign-in compares"),
+    ("SetRepoOptions", "is PutRepo for the options that maintainers may change"),
     ("SetPublic", "changes only who may read"),
     ("ChooseMail", "stores a person's address and choice of mail"),
     ("RemoveRule", "drops a notification rule and its unsent messages"),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Blob, LogIndex, PersonId, RepoName, Timestamp, TokenId};
+use crate::{Blob, LogIndex, PersonId, RepoName, SettingChange, SinceFormat, Timestamp, TokenId};
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct AuditRecord {
@@ -21,6 +21,16 @@ pub struct AuditRecord {
     pub target: Arc<str>,
     /// Why nothing was changed. None if the action succeeded.
     pub refusal: Option<Arc<str>>,
+    pub details: SinceFormat<5, AuditDetails>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct AuditDetails {
+    /// The name of the run or job whose id begins the target, such as `#12 build`.
+    pub target_name: Option<Arc<str>>,
+    pub changes: Vec<SettingChange>,
+    /// The number of further changes, for which the record had no room.
+    pub omitted_changes: u32,
 }
 
 /// Who did something. The name is copied, because people and tokens may be removed later.

@@ -150,6 +150,32 @@ impl ApplyCommand for PutRepo {
     }
 }
 
+/// Changes the options that grant nothing, so that a repository's maintainers may choose them. None keeps a value.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetRepoOptions {
+    pub repo: RepoId,
+    pub reuses_setup: Option<bool>,
+    pub retries_flaky: Option<bool>,
+    pub cancels_replaced: Option<bool>,
+}
+
+impl ApplyCommand for SetRepoOptions {
+    fn authority(&self) -> Authority {
+        Authority::Person(Right::Admin, Subject::Repo(self.repo))
+    }
+
+    fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
+        let version = context.fence;
+        let updated = context.state.repos.update(&self.repo, |repo| {
+            *repo.reuses_setup = self.reuses_setup.unwrap_or(*repo.reuses_setup);
+            *repo.retries_flaky = self.retries_flaky.unwrap_or(*repo.retries_flaky);
+            *repo.cancels_replaced = self.cancels_replaced.unwrap_or(*repo.cancels_replaced);
+            repo.version = version;
+        });
+        updated.map(|()| Reply::Done).ok_or_else(|| not_found("repository", self.repo))
+    }
+}
+
 /// Removes a repository. Its runs stay.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RemoveRepo {
