@@ -11,15 +11,19 @@ use domain::{
     RepoId, Resources, RunId, Sealed, Timestamp,
 };
 use history::segment::{self, ArchivedGroup};
-use history::{Condition, Contents, Entries, Index, KeyMatch, Repos, RunFilter, RunQuery, RunSearch, Source};
+use history::{
+    Condition, Contents, Entries, Index, KeyMatch, Repos, RunFilter, RunQuery, RunSearch, Source, Term,
+};
 use state_machine::{
     AcceptDelivery, Apply, AssignExpansion, Command, Entry, ExpandDelivery, NodeRegistration, PutRepo,
 };
 
-const RUNS: u128 = 120;
+/// Each of three segments has a full block of signatures, and a part of another.
+const RUNS: u128 = 420;
 const REFS: [&str; 4] = ["refs/heads/main", "refs/tags/main", "refs/heads/Größe", "refs/pull/7/head"];
 const TITLES: [&str; 5] = ["Fix the ÄRGER", "100% done", "it's a_b", "add cafe", ""];
-const SENDERS: [&str; 3] = ["Ada", "bob", "ÉVA"];
+const SENDERS: [&str; 3] = ["Adalbert", "bob", "ÉVA"];
+const ERRORS: [&str; 3] = ["Unknown KEY \"ÖL\"", "找不到", "a\0b"];
 const PATHS: [&str; 2] = [".github/workflows/CI.yml", ".github/workflows/docs.yml"];
 
 fn pick<T: Copy>(all: &[T], number: u128) -> T {
@@ -32,7 +36,7 @@ fn state_with_runs() -> ClusterState {
     let mut index = 0;
     let mut apply = |command: Command| {
         index += 1;
-        let (reply, _) = state.apply(index, &Entry::new(Timestamp(1000), command));
+        let (reply, _) = state.apply(index, &Entry::new(Timestamp(1000 + index), command));
         assert!(!matches!(reply, Reply::Refused(_)), "{reply:?}");
         Fence(index)
     };
@@ -57,15 +61,29 @@ fn state_with_runs() -> ClusterState {
         let event =
             Event { sender, title, ..Event::new(pick(&[EventKind::Push, EventKind::Schedule], id / 7)) };
         let (repo, key, only_path) = (RepoId(1 + id % 2), id.to_string(), String::new());
-        apply(AcceptDelivery { id: delivery, repo, key, digest: [id as u8; 32], event, only_path }.into());
+        apply(
+            AcceptDelivery {
+                id: delivery,
+                repo,
+                key,
+                digest: std::array::from_fn(|at| id.to_le_bytes()[at % 16]),
+                event,
+                only_path,
+            }
+            .into(),
+        );
         let fence = apply(AssignExpansion { delivery, node }.into());
         let expand = ExpandDelivery {
             delivery,
             fence,
-            commit: format!("{:02x}ff{}", id * 2, "0".repeat(36)),
+            commit: format!("{:02x}ff{}", id * 2 % 256, "0".repeat(36)),
             git_ref,
             payload: String::new(),
-            runs: vec![NewRun::failed(RunId(id), pick(&PATHS, id / 3).to_owned(), "invalid".to_owned())],
+            runs: vec![NewRun::failed(
+                RunId(id),
+                pick(&PATHS, id / 3).to_owned(),
+                format!("{} in line {id}", pick(&ERRORS, id / 5)),
+            )],
             summary: None.into(),
             reason: String::new(),
             triggers: None,
@@ -122,9 +140,10 @@ fn filters() -> Vec<Change> {
     add(&[""], |filter, _| filter.repos_by_ref_only.push(RepoId(2)));
     add(&["0", "0e", "0eff0", "ff"], |filter, digits| filter.commit = digits.into());
     add(&["ci.yml", ".github/workflows/ci.yml", "ci"], |filter, name| filter.workflow = name.into());
-    add(&["ada", "éva", "ad"], |filter, name| filter.senders.push(name.into()));
-    add(&["ärger", "%", "_", "'", "cafe", "0e", "ff", "docs", "größe"], |filter, word| {
-        filter.words.push(word.into())
+    add(&["adalbert", "éva", "ad"], |filter, name| filter.senders.push(name.into()));
+    add(&["7", "8"], |filter, number| filter.pull_request = number.parse().ok());
+    add(&["0", "1300"], |filter, start| {
+        filter.created = start.parse().ok().map(|start| Timestamp(start)..=Timestamp(start + 100));
     });
     all
 }
@@ -151,6 +170,51 @@ fn search_finds_the_newest_runs_that_pass_its_filter() {
         }
     }
     assert!(with_results > 200, "{with_results}");
+}
+
+fn terms() -> Vec<Term> {
+    let titles = ["ärger", "%", "_", "'", "cafe", "docs", "größe", "nowhere"];
+    let details = ["key \"öl\"", "到", "\0b", "7", "41", "line 400", "cafe"];
+    let mut all = vec![
+        Term::Repo(RepoId(2)),
+        Term::Ids(RunId(380)..=RunId(390)),
+        Term::GitHubRunId(1),
+        Term::GitHubRunNumber(1),
+        Term::All(Vec::new()),
+        Term::Any(Vec::new()),
+    ];
+    all.extend(titles.map(|text| Term::Title(text.to_owned())));
+    all.extend(details.map(|text| Term::Detail(text.to_owned())));
+    all.extend(filters().iter().map(|change| {
+        let mut filter = RunFilter::default();
+        change(&mut filter);
+        Term::from(filter)
+    }));
+    all
+}
+
+#[test]
+fn terms_select_the_same_runs_in_the_state_and_in_the_index() {
+    let dir = tempfile::tempdir().unwrap();
+    let state = state_with_runs();
+    let index = filled(&dir, &state);
+    let all = terms();
+    let mut with_results = 0;
+    for (at, one) in all.iter().enumerate() {
+        for other in &all[..=at] {
+            let pair = vec![one.clone(), other.clone()];
+            for search in [
+                RunSearch::new(Repos::All, 5).with(Condition::Text(Term::All(pair.clone()))),
+                RunSearch::in_repo(RepoId(1), 5).with(Condition::Text(Term::Any(pair))).before(RunId(390)),
+            ] {
+                let matching = state.runs.iter().rev().filter(|(id, run)| search.matches(&state, **id, run));
+                let wanted = BTreeSet::from_iter(matching.map(|(id, _)| *id).take(5));
+                assert_eq!(found(&index, search.clone()), wanted, "{search:?}");
+                with_results += usize::from(!wanted.is_empty());
+            }
+        }
+    }
+    assert!(with_results > 1000, "{with_results}");
 }
 
 #[test]
@@ -194,7 +258,11 @@ fn removed_segment_leaves_no_text_in_the_files() {
     let index = filled(&dir, &state);
     let has_text = || {
         let mut files = fs::read_dir(dir.path()).unwrap().map(|file| fs::read(file.unwrap().path()).unwrap());
-        files.any(|bytes| bytes.windows(3).any(|part| part == b"ada"))
+        files.any(|bytes| {
+            [&b"adalbert"[..], b"in line 300"]
+                .iter()
+                .any(|text| bytes.windows(text.len()).any(|part| part == *text))
+        })
     };
     assert!(has_text());
     index.remove(&[source(3)]).unwrap();

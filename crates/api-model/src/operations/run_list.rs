@@ -45,10 +45,19 @@ operation! {
             "Return only runs with this `github.run_number`, and their reruns. Each workflow has its own numbers.",
             Values::Integer { min: 0, max: u64::MAX, default: None },
         ),
+        pull_request: u64 = Parameter::new(
+            "Return only runs of the pull request with this number.",
+            Values::Integer { min: 0, max: u64::MAX, default: None },
+        ),
+        created: String = any_text(
+            "Return only runs created at `DATE`, `>DATE`, `>=DATE`, `<DATE`, `<=DATE` or `FIRST..LAST`. A date is a \
+             day in UTC, or a time as in RFC 3339.",
+            ">=2026-03-01",
+        ),
         id: String = text("Return only runs whose id begins with this.", "^[0-9A-Za-z]{0,26}$", "01J9ZC3V"),
         search: String = any_text(
-            "Up to 20 words. Return only runs that have each of them in their title, workflow or branch, or \
-             at the beginning of their commit. Ignores case.",
+            "Up to 100 words. Return only runs that match each of them: by title, workflow, branch, commit, pull \
+             request, number, id, person, job, failed test, error or date. Ignores case.",
             "parser",
         ),
     },

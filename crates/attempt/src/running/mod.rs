@@ -1,6 +1,7 @@
 //! Runs an attempt: starts it ([`start`]), follows it ([`follow`]), and stores its results ([`results`]).
 
 pub(crate) mod attempt;
+mod failure_excerpt;
 mod follow;
 mod full_disk;
 mod keeping;

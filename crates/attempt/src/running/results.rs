@@ -7,7 +7,7 @@ use storage::artifacts::Selection;
 use storage::traced::blocking;
 
 use super::attempt::RunningAttempt;
-use super::{annotate, materials, remedy, test_results};
+use super::{annotate, failure_excerpt, materials, remedy, test_results};
 use crate::builtin::artifacts::Upload;
 use crate::builtin::error::UploadError;
 use crate::steps::log_pump::LogSummary;
@@ -47,15 +47,10 @@ pub(super) async fn store(mut running: RunningAttempt, conclusion: Conclusion) -
         if has_tests { test_results::read_reports(&mut running, outcome).await } else { Default::default() };
     has_other_trouble |= !warnings.is_empty();
     let mut warnings = Vec::from_iter(warnings.iter().map(|warning| (0, running.log.masked(warning))));
-    if outcome == Outcome::Failed {
-        match running.task.kill.run_until_cancelled(remedy::find_remedy(&running)).await {
-            Some(Ok(Some((step, remedy)))) => {
-                running.log.write_message(step, &format!("hint: {remedy}")).await;
-                warnings.insert(0, (step, remedy));
-            }
-            Some(Err(error)) => tracing::warn!(%error, "cannot search a log for what its job lacked"),
-            Some(Ok(None)) | None => {}
-        }
+    if outcome == Outcome::Failed
+        && let Some(remedy) = write_remedy(&mut running).await
+    {
+        warnings.insert(0, remedy);
     }
     let driver = running.log.driver().filter(|_| has_details);
     let mut details = driver.map(|driver| running.stopwatch.finish(&running.inputs, driver));
@@ -77,6 +72,14 @@ pub(super) async fn store(mut running: RunningAttempt, conclusion: Conclusion) -
         if let Some(Err(error)) = task.kill.run_until_cancelled(add).await {
             tracing::warn!(attempt = %task.attempt, %error, "cannot search a log for failed tests");
         }
+        let is_searched = node.replica.view().release().has(Capability::SearchedFailures);
+        if let Some(details) = details.as_mut().filter(|_| is_searched) {
+            let read = Box::pin(failure_excerpt::read_output(&node, task.attempt, &inputs.spec, &steps));
+            let output = task.kill.run_until_cancelled(read).await.and_then(|output| {
+                output.inspect_err(|error| tracing::warn!(%error, "cannot read the errors of a log")).ok()
+            });
+            *details.failure = failure_excerpt::excerpt(&tally.texts(), &output.unwrap_or_default());
+        }
     }
     let has_kinds = node.replica.view().release().has(Capability::FailureKinds);
     if has_kinds && outcome.is_failure() && tally.lists_failures() {
@@ -93,6 +96,16 @@ pub(super) async fn store(mut running: RunningAttempt, conclusion: Conclusion) -
         }
     }
     AttemptResult { outcome, reason, steps, artifacts: stored, log_bytes, outputs, annotations, details }
+}
+
+/// Adds a hint to the log if it shows what the job lacked. Returns the step and the hint.
+async fn write_remedy(running: &mut RunningAttempt) -> Option<(u16, String)> {
+    let found = running.task.kill.run_until_cancelled(remedy::find_remedy(running)).await?;
+    let (step, remedy) = found
+        .inspect_err(|error| tracing::warn!(%error, "cannot search a log for what its job lacked"))
+        .ok()??;
+    running.log.write_message(step, &format!("hint: {remedy}")).await;
+    Some((step, remedy))
 }
 
 /// Stores the files named in `x-troupe.artifacts`. Returns any loose files, which the report must list.

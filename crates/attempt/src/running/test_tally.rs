@@ -8,6 +8,8 @@ use common::text::shorten;
 use diagnosis::{FailedTests, FailureTrace, TestCase, TestStatus};
 use domain::{Outcome, StepResult, TestFailure, TestFingerprints, TestResults, TestSummary, Timestamp};
 
+use super::failure_excerpt::TestTexts;
+
 const MAX_NAMES: usize = 1000;
 /// Further failures keep only their name.
 const MAX_DETAILED: usize = 100;
@@ -31,6 +33,8 @@ pub(super) struct Tally {
     traces: Vec<FailureTrace>,
     /// Whether tests may have failed that are not counted.
     is_incomplete: bool,
+    /// The messages of the failed tests in the log, which `results` leaves out.
+    logged_messages: Vec<String>,
 }
 
 impl Tally {
@@ -98,11 +102,30 @@ impl Tally {
             FailureTrace::new(&test.name, output.chain([file, test.message.as_str()]))
         }));
         let is_incomplete = found.has_more || self.summary.failed > 0;
+        let logged_messages = found.tests.iter().map(|test| test.message.clone()).collect();
         let named =
             found.tests.into_iter().map(|test| TestFailure { name: test.name, ..TestFailure::default() });
         let results = TestResults { failed: named.collect(), ..TestResults::default() };
         let summary = TestSummary { failed: results.failed.len() as u32, ..TestSummary::default() };
-        *self = Self { summary, results, fingerprints, traces, is_incomplete, ..Self::default() };
+        *self = Self {
+            summary,
+            results,
+            fingerprints,
+            traces,
+            is_incomplete,
+            logged_messages,
+            ..Self::default()
+        };
+    }
+
+    pub(super) fn texts(&self) -> TestTexts<'_> {
+        let failed = &self.results.failed;
+        let messages = self.logged_messages.iter().chain(failed.iter().map(|test| &test.message));
+        TestTexts {
+            names: failed.iter().map(|test| test.name.as_str()).collect(),
+            messages: messages.map(String::as_str).collect(),
+            are_cause: !failed.is_empty() && !self.has_other_cause,
+        }
     }
 
     /// Returns whether tests have failed, and are few enough to get fingerprints.

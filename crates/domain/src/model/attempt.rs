@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{AttemptDetails, Fence, JobId, NodeId, Outcome, ResourceUse, SinceFormat, Timestamp};
+use crate::{
+    AttemptDetails, FailureExcerpt, Fence, JobId, NodeId, Outcome, ResourceUse, SinceFormat, Timestamp,
+};
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Attempt {
@@ -59,6 +61,11 @@ impl Attempt {
         self.details.as_ref()?.resources.as_deref()
     }
 
+    #[must_use]
+    pub fn failure_excerpt(&self) -> Option<&FailureExcerpt> {
+        self.details.as_ref()?.failure.as_deref()
+    }
+
     /// Returns the job's `environment.url`, if it is a web address.
     #[must_use]
     pub fn environment_url(&self) -> Option<&str> {
@@ -70,7 +77,9 @@ impl Attempt {
     /// Removes what the record quotes of its log.
     pub fn remove_excerpts(&mut self) {
         self.annotations = Arc::default();
-        if let Some(tests) = self.details.as_mut().and_then(|details| Arc::make_mut(details).tests.as_mut()) {
+        let Some(details) = self.details.as_mut().map(Arc::make_mut) else { return };
+        *details.failure = None;
+        if let Some(tests) = &mut details.tests {
             tests.first_failed.clear();
         }
     }

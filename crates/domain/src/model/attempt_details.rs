@@ -18,6 +18,27 @@ pub struct AttemptDetails {
     pub build_cache: SinceFormat<4, BuildCacheUse>,
     pub resources: SinceFormat<4, Option<Box<ResourceUse>>>,
     pub layers: SinceFormat<5, LayerUse>,
+    /// None unless the attempt has failed, and after its log was deleted.
+    pub failure: SinceFormat<5, Option<Box<FailureExcerpt>>>,
+}
+
+/// What lists show of a failure, and what a search finds it by (docs/adr/0093). Secrets are masked.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct FailureExcerpt {
+    /// The beginning of the first failed test's message, or of the line that best explains the failure. May be empty.
+    pub error: String,
+    /// Errors of the log, and messages and names of failed tests, each on a line.
+    pub text: String,
+}
+
+impl FailureExcerpt {
+    /// Every peer has the excerpts of recent runs in memory.
+    pub const MAX_BYTES: usize = 8192;
+
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        self.error.len() + self.text.len()
+    }
 }
 
 /// What an attempt has done with the kept layers of its job. A node that restarted knows only of the time since then.

@@ -1,6 +1,8 @@
 //! The filters of a list of runs, as a test of one run and as conditions for the index. A test keeps both the same.
 
-use domain::{Outcome, RepoId, Run};
+use std::ops::RangeInclusive;
+
+use domain::{Outcome, RepoId, Run, Timestamp};
 
 use super::sql::{Conditions, number, repo_value, text};
 
@@ -10,6 +12,8 @@ pub struct RunFilter {
     pub outcome: Option<&'static str>,
     pub event: Option<&'static str>,
     pub number: Option<u64>,
+    pub pull_request: Option<u64>,
+    pub created: Option<RangeInclusive<Timestamp>>,
     pub branch: String,
     /// In these repositories, `branch` does not find the runs of that branch's pull requests.
     pub repos_by_ref_only: Vec<RepoId>,
@@ -18,7 +22,6 @@ pub struct RunFilter {
     pub commit: String,
     pub workflow: String,
     pub senders: Vec<String>,
-    pub words: Vec<String>,
 }
 
 impl RunFilter {
@@ -33,7 +36,8 @@ impl RunFilter {
             && !(event.is_trial() && self.leaves_out_trials())
             && (self.senders.is_empty() || self.has_sender(run))
             && (self.workflow.is_empty() || run.is_of_workflow(&self.workflow))
-            && (self.words.is_empty() || self.has_words(run))
+            && self.pull_request.is_none_or(|number| pull_request_number(run) == Some(number))
+            && self.created.as_ref().is_none_or(|times| times.contains(&run.created_at))
     }
 
     /// A program that looks for the last build of a branch must not find somebody's experiment.
@@ -53,14 +57,15 @@ impl RunFilter {
         is_wanted(&run.event.sender) || run.rerun_by.as_deref().is_some_and(is_wanted)
     }
 
-    fn has_words(&self, run: &Run) -> bool {
-        let text = searched_text(run);
-        self.words.iter().all(|word| text.contains(word) || run.event.commit.starts_with(word))
-    }
-
     pub(super) fn add_to(&self, conditions: &mut Conditions) {
         if let Some(wanted) = self.number {
             conditions.add("number = ?", [number(wanted)]);
+        }
+        if let Some(wanted) = self.pull_request {
+            conditions.add("pull_request = ?", [number(wanted)]);
+        }
+        if let Some(times) = &self.created {
+            conditions.add("created_at BETWEEN ? AND ?", [number(times.start().0), number(times.end().0)]);
         }
         if let Some(name) = self.outcome {
             conditions.add("outcome = ?", [text(name)]);
@@ -97,13 +102,6 @@ impl RunFilter {
                 [&self.workflow; 3].map(|name| text(name)),
             );
         }
-        for word in &self.words {
-            if word.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-                conditions.add("instr(words_key, ?) OR instr(head, ?) = 1", [text(word), text(word)]);
-            } else {
-                conditions.add("instr(words_key, ?)", [text(word)]);
-            }
-        }
     }
 }
 
@@ -111,25 +109,22 @@ pub(super) fn outcome_name(run: &Run) -> &'static str {
     run.outcome.map_or("open", Outcome::as_str)
 }
 
-/// Returns the text in which a search looks for its words.
-pub(super) fn searched_text(run: &Run) -> String {
-    let event = &run.event;
-    let parts: [&str; 6] = [
-        &run.title,
-        &event.title,
-        &run.name,
-        file_name(&run.path),
-        short_ref(&event.git_ref),
-        pull_request_branch(run),
-    ];
-    parts.join(" ").to_lowercase()
+/// Returns the number of the pull request that a run belongs to.
+#[must_use]
+pub fn pull_request_number(run: &Run) -> Option<u64> {
+    // The events of early releases have the number only in their ref.
+    run.event.pull_request().map(|pull_request| pull_request.number).or_else(|| {
+        let starts = ["refs/pull/", "refs/merge-requests/", "refs/pull-requests/"];
+        let rest = starts.iter().find_map(|start| run.event.git_ref.strip_prefix(start))?;
+        rest.split('/').next()?.parse().ok().filter(|number| *number > 0)
+    })
 }
 
 pub(super) fn pull_request_branch(run: &Run) -> &str {
     run.event.pull_request().map_or("", |pull_request| &pull_request.branch)
 }
 
-fn short_ref(full: &str) -> &str {
+pub(super) fn short_ref(full: &str) -> &str {
     full.strip_prefix("refs/heads/").or_else(|| full.strip_prefix("refs/tags/")).unwrap_or(full)
 }
 

@@ -5,7 +5,11 @@ pub(crate) mod filter;
 pub(crate) mod query;
 pub(crate) mod rows;
 mod search;
+mod signatures;
 mod sql;
+pub(crate) mod term;
+mod texts;
+mod tokens;
 
 /// Ids are big endian, so they sort as in the state. `repo` is empty for ad hoc runs. The columns that end in `_key` are
 /// in lower case. `artifacts` is `/NAME/:ID/` for each artifact; no name has one of these signs.
@@ -20,7 +24,8 @@ pub(crate) const TABLES: &str = "
         is_listed INTEGER, words_key TEXT, head TEXT, outcome TEXT, event TEXT, git_ref TEXT, pull_branch TEXT,
         sender_key TEXT, rerun_by_key TEXT, name_key TEXT, path_key TEXT, file_key TEXT, path TEXT,
         is_trial INTEGER, counts_for_ref INTEGER, jobs INTEGER, number INTEGER, github_id INTEGER, delivery BLOB,
-        status_commit TEXT, artifacts TEXT, github_run_number INTEGER,
+        status_commit TEXT, artifacts TEXT, github_run_number INTEGER, pull_request INTEGER, created_at INTEGER,
+        detail INTEGER,
         PRIMARY KEY (repo, id)
     ) WITHOUT ROWID;
     CREATE UNIQUE INDEX runs_by_id ON runs (id);
@@ -32,6 +37,24 @@ pub(crate) const TABLES: &str = "
     CREATE INDEX runs_by_status_commit ON runs (repo, status_commit);
     CREATE INDEX runs_by_path ON runs (repo, path, id, git_ref);
     CREATE INDEX runs_by_ref ON runs (repo, git_ref, path, delivery) WHERE counts_for_ref;
+    CREATE INDEX runs_by_pull_request ON runs (repo, pull_request);
+
+    CREATE TABLE details (
+        id INTEGER PRIMARY KEY, grp INTEGER NOT NULL REFERENCES groups ON DELETE CASCADE, text_key TEXT
+    );
+    CREATE INDEX details_by_group ON details (grp);
+
+    CREATE TABLE blocks (
+        id INTEGER PRIMARY KEY, source INTEGER NOT NULL REFERENCES sources ON DELETE CASCADE,
+        oldest BLOB, newest BLOB, first_created_at INTEGER, last_created_at INTEGER, members BLOB
+    );
+    CREATE INDEX blocks_by_source ON blocks (source);
+    CREATE INDEX blocks_by_newest ON blocks (newest, oldest, first_created_at, last_created_at);
+
+    CREATE TABLE signatures (
+        id INTEGER PRIMARY KEY, block INTEGER NOT NULL REFERENCES blocks ON DELETE CASCADE, slices BLOB
+    );
+    CREATE INDEX signatures_by_block ON signatures (block);
 
     CREATE TABLE deliveries (
         repo BLOB NOT NULL, id BLOB NOT NULL, grp INTEGER NOT NULL REFERENCES groups ON DELETE CASCADE,

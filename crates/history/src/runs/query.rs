@@ -7,7 +7,7 @@ use cluster_state::ClusterState;
 use domain::{DeliveryId, JobId, RepoId, Run, RunId, RunKey};
 
 use super::rows::artifact_list;
-use crate::RunFilter;
+use crate::{RunFilter, Term};
 
 #[derive(Debug, Clone)]
 pub enum RunQuery {
@@ -49,13 +49,14 @@ pub struct RunSearch {
     pub filter: RunFilter,
     pub conditions: Vec<Condition>,
     pub limit: Limit,
+    /// Whether [`Limit::Runs`] also finds side runs, which no list shows.
+    pub has_side_runs: bool,
     /// The index reads only this many of its newest runs. That bounds the cost of a search that finds little.
     pub max_scanned: Option<usize>,
 }
 
 #[derive(Debug, Clone, Copy)]
 pub enum Limit {
-    /// This many runs, without side runs.
     Runs(usize),
     /// Enough runs of any kind to have this many jobs besides those of the first.
     Jobs(usize),
@@ -74,6 +75,7 @@ pub enum Condition {
     AnyArtifact,
     ArtifactNamed(String),
     ArtifactWithId(u64),
+    Text(Term),
 }
 
 impl RunSearch {
@@ -85,6 +87,7 @@ impl RunSearch {
             filter: RunFilter::default(),
             conditions: Vec::new(),
             limit: Limit::Runs(limit),
+            has_side_runs: false,
             max_scanned: None,
         }
     }
@@ -138,6 +141,7 @@ impl Condition {
             Self::Ref(git_ref) => run.event.git_ref == *git_ref,
             Self::StatusCommit(commit) => run.event.status_commit() == commit,
             Self::GitHubRunNumber(number) => state.github_run_number(id, run) == Some(*number),
+            Self::Text(term) => term.holds(state, id, run),
             Self::Finished => run.outcome.is_some(),
             Self::NoTrial => !run.event.is_trial(),
             Self::CountsForRef => run.event.counts_for_ref(),

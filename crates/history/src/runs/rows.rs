@@ -5,12 +5,16 @@ use domain::{Outcome, Run, RunId};
 use rusqlite::{Connection, params};
 
 use super::deployments::is_deployment;
-use super::filter::{file_name, outcome_name, pull_request_branch, searched_text};
+use super::filter::{file_name, outcome_name, pull_request_branch, pull_request_number};
+use super::signatures::BlockWriter;
 use super::sql::{id_value, job_value, number, repo_value};
+use super::texts::{detail_text, title_text};
+use super::tokens::{field_tokens, text_tokens};
 use crate::Error;
 use crate::segment::{self, ArchivedGroup};
 
 pub(crate) fn insert(connection: &Connection, source: i64, segment: &[u8]) -> Result<(), Error> {
+    let mut blocks = BlockWriter::new(connection, source)?;
     for frame in segment::split(segment)? {
         let mut state = ClusterState::default();
         state.show_group(ArchivedGroup::from_frame(frame)?.group);
@@ -18,7 +22,7 @@ pub(crate) fn insert(connection: &Connection, source: i64, segment: &[u8]) -> Re
             .prepare_cached("INSERT INTO groups (source, frame) VALUES (?, ?)")?
             .insert(params![source, frame])?;
         for (id, run) in state.runs.iter() {
-            insert_run(connection, group, &state, *id, run)?;
+            insert_run(connection, &mut blocks, group, &state, *id, run)?;
         }
         let mut insert = connection.prepare_cached("INSERT INTO deliveries VALUES (?, ?, ?)")?;
         for (id, delivery) in state.deliveries.iter() {
@@ -37,11 +41,12 @@ pub(crate) fn insert(connection: &Connection, source: i64, segment: &[u8]) -> Re
             ])?;
         }
     }
-    Ok(())
+    Ok(blocks.flush()?)
 }
 
 fn insert_run(
     connection: &Connection,
+    blocks: &mut BlockWriter<'_>,
     group: i64,
     state: &ClusterState,
     id: RunId,
@@ -49,15 +54,22 @@ fn insert_run(
 ) -> Result<(), Error> {
     let event = &run.event;
     let first = state.first_run_id(id);
+    let title = title_text(run);
+    let detail = detail_text(state, id, run);
+    blocks.add(id, run, text_tokens(&title, &detail).chain(field_tokens(state, id, run)))?;
+    let detail_id = connection
+        .prepare_cached("INSERT INTO details (grp, text_key) VALUES (?, ?)")?
+        .insert(params![group, detail])?;
     let mut insert = connection.prepare_cached(
-        "INSERT INTO runs VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
+        "INSERT INTO runs
+         VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
     )?;
     insert.execute(params![
         repo_value(run.repo),
         id_value(id.0),
         group,
         !state.purpose(id).is_side_run(),
-        searched_text(run),
+        title,
         event.commit,
         outcome_name(run),
         event.kind.as_str(),
@@ -78,6 +90,9 @@ fn insert_run(
         event.status_commit(),
         artifact_list(state, id),
         state.github_run_number(id, run).map(number),
+        pull_request_number(run).map(number),
+        number(run.created_at.0),
+        detail_id,
     ])?;
     Ok(())
 }

@@ -1,17 +1,22 @@
 //! Answers queries from the index of old runs.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 
 use domain::{Digest, JobId, LogIndex, RunId, RunKey};
 use rusqlite::types::Value;
 use rusqlite::{Connection, OptionalExtension as _, params_from_iter};
 
+use super::signatures::{Block, BlockReader};
 use super::sql::{Conditions, id_value, job_value, number, repo_value, text};
+use super::tokens::Need;
 use crate::segment::{self, ArchivedGroup};
 use crate::{Condition, Error, Index, Limit, Repos, RunQuery, RunSearch};
 
 /// A shorter beginning fits so many commits that the newest runs are quicker to scan.
 const MIN_INDEXED_COMMIT_DIGITS: usize = 3;
+/// SQLite's name for the primary key of `runs`.
+const PRIMARY_KEY: &str = "sqlite_autoindex_runs_1";
 
 type Rows<T> = rusqlite::Result<Vec<T>>;
 
@@ -20,6 +25,12 @@ struct Found {
     id: Vec<u8>,
     group: i64,
     jobs: usize,
+}
+
+impl Found {
+    fn from_row(row: &rusqlite::Row<'_>) -> rusqlite::Result<Self> {
+        Ok(Self { id: row.get(0)?, group: row.get(1)?, jobs: row.get::<_, u16>(2)?.into() })
+    }
 }
 
 impl Index {
@@ -139,9 +150,7 @@ impl Searcher<'_> {
         let mut newest = Vec::<Found>::new();
         for repo in repos {
             let values = params_from_iter([repo, &first, &last].into_iter().chain(&conditions.values));
-            let rows = select.query_map(values, |row| {
-                Ok(Found { id: row.get(0)?, group: row.get(1)?, jobs: row.get::<_, u16>(2)?.into() })
-            })?;
+            let rows = select.query_map(values, Found::from_row)?;
             for row in rows.take(limit) {
                 newest.push(row?);
             }
@@ -154,18 +163,67 @@ impl Searcher<'_> {
         Ok(newest)
     }
 
+    /// Like [`Self::newest`], but tests only the runs whose signatures have what is needed.
+    fn newest_by_signature(
+        self,
+        mut need: Need,
+        repos: &Repos,
+        mut ids: RangeInclusive<RunId>,
+        conditions: &Conditions,
+        limit: usize,
+    ) -> Rows<Found> {
+        let only = match repos {
+            Repos::All => None,
+            Repos::Only(repos) => Some(BTreeSet::from_iter(repos)),
+        };
+        let mut test = self.0.prepare_cached(&format!(
+            "SELECT id, grp, jobs FROM runs INDEXED BY {PRIMARY_KEY} WHERE repo = ? AND id = ?{}",
+            conditions.sql
+        ))?;
+        let mut reader = BlockReader::new(self.0)?;
+        let mut blocks = self.0.prepare_cached(Block::SELECT)?;
+        let mut newest = BTreeMap::new();
+        for block in blocks.query_map([id_value(ids.start().0), id_value(ids.end().0)], Block::from_row)? {
+            let block = block?;
+            if block.runs.end() < ids.start() {
+                break;
+            }
+            for (id, repo) in reader.candidates(&block, &mut need)? {
+                if !ids.contains(&id) || only.as_ref().is_some_and(|only| !only.contains(&repo)) {
+                    continue;
+                }
+                let key = [repo_value(repo), id_value(id.0)];
+                let values = params_from_iter(key.iter().chain(&conditions.values));
+                newest.extend(test.query_row(values, Found::from_row).optional()?.map(|found| (id, found)));
+                if newest.len() > limit {
+                    newest.pop_first();
+                }
+                if let Some(oldest) = newest.keys().next().filter(|_| newest.len() == limit) {
+                    ids = *oldest..=*ids.end();
+                }
+            }
+        }
+        Ok(newest.into_values().rev().collect())
+    }
+
     fn search(self, search: &RunSearch) -> Rows<Found> {
         let mut conditions = Conditions::default();
         let (kind, limit) = match search.limit {
+            Limit::Runs(runs) if search.has_side_runs => ("TRUE", runs),
             Limit::Runs(runs) => ("is_listed", runs),
             Limit::Jobs(jobs) => ("jobs > 0", jobs + 1),
         };
         conditions.add(kind, []);
         search.filter.add_to(&mut conditions);
         search.conditions.iter().for_each(|condition| condition.add_to(&mut conditions));
-        let ids = [self.first_scanned(search)?, *search.ids.end()].map(|id| id_value(id.0));
-        let table = format!("jobs FROM runs INDEXED BY {}", best_index(search));
-        let mut found = self.newest(&table, &self.repos("runs", &search.repos)?, ids, &conditions, limit)?;
+        let ids = self.first_scanned(search)?..=*search.ids.end();
+        let mut found = if let Some(need) = needed_tokens(search) {
+            self.newest_by_signature(need, &search.repos, ids, &conditions, limit)?
+        } else {
+            let table = format!("jobs FROM runs INDEXED BY {}", best_index(search).unwrap_or(PRIMARY_KEY));
+            let ids = [ids.start(), ids.end()].map(|id| id_value(id.0));
+            self.newest(&table, &self.repos("runs", &search.repos)?, ids, &conditions, limit)?
+        };
         if let Limit::Jobs(wanted) = search.limit {
             let mut jobs = 0;
             let enough = found.iter().skip(1).position(|run| {
@@ -215,10 +273,12 @@ impl Searcher<'_> {
 }
 
 /// SQLite has no statistics here, and would always scan by id to save a sort.
-fn best_index(search: &RunSearch) -> &'static str {
+fn best_index(search: &RunSearch) -> Option<&'static str> {
     let has = |is_it: fn(&Condition) -> bool| search.conditions.iter().any(is_it);
-    if search.filter.number.is_some() {
+    Some(if search.filter.number.is_some() {
         "runs_by_number"
+    } else if search.filter.pull_request.is_some() {
+        "runs_by_pull_request"
     } else if has(|condition| matches!(condition, Condition::GitHubRunNumber(_))) {
         "runs_by_github_run_number"
     } else if has(|condition| matches!(condition, Condition::StatusCommit(_))) {
@@ -228,9 +288,18 @@ fn best_index(search: &RunSearch) -> &'static str {
     } else if has(|condition| matches!(condition, Condition::Path(_))) {
         "runs_by_path"
     } else {
-        // SQLite's name for the primary key.
-        "sqlite_autoindex_runs_1"
+        return None;
+    })
+}
+
+/// Returns None if an index or a scan is quicker, as for conditions that signatures do not know.
+fn needed_tokens(search: &RunSearch) -> Option<Need> {
+    let mut needs = Need::from_filter(&search.filter);
+    for condition in &search.conditions {
+        let Condition::Text(term) = condition else { return None };
+        needs.push(Need::from_term(term));
     }
+    (!needs.is_empty() && best_index(search).is_none()).then_some(Need::All(needs))
 }
 
 impl Condition {
@@ -240,6 +309,10 @@ impl Condition {
             Self::Ref(git_ref) => conditions.add("git_ref = ?", [text(git_ref)]),
             Self::StatusCommit(commit) => conditions.add("status_commit = ?", [text(commit)]),
             Self::GitHubRunNumber(wanted) => conditions.add("github_run_number = ?", [number(*wanted)]),
+            Self::Text(term) => {
+                let mut values = Vec::new();
+                conditions.add(&term.to_sql(&mut values), values);
+            }
             // Every old run has finished.
             Self::Finished => {}
             Self::NoTrial => conditions.add("NOT is_trial", []),

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use domain::{
-    Annotation, Artifact, AttemptDetails, AttemptId, Fence, JobChange, JobState, NodeId, Outcome, Refusal,
-    Reply, ResourceUse, SinceFormat, StepResult, TestFingerprints, Timestamp, invalid, limits, not_found,
-    planted_bugs, shared_list, wrong_state,
+    Annotation, Artifact, AttemptDetails, AttemptId, FailureExcerpt, Fence, JobChange, JobState, NodeId,
+    Outcome, Refusal, Reply, ResourceUse, SinceFormat, StepResult, TestFingerprints, Timestamp, invalid,
+    limits, not_found, planted_bugs, shared_list, wrong_state,
 };
 use serde::{Deserialize, Serialize};
 
@@ -146,7 +146,7 @@ impl ApplyContext<'_> {
             } => {
                 check_steps(steps)?;
                 check_outputs_and_annotations(outputs, annotations)?;
-                check_fingerprints(details.as_deref())?;
+                check_failures(details.as_deref())?;
                 let used = details.as_ref().and_then(|details| details.resources.as_deref());
                 if used.is_some_and(|used| used.samples.len() > ResourceUse::MAX_SAMPLES) {
                     return Err(invalid(
@@ -241,7 +241,11 @@ fn check_outputs_and_annotations(
     Ok(())
 }
 
-fn check_fingerprints(details: Option<&AttemptDetails>) -> Result<(), Refusal> {
+fn check_failures(details: Option<&AttemptDetails>) -> Result<(), Refusal> {
+    let excerpt = details.and_then(|details| details.failure.as_deref());
+    if excerpt.is_some_and(|excerpt| excerpt.bytes() > FailureExcerpt::MAX_BYTES) {
+        return Err(invalid("details", format!("more than {} bytes of errors", FailureExcerpt::MAX_BYTES)));
+    }
     let tests = details.and_then(|details| details.tests.as_ref()?.fingerprints.as_deref());
     let longest_list = |tests: &TestFingerprints| {
         tests.failed.len().max(tests.flaky.len()).max(tests.near_change.as_ref().map_or(0, Vec::len))

@@ -3,7 +3,7 @@
 use std::ops::Bound;
 
 use domain::{RepoId, Run, RunId, Subject};
-use history::{Condition, Limit, Repos, RunQuery, RunSearch};
+use history::{Condition, Limit, Repos, RunSearch};
 
 use super::{RunQueries, Runs};
 use crate::problem::Problem;
@@ -35,14 +35,22 @@ fn wanted_runs(search: &RunSearch) -> usize {
 }
 
 impl Runs<'_> {
-    /// Returns the newest runs that match. Leaves out side runs.
+    /// Returns the newest runs that match.
     pub async fn search(&self, search: RunSearch) -> Result<RunList, Problem> {
-        let searches = [search];
-        let queries = match self.has_old_runs() {
-            true => self.load(self.index_queries(&searches).await).await?,
-            false => self.known.clone(),
+        let recent = self.known.loaded_matches(&search).await;
+        if !self.has_old_runs() {
+            return Ok(RunList { ids: recent, queries: self.known.clone() });
+        }
+        let narrowed = self.narrow(&search, &recent);
+        let first_tested = *narrowed.ids.start();
+        let queries = self.load(vec![narrowed.into()]).await?;
+        // Texts are dear to search, and a finished run that did not match will not do so now.
+        let is_ruled_out = |id: RunId| {
+            id >= first_tested
+                && recent.binary_search_by(|other| id.cmp(other)).is_err()
+                && self.known.run(id).is_some_and(|run| run.outcome.is_some())
         };
-        Ok(queries.into_list(&searches).await)
+        Ok(RunList { ids: queries.loaded_matches_except(&search, is_ruled_out).await, queries })
     }
 
     /// Returns what any of the searches finds among the available runs.
@@ -55,20 +63,18 @@ impl Runs<'_> {
         if !self.has_old_runs() {
             return self.known.clone();
         }
-        self.load_available(self.index_queries(searches).await).await
-    }
-
-    /// Narrows searches to what the caller may see. If the state has enough matches, only newer old runs can displace
-    /// them. Usually there are none, and the index is not read.
-    async fn index_queries(&self, searches: &[RunSearch]) -> Vec<RunQuery> {
         let mut queries = Vec::new();
         for search in searches {
-            let found = self.known.loaded_matches(search).await;
-            let last = found.last().copied().filter(|_| found.len() == wanted_runs(search));
-            let repos = self.visible_repos(search.repos.clone());
-            queries.push(RunSearch { repos, ..search.clone() }.since(last).into());
+            queries.push(self.narrow(search, &self.known.loaded_matches(search).await).into());
         }
-        queries
+        self.load_available(queries).await
+    }
+
+    /// Narrows a search to what the caller may see. If the state has enough matches, only newer old runs can displace
+    /// them. Usually there are none, and the index is not read.
+    fn narrow(&self, search: &RunSearch, recent: &[RunId]) -> RunSearch {
+        let last = recent.last().copied().filter(|_| recent.len() == wanted_runs(search));
+        RunSearch { repos: self.visible_repos(search.repos.clone()), ..search.clone() }.since(last)
     }
 
     pub(super) fn visible_repos(&self, repos: Repos) -> Repos {
@@ -93,6 +99,14 @@ impl RunQueries {
     }
 
     async fn loaded_matches(&self, search: &RunSearch) -> Vec<RunId> {
+        self.loaded_matches_except(search, |_| false).await
+    }
+
+    async fn loaded_matches_except(
+        &self,
+        search: &RunSearch,
+        is_ruled_out: impl Fn(RunId) -> bool,
+    ) -> Vec<RunId> {
         let only = match &search.repos {
             Repos::Only(repos) if repos.len() == 1 => repos[0],
             _ => None,
@@ -102,7 +116,10 @@ impl RunQueries {
             if id < *search.ids.start() || found.len() == wanted_runs(search) {
                 break;
             }
-            found.extend(run.filter(|run| search.matches(&self.state, id, run)).map(|_| id));
+            let run = run.filter(|_| search.has_side_runs || !self.is_side_run(id));
+            found.extend(
+                run.filter(|run| !is_ruled_out(id) && search.matches(&self.state, id, run)).map(|_| id),
+            );
             // Yield instead of scanning on a blocking thread, so that the scan stops if the client disconnects.
             if (seen + 1) % RUNS_PER_TURN == 0 {
                 tokio::task::yield_now().await;
@@ -113,28 +130,29 @@ impl RunQueries {
 
     /// Returns this snapshot's runs of one repository or of all, newest first. Leaves out side runs.
     pub(super) fn loaded_runs(&self, only: Option<RepoId>) -> impl Iterator<Item = (RunId, &Run)> {
-        self.runs_until(only, Bound::Unbounded).filter_map(|(id, run)| Some((id, run?)))
+        self.runs_until(only, Bound::Unbounded)
+            .filter_map(|(id, run)| Some((id, run?)))
+            .filter(|(id, _)| !self.is_side_run(*id))
     }
 
-    /// Like [`Self::loaded_runs`], but starts at `end`. A hidden run may appear as `None`, so that a caller can count its
+    /// Like [`Self::loaded_runs`], but starts at `end`, and has side runs. A hidden run may appear as `None`, so that a caller can count its
     /// work.
     fn runs_until(
         &self,
         only: Option<RepoId>,
         end: Bound<RunId>,
     ) -> Box<dyn Iterator<Item = (RunId, Option<&Run>)> + Send + '_> {
-        let is_listed = |id| !self.state.purpose(id).is_side_run();
         let repos = match only {
             Some(repo) => vec![repo],
             None if self.can_see(Subject::AdHocJobs) => {
                 let runs = self.state.runs.range((Bound::Unbounded, end)).rev();
-                return Box::new(runs.map(move |(id, run)| {
-                    (*id, (self.can_see(Subject::owner(run.repo)) && is_listed(*id)).then_some(run))
-                }));
+                return Box::new(
+                    runs.map(move |(id, run)| (*id, self.can_see(Subject::owner(run.repo)).then_some(run))),
+                );
             }
             None => self.state.repos.iter().map(|(id, _)| *id).collect(),
         };
         let visible = repos.into_iter().filter(|repo| self.can_see(Subject::Repo(*repo)));
-        Box::new(self.state.runs_of(visible, end).map(move |(id, run)| (id, is_listed(id).then_some(run))))
+        Box::new(self.state.runs_of(visible, end).map(|(id, run)| (id, Some(run))))
     }
 }

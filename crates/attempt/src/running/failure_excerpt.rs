@@ -1,0 +1,115 @@
+//! Chooses what the record of a failed attempt quotes of its tests and its log. Both are masked already.
+
+use std::io;
+
+use common::text::{one_line, shorten};
+use diagnosis::{Level, Line, guess_level};
+use domain::{AttemptId, FailureExcerpt, JobSpec, StepResult};
+use workflow::steps::commands::{self, Command};
+
+use crate::node::services::NodeServices;
+
+const MAX_ERROR_CHARS: usize = 120;
+const MAX_LINE_CHARS: usize = 400;
+/// Messages and log lines each get this much. The names of tests get the rest.
+const MAX_PART_BYTES: usize = 2048;
+/// An error's explanation usually follows it.
+const LINES_FROM_ERROR: usize = 5;
+/// How far after the first error further ones are looked for.
+const SEARCHED_LINES: u64 = 500;
+const LAST_LINES: u64 = 3;
+
+/// The failed tests of an attempt.
+#[derive(Default)]
+pub(super) struct TestTexts<'a> {
+    pub(super) names: Vec<&'a str>,
+    pub(super) messages: Vec<&'a str>,
+    /// False if a later step has failed for another reason.
+    pub(super) are_cause: bool,
+}
+
+/// Parts of the failed step's output.
+#[derive(Default)]
+pub(super) struct StepOutput {
+    /// Empty if no line stands out.
+    from_error: Vec<Line>,
+    last: Vec<Line>,
+}
+
+pub(super) async fn read_output(
+    node: &NodeServices,
+    attempt: AttemptId,
+    spec: &JobSpec,
+    steps: &[StepResult],
+) -> io::Result<StepOutput> {
+    let Some(step) = domain::decisive_step(&spec.steps, |step| steps.get(step)?.outcome) else {
+        return Ok(StepOutput::default());
+    };
+    let outline = node.storage.log_outline(attempt).await?;
+    let Some(section) = outline.section_of(step) else { return Ok(StepOutput::default()) };
+    let end = section.lines.end;
+    let error = section.first_error().unwrap_or(end);
+    let read = |lines| node.storage.collect_lines(attempt, &outline, lines, Vec::new());
+    Ok(StepOutput {
+        from_error: read(error..end.min(error + SEARCHED_LINES)).await?,
+        last: read(section.lines.start.max(end.saturating_sub(LAST_LINES))..end).await?,
+    })
+}
+
+/// Returns None if there is nothing to quote.
+pub(super) fn excerpt(tests: &TestTexts<'_>, output: &StepOutput) -> Option<Box<FailureExcerpt>> {
+    let from_error = || output.from_error.iter().map(|line| line.text.as_str());
+    let mut quoted = Vec::new();
+    // The lines around a failed test name tests that have passed.
+    if !tests.are_cause {
+        quoted.extend(from_error().take(LINES_FROM_ERROR));
+        quoted.extend(output.last.iter().map(|line| line.text.as_str()));
+    }
+    quoted.extend(from_error().take(1));
+    quoted.extend(from_error().filter(|line| matches!(guess_level(line.as_bytes()), Some(Level::Error))));
+    let error = if tests.are_cause { tests.messages.first().copied() } else { from_error().next() };
+    let error = error.unwrap_or_default();
+    let error = match commands::parse(error.trim_start()) {
+        Some(Command::Annotate(annotation)) => one_line(&annotation.message),
+        _ => one_line(error),
+    };
+    let error = shorten(&error, MAX_ERROR_CHARS);
+    let mut text = distinct_lines(&quoted, MAX_PART_BYTES) + &distinct_lines(&tests.messages, MAX_PART_BYTES);
+    text += &distinct_lines(&tests.names, FailureExcerpt::MAX_BYTES - error.len() - text.len());
+    (!text.is_empty()).then(|| Box::new(FailureExcerpt { error, text }))
+}
+
+fn distinct_lines(all: &[&str], max_bytes: usize) -> String {
+    let mut text = String::new();
+    for line in all {
+        let line = shorten(&one_line(line), MAX_LINE_CHARS);
+        if text.len() + line.len() < max_bytes && !text.contains(&line) {
+            text.extend([line.as_str(), "\n"]);
+        }
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn excerpt_of_many_long_failures_stays_within_its_limit() {
+        let texts = |start| Vec::from_iter((0..1000).map(|at| format!("{start} {at} {}", "𝄞".repeat(at))));
+        let names = texts("test");
+        let messages = texts("message");
+        let tests = TestTexts {
+            names: names.iter().map(String::as_str).collect(),
+            messages: messages.iter().rev().map(String::as_str).collect(),
+            are_cause: true,
+        };
+        let from_error = texts("error:").iter().map(|text| Line::new(1, text.as_bytes())).collect();
+        let found = excerpt(&tests, &StepOutput { from_error, last: Vec::new() }).unwrap();
+        assert!(found.bytes() <= FailureExcerpt::MAX_BYTES && found.error.starts_with("message 999"));
+        for part in ["test 20 ", "message 999 ", "error: 20 "] {
+            assert!(found.text.contains(part), "{part}");
+        }
+        assert_eq!(excerpt(&TestTexts::default(), &StepOutput::default()), None);
+    }
+}
