@@ -23,7 +23,7 @@ async fn reruns_of_single_jobs_turn_the_commit_green() {
     assert_eq!(told.iter().position(is_green), Some(told.len() - 1));
     assert!(!told[told.len() - 1].target_url.contains(id(&first)));
     let page = project.page(&format!("/runs/{}", id(&first))).await;
-    assert_has(&page, &["The newest attempt is <a", ">demo#2</a>", ">demo#3</a>"]);
+    assert_has(&page, &["Attempt 3</a> is the newest", "Attempt 2</a>"]);
     let shown = project.troupe_in(&clone, &project.node.token, &["run", "show"]).await;
     assert_has(
         &shown.text(),

@@ -55,14 +55,24 @@ async fn links_lead_to_every_line_and_every_match_once() {
     assert!(page.contains("exit code 3"));
     let download = found(r#"href="([^"]*)">Download"#, &page).concat();
     assert!(reader.get(&format!("/../..{download}"), 200).await.starts_with("1\n2\n"));
-    let mut numbers = Vec::from_iter((1..=1000).chain([1002]).map(|number| number.to_string()));
+    let numbers = Vec::from_iter((1..=1000).chain([1002]).map(|number| number.to_string()));
     assert_eq!(reader.walk("?from=0", "later", r"<samp>(\d+)").await, numbers);
     let mut backwards = reader.walk(&format!("?line={}", u64::MAX), "earlier", r"<samp>(\d+)").await;
     backwards.sort_by_key(|number| number.parse::<u64>().unwrap());
     assert_eq!(backwards, numbers);
-    numbers.retain(|number| number.contains('2'));
-    assert_eq!(reader.walk("?search=2", "more", r"<span>(\d+)</span><samp>").await, numbers);
-    assert!(reader.get("?search=+ärger+(.*", 200).await.contains("<mark>Ärger (.*</mark>"));
+    let mut query = "?search=00".to_owned();
+    for (index, line) in numbers.iter().filter(|number| number.contains("00")).enumerate() {
+        let page = reader.get(&query, 200).await;
+        assert_eq!(found(r#"chosen" id="L(\d+)"#, &page), [line.as_str()]);
+        assert!(page.contains(&format!(">{} of 11 matching lines<", index + 1)), "{page}");
+        query = found(r#"rel="next" href="(.*?)""#, &page).concat();
+    }
+    assert!(query.ends_with("line=100"), "{query}");
+    assert!(
+        reader.get("?search=00&search_from=901", 200).await.contains("2 matching lines in lines 901 to 1002")
+    );
+    let marks = found("<mark>(.*?)</mark>", &reader.get("?search=+ärger+(.*", 200).await);
+    assert_eq!(marks, [r#"Ä<span class="a-bold">rger (.*</span>"#]);
     assert!(reader.get("?step=1", 200).await.contains(r#"chosen" id="L1""#));
     for (query, lines) in [("?after=1000&of=1", 2), ("?after=1000&of=2", 120), ("?after=9999", 0)] {
         assert_eq!(reader.get(query, 200).await.matches("<samp>").count(), lines, "{query}");
@@ -86,7 +96,7 @@ async fn error_between_huge_lines_is_on_a_small_page() {
     let page = reader.get("", 200).await;
     assert_eq!(found("error chosen.*?<samp>(.*?)<", &page), ["error: here"]);
     assert!(page.contains("The rest was dropped"));
-    assert!(reader.get("?search=X", 200).await.contains("129 matching lines."));
+    assert!(reader.get("?search=X", 200).await.contains("129 matching lines"));
     reader.node.stop().await;
 }
 

@@ -2,6 +2,7 @@
 //! store to the leader.
 
 pub mod archive;
+pub mod artifact_files;
 pub mod auth;
 mod call;
 pub mod config;

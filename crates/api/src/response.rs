@@ -30,7 +30,7 @@ pub fn set_header(response: &mut Response, name: HeaderName, value: &str) {
     }
 }
 
-pub(crate) fn stream<B, E>(body: BoxStream<'static, Result<B, E>>, content_type: &'static str) -> Response
+pub fn stream<B, E>(body: BoxStream<'static, Result<B, E>>, content_type: &'static str) -> Response
 where
     B: Into<bytes::Bytes> + 'static,
     E: std::error::Error + Send + Sync + 'static,

@@ -16,7 +16,7 @@ pub async fn run(client: &Client, repo: Option<RepoName>, json: bool) -> Result<
     if json {
         return output::print_json(&answer).map(|()| 0);
     }
-    let RepoTestsView { runs, flaky, slowest, workflows, unread } = answer.parse()?;
+    let RepoTestsView { runs, flaky, slowest, workflows, unread, .. } = answer.parse()?;
     let name = |name: &str| shorten(name, MAX_NAME_CHARS);
     let flaky =
         flaky.into_iter().map(|test| vec![name(&test.name), test.commits.to_string(), test.job, test.run]);

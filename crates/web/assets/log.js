@@ -1,4 +1,4 @@
-// Adds lines to a log: new ones when app.js refreshes the page, and others when the reader asks for them.
+// Adds lines to a log: new ones when app.js refreshes the page, and others when the reader scrolls or searches.
 //
 // Each step holds one range of its lines. Lines are merged by number, so a lost answer leaves no gap or double.
 
@@ -7,6 +7,8 @@ const MAX_LINES = 3000;
 const MAX_CHARACTERS = 1_000_000;
 /** The room below the last line while the page follows it. */
 const MARGIN_PX = 32;
+/** Lines are loaded when the reader comes this close to them. */
+const LOAD_AHEAD_PX = 800;
 
 const main = /** @type {HTMLElement} */ (document.querySelector("main"));
 /** @type {(selector: string, root?: ParentNode) => HTMLElement[]} */
@@ -15,6 +17,25 @@ const all = (selector, root = main) => Array.from(root.querySelectorAll(selector
 const numberOf = (line) => Number(line.id.slice(1));
 /** Steps unfold by themselves only once, so that the reader can fold them. */
 const unfolded = new WeakSet(all(".step[open]"));
+/** The page's own scrolling updates this at once, so that only the reader's scrolling loads lines. */
+let lastScrollY = scrollY;
+let isLoading = false;
+/** Counts searches, so that a late answer cannot replace a newer one. */
+let searches = 0;
+
+/** @returns {string} The words whose matches the page marks. */
+function searchedWords() {
+  return new URLSearchParams(location.search).get("search") ?? "";
+}
+
+/**
+ * @param {string} href
+ * @returns {Promise<Document>} An empty document if the request fails.
+ */
+async function fetchPage(href) {
+  const text = await fetch(href).then((answer) => answer.text()).catch(() => "");
+  return new DOMParser().parseFromString(text, "text/html");
+}
 
 /** @param {Element} line If it is the title of a group, the group's other lines stay. */
 function removeLine(line) {
@@ -75,18 +96,21 @@ function updateLinks(step) {
   all(".later", step)[0].hidden = end > last;
   // One line is fetched again, in case it was unfinished.
   const positions = [`to=${start - 1}`, `line=${first}`, `from=${Math.max(first, end - 1)}`, `line=${last}`];
+  const search = searchedWords() && `&search=${encodeURIComponent(searchedWords())}`;
   all(".output > p > a", step).forEach((link, at) => {
-    link.setAttribute("href", `?attempt=${step.parentElement?.dataset.attempt}&${positions[at]}`);
+    link.setAttribute("href", `?attempt=${step.parentElement?.dataset.attempt}${search}&${positions[at]}`);
   });
 }
 
-/** @param {HTMLElement} link Its lines are added to its step. If that fails, its page is opened and says why. */
+/**
+ * @param {HTMLElement} link
+ * @returns {Promise<boolean>} Whether the link's lines could be added to its step.
+ */
 async function load(link) {
-  const [step, href] = [/** @type {HTMLElement} */ (link.closest(".step")), link.getAttribute("href") ?? ""];
-  const text = await fetch(href).then((answer) => answer.text()).catch(() => "");
-  const fresh = new DOMParser().parseFromString(text, "text/html").getElementById(step.id);
+  const step = /** @type {HTMLElement} */ (link.closest(".step"));
+  const fresh = (await fetchPage(link.getAttribute("href") ?? "")).getElementById(step.id);
   const added = fresh?.querySelector(".line");
-  if (!fresh || !added) return location.assign(href);
+  if (!fresh || !added) return false;
   const visible = all(".lines > :not(.group-end)", step);
   const anchor = visible.at(link.closest(".earlier") ? 0 : -1) ?? step;
   const top = anchor.getBoundingClientRect().top;
@@ -94,6 +118,62 @@ async function load(link) {
   trim(numberOf(added));
   all(".step").forEach(updateLinks);
   if (anchor.isConnected) scrollBy(0, anchor.getBoundingClientRect().top - top);
+  lastScrollY = scrollY;
+  return true;
+}
+
+/** @param {HTMLElement} link If its lines cannot be added, its page is opened and says why. */
+async function loadOrOpen(link) {
+  if (!(await load(link))) location.assign(link.getAttribute("href") ?? "");
+}
+
+/**
+ * @param {boolean} isDown
+ * @returns {HTMLElement | undefined} The link to the lines that the reader is scrolling towards.
+ */
+function linkAhead(isDown) {
+  const chosenTop = all(".chosen")[0]?.getBoundingClientRect().top ?? Infinity;
+  return all(`.step[open] ${isDown ? ".later" : ".earlier"}:not([hidden]) > :first-child`).find((link) => {
+    const { top } = link.getBoundingClientRect();
+    // New lines must not push away what the reader has gone to: a link, the page's top or the chosen line.
+    if (link.parentElement?.querySelector(":focus-visible") && top > 0 && top < innerHeight) return false;
+    if (!isDown) return scrollY > 0 && top > -LOAD_AHEAD_PX && top < innerHeight;
+    return top > 0 && top < innerHeight + LOAD_AHEAD_PX && !(top < chosenTop && chosenTop < innerHeight);
+  });
+}
+
+async function loadWhileScrolling() {
+  const link = !isLoading && scrollY !== lastScrollY && linkAhead(scrollY > lastScrollY);
+  lastScrollY = scrollY;
+  if (!link) return;
+  isLoading = true;
+  await load(link);
+  isLoading = false;
+}
+
+/** @param {string} href The page of a match, whose lines and controls replace those of this page. */
+async function showMatch(href) {
+  const search = ++searches;
+  const page = await fetchPage(href);
+  if (search !== searches) return;
+  const [steps] = all(".steps", page);
+  if (!steps) return location.assign(href);
+  history.replaceState(null, "", href);
+  const focused = all("#matches :focus")[0]?.getAttribute("rel");
+  // A screen reader announces the count only if its element stays.
+  const [status] = all("#matches [role=status]");
+  status.textContent = all("#matches [role=status]", page)[0].textContent;
+  for (const link of all("#matches a")) link.remove();
+  status.after(...all("#matches a", page));
+  if (focused) all(`#matches [rel=${focused}]`)[0]?.focus({ preventScroll: true });
+  if (main.querySelector("#matches [rel]")) {
+    for (const line of all("[autofocus]", steps)) line.autofocus = false;
+    all(".steps")[0].replaceWith(steps);
+    scrollToPosition();
+  } else {
+    for (const mark of all(".line mark")) mark.replaceWith(...mark.childNodes);
+    all(".step").forEach(updateLinks);
+  }
 }
 
 /** @returns {HTMLElement | undefined} The last step with output. */
@@ -108,12 +188,15 @@ function distanceToEnd() {
 
 function scrollToEnd() {
   scrollBy(0, Math.max(0, distanceToEnd() + MARGIN_PX));
+  lastScrollY = scrollY;
 }
 
-/** `autofocus` may have scrolled before the lines below the chosen one had arrived. */
+/** `autofocus` may leave the chosen line at an edge of the screen, without the lines that lead to it. */
 function scrollToPosition() {
   const [chosen] = all(".chosen");
-  if (chosen && chosen.getBoundingClientRect().top > innerHeight * 0.7) chosen.scrollIntoView({ block: "center" });
+  const offCentre = chosen ? chosen.getBoundingClientRect().top - innerHeight / 2 : 0;
+  if (Math.abs(offCentre) > innerHeight / 5) scrollBy(0, offCentre);
+  lastScrollY = scrollY;
   if (!chosen && main.querySelector("[data-running]")) scrollToEnd();
 }
 
@@ -156,7 +239,8 @@ main.addEventListener("before-patch", (event) => {
   // Microtasks run after the patch.
   if (log?.id !== fresh.id) return queueMicrotask(scrollToPosition);
   if (!log.hasAttribute("data-running")) return;
-  const follows = distanceToEnd() <= 0 && !lastStep()?.querySelector(".later:not([hidden])");
+  const isAtEnd = distanceToEnd() <= 0 && !lastStep()?.querySelector(".later:not([hidden])");
+  const follows = isAtEnd && !main.querySelector(".chosen mark");
   addNewLines(log, fresh, follows);
   queueMicrotask(() => {
     if (follows) trim(Infinity);
@@ -169,7 +253,9 @@ main.addEventListener("click", (event) => {
   const link = event.target;
   if (!(link instanceof HTMLAnchorElement) || event.ctrlKey || event.metaKey || event.shiftKey) return;
   if (link.matches(".output > p > :first-child")) {
-    load(link);
+    loadOrOpen(link);
+  } else if (link.matches("#matches .button")) {
+    showMatch(link.href);
   } else if (link.matches(".line > a")) {
     all(".chosen")[0]?.classList.remove("chosen");
     link.parentElement?.classList.add("chosen");
@@ -187,12 +273,24 @@ main.addEventListener("click", (event) => {
 // A step outside the window gets its first lines when the reader unfolds it.
 main.addEventListener("click", ({ target }) => {
   const step = target instanceof Element && target.closest(".step:not([open])");
-  if (step && !step.querySelector(".line")) all(".later:not([hidden]) > :first-child", step).forEach(load);
+  if (step && !step.querySelector(".line")) all(".later:not([hidden]) > :first-child", step).forEach(loadOrOpen);
+});
+
+// Enter goes to the next match, and with Shift to the previous one.
+main.addEventListener("keydown", (event) => {
+  const input = event.target;
+  if (event.key !== "Enter" || event.isComposing) return;
+  if (!(input instanceof HTMLInputElement && input.matches(".toolbar [type=search]"))) return;
+  event.preventDefault();
+  const search = input.value.trim();
+  const attempt = all(".steps")[0].dataset.attempt ?? "";
+  const neighbour = all(`#matches [rel=${event.shiftKey ? "prev" : "next"}]`)[0]?.getAttribute("href");
+  showMatch(neighbour && search === searchedWords() ? neighbour : `?${new URLSearchParams({ attempt, search })}`);
 });
 
 document.addEventListener("keydown", (event) => {
   const { target, key } = event;
-  if (!(target instanceof HTMLElement) || target.matches("input") || event.ctrlKey || event.metaKey) return;
+  if (!(target instanceof HTMLElement) || target.matches("input, textarea") || event.ctrlKey || event.metaKey) return;
   let next = key === "/" ? all("[type=search]")[0] : undefined;
   if (target.matches(".line > a, summary.line") && (key === "ArrowUp" || key === "ArrowDown")) {
     const stops = all(".line > a, summary.line").filter((stop) => stop.checkVisibility());
@@ -204,3 +302,4 @@ document.addEventListener("keydown", (event) => {
 });
 
 scrollToPosition();
+addEventListener("scroll", loadWhileScrolling, { passive: true });

@@ -5,20 +5,20 @@ use common::text::count;
 use maud::{Markup, html};
 
 use crate::html::widgets::table_card;
+use crate::test_history;
 
-const SHOWN_TESTS: usize = 10;
 const CHART_HEIGHT: u64 = 24;
 const BAR_STEP: usize = 5;
 
 pub(super) fn render(view: &RepoTestsView) -> Markup {
     let flaky = html! {
-        @for test in view.flaky.iter().take(SHOWN_TESTS) {
-            tr { td.long { (test.name) } td { (test.commits) } td { a href={ "/runs/" (test.run) } { (test.job) } } }
+        @for test in &view.flaky {
+            tr { td.long { a href=(test_history::url(&view.repo, &test.name)) { (test.name) } } td { (test.commits) } td { a href={ "/runs/" (test.run) } { (test.job) } } }
         }
     };
     let slowest = html! {
-        @for test in view.slowest.iter().take(SHOWN_TESTS) {
-            tr { td.long { (test.name) } td.number { (format_millis(test.millis.into())) } td { (test.job) } }
+        @for test in &view.slowest {
+            tr { td.long { a href=(test_history::url(&view.repo, &test.name)) { (test.name) } } td.number { (format_millis(test.millis.into())) } td { (test.job) } }
         }
     };
     let times = html! {
@@ -33,13 +33,11 @@ pub(super) fn render(view: &RepoTestsView) -> Markup {
     };
     html! {
         div #tests {
-            @if !view.workflows.is_empty() { (table_card("Workflow times", &["Workflow", "Median", "Change", "Successful runs"], "", times)) }
-            @if !view.flaky.is_empty() || !view.slowest.is_empty() {
-                div.columns {
-                    (table_card("Flakiest tests", &["Test", "Commits", "Last in"], "No test has both passed and failed on one commit.", flaky))
-                    (table_card("Slowest tests", &["Test", "Time", "Job"], "No job has left a JUnit report.", slowest))
-                }
+            div.columns {
+                (table_card("Flakiest tests", &["Test", "Commits", "Last in"], "No test has both passed and failed on one commit.", flaky))
+                (table_card("Slowest tests", &["Test", "Time", "Job"], "No job has left a JUnit report.", slowest))
             }
+            @if !view.workflows.is_empty() { (table_card("Workflow times", &["Workflow", "Median", "Change", "Successful runs"], "", times)) }
             @if view.unread > 0 { p.muted { "The test results of " (count(view.unread as usize, "attempt")) " are left out." } }
         }
     }

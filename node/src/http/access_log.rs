@@ -37,12 +37,14 @@ impl AccessEntry<'_> {
     }
 }
 
-/// Masks secrets in a path: the code of a sign-in link, or a token that was mistakenly sent as a token id.
+/// Masks secrets in a path: the code of a sign-in link, an artifact's ticket, or a token that was mistakenly
+/// sent as a token id.
 fn mask_secrets(path: &str) -> String {
     // Decode the path as the router does, so that percent-encoding cannot bypass the masking.
     let decoded = percent_encoding::percent_decode_str(path).decode_utf8_lossy();
     match decoded.split('/').filter(|segment| !segment.is_empty()).collect::<Vec<_>>()[..] {
         ["sign-in", _, ..] => "/sign-in/***".to_owned(),
+        ["view", _, ..] => "/view/***".to_owned(),
         ["v1", "tokens", id, ..] if id.parse::<TokenId>().is_err() => "/v1/tokens/***".to_owned(),
         _ => path.to_owned(),
     }

@@ -1,6 +1,8 @@
 //! Uses the pages of three nodes in Chromium, from a push to its failing line and its rerun. Pictures of all pages
 //! are kept in `target/tmp/pages`.
 
+mod results;
+
 use std::path::Path;
 
 use chaos::browser::audit::Audit;
@@ -168,21 +170,22 @@ impl Tour {
         self.has_counted(401).await;
         browser.type_into("#L2", &format!("{ARROW_DOWN}{ARROW_DOWN}\n")).await;
         browser.wait("location.search == '?attempt=1&line=4' && one('.chosen').id == 'L4'").await;
-        browser.click("#step-2 a", "Show more lines").await;
+        browser.eval("one('#L400').scrollIntoView({ block: 'end' })").await;
         self.has_counted(800).await;
-        browser.click("#step-2 a", "Go to the last line").await;
+        // Scrolling to these links would load more lines, and move them away.
+        browser.eval("one('#step-2 .later > :last-child').click()").await;
         browser.wait(&on_screen("#L5100.chosen")).await;
         for window in 1..=8 {
-            browser.click("#step-2 a", "Show earlier lines").await;
+            browser.eval("one('#step-2 .earlier > a').click()").await;
             self.has_counted(5090 - window * 400).await;
         }
-        browser.type_into("[type=search]", "EXPECTED 4\n").await;
-        self.sees("[role=status]", "1 matching line.").await;
+        browser.type_into(".toolbar [type=search]", "EXPECTED 4\n").await;
+        self.sees("[role=status]", "1 of 1 matching line").await;
         self.check("log-search").await;
 
         let browser = &self.site.browser;
         browser.devtools("Emulation.setScriptExecutionDisabled", json!({ "value": true })).await;
-        browser.click(".line", FAILING_LINE).await;
+        browser.click("#matches a", "Next").await;
         browser.wait(&on_screen(".error.chosen")).await;
         browser.click("label", "Times").await;
         browser.wait("one('.chosen time').checkVisibility()").await;

@@ -51,6 +51,9 @@ impl TestCounts {
 /// The flakiest and slowest tests of a repository, and the times of its workflows.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RepoTestsView {
+    /// Name of the repository.
+    #[serde(default)]
+    pub repo: String,
     /// Number of runs that this is based on: the last 500, without trials, shadow runs and the runs of outsiders.
     pub runs: u32,
     /// Up to 20 tests that both passed and failed on one commit, the most frequent first.

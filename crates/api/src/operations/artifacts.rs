@@ -26,6 +26,7 @@ use crate::endpoint::{RawResponse, endpoint};
 use crate::page::Page;
 use crate::problem::{Code, Problem};
 use crate::query::RunQueries;
+use crate::request::Request;
 use crate::response;
 use crate::response::set_header;
 use crate::services::Api;
@@ -106,7 +107,7 @@ fn list_files<'a>(
     each.buffered(MAX_CONCURRENT_READS).map_ok(|files| stream::iter(files).map(Ok)).try_flatten().boxed()
 }
 
-async fn open(queries: &RunQueries, api: &Api, artifact: &ListedArtifact) -> io::Result<Reader> {
+pub(crate) async fn open(queries: &RunQueries, api: &Api, artifact: &ListedArtifact) -> io::Result<Reader> {
     let opened = Reader::open(Arc::new(queries.storage(api)), artifact.contents.clone()).await;
     opened.map_err(|error| {
         let context = format!("cannot list the artifact {:?}", artifact.name);
@@ -122,7 +123,7 @@ async fn find_named(call: &Context<'_>) -> Result<(ListedArtifact, RunQueries), 
     Ok((found.ok_or_else(|| no_artifact(&name))?, queries))
 }
 
-fn no_artifact(name: &str) -> Problem {
+pub(crate) fn no_artifact(name: &str) -> Problem {
     match name {
         "" => Problem::not_found("artifact", &"without a name; for an upload, add the parameter `name`"),
         name => Problem::not_found("artifact", &format!("named {name:?}")),
@@ -163,21 +164,24 @@ pub(super) fn disposition(name: &str, extension: &str) -> String {
 endpoint!(ReadArtifact => read_artifact);
 
 async fn read_artifact(call: &Call<'_, ReadArtifact>) -> Result<RawResponse, Problem> {
-    let range = call
-        .request
-        .header("range")
-        .map(|bytes| RangeRequest { bytes, if_tag: call.request.header("if-range") });
+    let range = RangeRequest::from_request(call.request);
     let (artifact, queries) = find_named(call).await?;
     serve_file(&queries, call.api, &artifact, call.request.path_values.get("path"), range).await
 }
 
 /// The headers `Range` and `If-Range`.
-pub(super) struct RangeRequest<'a> {
+pub(crate) struct RangeRequest<'a> {
     bytes: &'a str,
     if_tag: Option<&'a str>,
 }
 
-pub(super) async fn serve_file(
+impl<'a> RangeRequest<'a> {
+    pub(crate) fn from_request(request: &'a Request) -> Option<Self> {
+        Some(Self { bytes: request.header("range")?, if_tag: request.header("if-range") })
+    }
+}
+
+pub(crate) async fn serve_file(
     queries: &RunQueries,
     api: &Api,
     artifact: &ListedArtifact,

@@ -13,6 +13,7 @@ mod personal;
 mod records;
 mod reviews;
 mod runs;
+mod sessions;
 mod store;
 mod teams;
 mod usage;

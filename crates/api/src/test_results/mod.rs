@@ -2,6 +2,7 @@
 
 mod evidence;
 mod history;
+mod one_test;
 mod statistics;
 mod stored;
 
@@ -13,6 +14,7 @@ use self::stored::read;
 use crate::dto::{FailedTestView, FailureKindView};
 use crate::query::RunQueries;
 use crate::services::Api;
+pub use one_test::{TestHistory, TestOutcome, TestResult};
 pub(crate) use statistics::statistics;
 
 const MAX_LISTED_TESTS: usize = 100;

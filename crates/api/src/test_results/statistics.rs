@@ -13,27 +13,48 @@ use tokio::time::{Instant, timeout_at};
 use super::history::{JobAttempt, groups_that_may_show_flakes};
 use super::stored::read;
 use crate::dto::{FlakyTestView, RepoTestsView, SlowTestView, WorkflowTimesView};
-use crate::query::{Queries, RunSearch};
+use crate::query::{Queries, RunList, RunQueries, RunSearch};
 use crate::services::Api;
 
 /// How many of a repository's latest runs are compared.
-const SEARCHED_RUNS: usize = cluster_state::RUNS_IN_MEMORY;
+pub(super) const SEARCHED_RUNS: usize = cluster_state::RUNS_IN_MEMORY;
 const MAX_LISTED: usize = 20;
 const MAX_TIMES: usize = 40;
 /// Limits the blobs that are read for the flaky tests, and those for the slow ones.
-const MAX_READS: usize = 50;
+pub(super) const MAX_READS: usize = 50;
 /// A page waits for this, and a node with results may be down.
-const TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) async fn statistics(api: &Api, queries: &Queries, repo: RepoId) -> RepoTestsView {
     let newest = queries.runs(api).search_available(&[RunSearch::in_repo(repo, SEARCHED_RUNS)]).await;
     let queries = &newest.queries;
     let storage = &queries.storage(api);
-    // Outsiders must not be able to put text on the repository's page.
-    let counts = |run: &Run| run.event.trust() >= TrustLevel::Branch && run.event.is_real();
-    let runs = Vec::from_iter(newest.iter().filter(|(_, run)| counts(run)));
+    let runs = counted_runs(&newest);
+    let attempts = counted_attempts(queries, &runs);
+    let deadline = Instant::now() + TIMEOUT;
+    let ((flaky, unread), (slowest, more_unread)) =
+        futures::join!(flaky(storage, &attempts, deadline), slowest(storage, &attempts, deadline));
+    RepoTestsView {
+        repo: queries.repo(repo).map(|repo| repo.name.to_string()).unwrap_or_default(),
+        runs: runs.len() as u32,
+        flaky,
+        slowest,
+        workflows: times(&runs),
+        unread: (unread + more_unread) as u32,
+    }
+}
+
+/// Outsiders must not be able to put text on the repository's pages.
+pub(super) fn counted_runs(all: &RunList) -> Vec<(RunId, &Run)> {
+    all.iter().filter(|(_, run)| run.event.trust() >= TrustLevel::Branch && run.event.is_real()).collect()
+}
+
+pub(super) fn counted_attempts<'a>(
+    queries: &'a RunQueries,
+    runs: &[(RunId, &'a Run)],
+) -> Vec<JobAttempt<'a>> {
     let mut attempts = Vec::new();
-    for &(id, run) in &runs {
+    for &(id, run) in runs {
         for (job, record) in queries.jobs_of(id) {
             let counted = queries.attempts_of(job).filter(|(id, _)| queries.is_test_evidence(**id));
             attempts.extend(counted.map(|(id, attempt)| JobAttempt {
@@ -44,16 +65,20 @@ pub(crate) async fn statistics(api: &Api, queries: &Queries, repo: RepoId) -> Re
             }));
         }
     }
-    let deadline = Instant::now() + TIMEOUT;
-    let ((flaky, unread), (slowest, more_unread)) =
-        futures::join!(flaky(storage, &attempts, deadline), slowest(storage, &attempts, deadline));
-    RepoTestsView {
-        runs: runs.len() as u32,
-        flaky,
-        slowest,
-        workflows: times(&runs),
-        unread: (unread + more_unread) as u32,
-    }
+    attempts
+}
+
+/// Returns each job's last attempt with a test report.
+pub(super) fn last_reports<'a>(newest_first: &[JobAttempt<'a>]) -> Vec<JobAttempt<'a>> {
+    let mut seen = BTreeSet::new();
+    let has_report =
+        |one: &&JobAttempt<'_>| one.attempt.test_summary().is_some_and(|summary| summary.is_from_reports);
+    newest_first
+        .iter()
+        .filter(has_report)
+        .filter(|one| seen.insert((&one.run.path, one.key)))
+        .copied()
+        .collect()
 }
 
 /// Also returns how many results could not be read.
@@ -118,12 +143,7 @@ async fn slowest(
     newest_first: &[JobAttempt<'_>],
     deadline: Instant,
 ) -> (Vec<SlowTestView>, usize) {
-    let mut seen = BTreeSet::new();
-    let has_report =
-        |one: &&JobAttempt<'_>| one.attempt.test_summary().is_some_and(|summary| summary.is_from_reports);
-    let last = Vec::from_iter(
-        newest_first.iter().filter(has_report).filter(|one| seen.insert((&one.run.path, one.key))),
-    );
+    let last = last_reports(newest_first);
     let results =
         join_all(last.iter().take(MAX_READS).map(|one| timeout_at(deadline, read(storage, one.attempt))))
             .await;

@@ -35,11 +35,13 @@ pub(crate) const COMMON: &[Asset] = &[
 pub const LOG: &[Asset] = &[asset!("log.css", CSS), asset!("log.js", JAVASCRIPT)];
 /// Only the log's style sheet, for pages that show log excerpts.
 pub const LOG_STYLE: &[Asset] = LOG.split_at(1).0;
+/// The script that is added to the HTML files of artifacts.
+pub(crate) const REPORT: &Asset = &asset!("report.js", JAVASCRIPT);
 pub(crate) const FIND: &[Asset] = &[asset!("find.js", JAVASCRIPT)];
 
 #[must_use]
 pub fn find(name: &str) -> Option<&'static Asset> {
-    COMMON.iter().chain(LOG).chain(FIND).find(|asset| asset.name == name)
+    COMMON.iter().chain(LOG).chain(FIND).chain([REPORT]).find(|asset| asset.name == name)
 }
 
 impl Asset {

@@ -28,7 +28,7 @@ impl Status {
         match self {
             Self::Waiting => "Waiting",
             Self::Queued => "Queued",
-            Self::Held => "Held",
+            Self::Held => "Waiting for approval",
             Self::Paused => "Paused",
             Self::Running => "Running",
             Self::Failing => "Failing",

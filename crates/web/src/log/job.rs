@@ -2,9 +2,9 @@
 
 use api::dto::WhyView;
 use api::query::RunQueries;
-use cluster_state::RerunScope;
+use cluster_state::{HoldReason, RerunScope};
 use common::text::shorten;
-use domain::{Attempt, AttemptId, Job, JobForm, JobId, Run};
+use domain::{Attempt, AttemptId, Job, JobForm, JobId, JobState, Run};
 use maud::{Markup, html};
 
 use crate::deletion::{self, Part};
@@ -60,6 +60,9 @@ impl JobPage<'_> {
         let can_rerun = run.outcome.is_some() && queries.jobs_to_rerun(shown.job.run, scope).is_ok();
         let has_finished_log =
             job.outcome().is_some() && job.attempts > 0 && queries.log_removal(shown).is_none();
+        let may_approve = job.state == JobState::Held
+            && queries.hold_reason(shown.job) == Some(HoldReason::Review)
+            && queries.check_reviewer(shown.job, true).is_ok();
         let body = html! {
             p.crumbs.muted {
                 @if let Some(repo) = fragments::repo_name(queries, run) { a href={ "/repos/" (repo) } { (repo) } " / " }
@@ -71,6 +74,7 @@ impl JobPage<'_> {
                 span.muted { (self.facts()) }
                 div.actions {
                     (self.attempts())
+                    @if may_approve { a.button.primary href={ "/jobs/" (shown.job) "/approve" } { "Review and approve" } }
                     @if can_rerun { (actions::button(queries, shown.job.run, &format!("/jobs/{}/rerun", shown.job), "Rerun job")) }
                     @if has_finished_log { (deletion::button(queries, shown.job.run, &Part::Log(shown.job), "Delete log")) }
                 }

@@ -1,6 +1,7 @@
 //! A job's page, which shows a range of lines from its log. The log's outline is an index of line offsets, so
 //! the cost of a page does not grow with the log.
 
+mod excerpt;
 mod job;
 mod position;
 mod read;
@@ -15,23 +16,21 @@ use api::Problem;
 use api::logs::failure::Cause;
 use api::logs::outlined::LogWithOutline;
 use api::query::RunQueries;
-use api::test_results::FailedTestList;
-use common::text::shorten;
 use domain::{AttemptId, JobId, JobState, LogRemoval};
 use maud::{Markup, html};
+use regex::Regex;
 use tokio::time::timeout;
 
 use crate::html::Page;
 use crate::html::widgets::empty;
-use crate::visit::Visit;
+use crate::visit::{Visit, url};
+pub(crate) use excerpt::{Excerpt, excerpt};
 use job::JobPage;
 use position::Position;
+use search::Matches;
 
-/// How long a job's page waits for its log. The run's page waits only `EXCERPT_TIMEOUT` for an excerpt.
+/// How long a job's page waits for its log.
 const READ_TIMEOUT: Duration = Duration::from_secs(20);
-const EXCERPT_TIMEOUT: Duration = Duration::from_secs(2);
-const EXCERPT_LINES: u64 = 12;
-const EXCERPT_SCRIPT_CHARS: usize = 600;
 
 pub(super) async fn page(visit: &Visit, id: JobId) -> Result<Page, Problem> {
     let (request, number) = (&visit.request, visit.request.param::<u16>("attempt")?);
@@ -60,17 +59,16 @@ pub(super) async fn page(visit: &Visit, id: JobId) -> Result<Page, Problem> {
         (Position::from_request(request)?.filter(|_| is_current), request.param::<usize>("step")?);
     let pattern =
         Some(visit.query("search")).filter(|words| !words.is_empty()).map(search::pattern).transpose()?;
-    let is_live = run.outcome.is_none() && pattern.is_none();
+    let search_start = request.param::<u64>("search_from")?.unwrap_or(1);
+    let is_live = run.outcome.is_none();
     let read = async {
-        let log = Log::open(visit, queries, shown).await?;
+        let log = Log { visit, outlined: LogWithOutline::open(&visit.api, queries, shown).await?, pattern };
         let cause = log.cause().await;
-        let body = match pattern {
-            Some(pattern) => {
-                log.search(pattern, position.map_or(1, |at| at.anchor(log.outline.lines()))).await?
-            }
-            None => log.draw(position.or_else(|| log.position_of_step(step?)), cause).await?,
-        };
-        io::Result::Ok(html! { (log.toolbar(cause)) (body) })
+        let position = position.or_else(|| log.position_of_step(step?));
+        let matches = log.search(search_start, position).await?;
+        let position = position.or_else(|| matches.as_ref()?.shown_line.map(Position::Around));
+        let body = log.draw(position, cause).await?;
+        io::Result::Ok(html! { (log.toolbar(cause, matches.as_ref())) (body) })
     };
     Ok(match timeout(READ_TIMEOUT, Box::pin(read)).await.unwrap_or_else(|late| Err(late.into())) {
         Ok(log) => page.render(log, is_live),
@@ -89,41 +87,11 @@ pub(super) async fn page(visit: &Visit, id: JobId) -> Result<Page, Problem> {
     })
 }
 
-/// What a run's page shows of a failed attempt.
-#[derive(Default)]
-pub(crate) struct Excerpt {
-    /// The URL of the log's page, with a query.
-    pub(crate) page: String,
-    pub(crate) tests: FailedTestList,
-    /// The lines around the cause, or the script of a step that printed nothing.
-    pub(crate) lines: Markup,
-}
-
-/// Reads the failed tests and the lines around an attempt's failure. Empty if reading fails or times out.
-pub(crate) async fn excerpt(visit: &Visit, queries: &RunQueries, attempt: AttemptId) -> Excerpt {
-    let read = async {
-        let log = Log {
-            visit,
-            outlined: LogWithOutline::open_for_failure(&visit.api, queries, attempt).await.ok()?,
-        };
-        let (page, tests) = (format!("/jobs/{}{}", attempt.job, log.url()), log.failed_tests().await.ok()?);
-        let lines = match log.cause_among(&tests).await {
-            Some(cause) => {
-                let lines = log.window(cause.lines(EXCERPT_LINES), cause.anchor()).await.ok()?;
-                crate::html::log::excerpt(&page, &lines, cause.line)
-            }
-            None => html! {
-                @if let Some(script) = log.failed_step().and_then(|step| log.script(step)) { pre.script tabindex="0" { (shorten(script, EXCERPT_SCRIPT_CHARS)) } }
-            },
-        };
-        Some(Excerpt { page, tests, lines })
-    };
-    timeout(EXCERPT_TIMEOUT, Box::pin(read)).await.ok().flatten().unwrap_or_default()
-}
-
 struct Log<'a> {
     visit: &'a Visit,
     outlined: LogWithOutline<'a>,
+    /// What the reader searches for.
+    pattern: Option<Regex>,
 }
 
 impl<'a> Deref for Log<'a> {
@@ -134,15 +102,12 @@ impl<'a> Deref for Log<'a> {
     }
 }
 
-impl<'a> Log<'a> {
-    async fn open(visit: &'a Visit, queries: &'a RunQueries, id: AttemptId) -> io::Result<Self> {
-        Ok(Self { visit, outlined: LogWithOutline::open(&visit.api, queries, id).await? })
-    }
-
+impl Log<'_> {
     /// Returns the log's URL relative to the job's page. It names the attempt, so that links to a line stay
     /// valid after a retry.
     fn url(&self) -> String {
-        format!("?attempt={}", self.stored_as.number)
+        let words = if self.pattern.is_some() { self.visit.query("search") } else { "" };
+        url("", [("attempt", self.stored_as.number.to_string().as_str()), ("search", words)])
     }
 
     /// Returns the position of a step's first error, or else of its first line. `number` counts from 1.
@@ -151,7 +116,7 @@ impl<'a> Log<'a> {
         section.first_error().or(section.lines.clone().next()).map(Position::Around)
     }
 
-    fn toolbar(&self, cause: Option<Cause<'_>>) -> Markup {
+    fn toolbar(&self, cause: Option<Cause<'_>>, matches: Option<&Matches>) -> Markup {
         html! {
             div.toolbar id={ "toolbar-" (self.stored_as.number) } {
                 form role="search" {
@@ -159,6 +124,7 @@ impl<'a> Log<'a> {
                     input type="search" name="search" value=(self.visit.query("search"))
                         maxlength=(search::MAX_CHARACTERS) placeholder="Search the log" aria-label="Search the log";
                 }
+                div #matches data-keep { (self.search_controls(matches)) }
                 @if let Some(line) = cause.map_or_else(|| self.first_error(), |cause| cause.line) {
                     a #first-error .button href={ (self.url()) "&line=" (line) } { "First error" }
                 }

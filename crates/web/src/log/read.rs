@@ -18,7 +18,13 @@ const WINDOW_BYTES: usize = 128 * 1024;
 impl Log<'_> {
     /// Reads the lines in `range`. If they exceed `WINDOW_BYTES`, keeps only the lines around `anchor`.
     pub(super) async fn window(&self, range: Range<u64>, anchor: u64) -> io::Result<Vec<Line>> {
-        Ok(self.collect(range, Window { anchor, lines: VecDeque::new(), bytes: 0 }).await?.lines.into())
+        let mut lines = self.collect(range, Window { anchor, lines: VecDeque::new(), bytes: 0 }).await?.lines;
+        if let Some(pattern) = &self.pattern {
+            for line in &mut lines {
+                line.matches = super::search::find_marks(pattern, line.shown_bytes());
+            }
+        }
+        Ok(lines.into())
     }
 }
 
@@ -54,7 +60,7 @@ pub(super) fn display_line(line: logs::Line<'_>) -> Line {
         Some(Command::Annotate(annotation)) => format_annotation(&annotation).into_bytes(),
         _ => line.bytes.to_vec(),
     };
-    Line { number: line.start.number, at: line.at.0, mark, bytes }
+    Line { number: line.start.number, at: line.at.0, mark, bytes, matches: Vec::new() }
 }
 
 /// Formats an annotation like a compiler message: `file:line:column: level: title: message`.

@@ -1,131 +1,281 @@
-//! The failed jobs at the top of a run's page, with their failed tests and the lines that explain them.
+//! The top of a failed run's page: whose failure it is, and each cause once, with its jobs.
 
+use std::collections::{BTreeMap, BTreeSet};
+
+use api::Problem;
 use api::dto::{FailedTestView, FailureKindView};
-use api::test_results::FailedTestList;
-use common::text::count;
-use domain::{Job, JobForm, JobId};
-use futures::future::join_all;
+use common::text::{count, shorten};
 use maud::{Markup, html};
 
 use super::RunPage;
-use crate::fragments::{self, job_link};
-use crate::html::widgets::omitted_count;
-use crate::log::{self, Excerpt};
+use super::causes::{self, Cause, Symptom};
+use super::failed_jobs::FailedJob;
+use super::jobs::is_group;
+use super::matrix::shared_values;
+use super::whose::{self, Kind};
+use crate::fragments::{job_name, short_ref};
+use crate::test_history;
 
-/// Maximum number of failed jobs listed at the top. The first `MAX_EXCERPTS` of them get a log excerpt.
-const MAX_FAILURES: usize = 10;
-const MAX_EXCERPTS: usize = 3;
-/// Further failed tests of a job are folded.
-const SHOWN_TESTS: usize = 5;
+/// Further causes are folded, unless one is the main cause of a job.
+const OPEN_CAUSES: usize = 5;
+const MAX_FOLDED_CAUSES: usize = 200;
+/// Further jobs and tests of a cause are folded.
+const OPEN_NAMES: usize = 3;
+/// An excerpt has this many lines if other causes need room on the first screen.
+const SHORT_EXCERPT_LINES: usize = 4;
 
 impl RunPage<'_> {
-    /// Renders the retries for flaky tests. Then renders the failed jobs, earliest first, because the first failure
-    /// often causes the others.
-    pub(super) async fn failures(&self) -> Markup {
-        let has_failed = |job: &Job| job.result().is_some_and(domain::Outcome::is_failure);
-        let is_kept =
-            |id: JobId| self.view.jobs.get(usize::from(id.index)).is_some_and(|job| job.kept_until.is_some());
-        let only_through_members = |id: JobId, job: &Job| {
-            matches!(job.form, JobForm::Group { .. })
-                && self.queries.group_members(id).any(|(_, job)| has_failed(job))
-        };
-        let mut failed: Vec<_> = self.queries.jobs_of(self.id).collect();
-        failed.retain(|(id, job)| is_kept(*id) || has_failed(job) && !only_through_members(*id, job));
-        failed.sort_by_key(|(_, job)| job.finished_at);
-        let mut shown = Vec::new();
-        for (at, (id, job)) in failed.iter().take(MAX_FAILURES).enumerate() {
-            shown.push(self.failure(*id, job, at < MAX_EXCERPTS && job.attempts > 0));
+    pub(super) async fn failures(&self) -> Result<Markup, Problem> {
+        let all = self.failed_jobs();
+        let skipped =
+            self.visit.request.param::<usize>("failures")?.filter(|at| *at < all.len()).unwrap_or(0);
+        if all.is_empty() {
+            return Ok(html! {});
         }
-        let shown = join_all(shown).await;
-        html! {
-            @for job in &self.view.jobs {
-                @if let Some(attempt) = job.flaky_attempt {
-                    p.notice.held {
-                        "Job " (job.key) " was retried, because only known flaky tests failed in "
-                        a href={ "/jobs/" (job.id) "?attempt=" (attempt) } { "attempt " (attempt) } "."
+        let failures = Failures { page: self, jobs: self.read_failures(&all[skipped..]).await };
+        let causes = causes::group(failures.symptoms());
+        let end = skipped + failures.jobs.len();
+        let is_partial = failures.jobs.len() < all.len();
+        let mut kinds = BTreeSet::from_iter(
+            causes.iter().flat_map(|cause| &cause.symptoms).map(|one| failures.kind(one)),
+        );
+        if is_partial || failures.jobs.iter().any(|job| job.excerpt.tests.has_more) {
+            kinds.insert(Kind::Unknown);
+        }
+        let total = self.queries.jobs_of(self.id).filter(|(_, job)| !is_group(job)).count().max(all.len());
+        Ok(html! {
+            section.card.failed aria-label="Failed jobs" {
+                @if self.run.repo.is_some() { (whose::answer(&kinds, short_ref(self.run.event.compared_ref()))) }
+                @if all.len() > 1 || causes.len() > 1 {
+                    p.tally {
+                        (all.len()) " of " (count(total, "job")) " failed"
+                        @if is_partial { ". This page has read failures " (skipped + 1) " to " (end) }
+                        ", with " (count(causes.len(), "cause")) ". "
+                        @if skipped > 0 { a href="?failures=0" { "Read the first failures" } " " }
+                        @if end < all.len() { a href={ "?failures=" (end) } { "Read the next failures" } }
                     }
                 }
+                (failures.list(causes))
             }
-            @if !shown.is_empty() {
-                section.card.failed aria-label="Failed jobs" { ul.rows { @for one in shown { (one) } } (omitted_count(failed.len(), MAX_FAILURES)) }
+        })
+    }
+}
+
+struct Failures<'a> {
+    page: &'a RunPage<'a>,
+    jobs: Vec<FailedJob<'a>>,
+}
+
+impl Failures<'_> {
+    fn symptoms(&self) -> Vec<Symptom<'_>> {
+        let mut all = Vec::new();
+        for (job, failed) in self.jobs.iter().enumerate() {
+            let matrix = self.page.values_of(failed.id);
+            all.extend(failed.error.as_deref().map(|message| Symptom { job, test: None, message, matrix }));
+            if !failed.excerpt.tests.are_earlier {
+                for (index, test) in failed.excerpt.tests.tests.iter().enumerate() {
+                    all.push(Symptom {
+                        job,
+                        test: Some((&test.name, index)),
+                        message: &test.message,
+                        matrix,
+                    });
+                }
             }
+        }
+        // A cause is sorted and quoted by its first symptom.
+        all.sort_by_key(|symptom| self.kind(symptom));
+        all
+    }
+
+    fn test(&self, symptom: &Symptom<'_>) -> Option<&FailedTestView> {
+        self.jobs[symptom.job].excerpt.tests.tests.get(symptom.test?.1)
+    }
+
+    fn kind_view(&self, symptom: &Symptom<'_>) -> Option<&FailureKindView> {
+        self.test(symptom).map_or(&self.jobs[symptom.job].kind, |test| &test.kind).as_ref()
+    }
+
+    fn kind(&self, symptom: &Symptom<'_>) -> Kind {
+        Kind::from_view(self.kind_view(symptom))
+    }
+
+    fn list(&self, causes: Vec<Cause<'_>>) -> Markup {
+        let lines = if causes.len() == 1 { usize::MAX } else { SHORT_EXCERPT_LINES };
+        // The many tests of one job must not push another job's only cause out of sight.
+        let mut explained = BTreeSet::new();
+        let (mut open, mut folded): (Vec<_>, Vec<_>) = causes.into_iter().partition(|cause| {
+            let before = explained.len();
+            explained.extend(cause.jobs());
+            explained.len() > before
+        });
+        open.extend(folded.drain(..OPEN_CAUSES.saturating_sub(open.len()).min(folded.len())));
+        let is_cut =
+            folded.len() > MAX_FOLDED_CAUSES || self.jobs.iter().any(|job| job.excerpt.tests.has_more);
+        html! {
+            ul.rows { @for cause in &open { (self.cause(cause, lines)) } }
+            @if !folded.is_empty() {
+                details {
+                    summary.more { (count(folded.len(), "more cause")) " in the same jobs" }
+                    ul.rows { @for cause in folded.iter().take(MAX_FOLDED_CAUSES) { (self.cause(cause, lines)) } }
+                }
+            }
+            @if is_cut { p.more { "More tests have failed than this page lists. The logs and reports have all of them." } }
         }
     }
 
-    async fn failure(&self, id: JobId, job: &Job, quotes_log: bool) -> Markup {
-        let excerpt = if quotes_log {
-            log::excerpt(self.visit, self.queries, job.attempt_id(id)).await
-        } else {
-            Excerpt::default()
-        };
-        let kind = match job.outcome() {
-            Some(domain::Outcome::Lost) => Some(FailureKindView::for_lost_attempt()),
-            _ if job.attempts == 0 => Some(FailureKindView::for_unstarted_job()),
-            _ => excerpt.tests.job_kind.clone(),
-        };
+    fn cause(&self, cause: &Cause<'_>, lines: usize) -> Markup {
+        let first = &cause.symptoms[0];
+        let failed = &self.jobs[first.job];
+        let page = self.page;
+        let can_rerun =
+            cause.jobs().len() == 1 && page.run.outcome.is_some() && !page.queries.is_side_run(page.id);
+        let wordings =
+            Vec::from_iter(cause.other_wordings().into_iter().map(|text| html! { pre { (text) } }));
         html! {
-            li {
-                div.row {
-                    (fragments::job_status(self.queries, id, job).icon())
-                    div.grow {
-                        (job_link(id, job))
-                        div.muted { (self.reason(id).unwrap_or_default()) }
-                        @if let Some(kind) = &kind { (kind_label(Some(kind), &kind.description)) }
-                    }
+            li.cause {
+                div.cause-head {
+                    div { (self.jobs_of(cause)) }
                     div.actions {
-                        @if job.attempts > 0 { a.button href={ "/jobs/" (id) } { "Open log" } }
-                        @if self.run.outcome.is_some() && !self.queries.is_side_run(self.id) { (self.job_button(id, "rerun", "Rerun job")) }
+                        @if failed.job.attempts > 0 { a.button href={ "/jobs/" (failed.id) } { "Open log" } }
+                        @if can_rerun { (page.job_button(failed.id, "rerun", "Rerun job")) }
                     }
                 }
-                @if excerpt.tests.are_earlier { (excerpt.lines) (self.failed_tests(&excerpt)) }
-                @else { (self.failed_tests(&excerpt)) (excerpt.lines) }
+                (self.kind_labels(cause))
+                @if let Some(test) = self.test(first) {
+                    @let names = cause.tests().into_iter().filter_map(|one| Some(self.test_name(&self.jobs[one.job], self.test(one)?)));
+                    div.failed-test { (fold(&Vec::from_iter(names), "more failed test")) (test_output(test)) }
+                } @else {
+                    div.muted { (page.reason(failed.id).unwrap_or_default()) }
+                    @if failed.lacks_log { div { "The log is gone or could not be read in time, so the error is not known." } }
+                    (failed.excerpt.draw(lines))
+                    (self.earlier_tests(cause))
+                }
+                @if !wordings.is_empty() { div.muted { "With other matrix values:" } (fold(&wordings, "more message")) }
             }
         }
     }
 
-    fn failed_tests(&self, excerpt: &Excerpt) -> Markup {
-        let FailedTestList { tests, has_more, are_earlier, .. } = &excerpt.tests;
-        let (first, others) = tests.split_at(if *are_earlier { 0 } else { tests.len().min(SHOWN_TESTS) });
-        let noun = if *are_earlier { "failed test" } else { "more failed test" };
-        let list = |tests: &[FailedTestView]| {
-            html! {
-                ul.failed-tests aria-label="Failed tests" { @for test in tests { (self.failed_test(excerpt, test)) } }
+    fn jobs_of(&self, cause: &Cause<'_>) -> Markup {
+        let mut jobs = Vec::from_iter(cause.jobs().into_iter().map(|index| &self.jobs[index]));
+        jobs.sort_by_key(|failed| failed.id);
+        let links = html! {
+            @for (index, failed) in jobs.iter().enumerate() {
+                @if index > 0 { ", " }
+                a.name href={ "/jobs/" (failed.id) } { (shorten(job_name(failed.job), 120)) }
             }
         };
         html! {
-            @if !first.is_empty() { (list(first)) }
-            @if !others.is_empty() {
-                details.more-tests {
-                    summary { @if *has_more { "At least " } (count(others.len(), noun)) @if *are_earlier { " in earlier steps" } }
-                    (list(others))
+            @if jobs.len() > OPEN_NAMES { details { summary { (self.describe_jobs(&jobs)) } (links) } }
+            @else if jobs.len() > 1 { (self.describe_jobs(&jobs)) ": " (links) }
+            @else { (links) }
+        }
+    }
+
+    /// Says what the jobs have in common, such as "All 15 jobs of test with db: mysql".
+    fn describe_jobs(&self, jobs: &[&FailedJob<'_>]) -> Markup {
+        let page = self.page;
+        let matrices = BTreeSet::from_iter(jobs.iter().map(|failed| page.matrix_of(failed.id)));
+        let members = matrices.iter().flatten().flat_map(|id| page.queries.group_members(*id));
+        let all = Vec::from_iter(members.map(|(id, _)| page.values_of(id)));
+        let shared =
+            shared_values(&Vec::from_iter(jobs.iter().map(|failed| page.values_of(failed.id))), &all);
+        let alike =
+            all.iter().filter(|member| shared.iter().all(|(key, value)| member.get(*key) == Some(*value)));
+        let are_members = jobs.iter().all(|failed| page.matrix_values.contains_key(&failed.id));
+        let only_matrix =
+            matrices.first().filter(|_| matrices.len() == 1).and_then(|id| page.queries.job((*id)?));
+        html! {
+            b {
+                @if are_members && alike.count() == jobs.len() { "All " }
+                (count(jobs.len(), "job"))
+                @if let Some(matrix) = only_matrix { " of " (job_name(matrix)) }
+            }
+            @if !shared.is_empty() { " with" }
+            @for (key, value) in &shared { " " span.tag { (key) ": " (shorten(value, 60)) } }
+        }
+    }
+
+    /// One cause can be new in one job, and old in another.
+    fn kind_labels(&self, cause: &Cause<'_>) -> Markup {
+        let mut by_kind = BTreeMap::<_, Vec<_>>::new();
+        for symptom in &cause.symptoms {
+            by_kind.entry(self.kind(symptom)).or_default().push(symptom);
+        }
+        let has_many_tests = cause.tests().len() > 1;
+        html! {
+            @for symptoms in by_kind.values() {
+                @if let Some(kind) = self.kind_view(symptoms[0]) {
+                    div.failure-kind data-kind=(kind.name) {
+                        (self.test(symptoms[0]).and_then(FailedTestView::describe_history).unwrap_or_else(|| kind.description.clone()))
+                        @if by_kind.len() > 1 {
+                            @let names = BTreeSet::from_iter(symptoms.iter().map(|one| match one.test {
+                                Some((name, _)) if has_many_tests => name,
+                                _ => job_name(self.jobs[one.job].job),
+                            }));
+                            span { " (" (shorten(&Vec::from_iter(names).join(", "), 200)) ")" }
+                        }
+                    }
                 }
             }
         }
     }
 
-    fn failed_test(&self, Excerpt { page, .. }: &Excerpt, test: &FailedTestView) -> Markup {
-        let href = || self.source.as_ref()?.line(test.path.as_ref()?, test.line);
+    /// Lists the tests that failed in a step that was allowed to.
+    fn earlier_tests(&self, cause: &Cause<'_>) -> Markup {
+        let mut tests = BTreeMap::new();
+        for failed in cause.jobs().into_iter().map(|index| &self.jobs[index]) {
+            for test in failed.excerpt.tests.tests.iter().filter(|_| failed.excerpt.tests.are_earlier) {
+                tests.entry(&test.name).or_insert((failed, test));
+            }
+        }
         html! {
-            li {
-                a.name href={ (page) @if let Some(line) = test.log_line { "&line=" (line) } } { (test.name) }
-                @if let Some(location) = test.location() {
-                    @let location = html! { code { (location) } };
-                    " " span.muted {
-                        @if let Some(href) = href() { a href=(href) { (location) } }
-                        @else { (location) }
+            @if !tests.is_empty() {
+                details {
+                    summary.muted { (count(tests.len(), "failed test")) " in earlier steps" }
+                    @for (failed, test) in tests.values() {
+                        div.failed-test {
+                            (self.test_name(failed, test))
+                            div.muted { (test.describe_history().unwrap_or_default()) }
+                            (test_output(test))
+                        }
                     }
                 }
-                @if let Some(history) = test.describe_history() { " " (kind_label(test.kind.as_ref(), &history)) }
-                @if !test.message.is_empty() { pre { (test.message) } }
-                @if !test.details.is_empty() && test.details != test.message {
-                    details { summary.muted { "Details" } pre { (test.details) } }
+            }
+        }
+    }
+
+    fn test_name(&self, failed: &FailedJob<'_>, test: &FailedTestView) -> Markup {
+        let source = || self.page.source.as_ref()?.line(test.path.as_ref()?, test.line);
+        html! {
+            div {
+                a.name href={ (failed.excerpt.page) @if let Some(line) = test.log_line { "&line=" (line) } } { (test.name) }
+                span.muted {
+                    @if let Some(location) = test.location() {
+                        " · " @if let Some(href) = source() { a href=(href) { code { (location) } } } @else { code { (location) } }
+                    }
+                    @if let Some(repo) = &self.page.view.repo { " · " a href=(test_history::url(repo, &test.name)) { "History" } }
                 }
             }
         }
     }
 }
 
-/// The label is red if the change is at fault, amber if something else is, and grey if that is unknown.
-fn kind_label(kind: Option<&FailureKindView>, text: &str) -> Markup {
-    html! { div.failure-kind data-kind=[kind.map(|kind| &kind.name)] { (text) } }
+fn test_output(test: &FailedTestView) -> Markup {
+    let printed = Vec::from_iter(test.output.iter().map(|line| line.text.as_str())).join("\n");
+    let details = if test.details.is_empty() { &printed } else { &test.details };
+    html! {
+        @if !test.message.is_empty() { pre { (test.message) } }
+        @if !details.is_empty() && *details != test.message {
+            details open[test.message.is_empty()] { summary.muted { "Details" } pre { (details) } }
+        }
+    }
+}
+
+fn fold(items: &[Markup], noun: &str) -> Markup {
+    let (open, folded) = items.split_at(items.len().min(OPEN_NAMES));
+    html! {
+        @for item in open { (item) }
+        @if !folded.is_empty() { details { summary.muted { (count(folded.len(), noun)) } @for item in folded { (item) } } }
+    }
 }

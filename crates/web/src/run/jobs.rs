@@ -11,25 +11,25 @@ use crate::html::chart::{self, Phase};
 use crate::html::widgets::card;
 use crate::html::{Status, graph};
 
-fn is_group(job: &Job) -> bool {
+pub(super) fn is_group(job: &Job) -> bool {
     matches!(job.form, JobForm::Group { .. })
 }
 
 impl RunPage<'_> {
     /// Returns the direct members of a group, or the top-level jobs if `group` is `None`.
-    fn members(&self, group: Option<u16>) -> Vec<(JobId, &Job)> {
+    pub(super) fn members(&self, group: Option<u16>) -> Vec<(JobId, &Job)> {
         self.queries.jobs_of(self.id).filter(|(_, job)| job.group == group).collect()
     }
 
     /// Expands a group recursively into the jobs that actually run. Any other job is returned as it is.
-    fn leaves<'a>(&'a self, id: JobId, job: &'a Job) -> Vec<(JobId, &'a Job)> {
+    pub(super) fn leaves<'a>(&'a self, id: JobId, job: &'a Job) -> Vec<(JobId, &'a Job)> {
         if !is_group(job) {
             return vec![(id, job)];
         }
         self.members(Some(id.index)).into_iter().flat_map(|(id, job)| self.leaves(id, job)).collect()
     }
 
-    fn progress(&self, id: JobId, group: &Job) -> String {
+    pub(super) fn progress(&self, id: JobId, group: &Job) -> String {
         let outcomes: Vec<_> = self.leaves(id, group).iter().map(|(_, job)| job.result()).collect();
         let (all, done) = (count(outcomes.len(), "job"), outcomes.iter().flatten().count());
         match outcomes.iter().flatten().filter(|outcome| outcome.is_failure()).count() {
@@ -41,7 +41,7 @@ impl RunPage<'_> {
 
     /// Formats the time from the job's first placement to its end. Empty if the job was never placed or was
     /// reused.
-    fn duration(&self, id: JobId, job: &Job) -> String {
+    pub(super) fn duration(&self, id: JobId, job: &Job) -> String {
         let leaves =
             self.leaves(id, job).into_iter().filter(|(id, _)| self.queries.reused_from(*id).is_none());
         let first = leaves
@@ -66,7 +66,11 @@ impl RunPage<'_> {
                 name: job_name(job).to_owned(),
                 detail,
                 status,
-                href: if is_group(job) { format!("#group-{}", id.index) } else { format!("/jobs/{id}") },
+                href: match is_group(job) {
+                    true if self.is_matrix(id) => format!("#matrix-{}", id.index),
+                    true => format!("#group-{}", id.index),
+                    false => format!("/jobs/{id}"),
+                },
                 is_group: is_group(job),
                 needs: job.needs.iter().filter_map(position).collect(),
             }
@@ -106,15 +110,18 @@ impl RunPage<'_> {
     }
 
     fn details(&self, id: JobId, job: &Job) -> Markup {
-        let approved_by =
-            self.view.jobs.get(usize::from(id.index)).and_then(|job| job.approved_by.as_deref());
+        let view = self.job_view(id);
         html! {
             @if let Some(from) = self.queries.reused_from(id) { "reused from " (run_link(self.queries, from.run)) }
             @else if job.attempts > 0 {
                 "on " (node_link(self.visit, self.queries, job.node))
                 @if job.attempts > 1 { ", attempt " (job.attempts) }
-                @if let Some(by) = approved_by { ", approved by " (self.queries.sender_name(by)) }
                 @if job.outcome() != job.result() { ", allowed to fail" }
+            }
+            @if let Some(by) = view.and_then(|job| job.approved_by.as_deref()) {
+                @if job.attempts > 0 { ", " }
+                "approved by " (self.queries.sender_name(by))
+                @if let Some(comment) = view.and_then(|job| job.approval_comment.as_deref()) { ": " q { (comment) } }
             }
         }
     }

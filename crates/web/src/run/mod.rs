@@ -1,22 +1,29 @@
 //! The page of a run. Errors and failed jobs are shown at the top.
 
+mod causes;
+mod failed_jobs;
 mod failures;
+mod grids;
 mod jobs;
+mod matrix;
 mod origin;
 mod rebuilds;
 mod results;
 mod shells;
-mod source;
+pub(crate) mod source;
 mod times;
+mod whose;
+
+use std::collections::BTreeMap;
 
 use api::Problem;
-use api::dto::{RebuildResult, RunView};
+use api::dto::{JobView, RebuildResult, RunView};
 use api::query::RunQueries;
 use domain::{Job, JobId, Right, Run, RunId, RunKey, Subject};
 use maud::{Markup, html};
 
 use crate::actions;
-use crate::fragments::{self, job_name, run_label, run_link, run_status, short_commit};
+use crate::fragments::{self, job_name, run_label, run_status, short_commit};
 use crate::html::widgets::fact;
 use crate::html::{Page, Section};
 use crate::visit::{Visit, url};
@@ -29,6 +36,8 @@ struct RunPage<'a> {
     run: &'a Run,
     view: RunView,
     source: Option<SourceLinks>,
+    /// Has the direct members of all matrices.
+    matrix_values: BTreeMap<JobId, matrix::Values>,
 }
 
 pub(super) async fn page(visit: &Visit, key: RunKey) -> Result<Page, Problem> {
@@ -45,17 +54,23 @@ pub(super) async fn page(visit: &Visit, key: RunKey) -> Result<Page, Problem> {
         run,
         view: queries.full_run_view(&visit.api, id, run).await,
         source: SourceLinks::from_state(queries, run),
+        matrix_values: read_matrix_values(queries, id),
     };
     let (failures, summaries, artifacts) =
         futures::join!(page.failures(), page.summaries(), page.artifacts());
     let body = html! {
-        (page.heading()) (page.facts())
-        div #notices { (page.notices()) }
-        div #failures { (failures) }
+        div.run-top {
+            div { (page.heading()) (page.origin()) }
+            div.actions { (actions::run_buttons(queries, id, run)) }
+            div #attempts { (page.attempts()) }
+            div #notices { (page.notices()) }
+            div #failures { (failures?) }
+        }
+        (page.facts())
         div #rebuilds { (page.rebuilds()) }
         div #inputs { (page.inputs()) }
-        div #attempts { (page.attempts()) }
-        @if run.jobs > 1 { div #graph.card { (page.graph()) } }
+        @if page.members(None).len() > 1 { div #graph.card { (page.graph()) } }
+        div #matrices { (page.grids()) }
         @if run.jobs > 0 { (page.timeline()) }
         div #tests { (page.tests()) }
         div #annotations { (page.annotations()) }
@@ -74,9 +89,33 @@ pub(super) async fn page(visit: &Visit, key: RunKey) -> Result<Page, Problem> {
     })
 }
 
+fn read_matrix_values(queries: &RunQueries, run: RunId) -> BTreeMap<JobId, matrix::Values> {
+    let members = queries.jobs_of(run).filter(|(_, job)| job.group.is_some());
+    members.map(|(id, _)| (id, queries.matrix_values(id))).filter(|(_, values)| !values.is_empty()).collect()
+}
+
 impl RunPage<'_> {
+    fn job_view(&self, job: JobId) -> Option<&JobView> {
+        self.view.jobs.get(usize::from(job.index))
+    }
+
+    /// Returns a job and the groups around it, innermost first.
+    fn job_and_groups(&self, job: JobId) -> impl Iterator<Item = JobId> {
+        std::iter::successors(Some(job), |id| Some(JobId { index: self.queries.job(*id)?.group?, ..*id }))
+    }
+
+    /// Returns the matrix values of a job, or of the job that calls its workflow.
+    fn values_of(&self, job: JobId) -> &matrix::Values {
+        static NONE: matrix::Values = BTreeMap::new();
+        self.job_and_groups(job).find_map(|id| self.matrix_values.get(&id)).unwrap_or(&NONE)
+    }
+
+    fn matrix_of(&self, job: JobId) -> Option<JobId> {
+        self.job_and_groups(job).skip_while(|id| !self.matrix_values.contains_key(id)).nth(1)
+    }
+
     fn reason(&self, job: JobId) -> Option<&str> {
-        self.view.jobs.get(usize::from(job.index))?.reason.as_deref()
+        self.job_view(job)?.reason.as_deref()
     }
 
     fn run_button(&self, verb: &str, label: &str) -> Markup {
@@ -106,7 +145,7 @@ impl RunPage<'_> {
                     @if may_reject && !may_approve { " You started this run, so somebody else must approve it." }
                 }
                 span.actions {
-                    @if may_approve { (self.job_button(id, "approve", "Approve")) }
+                    @if may_approve { a.button.primary href={ "/jobs/" (id) "/approve" } { "Review and approve" } }
                     @if may_reject { (self.job_button(id, "reject", "Reject")) }
                 }
             }
@@ -121,10 +160,11 @@ impl RunPage<'_> {
                     a href={ "/repos/" (repo) } { (repo) } " / "
                     a href=(url("/runs", [("repo", repo), ("workflow", &run.path)])) { (if run.name.trim().is_empty() { "Runs" } else { &run.name }) }
                 } @else { a href="/runs" { "Runs" } }
+                " / run #" (run.number)
             }
-            div.heading {
-                h1 { (run_status(queries, id, run).icon()) " " (fragments::run_title(run)) " " span.muted { @if self.view.pull_request.is_some() { "run " } "#" (run.number) } }
-                div.actions { (actions::run_buttons(queries, id, run)) }
+            h1 {
+                (run_status(queries, id, run).icon()) " " (fragments::run_title(run))
+                @if let Some(number) = self.view.github_run_number { " " span.muted { "build " (number) } }
             }
         }
     }
@@ -134,13 +174,14 @@ impl RunPage<'_> {
         let commit = html! { code { (short_commit(&run.event.commit)) } };
         html! {
             dl.card.facts {
-                (fact("Status", html! { span #status role="status" { (run_status(queries, id, run).pill()) } }))
                 @if let Some(number) = fragments::build_number(queries, id, run) { (fact("Build number", number)) }
-                (fact("Trigger", fragments::cause(queries, run)))
                 @if let Some(job) = &self.view.snapshot_of { (fact("Builds a snapshot for", html! { a href={ "/jobs/" (job) } { "a job of run #" (run.number) } })) }
                 @if let Some(job) = &self.view.rebuild_of { (fact("Rebuild of", html! { a href={ "/jobs/" (job) } { "a job of run #" (run.number) } })) }
-                @if let Some(of) = run.rerun_of { (fact("Rerun of", run_link(queries, of))) }
-                (self.ref_facts())
+                @if let Some(jobs) = self.repeated_jobs() { (fact("Jobs of this attempt", jobs)) }
+                @if !run.path.is_empty() { (fact("Workflow file", self.workflow_file())) }
+                @if let Some((pull, source)) = self.view.pull_request.as_ref().zip(self.source.as_ref()) {
+                    (fact("On the forge", html! { a href={ (source.pull_requests) (pull.number) } { "Pull request #" (pull.number) } }))
+                }
                 @if let Some(trial) = &*run.event.trial { (fact("Changes on top of", html! { code { (short_commit(&trial.base)) } })) }
                 @else if let Some(source) = &self.source { (fact("Commit", html! { a href=(source.commit) { (commit) } })) }
                 @else if !run.event.commit.is_empty() { (fact("Commit", commit)) }
@@ -178,6 +219,12 @@ impl RunPage<'_> {
             @for (id, job) in reviews.filter(|(_, job)| job.state == domain::JobState::Held) { (self.review_notice(id, job)) }
             (self.shell_notices())
             @for job in &view.jobs {
+                @if let Some(attempt) = job.flaky_attempt {
+                    p.notice.held { span {
+                        "Job " (job.key) " was retried, because only known flaky tests failed in "
+                        a href={ "/jobs/" (job.id) "?attempt=" (attempt) } { "attempt " (attempt) } "."
+                    } }
+                }
                 @if let Some(overrun) = job.overrun {
                     p.notice.held { span { "Job " a href={ "/jobs/" (job.id) } { (job.key) } " is " (overrun.describe()) "." } }
                 }

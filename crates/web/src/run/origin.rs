@@ -1,30 +1,48 @@
-//! Where a run comes from: its branch or pull request, its inputs, and its other attempts.
+//! Where a run comes from: its commit, pull request and workflow file, its inputs, and its other attempts.
 
 use common::text::shorten;
+use domain::RunId;
 use maud::{Markup, html};
 
 use super::RunPage;
-use crate::fragments::{self, run_link, run_status, short_ref};
-use crate::html::widgets::{fact, table_card};
+use crate::fragments::{self, run_status, short_commit, short_ref};
+use crate::visit::encode;
 
 impl RunPage<'_> {
-    pub(super) fn ref_facts(&self) -> Markup {
-        let Some(pull) = &self.view.pull_request else {
-            let git_ref = &self.run.event.git_ref;
-            return html! { @if !git_ref.is_empty() { (fact("Branch or tag", html! { span.tag { (short_ref(git_ref)) } })) } };
-        };
-        let link = html! {
-            @if let Some(source) = &self.source { a href={ (source.pull_requests) (pull.number) } { "#" (pull.number) } }
-            @else { "#" (pull.number) }
-        };
+    /// Renders the line below the heading.
+    pub(super) fn origin(&self) -> Markup {
+        let Self { queries, id, run, .. } = *self;
+        let repo = self.view.repo.as_deref().unwrap_or_default();
+        let commit = run.event.status_commit();
         html! {
-            (fact("Pull request", link))
-            (fact("Branch", html! { span.tag { (pull.branch) } " into " span.tag { (pull.base) } }))
+            p.origin.muted {
+                span #status role="status" { (run_status(queries, id, run).pill()) }
+                span { (fragments::cause(queries, run)) }
+                @if let Some(pull) = &self.view.pull_request {
+                    a href={ "/pull/" (repo) "/" (pull.number) } { "Pull request #" (pull.number) }
+                    span { span.tag { (pull.branch) } " into " span.tag { (pull.base) } }
+                } @else if !run.event.git_ref.is_empty() { span.tag { (short_ref(&run.event.git_ref)) } }
+                @if !commit.is_empty() && !repo.is_empty() {
+                    a href={ "/commit/" (repo) "/" (encode(commit)) } { "All checks of " code { (short_commit(commit)) } }
+                }
+            }
+        }
+    }
+
+    pub(super) fn workflow_file(&self) -> Markup {
+        let path = &self.run.path;
+        html! {
+            @if let Some(href) = self.source.as_ref().and_then(|source| source.line(path, None)) { a href=(href) { (path) } }
+            @else { (path) }
         }
     }
 
     pub(super) fn inputs(&self) -> Markup {
         fragments::inputs(&self.view.inputs)
+    }
+
+    fn attempt_name(&self, id: RunId) -> String {
+        format!("Attempt {}", self.queries.github_run_attempt(id))
     }
 
     pub(super) fn newer_run_notice(&self) -> Markup {
@@ -33,26 +51,32 @@ impl RunPage<'_> {
         html! {
             @if let Some((id, run)) = newest.and_then(|id| Some((id, self.queries.run(id)?))) {
                 p.notice.running {
-                    span { "This run was run again. The newest attempt is " (run_link(self.queries, id)) ": " (run_status(self.queries, id, run).pill()) }
+                    span { "This run was run again. " a href={ "/runs/" (id) } { (self.attempt_name(id)) } " is the newest: " (run_status(self.queries, id, run).pill()) }
                 }
             }
         }
     }
 
     pub(super) fn attempts(&self) -> Markup {
-        let (queries, all) = (self.queries, &self.view.run_attempts);
-        let runs =
-            all.iter().filter_map(|one| one.id.parse().ok().and_then(|id| Some((one, id, queries.run(id)?))));
-        let rows = html! {
-            @for (one, id, run) in runs {
-                tr aria-current=[(id == self.id).then_some("true")] {
-                    td.number { (run_status(queries, id, run).icon()) " " @if id == self.id { b { "This run" } } @else { (run_link(queries, id)) } }
-                    td { @if one.only_jobs.is_empty() { "All" } @else { (shorten(&one.only_jobs.join(", "), 200)) } }
-                    td { (fragments::cause(queries, run)) }
-                    td { (self.visit.time(run.created_at.0)) }
+        let queries = self.queries;
+        let ids = self.view.run_attempts.iter().filter_map(|one| one.id.parse().ok());
+        let runs = Vec::from_iter(ids.filter_map(|id| Some((id, queries.run(id)?))));
+        html! {
+            @if !runs.is_empty() {
+                nav.tabs aria-label="Attempts" {
+                    @for (id, run) in runs {
+                        a href={ "/runs/" (id) } title=(fragments::cause(queries, run)) aria-current=[(id == self.id).then_some("page")] {
+                            (run_status(queries, id, run).icon()) " " (self.attempt_name(id))
+                        }
+                    }
                 }
             }
-        };
-        html! { @if !all.is_empty() { (table_card("Attempts", &["Run", "Jobs", "Trigger", "Started"], "", rows)) } }
+        }
+    }
+
+    /// Names the jobs of a partial rerun.
+    pub(super) fn repeated_jobs(&self) -> Option<String> {
+        let own = self.view.run_attempts.iter().find(|one| one.id == self.view.id)?;
+        (!own.only_jobs.is_empty()).then(|| shorten(&own.only_jobs.join(", "), 200))
     }
 }

@@ -1,5 +1,6 @@
 //! The annotations, test counts, summaries and artifacts of a run's jobs, and the actions that they used.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::Duration;
 
@@ -7,6 +8,7 @@ use api::Problem;
 use api::dto::AnnotationView;
 use api::operations::artifacts::ListRunArtifacts;
 use common::size;
+use common::text::count;
 use domain::{Artifact, Job, JobId, Right};
 use futures::TryStreamExt;
 use futures::future::join_all;
@@ -14,12 +16,14 @@ use maud::{Markup, html};
 use storage::blobs::Source as _;
 
 use super::RunPage;
+use crate::artifact;
 use crate::deletion::{self, Part};
 use crate::fragments::job_name;
-use crate::html::widgets::{card, omitted_count, table_card};
+use crate::html::widgets::{card, omitted_count, table, table_card};
 use crate::html::{Status, markdown};
 use crate::visit::url;
 
+const MAX_OPEN_TEST_ROWS: usize = 8;
 const MAX_ANNOTATIONS: usize = 100;
 /// Limits the total size and the number of job summaries on a page. Further summaries are shown as links.
 const MAX_SUMMARY_BYTES: u64 = 256 * 1024;
@@ -29,8 +33,18 @@ const SUMMARY_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl RunPage<'_> {
     pub(super) fn annotations(&self) -> Markup {
-        let mut all: Vec<_> = self.view.annotations.iter().collect();
-        all.sort_by_key(|one| (one.level != "error", one.level != "warning"));
+        // The members of a matrix often say the same.
+        let mut all = Vec::<Vec<&AnnotationView>>::new();
+        let mut known = BTreeMap::new();
+        for one in &self.view.annotations {
+            let key = (&one.level, &one.title, &one.message, &one.file, one.line, one.column);
+            let index = *known.entry(key).or_insert(all.len());
+            match all.get_mut(index) {
+                Some(equal) => equal.push(one),
+                None => all.push(vec![one]),
+            }
+        }
+        all.sort_by_key(|equal| (equal[0].level != "error", equal[0].level != "warning"));
         let list = html! {
             ul.rows { @for one in all.iter().take(MAX_ANNOTATIONS) { (self.annotation(one)) } }
             (omitted_count(all.len(), MAX_ANNOTATIONS))
@@ -38,7 +52,9 @@ impl RunPage<'_> {
         html! { @if !all.is_empty() { (card("Annotations", list)) } }
     }
 
-    fn annotation(&self, one: &AnnotationView) -> Markup {
+    fn annotation(&self, equal: &[&AnnotationView]) -> Markup {
+        let one = equal[0];
+        let other_jobs = BTreeSet::from_iter(equal.iter().map(|one| &one.job)).len() - 1;
         let colour = match one.level.as_str() {
             "error" => Status::Failed,
             "warning" => Status::Held,
@@ -58,6 +74,7 @@ impl RunPage<'_> {
                             a href=(href) { (location) }
                         } @else { (location) }
                         @if let Some(job) = job { " in " a href={ "/jobs/" (job.id) "?step=" (one.step) } { (job.name) } }
+                        @if other_jobs > 0 { " and " (count(other_jobs, "other job")) }
                     }
                 }
             }
@@ -120,15 +137,15 @@ impl RunPage<'_> {
             @for one in &all.items {
                 @let href = url(&format!("/attempts/{}/artifacts.zip", one.attempt), [("name", one.name.as_str())]);
                 tr {
-                    td { a href=(href) { (if one.name.is_empty() { "Kept files" } else { &one.name }) } }
-                    td { (one.job_name) } td { (one.files) } td { (size::format(one.size)) }
+                    td { a href=(url(&format!("/artifacts/{}", one.attempt), [("name", one.name.as_str())])) { (artifact::title(&one.name)) } }
+                    td { (one.job_name) } td { (one.files) } td { (size::format(one.size)) " · " a href=(href) { "Download" } }
                     td { @if let Some(at) = one.expires_at { (self.visit.time(at)) } @else { "with the run" } }
                     td { (self.provenance(one)) }
                     @if may_delete { td { (deletion::button(self.queries, self.id, &Part::Artifact(one.name.clone()), "Delete")) } }
                 }
             }
         };
-        let mut columns = vec!["Download", "Job", "Files", "Size", "Expires", "Provenance"];
+        let mut columns = vec!["Name", "Job", "Files", "Size", "Expires", "Provenance"];
         columns.extend(may_delete.then_some("Action"));
         Ok(optional_table_card("Artifacts", &columns, rows))
     }
@@ -139,7 +156,15 @@ impl RunPage<'_> {
                 tr { td { a href={ "/jobs/" (job.id) } { (if job.name.is_empty() { &job.key } else { &job.name }) } } td { (tests.describe()) } }
             }
         };
-        optional_table_card("Tests", &["Job", "Results"], rows)
+        let columns = ["Job", "Results"];
+        let jobs = self.view.jobs.iter().filter(|job| job.tests.is_some()).count();
+        if jobs <= MAX_OPEN_TEST_ROWS {
+            return optional_table_card("Tests", &columns, rows);
+        }
+        card(
+            "Tests",
+            html! { details { summary.padded { "Results of " (count(jobs, "job")) } (table("Tests", &columns, "", rows)) } },
+        )
     }
 
     pub(super) fn actions_used(&self) -> Markup {

@@ -6,10 +6,10 @@ use url::Url;
 
 use crate::visit::encode;
 
-pub(super) struct SourceLinks {
-    pub(super) commit: String,
+pub(crate) struct SourceLinks {
+    pub(crate) commit: String,
     /// URL prefix for the number of a pull request.
-    pub(super) pull_requests: String,
+    pub(crate) pull_requests: String,
     /// URL prefix for the files at the commit.
     files: String,
     /// URL fragment prefix for a line number, such as `#L`.
@@ -19,7 +19,7 @@ pub(super) struct SourceLinks {
 impl SourceLinks {
     /// Returns `None` if the kind of forge is unknown. It is known only for repositories that report commit
     /// statuses.
-    pub(super) fn from_state(queries: &Queries, run: &Run) -> Option<Self> {
+    pub(crate) fn from_state(queries: &Queries, run: &Run) -> Option<Self> {
         let repo =
             queries.repo(run.repo?).filter(|_| !run.event.commit.is_empty() && !run.event.is_trial())?;
         Self::on_forge(&repo.access.status.as_ref()?.forge, &repo.clone_url, &encode(&run.event.commit))

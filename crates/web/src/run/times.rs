@@ -1,28 +1,74 @@
 //! Shows where the time of a run's jobs went, and what became of their set-ups.
 
+use std::cmp::Reverse;
+
 use api::dto::{JobView, SetupView, TimePart, format_millis};
+use common::text::count;
+use domain::JobId;
 use maud::{Markup, html};
 
 use super::RunPage;
 use crate::html::widgets::{card, table};
 
-/// Smaller savings are not worth a hint.
+/// Smaller savings and waits are not worth a hint.
 const MIN_HINT_MILLIS: u64 = 2000;
 /// A time stands out if it differs from the usual one by this much, and by a quarter.
 const MIN_DIFFERENCE_MILLIS: u64 = 1000;
 
 impl RunPage<'_> {
     pub(super) fn times(&self) -> Markup {
-        let jobs = Vec::from_iter(
-            self.view.jobs.iter().filter(|job| !job.time.is_empty() && job.reused_from.is_none()),
-        );
-        let rows = html! { ul.rows { @for job in &jobs { li { (self.job_times(job, jobs.len() == 1)) } } } };
-        html! { @if !jobs.is_empty() { (card("Where the time went", rows)) } }
+        let path = self.longest_path();
+        let mut others = Vec::from_iter(self.view.jobs.iter().filter(|job| has_times(job)));
+        others.retain(|job| path.iter().all(|on_path| on_path.id != job.id));
+        others.sort_by_key(|job| Reverse(total_millis(job)));
+        let is_only_job = path.len() + others.len() == 1;
+        let ends =
+            std::iter::once(self.run.created_at.0).chain(path.iter().filter_map(|job| job.finished_at));
+        let body = html! {
+            @if !is_only_job { p.tally { "The longest path" @if self.run.outcome.is_none() { " so far" } ": the job that ended last, after the jobs that it waited for." } }
+            ol #longest-path .rows {
+                @for (job, earlier_end) in path.iter().zip(ends) {
+                    @let gap = job.queued_at.unwrap_or(0).saturating_sub(earlier_end);
+                    @if gap >= MIN_HINT_MILLIS {
+                        li.row.muted {
+                            span.grow { (if job.attempts > 1 { "Earlier attempts" } else if job.approved_by.is_some() { "Waited for approval" } else { "Waited for its turn" }) }
+                            span { (format_millis(gap)) }
+                        }
+                    }
+                    li { (self.job_times(job, is_only_job)) }
+                }
+            }
+            @if !others.is_empty() {
+                details {
+                    summary.more { (count(others.len(), "other job")) ", longest first" }
+                    ul.rows { @for job in &others { li { (self.job_times(job, false)) } } }
+                }
+            }
+        };
+        html! { @if !path.is_empty() { (card("Where the time went", body)) } }
+    }
+
+    /// Goes back from the job that ended last, each time to the needed job that ended last.
+    fn longest_path(&self) -> Vec<&JobView> {
+        let mut path = Vec::new();
+        let mut candidates = Vec::from_iter(self.queries.jobs_of(self.id));
+        candidates.retain(|(id, _)| self.job_view(*id).is_some_and(has_times));
+        while let Some((last, _)) = candidates.into_iter().max_by_key(|(_, job)| job.finished_at) {
+            path.extend(self.job_view(last).filter(|job| has_times(job)));
+            let needs = self
+                .job_and_groups(last)
+                .filter_map(|id| self.queries.job(id))
+                .flat_map(|job| job.needs.iter());
+            let needed = needs.map(|index| JobId { index: *index, ..last });
+            candidates =
+                needed.filter_map(|id| Some(self.leaves(id, self.queries.job(id)?))).flatten().collect();
+        }
+        path.reverse();
+        path
     }
 
     fn job_times(&self, job: &JobView, is_open: bool) -> Markup {
-        // The parts of background steps overlap.
-        let total = job.finished_at.zip(job.queued_at).map_or(0, |(end, start)| end.saturating_sub(start));
+        let total = total_millis(job);
         let usual = job.time.iter().filter_map(|part| part.usual_millis).reduce(|sum, one| sum + one);
         let rows = html! { @for part in &job.time { (part_row(part)) } };
         html! {
@@ -53,6 +99,15 @@ impl RunPage<'_> {
             }
         }
     }
+}
+
+fn has_times(job: &JobView) -> bool {
+    !job.time.is_empty() && job.reused_from.is_none()
+}
+
+/// This is not the sum of the parts, because those of background steps overlap.
+fn total_millis(job: &JobView) -> u64 {
+    job.finished_at.zip(job.queued_at).map_or(0, |(end, start)| end.saturating_sub(start))
 }
 
 fn describe(setup: &SetupView) -> String {

@@ -8,8 +8,8 @@ use serde_json::json;
 use super::Browser;
 use crate::binary;
 
-pub(super) const DESKTOP: (u32, u32) = (1280, 800);
-const PHONE: (u32, u32) = (375, 740);
+pub const DESKTOP: (u32, u32) = (1280, 800);
+pub const PHONE: (u32, u32) = (375, 740);
 const SERIOUS: &str =
     "found => found.violations.filter(rule => ['serious', 'critical'].includes(rule.impact))
     .map(({ id, nodes }) => `${id}: ${nodes[0].html} ${nodes[0].failureSummary}`)";

@@ -17,7 +17,7 @@ pub async fn take(path: &Path) {
     let run = site.push(&git, "Round discounts to whole cents").await;
     assert_eq!(site.cluster.finished(0, &run).await["outcome"], "failed");
     site.sign_in(0, &format!("/runs/{run}")).await;
-    site.browser.wait("all('.excerpt').length == 1").await;
+    site.browser.wait("all('.cause').length == 1").await;
     site.browser.prefer("light").await;
     let height = site.browser.eval("Math.ceil(one('main').getBoundingClientRect().bottom) - 48").await;
     site.browser.resize((1200, height.as_u64().unwrap() as u32)).await;

@@ -9,6 +9,7 @@ mod comparisons;
 mod deployments;
 mod flaky_tests;
 mod last_results;
+mod matrices;
 mod origins;
 mod pages;
 mod records;

@@ -178,6 +178,19 @@ pub(super) fn linked(line: &[u8]) -> Markup {
     }
 }
 
+/// Like [`coloured`], and marks ranges of the [`plain`] text, which must be in order.
+pub(super) fn marked(line: &[u8], ranges: &[Range<usize>]) -> Markup {
+    let screen = Screen::from_line(line);
+    let mut done = 0;
+    html! {
+        @for range in ranges {
+            (screen.draw(std::mem::replace(&mut done, range.end)..range.start))
+            mark { (screen.draw(range.clone())) }
+        }
+        (screen.draw(done..usize::MAX))
+    }
+}
+
 /// Returns a line's text as the page shows it, without escape sequences or overwritten text.
 #[must_use]
 pub fn plain(line: &[u8]) -> String {

@@ -1,9 +1,11 @@
 //! Draws the lines of a log, and folds those between `::group::` and `::endgroup::`.
 
+use std::ops::Range;
+
 use chrono::DateTime;
 use maud::{Markup, html};
 
-use super::ansi::{coloured, linked, plain};
+use super::ansi::{coloured, linked, marked, plain};
 use common::text::shorten;
 
 /// Lines in an excerpt are truncated to this length.
@@ -24,9 +26,17 @@ pub struct Line {
     pub mark: Option<Mark>,
     /// The raw text, which may contain escape sequences and invalid UTF-8.
     pub bytes: Vec<u8>,
+    /// What a search has found, as ranges in the [`plain`] text of [`Self::shown_bytes`].
+    pub matches: Vec<Range<usize>>,
 }
 
 impl Line {
+    /// Returns the raw text without the commands that begin and end a group.
+    #[must_use]
+    pub fn shown_bytes(&self) -> &[u8] {
+        if self.ends_group() { &[] } else { self.group_title().unwrap_or(&self.bytes) }
+    }
+
     fn strip_command(&self, command: &[u8]) -> Option<&[u8]> {
         let (head, rest) = self.bytes.trim_ascii_start().split_at_checked(command.len())?;
         head.eq_ignore_ascii_case(command).then_some(rest)
@@ -58,7 +68,10 @@ impl Line {
         let time = DateTime::from_timestamp_millis(self.at as i64).unwrap_or_default();
         let text = html! {
             time { (time.format("%H:%M:%S%.3f").to_string()) }
-            samp { (self.group_title().map_or_else(|| linked(&self.bytes), coloured)) }
+            samp {
+                @if self.matches.is_empty() { (self.group_title().map_or_else(|| linked(&self.bytes), coloured)) }
+                @else { (marked(self.shown_bytes(), &self.matches)) }
+            }
         };
         html! {
             @if self.group_title().is_some() {
@@ -104,7 +117,7 @@ pub fn excerpt(page: &str, lines: &[Line], focus: Option<u64>) -> Markup {
     html! {
         div.lines.excerpt {
             @for line in lines.iter().filter(|line| !line.ends_group()) {
-                @let bytes = line.group_title().unwrap_or(&line.bytes);
+                @let bytes = line.shown_bytes();
                 @let is_long = plain(bytes).chars().count() > EXCERPT_CHARACTERS;
                 a class=(line.classes(focus.and_then(|focus| visible_focus(lines, focus)))) href={ (page) "&line=" (line.number) } {
                     span { (line.number) }
@@ -127,6 +140,7 @@ mod tests {
             at: 0,
             mark: (text == "bad").then_some(Mark::Error),
             bytes: text.into(),
+            matches: Vec::new(),
         };
         let page = grouped("?", &Vec::from_iter(texts.split('|').zip(1..).map(line)), Some(9)).into_string();
         let unfolded = page.split("<details").skip(1).map(|group| group.starts_with(" open"));

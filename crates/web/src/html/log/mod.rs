@@ -1,4 +1,4 @@
-//! Renders a log: collapsible steps and groups, numbered lines, and search results.
+//! Renders a log: collapsible steps and groups, and numbered lines.
 //!
 //! log.js relies on this HTML structure. In all functions, `page` is the log's URL including a query, so
 //! links can append a parameter such as `&line=`.
@@ -13,9 +13,6 @@ use maud::{Markup, html};
 use crate::html::Status;
 pub use ansi::plain;
 pub use lines::{Line, Mark, excerpt};
-
-/// Number of bytes that a search result shows on each side of the match.
-const CONTEXT_BYTES: usize = 150;
 
 /// A step, or the output before or after the steps.
 #[derive(Debug)]
@@ -64,23 +61,6 @@ impl Step {
                     }
                 }
                 @if self.lines.is_empty() { p.no-output { "No output" } }
-            }
-        }
-    }
-}
-
-/// Renders one search result. `found` is the byte range of the match in the line's [`plain`] text.
-#[must_use]
-pub fn result(page: &str, number: u64, text: &str, found: Range<usize>) -> Markup {
-    let start = text.floor_char_boundary(found.start.saturating_sub(CONTEXT_BYTES));
-    let end = text.ceil_char_boundary(found.end + CONTEXT_BYTES);
-    html! {
-        a.line href={ (page) "&line=" (number) } {
-            span { (number) }
-            samp {
-                @if start > 0 { "…" }
-                (&text[start..found.start]) mark { (&text[found.clone()]) } (&text[found.end..end])
-                @if end < text.len() { "…" }
             }
         }
     }

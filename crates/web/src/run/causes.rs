@@ -1,0 +1,148 @@
+//! Groups the failures of a run's jobs by their cause. Pure.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::LazyLock;
+
+use regex::Regex;
+
+use super::matrix::Values;
+
+/// What differs each time the same thing goes wrong. Other numbers count, because they may be an assertion's values.
+static VOLATILE: LazyLock<Regex> = LazyLock::new(|| {
+    let patterns = [
+        r"[0-9]{4}[-/][0-9]{2}[-/][0-9]{2}[T ][0-9:.,]+",
+        r"[0-9]{2}:[0-9]{2}:[0-9]{2}[0-9.,]*",
+        r"\b[0-9][0-9.]* ?(ms|s|secs?|seconds)\b",
+        r"\b0x[0-9a-fA-F]{9,}\b",
+        r"\b[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}\b",
+        r"/tmp/[^/ ]+/",
+        r"(localhost|127\.0\.0\.1):[3-6][0-9]{4}\b",
+        r"\b(pid|PID)[ =:]*[0-9]+|==[0-9]+==|\([0-9]+\) panicked",
+    ];
+    Regex::new(&patterns.join("|")).expect("the patterns are valid")
+});
+
+/// One failed test of a job, or the job's own error.
+pub(super) struct Symptom<'a> {
+    /// The job's position among the failed jobs.
+    pub(super) job: usize,
+    /// The test's name, and its position among the job's failed tests.
+    pub(super) test: Option<(&'a str, usize)>,
+    pub(super) message: &'a str,
+    pub(super) matrix: &'a Values,
+}
+
+/// Symptoms that say the same. There is at least one.
+pub(super) struct Cause<'a> {
+    pub(super) symptoms: Vec<Symptom<'a>>,
+}
+
+impl<'a> Cause<'a> {
+    pub(super) fn jobs(&self) -> BTreeSet<usize> {
+        self.symptoms.iter().map(|symptom| symptom.job).collect()
+    }
+
+    /// Returns the first symptom of each test.
+    pub(super) fn tests(&self) -> Vec<&Symptom<'a>> {
+        let mut seen = BTreeSet::new();
+        self.symptoms.iter().filter(|one| one.test.is_some_and(|(name, _)| seen.insert(name))).collect()
+    }
+
+    /// Returns the messages that differ from the first in a matrix value.
+    pub(super) fn other_wordings(&self) -> Vec<&'a str> {
+        let mut seen = BTreeSet::new();
+        let all = self.symptoms.iter().map(|symptom| symptom.message);
+        all.filter(|message| seen.insert(stable_text(message))).skip(1).collect()
+    }
+}
+
+/// Keeps the order of the symptoms. Different tests share a cause if they fail with one message in the same jobs.
+pub(super) fn group(symptoms: Vec<Symptom<'_>>) -> Vec<Cause<'_>> {
+    let mut causes = Vec::<Cause<'_>>::new();
+    let mut known = HashMap::new();
+    for cause in group_across_jobs(symptoms) {
+        let first = &cause.symptoms[0];
+        let key = (first.test.is_some(), stable_text(first.message), cause.jobs());
+        let index = *known.entry(key).or_insert(causes.len());
+        match causes.get_mut(index) {
+            Some(earlier) => earlier.symptoms.extend(cause.symptoms),
+            None => causes.push(cause),
+        }
+    }
+    causes
+}
+
+fn group_across_jobs(symptoms: Vec<Symptom<'_>>) -> Vec<Cause<'_>> {
+    let mut causes = Vec::<Cause<'_>>::new();
+    let mut known = HashMap::new();
+    for symptom in symptoms {
+        let stable = stable_text(symptom.message);
+        let masked = symptom.matrix.iter().fold(stable.clone(), |text, (key, value)| mask(&text, key, value));
+        // A value such as 1 may be in the message by chance, so either text is enough.
+        let keys = [stable, masked].map(|text| (symptom.test.map(|(name, _)| name), text));
+        let index = keys.iter().find_map(|key| known.get(key).copied()).unwrap_or(causes.len());
+        for key in keys {
+            known.entry(key).or_insert(index);
+        }
+        match causes.get_mut(index) {
+            Some(cause) => cause.symptoms.push(symptom),
+            None => causes.push(Cause { symptoms: vec![symptom] }),
+        }
+    }
+    causes
+}
+
+fn stable_text(message: &str) -> String {
+    Vec::from_iter(VOLATILE.replace_all(message, "\0").split_whitespace()).join(" ")
+}
+
+/// Replaces a matrix value where it is a whole word, or a version after a name, as in `python3.12`.
+fn mask(text: &str, key: &str, value: &str) -> String {
+    let joins = |c: char| if value.contains('.') { c.is_numeric() } else { c.is_alphanumeric() };
+    let mut masked = String::new();
+    let mut done = 0;
+    for (start, _) in text.match_indices(value) {
+        let end = start + value.len();
+        if start < end && !text[..start].ends_with(joins) && !text[end..].starts_with(joins) {
+            masked.extend([&text[done..start], "\0", key]);
+            done = end;
+        }
+    }
+    masked + &text[done..]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Groups one message of each job, whose matrix has one value.
+    fn count_causes(jobs: [(&str, &str); 2]) -> usize {
+        let values = jobs.map(|(value, _)| Values::from([("key".to_owned(), value.to_owned())]));
+        let symptom = |job: usize| Symptom { job, test: None, message: jobs[job].1, matrix: &values[job] };
+        group(vec![symptom(0), symptom(1)]).len()
+    }
+
+    #[test]
+    fn times_and_matrix_values_make_no_new_cause() {
+        for jobs in [
+            [("a", "12:00:01 gave up after 3.1s"), ("b", "12:00:09 gave up after 2.95s")],
+            [("3.9", "/lib/python3.9/a.py is missing"), ("3.12", "/lib/python3.12/a.py is missing")],
+            [("1", "expected 1"), ("2", "expected 1")],
+            [("", "no /tmp/x1/out"), ("ü", "no /tmp/y2/out")],
+        ] {
+            assert_eq!(count_causes(jobs), 1, "{jobs:?}");
+        }
+    }
+
+    #[test]
+    fn other_numbers_and_paths_make_a_new_cause() {
+        for jobs in [
+            [("a", "expected 200, got 404"), ("b", "expected 200, got 500")],
+            [("1", "error E1"), ("2", "error E2")],
+            [("a", "src/one.c is missing"), ("b", "src/two.c is missing")],
+            [("a", "localhost:5432 refused"), ("b", "localhost:6379 refused")],
+        ] {
+            assert_eq!(count_causes(jobs), 2, "{jobs:?}");
+        }
+    }
+}
