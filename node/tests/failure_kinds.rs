@@ -191,10 +191,9 @@ jobs:
 async fn settings_page_turns_retries_on_and_off() {
     let project = Project::start(WORKFLOW).await;
     let browser = Browser::with_token(&project.node, &project.node.token).await;
-    for (form, is_on) in [("retry-flaky", true), ("stop-retrying-flaky", false)] {
-        assert_has(&browser.page("/settings/demo").await, &[&format!("form={form}")]);
-        let fields = browser.fields("/settings/demo").await;
-        assert_eq!(browser.post(&format!("/settings/demo?form={form}"), &fields).await.status(), 303);
+    for (value, is_on) in [("on", true), ("", false)] {
+        let fields = format!("retry_flaky={value}&enabled=on&edition=0.5");
+        browser.submit("/settings/demo?form=options&name=Runs", &fields).await;
         assert_eq!(project.node.get("/v1/repos/demo").await.1["retry_flaky"], is_on);
     }
     project.node.stop().await;

@@ -34,7 +34,7 @@ pub fn rule(id: &str) -> Rule {
              putRepo removeRepo getQueuePolicy putQueuePolicy listPeople removePerson listRoles putRole \
              removeRole listAudit listConnections putConnection checkConnection removeConnection getIdentity rotateIdentityKey \
              listWorkflowPolicies putWorkflowPolicy removeWorkflowPolicy rotateProvenanceKey listPools getPool \
-             putPool removePool listImages refreshImages getEditions switchEdition",
+             putPool removePool listImages refreshImages getEditions switchEdition exportSettings applySettings",
         ),
         (
             Rule::Named,
@@ -46,11 +46,11 @@ pub fn rule(id: &str) -> Rule {
              listNotificationRules putNotificationRule removeNotificationRule testNotificationRule getFailure \
              getRepoTests startTrial openShell writeToShell releaseJob getStatement rebuildJob compareRuns \
              readNewestArtifact switchRepo deleteRun deleteLogs deleteArtifact listDeployments getVerdict \
-             prioritizeRun",
+             prioritizeRun putRepoOptions",
         ),
         (
             Rule::Filtered,
-            "listRepos listDeliveries listRuns listJobs getQueue watchEvents findFile getUsage getUsageCsv",
+            "listRepos listDeliveries listRuns listJobs getQueue watchEvents findFile getUsage getUsageCsv searchLogs",
         ),
         (Rule::AdHoc, "submitRun planJob"),
         (Rule::Shared, "createSignInLink listNodes getNode getMe"),

@@ -208,9 +208,10 @@ impl World {
             }
             "tellRepository" => json!({ "event_type": "deploy" }),
             "putSecret" | "putVariable" => json!({ "value": "v" }),
-            "putEnvironment" | "openShell" | "putMigration" | "chooseOwnMail" => json!({}),
+            "putEnvironment" | "putRepoOptions" | "openShell" | "putMigration" | "chooseOwnMail" => json!({}),
             "submitRun" | "planJob" => json!({ "script": "true" }),
             "switchRepo" => json!({ "enabled": true, "workflow": "ci.yml" }),
+            "searchLogs" => json!({ "text": "-output" }),
             "putVisibility" => json!({ "public": false }),
             "putNotificationRule" => json!({ "url": self.node().url("/chat") }),
             "createOwnToken" => json!({ "name": "own", "right": "read" }),

@@ -1,1 +1,280 @@
-//! Exporting, comparing and applying the stored settings.
+//! `troupe settings` exports, compares and applies the stored settings, and the audit log says what has changed.
+
+use fixtures::mock_forge::Role;
+use serde_json::{Value, json};
+
+use crate::cli_support::{Done, troupe, troupe_with};
+use crate::openapi_support::Description;
+use crate::support::Alone;
+use crate::teams_support::Connected;
+
+const FILE: &str = r#"[repos.demo]
+clone_url = "https://example.com/demo.git"
+
+[repos.demo.variables]
+CITY = "Zürich"
+
+[repos.demo.environments.production]
+approval = true
+
+[workflow_policies."*"]
+events = ["push"]
+
+[queue.cluster]
+jobs_at_once = 7
+"#;
+
+async fn settings(node: &Alone, args: &str, input: impl AsRef<[u8]>) -> Done {
+    let args = Vec::from_iter(["settings"].into_iter().chain(args.split(' ')));
+    troupe_with(&[&node.url("")], &node.token, &args, input.as_ref()).await
+}
+
+async fn succeed(node: &Alone, args: &str, input: impl AsRef<[u8]>) -> String {
+    let done = settings(node, args, input).await;
+    assert_eq!(done.code, 0, "{args}: {}", done.stderr);
+    done.text()
+}
+
+async fn audit(node: &Alone, action: &str) -> Value {
+    node.get(&format!("/v1/audit?action={action}")).await.1["items"].take()
+}
+
+async fn put_all(node: &Alone, requests: impl IntoIterator<Item = (&str, Value)>) {
+    for (path, body) in requests {
+        let (status, answer) = node.put(&format!("/v1/{path}"), body).await;
+        assert!(status.is_success(), "{path}: {answer}");
+    }
+}
+
+/// Stores one setting of each kind, through the operations for single settings.
+async fn fill(node: &Alone) {
+    let options = json!({
+        "clone_url": "https://example.com/demo.git", "webhook_secret": "hush-hook", "token": "hush-clone",
+        "statuses": { "forge": "gitea", "api_url": node.url("/api"), "token": "hush-status" },
+        "labels": ["big"], "docker": true, "approve_forks": false, "reuse_setup": false, "shells": false,
+        "protected_refs": ["release/**"], "shares_actions_with": ["acme/*"], "forge_id": 7,
+    });
+    let queue = json!({
+        "aging_seconds": 30, "defaults": { "jobs_at_once": 4 }, "repos": { "demo": { "weight": 3 } },
+        "groups": { "web": { "repos": ["acme/*"] } }, "labels": { "big": { "memory_mib": 512 } },
+        "missing_labels": { "skip": ["macos-*"] }, "pools": { "large": { "repos": ["demo"] } },
+    });
+    let requests = [
+        ("connections/forge/repos/acme/app", Value::Null),
+        ("options/acme/app", json!({ "retry_flaky": true })),
+        ("repos/demo", options),
+        ("visibility/demo", json!({ "public": true })),
+        (
+            "repos/demo/environments/Live",
+            json!({ "reviewers": ["group:acme"], "refs": ["main"], "wait_seconds": 60 }),
+        ),
+        ("repos/demo/variables/NOTE", json!({ "value": "a \"b\"\r\n\tü\\\n" })),
+        ("repos/demo/variables/NOTE?environment=live", json!({ "value": "1" })),
+        ("repos/acme/*/variables/REGION", json!({ "value": "eu" })),
+        ("repos/demo/secrets/KEY", json!({ "value": "hush-key", "limits": { "refs": ["main"] } })),
+        (
+            "notifications/chat",
+            json!({ "url": node.url("/hush-chat"), "format": "slack", "repos": ["acme/app"] }),
+        ),
+        ("notifications/own?repo=demo", json!({ "url": node.url("/hush-own"), "on": ["approval"] })),
+        ("pools/large", json!({ "max": 3, "devices": { "gpu": 2 }, "trust": "branch" })),
+        ("queue/policy", queue),
+    ];
+    put_all(node, requests).await;
+    for line in [
+        "policy set acme/* --pinned --permissions",
+        "role add viewer group:acme --repo demo",
+        "edition upgrade demo --to 0.4 --yes",
+        "repo disable demo",
+    ] {
+        let done = troupe(&[&node.url("")], &node.token, &Vec::from_iter(line.split(' '))).await;
+        assert_eq!(done.code, 0, "{line}: {}", done.stderr);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn export_applied_to_an_empty_cluster_exports_the_same_file() {
+    let old = Connected::to_gitlab(&["acme"], 240).await;
+    let _sources = old.add_repo("acme/app", "on: push\njobs: {}");
+    fill(&old.node).await;
+    let file = succeed(&old.node, "export --secret-names", "").await;
+    assert!(!file.contains("hush") && !file.contains(&old.token), "{file}");
+    assert_eq!(succeed(&old.node, "diff - --prune --exit-code", &file).await, "nothing would change\n");
+
+    let new = Alone::start().await;
+    let empty = succeed(&new, "export", "").await;
+    let refused = settings(&new, "apply -", &file).await;
+    let secrets = [
+        ("connections.forge.token", old.token.clone()),
+        ("repos.demo.token", "hush-clone".to_owned()),
+        ("repos.demo.status_token", "hush-status".to_owned()),
+        ("repos.demo.secrets.KEY.value", "hush-key".to_owned()),
+        ("notifications.chat.url", old.node.url("/hush-chat")),
+        ("repos.demo.notifications.own.url", old.node.url("/hush-own")),
+    ];
+    assert!(secrets.iter().all(|(key, _)| refused.stderr.contains(key)), "{}", refused.stderr);
+    assert_eq!(succeed(&new, "export", "").await, empty);
+
+    let secrets_file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&secrets_file, secrets.map(|(key, value)| format!("{key} = {value:?}\n")).concat())
+        .unwrap();
+    let apply = format!("apply - --secrets {}", secrets_file.path().display());
+    assert!(!succeed(&new, &apply, &file).await.contains("hush"));
+    assert_eq!(succeed(&new, "export --secret-names", "").await, file);
+
+    let records = audit(&new, "").await;
+    assert!(!records.to_string().contains("hush"));
+    assert_eq!(succeed(&new, &apply, &file).await, "nothing changed\n");
+    assert_eq!(audit(&new, "").await, records);
+    assert!(
+        succeed(&new, &format!("{apply} --replace-secrets"), &file).await.contains("value: a new secret")
+    );
+
+    succeed(&new, "apply - --prune --lift-protections", &empty).await;
+    assert_eq!(succeed(&new, "export --secret-names", "").await, empty);
+    new.stop().await;
+    old.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn removing_and_lifting_each_need_their_flag() {
+    let node = Alone::start().await;
+    succeed(&node, "apply -", FILE).await;
+    put_all(&node, [("repos/demo/secrets/KEY", json!({ "value": "hush" }))]).await;
+    let before = succeed(&node, "export", "").await;
+    let kept = succeed(&node, "apply -", "[repos.demo]").await;
+    assert!(
+        kept.contains("? repos.demo.variables.CITY") && kept.contains("? queue.cluster.jobs_at_once"),
+        "{kept}"
+    );
+    assert_eq!(settings(&node, "diff - --exit-code", "[repos.demo]").await.code, 1);
+    assert_eq!(
+        succeed(&node, "apply - --prune", FILE.replace("production", "Production")).await,
+        "nothing changed\n"
+    );
+    let with_new_repo = format!("{FILE}[repos.other]\nclone_url = 'https://example.com/other.git'");
+    for (file, lifted) in [
+        (FILE.replace("approval = true", "approval = false"), "needs no approval"),
+        (with_new_repo.replace("events = [\"push\"]", ""), "allows other events"),
+        (FILE.replace("clone_url", "public = true\nclone_url"), "to anyone"),
+        ("[repos.demo]".to_owned(), "loses its rules"),
+    ] {
+        let refused = settings(&node, "apply - --prune", file).await;
+        assert!(refused.code == 4 && refused.stderr.contains(lifted), "{}", refused.stderr);
+    }
+    let body = json!({ "settings": { "repos": { "demo": { "docker": true } } } });
+    assert_eq!(node.post("/v1/settings", body).await.1["code"], "lifts_protection");
+    assert_eq!(settings(&node, "apply - --prune --lift-protections", "# nothing\n").await.code, 2);
+    assert_eq!(succeed(&node, "export", "").await, before);
+
+    succeed(&node, "apply - --prune --lift-protections", "[repos.demo]").await;
+    let after = succeed(&node, "export --secret-names", "").await;
+    assert_eq!(
+        ["CITY", "production", "jobs_at_once", "secrets.KEY"].map(|word| after.contains(word)),
+        [false, false, false, true]
+    );
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn bad_file_changes_nothing_and_its_error_names_the_line() {
+    let node = Alone::start().await;
+    node.add_repo("old").await;
+    let before = succeed(&node, "export", "").await;
+    for (end, why) in [
+        ("[pools.large]\nmax = ", "max ="),
+        ("[pools.large]\nmaks = 1", "unknown key"),
+        ("[pools.large]\nmax = -1", "whole number"),
+        ("[queue.defaults]\nweight = 0", "weight is 0"),
+        ("[repos.old]\ntoken = 'hush'", "--secrets"),
+        ("[repos.old]\nclone_url = 'https://ada:hush@example.com/old.git'", "password"),
+        ("[repos.old]\nclone_url = 'https://example.com/new.git'", "another repository"),
+        ("[repos.old.variables]\nlower = 'x'", "upper-case"),
+        ("[repos.old.variables]\nPORT = 80", "in quotes"),
+        ("[repos.old.environments.live]\nwait_seconds = 99999999", "30 days"),
+        ("[repos.old.environments.live]\nreviewers = ['nobody']", "signed in"),
+        ("\n[repos.old.variables.x]", "in quotes"),
+    ] {
+        let Done { code, stderr, .. } = settings(&node, "apply -", format!("{FILE}{end}\n")).await;
+        assert!(
+            code != 0 && stderr.contains("line 16:") && stderr.contains(why) && !stderr.contains("hush"),
+            "{end}: {stderr}"
+        );
+    }
+    let refused =
+        settings(&node, "apply -", "{\n\"pools\": {\"a\": {\n\"trust\": null,\n\"max\": true}}}").await;
+    assert!(refused.stderr.contains("line 4:"), "{}", refused.stderr);
+    assert_eq!(succeed(&node, "export", "").await, before);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn file_means_the_same_however_it_is_saved() {
+    let node = Alone::start().await;
+    succeed(&node, "apply -", FILE).await;
+    let windows = format!("\u{feff}{}", FILE.replace('\n', "\r\n"));
+    for bytes in [
+        windows.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+        windows.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+        windows.into_bytes(),
+        FILE.replace('\n', "\r").into_bytes(),
+        succeed(&node, "export --json", "").await.into_bytes(),
+    ] {
+        assert_eq!(succeed(&node, "diff - --exit-code", bytes).await, "nothing would change\n");
+    }
+    let latin = Vec::from_iter(FILE.chars().map(|c| c as u8));
+    assert!(settings(&node, "diff -", latin).await.stderr.contains("line 5: expected UTF-8"));
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn environment_stays_closed_until_its_reviewer_has_signed_in() {
+    let world = Connected::to_gitlab(&["acme"], 240).await;
+    let node = &world.node;
+    let file = format!("{}[roles.ada.administrator]", FILE.replace("approval = true", "reviewers = ['ada']"));
+    assert!(succeed(node, "apply - --skip-missing", &file).await.contains("! roles.ada.administrator"));
+    let reviewers = async || node.get("/v1/repos/demo/environments").await.1["items"][0]["reviewers"].take();
+    assert_eq!(reviewers().await, json!(["0".repeat(26)]));
+    world.member("ada", "acme", Role::Write).await;
+    succeed(node, "apply - --lift-protections", &file).await;
+    assert_eq!(reviewers().await, json!(["forge:ada"]));
+    assert_eq!(
+        succeed(node, "apply - --prune", format!("{file}\n[connections.forge]")).await,
+        "nothing changed\n"
+    );
+    world.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn audit_has_old_and_new_values_and_names_but_no_secret() {
+    let node = Alone::start().await;
+    succeed(&node, "apply -", FILE).await;
+    let requests = [
+        ("queue/policy", json!({ "cluster": { "jobs_at_once": 9 } })),
+        ("repos/demo/secrets/KEY", json!({ "value": "hush-1" })),
+        ("repos/demo/secrets/KEY", json!({ "value": "hush-2" })),
+        ("repos/demo/variables/LONG", json!({ "value": "x".repeat(40_000) })),
+    ];
+    put_all(&node, requests).await;
+    let fields = json!([{ "name": "jobs_at_once", "old": 7, "new": 9 }]);
+    assert_eq!(
+        audit(&node, "policy").await[0]["changes"],
+        json!([{ "key": "queue.cluster", "action": "changed", "fields": fields, "secrets": [] }])
+    );
+    assert_eq!(
+        audit(&node, "secret").await[0]["changes"],
+        json!([{ "key": "repos.demo.secrets.KEY", "action": "changed", "fields": [], "secrets": ["value"] }])
+    );
+    assert_eq!(audit(&node, "variable").await[0]["omitted_changes"], 1);
+    // Not even the sealed value may outlast its secret.
+    let state = node.store().state();
+    let records = format!("{:?}", Vec::from_iter(state.audit.iter()));
+    assert_eq!(records.matches("Sealed(").count(), records.matches("Sealed(0 bytes)").count());
+
+    node.post("/v1/runs", json!({ "script": "true", "name": "probe" })).await;
+    assert_eq!(audit(&node, "run.submit").await[0]["summary"], "#1 probe");
+    node.post("/v1/tokens", json!({ "name": "bot", "right": "read" })).await;
+    assert_eq!(audit(&node, "token").await[0]["summary"], "bot right=read");
+    assert_eq!(Description::of(&node).await.call(&node, "GET", "/v1/audit", None).await.is().0, 200);
+    node.stop().await;
+}

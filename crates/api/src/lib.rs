@@ -24,6 +24,7 @@ pub mod response;
 mod routes;
 mod routing;
 mod services;
+pub mod settings;
 pub mod surviving;
 pub mod test_results;
 

@@ -13,7 +13,7 @@ use super::{
 };
 use api_model::Problem;
 use api_model::dto::{self, PutRepoReply, PutStatuses, RepoView, RootlessDockerName};
-use api_model::operations::repos::{GetRepo, ListRepos, PutRepo, PutVisibility, RemoveRepo};
+use api_model::operations::repos::{GetRepo, ListRepos, PutVisibility, RemoveRepo};
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -302,7 +302,7 @@ async fn add(client: &Client, mut args: AddArgs, json: bool) -> Result<u8, Failu
     if !body.renamed && !json && !confirm_removal::confirm_new_url(client, &name, &body.clone_url).await? {
         return Ok(EXIT_REFUSED);
     }
-    let answer = client.call_with(&PutRepo { repo: name.to_string() }, &body).await?;
+    let answer = super::repo_options::put_repo(client, &name, &body).await?;
     let PutRepoReply { existed, dropped_secrets, replaced, .. } = answer.parse()?;
     let done = if existed { "changed" } else { "added" };
     output::print_result(&answer, &format!("repository {name} is {done}{hooks}"), json)?;

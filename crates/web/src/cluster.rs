@@ -7,7 +7,7 @@ use common::duration;
 use common::size;
 use maud::{Markup, html};
 
-use crate::html::widgets::{fact, table_card};
+use crate::html::widgets::{fact, table, table_card};
 use crate::html::{Page, Section, Status};
 use crate::visit::Visit;
 
@@ -70,5 +70,11 @@ fn actor_table(visit: &Visit, actors: &[ActorView]) -> Markup {
     let queries = visit.queries();
     let here = queries.member_name(visit.api.storage.parts().node).map_or("this node", |name| name.as_str());
     let columns = ["Name", "Kind", "State", "Since", "Restarts", "Messages waiting", "Last error"];
-    table_card(&format!("Actors of {here}"), &columns, "None.", rows)
+    let running = actors.iter().filter(|actor| matches!(actor.state, ActorState::Running)).count();
+    html! {
+        details.card.folded #actors open[running < actors.len()] {
+            summary { "Actors of " (here) ": " (running) " of " (actors.len()) " are running" }
+            (table("Actors", &columns, "None.", rows))
+        }
+    }
 }

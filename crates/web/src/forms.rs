@@ -104,7 +104,7 @@ impl FormPage<'_> {
                 h1 { (self.title) }
                 @if let Some((_, problem)) = fields.0 {
                     @if problem.code == Code::LiftsProtection {
-                        p.notice.held role="alert" { "This lifts a protection: " (problem.detail) ". Save again to confirm." }
+                        p.notice.held role="alert" { "This lifts a protection: " (problem.detail) ". Send it again to confirm." }
                     } @else {
                         p.notice.failed role="alert" { (problem.detail) }
                     }

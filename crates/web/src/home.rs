@@ -23,6 +23,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
     let body = html! {
         div.heading { h1 { "Overview" } }
         div #notices { (enable::hint(&queries)) (contacts::failing_repos(visit, &queries, MAX_ROWS)) }
+        div #first-steps { (crate::admin::checklist::card(visit)) }
         div #approvals { (approvals(visit, &queries)) }
         div #red {
             @if !red.is_empty() {

@@ -87,7 +87,12 @@ pub(super) async fn list(visit: &Visit) -> Result<Page, Problem> {
     let columns =
         ["Name", "State", "Slots", "CPUs reserved", "Memory reserved", "Pool", "Labels", "Taints", "Version"];
     let body = html! {
-        div.heading { h1 { "Nodes" } }
+        div.heading {
+            h1 { "Nodes" }
+            @if queries.has_right(Right::Admin, Subject::Cluster) {
+                div.actions { a.button href="/machines" { "Pools" } a.button href="/machines/new" { "Add machine" } }
+            }
+        }
         (pools)
         (table_card("Peers and workers", &columns, "No node has registered yet.", rows))
     };

@@ -47,6 +47,7 @@ mod settings;
 mod shells;
 mod statements;
 mod storage;
+pub mod stored_settings;
 mod submit;
 mod test_results;
 mod times;

@@ -145,7 +145,8 @@ impl PoolSettingsView {
         })
     }
 
-    fn new(pool: &PoolSettings) -> Self {
+    #[must_use]
+    pub fn new(pool: &PoolSettings) -> Self {
         Self {
             provider: pool.provider.clone(),
             min: pool.min,

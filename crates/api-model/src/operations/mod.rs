@@ -44,6 +44,7 @@ pub mod sessions;
 pub mod shells;
 pub mod statements;
 pub mod storage;
+pub mod stored_settings;
 pub mod tokens;
 pub mod usage;
 pub mod variables;

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use domain::{ConnectionKind, ConnectionSettings, Sealed};
+use domain::{Connection, ConnectionKind, ConnectionSettings, Sealed};
 use forge::Forge;
 use forge_api::{ForgeApi, default_api_url, default_web_url, ends_with_api_path, github};
-use forge_sync::ConnectionSecrets;
+use forge_sync::{ConnectionSecrets, Server};
 use secrets::Purpose;
 
 use super::registration::{check_token, parse_base_url};
@@ -15,6 +15,7 @@ use crate::dto::{self, ConnectionCheckView, ConnectionRemoved, ConnectionView, P
 use crate::endpoint::endpoint;
 use crate::page::Page;
 use crate::problem::{Code, OrProblem as _, Problem};
+use crate::query::Queries;
 use crate::services::Api;
 pub use api_model::operations::connections::{
     CheckConnection, ListConnections, PutConnection, RemoveConnection,
@@ -32,42 +33,65 @@ async fn put_connection(call: &mut Call<'_, PutConnection>) -> Result<PutConnect
     let name: Arc<str> = call.request.path_values.get("connection").into();
     domain::check_connection_name(&name)?;
     let input = call.body().await?;
-    let (api, connector) = (&**call.api, &call.api.connector);
-    api.check_can_seal()?;
-    api.store.linearizable().await.or_problem()?;
+    call.api.store.linearizable().await.or_problem()?;
     super::repos::wait_for_agreed_release(call).await;
     let before = call.queries().connection(&name).cloned();
-    let mut settings = merge_settings(&input, before.as_ref().map(|before| &*before.settings))?;
-    // Lost secrets can be replaced, so do not fail if the old ones cannot be opened.
-    let mut secrets = connector.server(&name).await.map(|server| server.secrets).unwrap_or_default();
-    // Fail now if the node has no key. The next step may create an application in the forge.
-    connector.seal_json(Purpose::Connection(&name), &secrets).or_problem()?;
-    complete_credentials(api, &name, input, &mut settings, &mut secrets).await?;
-    settings.secrets = connector.seal_json(Purpose::Connection(&name), &secrets).or_problem()?;
-    let server = connector.server_with(&name, Arc::new(settings.clone()), secrets).await.or_problem()?;
-    settings.app_url = server.check().await.or_problem()?.unwrap_or_default();
-    server.provider().check().await.or_problem()?;
-    let mut warnings = Vec::from_iter(public_url_warning(api));
-    warnings.extend(server.organization_problems().await);
-    warnings.extend(call.queries().lockout_warning(&name, &settings));
-    let (app_url, expected_version) =
-        (settings.app_url.clone(), before.as_ref().map(|before| before.version));
-    call.commit(
-        state_machine::PutConnection {
-            name: Arc::clone(&name),
-            settings: Arc::new(settings),
-            expected_version,
-        }
-        .into(),
-    )
-    .await?;
+    let server = prepare(call.api, &name, input, before.as_ref(), true).await?;
+    let warnings = warnings(call.api, &call.queries(), &server).await;
+    let command = state_machine::PutConnection {
+        name: Arc::clone(&name),
+        settings: Arc::clone(&server.settings),
+        expected_version: before.as_ref().map(|before| before.version),
+    };
+    call.commit(command.into()).await?;
+    let app_url = &server.settings.app_url;
     Ok(PutConnectionReply {
         name: name.to_string(),
         existed: before.is_some(),
-        callback_url: connector.callback_url(&name),
+        callback_url: call.api.connector.callback_url(&name),
         install_url: (!app_url.is_empty()).then(|| format!("{app_url}/installations/new")),
         warnings,
     })
+}
+
+/// Builds the settings to store, and checks them with their server. Unless `may_change_forge` is set, they lack an OAuth
+/// application that would have to be created.
+pub(crate) async fn prepare(
+    api: &Api,
+    name: &str,
+    input: dto::PutConnection,
+    before: Option<&Connection>,
+    may_change_forge: bool,
+) -> Result<Server, Problem> {
+    let connector = &api.connector;
+    api.check_can_seal()?;
+    let mut settings = merge_settings(&input, before.map(|before| &*before.settings))?;
+    // Lost secrets can be replaced, so do not fail if the old ones cannot be opened.
+    let mut secrets = connector.server(name).await.map(|server| server.secrets).unwrap_or_default();
+    // Fail now if the node has no key. The next step may create an application in the forge.
+    connector.seal_json(Purpose::Connection(name), &secrets).or_problem()?;
+    let old_credentials = serde_json::json!([settings.client_id, secrets]);
+    complete_credentials(api, name, input, &mut settings, &mut secrets, may_change_forge).await?;
+    // Sealing the same credentials again would show in the audit log as a change of them.
+    settings.secrets =
+        match before.filter(|_| old_credentials == serde_json::json!([settings.client_id, secrets])) {
+            Some(before) => before.settings.secrets.clone(),
+            None => connector.seal_json(Purpose::Connection(name), &secrets).or_problem()?,
+        };
+    let mut server = connector.server_with(name, Arc::new(settings), secrets).await.or_problem()?;
+    let app_url = server.check().await.or_problem()?.unwrap_or_default();
+    Arc::make_mut(&mut server.settings).app_url = app_url;
+    if !server.settings.client_id.is_empty() {
+        server.provider().check().await.or_problem()?;
+    }
+    Ok(server)
+}
+
+pub(crate) async fn warnings(api: &Api, queries: &Queries, server: &Server) -> Vec<String> {
+    let mut warnings = Vec::from_iter(public_url_warning(api));
+    warnings.extend(server.organization_problems().await);
+    warnings.extend(queries.lockout_warning(&server.name, &server.settings));
+    warnings
 }
 
 /// Webhooks and sign-ins use one URL. Without `http.public_url`, each node would give its own.
@@ -79,7 +103,7 @@ fn public_url_warning(api: &Api) -> Option<String> {
 }
 
 /// Combines the request with the existing settings, and checks the result. Leaves the credentials out.
-fn merge_settings(
+pub(crate) fn merge_settings(
     input: &dto::PutConnection,
     before: Option<&ConnectionSettings>,
 ) -> Result<ConnectionSettings, Problem> {
@@ -143,6 +167,7 @@ async fn complete_credentials(
     input: dto::PutConnection,
     settings: &mut ConnectionSettings,
     secrets: &mut ConnectionSecrets,
+    may_change_forge: bool,
 ) -> Result<(), Problem> {
     let client = api.connector.client().await.or_problem()?;
     let forge = Forge::from_connection(settings.kind);
@@ -183,7 +208,7 @@ async fn complete_credentials(
             None => {}
         }
     }
-    if let Some(forge) = forge.filter(|_| can_create_application) {
+    if let Some(forge) = forge.filter(|_| can_create_application && may_change_forge) {
         let forge = ForgeApi { client: &client, forge, api_url: &settings.api_url, token: &secrets.token };
         // Try the token first, so that a wrong one is not blamed on the application.
         forge.account().await.or_problem()?;

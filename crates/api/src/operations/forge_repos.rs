@@ -133,7 +133,7 @@ pub(super) async fn open_repo(call: &Context<'_>) -> Result<(Server, ForgeRepo),
 }
 
 /// `shadow` applies only to a repository that is new.
-pub(super) async fn enable(
+pub(crate) async fn enable(
     call: &Context<'_>,
     server: &Server,
     repo: &ForgeRepo,
@@ -197,7 +197,7 @@ async fn disable_repo(call: &Call<'_, DisableRepo>) -> Result<RepoDisabled, Prob
 }
 
 /// Returns a warning if the webhook is still there.
-pub(super) async fn remove_webhook(
+pub(crate) async fn remove_webhook(
     call: &Context<'_>,
     connection: &str,
     id: domain::RepoId,

@@ -37,7 +37,7 @@ pub mod pools;
 pub mod probes;
 pub mod queue;
 pub mod rebuilds;
-mod registration;
+pub(crate) mod registration;
 pub mod repos;
 pub mod run_list;
 pub mod runs;
@@ -47,6 +47,7 @@ pub mod shells;
 pub mod sign_in;
 pub mod statements;
 pub mod storage;
+pub mod stored_settings;
 pub mod tokens;
 pub mod usage;
 pub mod variables;
@@ -72,6 +73,9 @@ pub(crate) const ALL: &[&Endpoint] = &[
     backup::TakeBackup::ENDPOINT,
     backup::ListBackups::ENDPOINT,
     nodes::ListNodes::ENDPOINT,
+    stored_settings::ExportSettings::ENDPOINT,
+    stored_settings::ApplySettings::ENDPOINT,
+    stored_settings::PutRepoOptions::ENDPOINT,
     storage::GetStorage::ENDPOINT,
     storage::GetLostOutput::ENDPOINT,
     storage::ForgetLostOutput::ENDPOINT,

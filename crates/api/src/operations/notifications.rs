@@ -65,9 +65,15 @@ async fn put_notification_rule(call: &mut Call<'_, PutNotificationRule>) -> Resu
         call.api.check_can_seal()?;
     }
     let (target, secret) = build_target(&call.api.notify, &name, &input, before)?;
+    let rule = build_rule(input, target)?;
+    call.commit(state_machine::PutRule { name: Arc::clone(&name), rule }.into()).await?;
+    Ok(PutRuleReply { name: split_rule_name(&name).1.to_owned(), existed, secret })
+}
+
+pub(crate) fn build_rule(input: PutRule, target: NotificationTarget) -> Result<NotificationRule, Problem> {
     let repos = input.repos.iter().map(|name| name.parse().map_err(|error| Problem::invalid("repos", error)));
     let is_on = |when| input.on.as_ref().is_none_or(|on| on.contains(&when));
-    let rule = NotificationRule {
+    Ok(NotificationRule {
         repos: repos.collect::<Result<_, _>>()?,
         branches: input.branches,
         pull_requests: input.pull_requests,
@@ -75,13 +81,11 @@ async fn put_notification_rule(call: &mut Call<'_, PutNotificationRule>) -> Resu
         on_recovery: is_on(NotifyOn::Recovery),
         on_approval: input.on.as_ref().is_some_and(|on| on.contains(&NotifyOn::Approval)).into(),
         target,
-    };
-    call.commit(state_machine::PutRule { name: Arc::clone(&name), rule }.into()).await?;
-    Ok(PutRuleReply { name: split_rule_name(&name).1.to_owned(), existed, secret })
+    })
 }
 
 /// Builds the rule's target. Also returns the signing secret if this call generated it.
-fn build_target(
+pub(crate) fn build_target(
     settings: &notify::Settings,
     name: &str,
     input: &PutRule,

@@ -30,14 +30,14 @@ async fn put_queue_policy(call: &mut Call<'_, PutQueuePolicy>) -> Result<PutPoli
     let input = body.parse()?;
     let policy = Arc::new(input.to_policy().map_err(|why| Problem::invalid("policy", why))?);
     let command = PutPolicy { policy: Arc::clone(&policy) };
-    let warn = move |queries: &Queries| {
-        [unmatched_names(queries, &policy), oversized_machines(queries, &policy), zero_limits(&policy)]
-            .concat()
-    };
     // Operators see no repository, but the policy names them all the same.
-    let warnings = call.api.queries(None).scan(warn).await?;
+    let warnings = call.api.queries(None).scan(move |queries| warnings(queries, &policy)).await?;
     call.commit(command.into()).await?;
     Ok(PutPolicyReply { warnings })
+}
+
+pub(crate) fn warnings(queries: &Queries, policy: &Policy) -> Vec<String> {
+    [unmatched_names(queries, policy), oversized_machines(queries, policy), zero_limits(policy)].concat()
 }
 
 /// Warns about names that match nothing and may be misspelled. They are not errors, because the repository or

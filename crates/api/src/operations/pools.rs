@@ -8,6 +8,7 @@ use crate::dto::{PoolReply, PoolSettingsView, PoolView};
 use crate::endpoint::endpoint;
 use crate::page::Page;
 use crate::problem::Problem;
+use crate::services::Api;
 pub use api_model::operations::pools::{GetPool, ListPools, PutPool, RemovePool};
 
 endpoint!(ListPools => list_pools);
@@ -36,11 +37,20 @@ endpoint!(PutPool => put_pool);
 
 async fn put_pool(call: &mut Call<'_, PutPool>) -> Result<PoolReply, Problem> {
     let (name, settings): (String, PoolSettingsView) = (call.request.path_param("pool")?, call.body().await?);
-    if let Some(provider) = &settings.provider {
-        call.api.providers.check(provider).await.map_err(|why| Problem::invalid("provider", why))?;
-    }
-    call.commit(state_machine::PutPool(Arc::new(settings.into_settings(name.clone())?)).into()).await?;
+    let command = put_command(call.api, name.clone(), settings).await?;
+    call.commit(command.into()).await?;
     Ok(PoolReply { name })
+}
+
+pub(crate) async fn put_command(
+    api: &Api,
+    name: String,
+    settings: PoolSettingsView,
+) -> Result<state_machine::PutPool, Problem> {
+    if let Some(provider) = &settings.provider {
+        api.providers.check(provider).await.map_err(|why| Problem::invalid("provider", why))?;
+    }
+    Ok(state_machine::PutPool(Arc::new(settings.into_settings(name)?)))
 }
 
 endpoint!(RemovePool => remove_pool);

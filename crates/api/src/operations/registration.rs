@@ -2,12 +2,13 @@
 //! registration.
 
 use domain::{
-    CheckSettings, CloneCredential, ForgeAccess, NewDefault, Repo, RepoName, RootlessDocker, Sealed,
-    StatusApi, TrustSettings, is_same_source,
+    CheckSettings, CloneCredential, Edition, ForgeAccess, NewDefault, Repo, RepoId, RepoName, RootlessDocker,
+    Sealed, StatusApi, TrustSettings, is_same_source,
 };
 use git::CloneUrl;
 use secrets::Purpose;
 
+use crate::dto::names::check_labels;
 use crate::dto::{PutRepo, PutStatuses, STATUS_FORGES};
 use crate::problem::{OrProblem as _, Problem};
 use crate::services::Api;
@@ -17,31 +18,16 @@ const MAX_TOKEN_BYTES: usize = 4096;
 const MAX_KEY_BYTES: usize = 16 * 1024;
 const POLL_SECONDS: std::ops::RangeInclusive<u32> = 5..=86_400;
 
-/// A validated registration, ready to be proposed.
-pub(super) struct CheckedRegistration {
-    pub(super) clone_url: String,
-    pub(super) webhook_secret: Sealed,
-    pub(super) access: ForgeAccess,
-    pub(super) approve_forks: bool,
-    pub(super) docker: bool,
-    pub(super) rootless_docker: Option<RootlessDocker>,
-    pub(super) shares_actions: bool,
-    pub(super) public_badges: bool,
-    pub(super) reuses_setup: bool,
-    pub(super) retries_flaky: bool,
-    pub(super) cancels_replaced: bool,
-    pub(super) poll_seconds: u32,
-    pub(super) checks: CheckSettings,
-    pub(super) trust: TrustSettings,
-}
-
-/// Combines the request with the existing registration, if there is one.
-pub(super) fn merge(
+/// Combines the request with the existing registration, if there is one. `edition` is the cluster's.
+pub(crate) fn put_command(
     api: &Api,
+    edition: Edition,
     name: &RepoName,
     input: PutRepo,
     before: Option<&Repo>,
-) -> Result<CheckedRegistration, Problem> {
+) -> Result<state_machine::PutRepo, Problem> {
+    check_labels(input.labels.as_deref().unwrap_or_default())
+        .map_err(|why| Problem::invalid("labels", why))?;
     let url = CloneUrl::parse(&input.clone_url).map_err(|error| Problem::invalid("clone_url", error))?;
     let seal = |purpose: Purpose<'_>, text: &str| {
         seal(api, before.map_or(name.as_str(), Repo::sealing_name), purpose, text)
@@ -50,24 +36,7 @@ pub(super) fn merge(
     if poll_seconds != 0 && !POLL_SECONDS.contains(&poll_seconds) {
         return Err(Problem::invalid("poll_seconds", "expected 5 seconds to 24 hours, or 0"));
     }
-    let webhook_secret = match (&input.webhook_secret, before) {
-        (Some(secret), _) => {
-            let bytes = secret.len();
-            if !(8..=256).contains(&bytes) {
-                return Err(Problem::invalid("webhook_secret", format!("{bytes} bytes, expected 8 to 256")));
-            }
-            forge::check_secret(secret).map_err(|why| Problem::invalid("webhook_secret", why))?;
-            seal(Purpose::Webhooks, secret)?
-        }
-        (None, Some(repo)) => repo.webhook_secret.clone(),
-        // Nobody knows this secret, so the repository takes no webhooks.
-        (None, None) if poll_seconds > 0 => {
-            seal(Purpose::Webhooks, &hex::encode(rand::random::<[u8; 32]>()))?
-        }
-        (None, None) => {
-            return Err(Problem::invalid("webhook_secret", "required for a new repository"));
-        }
-    };
+    let webhook_secret = webhook_secret(&input, before, &seal)?;
     let clone = clone_credential(&url, &input, before, &seal)?;
     let status = match input.statuses.clone() {
         None => before.and_then(|repo| repo.access.status.clone()),
@@ -86,8 +55,7 @@ pub(super) fn merge(
     let known = before.and_then(|repo| *repo.chosen_rootless_docker);
     let known = known.filter(|runs| same_source.is_some() || *runs == RootlessDocker::Off);
     // Programs of release 0.3 turn all Docker off with `docker`.
-    let has_default =
-        before.map_or(api.queries(None).edition(), Repo::edition).has(NewDefault::RootlessDocker);
+    let has_default = before.map_or(edition, Repo::edition).has(NewDefault::RootlessDocker);
     let refused = (has_default && input.docker == Some(false)).then_some(RootlessDocker::Off);
     let rootless_docker = input.rootless_docker.map(RootlessDocker::from).or(known).or(refused);
     let names_users =
@@ -98,7 +66,6 @@ pub(super) fn merge(
         .or(same_source.map(|repo| *repo.shares_actions))
         .unwrap_or(false);
     let public_badges = input.public_badges.or(same_source.map(|repo| *repo.public_badges)).unwrap_or(false);
-    let edition = api.queries(None).edition();
     let defaults = edition.settings_of_new_repo(name);
     let may_reuse = before.is_none_or(|repo| *repo.reuses_setup) && defaults.reuses_setup;
     let reuses_setup = input.reuse_setup.or(same_source.map(|repo| *repo.reuses_setup)).unwrap_or(may_reuse);
@@ -119,25 +86,53 @@ pub(super) fn merge(
     if begins_to_share && edition.has(NewDefault::ListedActionUsers) {
         trust.share_actions_with_owner(name);
     }
-    Ok(CheckedRegistration {
-        trust: merge_trust(trust, &input, &url)?,
+    let labels = input.labels.as_ref().map(|labels| labels.iter().cloned().collect());
+    Ok(state_machine::PutRepo {
+        id: RepoId::from_parts(clock::now(), rand::random()),
+        name: name.clone(),
+        labels: labels.or(before.map(|repo| repo.labels.clone())).unwrap_or_default(),
+        trust: merge_trust(trust, &input, &url)?.into(),
         clone_url: url.redacted(),
         webhook_secret,
         access: ForgeAccess { clone, status },
         approve_forks,
-        docker,
-        rootless_docker,
-        shares_actions,
-        public_badges,
-        reuses_setup,
-        retries_flaky: input.retry_flaky.or(same_source.map(|repo| *repo.retries_flaky)).unwrap_or(false),
+        docker: docker.into(),
+        rootless_docker: rootless_docker.into(),
+        shares_actions: shares_actions.into(),
+        public_badges: public_badges.into(),
+        reuses_setup: reuses_setup.into(),
+        retries_flaky: input
+            .retry_flaky
+            .unwrap_or(same_source.is_some_and(|repo| *repo.retries_flaky))
+            .into(),
         cancels_replaced: input
             .cancel_replaced
-            .or(same_source.map(|repo| *repo.cancels_replaced))
-            .unwrap_or(false),
-        poll_seconds,
-        checks,
+            .unwrap_or(same_source.is_some_and(|repo| *repo.cancels_replaced))
+            .into(),
+        poll_seconds: poll_seconds.into(),
+        checks: checks.into(),
+        renamed: input.renamed.into(),
+        expected_version: before.map(|repo| repo.version),
     })
+}
+
+fn webhook_secret(input: &PutRepo, before: Option<&Repo>, seal: Seal<'_>) -> Result<Sealed, Problem> {
+    match (&input.webhook_secret, before) {
+        (Some(secret), _) => {
+            let bytes = secret.len();
+            if !(8..=256).contains(&bytes) {
+                return Err(Problem::invalid("webhook_secret", format!("{bytes} bytes, expected 8 to 256")));
+            }
+            forge::check_secret(secret).map_err(|why| Problem::invalid("webhook_secret", why))?;
+            seal(Purpose::Webhooks, secret)
+        }
+        (None, Some(repo)) => Ok(repo.webhook_secret.clone()),
+        // Nobody knows this secret, so the repository takes no webhooks.
+        (None, None) if input.poll_seconds.is_some_and(|seconds| seconds > 0) => {
+            seal(Purpose::Webhooks, &hex::encode(rand::random::<[u8; 32]>()))
+        }
+        (None, None) => Err(Problem::invalid("webhook_secret", "required for a new repository")),
+    }
 }
 
 fn merge_trust(known: TrustSettings, input: &PutRepo, url: &CloneUrl) -> Result<TrustSettings, Problem> {
@@ -257,7 +252,7 @@ fn status_api(input: PutStatuses, before: Option<&StatusApi>, seal: Seal<'_>) ->
 }
 
 /// Returns the URL without a `/` at its end.
-pub(super) fn parse_base_url(field: &str, text: &str) -> Result<String, Problem> {
+pub(crate) fn parse_base_url(field: &str, text: &str) -> Result<String, Problem> {
     let parsed = url::Url::parse(text).ok().filter(|url| {
         let web = matches!(url.scheme(), "https" | "http") && url.has_host();
         let plain = url.username().is_empty() && url.password().is_none();

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clock::now;
 use cluster_state::ValueScope;
-use domain::{Labels, Node, Release, Reply, RepoId, RepoName};
+use domain::{Node, Release, Reply, RepoName};
 use state_machine::Command;
 
 use super::registration;
@@ -12,7 +12,6 @@ use crate::call::Call;
 use crate::context::Context;
 use crate::conversions;
 use crate::dto;
-use crate::dto::names::check_labels;
 use crate::dto::{PutRepoReply, RepoRemoved, RepoSwitch, RepoView, Visibility, WorkflowView};
 use crate::endpoint::endpoint;
 use crate::page::{Page, PageRequest};
@@ -60,8 +59,6 @@ endpoint!(PutRepo => put_repo);
 async fn put_repo(call: &mut Call<'_, PutRepo>) -> Result<PutRepoReply, Problem> {
     let name: RepoName = call.request.path_param("repo")?;
     let mut input: dto::PutRepo = call.body().await?;
-    check_labels(input.labels.as_deref().unwrap_or_default())
-        .map_err(|why| Problem::invalid("labels", why))?;
     // Catch up first, so that omitted fields keep their latest values. The command is refused if the
     // repository changes between this read and the commit.
     call.api.store.linearizable().await.or_problem()?;
@@ -90,37 +87,11 @@ async fn put_repo(call: &mut Call<'_, PutRepo>) -> Result<PutRepoReply, Problem>
         // The forge has the secret that the connection chose. The command line sends one with every change.
         input.webhook_secret = None;
     }
-    let renamed = input.renamed.into();
     let old_secrets = secret_names(call, &name);
-    let labels = match (&input.labels, &before) {
-        (Some(labels), _) => labels.iter().cloned().collect(),
-        (None, Some(before)) => before.labels.clone(),
-        (None, None) => Labels::default(),
-    };
-    let registration = registration::merge(call.api, &name, input, before.as_ref())?;
-    let is_polled = registration.poll_seconds > 0;
-    let command = Command::from(state_machine::PutRepo {
-        labels,
-        access: registration.access,
-        approve_forks: registration.approve_forks,
-        docker: registration.docker.into(),
-        rootless_docker: registration.rootless_docker.into(),
-        shares_actions: registration.shares_actions.into(),
-        public_badges: registration.public_badges.into(),
-        reuses_setup: registration.reuses_setup.into(),
-        retries_flaky: registration.retries_flaky.into(),
-        cancels_replaced: registration.cancels_replaced.into(),
-        poll_seconds: registration.poll_seconds.into(),
-        checks: registration.checks.into(),
-        trust: registration.trust.into(),
-        renamed,
-        expected_version: before.map(|repo| repo.version),
-        id: RepoId::from_parts(now(), rand::random()),
-        name: name.clone(),
-        clone_url: registration.clone_url,
-        webhook_secret: registration.webhook_secret,
-    });
-    match call.propose_and_apply(command).await? {
+    let command =
+        registration::put_command(call.api, call.queries().edition(), &name, input, before.as_ref())?;
+    let is_polled = *command.poll_seconds > 0;
+    match call.propose_and_apply(command.into()).await? {
         Reply::Repo { id, existed } => {
             if is_polled && !call.queries().has_seen_all_refs(id) {
                 // Whatever is pushed after the answer must count as a change. The leader tries again if this fails.

@@ -14,6 +14,7 @@ use crate::endpoint::endpoint;
 use crate::problem::{Code, Problem};
 use crate::query::Queries;
 use crate::request::Request;
+use crate::services::Api;
 pub use api_model::operations::secrets::{ListSecrets, PutSecret, RemoveSecret};
 
 /// Maximum length of a secret or variable name.
@@ -30,12 +31,7 @@ endpoint!(PutSecret => put_secret);
 async fn put_secret(call: &mut Call<'_, PutSecret>) -> Result<PutSecretReply, Problem> {
     let name = setting_name(call.request, "secret")?;
     let dto::PutSecret { value, limits } = call.body().await?;
-    // The command line reads only a little past the limit, so the size that arrives is not the user's.
-    if let Some(value) = value.as_ref().filter(|value| !(1..=MAX_SECRET_BYTES).contains(&value.len())) {
-        let found = if value.is_empty() { "is empty" } else { "is too long" };
-        let why = format!("{found}, expected 1 to {MAX_SECRET_BYTES} bytes");
-        return Err(Problem::invalid("value", why));
-    }
+    value.as_deref().map(check_value).transpose()?;
     let limits = limits.map(SecretLimitsView::parse).transpose();
     let limits = limits.map_err(|why| Problem::invalid("limits.events", why))?;
     if value.is_none() && limits.is_none() {
@@ -46,17 +42,31 @@ async fn put_secret(call: &mut Call<'_, PutSecret>) -> Result<PutSecretReply, Pr
     queries.require_scope(&scope)?;
     let existed = queries.secret_names(&scope).contains(&name);
     let warnings = queries.scope_warnings(&scope);
-    let seal = |value: String| {
-        queries.bind_secret(&scope, &name, |bound_to, purpose| {
-            registration::seal(call.api, bound_to, purpose, &value)
-        })
-    };
-    let value = value.map(seal).transpose()?;
+    let value = value.map(|value| seal_value(call.api, &queries, &scope, &name, &value)).transpose()?;
     let command = StoreSecret { scope: scope.clone(), name: name.clone(), value, limits }
         .for_release(queries.release());
     let explain = |problem| explain_missing(problem, &queries, &scope, &name, Queries::inherited_secrets);
     call.commit(command).await.map_err(explain)?;
     Ok(PutSecretReply { name, existed, warnings })
+}
+
+pub(crate) fn check_value(value: &str) -> Result<(), Problem> {
+    if (1..=MAX_SECRET_BYTES).contains(&value.len()) {
+        return Ok(());
+    }
+    // The command line reads only a little past the limit, so the size that arrives is not the user's.
+    let found = if value.is_empty() { "is empty" } else { "is too long" };
+    Err(Problem::invalid("value", format!("{found}, expected 1 to {MAX_SECRET_BYTES} bytes")))
+}
+
+pub(crate) fn seal_value(
+    api: &Api,
+    queries: &Queries,
+    scope: &ValueScope,
+    name: &str,
+    value: &str,
+) -> Result<domain::Sealed, Problem> {
+    queries.bind_secret(scope, name, |bound_to, purpose| registration::seal(api, bound_to, purpose, value))
 }
 
 endpoint!(RemoveSecret => remove_secret);
@@ -96,11 +106,14 @@ pub(super) fn explain_missing(
     }
 }
 
-/// Reads and validates a secret or variable name from the path. GitHub's rules apply: upper-case letters,
+pub(super) fn setting_name(request: &Request, what: &'static str) -> Result<String, Problem> {
+    check_name(request.path_param(what)?, what)
+}
+
+/// Validates the name of a secret or variable. GitHub's rules apply: upper-case letters,
 /// digits and `_`, and no `GITHUB_` prefix. A secret may be named `GITHUB_TOKEN`, because no forge supplies
 /// that token to Troupe.
-pub(super) fn setting_name(request: &Request, what: &'static str) -> Result<String, Problem> {
-    let name: String = request.path_param(what)?;
+pub(crate) fn check_name(name: String, what: &'static str) -> Result<String, Problem> {
     let first = |c: char| c.is_ascii_uppercase() || c == '_';
     let is_valid = name.len() <= MAX_NAME_BYTES
         && name.starts_with(first)

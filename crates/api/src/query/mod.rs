@@ -15,6 +15,7 @@ mod reviews;
 mod runs;
 mod sessions;
 mod store;
+mod stored_settings;
 mod teams;
 mod usage;
 mod views;

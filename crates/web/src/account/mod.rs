@@ -67,7 +67,7 @@ fn token_row(visit: &Visit, token: &TokenView, is_current: bool) -> Markup {
     }
 }
 
-fn describe_token(visit: &Visit, token: &TokenView) -> Markup {
+pub(super) fn describe_token(visit: &Visit, token: &TokenView) -> Markup {
     html! {
         @if !token.is_browser {
             "Right " (token.right.as_str())

@@ -10,13 +10,14 @@ use crate::html::{Page, widgets};
 use crate::reply;
 use crate::visit::{Form, Visit, parse};
 
-const RIGHTS: [(&str, &str); 4] = [
+pub(crate) const RIGHTS: [(&str, &str); 4] = [
     ("read", "read: see runs and logs"),
     ("dispatch", "dispatch: also start workflows"),
     ("submit", "submit: also run code of its own and control runs"),
     ("admin", "admin: all that you may do"),
 ];
-const DAYS: [(&str, &str); 4] = [("7", "7 days"), ("30", "30 days"), ("90", "90 days"), ("365", "a year")];
+pub(crate) const DAYS: [(&str, &str); 4] =
+    [("7", "7 days"), ("30", "30 days"), ("90", "90 days"), ("365", "a year")];
 
 pub(crate) fn dialog(visit: &Visit, fields: Fields<'_>) -> Page {
     let body = html! {
@@ -40,12 +41,16 @@ pub(crate) async fn create(visit: &Visit, form: &Form) -> Answer {
     })
 }
 
-async fn put(visit: &Visit, form: &Form) -> Result<CreatedToken, Problem> {
+pub(crate) fn chosen_right(form: &Form) -> Result<TokenRight, Problem> {
     let rights = [TokenRight::Read, TokenRight::Dispatch, TokenRight::Submit, TokenRight::Admin];
     let right = rights.into_iter().find(|right| right.as_str() == form.get("right"));
+    right.ok_or_else(|| Problem::invalid("right", "expected read, dispatch, submit or admin"))
+}
+
+async fn put(visit: &Visit, form: &Form) -> Result<CreatedToken, Problem> {
     let token = NewOwnToken {
         name: form.get("name").trim().to_owned(),
-        right: right.ok_or_else(|| Problem::invalid("right", "expected read, dispatch, submit or admin"))?,
+        right: chosen_right(form)?,
         expires_in_seconds: Some(u64::from(parse::<u16>("days", form.get("days"))?) * 24 * 3600),
         repos: Some(form.list("repos")).filter(|repos| !repos.is_empty()),
         ad_hoc: false,

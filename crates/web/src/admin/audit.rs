@@ -2,14 +2,20 @@
 
 use api::Problem;
 use api::dto::AuditView;
+use api::dto::stored_settings::{SettingAction, SettingChangeView};
 use api::operations::audit::ListAudit;
+use common::text::{count, shorten};
 use maud::{Markup, html};
 
 use super::AUDIT;
 use crate::forms::{filter, paging};
-use crate::html::widgets::table;
+use crate::html::widgets::empty;
 use crate::html::{Page, Status};
+use crate::settings::fields::display;
 use crate::visit::{Visit, non_empty};
+
+/// The API has the whole values.
+const MAX_VALUE_CHARS: usize = 300;
 
 pub(crate) async fn page(visit: &Visit) -> Result<Page, Problem> {
     let filters = ["actor", "repo", "action"].map(|name| (name, visit.query(name)));
@@ -21,30 +27,54 @@ pub(crate) async fn page(visit: &Visit) -> Result<Page, Problem> {
         Some(_) => "No match in this part of the log. Older records may match.",
         None => "No record matches.",
     };
-    let columns = ["Time", "Actor", "Action", "Repository", "Target", "Result", "Address"];
     Ok(AUDIT.page(html! {
         form.filters role="search" {
             (filter(visit, "actor", "Actor")) (filter(visit, "repo", "Repository")) (filter(visit, "action", "Action"))
             button { "Filter" }
         }
-        div.card { (table("Audit records", &columns, if_empty, rows)) }
+        div.card { @if found.items.is_empty() { (empty(if_empty)) } @else { ul.rows #audit { (rows) } } }
         (paging(visit, AUDIT.path, &filters, found.next.as_deref()))
     }))
 }
 
 fn row(visit: &Visit, record: &AuditView) -> Markup {
     html! {
-        tr {
-            td { (visit.time(record.at)) }
-            td { @if record.actor.is_empty() { span.muted { "unknown" } } (record.actor) }
-            td { code { (record.action) } }
-            td { (record.repo.as_deref().unwrap_or_default()) }
-            td.prose { (record.target) }
-            td.prose {
-                @if let Some(reason) = &record.reason { (Status::Failed.pill_with(&record.result)) " " (reason) }
-                @else { (Status::Succeeded.pill_with(&record.result)) }
+        li.row {
+            div.grow {
+                strong { @if record.actor.is_empty() { "unknown" } (record.actor) }
+                " " span.tag { (record.action) } " " (record.repo.as_deref().unwrap_or_default())
+                @if record.changes.is_empty() { " " (record.summary) }
+                @for change in &record.changes { (describe_change(change)) }
+                @if record.omitted_changes > 0 {
+                    div.muted { "The record had no room for " (count(record.omitted_changes as usize, "changed setting")) "." }
+                }
+                @if let Some(reason) = &record.reason { div { (Status::Failed.pill_with(&record.result)) " " (reason) } }
             }
-            td { (record.address.as_deref().unwrap_or_default()) }
+            div.end { (visit.time(record.at)) br; (record.address.as_deref().unwrap_or_default()) }
         }
+    }
+}
+
+fn describe_change(change: &SettingChangeView) -> Markup {
+    let show = |value| shorten(&display(value), MAX_VALUE_CHARS);
+    let values = html! {
+        ul.setting-changes {
+            @for field in &change.fields {
+                li {
+                    (field.name) ": "
+                    @match change.action {
+                        SettingAction::Added => (show(&field.new)),
+                        SettingAction::Removed => (show(&field.old)),
+                        SettingAction::Changed => { del { (show(&field.old)) } " → " ins { (show(&field.new)) } },
+                    }
+                }
+            }
+            @for name in &change.secrets { li { (name) ": a new secret" } }
+        }
+    };
+    match change.action {
+        SettingAction::Changed => html! { div { "Changed " code { (change.key) } (values) } },
+        SettingAction::Added => html! { details { summary { "Added " code { (change.key) } } (values) } },
+        SettingAction::Removed => html! { details { summary { "Removed " code { (change.key) } } (values) } },
     }
 }

@@ -20,7 +20,9 @@ pub(crate) async fn page(visit: &Visit) -> Result<Page, Problem> {
         p.padded { "People sign in with a connected forge and enable its repositories. OpenID Connect is only for signing in." }
         div.more.actions { (kind_buttons()) }
     };
-    let body = html! { @for one in &all { (connection(visit, one)) } (card("Add a connection", add)) };
+    let body = html! { @for one in &all { (connection(visit, one)) } (card("Add a connection", add))
+        p.muted { "Without a connection, you can " a href=(super::stored::edit_url(&api::settings::catalog::REPO, "")) { "add a repository by its URL" } "." }
+    };
     Ok(CONNECTIONS.page(body).live())
 }
 

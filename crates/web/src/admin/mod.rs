@@ -1,11 +1,18 @@
-//! The pages for administrators: connections, people and their roles, keys and policies, and the audit log.
+//! The pages for administrators, and their tabs.
 
 pub(super) mod audit;
+pub(super) mod backups;
+pub(super) mod checklist;
+pub(super) mod configuration;
 pub(super) mod connection_form;
 pub(super) mod connections;
 pub(super) mod github_app;
+pub(super) mod machines;
 pub(super) mod people;
+pub(super) mod policies;
 pub(super) mod roles;
+pub(super) mod stored;
+pub(super) mod tokens;
 pub(super) mod trust;
 
 use maud::{Markup, html};
@@ -20,14 +27,19 @@ struct Tab {
 
 const CONNECTIONS: Tab = Tab { path: "/connections", title: "Connections" };
 const PEOPLE: Tab = Tab { path: "/people", title: "People" };
-const TRUST: Tab = Tab { path: "/trust", title: "Keys and policies" };
+const TRUST: Tab = Tab { path: "/trust", title: "Keys" };
+const MACHINES: Tab = Tab { path: "/machines", title: "Machines" };
+const TOKENS: Tab = Tab { path: "/tokens", title: "Tokens" };
+const POLICIES: Tab = Tab { path: "/policies", title: "Policies" };
+const BACKUPS: Tab = Tab { path: "/backups", title: "Backups" };
+const CONFIGURATION: Tab = Tab { path: "/configuration", title: "Configuration" };
 const AUDIT: Tab = Tab { path: "/audit", title: "Audit" };
 
 impl Tab {
     fn page(self, body: Markup) -> Page {
         let body = html! {
-            nav.tabs aria-label="Admin" {
-                @for tab in [CONNECTIONS, PEOPLE, TRUST, AUDIT] {
+            nav.tabs.admin aria-label="Admin" {
+                @for tab in [CONNECTIONS, PEOPLE, TOKENS, MACHINES, POLICIES, TRUST, BACKUPS, CONFIGURATION, AUDIT] {
                     a href=(tab.path) aria-current=[(tab == self).then_some("page")] { (tab.title) }
                 }
             }

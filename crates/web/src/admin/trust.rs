@@ -1,20 +1,24 @@
-//! Shows the keys with which the cluster signs, and the policies for workflows.
+//! Shows and rotates the keys with which the cluster signs.
 
-use api::operations::identity::GetIdentity;
-use api::operations::workflow_policies::ListWorkflowPolicies;
-use api::{Code, Problem};
+use api::dto::RotateKey;
+use api::operations::identity::{GetIdentity, RotateIdentityKey};
+use api::operations::statements::RotateProvenanceKey;
+use api::{Answer, Code, Problem};
 use maud::{Markup, html};
 
 use super::TRUST;
-use crate::html::Page;
+use crate::forms::{Fields, FormPage, Submit};
 use crate::html::widgets::{card, empty, table};
-use crate::visit::Visit;
+use crate::html::{Page, Section};
+use crate::reply::{self, no_page};
+use crate::visit::{Form, Visit};
 
 pub(crate) async fn page(visit: &Visit) -> Result<Page, Problem> {
     let identity = match visit.get(GetIdentity {}).await {
         Ok(view) => html! {
             p.padded { "Issuer: " code { (view.issuer) } }
             (keys(visit, "Identity keys", view.keys.iter().rev().map(|key| (&*key.id, key.signs_from, key.is_signing))))
+            (rotate_button("identity"))
         },
         Err(problem) if problem.code == Code::NotFound => empty(&problem.detail),
         Err(problem) => return Err(problem),
@@ -25,22 +29,48 @@ pub(crate) async fn page(visit: &Visit) -> Result<Page, Problem> {
         "Provenance keys",
         all.iter().enumerate().map(|(at, key)| (&*key.id, key.created_at, at == 0)),
     );
-    let policies = visit.get(ListWorkflowPolicies {}).await?.items;
-    let rows = html! { @for policy in policies { tr { @for cell in policy.into_row() { td { (cell) } } } } };
-    let policies = table(
-        "Policies",
-        &["Repositories", "Mode", "Events", "Actions", "Pinned", "Permissions"],
-        "No policy limits workflows.",
-        rows,
-    );
-    let cards = [
-        ("Identity tokens", identity, "identity"),
-        ("Statements about artifacts", provenance, "provenance"),
-        ("Policies for workflows", policies, "policy"),
-    ];
     Ok(TRUST.page(html! {
-        @for (title, body, command) in cards { (card(title, html! { (body) p.more { "Manage them with " code { "troupe " (command) } "." } })) }
+        (card("Identity tokens", identity))
+        (card("Statements about artifacts", html! { (provenance) (rotate_button("provenance")) }))
     }))
+}
+
+fn rotate_button(key: &str) -> Markup {
+    html! { div.more.actions { a.button data-dialog href={ "/trust/" (key) "/rotate" } { "Rotate " (key) " key" } } }
+}
+
+pub(crate) fn rotate_dialog(visit: &Visit, key: &str) -> Result<Page, Problem> {
+    let body = match key {
+        "identity" => html! {
+            p { "The new key is published now and signs after an hour, so that cloud providers can fetch it first." }
+            (Fields::STORED.checkbox("revoke", "A key has leaked: withdraw all old keys and their tokens at once", false))
+        },
+        "provenance" => html! {
+            p { "The new key signs at once, and whoever verifies new artifacts needs it. Earlier statements keep their signatures." }
+        },
+        _ => return Err(no_page()),
+    };
+    let title = format!("Rotate the {key} key?");
+    let page = FormPage {
+        section: Some(Section::Admin),
+        title,
+        body,
+        submit: Submit::Danger("Rotate"),
+        back: TRUST.path,
+    };
+    Ok(page.render(visit, Fields::STORED))
+}
+
+pub(crate) async fn rotate(visit: &Visit, key: &str, form: &Form) -> Answer {
+    match key {
+        "identity" => {
+            let rotation = RotateKey { delay_seconds: None, revoke: form.is_checked("revoke") };
+            visit.post(RotateIdentityKey {}, form, &rotation).await?;
+        }
+        "provenance" => drop(visit.post(RotateProvenanceKey {}, form, &()).await?),
+        _ => return Err(no_page()),
+    }
+    Ok(reply::redirect(TRUST.path))
 }
 
 /// Takes each key's id, the time from which it signs, and whether it signs now.

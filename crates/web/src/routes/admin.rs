@@ -4,7 +4,10 @@ use domain::{Right, Subject};
 
 use super::Handler::{self, Get, Post};
 use super::{Access, RouteGroup};
-use crate::admin::{audit, connection_form, connections, github_app, people, roles, trust};
+use crate::admin::{
+    audit, backups, configuration, connection_form, connections, github_app, machines, people, policies,
+    roles, stored, tokens, trust,
+};
 use crate::forms::Fields;
 use crate::visit::parse;
 use crate::{actions, cluster};
@@ -41,4 +44,22 @@ const ADMIN_ROUTES: &[(&str, Handler)] = &[
     ("people/*/remove", Post(|visit, form, id| Box::pin(people::remove(visit, id, form)))),
     ("audit", page!(|visit, _| audit::page(visit).await?)),
     ("trust", page!(|visit, _| trust::page(visit).await?)),
+    ("trust/*/rotate", page!(|visit, key| trust::rotate_dialog(visit, key)?)),
+    ("trust/*/rotate", Post(|visit, form, key| Box::pin(trust::rotate(visit, key, form)))),
+    ("tokens", page!(|visit, _| tokens::page(visit).await?)),
+    ("tokens/new", page!(|visit, _| tokens::dialog(visit, Fields::STORED))),
+    ("tokens/new", Post(|visit, form, _| Box::pin(tokens::create(visit, form)))),
+    ("tokens/*/revoke", page!(|visit, id| tokens::revoke_dialog(visit, id).await?)),
+    ("tokens/*/revoke", Post(|visit, form, id| Box::pin(tokens::revoke(visit, id, form)))),
+    ("machines", page!(|visit, _| machines::page(visit).await?)),
+    ("machines/new", page!(|visit, _| machines::dialog(visit, Fields::STORED))),
+    ("machines/new", Post(|visit, form, _| Box::pin(machines::add(visit, form)))),
+    ("policies", page!(|visit, _| policies::page(visit).await?)),
+    ("backups", page!(|visit, _| backups::page(visit).await?)),
+    ("cluster/backup", Post(|visit, _, _| Box::pin(backups::download(visit)))),
+    ("configuration", page!(|visit, _| configuration::page(visit).await?)),
+    ("setting", page!(|visit, _| stored::dialog(visit, Fields::STORED).await?)),
+    ("setting", Post(|visit, form, _| Box::pin(stored::save(visit, form)))),
+    ("setting/remove", page!(|visit, _| stored::remove_dialog(visit, Fields::STORED).await?)),
+    ("setting/remove", Post(|visit, form, _| Box::pin(stored::remove(visit, form)))),
 ];

@@ -1,10 +1,10 @@
 //! The pages on which maintainers manage the settings of a repository, of its environments, or of a name prefix.
 
 mod dialogs;
-mod flaky_retries;
+pub(super) mod fields;
 mod notifications;
+mod options;
 mod overview;
-mod replaced_runs;
 mod repository;
 mod save;
 
@@ -171,6 +171,7 @@ pub(super) async fn page(visit: &Visit, owner: &str) -> Result<Page, Problem> {
         "" => overview::page(visit, &settings).await,
         notifications::EDIT => notifications::dialog(visit, settings.repository()?, Fields::STORED).await,
         notifications::REMOVE => Ok(notifications::remove_dialog(visit, settings.repository()?)),
+        options::EDIT => options::dialog(visit, settings.repository()?, Fields::STORED),
         repository::VISIBILITY => Ok(repository::visibility_dialog(visit, settings.repository()?)),
         repository::DISABLE => repository::disable_dialog(visit, settings.repository()?),
         _ => dialogs::page(visit, &settings, selected_dialog(visit, &settings)?, Fields::STORED),
@@ -184,10 +185,7 @@ pub(super) async fn submit(visit: &Visit, owner: &str, form: &Form) -> Answer {
         notifications::EDIT => notifications::save(visit, repo?, form).await,
         notifications::REMOVE => notifications::remove(visit, repo?, form).await,
         notifications::TEST => notifications::test(visit, repo?, form).await,
-        flaky_retries::TURN_ON => flaky_retries::switch(visit, repo?, form, true).await,
-        flaky_retries::TURN_OFF => flaky_retries::switch(visit, repo?, form, false).await,
-        replaced_runs::TURN_ON => replaced_runs::switch(visit, repo?, form, true).await,
-        replaced_runs::TURN_OFF => replaced_runs::switch(visit, repo?, form, false).await,
+        options::EDIT => Box::pin(options::save(visit, repo?, form)).await,
         repository::VISIBILITY => repository::set_visibility(visit, repo?, form).await,
         repository::DISABLE => repository::disable(visit, repo?, form).await,
         repository::ENABLE_WORKFLOW => repository::switch_workflow(visit, repo?, form, true).await,

@@ -11,7 +11,7 @@ use common::text::shorten;
 use domain::Right;
 use maud::{Markup, html};
 
-use super::{Dialog, Repository, Settings, notifications, repository};
+use super::{Dialog, Repository, Settings, notifications, options, repository};
 use crate::html::widgets::{card, list_card};
 use crate::html::{Page, Section};
 use crate::visit::Visit;
@@ -39,6 +39,7 @@ pub(super) async fn page(visit: &Visit, settings: &Settings) -> Result<Page, Pro
         @if let Some(repo) = whole_repo {
             (prefixes(&queries, settings, repo))
             (environments(&queries, settings, repo))
+            (options::cards(visit, repo))
             (notifications::list(visit, repo).await?)
             (card("Caches", html! { p.padded { (dialog_button(settings, Dialog::RemoveCaches, "Remove caches")) } }))
             (repository::cards(visit, repo))
@@ -121,7 +122,7 @@ fn row(settings: &Settings, name: &str, detail: &str, [change, remove]: [Dialog;
             div.grow { strong { (name) } div.muted { (detail) } }
             div.actions {
                 a.button href=(settings.dialog_url(change, name)) aria-label={ "Change " (name) } { "Change" }
-                a.button href=(settings.dialog_url(remove, name)) aria-label={ "Remove " (name) } { "Remove" }
+                a.button data-dialog href=(settings.dialog_url(remove, name)) aria-label={ "Remove " (name) } { "Remove" }
             }
         }
     }

@@ -7,9 +7,9 @@ use api::operations::repos::{ListWorkflows, PutVisibility, SwitchRepo};
 use api::{Answer, Code, Problem};
 use maud::{Markup, html};
 
-use super::{Repository, flaky_retries, replaced_runs};
+use super::{Repository, options};
 use crate::forms::{self, Fields, FormPage, Submit, post_button, warn_or_redirect};
-use crate::html::widgets::{card, warnings};
+use crate::html::widgets::{card, fact, tags_or, warnings};
 use crate::html::{Page, Section};
 use crate::visit::{Form, Visit, url};
 use crate::{contacts, reply};
@@ -27,12 +27,21 @@ pub(super) fn cards(visit: &Visit, repo: &Repository) -> Markup {
     let is_disabled = queries.inactivity(repo.id) == Some(cluster_state::Inactivity::Disabled);
     let forge = html! {
         (contacts::facts(visit, &repo.view))
+        dl.facts {
+            @if connection.is_some() {
+                (fact("Clone URL", html! { code { (repo.view.clone_url) } }))
+                (fact("Protected by the forge", tags_or(&repo.view.forge_protected_branches, "None")))
+            } @else {
+                (fact("Webhook path", html! { code { (visit.api.http.public_origin_and_path().1) "/v1/hooks/" (repo.name) } }))
+            }
+        }
         div.more.actions {
             (post_button(visit, &repo.form_url(CHECK_CREDENTIALS, ""), "Try credentials"))
             @if connection.is_some_and(|name| queries.own_forges().contains(&name)) {
                 (post_button(visit, &repo.form_url(REPAIR_WEBHOOK, ""), if is_disabled { "Enable" } else { "Repair webhook" }))
             }
             @if connection.is_some() && !is_disabled { a.button href=(repo.form_url(DISABLE, "")) { "Disable" } }
+            (options::remove_button(visit, repo))
         }
     };
     let (state, readers, label) = match repo.view.public {
@@ -47,7 +56,7 @@ pub(super) fn cards(visit: &Visit, repo: &Repository) -> Markup {
             div.actions { a.button href=(repo.form_url(VISIBILITY, "")) { (label) } }
         }
     };
-    html! { (card("Visibility", visibility)) (flaky_retries::render(visit, repo)) (replaced_runs::render(visit, repo)) div #forge { (card("Forge", forge)) } }
+    html! { (card("Visibility", visibility)) div #forge { (card("Forge", forge)) } }
 }
 
 pub(super) fn visibility_dialog(visit: &Visit, repo: &Repository) -> Page {
@@ -136,7 +145,7 @@ pub(super) async fn check_credentials(visit: &Visit, repo: &Repository, form: &F
         @if check.fetch_error.is_some() || check.status_error.is_some() {
             @match &repo.view.connection {
                 Some(name) => p { "An administrator of the cluster can replace the credentials of the connection " (name) "." },
-                None => p { "An administrator of the cluster can replace the credentials with " code { "troupe repo add" } "." },
+                None => p { "An administrator of the cluster can replace the credentials under Registration." },
             }
         }
     };

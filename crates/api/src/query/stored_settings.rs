@@ -1,0 +1,95 @@
+//! Reads the stored settings, and tries changes of them on a copy of the state.
+
+use std::sync::Arc;
+
+use cluster_state::{ClusterState, lifted_protections, setting_changes};
+use domain::{LogIndex, NodeId, Reply, RepoId, Right, SettingChange, StoredSetting, Subject, Timestamp};
+use state_machine::{Command, check_release};
+
+use super::Queries;
+use crate::problem::{Code, Problem};
+use crate::settings::{Entries, entries_of};
+
+impl Queries {
+    /// Returns all settings, for administrators only. Cost: O(settings).
+    pub fn stored_settings(&self) -> Result<Entries, Problem> {
+        self.require(Right::Admin, Subject::Cluster)?;
+        // These two have values before anybody stores them.
+        let defaults = [StoredSetting::Edition(self.edition()), StoredSetting::QueuePolicy(Arc::default())];
+        let stored = setting_changes(&ClusterState::default(), &self.state);
+        let all = defaults.into_iter().chain(stored.into_iter().filter_map(|change| change.new));
+        Ok(all.flat_map(|setting| entries_of(&setting)).collect())
+    }
+
+    /// Returns the one entry with a repository's options.
+    pub fn repo_options(&self, repo: RepoId) -> Entries {
+        let stored = self.state.repo_settings(repo);
+        stored.map(|stored| entries_of(&StoredSetting::Repo(Box::new(stored)))).unwrap_or_default()
+    }
+
+    /// Returns what a node's configuration says about the whole cluster, for administrators only.
+    pub fn configured_settings(&self, node: NodeId) -> Option<&domain::settings::Values> {
+        let values = self.state.announced_settings.get(&node)?;
+        self.has_right(Right::Admin, Subject::Cluster).then_some(&**values)
+    }
+
+    /// Returns when somebody has last fetched a complete backup.
+    pub fn last_fetched_backup(&self) -> Option<Timestamp> {
+        self.state.last_backup.get(&()).copied()
+    }
+
+    pub fn has_administrator_role(&self) -> bool {
+        self.state.roles.iter().any(|((_, role), _)| *role == domain::Role::Administrator)
+    }
+
+    /// Returns the state that a command of the caller would leave, or its refusal. Changes nothing.
+    pub(crate) fn after_command(&self, index: LogIndex, command: Command) -> Result<Self, Problem> {
+        if let Err((needed, _)) = check_release(&self.state, &command) {
+            let why = format!("cannot store this until every node runs release {needed}");
+            return Err(Problem::new(Code::Conflict, why));
+        }
+        match self.try_command(index, command) {
+            (Reply::Refused(refusal), _) => Err(refusal.into()),
+            (_, state) => Ok(Self { state: Arc::new(state), ..self.clone() }),
+        }
+    }
+
+    pub(crate) fn setting_changes_since(&self, before: &Self) -> Vec<SettingChange> {
+        setting_changes(&before.state, &self.state)
+    }
+
+    /// Also names what has a command of its own elsewhere, because in a file it is only one more line.
+    pub(crate) fn protections_lifted_since(&self, before: &Self) -> Vec<String> {
+        let mut lifted = lifted_protections(&before.state, &self.state);
+        if self.edition() < before.edition() && !before.state.repos.is_empty() {
+            lifted.push("new repositories get the defaults of an older edition".to_owned());
+        }
+        for change in self.setting_changes_since(before) {
+            let (Some(StoredSetting::Repo(old)), Some(StoredSetting::Repo(new))) = (change.old, change.new)
+            else {
+                continue;
+            };
+            let gets_secrets =
+                |shadow: Option<domain::Shadow>| shadow.is_none_or(|shadow| shadow.has_secrets);
+            let is_wider = |old: &Option<Vec<String>>, new: &Option<Vec<String>>| {
+                old.as_ref().is_some_and(|old| new.iter().flatten().any(|entry| !old.contains(entry)))
+            };
+            let shares_more = !*old.repo.shares_actions
+                || is_wider(&old.repo.trust.action_users, &new.repo.trust.action_users);
+            let checks = [
+                (new.is_public && !old.is_public, "shows its runs, logs and artifacts to anyone"),
+                (new.repo.edition() < old.repo.edition(), "gets the defaults of an older edition"),
+                (old.shadow.is_some() && new.shadow.is_none(), "leaves the shadow, so its jobs deploy"),
+                (gets_secrets(new.shadow) && !gets_secrets(old.shadow), "gives secrets to its jobs"),
+                (*new.repo.shares_actions && shares_more, "lets other repositories read its actions"),
+                (
+                    is_wider(&old.repo.trust.submodules, &new.repo.trust.submodules),
+                    "fetches other repositories with its credentials",
+                ),
+            ];
+            let found = checks.into_iter().filter(|(applies, _)| *applies);
+            lifted.extend(found.map(|(_, what)| format!("{} {what}", new.repo.name)));
+        }
+        lifted
+    }
+}

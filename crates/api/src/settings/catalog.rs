@@ -1,0 +1,318 @@
+//! Describes every stored setting. docs/internals/add-a-setting.md says how to add one.
+
+use domain::WebhookFormat;
+
+use super::Editor::{Maintainer, Nobody};
+use super::Shape::{Choice, Flag, List, Number, Secret, Table, Text};
+use super::{Field, Kind, Shape, Topic};
+use crate::dto::STATUS_FORGES;
+
+macro_rules! kinds {
+    ($($name:ident: $pattern:literal, $topic:ident, $noun:literal, $groups:expr;)*) => {
+        $(pub static $name: Kind = Kind { pattern: $pattern, topic: Topic::$topic, noun: $noun, groups: &$groups };)*
+        pub static KINDS: &[&Kind] = &[$(&$name),*];
+    };
+}
+
+kinds! {
+    CLUSTER: "cluster", Edition, "edition of new repositories", [("", &[EDITION])];
+    CONNECTION: "connections.*", Connection, "connection", [("", CONNECTION_FIELDS)];
+    ROLE: "roles.*.*", Role, "role", [("", GRANT)];
+    POOL: "pools.*", Pool, "pool", [("", POOL_SIZE), ("Each machine", POOL_MACHINE), ("Trust and timing", POOL_RULES)];
+    WORKFLOW_POLICY: "workflow_policies.*", WorkflowPolicy, "workflow policy", [("", WORKFLOW_LIMITS)];
+    NOTIFICATION: "notifications.*", NotificationRule, "notification rule", [("", RULE_REPOS), ("", RULE)];
+    QUEUE: "queue", Queue, "order of the queue", [("", QUEUE_ORDER)];
+    QUEUE_CLUSTER: "queue.cluster", Queue, "limits of the cluster", [("", LIMITS)];
+    QUEUE_DEFAULTS: "queue.defaults", Queue, "default limits", [("", WEIGHT), ("", LIMITS), ("", JOB_SIZE)];
+    QUEUE_AD_HOC: "queue.ad_hoc", Queue, "limits of ad hoc jobs", [("", WEIGHT), ("", LIMITS)];
+    QUEUE_MISSING_LABELS: "queue.missing_labels", Queue, "missing labels", [("", MISSING_LABELS)];
+    QUEUE_REPO: "queue.repos.*", Queue, "repository limits", [("", WEIGHT), ("", LIMITS), ("", JOB_SIZE)];
+    QUEUE_GROUP: "queue.groups.*", Queue, "group limits", [("", MEMBERS), ("", WEIGHT), ("", LIMITS), ("", JOB_SIZE)];
+    QUEUE_LABEL: "queue.labels.*", Queue, "label limits", [("", &[JOBS_AT_ONCE, STARTS]), ("", JOB_SIZE)];
+    QUEUE_POOL: "queue.pools.*", Queue, "pool placement", [("", PLACEMENT)];
+    REPO: "repos.*", Repo, "repository",
+        [("Runs", RUNS), ("Checks", CHECKS), ("Trust", TRUST), ("Registration", REGISTRATION), ("", REPO_STATE)];
+    REPO_VARIABLE: "repos.*.variables.*", Variable, "variable", [("", VARIABLE)];
+    REPO_SECRET: "repos.*.secrets.*", Secret, "secret", [("", SECRET)];
+    REPO_NOTIFICATION: "repos.*.notifications.*", NotificationRule, "notification rule", [("", RULE)];
+    ENVIRONMENT: "repos.*.environments.*", Environment, "environment", [("", ENVIRONMENT_RULES)];
+    ENVIRONMENT_VARIABLE: "repos.*.environments.*.variables.*", Variable, "variable", [("", VARIABLE)];
+    ENVIRONMENT_SECRET: "repos.*.environments.*.secrets.*", Secret, "secret", [("", SECRET)];
+    SHARED_VARIABLE: "shared.*.variables.*", Variable, "variable", [("", VARIABLE)];
+    SHARED_SECRET: "shared.*.secrets.*", Secret, "secret", [("", SECRET)];
+}
+
+const COUNT: Shape = Number(u32::MAX as u64);
+const PATTERNS: &str = "Names such as acme/web, or prefixes such as acme/*.";
+
+const EDITION: Field =
+    Field::new("edition", Text, "Edition", "The release whose defaults apply, such as 0.5.");
+
+const RUNS: &[Field] = &[
+    Field::new("reuse_setup", Flag, "Reuse set-ups", "Jobs start from a snapshot, which may be a day old.")
+        .edited_by(Maintainer),
+    Field::new(
+        "retry_flaky",
+        Flag,
+        "Retry flaky tests",
+        "A job is retried once if all its failed tests are known to be flaky. Deployments never are.",
+    )
+    .edited_by(Maintainer),
+    Field::new(
+        "cancel_replaced",
+        Flag,
+        "Cancel replaced runs",
+        "A push cancels the runs that it replaces, unless they may deploy or publish.",
+    )
+    .edited_by(Maintainer),
+    Field::new("enabled", Flag, "Enabled", "It starts runs."),
+    Field::new("labels", List, "Labels", "Every job also needs these labels."),
+    EDITION,
+];
+
+const CHECKS: &[Field] = &[
+    Field::new("builds_merge", Flag, "Build the merge", "A pull request is built as merged into its base."),
+    Field::new("combined_status", Flag, "Combined status", "One status covers all workflows of a commit."),
+    Field::new("job_statuses", Flag, "Job statuses", "Each job gets a commit status of its own."),
+    Field::new(
+        "shares_status_names",
+        Flag,
+        "Shared status names",
+        "A merge queue names its statuses like pull requests.",
+    ),
+    Field::new("public_badges", Flag, "Public badges", "Anyone can read the badges."),
+];
+
+const TRUST: &[Field] = &[
+    Field::new("approve_forks", Flag, "Forks need approval", "Runs for forks wait for a person."),
+    Field::new("protected_refs", List, "Protected refs", "They are trusted like the default branch."),
+    Field::new("separate_volumes", Flag, "Separate volumes", "Protected refs get their own named volumes."),
+    Field::new(
+        "rootless_docker",
+        Choice(&["off", "trusted", "all"]),
+        "Rootless Docker",
+        "Which runs get an engine. By default, trusted ones do from edition 0.4 on.",
+    )
+    .optional(),
+    Field::new("docker", Flag, "Docker with root", "Whoever can push can become root on the nodes."),
+    Field::new("shells", Flag, "Shells", "People may open shells in its jobs."),
+    Field::new("trials", Flag, "Trials", "People may run their working tree."),
+    Field::new("submodules", List, "Private submodules", "Its credentials may fetch these repositories."),
+    Field::new("shares_actions", Flag, "Shares its actions", "Other repositories may use its actions."),
+    Field::new("shares_actions_with", List, "Shares them with", PATTERNS),
+];
+
+/// A repository that was enabled through a connection gets these from there.
+pub const REGISTRATION: &[Field] = &[
+    Field::new("clone_url", Text, "Clone URL", "It must have no password."),
+    Field::new(
+        "cloned_with",
+        Choice(&["nothing", "token", "ssh_key"]),
+        "Cloned with",
+        "The kind of credential.",
+    ),
+    Field::new("token", Secret, "Token", "It fetches over HTTP."),
+    Field::new("ssh_key", Secret, "SSH key", "A private key without a passphrase."),
+    Field::new("webhook_secret", Secret, "Webhook secret", "The forge signs its webhooks with it."),
+    Field::new("poll_seconds", Number(86_400), "Seconds between polls", "0 turns polling off."),
+    Field::new("status_forge", Choice(&STATUS_FORGES), "Commit statuses", "By default, none are sent.")
+        .optional(),
+    Field::new("status_api_url", Text, "API for statuses", "Such as https://api.github.com.").optional(),
+    Field::new("status_token", Secret, "Token for statuses", "It may set commit statuses."),
+    Field::new("forge_id", Number(u64::MAX), "Id in the forge", "Jobs see it as github.repository_id."),
+    Field::new(
+        "forge_owner_id",
+        Number(u64::MAX),
+        "Owner's id",
+        "Jobs see it as github.repository_owner_id.",
+    ),
+];
+
+const REPO_STATE: &[Field] = &[
+    Field::new("connection", Text, "Connection", "The repository is enabled through it.").edited_by(Nobody),
+    Field::new("public", Flag, "Public", "Anyone can read its runs.").edited_by(Nobody),
+    Field::new("shadow", Choice(&["off", "on", "with_secrets"]), "Shadow", "It reports and deploys nothing.")
+        .edited_by(Nobody),
+    Field::new("disabled_workflows", List, "Disabled workflows", "The paths of their files.")
+        .edited_by(Nobody),
+];
+
+const ENVIRONMENT_RULES: &[Field] = &[
+    Field::new("approval", Flag, "Needs approval", "Jobs wait for a reviewer."),
+    Field::new(
+        "reviewers",
+        List,
+        "Reviewers",
+        "People, group:NAME or token:NAME. Empty allows all developers.",
+    ),
+    Field::new("prevent_self_review", Flag, "No self-review", "Whoever started a run cannot approve it."),
+    Field::new("refs", List, "Refs", "Only these may deploy. Empty allows all."),
+    Field::new("wait_seconds", COUNT, "Seconds to wait", "Each job is held for this time."),
+];
+
+const VARIABLE: &[Field] = &[Field::new("value", Text, "Value", "Write it as NAME = \"value\".")];
+
+const SECRET: &[Field] = &[
+    Field::new("value", Secret, "Value", "Jobs read it from the context secrets."),
+    Field::new("refs", List, "Refs", "Only their runs get it. Empty allows all."),
+    Field::new("events", List, "Events", "Only their runs get it. Empty allows all."),
+    Field::new("workflows", List, "Workflows", "Only their runs get it. Empty allows all."),
+];
+
+const RULE_REPOS: &[Field] = &[Field::new("repos", List, "Repositories", "Empty covers all.")];
+
+const RULE: &[Field] = &[
+    Field::new("on", List, "Occasions", "Any of failure, recovery and approval."),
+    Field::new("branches", List, "Branches", "Empty covers all branches and tags."),
+    Field::new("pull_requests", Flag, "Pull requests", "Their runs count too."),
+    Field::new("mail", List, "Mail addresses", "Leave them empty for a webhook."),
+    Field::new("url", Secret, "Webhook URL", "Only its server is shown later."),
+    Field::new("server", Text, "Server", "The scheme, host and port of the URL.").edited_by(Nobody),
+    Field::new("format", Choice(&WebhookFormat::NAMES), "Format", "What the webhook's receiver expects."),
+    Field::new("secret", Secret, "Signing secret", "It begins with whsec_, and signs the standard format."),
+];
+
+const CONNECTION_FIELDS: &[Field] = &[
+    Field::new(
+        "kind",
+        Choice(&["github", "gitea", "forgejo", "gitlab", "oidc"]),
+        "Kind",
+        "It cannot change.",
+    ),
+    Field::new("url", Text, "Address", "The forge's web address, or the provider's issuer."),
+    Field::new("api_url", Text, "API", "By default, it follows from the address."),
+    Field::new("groups", List, "Groups", "Their members may sign in."),
+    Field::new("enable_all", List, "Enable all of", "All repositories of these organisations are enabled."),
+    Field::new("groups_claim", Text, "Groups claim", "An identity provider lists groups in it."),
+    Field::new("scopes", List, "Scopes", "An identity provider is also asked for these."),
+    Field::new("forge_names", Flag, "Same names", "Its people have the same names in the forges."),
+    Field::new("token", Secret, "Token", "Gitea, Forgejo and GitLab need it."),
+    Field::new("client_id", Secret, "Client id", "Without it, the token creates an OAuth application."),
+    Field::new("client_secret", Secret, "Client secret", "It belongs to the client id."),
+    Field::new("private_key", Secret, "Private key", "A GitHub App needs it."),
+    Field::new("webhook_secret", Secret, "Webhook secret", "A GitHub App needs it."),
+];
+
+const GRANT: &[Field] = &[
+    Field::new("repos", List, "Repositories", PATTERNS),
+    Field::new("ad_hoc", Flag, "Ad hoc jobs", "The role also covers them."),
+];
+
+const POOL_SIZE: &[Field] = &[
+    Field::new("provider", Text, "Provider", "A name from pools.providers in the peers' configuration. Without one, something else adds the machines.").optional(),
+    Field::new("min", COUNT, "Fewest machines", "They stay while nothing runs."),
+    Field::new("max", COUNT, "Most machines", "The pool grows no further."),
+    Field::new("labels", List, "Labels", "Jobs ask for them in runs-on."),
+];
+
+const POOL_MACHINE: &[Field] = &[
+    Field::new("slots", Number(1024), "Slots", "It runs this many jobs at once."),
+    Field::new("cpu_millis", COUNT, "CPU", "In thousandths of a CPU."),
+    Field::new("memory_mib", COUNT, "Memory", "In MiB."),
+    Field::new("disk_mib", COUNT, "Disk", "The MiB that jobs can reserve."),
+    Field::new("attributes", Table(&Text), "Attributes", "Such as os=linux."),
+    Field::new("taints", List, "Taints", "Jobs must tolerate all of them."),
+    Field::new("devices", Table(&Number(255)), "Devices", "Such as gpu=2."),
+];
+
+const POOL_RULES: &[Field] = &[
+    Field::new("single_job", Flag, "One job per machine", "This needs a provider and one slot."),
+    Field::new("forks", Flag, "Takes forks", "The jobs of forks then run only in such pools."),
+    Field::new(
+        "trust",
+        Choice(&["fork", "branch", "protected_ref"]),
+        "Trust",
+        "The most trusted jobs that it takes.",
+    )
+    .optional(),
+    Field::new("cooldown_seconds", COUNT, "Cooldown", "Seconds between two rounds of new machines."),
+    Field::new("idle_seconds", COUNT, "Idle time", "Seconds until a machine without jobs is deleted."),
+    Field::new("start_seconds", COUNT, "Start time", "Seconds within which a new machine must work."),
+];
+
+const WORKFLOW_LIMITS: &[Field] = &[
+    Field::new("events", List, "Events", "Only these start runs, such as push.").optional(),
+    Field::new("actions", List, "Actions", "Only these may be used, such as actions/*.").optional(),
+    Field::new("pinned", Flag, "Pinned actions", "A commit id or actions.lock must name each action."),
+    Field::new(
+        "permissions",
+        Table(&Choice(&["read", "write"])),
+        "Permissions",
+        "Jobs get at most these, such as contents=read.",
+    )
+    .optional(),
+    Field::new("report_only", Flag, "Only report", "Runs get a warning and go on."),
+];
+
+const QUEUE_ORDER: &[Field] = &[
+    Field::new("aging_seconds", COUNT, "Aging", "Seconds of waiting that raise a job's priority by one."),
+    Field::new("preemptions_per_hour", COUNT, "Preemptions per hour", "0 turns preemption off."),
+];
+
+const JOBS_AT_ONCE: Field =
+    Field::new("jobs_at_once", COUNT, "Jobs at once", "With 0, no job starts.").optional();
+const STARTS: Field =
+    Field::new("starts_per_minute", COUNT, "Starts per minute", "Further jobs wait.").optional();
+const LIMITS: &[Field] = &[
+    JOBS_AT_ONCE,
+    STARTS,
+    Field::new("open_jobs", COUNT, "Unfinished jobs", "Further jobs are refused.").optional(),
+];
+const WEIGHT: &[Field] =
+    &[Field::new("weight", COUNT, "Weight", "The size of the fair share. The default is 1.").optional()];
+const MEMBERS: &[Field] = &[Field::new("repos", List, "Repositories", PATTERNS)];
+
+const JOB_SIZE: &[Field] = &[
+    Field::new("cpu_millis", COUNT, "CPU", "Thousandths of a CPU, for jobs that request no size.").optional(),
+    Field::new("memory_mib", COUNT, "Memory", "MiB, for jobs that request no size.").optional(),
+    Field::new("image", Text, "Image", "For jobs that name no container.").optional(),
+];
+
+const MISSING_LABELS: &[Field] = &[
+    Field::new("skip", List, "Skip", "Jobs with these labels are skipped, such as macos-*.").optional(),
+    Field::new("fail", List, "Fail", "Jobs with these labels fail at once.").optional(),
+];
+
+const PLACEMENT: &[Field] = &[
+    Field::new(
+        "strategy",
+        Choice(&["spread", "pack"]),
+        "Strategy",
+        "Whether the emptiest or the fullest node goes first.",
+    ),
+    Field::new("repos", List, "Repositories", "The pool takes only their jobs.").optional(),
+];
+
+#[cfg(test)]
+mod tests {
+    use schemars::schema_for;
+
+    use super::*;
+    use crate::dto;
+
+    #[test]
+    fn every_field_of_a_request_is_described() {
+        let requests = [
+            (&REPO, schema_for!(dto::PutRepo), "renamed statuses"),
+            (&CONNECTION, schema_for!(dto::PutConnection), "manifest_code"),
+            (&ENVIRONMENT, schema_for!(dto::PutEnvironment), ""),
+            (&NOTIFICATION, schema_for!(dto::PutRule), ""),
+            (&POOL, schema_for!(dto::PoolSettingsView), ""),
+            (&ROLE, schema_for!(dto::PutRole), ""),
+            (&REPO_SECRET, schema_for!(dto::SecretLimitsView), ""),
+            (&WORKFLOW_POLICY, schema_for!(dto::WorkflowLimits), ""),
+            (
+                &QUEUE,
+                schema_for!(dto::QueuePolicy),
+                "ad_hoc cluster defaults groups labels missing_labels pools repos",
+            ),
+            (&QUEUE_GROUP, schema_for!(dto::GroupPolicy), ""),
+            (&QUEUE_POOL, schema_for!(dto::PoolPolicy), ""),
+        ];
+        for (kind, schema, exceptions) in requests {
+            let names = schema.get("properties").unwrap().as_object().unwrap().keys();
+            let unknown = Vec::from_iter(names.map(String::as_str).filter(|name| kind.field(name).is_none()));
+            assert_eq!(unknown.join(" "), exceptions, "{}", kind.pattern);
+        }
+    }
+}

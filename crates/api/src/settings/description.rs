@@ -1,0 +1,135 @@
+//! The types that describe a setting.
+
+use serde_json::Value;
+
+/// Says which commands store a kind. They run in this order, so that rules exist before what they protect.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Topic {
+    Edition,
+    WorkflowPolicy,
+    Queue,
+    Pool,
+    Connection,
+    Repo,
+    Environment,
+    Variable,
+    Secret,
+    NotificationRule,
+    Role,
+}
+
+/// A kind of table in the settings file, such as that of a pool.
+#[derive(Debug)]
+pub struct Kind {
+    /// The dotted key, with `*` for each name.
+    pub pattern: &'static str,
+    pub topic: Topic,
+    /// Completes "Add ..." and "Change ...".
+    pub noun: &'static str,
+    /// The fields, in groups with a heading. The heading may be empty.
+    pub groups: &'static [(&'static str, &'static [Field])],
+}
+
+impl Kind {
+    pub fn fields(&self) -> impl Iterator<Item = &'static Field> + use<> {
+        self.groups.iter().flat_map(|(_, fields)| *fields)
+    }
+
+    pub fn field(&self, name: &str) -> Option<&'static Field> {
+        self.fields().find(|field| field.name == name)
+    }
+
+    /// Returns false for a table that exists exactly once.
+    pub fn is_named(&self) -> bool {
+        self.pattern.ends_with('*')
+    }
+
+    /// Returns the part of the pattern that follows `path`, which is empty at its end. None if `path` leads elsewhere.
+    pub(super) fn part_after(&self, path: &[String]) -> Option<&'static str> {
+        let mut parts = self.pattern.split('.');
+        let fits = path.iter().all(|name| parts.next().is_some_and(|part| part == "*" || part == name));
+        fits.then(|| parts.next().unwrap_or_default())
+    }
+}
+
+#[derive(Debug, Clone, Copy)]
+pub struct Field {
+    /// The key in the file and in the audit log. The API's request for the same setting uses it too.
+    pub name: &'static str,
+    pub shape: Shape,
+    pub label: &'static str,
+    pub help: &'static str,
+    /// True if it can be unset, which means something else than being empty.
+    pub is_optional: bool,
+    pub editor: Editor,
+}
+
+/// Who gets a field in a form.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Editor {
+    Administrator,
+    /// Also the repository's maintainers.
+    Maintainer,
+    /// A button of its own changes the field, or it follows from others.
+    Nobody,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Shape {
+    Flag,
+    /// A whole number from 0 to this limit.
+    Number(u64),
+    Text,
+    Choice(&'static [&'static str]),
+    List,
+    /// Values of one shape, by name.
+    Table(&'static Shape),
+    /// Text that is never exported or shown.
+    Secret,
+}
+
+impl Field {
+    pub(super) const fn new(
+        name: &'static str,
+        shape: Shape,
+        label: &'static str,
+        help: &'static str,
+    ) -> Self {
+        Self { name, shape, label, help, is_optional: false, editor: Editor::Administrator }
+    }
+
+    pub(super) const fn optional(self) -> Self {
+        Self { is_optional: true, ..self }
+    }
+
+    pub(super) const fn edited_by(self, editor: Editor) -> Self {
+        Self { editor, ..self }
+    }
+}
+
+impl Shape {
+    pub(super) fn accepts(self, value: &Value) -> bool {
+        match self {
+            Self::Flag => value.is_boolean(),
+            Self::Number(limit) => value.as_u64().is_some_and(|number| number <= limit),
+            Self::Text | Self::Secret => value.is_string(),
+            Self::Choice(all) => value.as_str().is_some_and(|text| all.contains(&text)),
+            Self::List => value.as_array().is_some_and(|all| all.iter().all(Value::is_string)),
+            Self::Table(shape) => {
+                value.as_object().is_some_and(|all| all.values().all(|one| shape.accepts(one)))
+            }
+        }
+    }
+
+    /// Completes "expected ...".
+    pub(super) fn expectation(self) -> String {
+        match self {
+            Self::Flag => "true or false, without quotes".to_owned(),
+            Self::Number(limit) => format!("a whole number from 0 to {limit}"),
+            Self::Text | Self::Secret => "text in quotes".to_owned(),
+            Self::Choice(all) => format!("one of \"{}\"", all.join("\", \"")),
+            Self::List => "a list of texts, such as [\"a\", \"b\"]".to_owned(),
+            Self::Table(shape) => format!("a table in which each value is {}", shape.expectation()),
+        }
+    }
+}

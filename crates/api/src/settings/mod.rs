@@ -1,0 +1,17 @@
+//! The stored settings. `catalog` describes each once, and the settings file, the forms and the audit log follow that
+//! description (docs/adr/0092).
+
+mod apply;
+pub mod catalog;
+mod description;
+mod document;
+mod key;
+mod plan;
+mod read;
+mod write;
+
+pub(crate) use apply::apply;
+pub use description::{Editor, Field, Kind, Shape, Topic};
+pub use document::to_document;
+pub use key::{Entries, Key, Values};
+pub(crate) use read::{describe_changes, entries_of};

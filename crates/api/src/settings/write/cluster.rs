@@ -1,0 +1,73 @@
+//! Stores editions, pools, and the policies for the queue and for workflows.
+
+use std::sync::Arc;
+
+use domain::{Edition, RepoId};
+use state_machine::{PutPolicy, PutWorkflowPolicy, SwitchEdition};
+
+use super::{Writer, text, to_request};
+use crate::dto::{QueuePolicy, WorkflowLimits};
+use crate::operations::{policy, pools};
+use crate::problem::{Code, Problem};
+use crate::query::Queries;
+use crate::settings::{Key, Topic, Values, catalog, to_document};
+
+impl Writer<'_> {
+    /// Switches one repository, or the cluster without its repositories.
+    pub(super) async fn switch_edition(
+        &mut self,
+        values: &Values,
+        repo: Option<RepoId>,
+    ) -> Result<(), Problem> {
+        let to: Edition = text(values, "edition")
+            .unwrap_or_default()
+            .parse()
+            .map_err(|error| Problem::invalid("edition", error))?;
+        if repo.and_then(|id| self.queries.repo(id)).is_some_and(|repo| repo.edition() == to) {
+            return Ok(());
+        }
+        self.commit(
+            SwitchEdition { to, includes_cluster: repo.is_none(), repos: Vec::from_iter(repo) }.into(),
+        )
+        .await
+    }
+
+    pub(super) async fn put_pool(&mut self, key: &Key, values: Values) -> Result<(), Problem> {
+        let command = pools::put_command(self.call.api, key.name().to_owned(), to_request(values)?).await?;
+        self.commit(command.into()).await
+    }
+
+    pub(super) async fn put_workflow_policy(&mut self, key: &Key, values: Values) -> Result<(), Problem> {
+        let policy = Arc::new(to_request::<WorkflowLimits>(values)?.try_into()?);
+        let repos = key.name().to_owned();
+        let mut coming = self.plan.listed.keys().filter(|key| key.kind().topic == Topic::Repo);
+        if !coming.any(|repo| domain::names::matches(&repos, repo.name())) {
+            self.warn(key, self.queries.unmatched_patterns(std::slice::from_ref(&repos)));
+        }
+        self.commit(PutWorkflowPolicy { repos, policy }.into()).await
+    }
+
+    /// Stores and removes all tables of the queue with one command, because they are checked against each other.
+    pub(super) async fn put_queue_policy(&mut self) -> Result<(), Problem> {
+        let keys = self.stored.keys().chain(self.plan.listed.keys());
+        let kept = keys.filter(|key| key.kind().topic == Topic::Queue && !self.plan.removals.contains(key));
+        let mut document = to_document(kept.map(|key| (key.clone(), self.wanted(key))).collect());
+        let input: QueuePolicy = serde_json::from_value(document.remove("queue").unwrap_or_default())
+            .map_err(Problem::internal)?;
+        let policy = input.to_policy().map_err(|error| Problem {
+            field: Some(error.key().map_or_else(|| "queue".to_owned(), |key| format!("queue.{key}"))),
+            ..Problem::new(Code::Invalid, format!("queue: {error}"))
+        })?;
+        self.commit(PutPolicy { policy: Arc::new(policy) }.into()).await
+    }
+
+    /// Call it last, because the policy may name repositories and pools that are added after it.
+    pub(super) fn warn_of_queue_policy(&mut self, before: &Queries) {
+        let view = self.queries.policy_view();
+        if view != before.policy_view()
+            && let Ok(stored) = view.to_policy()
+        {
+            self.warn(&Key::new(&catalog::QUEUE, &[]), policy::warnings(&self.queries, &stored));
+        }
+    }
+}

@@ -1,0 +1,214 @@
+//! Derives forms and summaries from the descriptions of settings (docs/adr/0092).
+
+use api::dto::stored_settings::WantedSettings;
+use api::operations::stored_settings::ApplySettings;
+use api::settings::{Editor, Entries, Field, Key, Kind, Shape, Values, to_document};
+use api::{Code, Problem, auth};
+use maud::{Markup, html};
+use serde_json::{Value, json};
+
+use crate::forms::{Fields, caption};
+use crate::html::widgets::{fact, options};
+use crate::visit::{Form, Visit};
+
+/// An empty input unsets an optional list, so this word stands for a list without entries.
+const EMPTY_LIST: &str = "none";
+
+/// Some fields of one setting, with the values that they have now.
+pub(crate) struct SettingForm {
+    groups: Vec<(&'static str, Vec<&'static Field>)>,
+    stored: Values,
+}
+
+/// The values that a person has changed.
+#[derive(Default)]
+pub(crate) struct Edits {
+    pub(crate) values: Values,
+    secrets: Values,
+}
+
+impl SettingForm {
+    /// `is_shown` gets each field with the heading of its group.
+    pub(crate) fn new(kind: &Kind, stored: Values, is_shown: impl Fn(&str, &Field) -> bool) -> Self {
+        let mut groups = Vec::new();
+        for (heading, all) in kind.groups {
+            let shown = Vec::from_iter(
+                all.iter().filter(|field| field.editor != Editor::Nobody && is_shown(heading, field)),
+            );
+            groups.extend((!shown.is_empty()).then_some((*heading, shown)));
+        }
+        Self { groups, stored }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.groups.is_empty()
+    }
+
+    fn version(&self) -> String {
+        hex::encode(&auth::hash(&json!(self.stored).to_string())[..8])
+    }
+
+    pub(crate) fn render(&self, fields: Fields<'_>) -> Markup {
+        html! {
+            @for (heading, all) in &self.groups {
+                @let inputs = html! { @for field in all { (input(field, &input_text(field, &self.stored), fields)) } };
+                @if heading.is_empty() || self.groups.len() == 1 { (inputs) }
+                @else { fieldset.setting-group { legend { (heading) } (inputs) } }
+            }
+            input type="hidden" name="version" value=(fields.value("version", &self.version()));
+            (fields.keep_protections())
+        }
+    }
+
+    pub(crate) fn read(&self, form: &Form) -> Result<Edits, Problem> {
+        if form.get("version") != self.version() {
+            return Err(Problem::new(
+                Code::Conflict,
+                "this setting has changed since the form was opened; open it again",
+            ));
+        }
+        let mut edits = Edits::default();
+        for field in self.groups.iter().flat_map(|(_, all)| all) {
+            let typed = form.get(field.name).trim();
+            if typed == input_text(field, &self.stored) {
+                continue;
+            }
+            let value = match typed {
+                "" if field.is_optional => Value::Null,
+                EMPTY_LIST if is_optional_list(field) => parse(field.name, field.shape, "")?,
+                _ => parse(field.name, field.shape, typed)?,
+            };
+            let changed = if field.shape == Shape::Secret { &mut edits.secrets } else { &mut edits.values };
+            changed.insert(field.name.to_owned(), value);
+        }
+        Ok(edits)
+    }
+}
+
+impl Edits {
+    /// Stores them as a file with only these values would. Returns the warnings.
+    pub(crate) async fn save(self, visit: &Visit, form: &Form, key: &Key) -> Result<Vec<String>, Problem> {
+        let document = |values| to_document(Entries::from([(key.clone(), values)]));
+        let wanted = WantedSettings {
+            settings: document(self.values),
+            secrets: document(self.secrets),
+            replace_secrets: true,
+            ..WantedSettings::default()
+        };
+        apply(visit, form, wanted).await.map_err(|mut problem| {
+            // The form shows labels, not the keys of the file.
+            for field in key.kind().fields() {
+                problem.detail =
+                    problem.detail.replace(&format!("{key}.{}:", field.name), &format!("{}:", field.label));
+            }
+            problem
+        })
+    }
+}
+
+/// Returns the warnings.
+pub(crate) async fn apply(
+    visit: &Visit,
+    form: &Form,
+    wanted: WantedSettings,
+) -> Result<Vec<String>, Problem> {
+    let wanted = WantedSettings { lift_protections: form.get(api::KEEP_HEADER).is_empty(), ..wanted };
+    Ok(Box::pin(visit.post(ApplySettings {}, form, &wanted)).await?.warnings)
+}
+
+fn is_optional_list(field: &Field) -> bool {
+    field.is_optional && matches!(field.shape, Shape::List | Shape::Table(_))
+}
+
+fn input<'a>(field: &Field, stored: &'a str, fields: Fields<'a>) -> Markup {
+    let Field { name, label, help, .. } = *field;
+    let value = fields.value(name, stored);
+    let hint = match field.shape {
+        _ if is_optional_list(field) => format!("{help} Leave it empty to unset it, or write {EMPTY_LIST}."),
+        Shape::List | Shape::Table(_) => format!("{help} Commas separate entries."),
+        Shape::Secret => format!("{help} Leave it empty to keep a stored one."),
+        _ => help.to_owned(),
+    };
+    match field.shape {
+        Shape::Flag => html! {
+            label.check.setting-flag { input type="checkbox" name=(name) checked[!value.is_empty()]; (caption(label, &hint)) }
+        },
+        Shape::Choice(all) => {
+            let unset = (field.is_optional || stored.is_empty()).then_some(("", "Default"));
+            let all = unset.into_iter().chain(all.iter().map(|one| (*one, *one)));
+            html! { label.field { (caption(label, &hint)) select name=(name) { (options(all, value)) } } }
+        }
+        // A private key has several lines.
+        Shape::Secret if name.ends_with("_key") => html! {
+            label.field { (caption(label, &hint)) textarea name=(name) autocomplete="off" spellcheck="false" required[!value.is_empty()] {} }
+        },
+        Shape::Secret => fields.secret(name, label, &hint),
+        _ => fields.text(name, label, &hint, stored),
+    }
+}
+
+/// Returns what a browser sends for a field that nobody has touched.
+fn input_text(field: &Field, values: &Values) -> String {
+    match values.get(field.name) {
+        None | Some(Value::Null | Value::Bool(false)) => String::new(),
+        Some(value) if is_optional_list(field) => display(value),
+        Some(value) => to_text(value),
+    }
+}
+
+fn to_text(value: &Value) -> String {
+    match value {
+        Value::Null => "not set".to_owned(),
+        Value::Bool(is_on) => if *is_on { "on" } else { "off" }.to_owned(),
+        Value::Number(number) => number.to_string(),
+        Value::String(text) => text.clone(),
+        Value::Array(all) => Vec::from_iter(all.iter().map(to_text)).join(", "),
+        Value::Object(all) => {
+            Vec::from_iter(all.iter().map(|(name, value)| format!("{name}={}", to_text(value)))).join(", ")
+        }
+    }
+}
+
+pub(crate) fn display(value: &Value) -> String {
+    Some(to_text(value)).filter(|text| !text.is_empty()).unwrap_or_else(|| EMPTY_LIST.to_owned())
+}
+
+fn parse(name: &str, shape: Shape, text: &str) -> Result<Value, Problem> {
+    let entries = text.split(',').map(str::trim).filter(|entry| !entry.is_empty());
+    Ok(match shape {
+        Shape::Flag => Value::Bool(!text.is_empty()),
+        // The API says what it expects in place of anything else.
+        Shape::Number(_) => text.parse::<u64>().map_or_else(|_| text.into(), Value::from),
+        Shape::Text | Shape::Choice(_) | Shape::Secret => text.replace("\r\n", "\n").into(),
+        Shape::List => entries.collect(),
+        Shape::Table(inner) => {
+            let mut table = Values::new();
+            for entry in entries {
+                let (key, value) =
+                    entry.split_once('=').ok_or_else(|| Problem::invalid(name, "expected NAME=VALUE"))?;
+                table.insert(key.trim().to_owned(), parse(name, *inner, value.trim())?);
+            }
+            table.into()
+        }
+    })
+}
+
+/// Renders the entries of a `dl.facts`.
+pub(crate) fn facts(all: &[Field], values: &Values) -> Markup {
+    html! {
+        @for field in all {
+            @if let Some(value) = values.get(field.name) { (fact(field.label, display(value))) }
+            @else if field.is_optional { (fact(field.label, "not set")) }
+        }
+    }
+}
+
+/// Lists on one line what is neither off nor empty.
+pub(crate) fn summary(kind: &Kind, values: &Values) -> String {
+    let set = kind
+        .fields()
+        .map(|field| (field.label, input_text(field, values)))
+        .filter(|(_, text)| !text.is_empty());
+    let parts = Vec::from_iter(set.map(|(label, text)| format!("{label}: {text}")));
+    if parts.is_empty() { "Nothing is set.".to_owned() } else { parts.join(" · ") }
+}
