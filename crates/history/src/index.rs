@@ -14,7 +14,7 @@ use rusqlite::{Connection, OpenFlags, params};
 use crate::{Error, keys, runs};
 
 /// Raise it with each change of the tables, or of the texts and tokens of runs. An index of another version is made again.
-const VERSION: i32 = 3;
+const VERSION: i32 = 4;
 /// Large pages make a scan take fewer reads. They can be chosen only before the first write.
 const SETTINGS: &str = "
     PRAGMA page_size = 16384;
@@ -178,9 +178,14 @@ impl Index {
         self.write(|connection| {
             self.has_removed_rows.store(true, Ordering::Relaxed);
             for source in sources {
-                connection
+                let transaction = connection.transaction()?;
+                if self.contents == Contents::Runs {
+                    runs::signatures::write::erase(&transaction, source.key)?;
+                }
+                transaction
                     .prepare_cached("DELETE FROM sources WHERE key = ?")?
                     .execute([source.key as i64])?;
+                transaction.commit()?;
             }
             Ok(())
         })

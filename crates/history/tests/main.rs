@@ -18,8 +18,8 @@ use state_machine::{
     AcceptDelivery, Apply, AssignExpansion, Command, Entry, ExpandDelivery, NodeRegistration, PutRepo,
 };
 
-/// Each of three segments has a full block of signatures, and a part of another.
-const RUNS: u128 = 420;
+/// The third segment does not fit into the first block of signatures.
+const RUNS: u128 = 1002;
 const REFS: [&str; 4] = ["refs/heads/main", "refs/tags/main", "refs/heads/Größe", "refs/pull/7/head"];
 const TITLES: [&str; 5] = ["Fix the ÄRGER", "100% done", "it's a_b", "add cafe", ""];
 const SENDERS: [&str; 3] = ["Adalbert", "bob", "ÉVA"];
@@ -249,7 +249,7 @@ fn search_scans_no_more_runs_than_it_may() {
     let among =
         |count| found(&index, RunSearch { max_scanned: Some(count), ..RunSearch::in_repo(RepoId(1), 5) });
     assert_eq!(among(3), [RunId(RUNS - 2), RunId(RUNS)].into());
-    assert_eq!(among(1000).len(), 5);
+    assert_eq!(among(10_000).len(), 5);
 }
 
 #[test]
@@ -270,6 +270,30 @@ fn removed_segment_leaves_no_text_in_the_files() {
     index.erase_removed_rows().unwrap();
     assert!(!has_text() && !index.has_removed_rows());
     assert_eq!((found(&index, RunId(3)).len(), found(&index, RunId(4)).len()), (0, 1));
+}
+
+#[test]
+fn signatures_of_removed_runs_are_erased_and_their_places_used_again() {
+    let dir = tempfile::tempdir().unwrap();
+    let state = state_with_runs();
+    let index = Index::new(dir.path().join("runs.db"), Contents::Runs);
+    index.open().unwrap();
+    let add = |key, runs| index.add(source(key), &Entries::Runs(segment_of(&state, runs))).unwrap();
+    let signatures = || {
+        let file = rusqlite::Connection::open(dir.path().join("runs.db")).unwrap();
+        let mut select = file.prepare("SELECT slices FROM signatures").unwrap();
+        Vec::<Vec<u8>>::from_iter(select.query_map([], |row| row.get(0)).unwrap().map(Result::unwrap))
+    };
+    add(1, 1..=901);
+    let before = signatures();
+    add(2, 902..=RUNS);
+    assert_eq!(signatures().len(), 2 * before.len());
+    index.remove(&[source(2)]).unwrap();
+    assert!(signatures() == before);
+    add(3, 905..=950);
+    assert_eq!(signatures().len(), before.len());
+    let search = RunSearch::new(Repos::All, 50).with(Condition::Text(Term::Detail("line 90".to_owned())));
+    assert_eq!(found(&index, search), [90, 900, 901, 905, 906, 907, 908, 909].map(RunId).into());
 }
 
 #[test]

@@ -5,7 +5,7 @@ pub(crate) mod filter;
 pub(crate) mod query;
 pub(crate) mod rows;
 mod search;
-mod signatures;
+pub(crate) mod signatures;
 mod sql;
 pub(crate) mod term;
 mod texts;
@@ -45,16 +45,15 @@ pub(crate) const TABLES: &str = "
     CREATE INDEX details_by_group ON details (grp);
 
     CREATE TABLE blocks (
-        id INTEGER PRIMARY KEY, source INTEGER NOT NULL REFERENCES sources ON DELETE CASCADE,
-        oldest BLOB, newest BLOB, first_created_at INTEGER, last_created_at INTEGER, members BLOB
+        id INTEGER PRIMARY KEY, free INTEGER, oldest BLOB, newest BLOB, first_created_at INTEGER,
+        last_created_at INTEGER, members BLOB
     );
-    CREATE INDEX blocks_by_source ON blocks (source);
+    CREATE INDEX blocks_by_free ON blocks (free);
     CREATE INDEX blocks_by_newest ON blocks (newest, oldest, first_created_at, last_created_at);
-
-    CREATE TABLE signatures (
-        id INTEGER PRIMARY KEY, block INTEGER NOT NULL REFERENCES blocks ON DELETE CASCADE, slices BLOB
-    );
-    CREATE INDEX signatures_by_block ON signatures (block);
+    CREATE TABLE signatures (id INTEGER PRIMARY KEY, slices BLOB);
+    CREATE TABLE source_blocks (
+        source INTEGER REFERENCES sources ON DELETE CASCADE, block INTEGER, PRIMARY KEY (source, block)
+    ) WITHOUT ROWID;
 
     CREATE TABLE deliveries (
         repo BLOB NOT NULL, id BLOB NOT NULL, grp INTEGER NOT NULL REFERENCES groups ON DELETE CASCADE,

@@ -6,7 +6,7 @@ use rusqlite::{Connection, params};
 
 use super::deployments::is_deployment;
 use super::filter::{file_name, outcome_name, pull_request_branch, pull_request_number};
-use super::signatures::BlockWriter;
+use super::signatures::write::BlockWriter;
 use super::sql::{id_value, job_value, number, repo_value};
 use super::texts::{detail_text, title_text};
 use super::tokens::{field_tokens, text_tokens};
@@ -41,7 +41,7 @@ pub(crate) fn insert(connection: &Connection, source: i64, segment: &[u8]) -> Re
             ])?;
         }
     }
-    Ok(blocks.flush()?)
+    blocks.flush()
 }
 
 fn insert_run(

@@ -7,7 +7,8 @@ use domain::{Digest, JobId, LogIndex, RunId, RunKey};
 use rusqlite::types::Value;
 use rusqlite::{Connection, OptionalExtension as _, params_from_iter};
 
-use super::signatures::{Block, BlockReader};
+use super::signatures::Member;
+use super::signatures::read::Block;
 use super::sql::{Conditions, id_value, job_value, number, repo_value, text};
 use super::tokens::Need;
 use crate::segment::{self, ArchivedGroup};
@@ -18,7 +19,7 @@ const MIN_INDEXED_COMMIT_DIGITS: usize = 3;
 /// SQLite's name for the primary key of `runs`.
 const PRIMARY_KEY: &str = "sqlite_autoindex_runs_1";
 
-type Rows<T> = rusqlite::Result<Vec<T>>;
+type Rows<T> = Result<Vec<T>, Error>;
 
 /// A run, a delivery or a deployment.
 struct Found {
@@ -111,7 +112,8 @@ impl Searcher<'_> {
     }
 
     fn column<T: rusqlite::types::FromSql>(self, sql: &str, values: &[Value]) -> Rows<T> {
-        self.0.prepare_cached(sql)?.query_map(params_from_iter(values), |row| row.get(0))?.collect()
+        let mut select = self.0.prepare_cached(sql)?;
+        Ok(select.query_map(params_from_iter(values), |row| row.get(0))?.collect::<Result<_, _>>()?)
     }
 
     /// Lists the values of an indexed column by skipping from each to the next. `rows` has the table and a condition.
@@ -180,15 +182,12 @@ impl Searcher<'_> {
             "SELECT id, grp, jobs FROM runs INDEXED BY {PRIMARY_KEY} WHERE repo = ? AND id = ?{}",
             conditions.sql
         ))?;
-        let mut reader = BlockReader::new(self.0)?;
-        let mut blocks = self.0.prepare_cached(Block::SELECT)?;
         let mut newest = BTreeMap::new();
-        for block in blocks.query_map([id_value(ids.start().0), id_value(ids.end().0)], Block::from_row)? {
-            let block = block?;
+        for block in Block::list(self.0, &ids)? {
             if block.runs.end() < ids.start() {
                 break;
             }
-            for (id, repo) in reader.candidates(&block, &mut need)? {
+            for Member { id, repo, .. } in block.candidates(&mut need)? {
                 if !ids.contains(&id) || only.as_ref().is_some_and(|only| !only.contains(&repo)) {
                     continue;
                 }
@@ -235,7 +234,7 @@ impl Searcher<'_> {
         Ok(found)
     }
 
-    fn first_scanned(self, search: &RunSearch) -> rusqlite::Result<RunId> {
+    fn first_scanned(self, search: &RunSearch) -> Result<RunId, Error> {
         let first = *search.ids.start();
         let Some(count) = search.max_scanned else { return Ok(first) };
         let offset = number(count.saturating_sub(1) as u64);

@@ -41,12 +41,21 @@ impl Field {
     }
 
     fn need(self, value: impl AsRef<[u8]>) -> Need {
-        Need::Token(self.token(value))
+        Need::All(self.token(value).doubled().map(Need::Token).into())
     }
 
     fn need_text(self, text: &str) -> Need {
-        let grams = text.as_bytes().windows(text.len().clamp(1, GRAM_BYTES));
-        Need::All(grams.take(MAX_NEEDED_GRAMS).map(|gram| self.need(gram)).collect())
+        // A short word has too few long sequences to rule out enough runs.
+        let shortest = if text.len() > GRAM_BYTES { GRAM_BYTES } else { 1 };
+        let grams = (shortest..=GRAM_BYTES).rev().flat_map(|size| text.as_bytes().windows(size));
+        Need::All(grams.take(MAX_NEEDED_GRAMS).map(|gram| Need::Token(self.token(gram))).collect())
+    }
+}
+
+impl Token {
+    /// A whole value gets two tokens, because one alone lets about one run in a hundred pass by chance.
+    fn doubled(self) -> [Self; 2] {
+        [self, Self(!self.0)]
     }
 }
 
@@ -85,7 +94,7 @@ pub(super) fn field_tokens(state: &ClusterState, id: RunId, run: &Run) -> Vec<To
     ] {
         all.extend(number.map(|number| field.token(number.to_le_bytes())));
     }
-    all
+    all.into_iter().flat_map(Token::doubled).collect()
 }
 
 /// What a run must have to be worth a test.
