@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Ages three peers to 100,000 and to 1,000,000 finished jobs. Measures their memory, idle work, start and slowest answers.
+# Ages three peers to 100,000 and to 1,000,000 finished jobs. Measures their memory, idle work, start and slowest answers,
+# and the rate of the search in logs.
 #
 #   scripts/bench/history.sh --projects DIR --payloads PUSH.json PULL_REQUEST.json [--jobs 100000,1000000]
 #

@@ -14,6 +14,7 @@ use crate::projects::sorted_entries;
 const SAMPLES: &str = "../../crates/diagnosis/tests/logs/tune";
 /// A tool writes a few lines at a time.
 const PIECE_BYTES: usize = 512;
+const EXCERPT_BYTES: usize = 1000;
 
 pub struct Logs {
     samples: Vec<Vec<u8>>,
@@ -30,6 +31,12 @@ impl Logs {
         let logs = files.iter().filter(|file| file.extension().is_some_and(|ending| ending == "log"));
         let samples = logs.map(fs::read).collect::<Result<_, _>>()?;
         Ok(Self { samples, sealed: BTreeMap::new(), next: 0, open: LogStore::new(folder, u64::MAX), blobs })
+    }
+
+    /// Returns the end of the last sealed log, as real text for the excerpt of a failure.
+    pub fn end_of_last(&self) -> String {
+        let sample = &self.samples[self.next];
+        String::from_utf8_lossy(&sample[sample.len().saturating_sub(EXCERPT_BYTES)..]).into_owned()
     }
 
     /// Returns a log and the size of its output. Unless it `is_unique`, other attempts have the same bytes.

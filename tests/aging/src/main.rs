@@ -3,6 +3,7 @@
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a command that reports")]
 
 mod changes;
+mod log_search;
 mod logs;
 mod measure;
 mod past;

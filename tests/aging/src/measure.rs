@@ -5,12 +5,15 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
+use common::text::rfc3339;
+use domain::limits::DAY_MILLIS;
 use fixtures::wait::Wait;
 use reqwest::Method;
 use serde_json::{Value, json};
 use testbed::cluster::Cluster;
 use testbed::node::Node;
 
+use crate::log_search::measure_rate;
 use crate::patiently;
 
 const ROUNDS: usize = 5;
@@ -21,14 +24,19 @@ const TICK_MILLIS: f64 = 10.0;
 /// Answers only once the whole index is there.
 const FIRST_RUN: &str = "/v1/runs?number=1&limit=1";
 
-/// `REPO` is the busiest repository. `RUN` is one of its first runs, and `COMMIT` that run's.
+/// `REPO` is the busiest repository. `RUN` is one of its first runs, and `COMMIT` and `DAY` are that run's.
 const PATHS: &str = "/v1/runs /v1/runs?limit=500 /v1/runs?cursor=RUN /v1/runs?repo=REPO /v1/runs?outcome=failed \
     /v1/runs?outcome=timed_out /v1/runs?branch=topic-3 /v1/runs?sender=person-7&outcome=failed /v1/runs?workflow=none.yml \
     /v1/runs?commit=COMMIT /v1/runs?repo=REPO&number=7 /v1/runs?search=parser /v1/runs?search=nowhere \
     /v1/runs?search=fix+cache+%2312 /v1/runs?search=abcdef /v1/runs/RUN /v1/jobs /v1/jobs?state=queued /v1/deliveries /v1/deployments/REPO \
     /v1/repos /v1/repos/REPO/workflows /v1/tests/REPO /v1/usage /v1/audit /v1/storage /v1/health \
     / /runs /runs?search=nowhere /runs?cursor=RUN /find?q=COMMIT /runs/RUN /jobs/RUN.0 /compare/RUN /repos /repos/REPO \
-    /deployments/REPO /usage /queue /nodes /cluster /cctray.xml";
+    /deployments/REPO /usage /queue /nodes /cluster /cctray.xml \
+    /v1/runs?pull_request=7 /v1/runs?created=DAY /v1/runs?search=%237 /v1/runs?search=PR+7 /v1/runs?search=REPO%237 \
+    /v1/runs?search=RUN /v1/runs?search=COMMIT /v1/runs?search=person-7 /v1/runs?search=lint /v1/runs?search=test_1234 \
+    /v1/runs?search=%22timed+out%22+waiting+for+port+4711 /v1/runs?search=DAY /v1/runs?search=zq \
+    /v1/runs?search=parser+cache+nowhere /v1/runs?search=the&outcome=timed_out /runs?search=test_1234 /runs?outcome=failed \
+    /log-search /branches/REPO /pulls/REPO /pull/REPO/50 /commit/REPO/COMMIT /tests/REPO /test/REPO?name=test_1234";
 
 pub type Figures = Vec<(String, f64)>;
 
@@ -57,6 +65,10 @@ pub async fn measure(cluster: &mut Cluster, repo: &str) -> Result<Figures> {
     ];
     let answers = answer_times(node, repo).await?;
     figures.push(("memory of the peer that has answered, MiB".to_owned(), memory_mib(node)?));
+    figures.extend(measure_rate(node, "the newest runs", "").await?);
+    // The busiest repository has only its last few days in memory.
+    let week_ago = rfc3339(created_at(&node.get("/v1/runs?limit=1").await["items"][0])? - 7 * DAY_MILLIS);
+    figures.extend(measure_rate(node, "old runs", &format!("repo:{repo} created:<{week_ago}")).await?);
     let node = &mut cluster.nodes[1];
     node.stop();
     fs::remove_dir_all(node.data().join("index"))?;
@@ -102,10 +114,14 @@ async fn answer_times(node: &Node, repo: &str) -> Result<Figures> {
         .unwrap_or_default();
     let oldest = oldest_run(node, repo).await?;
     let field = |name: &str| oldest[name].as_str().unwrap_or_default();
+    let created = rfc3339(created_at(&oldest)?);
     let mut times = Vec::new();
     for pattern in PATHS.split_whitespace() {
-        let path =
-            pattern.replace("COMMIT", field("commit")).replace("RUN", field("id")).replace("REPO", repo);
+        let path = pattern
+            .replace("DAY", &created[..10])
+            .replace("COMMIT", field("commit"))
+            .replace("RUN", field("id"))
+            .replace("REPO", repo);
         let mut all = Vec::new();
         for _ in 0..ROUNDS {
             let request = match path.starts_with("/v1/") {
@@ -131,6 +147,10 @@ async fn oldest_run(node: &Node, repo: &str) -> Result<Value> {
         }
     }
     anyhow::bail!("{repo} has too few runs")
+}
+
+fn created_at(run: &Value) -> Result<u64> {
+    run["created_at"].as_u64().context("a run has no time")
 }
 
 fn millis_since(began: Instant) -> f64 {

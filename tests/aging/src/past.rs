@@ -11,10 +11,10 @@ use cluster_state::{ClusterState, Retention, test_fingerprint};
 use domain::limits::DAY_MILLIS;
 use domain::settings::MEMORY_SECONDS;
 use domain::{
-    AttemptDetails, AttemptId, CopyLocation, Coverage, DeliveryId, Event, EventKind, ExpansionSummary, Fence,
-    JobId, JobSpec, JobState, LogIndex, Material, MaterialKind, Materials, MoveFinding, NewRun, NodeId,
-    Outcome, Phase, Reply, RepoId, ResourceUse, Resources, RunId, SkipCause, SkippedWorkflow, StepResult,
-    TestFingerprints, TestSummary, Timestamp, Verdict,
+    AttemptDetails, AttemptId, CopyLocation, Coverage, DeliveryId, Event, EventKind, ExpansionSummary,
+    FailureExcerpt, Fence, JobId, JobSpec, JobState, LogIndex, Material, MaterialKind, Materials,
+    MoveFinding, NewRun, NodeId, Outcome, Phase, Reply, RepoId, ResourceUse, Resources, RunId, SkipCause,
+    SkippedWorkflow, StepResult, TestFingerprints, TestSummary, Timestamp, Verdict,
 };
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
@@ -239,7 +239,9 @@ impl Past {
         let steps = self.steps(job, began, outcome)?;
         let (log, log_bytes) = self.logs.seal(attempt, &steps, self.is_recent())?;
         let tests = self.tests(outcome);
-        let details = Some(Arc::new(AttemptDetails { tests, ..self.details(job.run) })).into();
+        let failed = tests.as_ref().filter(|tests| tests.failed > 0);
+        let failure = failed.map(|tests| Box::new(self.excerpt(&tests.first_failed))).into();
+        let details = Some(Arc::new(AttemptDetails { tests, failure, ..self.details(job.run) })).into();
         self.apply(report(Progress::Finished {
             outcome,
             reason: String::new(),
@@ -291,6 +293,11 @@ impl Past {
             first_failed: if has_failed { name } else { String::new() },
             fingerprints: Some(Box::new(fingerprints)).into(),
         })
+    }
+
+    fn excerpt(&mut self, test: &str) -> FailureExcerpt {
+        let error = format!("timed out waiting for port {}", self.random.random_range(1024..10_000));
+        FailureExcerpt { text: format!("{}\n{error}\n{test}\n", self.logs.end_of_last()), error }
     }
 
     fn details(&mut self, run: RunId) -> AttemptDetails {
