@@ -1,15 +1,18 @@
 //! Shows runs, jobs and nodes the same way on all pages.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use api::query::{Queries, RunQueries};
+use cluster_state::HoldReason;
 use common::duration;
-use common::text::shorten;
+use common::text::{count, shorten};
 use domain::{Job, JobId, JobState, NodeId, Outcome, Run, RunId, Timestamp};
 use maud::{Markup, html};
 
 use crate::html::{Status, widgets};
 use crate::visit::Visit;
+
+const MAX_EARLIER_ATTEMPTS: usize = 3;
 
 pub(super) fn outcome_status(outcome: Outcome) -> Status {
     match outcome {
@@ -28,7 +31,10 @@ pub(super) fn job_status(queries: &RunQueries, id: JobId, job: &Job) -> Status {
         JobState::Waiting(_) | JobState::Deciding => Status::Waiting,
         _ if queries.is_paused(id.run) => Status::Paused,
         JobState::Queued => Status::Queued,
-        JobState::Held => Status::Held,
+        JobState::Held => match queries.hold_reason(id) {
+            Some(HoldReason::Approval | HoldReason::Review) => Status::Held,
+            _ => Status::Waiting,
+        },
         JobState::Placed | JobState::Running => Status::Running,
         JobState::Open => most_active_status(queries, queries.group_members(id).collect()),
     }
@@ -125,31 +131,76 @@ impl Visit {
     }
 }
 
+/// Returns the branch or tag, as the filter `branch` takes it.
+pub(super) fn run_branch(run: &Run) -> &str {
+    let git_ref = &run.event.git_ref;
+    let name = git_ref.strip_prefix("refs/heads/").or_else(|| git_ref.strip_prefix("refs/tags/"));
+    run.event.pull_request().map_or(name.unwrap_or(git_ref), |pull| &pull.branch)
+}
+
+/// Gives a run and its reruns one row, which shows the latest of them.
 pub(super) fn run_list(visit: &Visit, queries: &RunQueries, ids: &[RunId], if_empty: &str) -> Markup {
     if ids.is_empty() {
         return widgets::empty(if_empty);
     }
+    let mut shown = BTreeSet::new();
+    let mut rows = Vec::new();
+    for id in ids {
+        if let [earlier @ .., (latest, run)] = &queries.attempts_of_family(*id)[..]
+            && shown.insert(*latest)
+        {
+            rows.push(run_row(visit, queries, *latest, run, earlier));
+        }
+    }
+    html! { ul.rows { @for row in rows { (row) } } }
+}
+
+fn run_row(visit: &Visit, queries: &RunQueries, id: RunId, run: &Run, earlier: &[(RunId, &Run)]) -> Markup {
+    let title = run_title(run);
     html! {
-        ul.rows {
-            @for (id, run) in ids.iter().filter_map(|id| Some((*id, queries.run(*id)?))) {
-                li.row id={ "run-" (id) } {
-                    (run_status(queries, id, run).icon())
-                    div.grow {
-                        a.name href={ "/runs/" (id) } { (run_title(run)) }
-                        div.muted {
-                            (run_label(queries, run)) " · "
-                            @if !run.path.is_empty() { (shorten(&run.name, 60)) " · " }
-                            @if let Some(number) = build_number(queries, id, run) { "build " (number) " · " }
-                            (cause(queries, run)) " "
-                            @if let Some(pull) = run.event.pull_request() { "· PR " (pull.number) " " }
-                            @if !run.event.commit.is_empty() { "· " code { (short_commit(&run.event.commit)) } " " }
-                            @if !run.event.git_ref.is_empty() { span.tag { (shorten(run.event.pull_request().map_or(short_ref(&run.event.git_ref), |pull| &pull.branch), 40)) } }
-                        }
+        li.row id={ "run-" (id) } {
+            (run_status(queries, id, run).icon())
+            div.grow {
+                a.name href={ "/runs/" (id) } {
+                    @if !run.path.is_empty() && !run.name.is_empty() && title != *run.name {
+                        span.run-workflow { (shorten(run.name.strip_prefix(".github/workflows/").unwrap_or(&run.name), 60)) } " · "
                     }
-                    div.end { (visit.time(run.created_at.0)) br; (visit.elapsed(run.created_at, run.finished_at)) }
+                    (title)
+                }
+                @if let Some(line) = queries.failure_line(id) { div.run-failure { (line) } }
+                div.muted {
+                    (run_label(queries, run)) " · "
+                    @if let Some(number) = build_number(queries, id, run) { "build " (number) " · " }
+                    (cause(queries, run)) " "
+                    @if let Some(pull) = run.event.pull_request() {
+                        "· " (repo_link(queries, run, "pull", &pull.number.to_string(), html! { "PR " (pull.number) })) " "
+                    }
+                    @if !run.event.commit.is_empty() {
+                        "· " (repo_link(queries, run, "commit", run.event.status_commit(), html! { code { (short_commit(&run.event.commit)) } })) " "
+                    }
+                    @if !run.event.git_ref.is_empty() { span.tag { (shorten(short_ref(run_branch(run)), 40)) } }
+                }
+                @for (id, run) in earlier.iter().rev().take(MAX_EARLIER_ATTEMPTS) {
+                    div.earlier-attempt {
+                        (run_status(queries, *id, run).icon()) " "
+                        a href={ "/runs/" (id) } { "Attempt " (queries.github_run_attempt(*id)) ", #" (run.number) }
+                        @if let Some(line) = queries.failure_line(*id) { " · " (line) }
+                    }
+                }
+                @if earlier.len() > MAX_EARLIER_ATTEMPTS {
+                    div.earlier-attempt { "and " (count(earlier.len() - MAX_EARLIER_ATTEMPTS, "earlier attempt")) }
                 }
             }
+            div.end { (visit.time(run.created_at.0)) br; (visit.elapsed(run.created_at, run.finished_at)) }
         }
+    }
+}
+
+/// Links to the page of a run's commit or pull request. A trial's commit has none.
+fn repo_link(queries: &Queries, run: &Run, page: &str, name: &str, label: Markup) -> Markup {
+    match repo_name(queries, run).filter(|_| !name.is_empty()) {
+        Some(repo) => html! { a href={ "/" (page) "/" (repo) "/" (name) } { (label) } },
+        None => label,
     }
 }
 

@@ -23,6 +23,7 @@ const LAST_LINES: u64 = 3;
 #[derive(Default)]
 pub(super) struct TestTexts<'a> {
     pub(super) names: Vec<&'a str>,
+    /// One for each test, and then the lines of their reports.
     pub(super) messages: Vec<&'a str>,
     /// False if a later step has failed for another reason.
     pub(super) are_cause: bool,

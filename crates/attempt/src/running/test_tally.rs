@@ -33,7 +33,7 @@ pub(super) struct Tally {
     traces: Vec<FailureTrace>,
     /// Whether tests may have failed that are not counted.
     is_incomplete: bool,
-    /// The messages of the failed tests in the log, which `results` leaves out.
+    /// The messages and then the output of the failed tests in the log, which `results` leaves out.
     logged_messages: Vec<String>,
 }
 
@@ -102,7 +102,8 @@ impl Tally {
             FailureTrace::new(&test.name, output.chain([file, test.message.as_str()]))
         }));
         let is_incomplete = found.has_more || self.summary.failed > 0;
-        let logged_messages = found.tests.iter().map(|test| test.message.clone()).collect();
+        let output = found.tests.iter().flat_map(|test| &test.output).map(|line| &line.text);
+        let logged_messages = found.tests.iter().map(|test| &test.message).chain(output).cloned().collect();
         let named =
             found.tests.into_iter().map(|test| TestFailure { name: test.name, ..TestFailure::default() });
         let results = TestResults { failed: named.collect(), ..TestResults::default() };
@@ -123,7 +124,10 @@ impl Tally {
         let messages = self.logged_messages.iter().chain(failed.iter().map(|test| &test.message));
         TestTexts {
             names: failed.iter().map(|test| test.name.as_str()).collect(),
-            messages: messages.map(String::as_str).collect(),
+            messages: messages
+                .map(String::as_str)
+                .chain(failed.iter().flat_map(|test| test.details.lines()))
+                .collect(),
             are_cause: !failed.is_empty() && !self.has_other_cause,
         }
     }

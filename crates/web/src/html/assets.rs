@@ -38,10 +38,11 @@ pub const LOG_STYLE: &[Asset] = LOG.split_at(1).0;
 /// The script that is added to the HTML files of artifacts.
 pub(crate) const REPORT: &Asset = &asset!("report.js", JAVASCRIPT);
 pub(crate) const FIND: &[Asset] = &[asset!("find.js", JAVASCRIPT)];
+pub(crate) const LOG_SEARCH: &[Asset] = &[asset!("log-search.js", JAVASCRIPT)];
 
 #[must_use]
 pub fn find(name: &str) -> Option<&'static Asset> {
-    COMMON.iter().chain(LOG).chain(FIND).chain([REPORT]).find(|asset| asset.name == name)
+    COMMON.iter().chain(LOG).chain(FIND).chain(LOG_SEARCH).chain([REPORT]).find(|asset| asset.name == name)
 }
 
 impl Asset {

@@ -1,5 +1,7 @@
 //! Answers a search from the state and from the index together.
 
+mod rows;
+
 use std::ops::Bound;
 
 use domain::{RepoId, Run, RunId, Subject};

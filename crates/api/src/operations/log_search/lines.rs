@@ -1,0 +1,144 @@
+//! Finds a text in the lines of one log.
+
+use std::time::Instant;
+
+use common::text::shorten;
+use regex::bytes::{Regex, RegexBuilder};
+use storage::logs::Line;
+
+use crate::dto::log_search::MatchingLineView;
+use crate::logs::outlined::Collector;
+use crate::problem::Problem;
+
+const MAX_TEXT_CHARS: usize = 1000;
+const MAX_LINES: usize = 10;
+const CONTEXT_CHARS: usize = 100;
+/// Reading the clock takes as long as searching a line.
+const LINES_PER_CLOCK_READING: u64 = 256;
+/// A log splits very long lines. The end of a shorter one is not worth keeping.
+const KEPT_END_BYTES: usize = 4 * MAX_TEXT_CHARS;
+
+/// No error repeats the text.
+pub(super) fn pattern(text: &str) -> Result<Regex, Problem> {
+    let text = text.trim();
+    if text.is_empty() || text.chars().count() > MAX_TEXT_CHARS {
+        return Err(Problem::invalid("text", format!("must have 1 to {MAX_TEXT_CHARS} characters")));
+    }
+    if text.contains(['\n', '\r']) {
+        return Err(Problem::invalid("text", "has several lines; search for one of them"));
+    }
+    let built = RegexBuilder::new(&regex::escape(text)).case_insensitive(true).build();
+    built.map_err(|_| Problem::invalid("text", "is too long"))
+}
+
+pub(super) struct LineSearch {
+    pattern: Regex,
+    /// An earlier line counts only as the beginning of this one.
+    first: u64,
+    deadline: Instant,
+    /// The end of the last long line, and the offset at which it would go on.
+    long_line_end: Option<(Vec<u8>, u64)>,
+    pub(super) lines: Vec<MatchingLineView>,
+    pub(super) has_more_lines: bool,
+    pub(super) bytes: u64,
+    /// The first line that was not searched, if the time ran out.
+    pub(super) stopped_at: Option<u64>,
+}
+
+impl LineSearch {
+    pub(super) fn new(pattern: Regex, first: u64, deadline: Instant) -> Self {
+        Self {
+            pattern,
+            first,
+            deadline,
+            long_line_end: None,
+            lines: Vec::new(),
+            has_more_lines: false,
+            bytes: 0,
+            stopped_at: None,
+        }
+    }
+
+    /// Ignores matches that end within `earlier`, the beginning of the same line.
+    fn find(&self, number: u64, earlier: &[u8], own: &[u8]) -> Option<MatchingLineView> {
+        let joined;
+        let bytes = if earlier.is_empty() {
+            own
+        } else {
+            joined = [earlier, own].concat();
+            &joined
+        };
+        let found = self.pattern.find_iter(bytes).find(|found| found.end() > earlier.len())?;
+        let reversed = String::from_iter(String::from_utf8_lossy(&bytes[..found.start()]).chars().rev());
+        Some(MatchingLineView {
+            number,
+            before: shorten(&reversed, CONTEXT_CHARS).chars().rev().collect(),
+            text: String::from_utf8_lossy(found.as_bytes()).into_owned(),
+            after: shorten(String::from_utf8_lossy(&bytes[found.end()..]).trim_end(), CONTEXT_CHARS),
+        })
+    }
+}
+
+impl Collector for LineSearch {
+    fn take(&mut self, line: Line<'_>) -> bool {
+        let number = line.start.number;
+        if number > self.first
+            && number.is_multiple_of(LINES_PER_CLOCK_READING)
+            && Instant::now() >= self.deadline
+        {
+            self.stopped_at = Some(number);
+            return false;
+        }
+        let plain = common::ansi::strip(line.bytes);
+        let earlier = self.long_line_end.take().filter(|(_, offset)| *offset == line.start.offset);
+        if line.bytes.len() >= KEPT_END_BYTES {
+            let end = plain[plain.len().saturating_sub(KEPT_END_BYTES)..].to_vec();
+            self.long_line_end = Some((end, line.start.offset + line.bytes.len() as u64));
+        }
+        if number < self.first {
+            return true;
+        }
+        self.bytes += line.bytes.len() as u64 + 1;
+        let mut found = self.find(number, &earlier.unwrap_or_default().0, &plain);
+        if found.is_none() && plain.len() < line.bytes.len() {
+            // The URL of a link is inside an escape sequence, and a download of the log has it.
+            found = self.find(number, &[], line.bytes);
+        }
+        self.lines.extend(found);
+        self.has_more_lines = self.lines.len() > MAX_LINES;
+        self.lines.truncate(MAX_LINES);
+        !self.has_more_lines
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use storage::logs::LineStart;
+
+    use super::*;
+
+    #[test]
+    fn search_that_runs_out_of_time_goes_on_without_a_gap_or_a_repeat() {
+        // The log is one long line, and the text lies across the place where the first search stops.
+        let parts = Vec::from_iter((1..600).map(|number| match number {
+            255 => format!("{:>5000}", "pass"),
+            256 => format!("{:<5000}", "word"),
+            511 => format!("{:>5000}", "password"),
+            _ => " ".repeat(5000),
+        }));
+        let mut next = Some(1);
+        let mut found = Vec::new();
+        while let Some(first) = next {
+            let mut search = LineSearch::new(pattern("password").unwrap(), first, Instant::now());
+            for (number, part) in (1..).zip(&parts).filter(|(number, _)| number + 1 >= first) {
+                let start = LineStart { number, offset: number * 5000 };
+                if !search.take(Line { start, at: domain::Timestamp(0), bytes: part.as_bytes() }) {
+                    break;
+                }
+            }
+            found.push(Vec::from_iter(search.lines.iter().map(|line| line.number)));
+            next = search.stopped_at;
+        }
+        assert_eq!(found, [vec![], vec![256, 511], vec![]]);
+    }
+}
