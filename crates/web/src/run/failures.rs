@@ -25,6 +25,12 @@ const OPEN_NAMES: usize = 3;
 const SHORT_EXCERPT_LINES: usize = 4;
 
 impl RunPage<'_> {
+    pub(super) async fn whose_failure(&self) -> Option<whose::Answer> {
+        let all = self.failed_jobs();
+        let failures = Failures { page: self, jobs: self.read_failures(&all).await };
+        (!all.is_empty()).then(|| failures.answer(all.len()))
+    }
+
     pub(super) async fn failures(&self) -> Result<Markup, Problem> {
         let all = self.failed_jobs();
         let skipped =
@@ -36,16 +42,11 @@ impl RunPage<'_> {
         let causes = causes::group(failures.symptoms());
         let end = skipped + failures.jobs.len();
         let is_partial = failures.jobs.len() < all.len();
-        let mut kinds = BTreeSet::from_iter(
-            causes.iter().flat_map(|cause| &cause.symptoms).map(|one| failures.kind(one)),
-        );
-        if is_partial || failures.jobs.iter().any(|job| job.excerpt.tests.has_more) {
-            kinds.insert(Kind::Unknown);
-        }
+        let answer = failures.answer(all.len());
         let total = self.queries.jobs_of(self.id).filter(|(_, job)| !is_group(job)).count().max(all.len());
         Ok(html! {
             section.card.failed aria-label="Failed jobs" {
-                @if self.run.repo.is_some() { (whose::answer(&kinds, short_ref(self.run.event.compared_ref()))) }
+                @if self.run.repo.is_some() { h2 #whose .whose.(answer.tone) { (answer.words) } }
                 @if all.len() > 1 || causes.len() > 1 {
                     p.tally {
                         (all.len()) " of " (count(total, "job")) " failed"
@@ -67,6 +68,15 @@ struct Failures<'a> {
 }
 
 impl Failures<'_> {
+    /// `failed_jobs` also counts those that were not read.
+    fn answer(&self, failed_jobs: usize) -> whose::Answer {
+        let mut kinds = BTreeSet::from_iter(self.symptoms().iter().map(|symptom| self.kind(symptom)));
+        if self.jobs.len() < failed_jobs || self.jobs.iter().any(|job| job.excerpt.tests.has_more) {
+            kinds.insert(Kind::Unknown);
+        }
+        whose::answer(&kinds, short_ref(self.page.run.event.compared_ref()))
+    }
+
     fn symptoms(&self) -> Vec<Symptom<'_>> {
         let mut all = Vec::new();
         for (job, failed) in self.jobs.iter().enumerate() {

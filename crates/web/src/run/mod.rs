@@ -47,15 +47,7 @@ pub(super) async fn page(visit: &Visit, key: RunKey) -> Result<Page, Problem> {
     let queries = &queries.runs(&visit.api).for_reviews(Some(id)).await;
     let missing = || Problem::not_found("run", &format!("{id}; {}", visit.api.describe_retention()));
     let run = queries.run(id).ok_or_else(missing)?;
-    let page = RunPage {
-        visit,
-        queries,
-        id,
-        run,
-        view: queries.full_run_view(&visit.api, id, run).await,
-        source: SourceLinks::from_state(queries, run),
-        matrix_values: read_matrix_values(queries, id),
-    };
+    let page = RunPage::load(visit, queries, id, run).await;
     let (failures, summaries, artifacts) =
         futures::join!(page.failures(), page.summaries(), page.artifacts());
     let body = html! {
@@ -89,12 +81,31 @@ pub(super) async fn page(visit: &Visit, key: RunKey) -> Result<Page, Problem> {
     })
 }
 
+/// Says in one line whose failure a run's is. Returns None if no job has failed. Reads the logs of the failed jobs.
+pub(crate) async fn whose_failure(visit: &Visit, queries: &RunQueries, id: RunId) -> Option<Markup> {
+    let page = Box::pin(RunPage::load(visit, queries, id, queries.run(id)?)).await;
+    let answer = page.whose_failure().await?;
+    Some(html! { span.whose-line.(answer.tone) { (answer.words) } })
+}
+
 fn read_matrix_values(queries: &RunQueries, run: RunId) -> BTreeMap<JobId, matrix::Values> {
     let members = queries.jobs_of(run).filter(|(_, job)| job.group.is_some());
     members.map(|(id, _)| (id, queries.matrix_values(id))).filter(|(_, values)| !values.is_empty()).collect()
 }
 
-impl RunPage<'_> {
+impl<'a> RunPage<'a> {
+    async fn load(visit: &'a Visit, queries: &'a RunQueries, id: RunId, run: &'a Run) -> Self {
+        Self {
+            visit,
+            queries,
+            id,
+            run,
+            view: queries.full_run_view(&visit.api, id, run).await,
+            source: SourceLinks::from_state(queries, run),
+            matrix_values: read_matrix_values(queries, id),
+        }
+    }
+
     fn job_view(&self, job: JobId) -> Option<&JobView> {
         self.view.jobs.get(usize::from(job.index))
     }

@@ -37,8 +37,14 @@ impl Kind {
     }
 }
 
+pub(super) struct Answer {
+    /// The CSS class of its colour.
+    pub(super) tone: &'static str,
+    pub(super) words: Markup,
+}
+
 /// Clears the change only if every failure has another explanation. `base` names the base branch.
-pub(super) fn answer(kinds: &BTreeSet<Kind>, base: &str) -> Markup {
+pub(super) fn answer(kinds: &BTreeSet<Kind>, base: &str) -> Answer {
     let (tone, answer) = match kinds.first() {
         Some(Kind::New) => ("failed", "Probably yours"),
         Some(Kind::Unknown) | None => ("waiting", "May be yours"),
@@ -46,5 +52,5 @@ pub(super) fn answer(kinds: &BTreeSet<Kind>, base: &str) -> Markup {
     };
     let partly = if kinds.len() > 1 { "partly " } else { "" };
     let reasons = Vec::from_iter(kinds.iter().map(|kind| format!("{partly}{}", kind.describe(base))));
-    html! { h2 #whose .whose.(tone) { (answer) ": " span { (reasons.join(", ")) } } }
+    Answer { tone, words: html! { (answer) ": " span { (reasons.join(", ")) } } }
 }
