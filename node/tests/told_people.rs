@@ -1,7 +1,7 @@
 //! People hear of their failed runs and of what waits for them, by mail and on the home page.
 
 use fixtures::mock_forge::Role;
-use fixtures::{MailServer, PrivateGit};
+use fixtures::{MailServer, PrivateGit, WebhookServer};
 use serde_json::{Value, json};
 
 use crate::cli_support::troupe;
@@ -155,5 +155,28 @@ async fn closing_a_pull_request_ends_what_waits_for_it_but_not_its_own_run() {
     let (_, open) = team.node.get("/v1/runs?outcome=open").await;
     let open = Vec::from_iter(open["items"].as_array().unwrap().iter().map(id));
     assert!(open.len() == 3 && open.contains(&runs[2].as_str()), "{open:?}");
+    team.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn message_about_a_pull_request_names_it_and_the_cause() {
+    let workflow = "name: CI
+on: pull_request
+jobs: { test: { runs-on: linux, steps: [run: 'echo \"error: no discount\"; echo bye; exit 1'] } }";
+    let team = Team::start(workflow, |_| {}).await;
+    let chat = WebhookServer::start(&[]).unwrap();
+    team.set(&format!("notify add chat --webhook {} --pull-requests", chat.url())).await;
+    team.commit_at("refs/pull/7/head", "change");
+    let mut opened = team.pull_request(7, "team/demo");
+    opened["pull_request"]["title"] = "Add discounts".into();
+    team.run("pull_request", &opened).await;
+    let message: Value = serde_json::from_str(&chat.received(1).unwrap()[0].body).unwrap();
+    let lines = [
+        "team/demo: CI failed on pull request #7 (topic)",
+        "Title: Add discounts",
+        "Cause: error: no discount",
+    ];
+    assert_has(message["text"].as_str().unwrap(), &lines);
+    assert_eq!(message["data"]["pull_request"], json!({ "number": 7, "branch": "topic" }));
     team.node.stop().await;
 }

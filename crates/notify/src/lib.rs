@@ -51,6 +51,14 @@ impl Failure {
     }
 }
 
+/// What is read about a run when its notification is sent. It is empty once the run has left the state.
+#[derive(Debug, Default)]
+pub struct RunDetails {
+    pub pull_request: Option<domain::PullRequest>,
+    /// The line that explains the first failure.
+    pub cause: Option<String>,
+}
+
 /// The mail addresses that a notification has already been sent to. A retry skips them.
 pub type DeliveredAddresses = BTreeSet<String>;
 
@@ -127,10 +135,11 @@ impl Settings {
         &self,
         id: &NotificationId,
         notification: &Notification,
+        details: &RunDetails,
         target: &NotificationTarget,
         reached: &mut DeliveredAddresses,
     ) -> Result<(), Failure> {
-        self.deliver(&Message::for_run(id, notification, &self.base_url), target, reached).await
+        self.deliver(&Message::for_run(id, notification, details, &self.base_url), target, reached).await
     }
 
     /// Sends a test notification, without retrying.

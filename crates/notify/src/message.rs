@@ -6,6 +6,8 @@ use domain::{JobId, Notification, NotificationId, Outcome, WaitingJob};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
+use crate::RunDetails;
+
 pub(crate) struct Message {
     /// The message id. It stays the same across retries and nodes, so that receivers can drop duplicates.
     pub(crate) id: String,
@@ -41,6 +43,22 @@ fn message_id(id: &NotificationId) -> String {
     format!("msg_{}", hex::encode(&digest[..16]))
 }
 
+/// Beside a pull request, people would take `REPO#NUMBER` for another one, so the run's number is left out there.
+fn subject(run: &Notification, details: &RunDetails, verb: &str) -> String {
+    let Notification { repo, number, workflow, git_ref, .. } = run;
+    let strip = |prefixes: [&str; 3]| prefixes.iter().find_map(|prefix| git_ref.strip_prefix(prefix));
+    let in_ref = strip(["refs/pull/", "refs/merge-requests/", "refs/pull-requests/"])
+        .and_then(|rest| rest.split('/').next());
+    let known = details.pull_request.as_ref().map(|pull| format!("{} ({})", pull.number, pull.branch));
+    match known.as_deref().or(in_ref) {
+        Some(pull_request) => format!("{repo}: {workflow} {verb} on pull request #{pull_request}"),
+        None => {
+            let branch = strip(["refs/heads/", "refs/tags/", "refs/"]).unwrap_or(git_ref);
+            format!("{repo}#{number}: {workflow} {verb} on {branch}")
+        }
+    }
+}
+
 /// A line of a message.
 pub(crate) struct Fact {
     pub(crate) name: &'static str,
@@ -65,7 +83,12 @@ impl Fact {
 }
 
 impl Message {
-    pub(crate) fn for_run(id: &NotificationId, run: &Notification, base_url: &str) -> Self {
+    pub(crate) fn for_run(
+        id: &NotificationId,
+        run: &Notification,
+        details: &RunDetails,
+        base_url: &str,
+    ) -> Self {
         let (kind, verb) = match run.outcome {
             _ if !run.waiting_jobs.is_empty() => ("run.waiting", "waits for approval"),
             Outcome::Succeeded => ("run.recovered", "recovered"),
@@ -73,8 +96,6 @@ impl Message {
             _ => ("run.failed", "failed"),
         };
         let Notification { repo, number, workflow, git_ref, commit, .. } = run;
-        let prefixes = ["refs/heads/", "refs/tags/", "refs/"];
-        let branch = prefixes.iter().find_map(|prefix| git_ref.strip_prefix(prefix)).unwrap_or(git_ref);
         let url = format!("{base_url}/runs/{}", id.run);
         let facts = [
             ("Title", run.title.as_str()),
@@ -83,6 +104,7 @@ impl Message {
             ("Started by", &run.sender),
             ("Error", run.error.as_deref().unwrap_or_default()),
             ("Failed test", run.failed_test.as_deref().unwrap_or_default()),
+            ("Cause", details.cause.as_deref().unwrap_or_default()),
             ("Note", if *id.is_early { "other jobs are still running" } else { "" }),
             ("Note", if run.outdated { "a later run has already finished" } else { "" }),
         ];
@@ -123,6 +145,8 @@ impl Message {
             "error": run.error,
             "failed_jobs": jobs,
             "failed_test": *run.failed_test,
+            "cause": details.cause,
+            "pull_request": details.pull_request,
         });
         let tone = match run.outcome {
             _ if !waiting.is_empty() => Tone::Waiting,
@@ -140,7 +164,7 @@ impl Message {
             id: message_id(id),
             rule: id.rule.to_string(),
             at: DateTime::from_timestamp_millis(run.at.0 as i64).unwrap_or_default(),
-            subject: one_line(&format!("{repo}#{number}: {workflow} {verb} on {branch}")),
+            subject: one_line(&subject(run, details, verb)),
             url,
             tone,
             footer,

@@ -7,6 +7,7 @@
 mod deployments;
 mod lanes;
 mod notifications;
+mod run_details;
 mod statuses;
 
 use std::hash::Hash;

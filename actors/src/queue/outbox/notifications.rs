@@ -12,7 +12,7 @@ use metrics::{counter, gauge};
 use notify::DeliveredAddresses;
 use state_machine::{Effect, ReportNotification, SendResult};
 
-use super::{Failure, Lanes, MessageKind, Queued, QueuedMessage, SendOutcome, Sending};
+use super::{Failure, Lanes, MessageKind, Queued, QueuedMessage, SendOutcome, Sending, run_details};
 use crate::metrics::{NOTIFICATIONS_OLDEST, NOTIFICATIONS_PENDING, NOTIFICATIONS_SENT, age_seconds};
 use crate::queue::QueueContext;
 
@@ -132,7 +132,8 @@ async fn send(
             receipt: reached,
         };
     }
-    let sent = settings.send(&id, &message, &target, &mut reached).await;
+    let details = run_details::read(&queue.replica.state(), &queue.storage, id.run, &message).await;
+    let sent = settings.send(&id, &message, &details, &target, &mut reached).await;
     let subject = if domain::person_of_rule(&id.rule).is_some() { PERSONAL_MAIL } else { &id.rule };
     // The error may quote addresses and a receiver's answer, which only administrators may read.
     let shown = sent.as_ref().map_err(|_| "it was not delivered; the leader's log says why");
