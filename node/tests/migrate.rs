@@ -151,3 +151,18 @@ async fn page_plans_and_moves_an_organisation() {
     assert_has(&browser.page("/repos/acme/app").await, &["shadow"]);
     world.node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn enabling_names_what_stays_in_the_forge() {
+    let world = start().await;
+    let warnings = world.troupe("repo enable acme/app").await.stderr;
+    assert_has(
+        &warnings,
+        &["variables COMPANY, REGION", "troupe migrate acme/app --apply", "secrets KEY, UNUSED"],
+    );
+    assert_eq!(world.troupe("migrate acme/app --apply").await.code, 0);
+    assert_eq!(world.troupe("secret set acme/app KEY --body long-value").await.code, 0);
+    let warnings = world.troupe("repo enable acme/app").await.stderr;
+    assert!(warnings.contains("secrets UNUSED") && !warnings.contains("variables"), "{warnings}");
+    world.node.stop().await;
+}

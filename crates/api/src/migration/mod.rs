@@ -3,4 +3,5 @@
 pub(crate) mod comparison;
 pub(crate) mod copies;
 pub(crate) mod facts;
+pub(crate) mod left_behind;
 pub(crate) mod readiness;

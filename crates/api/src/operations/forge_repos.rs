@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use cluster_state::Inactivity;
+use cluster_state::{Inactivity, ValueScope};
 use domain::{Capability, PersonId, Reply, RepoName, Right, Shadow, Subject};
 use forge_api::ForgeRepo;
 use forge_sync::Server;
@@ -11,6 +11,7 @@ use crate::call::Call;
 use crate::context::Context;
 use crate::dto::{ForgeRepoView, RepoDisabled, RepoEnabled};
 use crate::endpoint::endpoint;
+use crate::migration::left_behind;
 use crate::page::Page;
 use crate::problem::{Code, IntoProblem as _, OrProblem as _, Problem};
 pub use api_model::operations::forge_repos::{DisableRepo, EnableRepo, ListForgeRepos};
@@ -100,7 +101,17 @@ async fn enable_repo(call: &Call<'_, EnableRepo>) -> Result<RepoEnabled, Problem
             .warnings
             .push("it is in shadow, and reports nothing; `troupe migrate --apply` ends that".to_owned());
     }
+    enabled.warnings.extend(name_left_behind(call, &server, &repo).await.unwrap_or_default());
     Ok(enabled)
+}
+
+/// Returns None if the forge does not list its values. Enabling needs no right to them.
+async fn name_left_behind(call: &Context<'_>, server: &Server, repo: &ForgeRepo) -> Option<Vec<String>> {
+    let token = server.token_for(&repo.full_name).await.ok()?;
+    let in_forge = server.api(&token).ok()?.actions_values(repo).await.ok()?;
+    let queries = call.queries();
+    let scope = ValueScope::Repo(queries.linked_repo(&server.name, repo.id)?);
+    Some(left_behind::warnings(&queries, &repo.full_name, &scope, &in_forge))
 }
 
 /// Finds the repository of the path in its forge, if the caller may enable it.
