@@ -161,3 +161,36 @@ jobs: { test: { runs-on: linux, steps: [run: exit 1] } }";
     assert!(state.expansion_with_old_base(repo, "refs/pull/7/head", &commit, "refs/heads/main").is_none());
     world.node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pull_request_that_is_found_before_its_branch_gets_its_pusher() {
+    let world = OnGitHub::connect(&WORKFLOW.replace("[push, pull_request]", "pull_request")).await;
+    world.enable().await;
+    let move_pull_request = |file| {
+        let commit = world.git.commit(file, "").unwrap();
+        for name in ["refs/heads/topic", "refs/pull/7/head"] {
+            git(&world.git.repo(), &["update-ref", name, &commit]).unwrap();
+        }
+        let request = PullRequest {
+            number: 7,
+            author: "ada".to_owned(),
+            branch: "topic".to_owned(),
+            commit,
+            fork_owner: None,
+        };
+        world.forge.put_pull_request(world.id, &request).unwrap();
+        request.commit
+    };
+    move_pull_request("first");
+    world.restart_watcher().await;
+    world.ended(1).await;
+
+    let questions = || world.forge.calls().iter().filter(|call| call.target.contains("/activity")).count();
+    let before = questions();
+    let commit = move_pull_request("second");
+    world.restart_watcher().await;
+    wait::until("the forge is asked who has pushed", async || (questions() > before).then_some(())).await;
+    world.forge.push_silently(world.id, "topic", &commit, "bob").unwrap();
+    assert_eq!(world.ended(2).await.0["sender"], "bob");
+    world.node.stop().await;
+}
