@@ -10,7 +10,7 @@ use crate::support::Alone;
 const MAIN: &str = "refs/heads/main";
 
 /// Stores a cache, as a job on this node does.
-async fn keep(node: &Alone, repo: &str, scope: &str, key: &str) {
+pub async fn keep(node: &Alone, repo: &str, scope: &str, key: &str) {
     let state = node.store().state();
     let (repo, _) = state.find_repo(&repo.parse::<RepoName>().unwrap()).unwrap();
     let entry = CacheEntry {

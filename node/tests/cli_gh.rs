@@ -1,1 +1,165 @@
-//! Commands that are typed as for `gh`.
+//! Commands that are typed as for `gh`: each has gh's meaning, or its error names Troupe's own spelling.
+
+use std::path::{Path, PathBuf};
+
+use serde_json::{Value, json};
+use tokio::io::AsyncWriteExt as _;
+
+use crate::cli_support::{self, Done, RUN, StandIn, ok};
+use crate::manual::{examples, split_commands};
+use crate::project_support::{Project, assert_has};
+
+const FILE: &str = ".github/workflows/ci.yml";
+const WORKFLOW: &str = r#"
+name: CI
+on: { push: {}, pull_request: {}, workflow_dispatch: { inputs: { name: {}, greeting: {} } } }
+jobs:
+  test:
+    runs-on: linux
+    steps:
+      - { name: Greet, run: echo hello }
+      - uses: actions/checkout@v4
+      - run: 'if [ -e broken ]; then echo "error: no discount"; exit 1; fi'
+      - { uses: actions/upload-artifact@v4, with: { name: app, path: a.txt } }
+      - { uses: actions/upload-artifact@v4, with: { name: docs, path: a.txt } }
+"#;
+
+async fn build(project: &Project, event: &str, body: Value) -> Value {
+    let (_, receipt) = project.node.event(event, event, &body).await;
+    project.finished(&project.node.runs_of(&receipt["delivery"]).await[0]).await
+}
+
+/// Returns a checkout of main, and its green run.
+async fn push_main(project: &Project) -> (PathBuf, Value) {
+    let commit = project.git.commit("a.txt", "a").unwrap();
+    let push = json!({ "ref": "refs/heads/main", "after": commit, "sender": { "login": "ann" } });
+    (project.clone_repo(), build(project, "push", push).await)
+}
+
+async fn fail_pull_request(project: &Project, base: &str) {
+    let git = |args: &[&str]| fixtures::git(&project.git.repo(), args).unwrap();
+    git(&["checkout", "-qb", "topic"]);
+    let head = project.git.commit("broken", "").unwrap();
+    git(&["update-ref", "refs/pull/7/head", &head]);
+    git(&["checkout", "-q", "main"]);
+    let side = |name, sha: &str| json!({ "ref": name, "sha": sha, "repo": { "full_name": "team/demo" } });
+    let request = json!({ "number": 7, "title": "Add discounts", "head": side("topic", &head), "base": side("main", base) });
+    build(project, "pull_request", json!({ "action": "opened", "number": 7, "pull_request": request })).await;
+}
+
+async fn type_in(project: &Project, checkout: &Path, words: &[String]) -> Done {
+    let words = Vec::from_iter(words.iter().map(String::as_str));
+    let mut command = cli_support::command(&[&project.node.url("")], &project.node.token, &words);
+    let mut child = command.current_dir(checkout).env("BROWSER", "echo opened").spawn().unwrap();
+    // Most commands read nothing.
+    drop(child.stdin.take().unwrap().write_all(b"STDIN=piped\n").await);
+    cli_support::finish(child).await
+}
+
+fn meets(done: &Done, expectation: &str) -> bool {
+    let both = done.text() + &done.stderr;
+    match expectation.split_at(1) {
+        ("=", whole) => done.text().trim_end().replace('\n', " ") == whole,
+        ("!", part) => !both.contains(part),
+        _ => both.contains(expectation),
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn spellings_work_or_name_their_equivalent() {
+    let project = Project::start(WORKFLOW).await;
+    let (checkout, green) = push_main(&project).await;
+    let commit = green["commit"].as_str().unwrap();
+    fail_pull_request(&project, commit).await;
+    project.node.put("/v1/repos/demo/environments/production", json!({})).await;
+    for key in ["npm", "npm-1", "cargo"] {
+        crate::caches::keep(&project.node, "demo", "refs/heads/main", key).await;
+    }
+    crate::caches::keep(&project.node, "demo", "refs/pull/7/head", "cargo").await;
+    std::fs::write(checkout.join(".env"), "\u{feff}# mine\rFIRST=one-value\rEMPTY=\rSECOND=${FIRST}\r")
+        .unwrap();
+    std::fs::write(checkout.join("greeting"), "hi").unwrap();
+    let table = include_str!("cli_gh/spellings.txt")
+        .replace("$SHA", commit)
+        .replace("$RUN", green["github_run_id"].as_str().unwrap())
+        .replace("$WORKFLOW", &job_context::run_api::workflow_id(FILE).to_string())
+        .replace("$URL", &project.node.url(""));
+    let mut wrong = Vec::new();
+    let mut last_output = String::new();
+    for row in table.lines().filter(|row| !row.is_empty() && !row.starts_with('#')) {
+        let cells = Vec::from_iter(row.split(" :: "));
+        let line = cells[0].replace("$LAST", last_output.trim());
+        let done = type_in(&project, &checkout, &split_commands(&line)[0]).await;
+        last_output = done.text();
+        if done.code.to_string() != cells[1] || !cells[2..].iter().all(|cell| meets(&done, cell)) {
+            wrong.push(format!("{row}\nexit code {}: {last_output:.400}{:.400}", done.code, done.stderr));
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    project.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn guide_for_scripts_leads_from_a_trial_to_its_cause() {
+    let project = Project::start(WORKFLOW).await;
+    let (checkout, _) = push_main(&project).await;
+    std::fs::write(checkout.join("broken"), "").unwrap();
+    let mut results = Vec::<Done>::new();
+    for example in examples(include_str!("../../docs/guides/scripts.md")) {
+        let trial = results.first().map(|trial| trial.json()["id"].as_str().unwrap().to_owned());
+        let words = example[1..].iter().map(|word| word.replace("RUN", trial.as_deref().unwrap_or_default()));
+        results.push(type_in(&project, &checkout, &Vec::from_iter(words)).await);
+    }
+    let [trial, cause, watch, verdict] = &results[..] else { panic!("the guide has other commands") };
+    assert_eq!([trial.code, cause.code, watch.code, verdict.code], [1, 0, 0, 0]);
+    assert_eq!(trial.json()["outcome"], "failed");
+    assert_eq!(cause.json()["key"], "test");
+    assert_has(&cause.json()["lines"].to_string(), &["error: no discount"]);
+    assert_eq!(watch.json()["outcome"], "succeeded");
+    assert_eq!(verdict.json(), json!({ "state": "success", "failed": [] }));
+    project.node.stop().await;
+}
+
+#[tokio::test]
+async fn closed_pipe_is_no_failure_and_hides_none() {
+    let server = StandIn::start(|line, _| {
+        let run = cli_support::run(&[("failed", 1)]);
+        ok(&if line.contains(RUN) { run } else { json!({ "items": [run], "next": null }) })
+    })
+    .await;
+    let show = format!("run show {RUN}");
+    for (line, code) in [
+        ("runs", 0),
+        ("runs --json", 0),
+        ("runs -q .", 0),
+        ("api v1/runs", 0),
+        ("completions bash", 0),
+        (&show, 1),
+    ] {
+        let (reader, writer) = std::io::pipe().unwrap();
+        drop(reader);
+        let mut command = cli_support::command(&[&server.addr], "token", &Vec::from_iter(line.split(' ')));
+        let done = cli_support::finish(command.stdout(writer).spawn().unwrap()).await;
+        assert_eq!((done.code, done.stderr.as_str()), (code, ""), "{line}");
+    }
+}
+
+#[tokio::test]
+async fn api_calls_no_other_server() {
+    let cluster = StandIn::start(|_, _| ok(&json!({}))).await;
+    let other = StandIn::start(|_, _| ok(&json!({}))).await;
+    let host = other.addr.trim_start_matches("http://");
+    for start in ["http://", "//", "@", &format!("{}@", cluster.addr)] {
+        assert_eq!(cluster.troupe(&["api", &format!("{start}{host}/v1/me")]).await.code, 2, "{start}");
+    }
+    assert_eq!(cluster.troupe(&["api", "v1/me", "-H", &format!("Host: {host}")]).await.code, 2);
+    assert_eq!([cluster.asked(""), other.asked("")], [[], []]);
+}
+
+#[tokio::test]
+async fn list_marks_a_failing_run() {
+    let mut run = cli_support::run(&[("failed", 1), ("running", 1)]);
+    run["failing"] = true.into();
+    let server = StandIn::start(move |_, _| ok(&json!({ "items": [run], "next": null }))).await;
+    assert_has(&server.troupe(&["runs"]).await.text(), &["open (failing)"]);
+}

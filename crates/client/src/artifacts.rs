@@ -1,5 +1,6 @@
 //! `troupe artifacts`: lists or downloads the artifacts of jobs.
 
+mod by_name;
 mod download;
 
 use std::collections::{BTreeSet, HashMap};
@@ -58,20 +59,28 @@ pub enum Command {
 }
 
 #[derive(Debug, clap::Args)]
-#[command(mut_arg("download", |folder| folder.visible_alias("dir")))]
+#[command(mut_arg("download", |folder| folder.visible_alias("dir").short('D')))]
 #[command(mut_arg("summary", |summary| summary.hide(true)))]
 #[command(mut_arg("force", |force| force.requires(Resettable::Reset)))]
 #[command(mut_arg("paths", |paths| paths.requires(Resettable::Reset)))]
 pub struct DownloadArgs {
     #[command(flatten)]
     args: Args,
+    #[command(flatten)]
+    selection: by_name::Selection,
 }
 
 pub async fn run_download(
     client: &Client,
-    DownloadArgs { args }: DownloadArgs,
+    DownloadArgs { args, selection }: DownloadArgs,
     json: bool,
 ) -> Result<u8, Failure> {
+    if !selection.is_empty() {
+        return by_name::run(client, &args, &selection, json).await;
+    }
+    if args.name.as_ref().is_some_and(|name| !name.is_empty()) && args.zip.is_none() && !json {
+        output::notice("--name gives the artifact a folder of its own; -n leaves that out, as gh does");
+    }
     let download = args.download.clone().or_else(|| args.zip.is_none().then(|| ".".into()));
     run(client, &Args { download, summary: false, ..args }, json).await
 }

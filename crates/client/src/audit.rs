@@ -35,7 +35,7 @@ pub async fn run(client: &Client, args: Args) -> Result<u8, Failure> {
         request.limit = Some(remaining.min(page::MAX_LIMIT));
         let page = client.call(&request).await?.raw_page()?;
         for record in page.items.iter().take(remaining) {
-            output::print(&to_line(record))?;
+            output::write_json(&mut std::io::stdout(), &to_line(record))?;
         }
         remaining = remaining.saturating_sub(page.items.len());
         // An empty page is not the end: the node searches only a few archives per request.

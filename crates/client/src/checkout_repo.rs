@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use domain::is_same_source;
+use domain::{RepoName, is_same_source};
 
 use super::git::Git;
 use super::{Client, Failure, output, resolve, run_view, table};
@@ -12,6 +12,28 @@ use api_model::operations::run_list::ListRuns;
 use api_model::page;
 
 pub const REPO_HELP: &str = "Name of the repository [default: that of the current checkout]";
+
+/// A repository as an argument, or as gh's option.
+#[derive(Debug, clap::Args)]
+pub struct RepoArg {
+    #[arg(help = REPO_HELP)]
+    repo: Option<RepoName>,
+    /// Name the repository with an option instead.
+    #[arg(long = "repo", short = 'R', value_name = "REPO", conflicts_with = "repo")]
+    repo_option: Option<RepoName>,
+}
+
+impl From<Option<RepoName>> for RepoArg {
+    fn from(repo: Option<RepoName>) -> Self {
+        Self { repo, repo_option: None }
+    }
+}
+
+impl RepoArg {
+    pub async fn resolve(&self, client: &Client) -> Result<String, Failure> {
+        name_or_default(client, self.repo.as_ref().or(self.repo_option.as_ref())).await
+    }
+}
 
 pub struct CheckoutRepo {
     pub name: String,

@@ -6,11 +6,11 @@ use clap::{CommandFactory, Subcommand};
 
 use super::cluster_options::ClusterOptions;
 use super::{
-    Client, Failure, Host, artifacts, audit, caches, checkout_repo, cluster, compare, connections,
+    Client, Failure, Host, artifacts, audit, browse, caches, checkout_repo, cluster, compare, connections,
     deliveries, dispatches, drain, editions, environments, events, health, identity, images, jobs, login,
-    logs, migrate, nodes, notify, people, pools, queue, rebuild, reference, repos, resolve, roles, runs,
-    search, secrets, shell, statements, stored_settings, submit, test_statistics, tokens, top, ui, usage,
-    variables, verify, why, workflow_policies, workflows,
+    logs, migrate, nodes, notify, output, people, pools, pull_requests, queue, raw_api, rebuild, reference,
+    repos, resolve, roles, runs, search, secrets, shell, statements, stored_settings, submit,
+    test_statistics, tokens, top, ui, usage, variables, verify, why, workflow_policies, workflows,
 };
 
 #[derive(Debug, Subcommand)]
@@ -38,6 +38,16 @@ pub enum Command {
 pub enum RemoteCommand {
     /// Show who you are signed in as, with your roles and your token.
     Whoami,
+    /// Show who you are signed in as, in gh's spelling.
+    #[command(subcommand, hide = true)]
+    Auth(login::AuthCommand),
+    /// Show the checks of a pull request.
+    #[command(subcommand)]
+    Pr(pull_requests::Command),
+    /// Open the page of a repository, a pull request or a commit in the browser.
+    Browse(browse::Args),
+    /// Send a request to the cluster's API, and print the answer.
+    Api(raw_api::Args),
     /// Submit an ad hoc job and print its run's id.
     Submit(submit::Args),
     /// List runs, newest first.
@@ -177,7 +187,7 @@ impl Command {
                 // Generate into a buffer, because `clap_complete` panics when it writes to a closed pipe.
                 let mut text = Vec::new();
                 clap_complete::generate(shell, &mut Program::command(), "troupe", &mut text);
-                std::io::stdout().write_all(&text)?;
+                output::Results.write_all(&text)?;
                 Ok(0)
             }
             Self::Workflow(command) => workflows::run::<H>(|| options.client(), command, json).await,
@@ -191,7 +201,12 @@ impl Command {
 
 async fn run_remote<H: Host>(client: &Client, command: RemoteCommand, json: bool) -> Result<u8, Failure> {
     match command {
-        RemoteCommand::Whoami => login::whoami(client, json).await,
+        RemoteCommand::Whoami | RemoteCommand::Auth(login::AuthCommand::Status) => {
+            login::whoami(client, json).await
+        }
+        RemoteCommand::Pr(command) => pull_requests::run(client, command, json).await,
+        RemoteCommand::Browse(args) => browse::run(client, args, json).await,
+        RemoteCommand::Api(args) => raw_api::run(client, args).await,
         RemoteCommand::Submit(args) => submit::run(client, args, json).await,
         RemoteCommand::Runs(args) => runs::list(client, &args, json).await,
         RemoteCommand::Run(command) => runs::run(client, command, json).await,
@@ -211,7 +226,9 @@ async fn run_remote<H: Host>(client: &Client, command: RemoteCommand, json: bool
         RemoteCommand::Tests { repo } => test_statistics::run(client, repo, json).await,
         RemoteCommand::Top => top::run(client, json).await,
         RemoteCommand::Ui { target } => ui::run(client, target.as_ref(), json).await,
-        RemoteCommand::Events(args) => events::run(client, args, json).await,
+        RemoteCommand::Events(args) => {
+            events::run(client, args, json).await.or_else(Failure::ignore_closed_pipe)
+        }
         RemoteCommand::Notify(command) => notify::run(client, command, json).await,
         RemoteCommand::Nodes => nodes::list(client, json).await,
         RemoteCommand::Drain(args) => drain::run(client, &args, json).await,
@@ -233,9 +250,11 @@ async fn run_remote<H: Host>(client: &Client, command: RemoteCommand, json: bool
         RemoteCommand::Connection(command) => connections::run(client, command, json).await,
         RemoteCommand::Person(command) => people::run(client, command, json).await,
         RemoteCommand::Role(command) => roles::run(client, command, json).await,
-        RemoteCommand::Search(command) => search::run(client, command, json).await,
+        RemoteCommand::Search(command) => {
+            search::run(client, command, json).await.or_else(Failure::ignore_closed_pipe)
+        }
         RemoteCommand::Settings(command) => stored_settings::run(client, command, json).await,
-        RemoteCommand::Audit(args) => audit::run(client, args).await,
+        RemoteCommand::Audit(args) => audit::run(client, args).await.or_else(Failure::ignore_closed_pipe),
         RemoteCommand::Health { tasks } => health::run(client, tasks, json).await,
         RemoteCommand::Status => nodes::status(client, json).await,
         RemoteCommand::Cluster(command) => cluster::run::<H>(client, command, json).await,

@@ -4,7 +4,8 @@ use domain::RepoName;
 use serde_json::{Map, Value};
 
 use super::api_client::Reply;
-use super::{Client, Failure, checkout_repo, output, table};
+use super::checkout_repo::RepoArg;
+use super::{Client, Failure, output, table, workflows};
 use api_model::dto::{self, DeliveryReceipt, Input, RepositoryEvent};
 use api_model::operations::deliveries::GetDelivery;
 use api_model::operations::dispatches::{Dispatch, TellRepository};
@@ -12,16 +13,16 @@ use api_model::operations::dispatches::{Dispatch, TellRepository};
 #[derive(Debug, clap::Args)]
 #[command(allow_missing_positional = true)]
 pub struct DispatchArgs {
-    #[arg(help = checkout_repo::REPO_HELP)]
-    repo: Option<RepoName>,
-    /// Path of the workflow in the repository, or its file name.
-    workflow: String,
+    #[command(flatten)]
+    pub repo: RepoArg,
+    /// Path of the workflow in the repository, or its file name, name or id.
+    pub workflow: String,
     /// Branch, tag or full ref to run it for [default: the repository's default branch].
-    #[arg(long, visible_alias = "ref", value_name = "REF")]
-    git_ref: Option<String>,
+    #[arg(long, short = 'r', visible_alias = "ref", value_name = "REF")]
+    pub git_ref: Option<String>,
     /// Input of the workflow; can be repeated.
     #[arg(long, short = 'f', value_name = "NAME=VALUE", value_parser = parse_assignment)]
-    input: Vec<(String, String)>,
+    pub input: Vec<(String, String)>,
 }
 
 #[derive(Debug, clap::Args)]
@@ -50,8 +51,9 @@ pub fn parse_object(text: &str) -> Result<Map<String, Value>, String> {
 pub async fn dispatch(client: &Client, args: DispatchArgs, json: bool) -> Result<u8, Failure> {
     let DispatchArgs { repo, workflow, git_ref, input } = args;
     let inputs = input.into_iter().map(|(name, value)| (name, Input::Text(value))).collect();
+    let repo = repo.resolve(client).await?;
+    let workflow = workflows::resolve_file(client, &repo, &workflow).await?;
     let body = dto::Dispatch { workflow, git_ref, inputs };
-    let repo = checkout_repo::name_or_default(client, repo).await?;
     let answer = client.call_with(&Dispatch { repo }, &body).await?;
     let code = print_delivery(&answer, json)?;
     // The cluster has tried it once by now, so a misspelled ref shows.

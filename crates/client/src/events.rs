@@ -53,6 +53,9 @@ pub async fn run(client: &Client, args: Args, json: bool) -> Result<u8, Failure>
         } else {
             output::print(&format_event(data.parse()?))?;
         }
+        if output::is_closed() {
+            return Ok(0);
+        }
         if event.kind == "gap" {
             output::notice("some events are missing here; to see how things stand: troupe runs");
         } else {

@@ -158,6 +158,8 @@ pub enum Failure {
         error: Cause,
         exit_code: u8,
     },
+    #[error(transparent)]
+    Jq(#[from] super::jq::Error),
     #[error("interrupted before the run ended")]
     Interrupted,
     #[error("cannot write: {0}")]
@@ -198,6 +200,7 @@ impl Failure {
             | Self::SearchUnsupported { .. }
             | Self::NoHeadCommit(_)
             | Self::NoTerminal
+            | Self::Jq(_)
             | Self::IdAndCommand
             | Self::CaCert { .. }
             | Self::DiskBenchmark { .. }
@@ -259,6 +262,11 @@ impl Failure {
     #[must_use]
     pub fn has_code(&self, code: Code) -> bool {
         matches!(self, Self::Problem(problem) if problem.code == code)
+    }
+
+    /// Turns a closed pipe into success. That suits a stream, unless its end decides the exit code.
+    pub fn ignore_closed_pipe<T: Default>(self) -> Result<T, Self> {
+        if self.is_closed_pipe() { Ok(T::default()) } else { Err(self) }
     }
 
     /// Returns true if the process reading our output, such as `head`, has closed the pipe.

@@ -15,7 +15,9 @@ use rustls::{CertificateError, InvalidMessage};
 const LOCAL_LOGIN: &str = "if nobody has an admin token, run as root on any peer: troupe login --local";
 
 /// Maps the resource named in a "not found" error to the subcommand that lists such resources.
-const LIST_COMMANDS: [(&str, &str); 12] = [
+const LIST_COMMANDS: [(&str, &str); 14] = [
+    ("workflow", "workflow list"),
+    ("cache", "cache list"),
     ("run", "runs"),
     ("job", "run show RUN"),
     ("attempt", "run show RUN --steps"),
@@ -79,9 +81,6 @@ pub fn for_failure(failure: &Failure) -> Option<String> {
             name: RunName::Number(Some(repo), _) | RunName::Build { repo: Some(repo), .. },
         } => {
             format!("to list the repository's runs: troupe runs --repo {repo}")
-        }
-        Failure::UnknownRun { name: RunName::Prefix(number) } if number.parse::<u64>().is_ok() => {
-            format!("a run's number needs its repository, as in REPO#{number}; to list runs: troupe runs")
         }
         Failure::UnknownRun { .. } => "to list runs: troupe runs".to_owned(),
         Failure::UnknownJob { run, .. } => format!("to list its jobs: troupe run show {run}"),

@@ -42,6 +42,11 @@ pub fn read_text(path: &Path) -> Result<String, Failure> {
     decode_text(&read_bytes(path)?).map_err(|why| invalid_file(path, why))
 }
 
+/// Returns the text itself, or for `@FILE` that of the file.
+pub fn text_or_file(text: &str) -> Result<String, Failure> {
+    text.strip_prefix('@').map_or_else(|| Ok(text.to_owned()), |path| read_text(Path::new(path)))
+}
+
 pub fn invalid_file(path: &Path, why: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Failure {
     Failure::ReadInput {
         path: path.to_owned(),

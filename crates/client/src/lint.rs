@@ -79,7 +79,7 @@ pub fn run(files: &[PathBuf], format: Format) -> Result<u8, Failure> {
     let found = &report.problems;
     match format {
         Format::Text => {
-            found.iter().try_for_each(|one| writeln!(std::io::stdout(), "{}", format_line(one)))?;
+            found.iter().try_for_each(|one| writeln!(output::Results, "{}", format_line(one)))?;
             if let Some(needs) = report.needs.to_text() {
                 let _unread = writeln!(std::io::stderr(), "{needs}");
             }
@@ -102,7 +102,7 @@ pub fn list_needs(files: &[PathBuf], json: bool) -> Result<u8, Failure> {
     if json {
         output::print_json(&report.needs.to_json())?;
     } else if let Some(needs) = report.needs.to_text() {
-        writeln!(std::io::stdout(), "{needs}")?;
+        writeln!(output::Results, "{needs}")?;
     }
     Ok(report.exit_code())
 }

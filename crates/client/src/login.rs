@@ -31,6 +31,12 @@ pub struct Args {
     peer: LocalPeerArgs,
 }
 
+#[derive(Debug, clap::Subcommand)]
+pub enum AuthCommand {
+    /// Do the same as `troupe whoami`.
+    Status,
+}
+
 pub async fn login<H: Host>(options: ClusterOptions<'_>, args: &Args, json: bool) -> Result<u8, Failure> {
     let options =
         if args.urls.is_empty() { options } else { ClusterOptions { addrs: &args.urls, ..options } };

@@ -128,7 +128,9 @@ pub async fn run(client: &Client, args: &Args, json: bool) -> Result<u8, Failure
         Target::Job(job) => matches!(target::find_job(job, &run)?.form.as_str(), "group" | "undecided"),
     };
     let code = if !args.follow {
-        print_jobs(&printer, target.jobs(&run)?, attempt, args.from).await?
+        print_jobs(&printer, target.jobs(&run)?, attempt, args.from)
+            .await
+            .or_else(Failure::ignore_closed_pipe)?
     } else if may_be_several && attempt.is_none() {
         return follow_jobs(client, &printer, target, &run, args.from).await;
     } else {
@@ -142,13 +144,26 @@ pub async fn run(client: &Client, args: &Args, json: bool) -> Result<u8, Failure
     Ok(code)
 }
 
+/// Prints all that the target's jobs have printed so far.
+pub async fn print_whole(
+    client: &Client,
+    target: Target,
+    attempt: Option<u16>,
+    run: &RunView,
+    json: bool,
+) -> Result<u8, Failure> {
+    let printer = Printer::new(client, json, false, LogSelection::default(), None);
+    run.error.iter().for_each(|error| output::notice(error));
+    print_jobs(&printer, target.jobs(run)?, attempt, 0).await.or_else(Failure::ignore_closed_pipe)
+}
+
 pub async fn print_failed(client: &Client, target: Target, run: &RunView, json: bool) -> Result<u8, Failure> {
     let (failed, mut items) = (failed_jobs::select(target.jobs(run)?), Vec::new());
     for (id, job) in &failed {
         let job = FailedJob::fetch(client, *id, job).await?;
         match json {
             true => items.push(job),
-            false => job.print(&mut std::io::stdout())?,
+            false => job.print(&mut output::Results)?,
         }
     }
     if json {

@@ -17,6 +17,18 @@ pub struct Limit {
 
 impl Limit {
     pub const ALL: Self = Self { limit: u32::MAX };
+
+    pub fn count(self) -> usize {
+        self.limit as usize
+    }
+
+    /// Cuts a list that was put together here, and says so.
+    pub fn apply<T>(self, items: &mut Vec<T>) {
+        if items.len() > self.count() {
+            items.truncate(self.count());
+            report_more(items.len());
+        }
+    }
 }
 
 impl Default for Limit {
@@ -44,6 +56,10 @@ pub async fn fetch<T, O: Operation<Body = (), Answer = Page<T>>>(
             return Ok(Reply::new(json!(Page { items, next }), client.addr()));
         }
     }
+}
+
+pub fn report_more(shown: usize) {
+    output::notice(&format!("there are more than these {shown}; use --limit N to see N"));
 }
 
 /// Describes how to print a list of API objects as a table.
@@ -103,7 +119,7 @@ impl<T: DeserializeOwned> ListFormat<'_, T> {
             table::print(self.columns, list.parse()?.items.into_iter().map(self.row))?;
         }
         if next.is_some() {
-            output::notice(&format!("there are more than these {}; use --limit N to see N", items.len()));
+            report_more(items.len());
         }
         Ok(())
     }

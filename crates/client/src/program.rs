@@ -4,11 +4,13 @@ use std::ffi::OsString;
 use std::path::Path;
 use std::process::ExitCode;
 
-use clap::{CommandFactory, Parser, Subcommand};
+use clap::error::ErrorKind;
+use clap::{CommandFactory, FromArgMatches as _, Parser, Subcommand};
 
 use super::cluster_options::ClusterOptions;
+use super::gh::{advice, arguments};
 use super::help::Guessable as _;
-use super::{Failure, hints, output};
+use super::{Failure, hints, jq, output};
 
 const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (", env!("TROUPE_COMMIT"), ")");
 
@@ -49,6 +51,9 @@ pub struct Cli<C: Subcommand> {
     /// Print JSON instead of tables and sentences.
     #[arg(long, global = true, help_heading = GLOBAL_OPTIONS, display_order = 903)]
     json: bool,
+    /// Filter the JSON with this jq expression; strings are printed without quotes. Implies --json.
+    #[arg(long, short = 'q', value_name = "EXPRESSION", global = true, help_heading = GLOBAL_OPTIONS, display_order = 904)]
+    jq: Option<jq::Expression>,
     #[command(subcommand)]
     command: C,
 }
@@ -60,7 +65,11 @@ const SHUTDOWN_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(1);
 pub fn main<C: Subcommand>(
     run: impl AsyncFnOnce(C, ClusterOptions<'_>, bool) -> Result<u8, Failure>,
 ) -> ExitCode {
-    let cli = parse();
+    let words = Vec::from_iter(std::env::args_os());
+    let cli = match Cli::from_words(&words) {
+        Ok(cli) => cli,
+        Err(error) => return report_usage::<C>(&words, error),
+    };
     let ca = cli.ca_cert.as_deref().filter(|path| !path.is_empty()).map(Path::new);
     let options = ClusterOptions { addrs: &cli.addr, token: cli.token.as_deref(), ca };
     let runtime = match tokio::runtime::Runtime::new() {
@@ -70,13 +79,19 @@ pub fn main<C: Subcommand>(
             return ExitCode::from(6);
         }
     };
-    let ended = runtime.block_on(run(cli.command, options, cli.json));
+    let ended = runtime.block_on(async {
+        if let Some(expression) = &cli.jq {
+            output::set_filter(expression.compile()?);
+        }
+        run(cli.command, options, cli.json || cli.jq.is_some()).await
+    });
     // Shut down before printing the error, so that no log line follows it.
     runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
     match ended {
         Ok(code) => ExitCode::from(code),
         Err(failure) => {
-            // Do not report a closed pipe: the reader, such as `head`, stopped on purpose.
+            // Do not report a closed pipe: the reader, such as `head`, stopped on purpose. The exit code still says
+            // that the command has not reached its verdict.
             if !failure.is_closed_pipe() {
                 output::notice(&format!("{failure}\n{}", hints::for_failure(&failure).unwrap_or_default()));
             }
@@ -85,16 +100,42 @@ pub fn main<C: Subcommand>(
     }
 }
 
-/// Parses the arguments, or ends the process with the help or an error.
-fn parse<C: Subcommand>() -> Cli<C> {
-    Cli::try_parse().unwrap_or_else(|error| {
-        if error.get(clap::error::ContextKind::Usage).is_none() {
-            error.exit();
+impl<C: Subcommand> Cli<C> {
+    /// Parses a command line, which may have gh's spellings.
+    pub fn from_words(words: &[OsString]) -> Result<Self, clap::Error> {
+        let program = Self::command();
+        let respelled = arguments::respell(&program, words);
+        match program.try_get_matches_from(&respelled) {
+            // In `variable get --json value`, the word that looks like a field is the variable.
+            Err(error) if error.kind() == ErrorKind::MissingRequiredArgument && respelled != words => {
+                Self::try_parse_from(words).or(Err(error))
+            }
+            matches => Self::from_arg_matches(&matches?),
         }
-        let mut command = Cli::<C>::command();
-        command.build();
-        with_fixed_usage(command).try_get_matches().err().unwrap_or(error).exit()
-    })
+    }
+}
+
+/// Prints the help, or an error with any advice for those who know gh.
+fn report_usage<C: Subcommand>(words: &[OsString], mut error: clap::Error) -> ExitCode {
+    let mut program = Cli::<C>::command();
+    let advice = advice::for_error(&arguments::Invocation::find(&program, words).path, &error);
+    if let Some(advice) = advice.filter(|_| error.kind() != ErrorKind::MissingRequiredArgument) {
+        // The similar names that clap suggests would distract from the advice.
+        let complaint = error.to_string();
+        output::notice(&format!(
+            "{}\n{advice}",
+            complaint.lines().next().unwrap_or_default().trim_start_matches("error: ")
+        ));
+        return ExitCode::from(2);
+    }
+    if error.get(clap::error::ContextKind::Usage).is_some() {
+        let respelled = arguments::respell(&program, words);
+        program.build();
+        error = with_fixed_usage(program).try_get_matches_from(respelled).err().unwrap_or(error);
+    }
+    let _unread = error.print();
+    output::notice(advice.unwrap_or_default());
+    ExitCode::from(error.exit_code() as u8)
 }
 
 /// Makes argument errors show the same usage line as `--help`. By default, clap lists every option that was

@@ -3,7 +3,10 @@
 use std::fmt;
 use std::str::FromStr;
 
-use domain::{ParseIdError, RepoName, RunId, RunKey};
+use api_model::Problem;
+use domain::{JobId, ParseIdError, RepoName, RunId, RunKey};
+
+use super::gh::runs::parse_job_number;
 
 const ID_LENGTH: usize = 26;
 pub const NEWEST: &str = "newest";
@@ -63,6 +66,44 @@ pub struct Reference {
     pub run: RunName,
     pub job: Option<JobName>,
     pub attempt: Option<u16>,
+}
+
+impl Reference {
+    /// Applies `--job`. A job's id or number needs no run.
+    pub fn with_job(self, name: Option<&str>) -> Result<Self, Problem> {
+        let Some(name) = name else { return Ok(self) };
+        if self.job.is_some() {
+            return Err(Problem::invalid("--job", "the target already names a job"));
+        }
+        let (run, job) = match (self.run, name.parse::<JobId>(), parse_job_number(name)) {
+            (RunName::Newest, Ok(id), _) => (RunName::Id(id.run), JobName::Index(id.index)),
+            (RunName::Newest, _, Some((run, index))) => (RunName::Number(None, run), JobName::Index(index)),
+            (run, ..) => (run, JobName::Text(name.to_owned())),
+        };
+        Ok(Self { run, job: Some(job), attempt: None })
+    }
+}
+
+impl RunName {
+    /// Applies `--repo`. An id is unique without it.
+    pub fn in_repo(mut self, given: Option<&RepoName>) -> Result<Self, Problem> {
+        let Some(given) = given else { return Ok(self) };
+        match &mut self {
+            Self::Newest => {
+                return Err(Problem::invalid(
+                    "--repo",
+                    format!("needs a run; to choose one: troupe run list -R {given}"),
+                ));
+            }
+            Self::Number(repo, _) | Self::Build { repo, .. } => {
+                if !repo.get_or_insert_with(|| given.clone()).as_str().eq_ignore_ascii_case(given.as_str()) {
+                    return Err(Problem::invalid("--repo", "the run's name has another repository"));
+                }
+            }
+            Self::Id(_) | Self::Numeric(_) | Self::Prefix(_) => {}
+        }
+        Ok(self)
+    }
 }
 
 impl FromStr for Reference {
@@ -145,6 +186,8 @@ fn split_run(text: &str) -> Result<(RunName, &str), Error> {
     match text.split_once('#').map(|(repo, after)| (parse_repo(repo), after)) {
         Some((Ok(repo), after)) => split_number(repo, after),
         _ if id == NEWEST => Ok((RunName::Newest, rest)),
+        // Ids begin with 0 until the year 3084.
+        _ if !id.starts_with('0') && id.parse::<u64>().is_ok() => split_number(None, text),
         _ if is_run_id_prefix(id) => Ok((RunName::Prefix(id.to_ascii_uppercase()), rest)),
         Some((Err(error), _)) => Err(error.into()),
         None => Err(Error::Run),

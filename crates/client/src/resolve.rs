@@ -2,26 +2,45 @@
 
 use std::cmp::Reverse;
 
-use domain::{JobId, RunId};
+use domain::{JobId, RepoName, RunId};
 
-use super::reference::{self, JobName, Reference, RunName};
+use super::reference::{self, JobName, NEWEST, Reference, RunName};
 use super::target::{MAX_CANDIDATES, Target, list_candidates, list_jobs};
-use super::{Client, Failure, checkout_repo, run_view};
+use super::{Client, Failure, checkout_repo, gh, run_view};
 use api_model::dto::{JobView, RunView};
 use api_model::operations::run_list::ListRuns;
 use api_model::operations::runs::GetRun;
-use api_model::{Code, Problem, page};
+use api_model::{Code, page};
 
-pub const RUN_HELP: &str = "Run: its id or the beginning of it, REPO#NUMBER, REPO#WORKFLOW:BUILD, the URL of its page, or `newest` for the newest run of the checked-out branch";
+pub const RUN_HELP: &str = "Run: its id or the beginning of it, NUMBER, REPO#NUMBER, REPO#WORKFLOW:BUILD, the URL of its page, or `newest` for the newest run of the checked-out branch";
+
+pub const REPO_HELP: &str =
+    "Repository of a run that is named by its number [default: that of the current checkout]";
+
+#[derive(Debug, clap::Args)]
+pub struct RunArgs {
+    #[arg(help = RUN_HELP, default_value = NEWEST)]
+    run: RunName,
+    #[arg(long, short = 'R', help = REPO_HELP)]
+    repo: Option<RepoName>,
+}
+
+impl RunArgs {
+    pub fn into_name(self) -> Result<RunName, Failure> {
+        Ok(self.run.in_repo(self.repo.as_ref())?)
+    }
+}
 
 #[derive(Debug, clap::Args)]
 pub struct TargetArgs {
     /// Run (its id or an id prefix, or REPO#NUMBER), job (RUN/NAME or RUN.INDEX), or the URL of its page
     /// [default: `newest`, the newest run of the checked-out branch].
     target: Option<Reference>,
-    /// Select the run's job with this key or name.
+    /// Select the run's job with this key, name or databaseId.
     #[arg(long, short, value_name = "NAME")]
     job: Option<String>,
+    #[arg(long, short = 'R', help = REPO_HELP)]
+    pub repo: Option<RepoName>,
 }
 
 /// Takes the default from the target of a command. Nobody should approve whatever run happens to be the newest.
@@ -32,15 +51,15 @@ pub fn required(target: clap::Arg) -> clap::Arg {
 }
 
 impl TargetArgs {
+    pub fn is_default(&self) -> bool {
+        self.target.is_none() && self.job.is_none()
+    }
+
     /// Resolves the arguments to a run or job, plus an attempt number if one was given.
     pub async fn resolve(&self, client: &Client) -> Result<(Target, Option<u16>), Failure> {
         let newest = Reference { run: RunName::Newest, job: None, attempt: None };
-        let mut reference = self.target.clone().unwrap_or(newest);
-        if let Some(name) = &self.job
-            && reference.job.replace(JobName::Text(name.clone())).is_some()
-        {
-            return Err(Problem::invalid("--job", "the target already names a job").into());
-        }
+        let mut reference = self.target.clone().unwrap_or(newest).with_job(self.job.as_deref())?;
+        reference.run = reference.run.in_repo(self.repo.as_ref())?;
         target(client, &reference).await
     }
 }
@@ -54,7 +73,15 @@ pub async fn run(client: &Client, name: &RunName) -> Result<RunId, Failure> {
         }
         RunName::Prefix(prefix) => ListRuns { id: Some(prefix.clone()), ..ListRuns::default() },
         RunName::Number(repo, number) => {
-            let repo = checkout_repo::name_or_default(client, repo.as_ref()).await?;
+            let repo =
+                checkout_repo::name_or_default(client, repo.as_ref()).await.map_err(
+                    |failure| match failure {
+                        Failure::NoDefault { why, .. } => {
+                            Failure::NoDefault { what: "the run as REPO#NUMBER", why }
+                        }
+                        other => other,
+                    },
+                )?;
             ListRuns { repo: Some(repo), number: Some(*number), ..ListRuns::default() }
         }
         RunName::Build { repo, workflow, number } => ListRuns {
@@ -121,6 +148,11 @@ fn find_job<'a>(run: &'a RunView, name: &str) -> Result<(&'a JobView, Option<u16
         && let Ok(number) = reference::attempt(number)
     {
         (found, attempt) = (matching_jobs(run, job), Some(number));
+    }
+    if let Some((_, index)) =
+        gh::runs::parse_job_number(name).filter(|(number, _)| found.is_empty() && *number == run.number)
+    {
+        found.extend(run.jobs.get(usize::from(index)));
     }
     let name = name.to_owned();
     match found.as_slice() {

@@ -1,11 +1,13 @@
 //! `troupe runs` and `troupe run`: list, show, watch, cancel, pause, approve, rerun and delete runs.
 
 mod head;
+mod latest_attempts;
 mod list;
 mod missing_run;
 mod old_node;
 mod show;
 mod verdict;
+mod view;
 mod watch_many;
 
 use std::time::Duration;
@@ -13,14 +15,14 @@ use std::time::Duration;
 use clap::Subcommand;
 use common::duration;
 use domain::limits::{DEFAULT_KEEP_SECONDS, MAX_KEEP_SECONDS};
-use domain::{DeliveryId, RunId};
+use domain::{DeliveryId, RepoName, RunId};
 
 use super::api_client::Reply;
-use super::reference::{NEWEST, Reference, RunName};
-use super::resolve::{self, RUN_HELP, TargetArgs};
+use super::reference::RunName;
+use super::resolve::{self, REPO_HELP, RUN_HELP, RunArgs, TargetArgs};
 use super::target::Target;
 use super::watch::WatchOptions;
-use super::{Client, Failure, artifacts, deletion, deliveries, logs, output, run_view, table, watch};
+use super::{Client, Failure, artifacts, deletion, deliveries, output, run_view, table, watch};
 use api_model::Operation;
 use api_model::Problem;
 use api_model::dto::{CreatedRun, JobView};
@@ -36,16 +38,7 @@ pub enum Command {
     /// Show a run and its jobs, with the reasons why they wait or failed; the exit code is 1 if the run did
     /// not succeed.
     #[command(visible_alias = "view")]
-    Show {
-        #[arg(help = RUN_HELP, default_value = NEWEST)]
-        run: Reference,
-        /// Show every attempt and its steps, too.
-        #[arg(long)]
-        steps: bool,
-        /// Print only why its jobs have failed, as `troupe logs --failed` does.
-        #[arg(long, conflicts_with = "steps")]
-        log_failed: bool,
-    },
+    Show(view::ShowArgs),
     /// Watch a run until it ends: live on a terminal, elsewhere one line per change; the exit code is 1 if it
     /// did not succeed. Without a run, watch all runs of the checked-out commit; skipped ones then count as passed.
     Watch {
@@ -57,29 +50,33 @@ pub enum Command {
         /// Exit with code 1 as soon as a run can no longer succeed. Its other jobs go on.
         #[arg(long)]
         fail_fast: bool,
+        #[arg(long, short = 'R', help = REPO_HELP)]
+        repo: Option<RepoName>,
+        #[command(flatten)]
+        _implied: ImpliedWatchOptions,
     },
     /// Cancel a run's unfinished jobs; jobs whose `if` has always() or cancelled() still run.
     Cancel {
-        #[arg(help = RUN_HELP, default_value = NEWEST)]
-        run: RunName,
+        #[command(flatten)]
+        run: RunArgs,
         /// Also cancel the jobs whose `if` has always() or cancelled().
         #[arg(long)]
         force: bool,
     },
     /// Pause a run: place none of its jobs and freeze its containers.
     Pause {
-        #[arg(help = RUN_HELP, default_value = NEWEST)]
-        run: RunName,
+        #[command(flatten)]
+        run: RunArgs,
     },
     /// Resume a paused run.
     Resume {
-        #[arg(help = RUN_HELP, default_value = NEWEST)]
-        run: RunName,
+        #[command(flatten)]
+        run: RunArgs,
     },
     /// Move a run forward, ahead of its repository's queued jobs; needs a maintainer.
     Prioritize {
-        #[arg(help = RUN_HELP, default_value = NEWEST)]
-        run: RunName,
+        #[command(flatten)]
+        run: RunArgs,
     },
     /// Approve a run from a fork, at the end of a long chain, of one of many tags, or from before a restore, so that it can start.
     Approve {
@@ -97,7 +94,7 @@ pub enum Command {
         #[arg(long)]
         fresh: bool,
         /// Turn on debug logging, and keep each job that fails for `troupe shell`.
-        #[arg(long)]
+        #[arg(long, short)]
         debug: bool,
         /// Keep a failed job this long, in seconds or as 90s or 5m; at most 6h [default: 30m].
         #[arg(long, value_name = "TIME", value_parser = parse_keep, requires = "debug")]
@@ -108,6 +105,18 @@ pub enum Command {
     /// Delete a finished run with its reruns, or only logs. Asks first on a terminal.
     #[command(mut_arg("target", resolve::required))]
     Delete(deletion::RunArgs),
+}
+
+/// Options of gh that ask for what `run watch` always does: it exits with the run's result, shows no finished steps, and
+/// gets each change at once.
+#[derive(Debug, clap::Args)]
+pub struct ImpliedWatchOptions {
+    #[arg(long = "exit-status", hide = true)]
+    _exit_status: bool,
+    #[arg(long = "compact", hide = true)]
+    _compact: bool,
+    #[arg(long = "interval", short = 'i', value_name = "SECONDS", hide = true)]
+    _interval: Option<u32>,
 }
 
 fn parse_keep(text: &str) -> Result<u32, String> {
@@ -137,16 +146,10 @@ async fn report_remaining_jobs(client: &Client, run: RunId) -> Result<(), Failur
 pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Failure> {
     match command {
         Command::List(args) => list(client, &args, json).await,
-        Command::Show { run, log_failed: true, .. } => {
-            let target = resolve::target(client, &run).await?.0;
-            logs::print_failed(client, target, &run_view::fetch(client, target.run()).await?, json).await
-        }
-        Command::Show { run, steps, .. } => {
-            show::show(client, resolve::run(client, &run.run).await?, steps, json).await
-        }
-        Command::Watch { run: Some(run), fail_fast, .. } => {
+        Command::Show(args) => view::run(client, &args, json).await,
+        Command::Watch { run: Some(run), fail_fast, repo, .. } => {
             let options = WatchOptions { json, fail_fast };
-            let id = resolve::run(client, &run).await?;
+            let id = resolve::run(client, &run.in_repo(repo.as_ref())?).await?;
             match watch::run(client, id, options).await {
                 // `troupe dispatch` prints the id of a delivery.
                 Err(missing) if missing.is_not_found() => {
@@ -158,13 +161,15 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
                 ended => ended,
             }
         }
-        Command::Watch { run: None, wait, fail_fast } => {
+        Command::Watch { run: None, wait, fail_fast, repo, .. } => {
+            // The checked-out commit says nothing about another repository.
+            RunName::Newest.in_repo(repo.as_ref())?;
             watch_many::watch_commit(client, Duration::from_secs(wait), WatchOptions { json, fail_fast })
                 .await
         }
         Command::Cancel { run, force } => {
             let cancel = |run| CancelRun { run, force: force.then_some(true) };
-            let id = control_run(client, &run, cancel, "is being cancelled", json).await?;
+            let id = control_run(client, &run.into_name()?, cancel, "is being cancelled", json).await?;
             if !force && !json {
                 report_remaining_jobs(client, id).await?;
             }
@@ -173,12 +178,16 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
         Command::Download(args) => artifacts::run_download(client, args, json).await,
         Command::Delete(args) => deletion::run(client, &args, json).await,
         Command::Pause { run } => {
-            control_run(client, &run, |run| PauseRun { run }, "is being paused", json).await.map(|_| 0)
+            control_run(client, &run.into_name()?, |run| PauseRun { run }, "is being paused", json)
+                .await
+                .map(|_| 0)
         }
         Command::Resume { run } => {
-            control_run(client, &run, |run| ResumeRun { run }, "is resumed", json).await.map(|_| 0)
+            control_run(client, &run.into_name()?, |run| ResumeRun { run }, "is resumed", json)
+                .await
+                .map(|_| 0)
         }
-        Command::Prioritize { run } => prioritize(client, &run, json).await,
+        Command::Prioritize { run } => prioritize(client, &run.into_name()?, json).await,
         Command::Approve { run } => {
             control_run(client, &run, |run| ApproveRun { run }, "is approved", json).await.map(|_| 0)
         }

@@ -1,33 +1,23 @@
 //! `troupe secret`: sets, limits, lists, shows and removes the secrets of a repository, environment or name prefix.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::Subcommand;
 
+use super::gh::fields;
 use super::settings_owner::{OWNER_HELP, SettingsOwner};
-use super::{Client, Failure, checkout_repo, input, output, table};
+use super::value_options::{self, Assignments, Scope, Source};
+use super::{Client, Failure, input, output, table};
 use api_model::dto::{self, SecretLimitsView, SecretNames};
 use api_model::operations::secrets::{ListSecrets, PutSecret, RemoveSecret};
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Create or change a secret of a repository; its value is read from the standard input unless
-    /// --from-file is given.
+    /// an option gives it.
     #[command(visible_alias = "edit", alias = "add")]
-    #[command(allow_missing_positional = true)]
-    Set {
-        #[arg(help = OWNER_HELP)]
-        repo: Option<SettingsOwner>,
-        /// Name of the secret: upper-case letters, digits and _.
-        name: String,
-        #[command(flatten)]
-        scope: Scope,
-        /// File with the value; newlines at its end are ignored.
-        #[arg(long, value_name = "FILE")]
-        from_file: Option<PathBuf>,
-        #[command(flatten)]
-        limits: Limits,
-    },
+    #[command(override_usage = "troupe secret set [OPTIONS] [REPO] <NAME|--env-file <FILE>>")]
+    Set(SetArgs),
     /// Limit a secret to some runs, and keep its value; each option replaces its own list.
     #[command(group = clap::ArgGroup::new("limit").required(true).multiple(true).args(["refs", "event", "workflow", "unlimited"]))]
     #[command(allow_missing_positional = true)]
@@ -47,6 +37,8 @@ pub enum Command {
         repo: Option<SettingsOwner>,
         #[command(flatten)]
         scope: Scope,
+        #[arg(long, help = fields::HELP, value_delimiter = ',', value_parser = value_options::SECRET_FIELDS)]
+        fields: Vec<String>,
     },
     /// Show a secret's limits, or the prefix that it comes from; its value is never shown.
     #[command(allow_missing_positional = true)]
@@ -71,6 +63,23 @@ pub enum Command {
 }
 
 #[derive(Debug, clap::Args)]
+pub struct SetArgs {
+    #[arg(help = OWNER_HELP)]
+    repo: Option<String>,
+    /// Name of the secret: upper-case letters, digits and _.
+    name: Option<String>,
+    #[command(flatten)]
+    scope: Scope,
+    #[command(flatten)]
+    source: Source,
+    /// File with the value; newlines at its end are ignored.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["body", "env_file"])]
+    from_file: Option<PathBuf>,
+    #[command(flatten)]
+    limits: Limits,
+}
+
+#[derive(Debug, Clone, clap::Args)]
 pub struct Limits {
     /// Give it only to runs of this branch or full ref, such as main or 'refs/tags/v*'; can be repeated.
     #[arg(long = "ref", value_name = "PATTERN")]
@@ -115,49 +124,34 @@ impl Limits {
     }
 }
 
-#[derive(Debug, clap::Args)]
-pub struct Scope {
-    /// Use this environment's secrets or variables. Only its jobs get them, after any required approval.
-    #[arg(long, value_name = "NAME")]
-    pub(super) environment: Option<String>,
-}
-
-impl Scope {
-    /// Describes the scope for messages: `REPO` or "the environment NAME of REPO".
-    pub(super) fn describe(&self, repo: &str) -> String {
-        match &self.environment {
-            None => repo.to_owned(),
-            Some(name) => format!("the environment {name} of {repo}"),
-        }
+async fn set(client: &Client, args: SetArgs, json: bool) -> Result<(), Failure> {
+    let SetArgs { repo, name, scope, mut source, from_file, limits } = args;
+    if let Some(path) = from_file {
+        source.body = Some(input::read_secret_file(&path)?);
     }
+    let Assignments { repo, values } =
+        source.read(client, &scope, repo.into_iter().chain(name).collect()).await?;
+    for (name, value) in values {
+        warn_if_short(&name, &value);
+        let limits = limits.clone().merge_with_stored(client, &repo, &name, &scope).await?;
+        let body = dto::PutSecret { value: Some(value), limits };
+        let answer = client.call_with(&put_secret(&repo, &name, &scope), &body).await;
+        let answer = answer.inspect_err(|_| source.report_stop(&name))?;
+        let limits = body.limits.map(|limits| format!(" ({limits})")).unwrap_or_default();
+        let reply = answer.parse()?;
+        output::warn(reply.warnings);
+        let done = if reply.existed { "has a new value" } else { "is stored" };
+        let sentence = format!("the secret {name} of {} {done}{limits}", scope.describe(&repo));
+        output::print_result(&answer, &sentence, json)?;
+    }
+    Ok(())
 }
 
 pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Failure> {
     match command {
-        Command::Set { repo, name, scope, from_file, limits } => {
-            let repo = checkout_repo::name_or_default(client, repo).await?;
-            let value = match from_file {
-                Some(path) => input::read_secret_file(&path)?,
-                None => input::read_secret(std::io::stdin(), Path::new("-"))?,
-            };
-            warn_if_short(&name, &value);
-            let body = dto::PutSecret {
-                value: Some(value),
-                limits: limits.merge_with_stored(client, &repo, &name, &scope).await?,
-            };
-            let answer = client.call_with(&put_secret(&repo, &name, &scope), &body).await?;
-            let limits = body.limits.map(|limits| format!(" ({limits})")).unwrap_or_default();
-            let reply = answer.parse()?;
-            output::warn(reply.warnings);
-            let done = if reply.existed { "has a new value" } else { "is stored" };
-            output::print_result(
-                &answer,
-                &format!("the secret {name} of {} {done}{limits}", scope.describe(&repo)),
-                json,
-            )?;
-        }
+        Command::Set(args) => set(client, args, json).await?,
         Command::Limit { repo, name, scope, limits } => {
-            let repo = checkout_repo::name_or_default(client, repo).await?;
+            let repo = scope.owner(client, repo).await?;
             let limits = limits.merge_with_stored(client, &repo, &name, &scope).await?.unwrap_or_default();
             let done = format!("the secret {name} of {} is changed ({limits})", scope.describe(&repo));
             let body = dto::PutSecret { value: None, limits: Some(limits) };
@@ -167,9 +161,16 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
                 json,
             )?;
         }
-        Command::List { repo, scope } => {
-            let repo = checkout_repo::name_or_default(client, repo).await?;
-            let answer = client.call(&ListSecrets { repo, environment: scope.environment }).await?;
+        Command::List { repo, scope, fields } => {
+            value_options::refuse_times(&fields)?;
+            let repo = scope.owner(client, repo).await?;
+            let answer =
+                client.call(&ListSecrets { repo: repo.clone(), environment: scope.environment }).await?;
+            if !fields.is_empty() {
+                let describe = |name: String| value_options::describe(&repo, &name, None);
+                return fields::print_all(answer.parse()?.names.into_iter().map(describe), &fields)
+                    .map(|()| 0);
+            }
             if json {
                 output::print_json(&answer)?;
                 return Ok(0);
@@ -185,11 +186,11 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
             }
         }
         Command::Show { repo, name, scope } => {
-            let repo = checkout_repo::name_or_default(client, repo).await?;
+            let repo = scope.owner(client, repo).await?;
             show(&client.get(&ListSecrets { repo, environment: scope.environment }).await?, &name, json)?;
         }
         Command::Remove { repo, name, scope } => {
-            let repo = checkout_repo::name_or_default(client, repo).await?;
+            let repo = scope.owner(client, repo).await?;
             let answer = client
                 .call(&RemoveSecret {
                     repo: repo.clone(),

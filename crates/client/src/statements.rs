@@ -61,7 +61,7 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
             // PEM allows text between its blocks (RFC 7468, section 2).
             for key in keys {
                 write!(
-                    std::io::stdout(),
+                    output::Results,
                     "Key {}, since {}\n{}",
                     key.id,
                     common::text::rfc3339(key.created_at),

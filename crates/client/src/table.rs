@@ -8,7 +8,7 @@ use std::ops::Range;
 
 use comfy_table::presets::NOTHING;
 
-use super::{Failure, colour};
+use super::{Failure, colour, output};
 
 /// Names of the columns and fields that hold a state or severity, and are therefore coloured.
 const STATE_COLUMNS: [&str; 3] = ["state", "outcome", "said"];
@@ -23,7 +23,7 @@ pub fn print(columns: &[&str], rows: impl Iterator<Item = Vec<String>>) -> Resul
     for column in table.column_iter_mut() {
         column.set_padding((0, 2));
     }
-    let mut out = std::io::stdout().lock();
+    let mut out = output::Results;
     let state_column = columns.iter().position(|column| STATE_COLUMNS.contains(column));
     let mut lines = table.lines();
     writeln!(out, "{}", colour::paint_heading(lines.next().unwrap_or_default().trim_end()))?;
@@ -51,7 +51,7 @@ fn last_cell_range(line: &str, cells: &[String]) -> Option<Range<usize>> {
 pub fn print_fields(fields: &[(&str, String)]) -> Result<(), Failure> {
     let shown = || fields.iter().filter(|(_, value)| !value.is_empty());
     let width = shown().map(|(name, _)| name.len() + 1).max().unwrap_or(0);
-    let mut out = std::io::stdout().lock();
+    let mut out = output::Results;
     for (name, value) in shown() {
         for (at, line) in value.lines().enumerate() {
             let line = if STATE_COLUMNS.contains(name) {

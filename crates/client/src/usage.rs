@@ -29,7 +29,7 @@ pub async fn run(client: &Client, Args { repo, month, csv, waste }: Args, json: 
     if csv {
         let mut body = client.send(&ApiRequest::new(&GetUsageCsv { repo, month })).await?.bytes_stream();
         while let Some(bytes) = client.next_bytes(&mut body).await? {
-            std::io::stdout().write_all(&bytes)?;
+            output::Results.write_all(&bytes)?;
         }
         return Ok(0);
     }

@@ -2,9 +2,10 @@
 
 use clap::Subcommand;
 
-use super::secrets::Scope;
+use super::gh::fields;
 use super::settings_owner::{OWNER_HELP, SettingsOwner};
-use super::{Client, Failure, checkout_repo, output, table};
+use super::value_options::{self, Assignments, Scope, Source};
+use super::{Client, Failure, output, table};
 use api_model::dto::{self};
 use api_model::operations::variables::{ListVariables, PutVariable, RemoveVariable};
 
@@ -12,23 +13,16 @@ use api_model::operations::variables::{ListVariables, PutVariable, RemoveVariabl
 pub enum Command {
     /// Create or change a variable for a repository's workflows; it is not secret.
     #[command(visible_alias = "edit", alias = "add")]
-    #[command(override_usage = "troupe variable set [OPTIONS] [REPO] <NAME> <VALUE>")]
-    Set {
-        #[arg(help = OWNER_HELP)]
-        repo: String,
-        /// Name of the variable: upper-case letters, digits and _.
-        name: String,
-        /// Value of the variable.
-        value: Option<String>,
-        #[command(flatten)]
-        scope: Scope,
-    },
+    #[command(override_usage = "troupe variable set [OPTIONS] [REPO] <NAME [VALUE]|--env-file <FILE>>")]
+    Set(SetArgs),
     /// List a repository's variables.
     List {
         #[arg(help = OWNER_HELP)]
         repo: Option<SettingsOwner>,
         #[command(flatten)]
         scope: Scope,
+        #[arg(long, help = fields::HELP, value_delimiter = ',', value_parser = value_options::VARIABLE_FIELDS)]
+        fields: Vec<String>,
     },
     /// Print the value of a variable.
     #[command(visible_alias = "get")]
@@ -40,6 +34,8 @@ pub enum Command {
         name: String,
         #[command(flatten)]
         scope: Scope,
+        #[arg(long, help = fields::HELP, value_delimiter = ',', value_parser = value_options::VARIABLE_FIELDS)]
+        fields: Vec<String>,
     },
     /// Remove a variable.
     #[command(allow_missing_positional = true)]
@@ -53,29 +49,35 @@ pub enum Command {
     },
 }
 
+#[derive(Debug, clap::Args)]
+pub struct SetArgs {
+    #[arg(help = OWNER_HELP)]
+    repo: Option<String>,
+    /// Name of the variable: upper-case letters, digits and _.
+    name: Option<String>,
+    /// Value of the variable [default: the standard input, if NAME is the only argument].
+    #[arg(conflicts_with = "body")]
+    value: Option<String>,
+    #[command(flatten)]
+    scope: Scope,
+    #[command(flatten)]
+    source: Source,
+}
+
 pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Failure> {
     match command {
-        Command::Set { repo, name, value, scope } => {
-            let (repo, name, value) = assignment(repo, name, value)?;
-            let repo = checkout_repo::name_or_default(client, repo).await?;
-            let operation = PutVariable {
-                repo: repo.clone(),
-                variable: name.clone(),
-                environment: scope.environment.clone(),
-            };
-            let answer = client.call_with(&operation, &dto::PutVariable { value }).await?;
-            let reply = answer.parse()?;
-            output::warn(reply.warnings);
-            let done = if reply.existed { "has a new value" } else { "is stored" };
-            output::print_result(
-                &answer,
-                &format!("the variable {name} of {} {done}", scope.describe(&repo)),
-                json,
-            )?;
-        }
-        Command::List { repo, scope } => {
-            let repo = checkout_repo::name_or_default(client, repo).await?;
-            let answer = client.call(&ListVariables { repo, environment: scope.environment }).await?;
+        Command::Set(args) => set(client, args, json).await?,
+        Command::List { repo, scope, fields } => {
+            value_options::refuse_times(&fields)?;
+            let repo = scope.owner(client, repo).await?;
+            let answer =
+                client.call(&ListVariables { repo: repo.clone(), environment: scope.environment }).await?;
+            if !fields.is_empty() {
+                let describe =
+                    |one: dto::VariableView| value_options::describe(&repo, &one.name, Some(&one.value));
+                return fields::print_all(answer.parse()?.items.into_iter().map(describe), &fields)
+                    .map(|()| 0);
+            }
             if json {
                 output::print_json(&answer)?;
                 return Ok(0);
@@ -88,15 +90,26 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
                 output::notice(&format!("jobs also get {name}, from '{prefix}'"));
             }
         }
-        Command::Show { repo, name, scope } => {
-            let repo = checkout_repo::name_or_default(client, repo).await?;
-            let all = client.get(&ListVariables { repo, environment: scope.environment }).await?;
+        Command::Show { repo, name, scope, fields } => {
+            value_options::refuse_times(&fields)?;
+            let repo = scope.owner(client, repo).await?;
+            let all =
+                client.get(&ListVariables { repo: repo.clone(), environment: scope.environment }).await?;
             let found = all.items.into_iter().find(|one| one.name.eq_ignore_ascii_case(&name));
             let variable = found.ok_or_else(|| api_model::Problem::not_found("variable", &name))?;
-            if json { output::print_json(&variable)? } else { output::print(&variable.value)? }
+            if !fields.is_empty() {
+                fields::print_one(
+                    &value_options::describe(&repo, &variable.name, Some(&variable.value)),
+                    &fields,
+                )?;
+            } else if json {
+                output::print_json(&variable)?;
+            } else {
+                output::print_value(&variable.value)?;
+            }
         }
         Command::Remove { repo, name, scope } => {
-            let repo = checkout_repo::name_or_default(client, repo).await?;
+            let repo = scope.owner(client, repo).await?;
             let operation = RemoveVariable {
                 repo: repo.clone(),
                 variable: name.clone(),
@@ -113,25 +126,34 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
     Ok(0)
 }
 
-/// Returns the owner, the name and the value. clap can leave out only the argument before the last, so the shift is done
-/// here.
-fn assignment(
-    first: String,
-    second: String,
-    third: Option<String>,
-) -> Result<(Option<SettingsOwner>, String, String), api_model::Problem> {
-    let is_name =
-        first.bytes().all(|byte| byte.is_ascii_uppercase() || byte.is_ascii_digit() || byte == b'_');
-    match third {
-        Some(value) => Ok((
-            Some(first.parse().map_err(|error| api_model::Problem::invalid("REPO", error))?),
-            second,
-            value,
-        )),
-        None if is_name => Ok((None, first, second)),
-        None => Err(api_model::Problem::invalid(
-            "VALUE",
-            format!("missing, or {first:?} is not a name of upper-case letters, digits and _"),
-        )),
+async fn set(client: &Client, args: SetArgs, json: bool) -> Result<(), Failure> {
+    let SetArgs { repo, name, value, scope, mut source } = args;
+    let mut words = Vec::from_iter([repo, name, value].into_iter().flatten());
+    if source.body.is_none() && words.len() > 1 {
+        let is_part = |byte: u8| byte.is_ascii_uppercase() || byte.is_ascii_digit() || byte == b'_';
+        if words.len() == 2 && !words[0].bytes().all(is_part) {
+            let why = format!("missing, or {:?} is not a name of upper-case letters, digits and _", words[0]);
+            return Err(api_model::Problem::invalid("VALUE", why).into());
+        }
+        source.body = words.pop();
     }
+    let Assignments { repo, values } = source.read(client, &scope, words).await?;
+    for (name, value) in values {
+        let operation = PutVariable {
+            repo: repo.clone(),
+            variable: name.clone(),
+            environment: scope.environment.clone(),
+        };
+        let answer = client.call_with(&operation, &dto::PutVariable { value }).await;
+        let answer = answer.inspect_err(|_| source.report_stop(&name))?;
+        let reply = answer.parse()?;
+        output::warn(reply.warnings);
+        let done = if reply.existed { "has a new value" } else { "is stored" };
+        output::print_result(
+            &answer,
+            &format!("the variable {name} of {} {done}", scope.describe(&repo)),
+            json,
+        )?;
+    }
+    Ok(())
 }

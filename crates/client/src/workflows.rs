@@ -1,24 +1,30 @@
 //! `troupe workflow`: commands for workflow files. `lint`, `plan` and a local `run` need no cluster.
 
+use std::num::NonZeroUsize;
 use std::path::PathBuf;
 
 use clap::Subcommand;
-use domain::RepoName;
+use serde_json::json;
 
+use super::checkout_repo::RepoArg;
+use super::gh::fields;
 use super::lint::{self, Format};
-use super::{Client, Failure, Host, checkout_repo, dispatches, output, plan, table, times};
+use super::{Client, Failure, Host, browse, dispatches, output, pagination, plan, table, target, times};
 use api_model::dto::{InputView, RepoSwitch, ScheduleView, WorkflowView};
 use api_model::operations::repos::{ListWorkflows, SwitchRepo};
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// List the workflows of a repository's default branch, with their events, schedules and inputs.
-    List {
-        #[arg(help = checkout_repo::REPO_HELP)]
-        repo: Option<RepoName>,
-    },
+    List(ListArgs),
     /// Show a workflow of the default branch, with its events, schedules and inputs.
-    Show(WorkflowArgs),
+    Show {
+        #[command(flatten)]
+        args: WorkflowArgs,
+        /// Open its runs in the browser.
+        #[arg(long, short)]
+        web: bool,
+    },
     /// Switch a workflow off, for all branches; it starts no runs until you enable it.
     Disable(WorkflowArgs),
     /// Switch a workflow on again.
@@ -59,10 +65,24 @@ pub enum Command {
 #[derive(Debug, clap::Args)]
 #[command(allow_missing_positional = true)]
 pub struct WorkflowArgs {
-    #[arg(help = checkout_repo::REPO_HELP)]
-    repo: Option<RepoName>,
-    /// Path or file name of the workflow, such as deploy.yml.
+    #[command(flatten)]
+    repo: RepoArg,
+    /// Path, file name, name or id of the workflow, such as deploy.yml.
     workflow: String,
+}
+
+#[derive(Debug, clap::Args)]
+pub struct ListArgs {
+    #[command(flatten)]
+    repo: RepoArg,
+    /// Show at most this many workflows.
+    #[arg(long, short = 'L', value_name = "N")]
+    limit: Option<NonZeroUsize>,
+    /// List disabled workflows with --fields, too.
+    #[arg(long, short)]
+    all: bool,
+    #[arg(long, help = fields::HELP, value_delimiter = ',', value_parser = ["id", "name", "path", "state"])]
+    fields: Vec<String>,
 }
 
 pub async fn run<H: Host>(
@@ -71,8 +91,8 @@ pub async fn run<H: Host>(
     json: bool,
 ) -> Result<u8, Failure> {
     match command {
-        Command::List { repo } => list(&client()?, repo, json).await.map(|()| 0),
-        Command::Show(args) => show(&client()?, args, json).await.map(|()| 0),
+        Command::List(args) => list(&client()?, &args, json).await.map(|()| 0),
+        Command::Show { args, web } => show(&client()?, &args, web, json).await.map(|()| 0),
         Command::Disable(args) => switch(&client()?, args, false, json).await.map(|()| 0),
         Command::Enable(args) => switch(&client()?, args, true, json).await.map(|()| 0),
         Command::Lint { files, needs: true, .. } => lint::list_needs(&files, json),
@@ -84,9 +104,9 @@ pub async fn run<H: Host>(
 
 async fn switch(client: &Client, args: WorkflowArgs, enabled: bool, json: bool) -> Result<(), Failure> {
     let state = if enabled { "enabled" } else { "disabled" };
-    let repo = checkout_repo::name_or_default(client, args.repo).await?;
+    let repo = args.repo.resolve(client).await?;
     let done = format!("workflow {} of {repo} is {state}", args.workflow);
-    let body = RepoSwitch { enabled, workflow: Some(args.workflow) };
+    let body = RepoSwitch { enabled, workflow: Some(resolve_file(client, &repo, &args.workflow).await?) };
     let answer = client.call_with(&SwitchRepo { repo: repo.clone() }, &body).await?;
     output::print_result(&answer, &done, json)?;
     if !enabled {
@@ -97,13 +117,50 @@ async fn switch(client: &Client, args: WorkflowArgs, enabled: bool, json: bool) 
     Ok(())
 }
 
-async fn list(client: &Client, repo: Option<RepoName>, json: bool) -> Result<(), Failure> {
-    let repo = checkout_repo::name_or_default(client, repo).await?;
-    let answer = client.call(&ListWorkflows { repo }).await?;
-    if json {
-        return output::print_json(&answer);
+/// Finds a workflow by its file, or else by its name or id.
+async fn find(client: &Client, repo: &str, wanted: &str) -> Result<Option<WorkflowView>, Failure> {
+    let mut all = client.get(&ListWorkflows { repo: repo.to_owned() }).await?.items;
+    if let Some(at) = all.iter().position(|one| workflow::matches_workflow_path(&one.path, wanted)) {
+        return Ok(Some(all.swap_remove(at)));
     }
-    let items = answer.parse()?.items;
+    all.retain(|one| {
+        one.name.to_lowercase() == wanted.to_lowercase()
+            || wanted.parse() == Ok(fields::numeric_id(&one.path))
+    });
+    if all.len() > 1 {
+        let candidates = target::list_candidates(all.into_iter().map(|one| one.path));
+        return Err(Failure::Ambiguous { name: wanted.to_owned(), kind: "workflows", candidates });
+    }
+    Ok(all.pop())
+}
+
+/// Turns a workflow's name or id into its path. Other words stay, because a file need not be on the default branch.
+pub async fn resolve_file(client: &Client, repo: &str, wanted: &str) -> Result<String, Failure> {
+    let is_file = wanted.ends_with(".yml") || wanted.ends_with(".yaml");
+    let found = if is_file { None } else { find(client, repo, wanted).await? };
+    Ok(found.map_or_else(|| wanted.to_owned(), |workflow| workflow.path))
+}
+
+async fn list(client: &Client, args: &ListArgs, json: bool) -> Result<(), Failure> {
+    let answer = client.call(&ListWorkflows { repo: args.repo.resolve(client).await? }).await?;
+    let mut report = json!(answer);
+    let mut items = answer.parse()?.items;
+    items.retain(|one| !one.disabled || args.all || args.fields.is_empty());
+    if let Some(limit) = args.limit.filter(|limit| limit.get() < items.len()) {
+        items.truncate(limit.get());
+        report["items"] = json!(items);
+        pagination::report_more(items.len());
+    }
+    if !args.fields.is_empty() {
+        let describe = |one: &WorkflowView| {
+            let state = if one.disabled { "disabled_manually" } else { "active" };
+            json!({ "id": fields::numeric_id(&one.path), "name": one.name, "path": one.path, "state": state })
+        };
+        return fields::print_all(items.iter().map(describe), &args.fields);
+    }
+    if json {
+        return output::print_json(&report);
+    }
     if items.is_empty() {
         output::notice("no workflows; they are read at each push to the default branch");
         return Ok(());
@@ -111,15 +168,14 @@ async fn list(client: &Client, repo: Option<RepoName>, json: bool) -> Result<(),
     print_workflows(&items)
 }
 
-async fn show(
-    client: &Client,
-    WorkflowArgs { repo, workflow: wanted }: WorkflowArgs,
-    json: bool,
-) -> Result<(), Failure> {
-    let repo = checkout_repo::name_or_default(client, repo).await?;
-    let all = client.get(&ListWorkflows { repo }).await?.items;
-    let found = all.into_iter().find(|one| workflow::matches_workflow_path(&one.path, &wanted));
-    let found = found.ok_or_else(|| api_model::Problem::not_found("workflow", &wanted))?;
+async fn show(client: &Client, args: &WorkflowArgs, web: bool, json: bool) -> Result<(), Failure> {
+    let repo = args.repo.resolve(client).await?;
+    let found = find(client, &repo, &args.workflow).await?;
+    let found = found.ok_or_else(|| api_model::Problem::not_found("workflow", &args.workflow))?;
+    if web {
+        let url = client.page_url("/runs", &[("repo", repo), ("workflow", found.path)]);
+        return browse::open(&url, json).await.map(drop);
+    }
     if json { output::print_json(&found) } else { print_workflows(&[found]) }
 }
 

@@ -32,6 +32,6 @@ pub fn run(command: &Command, json: bool) -> Result<(), Failure> {
         }
         Command::Reference => reference(),
     };
-    std::io::stdout().write_all(text.as_bytes())?;
+    output::Results.write_all(text.as_bytes())?;
     Ok(())
 }

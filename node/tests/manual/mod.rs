@@ -33,7 +33,7 @@ fn root() -> PathBuf {
 }
 
 /// Compares a generated page with its file. With `TROUPE_GOLDEN=write`, writes the file first.
-fn assert_page_is_current(file: &str, page: &str) {
+pub fn assert_page_is_current(file: &str, page: &str) {
     let path = root().join(file);
     if std::env::var("TROUPE_GOLDEN").as_deref() == Ok("write") {
         fs::write(&path, page).unwrap();
@@ -90,7 +90,7 @@ fn shell_lines(page: &str) -> Vec<String> {
 }
 
 /// Splits a line at the shell's operators into commands, and those into words without their quotes.
-fn split_commands(line: &str) -> Vec<Vec<String>> {
+pub fn split_commands(line: &str) -> Vec<Vec<String>> {
     let (mut commands, mut words) = (Vec::new(), Vec::new());
     let (mut word, mut quote) = (None::<String>, None);
     for c in line.chars().chain([';']) {
@@ -112,7 +112,7 @@ fn split_commands(line: &str) -> Vec<Vec<String>> {
 }
 
 /// Returns the `troupe` commands in a page's code blocks, without the variables that are set before them.
-fn examples(page: &str) -> Vec<Vec<String>> {
+pub fn examples(page: &str) -> Vec<Vec<String>> {
     let mut commands = Vec::from_iter(shell_lines(page).iter().flat_map(|line| split_commands(line)));
     for words in &mut commands {
         let variables = words.iter().take_while(|word| word.contains('=')).count();
@@ -127,7 +127,7 @@ fn parse_error(example: &[String]) -> Option<clap::Error> {
         let placeholder = PLACEHOLDERS.iter().find(|(name, _)| *name == word.as_str());
         placeholder.map_or(word.as_str(), |(_, value)| *value)
     });
-    let error = Cli::command().try_get_matches_from(words).err()?;
+    let error = Cli::from_words(&Vec::from_iter(words.map(Into::into))).err()?;
     match error.kind() {
         ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => None,
         // No example can show a valid join token.

@@ -120,7 +120,8 @@ impl Client {
     #[must_use]
     pub fn page_url(&self, path: &str, query: &[(&str, String)]) -> String {
         let query = url::form_urlencoded::Serializer::new(String::new()).extend_pairs(query).finish();
-        format!("{}{path}?{query}", self.addr())
+        let separator = if query.is_empty() { "" } else { "?" };
+        format!("{}{path}{separator}{query}", self.addr())
     }
 
     pub fn use_next_addr(&self) {

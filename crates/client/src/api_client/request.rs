@@ -13,7 +13,7 @@ use api_model::Operation;
 pub struct ApiRequest {
     method: Method,
     path_and_query: String,
-    headers: Vec<(&'static str, String)>,
+    headers: Vec<(String, String)>,
     idempotency_key: Option<String>,
     body: Option<Bytes>,
     /// Whether the body lets the receiver recognise a repetition.
@@ -53,20 +53,18 @@ impl ApiRequest {
 
     /// Builds a GET request for the client's address with no path added. Used to scrape metrics URLs.
     pub fn get_base_url() -> Self {
-        let (path_and_query, headers) = Default::default();
-        Self {
-            method: Method::GET,
-            path_and_query,
-            headers,
-            idempotency_key: None,
-            body: None,
-            is_numbered: false,
-        }
+        Self::raw(Method::GET, String::new(), None)
+    }
+
+    /// Builds a request that no operation declares. A path must begin with a slash.
+    pub(crate) fn raw(method: Method, path_and_query: String, body: Option<String>) -> Self {
+        let body = body.map(Bytes::from);
+        Self { method, path_and_query, headers: Vec::new(), idempotency_key: None, body, is_numbered: false }
     }
 
     #[must_use]
-    pub fn header(mut self, name: &'static str, value: &str) -> Self {
-        self.headers.push((name, value.to_owned()));
+    pub fn header(mut self, name: &str, value: &str) -> Self {
+        self.headers.push((name.to_owned(), value.to_owned()));
         self
     }
 
@@ -103,12 +101,14 @@ impl ApiRequest {
     pub(super) fn build(&self, http: &reqwest::Client, addr: &str) -> RequestBuilder {
         let mut request = http.request(self.method.clone(), format!("{addr}{}", self.path_and_query));
         for (name, value) in &self.headers {
-            request = request.header(*name, value);
+            request = request.header(name, value);
         }
         if let Some(key) = &self.idempotency_key {
             request = request.header("idempotency-key", key);
         }
+        let has_type = self.headers.iter().any(|(name, _)| CONTENT_TYPE == name.as_str());
         match &self.body {
+            Some(body) if has_type => request.body(body.clone()),
             Some(json) => request.header(CONTENT_TYPE, "application/json").body(json.clone()),
             None => request,
         }

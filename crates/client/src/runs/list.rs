@@ -2,18 +2,22 @@
 
 use std::io::IsTerminal as _;
 
+use super::latest_attempts;
+use crate::api_client::Reply;
+use crate::gh::{self, fields};
 use crate::pagination::{self, Limit, ListFormat};
 use crate::run_view::{branch, label, status};
-use crate::{Client, Failure, checkout_repo, output, table, times};
+use crate::{Client, Failure, checkout_repo, output, table, times, workflows};
 use api_model::dto::RunView;
 use api_model::operations::run_list::ListRuns;
+use api_model::page::Page;
 
 /// Longest title to show on a terminal, in characters.
 const MAX_TITLE_CHARS: usize = 40;
 
 #[derive(Debug, clap::Args)]
 pub struct ListArgs {
-    /// List only runs of this repository [default on a terminal: that of the current checkout, if any].
+    /// List only runs of this repository [default on a terminal, and with --status or --fields: that of the current checkout].
     #[arg(long, short = 'R')]
     repo: Option<String>,
     /// List the runs of all repositories, also in a checkout.
@@ -23,6 +27,15 @@ pub struct ListArgs {
     /// ones.
     #[arg(long)]
     outcome: Option<String>,
+    /// List only runs whose latest attempt has this status or conclusion of gh.
+    #[arg(long, short, conflicts_with = "outcome", value_parser = gh::runs::STATUSES)]
+    status: Option<String>,
+    /// List only runs of these days in UTC, such as 2027-01-31, '>=2027-01-01' or 2027-01-01..2027-01-31.
+    #[arg(long, value_name = "DATE")]
+    created: Option<String>,
+    /// List only runs of the pull request with this number.
+    #[arg(long, visible_alias = "pr", value_name = "NUMBER")]
+    pull_request: Option<u64>,
     /// List only runs of this branch, and of its pull requests.
     #[arg(long, short)]
     branch: Option<String>,
@@ -30,9 +43,9 @@ pub struct ListArgs {
     #[arg(long, short)]
     event: Option<String>,
     /// List only runs that this person caused.
-    #[arg(long, visible_alias = "user", value_name = "NAME")]
+    #[arg(long, short = 'u', visible_alias = "user", value_name = "NAME")]
     sender: Option<String>,
-    /// List only runs of the workflow with this name or file.
+    /// List only runs of the workflow with this name, file or id.
     #[arg(long, short)]
     workflow: Option<String>,
     /// List only runs with this build number, which their jobs see as `github.run_number`.
@@ -41,37 +54,84 @@ pub struct ListArgs {
     /// List only runs of the commit that begins with this.
     #[arg(long, short, value_name = "SHA")]
     commit: Option<String>,
-    /// List only runs with these words in their title, workflow, commit or branch, in any case.
+    /// List only runs that this search finds, as in the pages' search box: by title, pull request, number, commit, person,
+    /// job, test, error text or date.
     #[arg(long, value_name = "TEXT")]
-    search: Option<String>,
+    pub(crate) search: Option<String>,
     #[command(flatten)]
     limit: Limit,
+    #[arg(long, help = fields::HELP, value_delimiter = ',', value_parser = gh::runs::FIELDS)]
+    fields: Vec<String>,
+    // gh needs this to find the runs of a disabled workflow, which are always listed here.
+    #[arg(long = "all", short = 'a', hide = true)]
+    _all: bool,
+}
+
+impl ListArgs {
+    /// Returns whether the options ask for gh's list, which is of one repository and folds reruns.
+    fn wants_latest_attempts(&self) -> bool {
+        self.status.is_some() || !self.fields.is_empty()
+    }
+
+    async fn choose_repo(&self, client: &Client, json: bool) -> Result<Option<String>, Failure> {
+        if self.repo.is_some() || self.all_repos {
+            return Ok(self.repo.clone());
+        }
+        let of_checkout = checkout_repo::name_or_default(client, None::<&str>);
+        if self.wants_latest_attempts() {
+            return of_checkout.await.map(Some);
+        }
+        // Otherwise, what a program gets must not depend on the folder that it runs in.
+        if json || !std::io::stdout().is_terminal() {
+            return Ok(None);
+        }
+        Ok(of_checkout
+            .await
+            .ok()
+            .inspect(|repo| output::notice(&format!("runs of {repo}; to see all: troupe runs --all-repos"))))
+    }
+
+    async fn to_request(&self, client: &Client, json: bool) -> Result<ListRuns, Failure> {
+        let repo = self.choose_repo(client, json).await?;
+        let mut workflow = self.workflow.clone();
+        if let Some(id) = workflow.as_mut().filter(|word| word.parse::<u64>().is_ok())
+            && let Ok(repo) = checkout_repo::name_or_default(client, repo.as_ref()).await
+        {
+            *id = workflows::resolve_file(client, &repo, id).await?;
+        }
+        Ok(ListRuns {
+            repo,
+            workflow,
+            outcome: self.outcome.clone(),
+            branch: self.branch.clone(),
+            event: self.event.clone(),
+            sender: self.sender.clone(),
+            github_run_number: self.build,
+            commit: self.commit.clone(),
+            created: self.created.clone(),
+            pull_request: self.pull_request,
+            search: self.search.clone(),
+            ..ListRuns::default()
+        })
+    }
 }
 
 pub async fn list(client: &Client, args: &ListArgs, json: bool) -> Result<u8, Failure> {
-    let mut repo = args.repo.clone();
-    // What a program gets must not depend on the folder that it runs in.
-    if repo.is_none() && !args.all_repos && !json && std::io::stdout().is_terminal() {
-        repo = checkout_repo::name_or_default(client, repo).await.ok();
-        if let Some(repo) = &repo {
-            output::notice(&format!("runs of {repo}; to see all: troupe runs --all-repos"));
+    let request = args.to_request(client, json).await?;
+    let list = if args.wants_latest_attempts() {
+        // One more run shows whether the list is cut.
+        let mut items =
+            latest_attempts::fetch(client, request, args.status.as_deref(), args.limit.count() + 1).await?;
+        args.limit.apply(&mut items);
+        if !args.fields.is_empty() {
+            let described = items.iter().map(|run| gh::runs::describe_run(run, client.addr()));
+            return fields::print_all(described, &args.fields).map(|()| 0);
         }
-    }
-    let page_request = |limit, cursor| ListRuns {
-        limit,
-        cursor,
-        repo: repo.clone(),
-        outcome: args.outcome.clone(),
-        branch: args.branch.clone(),
-        event: args.event.clone(),
-        sender: args.sender.clone(),
-        workflow: args.workflow.clone(),
-        github_run_number: args.build,
-        commit: args.commit.clone(),
-        search: args.search.clone(),
-        ..ListRuns::default()
+        Reply::new(serde_json::json!(Page::complete(items)), client.addr())
+    } else {
+        pagination::fetch(client, args.limit, |limit, cursor| ListRuns { limit, cursor, ..request.clone() })
+            .await?
     };
-    let list = pagination::fetch(client, args.limit, page_request).await?;
     let show = if std::io::stdout().is_terminal() {
         let columns =
             &["run", "outcome", "title", "workflow", "build", "branch", "commit", "event", "took", "created"];
@@ -105,8 +165,10 @@ fn event_or_trial(run: &RunView) -> String {
 /// Formats a run for piped output. Scripts select these columns by position, so do not change their order.
 fn row_for_pipe(run: RunView) -> Vec<String> {
     let (age, took) = (times::age(run.created_at), times::elapsed(run.created_at, run.finished_at));
-    let (event, outcome) =
-        (event_or_trial(&run), super::show::outcome(&run).unwrap_or_else(|| "open".to_owned()));
+    let event = event_or_trial(&run);
+    // Scripts wait while the first word is `open`.
+    let open = if run.failing { "open (failing)" } else { "open" };
+    let outcome = super::show::outcome(&run).unwrap_or_else(|| open.to_owned());
     let (repo, title) = (table::or_dash(run.repo.as_deref()), table::or_dash(Some(&run.title)));
     vec![run.id, repo, run.number.to_string(), run.name, event, outcome, age, took, title]
 }

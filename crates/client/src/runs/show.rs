@@ -1,9 +1,9 @@
 //! `troupe run show`: prints a run's details, jobs and annotations, and optionally its attempts and steps.
 
-use domain::{JobId, RunId};
 use serde_json::json;
 
 use crate::run_view::{exit_code, short_commit, suggest_next};
+use crate::target::{Target, find_job};
 use crate::{Client, Failure, hints, jobs, output, table, times};
 use api_model::dto::{
     ActionView, AnnotationView, AttemptView, JobView, PullRequestView, RunAttemptView, RunView, TimePart,
@@ -12,19 +12,26 @@ use api_model::dto::{
 use api_model::operations::jobs::ListAttempts;
 use api_model::operations::runs::GetRun;
 
-pub async fn show(client: &Client, id: RunId, steps: bool, json: bool) -> Result<u8, Failure> {
-    let answer = client.call(&GetRun { run: id.to_string() }).await?;
-    let (run, mut report) = (answer.parse()?, json!(answer));
+pub async fn show(client: &Client, target: Target, steps: bool, json: bool) -> Result<u8, Failure> {
+    let answer = client.call(&GetRun { run: target.run().to_string() }).await?;
+    let whole = answer.parse()?;
+    let mut run = whole.clone();
+    let mut report = json!(answer);
+    let mut code = exit_code(run.outcome.as_deref());
+    if let Target::Job(job) = target {
+        code = exit_code(find_job(job, &whole)?.outcome.as_deref());
+        run.jobs = target.jobs(&whole)?.into_iter().map(|(_, job)| job.clone()).collect();
+        run.annotations.retain(|annotation| run.jobs.iter().any(|job| job.id == annotation.job));
+        report = json!(run);
+    }
     let mut all = Vec::new();
-    for index in 0..if steps { run.jobs.len() } else { 0 } {
-        let job = JobId { run: id, index: index as u16 };
-        let attempts = client.get(&ListAttempts { job: job.to_string() }).await?;
+    for (index, job) in run.jobs.iter().enumerate().filter(|_| steps) {
+        let attempts = client.get(&ListAttempts { job: job.id.clone() }).await?;
         report["jobs"][index]["history"] = json!(attempts.items);
         all.extend(attempts.items);
     }
     if json {
-        output::print_json(&report)?;
-        return Ok(exit_code(run.outcome.as_deref()));
+        return output::print_json(&report).map(|()| code);
     }
     print_details(&run, client.addr())?;
     if !run.jobs.is_empty() {
@@ -51,8 +58,8 @@ pub async fn show(client: &Client, id: RunId, steps: bool, json: bool) -> Result
         let columns = ["attempt", "step", "outcome", "exit", "signal", "node", "took", "reason"];
         table::print(&columns, all.iter().flat_map(attempt_rows))?;
     }
-    suggest_next(id, &run, false);
-    Ok(exit_code(run.outcome.as_deref()))
+    suggest_next(target.run(), &whole, false);
+    Ok(code)
 }
 
 /// Formats an annotation as a table row: level, job, location and message.

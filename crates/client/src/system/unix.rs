@@ -15,6 +15,8 @@ use super::Signals;
 pub const CONFIG_VARIABLES: &str = "HOME or XDG_CONFIG_HOME";
 /// The keys that end the standard input after a line.
 pub const END_OF_INPUT: &str = "Enter and Ctrl-D";
+/// The command that opens a URL.
+pub const BROWSER: &str = if cfg!(target_os = "macos") { "open" } else { "xdg-open" };
 /// What a shell is told without `TERM`.
 pub const DEFAULT_TERM: &str = "";
 

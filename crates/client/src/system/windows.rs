@@ -13,6 +13,8 @@ use super::Signals;
 
 pub const CONFIG_VARIABLES: &str = "LOCALAPPDATA or XDG_CONFIG_HOME";
 pub const END_OF_INPUT: &str = "Enter, Ctrl-Z and Enter";
+/// `start` would need the shell, which splits a URL at `&`.
+pub const BROWSER: &str = "rundll32 url.dll,FileProtocolHandler";
 /// Consoles set no `TERM`, but take the sequences of this terminal.
 pub const DEFAULT_TERM: &str = "xterm-256color";
 

@@ -2,8 +2,8 @@
 //! Otherwise the [`Host`] runs it on this machine, with the parts that are here.
 
 pub mod artifacts;
+mod by_hand;
 pub mod checkout;
-mod env_file;
 pub mod follow;
 pub mod job_output;
 pub mod secrets;
@@ -37,8 +37,8 @@ pub struct Args {
     /// Give the trial the secrets that any branch gets; only a maintainer may.
     #[arg(long, requires = "cluster")]
     pub with_secrets: bool,
-    /// Run the trial in this repository [default: that of the checkout].
-    #[arg(long, requires = "cluster")]
+    /// Run the trial or the dispatch in this repository [default: that of the checkout].
+    #[arg(long, short = 'R')]
     pub repo: Option<RepoName>,
     /// File with the event, as for `plan` [default: a push of what is checked out, or a run by hand if the
     /// workflow has workflow_dispatch and no push].
@@ -75,6 +75,8 @@ pub struct Args {
     /// environment variables apply.
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
+    #[command(flatten)]
+    dispatch: by_hand::DispatchOptions,
 }
 
 fn parse_label(text: &str) -> Result<(String, Option<String>), String> {
@@ -91,6 +93,9 @@ pub async fn run<H: Host>(
     args: Args,
     json: bool,
 ) -> Result<u8, Failure> {
+    if let Some(dispatch) = by_hand::to_dispatch(&args, json)? {
+        return dispatches::dispatch(&client()?, dispatch, json).await;
+    }
     let bytes = input::read_bytes(&args.file)?;
     if lint::dialect_of(&args.file).lint(&bytes, &lint::Checkout::around(&args.file)).is_err() {
         return lint::run(&[args.file], if json { Format::Json } else { Format::Text });
@@ -98,14 +103,19 @@ pub async fn run<H: Host>(
     if args.cluster {
         return trial::run(&client()?, &args, &bytes, json).await;
     }
+    if has_trigger(workflow::read(&bytes).0.as_ref(), EventKind::WorkflowDispatch) {
+        output::notice("running on this machine; `troupe dispatch` starts the pushed workflow, as gh does");
+    }
     H::run_workflow(args, &bytes, json).await
+}
+
+fn has_trigger(model: Option<&Workflow>, kind: EventKind) -> bool {
+    model.is_some_and(|model| model.on.iter().any(|one| one.event.value == kind.as_str()))
 }
 
 /// Returns whether the workflow runs by hand. Otherwise it runs as a push.
 pub fn is_dispatch(inputs: &[(String, String)], model: Option<&Workflow>) -> bool {
-    let has = |kind: EventKind| {
-        model.is_some_and(|model| model.on.iter().any(|one| one.event.value == kind.as_str()))
-    };
+    let has = |kind| has_trigger(model, kind);
     !inputs.is_empty() || has(EventKind::WorkflowDispatch) && !has(EventKind::Push)
 }
 

@@ -2,8 +2,7 @@
 
 use std::path::Path;
 
-use super::env_file;
-use crate::{Failure, input, output};
+use crate::{Failure, env_file, input, output};
 
 /// A parsed `--secret` option. If it has no value, the environment variable of the same name is used.
 #[derive(Clone, PartialEq, Eq)]
