@@ -46,7 +46,7 @@ pub fn rule(id: &str) -> Rule {
              listNotificationRules putNotificationRule removeNotificationRule testNotificationRule getFailure \
              getRepoTests startTrial openShell writeToShell releaseJob getStatement rebuildJob compareRuns \
              readNewestArtifact switchRepo deleteRun deleteLogs deleteArtifact listDeployments getVerdict \
-             prioritizeRun putRepoOptions",
+             prioritizeRun previewDeployment putRepoOptions",
         ),
         (
             Rule::Filtered,

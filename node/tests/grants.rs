@@ -222,6 +222,7 @@ impl World {
         let Some(needed) = operation.right() else { return };
         let path = match id {
             "watchEvents" => "/v1/events?after=0-0".to_owned(),
+            "previewDeployment" => operation.path.replace("{job}", "{run}.2"),
             "compareRuns" => format!("{}?base={{run}}", operation.path),
             _ if id.contains("NotificationRule") => format!("{}?repo={{repo}}", operation.path),
             _ => operation.path.clone(),

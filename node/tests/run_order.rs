@@ -60,7 +60,7 @@ async fn pull_request_passes_a_matrix_and_its_replaced_commit() {
     assert_has(&project.troupe(&["why", &old]).await.text(), &["(order: replaced)"]);
     assert_has(&project.page("/queue").await, &["(order: routine, takes turns, keeps order)"]);
 
-    assert_has(&project.page(&format!("/runs/{matrix}")).await, &["Move forward"]);
+    assert_has(&project.page(&format!("/runs/{matrix}")).await, &["Run next"]);
     assert_has(&project.troupe(&["run", "prioritize", &matrix]).await.text(), &["is moved forward"]);
     assert_eq!(queued_runs(&project).await, [&*matrix, &*new, &*old]);
     assert_has(&project.troupe(&["audit"]).await.text(), &["run.prioritize"]);

@@ -89,7 +89,7 @@ async fn test_that_passes_in_a_rerun_is_flaky() {
     assert_eq!(all["flaky"], json!([{ "name": "flaky", "commits": 1, "job": "test", "run": first["id"] }]));
     assert_eq!(all["slowest"], json!([{ "name": "slow", "millis": 2500, "job": "test" }]));
     assert_eq!((all["workflows"][0]["millis"].as_array().unwrap().len(), &all["unread"]), (1, &json!(0)));
-    assert_has(&project.page("/repos/demo").await, &["Flakiest tests", "2.5 s", "Workflow times"]);
+    assert_has(&project.page("/tests/demo").await, &["Flakiest tests", "2.5 s", "Workflow times"]);
     let printed = project.troupe_in(&project.clone_repo(), &node.token, &["tests"]).await;
     assert_has(&printed.text(), &["flaky", "2.5 s", "ci.yml"]);
     project.node.stop().await;

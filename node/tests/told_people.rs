@@ -46,7 +46,8 @@ async fn whoever_pushed_hears_of_the_failure_until_they_turn_that_off() {
     assert_has(&mail.received(1).unwrap()[0].text, &["labs/app#1", "failed on main", "/account"]);
 
     let home = ann.page("/").await;
-    assert_has(&home, &["Failing on a default branch", "Your pull requests and pushes", &commit[..7]]);
+    assert_has(&home, &["Failing on a default branch", &commit[..7]]);
+    assert_eq!(home.matches("labs/app#1").count(), 1, "a run is in only one card: {home}");
     assert!(!home.contains("Your next push appears here"), "{home}");
     assert_has(&bob.page("/").await, &["Failing on a default branch", "Your next push appears here"]);
 

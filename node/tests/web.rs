@@ -290,7 +290,7 @@ async fn pages_show_the_order_of_the_queue_and_why_a_job_waits() {
     let job = format!("/jobs/{}.0", node.post("/v1/runs", urgent).await.1["id"].as_str().unwrap());
     node.put("/v1/queue/policy", json!({ "ad_hoc": { "open_jobs": 7 } })).await;
     let reader = Browser::with_token(&node, &token(&node, "read").await.1).await;
-    let queue = ["ad hoc jobs", "2 of 7", "urgent", "position 1", "plain", "position 2"];
+    let queue = ["urgent", "position 1", "plain", "position 2", "ad hoc jobs", "2 of 7"];
     assert_in_order(&reader.page("/queue").await, &queue);
     let why =
         ["ad hoc jobs, weight 1", "wait bound: 50m", "/nodes/alone", "does not match `zone == '&lt;b&gt;'`"];

@@ -1,1 +1,142 @@
 //! The pages of repositories, commits and pull requests.
+
+use serde_json::json;
+
+use crate::project_support::{assert_has, id};
+use crate::trust_support::Team;
+use crate::web::Browser;
+
+const CI: &str = "name: CI
+on: [push, pull_request]
+jobs:
+  test:
+    runs-on: linux
+    steps:
+      - uses: actions/checkout@v4
+      - run: |
+          if grep -q broken NOTE; then echo '--- FAIL: TestCart (0.00s)'; echo FAIL; exit 1; fi
+";
+
+/// Returns the commit, and the id of its finished run.
+async fn push_main(team: &Team, note: &str) -> (String, String) {
+    let commit = team.git.commit("NOTE", note).unwrap();
+    (commit, id(&team.push("refs/heads/main").await.run).to_owned())
+}
+
+/// Returns the box at the top of a page.
+fn answer(page: &str) -> &str {
+    page.split_once("id=\"answer\"").unwrap().1.split_once("</section>").unwrap().0
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn repository_says_whether_main_is_green_and_since_when_it_is_red() {
+    let team = Team::start(CI, |_| {}).await;
+    let browser = Browser::with_token(&team.node, &team.node.token).await;
+    let page = async || browser.page("/repos/team/demo").await;
+    assert_has(&browser.page("/repos").await, &["has no result yet"]);
+    assert_has(&page().await, &["Workflows appear here"]);
+    push_main(&team, "fine").await;
+    team.commit_at("refs/heads/topic", "broken");
+    team.push("refs/heads/topic").await;
+    assert_has(answer(&page().await), &["main is green", "all checks have passed"]);
+    assert_has(&browser.page("/repos").await, &["main is green"]);
+    assert_has(&browser.page("/branches/team/demo?name=TOP").await, &["topic", "checks have failed (CI)"]);
+
+    let (first, first_run) = push_main(&team, "broken once").await;
+    let (_, second_run) = push_main(&team, "broken twice").await;
+    let since = format!("failing since <a href=\"/commit/team/demo/{first}\"");
+    assert_has(answer(&page().await), &["main is red", &since, "by ann"]);
+    assert_has(&page().await, &["TestCart", &second_run]);
+    assert_has(&browser.page("/repos").await, &["main is red: CI"]);
+    for run in [first_run, second_run] {
+        assert_eq!(team.node.delete(&format!("/v1/runs/{run}")).await.0, 200);
+    }
+    assert_has(answer(&page().await), &["main is red", &since]);
+    push_main(&team, "mended").await;
+    assert_has(answer(&page().await), &["main is green"]);
+    team.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn commit_has_all_its_checks_and_a_rerun_takes_the_place_of_its_run() {
+    let team = Team::start(CI, |_| {}).await;
+    let browser = Browser::with_token(&team.node, &team.node.token).await;
+    let lint = "name: Lint <i>\non: push\njobs: {lint: {runs-on: linux, steps: [run: test $GITHUB_RUN_ATTEMPT = 2]}}";
+    let commit = team.git.commit(".github/workflows/lint.yml", lint).unwrap();
+    let runs = team.send("push", &team.push_of("refs/heads/main", "ann")).await;
+    for run in &runs {
+        team.node.finished(run).await;
+    }
+    let path = format!("/commit/team/demo/{}", commit[..8].to_uppercase());
+    assert_has(&browser.page(&path).await, &["Checks have failed (Lint &lt;i&gt;)", &runs[0], &runs[1]]);
+
+    let failed = team.node.run_until(|run| run["outcome"] == "failed").await;
+    let (_, rerun) = team.node.post(&format!("/v1/runs/{}/rerun", id(&failed)), json!({})).await;
+    team.node.finished(id(&rerun)).await;
+    let page = browser.page(&path).await;
+    assert_has(&page, &["All checks have passed", id(&rerun), "attempt 2"]);
+    assert!(!page.contains(id(&failed)), "{page}");
+
+    assert_has(
+        &browser.page(&format!("/commit/team/demo/{}", "0".repeat(40))).await,
+        &["No checks have run"],
+    );
+    for (path, status) in
+        [("/commit/team/demo/main", 400), ("/commit/team/demo/00000000", 404), ("/pull/team/demo/9", 404)]
+    {
+        assert_eq!(browser.get(path).await.status(), status, "{path}");
+    }
+    team.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pull_request_shows_its_newest_commit_and_whose_failure_it_is() {
+    let team = Team::start(CI, |_| {}).await;
+    let browser = Browser::with_token(&team.node, &team.node.token).await;
+    push_main(&team, "fine").await;
+    let event = |action: &str| {
+        team.in_git(&["branch", "-f", "topic", "refs/pull/7/head"]);
+        let mut event = team.pull_request(7, "team/demo");
+        event["action"] = action.into();
+        event["pull_request"]["title"] = "Give a discount".into();
+        event
+    };
+    let first = team.commit_at("refs/pull/7/head", "good");
+    let passed = team.run("pull_request", &event("opened")).await.run;
+    team.commit_at("refs/pull/7/head", "broken");
+    team.run("pull_request", &event("synchronize")).await;
+    let (_, rerun) = team.node.post(&format!("/v1/runs/{}/rerun", id(&passed)), json!({})).await;
+    team.node.finished(id(&rerun)).await;
+
+    let page = browser.page("/pull/team/demo/7").await;
+    assert_has(answer(&page), &["Checks have failed (CI)", "Probably yours"]);
+    assert_has(&page, &["Give a discount", "TestCart", "Earlier commits", &first]);
+    assert_has(&browser.page("/pulls/team/demo").await, &["PR 7 Give a discount", "checks have failed"]);
+    team.send("pull_request", &event("closed")).await;
+    assert_has(&browser.page("/pulls/team/demo").await, &["Closed"]);
+    team.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tabs_are_hidden_from_other_teams_and_deployments_from_the_public() {
+    let team = Team::start(CI, |_| {}).await;
+    let (commit, _) = push_main(&team, "fine").await;
+    let (_, token) = team
+        .node
+        .post("/v1/tokens", json!({ "name": "other", "right": "admin", "repos": ["other/*"] }))
+        .await;
+    let other = Browser::with_token(&team.node, token["token"].as_str().unwrap()).await;
+    let stranger = Browser::new(&team.node);
+    let mut paths = Vec::from(["repos", "branches", "pulls", "tests"].map(|tab| format!("/{tab}/team/demo")));
+    paths.push(format!("/commit/team/demo/{commit}"));
+    for path in &paths {
+        assert_eq!(other.get(path).await.status(), 404, "{path}");
+        assert_eq!(stranger.get(path).await.status(), 303, "{path}");
+    }
+    assert_eq!(team.node.put("/v1/visibility/team/demo", json!({ "public": true })).await.0, 200);
+    for path in &paths {
+        assert!(!stranger.page(path).await.contains("/deployments/"), "{path}");
+    }
+    assert!(other.get("/deployments/team/demo").await.status().is_client_error());
+    team.node.stop().await;
+}

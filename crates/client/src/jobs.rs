@@ -7,7 +7,9 @@ use super::pagination::{self, Limit, ListFormat};
 use super::resolve::{self, TargetArgs};
 use super::target::{Target, job_status};
 use super::{Client, Failure, confirm_removal, logs, output, run_view, shell, table, times};
-use api_model::dto::JobView;
+use api_model::Code;
+use api_model::dto::{DeploymentPreview, JobView};
+use api_model::operations::deployments::PreviewDeployment;
 use api_model::operations::jobs::{ApproveJob, GetJob, ListJobs, RejectJob};
 
 pub const COLUMNS: [&str; 7] = ["id", "key", "state", "node", "attempts", "took", "reason"];
@@ -41,6 +43,9 @@ pub enum Command {
     Show(TargetArgs),
     /// Print the output of a job.
     Logs(Box<logs::Args>),
+    /// Show what a job would change in its environment; the exit code is 1 if there is a warning.
+    #[command(mut_arg("target", resolve::required))]
+    Preview(TargetArgs),
     /// Approve a job for its environment, so that it can start.
     #[command(mut_arg("target", resolve::required))]
     Approve(ReviewArgs),
@@ -56,6 +61,7 @@ pub async fn run(client: &Client, command: &Command, json: bool) -> Result<u8, F
         Command::List(args) => list(client, args, json).await,
         Command::Show(target) => show(client, target, json).await.map(|()| 0),
         Command::Logs(args) => logs::run(client, args, json).await,
+        Command::Preview(target) => preview(client, target, json).await,
         Command::Approve(args) => review(client, args, true, json).await,
         Command::Reject(args) => review(client, args, false, json).await,
         Command::Release(target) => shell::release(client, target, json).await,
@@ -95,11 +101,10 @@ async fn review(client: &Client, args: &ReviewArgs, approve: bool, json: bool) -
     if approve {
         let run = run_view::fetch(client, id.run).await?;
         let job = run.jobs.into_iter().find(|job| job.id == id.to_string() && job.outcome.is_none());
-        let influences = job.map(|job| job.influences).unwrap_or_default();
-        output::warn(
-            influences.iter().map(|influence| format!("the job may get untrusted files: {influence}")),
-        );
-        if !influences.is_empty() && !confirm_removal::confirm_change("approve it")? {
+        if let Some(job) = job
+            && warn_of_risks(client, job).await
+            && !confirm_removal::confirm_change("approve it")?
+        {
             return Ok(EXIT_REFUSED);
         }
     }
@@ -111,6 +116,60 @@ async fn review(client: &Client, args: &ReviewArgs, approve: bool, json: bool) -
     };
     output::print_result(&answer, &format!("job {id} {done}"), json)?;
     Ok(0)
+}
+
+/// Prints the reasons to think twice about approving a job. Returns whether one of them is worth a question.
+async fn warn_of_risks(client: &Client, job: JobView) -> bool {
+    match client.get(&PreviewDeployment { job: job.id }).await {
+        Ok(preview) => output::warn(preview.warnings.into_iter().map(|warning| warning.message)),
+        Err(failure) => {
+            // Nodes before release 0.5 have no preview.
+            if job.environment.is_some() && !failure.has_code(Code::NoRoute) {
+                output::warn([format!("cannot tell what the job would change: {failure}")]);
+            }
+            output::warn(job.influences.iter().map(|why| format!("the job may get untrusted files: {why}")));
+        }
+    }
+    !job.influences.is_empty()
+}
+
+async fn preview(client: &Client, target: &TargetArgs, json: bool) -> Result<u8, Failure> {
+    let answer =
+        client.call(&PreviewDeployment { job: resolve_job(client, target).await?.to_string() }).await?;
+    let preview = answer.parse()?;
+    if json {
+        output::print_json(&answer)?;
+    } else {
+        table::print_fields(&preview_fields(&preview))?;
+    }
+    Ok(u8::from(!preview.warnings.is_empty()))
+}
+
+fn preview_fields(preview: &DeploymentPreview) -> Vec<(&'static str, String)> {
+    let current = preview.current.as_ref().map_or("nothing on record", |current| &current.commit);
+    let mut fields = vec![
+        ("environment", preview.environment.clone()),
+        ("has now", current.to_owned()),
+        ("would get", preview.verdict.commit.clone()),
+    ];
+    fields.extend(
+        preview
+            .verdict
+            .workflows
+            .iter()
+            .map(|one| ("workflow", format!("{} ({}): {}", one.name, one.event, one.result))),
+    );
+    for (verb, list) in
+        preview.changes.iter().flat_map(|all| [("adds", &all.added), ("removes", &all.removed)])
+    {
+        fields.extend(
+            list.items.iter().map(|one| (verb, format!("{:.7} {} ({})", one.id, one.title, one.author))),
+        );
+        let omitted = list.total.saturating_sub(list.items.len() as u64);
+        fields.extend((omitted > 0).then(|| (verb, format!("{omitted} more"))));
+    }
+    fields.extend(preview.warnings.iter().map(|warning| ("warning", warning.message.clone())));
+    fields
 }
 
 pub async fn list(client: &Client, args: &ListArgs, json: bool) -> Result<u8, Failure> {

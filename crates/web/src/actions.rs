@@ -54,18 +54,22 @@ struct Confirmation {
 
 /// Renders a button that links to a confirmation page. Renders nothing without the `submit` right for the run.
 pub(super) fn button(queries: &RunQueries, run: RunId, path: &str, label: &str) -> Markup {
-    html! { @if queries.has_right_for_run(Right::Submit, run) { a.button href=(path) { (label) } } }
+    html! { @if queries.has_right_for_run(Right::Submit, run) { a.button href=(path) data-dialog { (label) } } }
+}
+
+pub(super) fn prioritize_button(queries: &RunQueries, id: RunId) -> Markup {
+    let may_prioritize = queries.has_right_for_run(Right::Admin, id)
+        && queries.jobs_of(id).any(|(_, job)| job.state == JobState::Queued && job.attempts == 0);
+    html! { @if may_prioritize { (button(queries, id, &format!("/runs/{id}/prioritize"), "Run next")) } }
 }
 
 /// Renders the buttons in the heading of a run's page.
 pub(super) fn run_buttons(queries: &RunQueries, id: RunId, run: &Run) -> Markup {
     let button = |verb: &str, label| button(queries, id, &format!("/runs/{id}/{verb}"), label);
-    let may_prioritize = queries.has_right_for_run(Right::Admin, id)
-        && queries.jobs_of(id).any(|(_, job)| job.state == JobState::Queued && job.attempts == 0);
     html! {
         @if run.outcome.is_some() && queries.has_right_for_run(Right::Read, id) { a.button href={ "/compare/" (id) } { "Compare" } }
         @if run.outcome.is_none() {
-            @if may_prioritize { (button("prioritize", "Move forward")) }
+            (prioritize_button(queries, id))
             @if !queries.is_paused(id) { (button("pause", "Pause")) }
             (button("cancel", "Cancel run"))
         } @else if run.jobs > 0 && !queries.is_side_run(id) {
@@ -80,7 +84,7 @@ pub(super) fn run_buttons(queries: &RunQueries, id: RunId, run: &Run) -> Markup 
 pub(super) fn node_buttons(visit: &Visit, node: &domain::Node) -> Markup {
     let (verb, label) = if node.drain { ("undrain", "Stop draining") } else { ("drain", "Drain") };
     let may_drain = visit.has_right(Right::Admin, Subject::Operations);
-    html! { @if may_drain { div.actions { a.button href={ "/nodes/" (node.name) "/" (verb) } { (label) } } } }
+    html! { @if may_drain { div.actions { a.button href={ "/nodes/" (node.name) "/" (verb) } data-dialog { (label) } } } }
 }
 
 impl Action {
@@ -203,7 +207,7 @@ async fn perform_on_run(
 fn run_confirmation(queries: &RunQueries, id: RunId, action: RunAction) -> Result<Confirmation, Problem> {
     let run = queries.run(id).ok_or_else(|| Problem::not_found("run", &id))?;
     let job = |id: JobId| queries.job(id).ok_or_else(|| Problem::not_found("job", &id));
-    let (label, commit) = (run_label(queries, run), short_commit(&run.event.commit));
+    let label = run_label(queries, run);
     let paragraph = |words: &str| html! { p { (words) } };
     let (title, consequences, button) = match action {
         RunAction::Cancel => (format!("Cancel {label}?"), cancel_consequences(queries, id), "Cancel run"),
@@ -216,13 +220,20 @@ fn run_confirmation(queries: &RunQueries, id: RunId, action: RunAction) -> Resul
             (format!("Resume {label}?"), paragraph("Its jobs continue where they stopped."), "Resume run")
         }
         RunAction::Prioritize => (
-            format!("Move {label} forward?"),
+            format!("Run {label} next?"),
             paragraph("Its jobs go before the others of its repository. Deployments keep their order."),
-            "Move forward",
+            "Run next",
         ),
         RunAction::Approve => (format!("Approve {label}?"), paragraph("Its jobs start."), "Approve and run"),
         RunAction::Rerun => {
-            (format!("Rerun {label}?"), paragraph("A new run repeats all jobs."), "Rerun all jobs")
+            let deploying = Vec::from_iter(
+                queries.jobs_of(id).map(|(id, _)| id).filter(|id| queries.is_deploying_job(*id)),
+            );
+            let body = html! {
+                @if deploying.is_empty() { p { "A new attempt repeats all jobs." } }
+                @else { p { "A new attempt repeats all jobs. These may replace newer code:" } (job_list(queries, &deploying)) }
+            };
+            (format!("Rerun {label}?"), body, "Rerun all jobs")
         }
         RunAction::RerunFailed => (
             format!("Rerun the failed jobs of {label}?"),
@@ -237,21 +248,18 @@ fn run_confirmation(queries: &RunQueries, id: RunId, action: RunAction) -> Resul
         RunAction::RebuildJob(one) => {
             (format!("Rebuild {}?", job_name(job(one)?)), rebuild_consequences(queries, one)?, "Rebuild job")
         }
+        // A job with an environment has a page of its own.
         RunAction::ApproveJob(one) => {
-            let environment = job(one)?.environment.as_deref().unwrap_or_default();
-            let event = &run.event;
-            let sender =
-                if event.sender.is_empty() { String::new() } else { format!(", sent by {},", event.sender) };
-            let words = format!(
-                "The job runs commit {commit} of {}{sender} with the secrets of the environment {environment}.",
-                event.git_ref
-            );
-            let body = html! { (paragraph(&words)) @for warning in queries.review_warnings(id) { p.notice.held { "The job may get untrusted files: " (warning) "." } } (crate::fragments::inputs(&api::dto::dispatch_inputs(&run.event))) };
+            let body = html! {
+                p { "The job runs commit " (short_commit(&run.event.commit)) " of " (run.event.git_ref) "." }
+                @for warning in queries.review_warnings(id) { p.notice.held { "The job may get untrusted files: " (warning) "." } }
+                (crate::fragments::inputs(&api::dto::dispatch_inputs(&run.event))) (comment_field(""))
+            };
             (format!("Approve {} in {label}?", job_name(job(one)?)), body, "Approve job")
         }
         RunAction::RejectJob(one) => (
             format!("Reject {} in {label}?", job_name(job(one)?)),
-            paragraph("The job fails without running."),
+            html! { p { "The job fails without running." } (comment_field("")) },
             "Reject job",
         ),
         RunAction::ReleaseJob(one) => (
@@ -265,17 +273,34 @@ fn run_confirmation(queries: &RunQueries, id: RunId, action: RunAction) -> Resul
         action,
         RunAction::Approve | RunAction::Rerun | RunAction::RerunFailed | RunAction::RerunJob(_)
     );
-    let consequences = html! {
-        (consequences)
-        @if starts && run.event.needs_approval() {
-            p.notice.held { "This runs code from a fork on your nodes. Read commit " (commit) " first." }
-        }
-    };
+    let consequences = html! { (consequences) @if starts { (fork_warning(run)) } };
     Ok(Confirmation { title, consequences, button })
 }
 
+pub(super) fn fork_warning(run: &Run) -> Markup {
+    html! {
+        @if run.event.needs_approval() {
+            p.notice.held { "This runs code from a fork on your nodes. Read commit " (short_commit(&run.event.commit)) " first." }
+        }
+    }
+}
+
+/// Renders a text area, because the Enter key in an input would approve the job.
+pub(super) fn comment_field(text: &str) -> Markup {
+    html! { label.field { "Comment (optional)" textarea name="comment" rows="2" maxlength=(domain::Review::MAX_COMMENT_CHARS) { (text) } } }
+}
+
 fn job_list(queries: &RunQueries, jobs: &[JobId]) -> Markup {
-    html! { ul { @for job in jobs.iter().filter_map(|id| queries.job(*id)) { li { (job_name(job)) } } } }
+    html! {
+        ul {
+            @for (id, job) in jobs.iter().filter_map(|id| Some((*id, queries.job(*id)?))) {
+                li {
+                    (job_name(job))
+                    @if let Some(name) = job.environment.as_deref().filter(|_| queries.is_deploying_job(id)) { ", which deploys to " b { (name) } }
+                }
+            }
+        }
+    }
 }
 
 fn cancel_consequences(queries: &RunQueries, run: RunId) -> Markup {
@@ -289,9 +314,13 @@ fn cancel_consequences(queries: &RunQueries, run: RunId) -> Markup {
     }
 }
 
-fn rerun_consequences(queries: &RunQueries, run: RunId, scope: RerunScope) -> Result<Markup, Problem> {
+pub(super) fn rerun_consequences(
+    queries: &RunQueries,
+    run: RunId,
+    scope: RerunScope,
+) -> Result<Markup, Problem> {
     Ok(html! {
-        p { "A new run repeats these jobs, and reuses the outputs and artifacts of the others:" }
+        p { "A new attempt repeats these jobs, and reuses the outputs and artifacts of the others:" }
         (job_list(queries, &queries.jobs_to_rerun(run, scope)?))
     })
 }

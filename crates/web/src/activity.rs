@@ -79,6 +79,10 @@ impl Activity {
         }
     }
 
+    pub(super) fn has_jobs(&self) -> bool {
+        self.intervals.iter().any(|one| *one != Interval::default())
+    }
+
     pub(super) fn draw(&self) -> Markup {
         let sum = |part: fn(&Interval) -> u64| self.intervals.iter().map(part).sum::<u64>();
         let chart = |caption: String, unit, column: fn(&Interval) -> Column| {

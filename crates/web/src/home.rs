@@ -3,7 +3,7 @@
 use api::Problem;
 use api::query::{RedWorkflow, RunQueries, RunSearch};
 use common::text::shorten;
-use domain::{JobId, RunId};
+use domain::{JobId, RepoId, Right, RunId, Subject};
 use maud::{Markup, html};
 
 use crate::fragments::{cause, job_name, run_label, run_list, run_title, short_commit, short_ref};
@@ -16,15 +16,28 @@ const MAX_ROWS: usize = 8;
 
 pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
     let queries = visit.runs().for_reviews(None).await;
-    let own = visit.runs().own_runs(MAX_ROWS).await?;
-    let (red, failed_runs) = visit.runs().red_default_branches().await?;
+    let mut own = visit.runs().own_runs(MAX_ROWS).await?;
+    let is_own = |repo: &RepoId| {
+        queries.has_right(Right::Submit, Subject::Repo(*repo)) && queries.inactivity(*repo).is_none()
+    };
+    let repos = Vec::from_iter(queries.repo_names().map(|(_, id)| *id).filter(is_own));
+    let (red, failed_runs) = visit.runs().red_default_branches(&repos).await?;
+    // The reviews come first, because anybody can cause runs of forks.
+    let reviews = queries.jobs_to_review().map(|job| (job.run, Some(job)));
+    let waiting = Vec::from_iter(reviews.chain(queries.runs_to_approve().map(|run| (run, None))));
+    let mut shown = Vec::from_iter(waiting.iter().take(MAX_ROWS).map(|(run, _)| *run));
+    shown.extend(red.iter().take(MAX_ROWS).map(|one| one.verdict.run));
+    let has_pushed = !own.ids.is_empty();
+    own.ids.retain(|id| !shown.contains(id));
+    shown.extend(&own.ids);
     let shows_cluster = visit.viewer().account().is_some_and(Account::cares_for_nodes);
-    let summary = if shows_cluster { overview::cards(visit).await? } else { recent_runs(visit).await };
+    let summary =
+        if shows_cluster { overview::cards(visit, &shown).await? } else { recent_runs(visit, &shown).await };
     let body = html! {
         div.heading { h1 { "Overview" } }
         div #notices { (enable::hint(&queries)) (contacts::failing_repos(visit, &queries, MAX_ROWS)) }
         div #first-steps { (crate::admin::checklist::card(visit)) }
-        div #approvals { (approvals(visit, &queries)) }
+        div #approvals { (approvals(visit, &queries, &waiting)) }
         div #red {
             @if !red.is_empty() {
                 (card("Failing on a default branch", html! {
@@ -34,7 +47,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
             }
         }
         div #own {
-            @if queries.is_person() {
+            @if !own.ids.is_empty() || queries.is_person() && !has_pushed {
                 (card("Your pull requests and pushes", run_list(visit, &own.queries, &own.ids, "Your next push appears here.")))
             }
         }
@@ -61,21 +74,21 @@ fn red_workflow(visit: &Visit, queries: &RunQueries, red: &RedWorkflow) -> Marku
                     @if let Some(first) = since { "· failing since " code { (short_commit(first)) } " " }
                     span.tag { (shorten(short_ref(&series.git_ref), 40)) }
                 }
+                (crate::repos::checks::failure_line(queries, verdict.run))
             }
             div.end { (visit.time(verdict.at.0)) }
         }
     }
 }
 
-async fn recent_runs(visit: &Visit) -> Markup {
-    let recent = visit.runs().search_available(&[RunSearch::newest(None, MAX_ROWS)]).await;
-    card("Recent runs", run_list(visit, &recent.queries, &recent.ids, "No runs yet."))
+async fn recent_runs(visit: &Visit, shown: &[RunId]) -> Markup {
+    let mut recent = visit.runs().search_available(&[RunSearch::newest(None, MAX_ROWS + shown.len())]).await;
+    recent.ids.retain(|id| !shown.contains(id));
+    recent.ids.truncate(MAX_ROWS);
+    html! { @if !recent.ids.is_empty() { (card("Recent runs", run_list(visit, &recent.queries, &recent.ids, ""))) } }
 }
 
-/// Lists the reviews first, because anybody can cause runs of forks.
-fn approvals(visit: &Visit, queries: &RunQueries) -> Markup {
-    let reviews = queries.jobs_to_review().map(|job| (job.run, Some(job)));
-    let all = Vec::from_iter(reviews.chain(queries.runs_to_approve().map(|run| (run, None))));
+fn approvals(visit: &Visit, queries: &RunQueries, all: &[(RunId, Option<JobId>)]) -> Markup {
     let rows = html! {
         ul.rows { @for (run, job) in all.iter().take(MAX_ROWS) { (approval(visit, queries, *run, *job).unwrap_or_default()) } }
         (omitted_count(all.len(), MAX_ROWS))
@@ -86,7 +99,13 @@ fn approvals(visit: &Visit, queries: &RunQueries) -> Markup {
 fn approval(visit: &Visit, queries: &RunQueries, id: RunId, job: Option<JobId>) -> Option<Markup> {
     let run = queries.run(id)?;
     let what = match job.and_then(|job| queries.job(job)) {
-        Some(job) => format!("{} to {}", job_name(job), job.environment.as_deref().unwrap_or_default()),
+        Some(job) => match job.environment.as_deref() {
+            Some(environment) if job_name(job).to_lowercase().contains(&environment.to_lowercase()) => {
+                format!("deploy to {environment}")
+            }
+            Some(environment) => format!("{} to {environment}", job_name(job)),
+            None => job_name(job).to_owned(),
+        },
         None => run.name.to_string(),
     };
     let label = run_label(queries, run);
@@ -102,7 +121,7 @@ fn approval(visit: &Visit, queries: &RunQueries, id: RunId, job: Option<JobId>) 
                     " · " code { (short_commit(&run.event.commit)) } " · " (visit.time(run.created_at.0))
                 }
             }
-            a.button href={ "/runs/" (id) } aria-label={ "Review " (label) } { "Review" }
+            a.button href=(job.map_or_else(|| format!("/runs/{id}"), |job| format!("/jobs/{job}/approve"))) aria-label={ "Review " (label) } { "Review" }
         }
     })
 }

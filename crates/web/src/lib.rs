@@ -23,6 +23,7 @@ mod home;
 pub mod html;
 mod log;
 mod login;
+mod manual;
 mod migrate;
 mod nodes;
 mod overview;

@@ -4,41 +4,38 @@ use std::time::Duration;
 
 use api::Problem;
 use api::query::{Condition, RunList, RunSearch};
-use cluster_state::UnavailableNodes;
-use domain::Timestamp;
+use domain::RunId;
 use maud::{Markup, html};
 use tokio::time::timeout;
 
 use crate::activity::Activity;
 use crate::fragments::run_list;
 use crate::html::widgets::{card, fact, omitted_count, slots};
+use crate::nodes;
 use crate::visit::Visit;
-use crate::{nodes, queue};
 
 const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_NODES: usize = 12;
 const MAX_ROWS: usize = 6;
 
-pub(super) async fn cards(visit: &Visit) -> Result<Markup, Problem> {
+/// Leaves out the runs that the page has `shown` already.
+pub(super) async fn cards(visit: &Visit, shown: &[RunId]) -> Result<Markup, Problem> {
     // Check that the leader answers: a partitioned node still reports its last leader for a few seconds.
     let has_leader = matches!(timeout(LEADER_TIMEOUT, visit.api.store.linearizable()).await, Ok(Ok(_)));
-    let absences = if has_leader { visit.api.unavailable_nodes().await } else { UnavailableNodes::new() };
-    let search = RunSearch::newest(None, MAX_ROWS).with(Condition::Finished);
-    let RunList { ids: finished, queries } = visit.runs().search_available(&[search]).await;
+    let search = RunSearch::newest(None, MAX_ROWS + shown.len()).with(Condition::Finished);
+    let RunList { ids: mut finished, queries } = visit.runs().search_available(&[search]).await;
     let now = visit.now;
-    let (activity, mut open, turns, queued) = queries
+    let (activity, mut open, queued) = queries
         .scan(move |queries| {
-            let turns = queries.next_turns(Timestamp(now), absences, MAX_ROWS);
-            (
-                Activity::from_state(queries, now),
-                Vec::from_iter(queries.open_runs()),
-                turns,
-                queries.queue_length(),
-            )
+            (Activity::from_state(queries, now), Vec::from_iter(queries.open_runs()), queries.queue_length())
         })
         .await?;
     let open_runs = open.len();
+    open.retain(|id| !shown.contains(id));
+    let other_open_runs = open.len();
     open.truncate(MAX_ROWS);
+    finished.retain(|id| !shown.contains(id));
+    finished.truncate(MAX_ROWS);
     let conditions = visit.api.health.conditions();
     let answers = |id| conditions.get(id).is_none_or(|condition| !condition.is_unreachable);
     let live: Vec<_> = queries.nodes().filter(|(id, node)| !node.lost && answers(*id)).collect();
@@ -64,11 +61,10 @@ pub(super) async fn cards(visit: &Visit) -> Result<Markup, Problem> {
             }
             (omitted_count(queries.nodes().count(), MAX_NODES))
         }))
-        div.columns {
-            (card("In progress", html! { (run_list(visit, &queries, &open, "Nothing is running.")) (omitted_count(open_runs, MAX_ROWS)) }))
-            (card("Finished", run_list(visit, &queries, &finished, "No run has finished yet.")))
+        div #runs.columns {
+            @if !open.is_empty() { (card("In progress", html! { (run_list(visit, &queries, &open, "")) (omitted_count(other_open_runs, MAX_ROWS)) })) }
+            @if !finished.is_empty() { (card("Finished", run_list(visit, &queries, &finished, ""))) }
         }
-        div.columns { @for period in &activity { (period.draw()) } }
-        (queue::queued(visit, &queries, &turns, queued))
+        div #activity.columns { @for period in activity.iter().filter(|period| period.has_jobs()) { (period.draw()) } }
     })
 }

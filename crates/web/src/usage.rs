@@ -1,5 +1,7 @@
 //! What builds cost: the page of all workflows, and the charts of one attempt.
 
+mod trends;
+
 use api::Problem;
 use api::dto::{UsageRow, UsageView};
 use api::operations::usage::GetUsage;
@@ -7,16 +9,13 @@ use common::{duration, size};
 use domain::{Attempt, Resources};
 use maud::{Markup, html};
 
-use crate::forms::filter;
 use crate::html::chart::{Chart, Column};
-use crate::html::widgets::{card, omitted_count, options, table, table_card};
+use crate::html::widgets::{card, fact, omitted_count, options, table_card};
 use crate::html::{Page, Section, Status};
-use crate::visit::{Visit, non_empty, url};
+use crate::visit::{Visit, non_empty, parse, url};
 
 const MAX_MONTHS: usize = 3;
 const MAX_ROWS: usize = 200;
-const COLUMNS: [&str; 6] =
-    ["Repository", "Workflow", "Attempts", "Machine time", "Waiting time", "Processor time"];
 
 pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
     let (repo, month, queries) = (visit.query("repo"), visit.query("month"), visit.queries());
@@ -24,6 +23,16 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
     let UsageView { items, sizes, waste } = visit
         .get(GetUsage { repo: non_empty(repo), month: non_empty(month), waste: wants_waste.then_some(true) })
         .await?;
+    let only = non_empty(repo).map(|name| queries.resolve_repo(&parse("repository", &name)?)).transpose()?;
+    let (totals, recent_waits) = queries
+        .open_work()
+        .scan(move |queries| {
+            (trends::monthly_totals(&queries.usage_rows(only, "")), queries.waits_in_memory(only))
+        })
+        .await?;
+    let waits = waste.as_ref().or(month.is_empty().then_some(&recent_waits));
+    let charts = trends::cards(visit, &totals, waits);
+    let periods = trends::periods(&totals, month);
     let months = Vec::from_iter(items.chunk_by(|one, other| one.month == other.month));
     let shown = if month.is_empty() && repo.is_empty() { MAX_MONTHS } else { months.len() };
     let repos = queries.repo_names().map(|(name, _)| (name.as_str(), name.as_str()));
@@ -49,14 +58,15 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
         }
         form.filters role="search" {
             label.field { "Repository" select name="repo" { (options([("", "Any")].into_iter().chain(repos), repo)) } }
-            (filter(visit, "month", "Month (2026-03) or year"))
+            label.field { "Period" select name="month" { (options([("", "Latest")].into_iter().chain(periods.iter().map(|one| (*one, *one))), month)) } }
             button { "Filter" }
         }
+        (charts)
         @if wants_waste { (card(&waste_title, waste_list)) }
         @if !sizes.is_empty() { (table_card("Jobs whose size is far from their need", &["Repository", "Workflow", "Job", "Finding"], "", advice)) }
         @if months.is_empty() { div.card { p.empty { "No job has ended in this time." } } }
         @for rows in months.iter().take(shown) { (month_card(rows)) }
-        @if months.len() > shown { p.muted { "To see earlier months, enter a month or a year." } }
+        @if months.len() > shown { p.muted { "To see earlier months, choose a period." } }
     };
     Ok(Page::new(Section::Usage, "Usage", body))
 }
@@ -66,25 +76,30 @@ fn workflow_name(path: &str) -> &str {
 }
 
 fn month_card(rows: &[UsageRow]) -> Markup {
-    let time = |seconds: u64| duration::format(seconds.saturating_mul(1000));
-    let sum = |part: fn(&UsageRow) -> u64| rows.iter().map(part).fold(0, u64::saturating_add);
-    let lines = html! {
-        @for row in rows.iter().take(MAX_ROWS) {
-            tr {
-                td { (if row.repo.is_empty() { "Ad hoc jobs" } else { &row.repo }) }
-                td title=(row.workflow) { (workflow_name(&row.workflow)) }
-                td { (row.attempts) } td { (time(row.machine_seconds)) } td { (time(row.waiting_seconds)) } td { (time(row.processor_seconds)) }
-            }
+    let body = html! {
+        ul.rows {
+            @if rows.len() > 1 { @for total in trends::monthly_totals(rows) { (usage_row("Total", &total)) } }
+            @for row in rows.iter().take(MAX_ROWS) { (usage_row(if row.repo.is_empty() { "Ad hoc jobs" } else { &row.repo }, row)) }
         }
-        @if rows.len() > 1 {
-            tr {
-                td colspan="2" { b { "Total" } } td { b { (sum(|row| row.attempts)) } } td { b { (time(sum(|row| row.machine_seconds))) } }
-                td { b { (time(sum(|row| row.waiting_seconds))) } } td { b { (time(sum(|row| row.processor_seconds))) } }
-            }
-        }
+        (omitted_count(rows.len(), MAX_ROWS))
     };
-    let month = &rows[0].month;
-    card(month, html! { (table(month, &COLUMNS, "", lines)) (omitted_count(rows.len(), MAX_ROWS)) })
+    card(&rows[0].month, body)
+}
+
+/// Not a row of a table, so that the figures wrap on a phone.
+fn usage_row(name: &str, row: &UsageRow) -> Markup {
+    html! {
+        li.row.usage-row {
+            div.grow { b { (name) } " " span title=(row.workflow) { (workflow_name(&row.workflow)) } }
+            dl.facts {
+                (fact("Machine time", trends::seconds(row.machine_seconds)))
+                (fact("Waiting time", trends::seconds(row.waiting_seconds)))
+                (fact("Processor time", trends::seconds(row.processor_seconds)))
+                (fact("Attempts", row.attempts))
+                (fact("Failure rate", trends::failure_rate(row).map_or_else(|| "unknown".to_owned(), trends::percent)))
+            }
+        }
+    }
 }
 
 /// Plots the processor and the memory over an attempt's time. Empty if they were not measured.

@@ -158,10 +158,14 @@ impl Visit {
             return Viewer::Anonymous { sign_in_url: sign_in::url_for(&self.request) };
         }
         let queries = self.queries();
-        let name = queries.viewer_name().unwrap_or_default().to_owned();
         let sees_cluster = queries.can_see(Subject::Cluster);
         let (peers, health) = (self.peers(&queries), super::health::banner(&self.health, sees_cluster));
         let is_administrator = queries.has_right(Right::Admin, Subject::Cluster);
+        let name = match queries.viewer_name().unwrap_or_default() {
+            // The cluster gives its first token this name.
+            "bootstrap" if is_administrator && !queries.is_person() => "Administrator".to_owned(),
+            name => name.to_owned(),
+        };
         Viewer::SignedIn(Account { name, csrf: self.csrf(), peers, health, sees_cluster, is_administrator })
     }
 

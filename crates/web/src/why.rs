@@ -4,6 +4,7 @@ use api::dto::{ExplanationView, WhyView};
 use common::text::count;
 use maud::{Markup, html};
 
+use crate::html::text::capitalized;
 use crate::html::widgets::{card, empty, fact};
 use crate::visit::Visit;
 
@@ -23,10 +24,6 @@ pub(super) fn cards(visit: &Visit, why: &WhyView) -> Markup {
         p.more { (ExplanationView::DUE_TIME_NOTE) }
     };
     html! { div #why .columns { (card("Place in the queue", place)) (card("Nodes", nodes(queue))) } }
-}
-
-fn capitalized(name: &str) -> String {
-    name.chars().take(1).flat_map(char::to_uppercase).chain(name.chars().skip(1)).collect()
 }
 
 fn nodes(queue: &ExplanationView) -> Markup {

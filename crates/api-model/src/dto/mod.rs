@@ -75,7 +75,9 @@ pub use connections::{
 };
 pub use deletion::Deleted;
 pub use deliveries::{DeliveryCancelled, DeliveryReceipt, DeliveryView};
-pub use deployments::DeploymentView;
+pub use deployments::{
+    CommitChanges, CommitList, CommitView, DeploymentPreview, DeploymentView, DeploymentWarning,
+};
 pub use dispatches::{Dispatch, Input, MAX_EVENT_BYTES, MAX_WORKFLOW_BYTES, RepositoryEvent, Trial};
 pub use editions::{DefaultChangeView, EditionChangesView, EditionSwitchView, EditionsView, SwitchEdition};
 pub use events::EventView;

@@ -44,7 +44,7 @@ pub struct UsageView {
 }
 
 /// The attempts of one workflow that ended in one month.
-#[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, JsonSchema)]
 pub struct UsageRow {
     /// The month in UTC, as `2026-03`.
     pub month: String,
@@ -54,6 +54,12 @@ pub struct UsageRow {
     pub workflow: String,
     /// Number of attempts.
     pub attempts: u64,
+    /// Number of them that have succeeded. Releases before 0.5 did not count them.
+    #[serde(default)]
+    pub succeeded: u64,
+    /// Number of them that have failed, timed out or were lost. Releases before 0.5 did not count them.
+    #[serde(default)]
+    pub failed: u64,
     /// How long they held their slots, in seconds.
     pub machine_seconds: u64,
     /// How long they waited in the queue, in seconds.

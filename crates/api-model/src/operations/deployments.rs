@@ -2,7 +2,7 @@
 
 use crate::declaration::operation;
 use crate::declaration::parameters::{JOB_CURSOR, LIMIT, any_text};
-use crate::dto::DeploymentView;
+use crate::dto::{DeploymentPreview, DeploymentView};
 use crate::page::Page;
 
 operation! {
@@ -18,4 +18,17 @@ operation! {
     },
     answer: Page<DeploymentView> { 200 => "One page of deployments." },
     errors: [NotFound],
+}
+
+operation! {
+    /// Show what a job would change in its environment
+    ///
+    /// Ask before you approve the job, or run it again. The answer has the commit's checks, what is deployed now, the
+    /// commits between, and warnings. A job without an environment is a conflict.
+    PreviewDeployment: GET "/v1/jobs/{job}/deployment" { job: String },
+    access: Read,
+    limited_tokens: true,
+    tag: "jobs",
+    answer: DeploymentPreview { 200 => "The preview." },
+    errors: [NotFound, Conflict, Unavailable],
 }

@@ -1,13 +1,16 @@
-//! Lists what has been deployed to a repository's environments.
+//! Lists a repository's deployments, and says what one would change.
+
+mod changes;
+mod warnings;
 
 use domain::JobId;
 
 use crate::call::Call;
-use crate::dto::DeploymentView;
+use crate::dto::{DeploymentPreview, DeploymentView};
 use crate::endpoint::endpoint;
 use crate::page::{Page, PageRequest};
-use crate::problem::Problem;
-pub use api_model::operations::deployments::ListDeployments;
+use crate::problem::{Code, Problem};
+pub use api_model::operations::deployments::{ListDeployments, PreviewDeployment};
 
 endpoint!(ListDeployments => list_deployments);
 
@@ -16,4 +19,34 @@ async fn list_deployments(call: &Call<'_, ListDeployments>) -> Result<Page<Deplo
     let repo = call.path_repo()?;
     let environment = call.request.param::<String>("environment")?;
     call.runs().deployment_page(repo, environment, page).await
+}
+
+endpoint!(PreviewDeployment => preview_deployment);
+
+async fn preview_deployment(call: &Call<'_, PreviewDeployment>) -> Result<DeploymentPreview, Problem> {
+    let (id, queries) = call.path_job().await?;
+    let (job, run) =
+        queries.job(id).zip(queries.run(id.run)).ok_or_else(|| Problem::not_found("job", &id))?;
+    let Some((repo, name)) = run.repo.zip(job.environment.as_deref()) else {
+        return Err(Problem::new(Code::Conflict, format!("job {id} has no environment")));
+    };
+    let runs = call.runs();
+    let mut states = runs.environment_states(repo).await?.into_iter();
+    let state = states.find(|one| one.name.to_lowercase() == name.to_lowercase()).unwrap_or_default();
+    let (verdict, of_commit) = runs.verdict_view(repo, run.event.commit.clone()).await?;
+    let changes = match state.current.as_ref().filter(|_| queries.is_deploying_job(id)) {
+        Some(current) => Some(Box::pin(changes::between(call.api, repo, current, &run.event)).await),
+        None => None,
+    };
+    let mut all = warnings::about_checks(&of_commit, id, &verdict);
+    all.extend(changes.as_ref().and_then(|changes| warnings::about_changes(name, changes)));
+    all.extend(warnings::about_others(&queries, id, run, &state));
+    all.sort();
+    Ok(DeploymentPreview {
+        environment: name.to_owned(),
+        verdict,
+        current: state.current,
+        changes: changes.and_then(Result::ok),
+        warnings: all.iter().map(warnings::Warning::view).collect(),
+    })
 }

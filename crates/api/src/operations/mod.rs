@@ -142,6 +142,7 @@ pub(crate) const ALL: &[&Endpoint] = &[
     environments::PutEnvironment::ENDPOINT,
     environments::RemoveEnvironment::ENDPOINT,
     deployments::ListDeployments::ENDPOINT,
+    deployments::PreviewDeployment::ENDPOINT,
     workflow_policies::ListWorkflowPolicies::ENDPOINT,
     workflow_policies::PutWorkflowPolicy::ENDPOINT,
     workflow_policies::RemoveWorkflowPolicy::ENDPOINT,

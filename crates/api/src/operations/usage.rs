@@ -85,7 +85,8 @@ fn to_csv(rows: Vec<UsageRow>) -> csv::Result<Vec<u8>> {
         "processor_seconds",
     ])?;
     for row in rows {
-        table.serialize(UsageRow { repo: as_text(row.repo), workflow: as_text(row.workflow), ..row })?;
+        let seconds = [row.machine_seconds, row.waiting_seconds, row.processor_seconds];
+        table.serialize((row.month, as_text(row.repo), as_text(row.workflow), row.attempts, seconds))?;
     }
     table.into_inner().map_err(|error| error.into_error().into())
 }
@@ -118,6 +119,8 @@ mod tests {
             repo: repo.to_owned(),
             workflow: workflow.to_owned(),
             attempts: 1,
+            succeeded: 1,
+            failed: 0,
             machine_seconds: 2,
             waiting_seconds: 3,
             processor_seconds: 4,

@@ -14,5 +14,5 @@ async fn get_verdict(call: &Call<'_, GetVerdict>) -> Result<VerdictView, Problem
     if !common::text::is_commit_id(&commit) {
         return Err(Problem::invalid("commit", "expected a full id of 40 or 64 hexadecimal digits"));
     }
-    call.runs().verdict_view(repo, commit).await
+    Ok(call.runs().verdict_view(repo, commit).await?.0)
 }

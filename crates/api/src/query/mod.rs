@@ -31,7 +31,10 @@ use tokio::sync::Semaphore;
 use crate::problem::Problem;
 pub use history::{Condition, RunSearch};
 pub(crate) use runs::WantedArtifact;
-pub use runs::{Named, RedWorkflow, RunList, RunQueries, Runs, WorkflowStatus};
+pub use runs::{
+    DefaultBranch, EnvironmentState, Named, PullRequestHistory, RedWorkflow, RefHead, RunList, RunQueries,
+    Runs, WorkflowStatus,
+};
 pub use store::ApiStore;
 
 /// One snapshot of the replicated state, as one caller sees it. Cheap to clone.

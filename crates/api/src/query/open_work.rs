@@ -1,6 +1,9 @@
 //! Lists what waits or runs. None of it can have left the state, so these queries need no index.
 
-use domain::{Delivery, DeliveryId, Job, JobId, JobState, NodeId, Right, RunId, Subject};
+use std::collections::BTreeMap;
+
+use cluster_state::UnavailableNodes;
+use domain::{Delivery, DeliveryId, Job, JobId, JobState, NodeId, Right, RunId, Subject, Timestamp};
 
 use super::Queries;
 use crate::problem::Problem;
@@ -36,6 +39,13 @@ impl Queries {
         } else {
             self.state.queue.iter().filter(|(key, ())| self.can_see_run(key.job.run)).count()
         }
+    }
+
+    /// Returns when the next jobs will probably start. Hidden jobs count, but are not in the answer.
+    pub fn expected_starts(&self, now: Timestamp, absences: &UnavailableNodes) -> BTreeMap<JobId, Timestamp> {
+        let mut starts = self.state.expected_starts(now, absences);
+        starts.retain(|job, _| self.can_see_run(job.run));
+        starts
     }
 
     /// Returns the deliveries that are not expanded yet, oldest first.

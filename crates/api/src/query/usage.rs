@@ -9,7 +9,7 @@ use crate::dto::UsageRow;
 
 impl Queries {
     /// `month` is a month, or a year.
-    pub(crate) fn usage_rows(&self, repo: Option<RepoId>, month: &str) -> Vec<UsageRow> {
+    pub fn usage_rows(&self, repo: Option<RepoId>, month: &str) -> Vec<UsageRow> {
         let rows = self.state.usage.iter().filter(|(key, _)| {
             key.month.starts_with(month)
                 && repo.is_none_or(|repo| key.repo == Some(repo))
@@ -25,6 +25,8 @@ impl Queries {
                     .map_or_else(|| usage.repo_name.clone(), |repo| repo.name.to_string()),
                 workflow: key.path.to_string(),
                 attempts: usage.attempts,
+                succeeded: *usage.succeeded,
+                failed: *usage.failed,
                 machine_seconds: seconds(usage.machine_millis),
                 waiting_seconds: seconds(usage.waiting_millis),
                 processor_seconds: seconds(usage.processor_millis),

@@ -28,6 +28,7 @@ macro_rules! asset {
 pub(crate) const COMMON: &[Asset] = &[
     asset!("app.css" + "repo.css" + "run.css" + "search.css" + "admin.css" + "capacity.css", CSS),
     asset!("app.js", JAVASCRIPT),
+    asset!("controls.js", JAVASCRIPT),
     asset!("icon.svg", "image/svg+xml"),
 ];
 

@@ -83,7 +83,7 @@ impl Account {
     }
 }
 
-/// The health of the cluster, at the top of every page.
+/// The health of the cluster. Every page shows a problem, but only the cluster's own pages say that all is well.
 #[derive(Debug, Clone)]
 pub struct Banner {
     pub status: Status,
@@ -94,18 +94,19 @@ pub struct Banner {
 }
 
 impl Banner {
-    fn render(&self, sees_cluster: bool) -> Markup {
+    fn render(&self, sees_cluster: bool, section: Option<Section>) -> Markup {
         html! {
             @if let Some((problem, advice)) = &self.problem {
                 p #health.notice.(self.status.class()) {
                     span { strong { (self.summary) "." } br; "Problem: " (message(problem)) "." br; "To do: " (message(advice)) "." }
                     a href="/cluster#findings" { "All findings" }
                 }
-            } @else if !sees_cluster {
-                // Voters concern only operators.
-                p #health.well.(self.status.class()) { span.muted { @if self.status == Status::Succeeded { "The cluster is well" } @else { (self.summary) } } }
-            } @else {
+            } @else if self.status != Status::Succeeded {
+                p #health.well.(self.status.class()) { span.muted { (self.summary) } }
+            } @else if sees_cluster && matches!(section, Some(Section::Nodes | Section::Cluster)) {
                 p #health.well.(self.status.class()) { a href="/cluster#findings" { (self.summary) } }
+            } @else if section == Some(Section::Overview) {
+                p #health.well.(self.status.class()) { span.muted { "The cluster is well" } }
             }
         }
     }
@@ -171,7 +172,7 @@ impl Page {
                         p #connection role="status" {}
                     }
                     main #main data-live[self.is_live] {
-                        @if let Some(account) = viewer.account() { (account.health.render(account.sees_cluster)) }
+                        @if let Some(account) = viewer.account() { (account.health.render(account.sees_cluster, self.section)) }
                         (self.body)
                     }
                 }
@@ -188,6 +189,11 @@ impl Page {
                         a href=(path) aria-current=[(self.section == Some(section)).then_some("page")] { (name) }
                     }
                 }
+                a href="/manual/README.md" { "Manual" }
+            }
+            form.search role="search" aria-label="All runs" action="/runs" {
+                input #search type="search" name="search" aria-label="Search runs" title="Press / to search for a pull request, commit, person, test or error"
+                    placeholder="Search runs";
             }
             form.account method="post" action="/sign-out" {
                 input type="hidden" name="csrf" value=(account.csrf);

@@ -10,7 +10,7 @@ mod layout;
 pub mod log;
 pub mod markdown;
 mod status;
-mod text;
+pub(crate) mod text;
 pub mod widgets;
 
 pub use layout::{Account, Banner, Page, Section, Viewer};

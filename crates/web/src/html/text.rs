@@ -57,6 +57,10 @@ pub(super) fn without_direction_controls(html: String) -> String {
     out
 }
 
+pub(crate) fn capitalized(text: &str) -> String {
+    text.chars().take(1).flat_map(char::to_uppercase).chain(text.chars().skip(1)).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -9,6 +9,12 @@ pub fn card(title: &str, body: Markup) -> Markup {
     html! { section.card { h2 { (title) } (body) } }
 }
 
+/// Renders the answer to a page's question, with the facts behind it.
+#[must_use]
+pub fn answer(status: super::Status, title: &str, details: Markup) -> Markup {
+    html! { section #answer.answer.(status.class()) { h2 { (status.icon()) (title) } (details) } }
+}
+
 /// Renders the placeholder text for an empty list.
 #[must_use]
 pub fn empty(words: &str) -> Markup {

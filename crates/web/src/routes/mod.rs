@@ -11,13 +11,14 @@ use warp::http::{Method, StatusCode, header};
 use warp::reply::Response;
 
 use crate::account::{self, mail, terminal, tokens};
+use crate::deployments::review::{self, Decision};
 use crate::forms::Fields;
 use crate::html::Viewer;
 use crate::reply::{self, no_page};
 use crate::visit::{Form, Visit, parse};
 use crate::{
-    actions, compare, deletion, deployments, dispatch, enable, feeds, find, home, login, migrate, nodes,
-    queue, repos, settings, sign_in, usage,
+    actions, compare, deletion, deployments, dispatch, enable, feeds, find, home, login, manual, migrate,
+    nodes, queue, repos, settings, sign_in, usage,
 };
 use Handler::{Get, Post, Public};
 
@@ -61,8 +62,14 @@ const ROUTES: [&[RouteGroup]; 4] = [
 
 type RouteGroup = (Access, &'static [(&'static str, Handler)]);
 
-const REPO_ROUTES: &[(&str, Handler)] =
-    &[("repos/**", page!(|visit, name| repos::page(visit, &parse("repository", name)?).await?))];
+const REPO_ROUTES: &[(&str, Handler)] = &[
+    ("repos/**", page!(|visit, name| repos::default_branch::page(visit, name).await?)),
+    ("branches/**", page!(|visit, name| repos::refs::branches(visit, name).await?)),
+    ("pulls/**", page!(|visit, name| repos::refs::pull_requests(visit, name).await?)),
+    ("tests/**", page!(|visit, name| repos::tests(visit, name).await?)),
+    ("commit/**", page!(|visit, path| repos::commit::page(visit, path).await?)),
+    ("pull/**", page!(|visit, path| repos::commit::pull_request(visit, path).await?)),
+];
 
 const SESSION_ROUTES: &[(&str, Handler)] = &[
     ("assets/*", Public(Method::GET, |_, request, name| Box::pin(async { reply::asset(request, name) }))),
@@ -83,11 +90,18 @@ const SESSION_ROUTES: &[(&str, Handler)] = &[
     ("runs/*/delete", Post(|visit, form, id| Box::pin(deletion::submit(visit, id, form)))),
     ("runs/**", page!(|visit, _| actions::confirmation(visit).await?)),
     ("runs/**", Post(|visit, form, _| Box::pin(actions::perform(visit, form)))),
+    ("jobs/*/approve", page!(|visit, id| review::page(visit, id, Decision::Approve).await?)),
+    ("jobs/*/approve", Post(|visit, form, id| Box::pin(review::submit(visit, id, Decision::Approve, form)))),
+    ("jobs/*/rerun", page!(|visit, id| review::page(visit, id, Decision::DeployAgain).await?)),
+    (
+        "jobs/*/rerun",
+        Post(|visit, form, id| Box::pin(review::submit(visit, id, Decision::DeployAgain, form))),
+    ),
     ("jobs/**", page!(|visit, _| actions::confirmation(visit).await?)),
     ("jobs/**", Post(|visit, form, _| Box::pin(actions::perform(visit, form)))),
     ("compare/*", page!(|visit, key| compare::page(visit, parse("run", key)?).await?)),
     ("find", page!(|visit, _| find::page(visit).await?)),
-    ("repos", page!(|visit, _| repos::list(visit).await?)),
+    ("repos", page!(|visit, _| repos::list::page(visit).await?)),
     ("enable", page!(|visit, _| enable::page(visit, None).await)),
     ("enable", Post(|visit, form, _| Box::pin(enable::submit(visit, form)))),
     ("migrate", page!(|visit, _| migrate::page(visit).await?)),
@@ -98,6 +112,7 @@ const SESSION_ROUTES: &[(&str, Handler)] = &[
     ("dispatch/**", Post(|visit, form, name| Box::pin(dispatch::send(visit, name, form)))),
     ("deliveries/*", Get(|visit, id| Box::pin(dispatch::delivery(visit, id)))),
     ("deployments/**", page!(|visit, name| deployments::page(visit, name).await?)),
+    ("manual/**", page!(|visit, path| manual::page(path)?)),
     ("usage", page!(|visit, _| usage::page(visit).await?)),
     ("usage.csv", Get(|visit, _| Box::pin(visit.download()))),
     ("queue", page!(|visit, _| queue::page(visit).await?)),

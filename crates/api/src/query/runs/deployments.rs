@@ -1,9 +1,10 @@
 //! Finds the deployments of a repository among its jobs.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use domain::{Job, JobId, Outcome, RepoId, Run, Timestamp};
+use domain::{Job, JobForm, JobId, Outcome, RepoId, Run, Timestamp};
 use history::RunQuery;
 
 use super::{RunQueries, Runs};
@@ -11,7 +12,51 @@ use crate::dto::DeploymentView;
 use crate::page::{Page, PageRequest};
 use crate::problem::Problem;
 
+/// The state of environments comes from this many old deployments, and from each one's last success.
+const MAX_OLD_DEPLOYMENTS: usize = 30;
+
+/// What an environment has now, and what is on its way there.
+#[derive(Default)]
+pub struct EnvironmentState {
+    pub name: String,
+    pub current: Option<DeploymentView>,
+    /// The last success of another commit.
+    pub previous: Option<DeploymentView>,
+    /// Whether `previous` had a later commit of the same ref, as after a rollback or a slow build.
+    pub has_gone_back: bool,
+    /// The last deployment that has run, if it has not succeeded.
+    pub broken: Option<DeploymentView>,
+    /// Newest first.
+    pub open: Vec<DeploymentView>,
+}
+
+struct Deployment<'a> {
+    id: JobId,
+    job: &'a Job,
+    run: &'a Run,
+    /// In lower case.
+    environment: String,
+}
+
+impl Deployment<'_> {
+    fn has_succeeded(&self) -> bool {
+        self.job.outcome() == Some(Outcome::Succeeded)
+    }
+
+    /// Orders deployments. Their ids do not, because an older run may be approved later.
+    fn end(&self) -> (Timestamp, JobId) {
+        (self.job.finished_at, self.id)
+    }
+}
+
 impl Runs<'_> {
+    /// Returns the registered environments and those that jobs name, sorted by name. Needs a role in the repository.
+    pub async fn environment_states(&self, repo: RepoId) -> Result<Vec<EnvironmentState>, Problem> {
+        self.known.require(domain::Right::Read, domain::Subject::Repo(repo))?;
+        let old = RunQuery::Deployments { repo, environment: None, end: None, limit: MAX_OLD_DEPLOYMENTS };
+        self.load(vec![old]).await?.scan(move |queries| queries.environment_states(repo)).await
+    }
+
     /// Lists the deployments to one environment or to all, newest first.
     pub(crate) async fn deployment_page(
         &self,
@@ -32,7 +77,40 @@ impl Runs<'_> {
 }
 
 impl RunQueries {
-    /// Cost: O(jobs of the repository).
+    /// Newest first. Cost: O(jobs of the repository).
+    fn deployments(&self, repo: RepoId) -> Vec<Deployment<'_>> {
+        let mut all = Vec::new();
+        for (run_id, run) in self.state.runs_of([repo], Bound::Unbounded) {
+            let jobs = self.jobs_of(run_id).filter(|(id, job)| history::is_deployment(&self.state, *id, job));
+            all.extend(jobs.map(|(id, job)| {
+                let environment = job.environment.as_deref().unwrap_or_default().to_lowercase();
+                Deployment { id, job, run, environment }
+            }));
+        }
+        all.sort_by_key(|one| Reverse(one.id));
+        all
+    }
+
+    /// Returns each environment's last success, unless a later one was deleted.
+    fn current_deployments<'a>(
+        &self,
+        repo: RepoId,
+        all: &'a [Deployment<'a>],
+    ) -> BTreeMap<&'a str, &'a Deployment<'a>> {
+        let mut current = BTreeMap::new();
+        for one in all.iter().filter(|one| one.has_succeeded()) {
+            let last = current.entry(one.environment.as_str()).or_insert(one);
+            if one.end() > last.end() {
+                *last = one;
+            }
+        }
+        current.retain(|name, last| {
+            let deleted = self.state.deleted_deployments.get(&(repo, (*name).into()));
+            deleted.is_none_or(|deleted| *deleted < last.job.finished_at)
+        });
+        current
+    }
+
     fn deployment_page(
         &self,
         repo: RepoId,
@@ -40,40 +118,74 @@ impl RunQueries {
         page: &PageRequest<JobId>,
     ) -> Page<DeploymentView> {
         let wanted = environment.map(str::to_lowercase);
-        let (mut listed, mut current) = (Vec::new(), BTreeMap::<String, (Timestamp, JobId)>::new());
-        for (run_id, run) in self.state.runs_of([repo], Bound::Unbounded) {
-            let jobs = Vec::from_iter(
-                self.jobs_of(run_id).filter(|(id, job)| history::is_deployment(&self.state, *id, job)),
-            );
-            for (id, job) in jobs.into_iter().rev() {
-                let name = job.environment.as_deref().unwrap_or_default().to_lowercase();
-                if wanted.as_ref().is_some_and(|wanted| *wanted != name) {
-                    continue;
-                }
-                if listed.len() <= page.limit && page.cursor.is_none_or(|cursor| id < cursor) {
-                    listed.push((id, job, run));
-                }
-                // An older run may have been approved later.
-                if job.outcome() == Some(Outcome::Succeeded) {
-                    let last = current.entry(name).or_insert((job.finished_at, id));
-                    *last = (job.finished_at, id).max(*last);
-                }
-            }
-        }
-        current.retain(|name, (end, _)| {
-            self.state
-                .deleted_deployments
-                .get(&(repo, name.as_str().into()))
-                .is_none_or(|deleted| *deleted < *end)
+        let all = self.deployments(repo);
+        let current = self.current_deployments(repo, &all);
+        let listed = all.iter().filter(|one| {
+            wanted.as_ref().is_none_or(|wanted| *wanted == one.environment)
+                && page.cursor.is_none_or(|cursor| one.id < cursor)
         });
-        let is_current = |id| current.values().any(|(_, last)| *last == id);
-        Page::take(
-            page.limit,
-            listed.into_iter().map(|(id, job, run)| (id, self.deployment_view(id, job, run, is_current(id)))),
-        )
+        let is_current = |id| current.values().any(|last| last.id == id);
+        Page::take(page.limit, listed.map(|one| (one.id, self.deployment_view(one, is_current(one.id)))))
     }
 
-    fn deployment_view(&self, id: JobId, job: &Job, run: &Run, is_current: bool) -> DeploymentView {
+    fn environment_states(&self, repo: RepoId) -> Vec<EnvironmentState> {
+        let all = self.deployments(repo);
+        let current = self.current_deployments(repo, &all);
+        let mut by_name = BTreeMap::from_iter(
+            self.environments(repo).map(|one| (one.name.to_lowercase(), (&*one.name, Vec::new()))),
+        );
+        for one in &all {
+            let name = one.job.environment.as_deref().unwrap_or_default();
+            by_name.entry(one.environment.clone()).or_insert((name, Vec::new())).1.push(one);
+        }
+        let states = by_name
+            .iter()
+            .map(|(key, (name, own))| self.environment_state(name, own, current.get(key.as_str()).copied()));
+        states.collect()
+    }
+
+    fn environment_state(
+        &self,
+        name: &str,
+        own: &[&Deployment<'_>],
+        current: Option<&Deployment<'_>>,
+    ) -> EnvironmentState {
+        let last = |is_wanted: &dyn Fn(&Deployment<'_>) -> bool| {
+            own.iter().copied().filter(|one| is_wanted(one)).max_by_key(|one| one.end())
+        };
+        let previous = current.and_then(|current| {
+            last(&|one| one.has_succeeded() && one.run.event.commit != current.run.event.commit)
+        });
+        let last_tried = last(&|one| one.job.outcome().is_some() && one.job.attempts > 0);
+        let has_gone_back = current.zip(previous).is_some_and(|(current, previous)| {
+            current.run.event.git_ref == previous.run.event.git_ref
+                && self.first_run_id(current.id.run) < self.first_run_id(previous.id.run)
+        });
+        let view = |one: &Deployment<'_>| self.deployment_view(one, false);
+        EnvironmentState {
+            name: name.to_owned(),
+            current: current.map(|one| self.deployment_view(one, true)),
+            previous: previous.map(view),
+            has_gone_back,
+            broken: last_tried.filter(|one| !one.has_succeeded()).map(view),
+            open: own.iter().copied().filter(|one| one.job.outcome().is_none()).map(view).collect(),
+        }
+    }
+
+    /// Returns whether running this job would deploy.
+    pub fn is_deploying_job(&self, id: JobId) -> bool {
+        self.job(id).is_some_and(|job| job.environment.is_some() && job.form == JobForm::Job)
+            && self.state.purpose(id.run).may_get_credentials()
+            && !self.state.skips_deployment(id)
+    }
+
+    /// Returns the commit of the run that began a `workflow_run` chain, or else the run's own.
+    pub(crate) fn root_commit<'a>(&'a self, run: &'a Run) -> &'a str {
+        &self.state.root_run(run).event.commit
+    }
+
+    fn deployment_view(&self, deployment: &Deployment<'_>, is_current: bool) -> DeploymentView {
+        let Deployment { id, job, run, .. } = *deployment;
         let approval = self.state.approval_of(id);
         DeploymentView {
             job: id.to_string(),
@@ -85,6 +197,11 @@ impl RunQueries {
             commit: run.event.commit.clone(),
             sender: self.sender_name(run.rerun_by.as_deref().unwrap_or(&run.event.sender)).to_owned(),
             approved_by: approval.map(|review| self.sender_name(&review.by).to_owned()),
+            comment: approval.and_then(domain::Review::written_comment),
+            url: self
+                .attempt(job.attempt_id(id))
+                .and_then(domain::Attempt::environment_url)
+                .map(str::to_owned),
             status: job.outcome().map_or(job.state.as_str(), Outcome::as_str).to_owned(),
             is_current,
             finished_at: job.outcome().map(|_| job.finished_at.0),

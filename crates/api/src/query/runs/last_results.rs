@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use domain::{RefResult, RefVerdict, RepoId, Right, Run, RunId, RunSeries, Subject, names_workflow};
+use domain::{RefResult, RefVerdict, RepoId, Run, RunId, RunSeries, names_workflow};
 use history::RunQuery;
 
 use super::{RunQueries, Runs};
@@ -77,16 +77,17 @@ impl Runs<'_> {
         queries.scan(list).await
     }
 
-    /// Returns what fails on the default branches of the repositories to which the caller may push, newest first. The
+    /// Returns what fails on the default branches of these repositories, newest first. The caller must see them. The
     /// snapshot has those of the failed runs that are available.
-    pub async fn red_default_branches(&self) -> Result<(Vec<RedWorkflow>, RunQueries), Problem> {
+    pub async fn red_default_branches(
+        &self,
+        wanted: &[RepoId],
+    ) -> Result<(Vec<RedWorkflow>, RunQueries), Problem> {
         let known = &self.known;
         let mut repos = Vec::new();
         let mut old = Vec::new();
-        for repo in known.repo_names().map(|(_, id)| *id) {
-            let is_own =
-                known.has_right(Right::Submit, Subject::Repo(repo)) && known.inactivity(repo).is_none();
-            let Some(triggers) = known.triggers(repo).filter(|_| is_own) else { continue };
+        for repo in wanted.iter().copied() {
+            let Some(triggers) = known.triggers(repo) else { continue };
             let results = known.state.results_of(repo);
             for (_, latest) in
                 results.filter(|(series, _)| series.git_ref == triggers.git_ref && !*series.is_outside)

@@ -6,6 +6,7 @@
 mod base_results;
 mod commits;
 mod comparisons;
+mod default_branch;
 mod deployments;
 mod flaky_tests;
 mod last_results;
@@ -13,6 +14,7 @@ mod matrices;
 mod origins;
 mod pages;
 mod records;
+mod ref_heads;
 mod samples;
 mod search;
 mod size_advice;
@@ -33,8 +35,11 @@ use state_machine::{Authority, Command};
 use super::Queries;
 use crate::problem::{OrProblem as _, Problem};
 use crate::services::Api;
+pub use default_branch::DefaultBranch;
+pub use deployments::EnvironmentState;
 pub use last_results::{RedWorkflow, WorkflowStatus};
 pub(crate) use origins::WantedArtifact;
+pub use ref_heads::{PullRequestHistory, RefHead};
 pub use search::RunList;
 
 /// A record that a path names.

@@ -47,6 +47,19 @@ impl Runs<'_> {
 }
 
 impl RunQueries {
+    /// Finds only the hours of waiting, and only among the newest runs in memory. `cut_at` is always the oldest run's time.
+    pub fn waits_in_memory(&self, only: Option<RepoId>) -> WasteView {
+        let mut tally = WasteTally::default();
+        let mut cut_at = None;
+        let runs =
+            self.loaded_runs(only).filter(|(_, run)| self.has_right(Right::Read, Subject::owner(run.repo)));
+        for (id, run) in runs.take(MAX_RUNS) {
+            tally.add_waits_of(&self.state, id, run, now());
+            cut_at = Some(run.created_at.0);
+        }
+        WasteView { cut_at, ..self.waste_view(&tally) }
+    }
+
     /// Anybody sees the runs of a public repository, but not what they cost.
     fn repos_with_role(&self, only: Option<RepoId>) -> Repos {
         let all = self.repo_names().map(|(_, id)| Some(*id)).chain([None]);

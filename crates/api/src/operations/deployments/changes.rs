@@ -1,0 +1,86 @@
+//! Asks this node's mirror for the commits between two deployments.
+
+use std::time::Duration;
+
+use common::text::one_line;
+use domain::{Event, RepoId};
+use git::{CommitRange, Mirrors, Source};
+use tokio::sync::Semaphore;
+
+use crate::dto::{CommitChanges, CommitList, CommitView, DeploymentView};
+use crate::services::Api;
+
+const MAX_COMMITS: u64 = 50;
+/// A fetch goes on after this time, so that a later request finds the commits.
+const FETCH_WAIT: Duration = Duration::from_secs(5);
+static FETCH_PERMITS: Semaphore = Semaphore::const_new(4);
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Error {
+    #[error("the repository was removed")]
+    NoRepo,
+    #[error("this node is still fetching them")]
+    Fetching,
+    #[error(transparent)]
+    Access(#[from] git::AccessError),
+    #[error(transparent)]
+    Git(#[from] git::Error),
+}
+
+pub(super) async fn between(
+    api: &Api,
+    repo: RepoId,
+    current: &DeploymentView,
+    next: &Event,
+) -> Result<CommitChanges, Error> {
+    if current.commit == next.commit {
+        return Ok(CommitChanges::default());
+    }
+    if let Ok(changes) = compare(&api.mirrors, repo, &current.commit, &next.commit).await {
+        return Ok(changes);
+    }
+    // Other nodes may have built both commits.
+    let url = api.mirrors.clone_url(api.queries(None).repo(repo).ok_or(Error::NoRepo)?)?;
+    let source = |git_ref: &String, commit: &String| Source {
+        repo,
+        url: url.clone(),
+        git_ref: git_ref.clone(),
+        commit: commit.clone(),
+    };
+    fetch(api, [source(&next.git_ref, &next.commit), source(&current.git_ref, &current.commit)]).await?;
+    compare(&api.mirrors, repo, &current.commit, &next.commit).await
+}
+
+async fn fetch(api: &Api, sources: [Source; 2]) -> Result<(), Error> {
+    let permit = FETCH_PERMITS.try_acquire().map_err(|_| Error::Fetching)?;
+    let mirrors = api.mirrors.clone();
+    let work = Box::pin(async move {
+        let _permit = permit;
+        for source in &sources {
+            mirrors.ensure_commit(source).await?;
+        }
+        Ok(())
+    });
+    let task = api.tasks.spawn(api.shutdown.clone().run_until_cancelled_owned(work));
+    match tokio::time::timeout(FETCH_WAIT, task).await {
+        Ok(Ok(Some(fetched))) => fetched,
+        _ => Err(Error::Fetching),
+    }
+}
+
+async fn compare(mirrors: &Mirrors, repo: RepoId, from: &str, to: &str) -> Result<CommitChanges, Error> {
+    let (added, removed) = tokio::try_join!(
+        Box::pin(mirrors.commit_range(repo, from, to, MAX_COMMITS)),
+        Box::pin(mirrors.commit_range(repo, to, from, MAX_COMMITS))
+    )?;
+    Ok(CommitChanges { added: commit_list(added), removed: commit_list(removed) })
+}
+
+fn commit_list(range: CommitRange) -> CommitList {
+    let items = range.newest.into_iter().map(|one| CommitView {
+        id: one.id,
+        author: one_line(&one.author),
+        title: one_line(&one.title),
+    });
+    CommitList { total: range.total, items: items.collect() }
+}

@@ -1,0 +1,153 @@
+//! Finds the reasons to think twice about a deployment.
+
+use std::collections::BTreeSet;
+
+use common::text::{count, shorten};
+use domain::{JobForm, JobId, JobState, Outcome, Run, RunId};
+
+use super::changes;
+use crate::dto::{CommitChanges, DeploymentWarning, VerdictView};
+use crate::query::{EnvironmentState, RunQueries};
+
+/// The most serious comes first. The sets hold the names of workflows.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Warning {
+    ChecksFailed(BTreeSet<String>),
+    GoesBack { environment: String, removed: u64 },
+    Diverges { environment: String, removed: u64 },
+    UntrustedFiles(String),
+    ChecksUnfinished(BTreeSet<String>),
+    ChecksMissing(String),
+    ChangesUnknown(String),
+    OtherCommit(String),
+    OtherDeployment(String),
+    LastFailed(String),
+}
+
+impl Warning {
+    /// Programs depend on the codes.
+    pub(super) fn view(&self) -> DeploymentWarning {
+        let list = |names: &BTreeSet<String>| {
+            shorten(&Vec::from_iter(names.iter().map(String::as_str)).join(", "), 300)
+        };
+        let commits = |number: &u64| count(*number as usize, "commit");
+        let (code, message) = match self {
+            Self::ChecksFailed(names) => {
+                ("checks_failed", format!("checks of this commit have not passed: {}", list(names)))
+            }
+            Self::GoesBack { environment, removed } => {
+                ("goes_back", format!("this takes {environment} back by {}, to older code", commits(removed)))
+            }
+            Self::Diverges { environment, removed } => (
+                "diverges",
+                format!(
+                    "this removes {} from {environment}, because the histories have diverged",
+                    commits(removed)
+                ),
+            ),
+            Self::UntrustedFiles(why) => {
+                ("untrusted_files", format!("the job may get untrusted files: {why}"))
+            }
+            Self::ChecksUnfinished(names) => {
+                ("checks_unfinished", format!("checks of this commit have not finished: {}", list(names)))
+            }
+            Self::ChecksMissing(why) => ("checks_missing", format!("checks may be missing: {why}")),
+            Self::ChangesUnknown(why) => {
+                ("changes_unknown", format!("cannot compare the commits, so this may go back: {why}"))
+            }
+            Self::OtherCommit(commit) => (
+                "other_commit",
+                format!("this run follows a run of commit {commit:.7}, and may deploy that one instead"),
+            ),
+            Self::OtherDeployment(commit) => {
+                ("other_deployment", format!("commit {commit:.7} is already on its way to this environment"))
+            }
+            Self::LastFailed(commit) => (
+                "last_failed",
+                format!(
+                    "the last deployment, of commit {commit:.7}, did not succeed and may have left changes"
+                ),
+            ),
+        };
+        DeploymentWarning { code: code.to_owned(), message }
+    }
+}
+
+/// The commit's verdict is pending while the job waits, so this looks at what each workflow still has to do.
+pub(super) fn about_checks(queries: &RunQueries, job: JobId, verdict: &VerdictView) -> Vec<Warning> {
+    let mut all = Vec::from_iter(verdict.gaps.iter().map(|gap| Warning::ChecksMissing(gap.message.clone())));
+    let mut failed = BTreeSet::new();
+    let mut unfinished = BTreeSet::new();
+    let mut has_passed_check = false;
+    for workflow in verdict.workflows.iter().chain(&verdict.followers) {
+        let run = workflow.run.as_ref().and_then(|run| run.id.parse::<RunId>().ok());
+        let is_check = workflow.counts || workflow.follows.is_some() || run == Some(job.run);
+        if !is_check {
+            continue;
+        }
+        if workflow.state == "failure" || run.is_some_and(|run| queries.is_failing(run)) {
+            failed.insert(workflow.name.clone());
+        } else if workflow.state == "pending" && !run.is_some_and(|run| queries.only_awaits_deployment(run)) {
+            unfinished.insert(workflow.name.clone());
+        } else if workflow.result == "unserved" || run.is_some_and(|run| queries.count_unserved_jobs(run) > 0)
+        {
+            all.push(Warning::ChecksMissing(format!(
+                "{} has skipped jobs, because no node has their labels",
+                workflow.name
+            )));
+        }
+        has_passed_check |= match run.filter(|run| queries.run(*run).is_some()) {
+            Some(run) => has_passed_other_job(queries, run),
+            None => workflow.result == "succeeded",
+        };
+    }
+    all.extend((!failed.is_empty()).then_some(Warning::ChecksFailed(failed)));
+    all.extend((!unfinished.is_empty()).then_some(Warning::ChecksUnfinished(unfinished)));
+    if all.is_empty() && !has_passed_check {
+        all.push(Warning::ChecksMissing("no job has built or tested this commit".to_owned()));
+    }
+    all
+}
+
+/// A deployment is no check.
+fn has_passed_other_job(queries: &RunQueries, run: RunId) -> bool {
+    queries.jobs_of(run).any(|(id, job)| {
+        job.form == JobForm::Job && job.outcome() == Some(Outcome::Succeeded) && !queries.is_deploying_job(id)
+    })
+}
+
+pub(super) fn about_changes(
+    environment: &str,
+    changes: &Result<CommitChanges, changes::Error>,
+) -> Option<Warning> {
+    let environment = environment.to_owned();
+    match changes.as_ref().map(|changes| (changes.added.total, changes.removed.total)) {
+        Ok((_, 0)) => None,
+        Ok((0, removed)) => Some(Warning::GoesBack { environment, removed }),
+        Ok((_, removed)) => Some(Warning::Diverges { environment, removed }),
+        Err(error) => Some(Warning::ChangesUnknown(error.to_string())),
+    }
+}
+
+/// Warns of other runs and deployments that may change the result.
+pub(super) fn about_others(
+    queries: &RunQueries,
+    job: JobId,
+    run: &Run,
+    environment: &EnvironmentState,
+) -> Vec<Warning> {
+    let mut all = Vec::from_iter(queries.review_warnings(job.run).into_iter().map(Warning::UntrustedFiles));
+    let root = queries.root_commit(run);
+    all.extend((root != run.event.commit).then(|| Warning::OtherCommit(root.to_owned())));
+    let mut under_way = environment
+        .open
+        .iter()
+        .filter(|one| one.status != JobState::Held.as_str() || one.approved_by.is_some());
+    all.extend(
+        under_way
+            .find(|one| one.commit != run.event.commit)
+            .map(|one| Warning::OtherDeployment(one.commit.clone())),
+    );
+    all.extend(environment.broken.iter().map(|one| Warning::LastFailed(one.commit.clone())));
+    all
+}

@@ -1,0 +1,81 @@
+//! Gathers what answers "is the default branch green?" for one repository.
+
+use std::collections::BTreeMap;
+
+use domain::{RepoId, Run, RunId};
+use history::{Condition, RunSearch};
+
+use super::{RedWorkflow, RunQueries, Runs, WorkflowStatus};
+use crate::problem::Problem;
+
+const RECENT_RUNS: usize = 12;
+
+pub struct DefaultBranch {
+    pub git_ref: String,
+    /// By the workflow's path.
+    pub statuses: BTreeMap<String, WorkflowStatus>,
+    pub red: Vec<RedWorkflow>,
+    /// The latest attempts of each workflow's last runs, newest first.
+    pub recent: BTreeMap<String, Vec<RunId>>,
+    /// Has the available runs of all these.
+    pub queries: RunQueries,
+}
+
+impl DefaultBranch {
+    /// Returns the run with which a workflow began to fail, unless it is gone.
+    pub fn first_failure<'a>(&'a self, red: &'a RedWorkflow) -> Option<&'a Run> {
+        let RedWorkflow { series, verdict } = red;
+        let state = &self.queries.state;
+        let accepted = verdict.failed_commits.keys().next().copied().unwrap_or(verdict.accepted);
+        // A schedule may have failed on the same commit before its last success.
+        let is_of_event = |run: &Run| {
+            let delivery = state.root_run(run).delivery.and_then(|id| state.deliveries.get(&id));
+            delivery.is_some_and(|delivery| *delivery.accepted == accepted)
+        };
+        let mut runs = state.runs_reporting_on(Some(series.repo), verdict.red_since()?).map(|(_, run)| run);
+        runs.find(|run| *run.path == *series.path && is_of_event(run))
+    }
+}
+
+impl Runs<'_> {
+    /// Returns None until the default branch's workflows have been read. The caller must see the repository.
+    pub async fn default_branch(&self, repo: RepoId) -> Result<Option<DefaultBranch>, Problem> {
+        let Some(triggers) = self.known.triggers(repo) else { return Ok(None) };
+        let git_ref = triggers.git_ref.clone();
+        let statuses = self.workflow_statuses(Some(repo), "").await?;
+        let statuses = BTreeMap::from_iter(statuses.into_iter().map(|((_, path), status)| (path, status)));
+        let (red, queries) = self.red_default_branches(&[repo]).await?;
+        let on_branch = |path: &String| {
+            RunSearch::in_repo(repo, RECENT_RUNS)
+                .with(Condition::Path(path.clone()))
+                .with(Condition::Ref(git_ref.clone()))
+                .with(Condition::CountsForRef)
+        };
+        let found =
+            queries.runs(self.api).search_available(&Vec::from_iter(statuses.keys().map(on_branch))).await;
+        let mut recent = BTreeMap::<_, Vec<_>>::new();
+        for (id, run) in found.queries.state.latest_attempts(found.iter()) {
+            recent.entry(run.path.to_string()).or_default().push(id);
+        }
+        let first_failures = Vec::from_iter(red.iter().filter_map(|one| {
+            let commit = one.verdict.red_since()?.to_owned();
+            Some(on_branch(&one.series.path).with(Condition::StatusCommit(commit)).into())
+        }));
+        let queries = found.queries.runs(self.api).load_available(first_failures).await;
+        Ok(Some(DefaultBranch { git_ref, statuses, red, recent, queries }))
+    }
+}
+
+impl RunQueries {
+    /// Returns whether a workflow of the default branch has last passed there.
+    pub fn has_success_on_default_branch(&self, repo: RepoId) -> bool {
+        let Some(triggers) = self.triggers(repo) else { return false };
+        let results = triggers
+            .workflows
+            .iter()
+            .map(|one| self.state.results_on_ref(repo, &one.path, &triggers.git_ref));
+        results
+            .flatten()
+            .any(|latest| latest.verdict.as_deref().map_or(!latest.failed, |verdict| !verdict.is_red()))
+    }
+}

@@ -1,0 +1,55 @@
+// Opens confirmations as dialogs, and gives the search box a key. Without it, a confirmation is a page.
+
+const TIMEOUT_MS = 5000;
+
+/**
+ * @param {string} url
+ * @returns {Promise<HTMLFormElement | null>} The page's form, if the page is only a confirmation.
+ */
+async function fetchConfirmation(url) {
+  const answer = await fetch(url, { cache: "no-store", signal: AbortSignal.timeout(TIMEOUT_MS) });
+  if (!answer.ok || answer.redirected) return null;
+  const form = new DOMParser().parseFromString(await answer.text(), "text/html").querySelector("main > form.dialog");
+  return form instanceof HTMLFormElement ? form : null;
+}
+
+/** @param {string} url */
+async function openDialog(url) {
+  const form = await fetchConfirmation(url).catch(() => null);
+  if (!form) return location.assign(url);
+  // A double click asks twice.
+  if (document.querySelector("dialog")) return;
+  const dialog = document.createElement("dialog");
+  dialog.setAttribute("aria-label", form.querySelector("h1")?.textContent ?? "");
+  dialog.addEventListener("close", () => dialog.remove());
+  form.setAttribute("action", url);
+  const back = form.querySelector(":scope > .actions > a:last-child");
+  // The Enter key must not confirm what nobody has read.
+  back?.setAttribute("autofocus", "");
+  back?.addEventListener("click", (event) => {
+    event.preventDefault();
+    dialog.close();
+  });
+  dialog.append(form);
+  // It is outside of `main`, so the updates of a live page leave it alone.
+  document.body.append(dialog);
+  dialog.showModal();
+}
+
+document.addEventListener("click", (event) => {
+  const link = event.target instanceof Element && event.target.closest("a[data-dialog]");
+  if (!(link instanceof HTMLAnchorElement) || event.ctrlKey || event.metaKey || event.shiftKey || event.altKey) return;
+  event.preventDefault();
+  void openDialog(link.href);
+});
+
+document.addEventListener("keydown", (event) => {
+  const isTyping = event.target instanceof Element && event.target.matches("input, select, textarea");
+  const box = document.querySelector("header #search");
+  if (event.key !== "/" || event.ctrlKey || event.metaKey || isTyping || !(box instanceof HTMLElement)) return;
+  event.preventDefault();
+  box.focus();
+});
+
+// The browser's Back button may restore the page as it was when its form was sent.
+addEventListener("pagehide", () => document.querySelector("dialog")?.remove());

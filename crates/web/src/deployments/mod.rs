@@ -1,0 +1,175 @@
+//! A repository's tab for deployments: what each environment has now, and its history.
+
+pub(crate) mod review;
+
+use api::Problem;
+use api::dto::{DeploymentView, EnvironmentView};
+use api::operations::deployments::ListDeployments;
+use api::query::{EnvironmentState, RunQueries};
+use cluster_state::HoldReason;
+use common::duration;
+use common::text::shorten;
+use domain::{JobId, Right};
+use maud::{Markup, html};
+
+use crate::forms::paging;
+use crate::fragments::{job_status, short_commit, short_ref};
+use crate::html::widgets::{list_card, omitted_count};
+use crate::html::{Page, Status};
+use crate::repos::{RepoVisit, Tab};
+use crate::visit::{Visit, non_empty, url};
+
+/// A workflow can name a new environment for each pull request.
+const MAX_TILES: usize = 24;
+const MAX_OPEN_ROWS: usize = 4;
+const ROWS_PER_PAGE: usize = 30;
+
+pub(super) fn url_of(repo: &str, environment: &str) -> String {
+    url(&format!("/deployments/{repo}"), [("environment", environment)])
+}
+
+pub(super) async fn page(visit: &Visit, name: &str) -> Result<Page, Problem> {
+    let repo = &RepoVisit::open(visit, name).await?;
+    let environment = visit.query("environment");
+    let request = ListDeployments {
+        repo: name.to_owned(),
+        limit: Some(ROWS_PER_PAGE),
+        cursor: non_empty(visit.query("cursor")),
+        environment: non_empty(environment),
+    };
+    let history = visit.get(request).await?;
+    let mut states = visit.runs().environment_states(repo.id).await?;
+    states.retain(|one| environment.is_empty() || one.name.to_lowercase() == environment.to_lowercase());
+    states.sort_by_key(|one| {
+        let is_unregistered = repo.queries.environment(repo.id, &one.name).is_none();
+        is_unregistered
+            .then(|| std::cmp::Reverse(one.current.as_ref().and_then(|current| current.finished_at)))
+    });
+    let runs = Vec::from_iter(history.items.iter().filter_map(|one| Some(job_of(one)?.run)));
+    let page = DeploymentsPage { repo, queries: &visit.runs().find_available(&runs).await };
+    let rows = html! { @for one in &history.items { (page.history_row(one)) } };
+    let content = html! {
+        @if !environment.is_empty() { p { a href=(url_of(name, "")) { "All environments" } } }
+        div.columns { @for state in states.iter().take(MAX_TILES) { (page.tile(state)) } }
+        (omitted_count(states.len(), MAX_TILES))
+        (list_card("History", "Nothing has been deployed here yet. A job deploys when it names an environment.", rows, html! {}))
+        (paging(visit, &url_of(name, ""), &[("environment", environment)], history.next.as_deref()))
+    };
+    Ok(repo.tab(Tab::Deployments, content)?.live())
+}
+
+fn job_of(deployment: &DeploymentView) -> Option<JobId> {
+    deployment.job.parse().ok()
+}
+
+fn title(deployment: &DeploymentView) -> String {
+    shorten(if deployment.title.is_empty() { &deployment.name } else { &deployment.title }, 120)
+}
+
+/// Renders a deployment's title, commit and people.
+fn describe(repo: &RepoVisit<'_>, one: &DeploymentView) -> Markup {
+    html! {
+        a.name href={ "/jobs/" (one.job) } { (title(one)) }
+        div.muted {
+            (repo.commit_link(&one.commit)) " " span.tag { (shorten(short_ref(&one.git_ref), 40)) } " · #" (one.run_number)
+            @if !one.sender.is_empty() { " · by " (one.sender) }
+            @if let Some(name) = &one.approved_by { " · approved by " (name) }
+            @if let Some(comment) = &one.comment { ": “" (comment) "”" }
+            @if let Some(at) = one.finished_at { " · " (repo.visit.time(at)) }
+        }
+    }
+}
+
+/// Turns `CONNECTION:NAME`, `group:CONNECTION:NAME` or `token:NAME` into words.
+pub(crate) fn reviewer_name(principal: &str) -> String {
+    match principal.split_once(':') {
+        Some(("token", name)) => format!("the token {name}"),
+        Some(("group", rest)) => format!("the group {}", rest.split_once(':').map_or(rest, |(_, name)| name)),
+        Some((_, name)) => name.to_owned(),
+        None => principal.to_owned(),
+    }
+}
+
+fn describe_rules(rules: &EnvironmentView) -> Markup {
+    let reviewers = Vec::from_iter(rules.reviewers.iter().map(|one| reviewer_name(one))).join(" or ");
+    html! {
+        @if rules.approval {
+            "Needs approval" @if !reviewers.is_empty() { " by " (reviewers) } ". "
+            @if rules.prevent_self_review { "Nobody can approve their own run. " }
+        } @else { "Needs no approval. " }
+        @if !rules.refs.is_empty() { "Takes only " (rules.refs.join(", ")) ". " }
+        @if rules.wait_seconds > 0 { "Waits " (duration::format(u64::from(rules.wait_seconds) * 1000)) "." }
+    }
+}
+
+struct DeploymentsPage<'a> {
+    repo: &'a RepoVisit<'a>,
+    queries: &'a RunQueries,
+}
+
+impl DeploymentsPage<'_> {
+    fn status(&self, one: &DeploymentView) -> Status {
+        let status = job_of(one).and_then(|id| Some(job_status(self.queries, id, self.queries.job(id)?)));
+        status.unwrap_or(Status::Waiting)
+    }
+
+    fn deploy_button(&self, one: &DeploymentView, label: &str) -> Markup {
+        html! { @if self.repo.has_right(Right::Submit) { a.button href={ "/jobs/" (one.job) "/rerun" } { (label) } } }
+    }
+
+    fn review_button(&self, one: &DeploymentView) -> Markup {
+        let waits = one.status == "held"
+            && job_of(one).is_some_and(|id| self.queries.hold_reason(id) == Some(HoldReason::Review));
+        html! { @if waits { a.button href={ "/jobs/" (one.job) "/approve" } { "Review" } } }
+    }
+
+    fn tile(&self, state: &EnvironmentState) -> Markup {
+        let repo = self.repo;
+        let rules =
+            self.queries.environment(repo.id, &state.name).map(|one| self.queries.environment_view(one));
+        html! {
+            section.card.environment {
+                h2 { a.name href=(url_of(repo.name.as_str(), &state.name)) { (shorten(&state.name, 60)) } }
+                div.padded {
+                    @if let Some(current) = &state.current {
+                        (Status::Succeeded.pill_with("Current")) " " (describe(repo, current))
+                        @if let Some(address) = &current.url { a href=(address) rel="noreferrer" { (shorten(address, 80)) } }
+                    } @else { span.muted { "No successful deployment is on record." } }
+                    @if let Some(newer) = state.previous.as_ref().filter(|_| state.has_gone_back) {
+                        p.notice.held { span { "It has gone back: the newer commit " (repo.commit_link(&newer.commit)) " was here before." } }
+                    }
+                    @if let Some(broken) = &state.broken {
+                        p.notice.failed { span { a href={ "/jobs/" (broken.job) } { "The last deployment" } ", of " (repo.commit_link(&broken.commit)) ", did not succeed." } }
+                    }
+                }
+                @if !state.open.is_empty() {
+                    ul.rows {
+                        @for one in state.open.iter().take(MAX_OPEN_ROWS) {
+                            li.row { div.grow { (self.status(one).pill()) " " (describe(repo, one)) } (self.review_button(one)) }
+                        }
+                    }
+                    (omitted_count(state.open.len(), MAX_OPEN_ROWS))
+                }
+                div.more.actions {
+                    span.grow { @if let Some(rules) = &rules { (describe_rules(rules)) } @else { "It has no rules." } }
+                    @if let Some(previous) = &state.previous {
+                        @let verb = if state.has_gone_back { "Return to" } else { "Roll back to" };
+                        (self.deploy_button(previous, &format!("{verb} {}", short_commit(&previous.commit))))
+                    }
+                }
+            }
+        }
+    }
+
+    fn history_row(&self, one: &DeploymentView) -> Markup {
+        html! {
+            li.row {
+                (self.status(one).icon())
+                div.grow { a href=(url_of(self.repo.name.as_str(), &one.environment)) { (shorten(&one.environment, 60)) } " · " (describe(self.repo, one)) }
+                @if one.is_current { (Status::Succeeded.pill_with("Current")) }
+                @else if one.status == "succeeded" { (self.deploy_button(one, "Deploy again")) }
+                (self.review_button(one))
+            }
+        }
+    }
+}
