@@ -1,5 +1,6 @@
 //! `troupe settings` exports, compares and applies the stored settings, and the audit log says what has changed.
 
+use ::api::settings::Shape;
 use fixtures::mock_forge::Role;
 use serde_json::{Value, json};
 
@@ -277,4 +278,32 @@ async fn audit_has_old_and_new_values_and_names_but_no_secret() {
     assert_eq!(audit(&node, "token").await[0]["summary"], "bot right=read");
     assert_eq!(Description::of(&node).await.call(&node, "GET", "/v1/audit", None).await.is().0, 200);
     node.stop().await;
+}
+
+#[test]
+fn page_of_keys_is_current() {
+    let mut page = "# Keys of the settings file
+
+<!-- Generated from the catalog of settings. Do not edit: TROUPE_GOLDEN=write cargo nextest run -p node stored_settings::page -->
+
+[Keep the settings in git](../guides/settings-in-git.md) explains the file. A `*` stands for a name.
+Keys of the type secret belong in the file of `--secrets`.
+".to_owned();
+    for kind in ::api::settings::catalog::KINDS {
+        page += &format!("\n## `{}`\n\n| key | type | meaning |\n|---|---|---|\n", kind.pattern);
+        for field in kind.fields() {
+            let shape = match field.shape {
+                Shape::Flag => "true or false",
+                Shape::Number(_) => "number",
+                Shape::Text => "text",
+                Shape::Choice(all) => &format!("`{}`", all.join("`, `")),
+                Shape::List => "list",
+                Shape::Table(_) => "table",
+                Shape::Secret => "secret",
+            };
+            let optional = if field.is_optional { "; optional" } else { "" };
+            page += &format!("| `{}` | {shape}{optional} | {}. {} |\n", field.name, field.label, field.help);
+        }
+    }
+    crate::manual::assert_page_is_current("docs/reference/settings-file.md", &page);
 }

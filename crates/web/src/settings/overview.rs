@@ -144,7 +144,8 @@ fn describe_rules(environment: &EnvironmentView) -> String {
         rules.push(format!("Approval {}", environment.describe_approval()));
     }
     if !environment.reviewers.is_empty() {
-        rules.push(format!("Reviewers {}", environment.reviewers.join(", ")));
+        let names = environment.reviewers.iter().map(|who| crate::deployments::reviewer_name(who));
+        rules.push(format!("Reviewers: {}", Vec::from_iter(names).join(", ")));
     }
     if !environment.refs.is_empty() {
         rules.push(format!("Only for {}", environment.refs.join(", ")));
