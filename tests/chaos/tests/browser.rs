@@ -2,6 +2,7 @@
 //! are kept in `target/tmp/pages`.
 
 mod results;
+mod team_pages;
 
 use std::path::Path;
 

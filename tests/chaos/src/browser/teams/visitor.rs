@@ -41,11 +41,11 @@ impl Visitor {
         self.browser.wait("document.documentElement.outerHTML").await.as_str().unwrap().to_owned()
     }
 
-    /// Clicks a link or button, and waits for the next page.
+    /// Clicks a link or button, and waits for the next page, or until a dialog has opened or closed.
     async fn follow(&self, css: &str, label: &str) {
-        self.browser.eval("window.isOld = true").await;
+        self.browser.eval("window.oldDialogs = all('dialog:modal').length").await;
         self.browser.click(css, label).await;
-        self.browser.wait("!window.isOld").await;
+        self.browser.wait("window.oldDialogs !== all('dialog:modal').length").await;
     }
 
     pub(super) async fn click(&self, css: &str, label: &str) {
