@@ -97,7 +97,7 @@ jobs:
     let grid = between(&page, "Matrix of test", "</table>");
     assert_eq!(
         ["<tr>", "cell failed", "cell succeeded"].map(|part| grid.matches(part).count()),
-        [12, 12, 10]
+        [13, 12, 10]
     );
     let rest = project.page(&format!("/runs/{}?failures=10", id(&run))).await;
     assert_has(&failures(&rest), &["failures 11 to 12", "Read the first failures"]);
@@ -109,7 +109,13 @@ async fn known_flaky_test_is_not_called_new() {
     let project = Project::start(TESTS).await;
     rerun(&project, &project.push("message", "timed out").await).await;
     fixtures::git(&project.git.repo(), &["checkout", "-qb", "words"]).unwrap();
-    let page = run_page(&project, &project.push("words", "one").await).await;
+    let commit = project.git.commit("words", "one").unwrap();
+    // The server's HEAD names the default branch.
+    fixtures::git(&project.git.repo(), &["checkout", "-q", "main"]).unwrap();
+    let (_, receipt) =
+        project.node.event("push", "words", &json!({ "ref": "refs/heads/words", "after": commit })).await;
+    let run = project.finished(&project.node.runs_of(&receipt["delivery"]).await[0]).await;
+    let page = run_page(&project, &run).await;
     assert_has(&failures(&page), &["Probably not yours: flaky", "both passed and failed on 1 commit"]);
     let history = project.page(&link(&page, "History")).await;
     assert_has(
@@ -128,6 +134,12 @@ async fn run_is_headed_by_the_number_that_it_builds_in_every_attempt() {
     let second =
         project.finished(project.node.get("/v1/runs").await.1["items"][0]["id"].as_str().unwrap()).await;
     let again = rerun(&project, &second).await;
+    // A git:// URL has no web page to link to.
+    let clone_url = format!("{}/team/demo", project.forge.api_url());
+    let statuses = json!({ "forge": "gitea", "api_url": project.forge.api_url(), "token": "t" });
+    let (status, answer) =
+        project.node.put("/v1/repos/demo", json!({ "clone_url": clone_url, "statuses": statuses })).await;
+    assert!(status.is_success(), "{answer}");
     for run in [&second, &again] {
         assert_eq!(run["github_run_number"], 1);
         assert_has(&project.troupe(&["logs", id(run)]).await.text(), &["build=1"]);
@@ -165,6 +177,7 @@ async fn failed_test_is_shown_once_with_its_owner_and_its_history() {
         &[&since, "pay &lt;b&gt;", "4 of 6 times", "wrong sum"],
     );
 
+    assert_has(&project.page("/tests/demo").await, &[TEST_PAGE]);
     assert_has(&project.page("/test/demo?name=other").await, &["No recent run lists this test"]);
     assert_has(&project.page("/test/demo").await, &["expected the name of a test"]);
     assert_eq!(outsider(&project).await.get(TEST_PAGE).await.status(), 404);
@@ -188,7 +201,7 @@ jobs:
     let run = node.run_until(|run| run["jobs"].as_array().is_some_and(|jobs| jobs.iter().any(waits))).await;
     let page = run_page(&project, &run).await;
     assert_has(between(&page, r#"id="status""#, "</span>"), &["Waiting for approval"]);
-    node.post(&format!("/v1{}", link(&page, "Review and approve")), json!({ "comment": "<fine>" })).await;
+    node.post(&format!("/v1{}?comment=%3Cfine%3E", link(&page, "Review and approve")), Value::Null).await;
 
     let page = run_page(&project, &project.finished(id(&run)).await).await;
     let path = between(&page, r#"id="longest-path""#, "</ol>").split("<summary").skip(1);

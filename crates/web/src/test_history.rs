@@ -92,7 +92,7 @@ fn default_branch_state(rows: &[Row<'_>]) -> Markup {
     html! {
         @if let Some(row) = since {
             p.notice.whose.failed { span {
-                "Failing on " (branch) " since "
+                "Failing on " (branch) @if still_failing.values().any(|is_failing| *is_failing) { ", at least" } " since "
                 a href={ "/runs/" (row.result.attempt.job.run) } { (short_commit(&row.run.event.commit)) }
             } }
         } @else { p.notice.whose.succeeded { "Not failing on " (branch) } }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use cluster_state::{RUNS_IN_MEMORY, TestVerdicts, TestedCode, WorkResult};
-use domain::{Attempt, AttemptId, Flake, Outcome, Run, StatusResult};
+use domain::{Attempt, AttemptId, Flake, JobId, Outcome, Run, StatusResult};
 use futures::future::join_all;
 use replication::ClusterStorage;
 use tokio::time::timeout;
@@ -108,7 +108,10 @@ impl<'a> History<'a> {
             if index >= RUNS_IN_MEMORY && !is_same_code && !is_on_base(run) {
                 continue;
             }
-            let job = queries.jobs_of(id).find(|(_, job)| *job.key == *own.key);
+            // A page does this for each failed job of a matrix, and a job usually keeps its index.
+            let same_index = JobId { run: id, ..own.id.job };
+            let likely = queries.job(same_index).map(|job| (same_index, job));
+            let job = likely.into_iter().chain(queries.jobs_of(id)).find(|(_, job)| *job.key == *own.key);
             let all = job.into_iter().flat_map(|(job, _)| queries.attempts_of(job));
             let finished = all.filter(|(_, attempt)| attempt.outcome.is_some());
             let mut attempts = Vec::from_iter(finished.map(|(id, attempt)| JobAttempt {

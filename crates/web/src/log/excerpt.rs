@@ -68,9 +68,11 @@ impl Excerpt {
     }
 
     pub(crate) fn draw(&self, max_lines: usize) -> Markup {
-        let count = self.lines.len().min(max_lines);
-        let start =
-            self.error.map_or(usize::MAX, |at| at.saturating_sub(count / 3)).min(self.lines.len() - count);
+        let start = match self.error {
+            Some(at) => at.saturating_sub(max_lines / 3),
+            None => self.lines.len().saturating_sub(max_lines),
+        };
+        let count = (self.lines.len() - start).min(max_lines);
         let focus = self.error.map(|at| self.lines[at].number);
         html! {
             @if count > 0 { (crate::html::log::excerpt(&self.page, &self.lines[start..start + count], focus)) }

@@ -28,7 +28,7 @@ impl RunPage<'_> {
     pub(super) async fn whose_failure(&self) -> Option<whose::Answer> {
         let all = self.failed_jobs();
         let failures = Failures { page: self, jobs: self.read_failures(&all).await };
-        (!all.is_empty()).then(|| failures.answer(all.len()))
+        failures.answer(all.len())
     }
 
     pub(super) async fn failures(&self) -> Result<Markup, Problem> {
@@ -46,7 +46,7 @@ impl RunPage<'_> {
         let total = self.queries.jobs_of(self.id).filter(|(_, job)| !is_group(job)).count().max(all.len());
         Ok(html! {
             section.card.failed aria-label="Failed jobs" {
-                @if self.run.repo.is_some() { h2 #whose .whose.(answer.tone) { (answer.words) } }
+                @if let Some(answer) = answer { h2 #whose .whose.(answer.tone) { (answer.words) } }
                 @if all.len() > 1 || causes.len() > 1 {
                     p.tally {
                         (all.len()) " of " (count(total, "job")) " failed"
@@ -68,13 +68,17 @@ struct Failures<'a> {
 }
 
 impl Failures<'_> {
-    /// `failed_jobs` also counts those that were not read.
-    fn answer(&self, failed_jobs: usize) -> whose::Answer {
+    /// `failed_jobs` also counts those that were not read. Returns None for an ad hoc job, and if no failed job has
+    /// run, as after a rejection.
+    fn answer(&self, failed_jobs: usize) -> Option<whose::Answer> {
+        if self.page.run.repo.is_none() || self.jobs.iter().all(|failed| failed.job.attempts == 0) {
+            return None;
+        }
         let mut kinds = BTreeSet::from_iter(self.symptoms().iter().map(|symptom| self.kind(symptom)));
         if self.jobs.len() < failed_jobs || self.jobs.iter().any(|job| job.excerpt.tests.has_more) {
             kinds.insert(Kind::Unknown);
         }
-        whose::answer(&kinds, short_ref(self.page.run.event.compared_ref()))
+        Some(whose::answer(&kinds, short_ref(self.page.run.event.compared_ref())))
     }
 
     fn symptoms(&self) -> Vec<Symptom<'_>> {

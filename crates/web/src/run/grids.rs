@@ -46,10 +46,13 @@ impl RunPage<'_> {
         html! {
             div.scroll role="region" aria-label={ "Matrix of " (job_name(group)) } tabindex="0" {
                 table {
-                    thead { tr {
-                        @for key in &grid.row_keys { th scope="col" { (key) } }
-                        @for value in &grid.columns { th scope="col" { (grid.column_key) br; b { (shorten(value, MAX_VALUE_CHARS)) } } }
-                    } }
+                    thead {
+                        tr {
+                            @for key in &grid.row_keys { th scope="col" rowspan="2" { (key) } }
+                            th scope="col" colspan=(grid.columns.len()) { (grid.column_key) }
+                        }
+                        tr { @for value in &grid.columns { th scope="col" { b { (shorten(value, MAX_VALUE_CHARS)) } } } }
+                    }
                     tbody { @for row in &grid.rows { tr {
                         @for value in &row.values { th scope="row" { b { (shorten(value, MAX_VALUE_CHARS)) } } }
                         @for cell in &row.cells {

@@ -6,7 +6,7 @@ use domain::{Job, JobForm, JobId, JobState, Timestamp};
 use maud::{Markup, html};
 
 use super::RunPage;
-use crate::fragments::{job_link, job_name, job_status, node_link, outcome_status, run_link};
+use crate::fragments::{job_link, job_name, job_status, node_link, outcome_status};
 use crate::html::chart::{self, Phase};
 use crate::html::widgets::card;
 use crate::html::{Status, graph};
@@ -112,7 +112,11 @@ impl RunPage<'_> {
     fn details(&self, id: JobId, job: &Job) -> Markup {
         let view = self.job_view(id);
         html! {
-            @if let Some(from) = self.queries.reused_from(id) { "reused from " (run_link(self.queries, from.run)) }
+            @if let Some(from) = self.queries.reused_from(id) {
+                "reused from "
+                @if self.queries.run(from.run).is_some() { a href={ "/runs/" (from.run) } { "attempt " (self.queries.github_run_attempt(from.run)) } }
+                @else { "an expired attempt" }
+            }
             @else if job.attempts > 0 {
                 "on " (node_link(self.visit, self.queries, job.node))
                 @if job.attempts > 1 { ", attempt " (job.attempts) }

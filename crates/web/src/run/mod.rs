@@ -81,7 +81,7 @@ pub(super) async fn page(visit: &Visit, key: RunKey) -> Result<Page, Problem> {
     })
 }
 
-/// Says in one line whose failure a run's is. Returns None if no job has failed. Reads the logs of the failed jobs.
+/// Says in one line whose failure a run's is. Returns None if no job has run and failed. Reads the failed jobs' logs.
 pub(crate) async fn whose_failure(visit: &Visit, queries: &RunQueries, id: RunId) -> Option<Markup> {
     let page = Box::pin(RunPage::load(visit, queries, id, queries.run(id)?)).await;
     let answer = page.whose_failure().await?;
@@ -188,7 +188,7 @@ impl<'a> RunPage<'a> {
                 @if let Some(number) = fragments::build_number(queries, id, run) { (fact("Build number", number)) }
                 @if let Some(job) = &self.view.snapshot_of { (fact("Builds a snapshot for", html! { a href={ "/jobs/" (job) } { "a job of run #" (run.number) } })) }
                 @if let Some(job) = &self.view.rebuild_of { (fact("Rebuild of", html! { a href={ "/jobs/" (job) } { "a job of run #" (run.number) } })) }
-                @if let Some(jobs) = self.repeated_jobs() { (fact("Jobs of this attempt", jobs)) }
+                @if let Some(jobs) = self.repeated_jobs() { (fact("Ran again", jobs)) }
                 @if !run.path.is_empty() { (fact("Workflow file", self.workflow_file())) }
                 @if let Some((pull, source)) = self.view.pull_request.as_ref().zip(self.source.as_ref()) {
                     (fact("On the forge", html! { a href={ (source.pull_requests) (pull.number) } { "Pull request #" (pull.number) } }))

@@ -1,6 +1,6 @@
 //! Where a run comes from: its commit, pull request and workflow file, its inputs, and its other attempts.
 
-use common::text::shorten;
+use common::text::count;
 use domain::RunId;
 use maud::{Markup, html};
 
@@ -74,9 +74,13 @@ impl RunPage<'_> {
         }
     }
 
-    /// Names the jobs of a partial rerun.
+    /// Names or counts the jobs of a partial rerun.
     pub(super) fn repeated_jobs(&self) -> Option<String> {
         let own = self.view.run_attempts.iter().find(|one| one.id == self.view.id)?;
-        (!own.only_jobs.is_empty()).then(|| shorten(&own.only_jobs.join(", "), 200))
+        match own.only_jobs.len() {
+            0 => None,
+            1..=3 => Some(own.only_jobs.join(", ")),
+            jobs => Some(count(jobs, "job")),
+        }
     }
 }
