@@ -102,7 +102,7 @@ async fn export_applied_to_an_empty_cluster_exports_the_same_file() {
     assert!(!file.contains("hush") && !file.contains(&old.token), "{file}");
     assert_eq!(succeed(&old.node, "diff - --prune --exit-code", &file).await, "nothing would change\n");
 
-    let new = Alone::start().await;
+    let new = Connected::node(240).await;
     let empty = succeed(&new, "export", "").await;
     let refused = settings(&new, "apply -", &file).await;
     let secrets = [
@@ -131,6 +131,8 @@ async fn export_applied_to_an_empty_cluster_exports_the_same_file() {
         succeed(&new, &format!("{apply} --replace-secrets"), &file).await.contains("value: a new secret")
     );
 
+    let refused = settings(&new, "apply - --prune --lift-protections", "[repos.'acme/app']").await;
+    assert!(refused.stderr.contains("needs it"), "{}", refused.stderr);
     succeed(&new, "apply - --prune --lift-protections", &empty).await;
     assert_eq!(succeed(&new, "export --secret-names", "").await, empty);
     new.stop().await;
@@ -159,13 +161,16 @@ async fn removing_and_lifting_each_need_their_flag() {
         (with_new_repo.replace("events = [\"push\"]", ""), "allows other events"),
         (FILE.replace("clone_url", "public = true\nclone_url"), "to anyone"),
         ("[repos.demo]".to_owned(), "loses its rules"),
+        ("[queue]".to_owned(), "deletes 1 secret"),
     ] {
         let refused = settings(&node, "apply - --prune", file).await;
         assert!(refused.code == 4 && refused.stderr.contains(lifted), "{}", refused.stderr);
     }
     let body = json!({ "settings": { "repos": { "demo": { "docker": true } } } });
     assert_eq!(node.post("/v1/settings", body).await.1["code"], "lifts_protection");
-    assert_eq!(settings(&node, "apply - --prune --lift-protections", "# nothing\n").await.code, 2);
+    for empty in ["# nothing", "[repos]"] {
+        assert_eq!(settings(&node, "apply - --prune --lift-protections", empty).await.code, 2);
+    }
     assert_eq!(succeed(&node, "export", "").await, before);
 
     succeed(&node, "apply - --prune --lift-protections", "[repos.demo]").await;
@@ -188,6 +193,8 @@ async fn bad_file_changes_nothing_and_its_error_names_the_line() {
         ("[pools.large]\nmax = -1", "whole number"),
         ("[queue.defaults]\nweight = 0", "weight is 0"),
         ("[repos.old]\ntoken = 'hush'", "--secrets"),
+        ("[repos.old]\ntoken = hush", "token ="),
+        ("[notifications.chat]\nmail = ['a@example.com']\nformat = 'slack'", "mail = []"),
         ("[repos.old]\nclone_url = 'https://ada:hush@example.com/old.git'", "password"),
         ("[repos.old]\nclone_url = 'https://example.com/new.git'", "another repository"),
         ("[repos.old.variables]\nlower = 'x'", "upper-case"),
@@ -248,7 +255,7 @@ async fn environment_stays_closed_until_its_reviewer_has_signed_in() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn audit_has_old_and_new_values_and_names_but_no_secret() {
-    let node = Alone::start().await;
+    let node = Connected::node(240).await;
     succeed(&node, "apply -", FILE).await;
     let requests = [
         ("queue/policy", json!({ "cluster": { "jobs_at_once": 9 } })),
@@ -277,6 +284,24 @@ async fn audit_has_old_and_new_values_and_names_but_no_secret() {
     node.post("/v1/tokens", json!({ "name": "bot", "right": "read" })).await;
     assert_eq!(audit(&node, "token").await[0]["summary"], "bot right=read");
     assert_eq!(Description::of(&node).await.call(&node, "GET", "/v1/audit", None).await.is().0, 200);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn omitted_flags_leave_nothing_open_and_rules_precede_enabling() {
+    let node = Alone::start().await;
+    node.post("/v1/tokens", json!({ "name": "bot", "right": "submit" })).await;
+    let open =
+        FILE.replace("approval = true", "").replace("clone_url", "enabled = false\ndocker = true\nclone_url");
+    succeed(&node, "apply -", open).await;
+    let closed = FILE
+        .replace("approval = true", "reviewers = ['token:bot']")
+        .replace("clone_url", "enabled = true\nclone_url");
+    let report = succeed(&node, "apply -", &closed).await;
+    assert!(report.contains("approval: false -> true") && report.contains("? repos.demo.docker"), "{report}");
+    let records = audit(&node, "").await;
+    assert_eq!([&records[1]["action"], &records[0]["action"]], ["environment.put", "repo.enable"]);
+    assert!(succeed(&node, "apply - --prune", &closed).await.contains("docker: true -> false"));
     node.stop().await;
 }
 

@@ -2,6 +2,7 @@
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use api_model::dto::stored_settings::{SettingAction, SettingChangeView, SettingsReport, WantedSettings};
 use api_model::operations::stored_settings::{ApplySettings, ExportSettings};
@@ -12,6 +13,8 @@ use serde_json::{Map, Value};
 use super::toml_file::TomlFile;
 use super::{Client, Failure, input, output};
 
+/// The node answers only at the end, and calls the forge for each new repository.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(3600);
 const HEADER: &str = "# The stored settings of a Troupe cluster, without secrets.
 # Compare them with `troupe settings diff FILE`, and store them with `troupe settings apply FILE`.
 ";
@@ -55,7 +58,7 @@ pub struct SourceArgs {
     /// Also replace the stored secrets with those of --secrets.
     #[arg(long, requires = "secrets")]
     replace_secrets: bool,
-    /// Remove what the file leaves out; a repository or an environment takes its secrets with it.
+    /// Remove the tables, variables, optional keys and grants that the file leaves out.
     #[arg(long)]
     prune: bool,
 }
@@ -91,8 +94,15 @@ async fn export(client: &Client, secret_names: bool, json: bool) -> Result<(), F
         if std::io::IsTerminal::is_terminal(&std::io::stdout()) {
             format!("{HEADER}\n{text}").lines().try_for_each(output::print)?;
         } else {
-            write!(std::io::stdout(), "{HEADER}\n{text}")?;
+            write!(output::Results, "{HEADER}\n{text}")?;
         }
+    }
+    let repos = export.settings.get("repos").and_then(Value::as_object).into_iter().flat_map(Map::values);
+    if repos
+        .chain(export.settings.get("cluster"))
+        .any(|table| table["edition"] == domain::Edition::V0_2.as_str())
+    {
+        output::warn(["no other cluster takes edition 0.2; `troupe edition upgrade` leaves it"]);
     }
     if export.unnamed_secrets > 0 {
         let secrets = count(export.unnamed_secrets as usize, "secret");
@@ -134,7 +144,7 @@ impl Source {
     }
 
     async fn send(&self, client: &Client) -> Result<SettingsReport, Failure> {
-        match client.call_with(&ApplySettings {}, &self.wanted).await {
+        match client.with_read_timeout(APPLY_TIMEOUT)?.call_with(&ApplySettings {}, &self.wanted).await {
             Err(Failure::Problem(problem)) => {
                 let place = self.place_of(problem.field.as_deref().unwrap_or_default());
                 let outcome = if self.wanted.dry_run { "\nnothing was changed" } else { "" };
@@ -157,7 +167,7 @@ impl Source {
             for one in &expected.missing {
                 detail += &format!("\n{}{}: {}", self.place_of(&one.key), one.key, one.reason);
             }
-            detail += "\nhint: give secrets as KEY = \"VALUE\" in --secrets FILE, or apply the rest with --skip-missing";
+            detail += "\nhint: --skip-missing applies the rest; if a secret is missing, give it as KEY = \"VALUE\" in --secrets FILE";
             return Err(Problem::new(Code::Conflict, detail));
         }
         if !self.wanted.lift_protections && !expected.lifted_protections.is_empty() {

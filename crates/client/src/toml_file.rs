@@ -124,6 +124,10 @@ impl TomlFile {
         } else {
             String::new()
         };
+        // A secret may have been put here by mistake.
+        let is_sensitive = ["token", "secret", "key", "url", "value"].iter().any(|word| line.contains(word));
+        let line =
+            if is_sensitive { line.split_inclusive(['=', ':']).next().unwrap_or_default() } else { line };
         format!("line {number}: {why}\n{}{hint}", shorten(&line.trim().replace('\t', " "), 200))
     }
 }

@@ -58,7 +58,8 @@ impl Queries {
         setting_changes(&before.state, &self.state)
     }
 
-    /// Also names what has a command of its own elsewhere, because in a file it is only one more line.
+    /// Returns a sentence for each lifted protection. It is stricter than the check of a single command, because one
+    /// line of a file is easier to overlook.
     pub(crate) fn protections_lifted_since(&self, before: &Self) -> Vec<String> {
         let mut lifted = lifted_protections(&before.state, &self.state);
         if self.edition() < before.edition() && !before.state.repos.is_empty() {
@@ -77,6 +78,7 @@ impl Queries {
             let shares_more = !*old.repo.shares_actions
                 || is_wider(&old.repo.trust.action_users, &new.repo.trust.action_users);
             let checks = [
+                (*new.repo.public_badges && !*old.repo.public_badges, "shows its badges to anyone"),
                 (new.is_public && !old.is_public, "shows its runs, logs and artifacts to anyone"),
                 (new.repo.edition() < old.repo.edition(), "gets the defaults of an older edition"),
                 (old.shadow.is_some() && new.shadow.is_none(), "leaves the shadow, so its jobs deploy"),

@@ -1,18 +1,19 @@
 //! Applies settings twice: to a copy of the state, and to the cluster if nothing was refused there.
 
+use super::describe_changes;
 use super::plan::Plan;
 use super::write::{Destination, Writer};
 use crate::context::Context;
 use crate::dto::stored_settings::{SettingsReport, WantedSettings};
-use crate::problem::{Code, Problem};
+use crate::problem::{Code, OrProblem as _, Problem};
 use crate::query::Queries;
 
 pub(crate) async fn apply(call: &Context<'_>, wanted: &WantedSettings) -> Result<SettingsReport, Problem> {
     let before = call.queries();
     let stored = before.scan(Queries::stored_settings).await??;
     let plan = Plan::new(wanted, &before, &stored)?;
-    let writer = |destination| Writer::new(call, &plan, destination, before.clone(), stored.clone());
-    let expected = Box::pin(writer(Destination::Copy).run()).await?;
+    let expected =
+        Box::pin(Writer::new(call, &plan, Destination::Copy, before.clone(), stored).run()).await?;
     if wanted.dry_run {
         return Ok(expected);
     }
@@ -29,7 +30,19 @@ pub(crate) async fn apply(call: &Context<'_>, wanted: &WantedSettings) -> Result
     if expected.changes.is_empty() {
         return Ok(expected);
     }
-    Box::pin(writer(Destination::Cluster).run()).await.map_err(|problem| {
+    // Asking the forges may have taken long.
+    call.api.store.linearizable().await.or_problem()?;
+    let current = call.queries();
+    for change in describe_changes(&current.setting_changes_since(&before)) {
+        if plan.listed.keys().chain(&plan.removals).any(|key| key.to_string() == change.key) {
+            return Err(Problem::new(
+                Code::Conflict,
+                format!("somebody has just changed {}; try again", change.key),
+            ));
+        }
+    }
+    let stored = current.scan(Queries::stored_settings).await??;
+    Box::pin(Writer::new(call, &plan, Destination::Cluster, current, stored).run()).await.map_err(|problem| {
         let detail =
             format!("{}; earlier changes are stored, and applying again does the rest", problem.detail);
         // These codes promise that nothing was changed.

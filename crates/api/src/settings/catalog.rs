@@ -65,7 +65,7 @@ const RUNS: &[Field] = &[
         "A push cancels the runs that it replaces, unless they may deploy or publish.",
     )
     .edited_by(Maintainer),
-    Field::new("enabled", Flag, "Enabled", "It starts runs."),
+    Field::new("enabled", Flag, "Enabled", "The repository starts runs."),
     Field::new("labels", List, "Labels", "Every job also needs these labels."),
     EDITION,
 ];
@@ -80,11 +80,12 @@ const CHECKS: &[Field] = &[
         "Shared status names",
         "A merge queue names its statuses like pull requests.",
     ),
-    Field::new("public_badges", Flag, "Public badges", "Anyone can read the badges."),
+    Field::new("public_badges", Flag, "Public badges", "Anyone can read the badges.").safe_if(false),
 ];
 
 const TRUST: &[Field] = &[
-    Field::new("approve_forks", Flag, "Forks need approval", "Runs for forks wait for a person."),
+    Field::new("approve_forks", Flag, "Forks need approval", "Runs for forks wait for a person.")
+        .safe_if(true),
     Field::new("protected_refs", List, "Protected refs", "They are trusted like the default branch."),
     Field::new("separate_volumes", Flag, "Separate volumes", "Protected refs get their own named volumes."),
     Field::new(
@@ -94,11 +95,13 @@ const TRUST: &[Field] = &[
         "Which runs get an engine. By default, trusted ones do from edition 0.4 on.",
     )
     .optional(),
-    Field::new("docker", Flag, "Docker with root", "Whoever can push can become root on the nodes."),
+    Field::new("docker", Flag, "Docker with root", "Whoever can push can become root on the nodes.")
+        .safe_if(false),
     Field::new("shells", Flag, "Shells", "People may open shells in its jobs."),
     Field::new("trials", Flag, "Trials", "People may run their working tree."),
     Field::new("submodules", List, "Private submodules", "Its credentials may fetch these repositories."),
-    Field::new("shares_actions", Flag, "Shares its actions", "Other repositories may use its actions."),
+    Field::new("shares_actions", Flag, "Shares its actions", "Other repositories may use its actions.")
+        .safe_if(false),
     Field::new("shares_actions_with", List, "Shares them with", PATTERNS),
 ];
 
@@ -130,7 +133,7 @@ pub const REGISTRATION: &[Field] = &[
 
 const REPO_STATE: &[Field] = &[
     Field::new("connection", Text, "Connection", "The repository is enabled through it.").edited_by(Nobody),
-    Field::new("public", Flag, "Public", "Anyone can read its runs.").edited_by(Nobody),
+    Field::new("public", Flag, "Public", "Anyone can read its runs.").safe_if(false).edited_by(Nobody),
     Field::new("shadow", Choice(&["off", "on", "with_secrets"]), "Shadow", "It reports and deploys nothing.")
         .edited_by(Nobody),
     Field::new("disabled_workflows", List, "Disabled workflows", "The paths of their files.")
@@ -154,9 +157,14 @@ const VARIABLE: &[Field] = &[Field::new("value", Text, "Value", "Write it as NAM
 
 const SECRET: &[Field] = &[
     Field::new("value", Secret, "Value", "Jobs read it from the context secrets."),
-    Field::new("refs", List, "Refs", "Only their runs get it. Empty allows all."),
-    Field::new("events", List, "Events", "Only their runs get it. Empty allows all."),
-    Field::new("workflows", List, "Workflows", "Only their runs get it. Empty allows all."),
+    Field::new("refs", List, "Refs", "Only runs of these refs get the secret. Empty allows all."),
+    Field::new("events", List, "Events", "Only runs of these events get the secret. Empty allows all."),
+    Field::new(
+        "workflows",
+        List,
+        "Workflows",
+        "Only runs of these workflows get the secret. Empty allows all.",
+    ),
 ];
 
 const RULE_REPOS: &[Field] = &[Field::new("repos", List, "Repositories", "Empty covers all.")];
@@ -207,9 +215,9 @@ const POOL_SIZE: &[Field] = &[
 
 const POOL_MACHINE: &[Field] = &[
     Field::new("slots", Number(1024), "Slots", "It runs this many jobs at once."),
-    Field::new("cpu_millis", COUNT, "CPU", "In thousandths of a CPU."),
-    Field::new("memory_mib", COUNT, "Memory", "In MiB."),
-    Field::new("disk_mib", COUNT, "Disk", "The MiB that jobs can reserve."),
+    Field::new("cpu_millis", COUNT, "Milli-CPUs", "1000 stands for one CPU."),
+    Field::new("memory_mib", COUNT, "Memory in MiB", "Its jobs share this much."),
+    Field::new("disk_mib", COUNT, "Disk in MiB", "Its jobs can reserve this much."),
     Field::new("attributes", Table(&Text), "Attributes", "Such as os=linux."),
     Field::new("taints", List, "Taints", "Jobs must tolerate all of them."),
     Field::new("devices", Table(&Number(255)), "Devices", "Such as gpu=2."),
@@ -225,9 +233,9 @@ const POOL_RULES: &[Field] = &[
         "The most trusted jobs that it takes.",
     )
     .optional(),
-    Field::new("cooldown_seconds", COUNT, "Cooldown", "Seconds between two rounds of new machines."),
-    Field::new("idle_seconds", COUNT, "Idle time", "Seconds until a machine without jobs is deleted."),
-    Field::new("start_seconds", COUNT, "Start time", "Seconds within which a new machine must work."),
+    Field::new("cooldown_seconds", COUNT, "Cooldown seconds", "The time between two rounds of new machines."),
+    Field::new("idle_seconds", COUNT, "Idle seconds", "The time until a machine without jobs is deleted."),
+    Field::new("start_seconds", COUNT, "Start seconds", "The time within which a new machine must work."),
 ];
 
 const WORKFLOW_LIMITS: &[Field] = &[
@@ -245,7 +253,7 @@ const WORKFLOW_LIMITS: &[Field] = &[
 ];
 
 const QUEUE_ORDER: &[Field] = &[
-    Field::new("aging_seconds", COUNT, "Aging", "Seconds of waiting that raise a job's priority by one."),
+    Field::new("aging_seconds", COUNT, "Aging seconds", "This wait raises a job's priority by one."),
     Field::new("preemptions_per_hour", COUNT, "Preemptions per hour", "0 turns preemption off."),
 ];
 
@@ -263,8 +271,9 @@ const WEIGHT: &[Field] =
 const MEMBERS: &[Field] = &[Field::new("repos", List, "Repositories", PATTERNS)];
 
 const JOB_SIZE: &[Field] = &[
-    Field::new("cpu_millis", COUNT, "CPU", "Thousandths of a CPU, for jobs that request no size.").optional(),
-    Field::new("memory_mib", COUNT, "Memory", "MiB, for jobs that request no size.").optional(),
+    Field::new("cpu_millis", COUNT, "Milli-CPUs", "Thousandths of a CPU, for jobs that request no size.")
+        .optional(),
+    Field::new("memory_mib", COUNT, "Memory in MiB", "For jobs that request no size.").optional(),
     Field::new("image", Text, "Image", "For jobs that name no container.").optional(),
 ];
 

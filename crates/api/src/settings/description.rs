@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-/// Says which commands store a kind. They run in this order, so that rules exist before what they protect.
+/// Says which commands store a kind. A topic may depend on those before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Topic {
     Edition,
@@ -62,6 +62,8 @@ pub struct Field {
     /// True if it can be unset, which means something else than being empty.
     pub is_optional: bool,
     pub editor: Editor,
+    /// For a flag that grants something: the value that does not. Pruning restores it if the file omits the flag.
+    pub safe_value: Option<bool>,
 }
 
 /// Who gets a field in a form.
@@ -95,11 +97,15 @@ impl Field {
         label: &'static str,
         help: &'static str,
     ) -> Self {
-        Self { name, shape, label, help, is_optional: false, editor: Editor::Administrator }
+        Self { name, shape, label, help, is_optional: false, editor: Editor::Administrator, safe_value: None }
     }
 
     pub(super) const fn optional(self) -> Self {
         Self { is_optional: true, ..self }
+    }
+
+    pub(super) const fn safe_if(self, value: bool) -> Self {
+        Self { safe_value: Some(value), ..self }
     }
 
     pub(super) const fn edited_by(self, editor: Editor) -> Self {

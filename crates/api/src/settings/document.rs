@@ -83,7 +83,7 @@ fn belongs(field: &Field, content: Content) -> bool {
 fn check(field: &Field, value: &Value, content: Content) -> Result<(), String> {
     match (belongs(field, content), content) {
         (false, Content::Settings) => Err("move this secret to the file of secrets (--secrets)".to_owned()),
-        (false, Content::Secrets) => Err("move this to the settings, because it is no secret".to_owned()),
+        (false, Content::Secrets) => Err("move this to the settings, because it is not a secret".to_owned()),
         _ if field.shape.accepts(value) || field.is_optional && value.is_null() => Ok(()),
         _ => Err(format!("expected {}", field.shape.expectation())),
     }

@@ -16,6 +16,7 @@ pub(super) struct Plan {
     pub(super) listed: Entries,
     pub(super) secrets: Entries,
     pub(super) replaces_secrets: bool,
+    pub(super) prunes: bool,
     pub(super) removals: BTreeSet<Key>,
     /// What only `prune` would remove.
     pub(super) unlisted: Vec<String>,
@@ -27,9 +28,14 @@ impl Plan {
             listed: spell_as_stored(parse(&wanted.settings, Content::Settings)?, queries)?,
             secrets: spell_as_stored(parse(&wanted.secrets, Content::Secrets)?, queries)?,
             replaces_secrets: wanted.replace_secrets,
+            prunes: wanted.prune,
             removals: BTreeSet::new(),
             unlisted: Vec::new(),
         };
+        if plan.prunes && plan.listed.is_empty() {
+            return Err(Problem::invalid("prune", "cannot remove everything; list at least one setting"));
+        }
+        plan.complete_flags(stored);
         plan.secrets.retain(|_, values| !values.is_empty());
         if let Some(key) = plan.secrets.keys().find(|key| !plan.listed.contains_key(key)) {
             return Err(Problem::invalid(
@@ -46,19 +52,43 @@ impl Plan {
             plan.removals.insert(key);
         }
         for (key, values) in stored {
-            plan.find_unlisted(key, values, wanted.prune);
+            plan.find_unlisted(key, values);
         }
         Ok(plan)
     }
 
-    fn find_unlisted(&mut self, key: &Key, stored: &Values, prunes: bool) {
+    /// Decides on the omitted flags that must not just keep their values.
+    fn complete_flags(&mut self, stored: &Entries) {
+        for (key, values) in &mut self.listed {
+            // These lists have no effect without their flags.
+            for (list, flag) in [("reviewers", "approval"), ("shares_actions_with", "shares_actions")] {
+                if values.get(list).and_then(Value::as_array).is_some_and(|all| !all.is_empty()) {
+                    values.entry(flag).or_insert(Value::Bool(true));
+                }
+            }
+            for field in key.kind().fields() {
+                let Some(safe) = field.safe_value.filter(|_| !values.contains_key(field.name)) else {
+                    continue;
+                };
+                if self.prunes {
+                    values.insert(field.name.to_owned(), safe.into());
+                } else if stored.get(key).and_then(|stored| stored.get(field.name))
+                    == Some(&Value::Bool(!safe))
+                {
+                    self.unlisted.push(format!("{key}.{}", field.name));
+                }
+            }
+        }
+    }
+
+    fn find_unlisted(&mut self, key: &Key, stored: &Values) {
         let is_left_out = |key: &Key| key.kind().is_named() && !self.listed.contains_key(key);
         // No file can bring a secret back. What has an owner goes or stays with it.
         if key.kind().topic == Topic::Secret || key.owners().any(|owner| is_left_out(&owner)) {
             return;
         }
         if is_left_out(key) {
-            if prunes {
+            if self.prunes {
                 self.removals.insert(key.clone());
             } else if !self.removals.contains(key) {
                 self.unlisted.push(key.to_string());
@@ -70,7 +100,7 @@ impl Plan {
             if self.listed.get(key).is_some_and(|values| values.contains_key(field.name)) {
                 continue;
             }
-            if prunes {
+            if self.prunes {
                 self.listed.entry(key.clone()).or_default().insert(field.name.to_owned(), Value::Null);
             } else {
                 self.unlisted.push(format!("{key}.{}", field.name));

@@ -43,6 +43,28 @@ pub struct Client {
     /// Index of the current address, modulo the number of addresses. Shared between clones.
     addr_index: Arc<AtomicUsize>,
     token: Arc<str>,
+    ca: Option<Arc<Path>>,
+}
+
+fn build_http(
+    addrs: &[String],
+    ca: Option<&Path>,
+    read_timeout: Duration,
+) -> Result<reqwest::Client, Failure> {
+    // This fails only if a crypto provider is already installed, which is fine.
+    drop(rustls::crypto::ring::default_provider().install_default());
+    // With HTTP/2, a retry after a timeout would use the same broken connection.
+    let mut builder =
+        reqwest::Client::builder().http1_only().connect_timeout(CONNECT_TIMEOUT).read_timeout(read_timeout);
+    // A proxy would see the token, and reach its own loopback.
+    if addrs.iter().all(|addr| is_loopback(addr)) {
+        builder = builder.no_proxy();
+    }
+    Ok(match ca {
+        Some(path) => trust_only(builder, path)
+            .map_err(|error| Failure::CaCert { path: path.to_owned(), source: error.into() })?,
+        None => builder.build()?,
+    })
 }
 
 impl Client {
@@ -62,23 +84,19 @@ impl Client {
         if !token.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Err(Failure::InvalidToken);
         }
-        // This fails only if a crypto provider is already installed, which is fine.
-        drop(rustls::crypto::ring::default_provider().install_default());
-        // With HTTP/2, a retry after a timeout would use the same broken connection.
-        let mut builder = reqwest::Client::builder()
-            .http1_only()
-            .connect_timeout(CONNECT_TIMEOUT)
-            .read_timeout(READ_TIMEOUT);
-        // A proxy would see the token, and reach its own loopback.
-        if addrs.iter().all(|addr| is_loopback(addr)) {
-            builder = builder.no_proxy();
-        }
-        let http = match ca {
-            Some(path) => trust_only(builder, path)
-                .map_err(|error| Failure::CaCert { path: path.to_owned(), source: error.into() })?,
-            None => builder.build()?,
-        };
-        Ok(Self { http, addrs: addrs.into(), addr_index: Arc::default(), token: token.into() })
+        let http = build_http(&addrs, ca, READ_TIMEOUT)?;
+        Ok(Self {
+            http,
+            addrs: addrs.into(),
+            addr_index: Arc::default(),
+            token: token.into(),
+            ca: ca.map(Arc::from),
+        })
+    }
+
+    /// Returns a client for a request whose answer may take long.
+    pub fn with_read_timeout(&self, timeout: Duration) -> Result<Self, Failure> {
+        Ok(Self { http: build_http(&self.addrs, self.ca.as_deref(), timeout)?, ..self.clone() })
     }
 
     /// Returns a client that uses only the address at `index` (wrapping around) and never fails over.

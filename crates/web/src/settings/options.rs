@@ -39,7 +39,9 @@ fn setting_form(visit: &Visit, repo: &Repository, group: &str) -> Result<Setting
 }
 
 pub(super) fn cards(visit: &Visit, repo: &Repository) -> Markup {
-    let values = stored(visit, repo);
+    let mut values = stored(visit, repo);
+    // Show what applies, also if the edition has chosen it.
+    values.insert("rootless_docker".to_owned(), serde_json::json!(repo.view.rootless_docker));
     // A connection's repository has no values for its registration.
     let groups = catalog::REPO.groups.iter().filter(|(heading, fields)| {
         !heading.is_empty() && fields.iter().any(|field| values.contains_key(field.name))
@@ -68,7 +70,7 @@ pub(super) fn dialog(visit: &Visit, repo: &Repository, fields: Fields<'_>) -> Re
     let group = visit.query("name");
     let page = FormPage {
         section: Some(Section::Repos),
-        title: format!("{group} of {}", repo.name),
+        title: format!("Options of {}: {group}", repo.name),
         body: setting_form(visit, repo, group)?.render(fields),
         submit: Submit::Primary("Save"),
         back: &repo.settings_url(),

@@ -24,6 +24,7 @@ pub(super) async fn page(visit: &Visit, settings: &Settings) -> Result<Page, Pro
             h1 { (title) }
             div.actions {
                 @if settings.environment.is_some() { a.button href=(settings.url_of(None)) { "All settings" } }
+                @if whole_repo.is_some() { a.button href="#options" { "Options" } a.button href="#forge" { "Forge" } }
                 @if settings.repo.is_some() { a.button href={ "/repos/" (settings.owner) } { "Repository" } }
             }
         }

@@ -73,7 +73,7 @@ impl Writer<'_> {
             let same = stored.iter().find(|one| self.queries.principal_name(one) == who).cloned();
             principals.push(same.or_else(|| self.find_principal(key, "reviewers", &who)).unwrap_or(NOBODY));
         }
-        let approval = approval.unwrap_or(!principals.is_empty());
+        let approval = approval.unwrap_or(false);
         if !approval && !principals.is_empty() {
             self.warn(key, ["its reviewers are not asked, because approval is false"]);
         }

@@ -68,7 +68,7 @@ impl<'a> Writer<'a> {
             self.remove(key).await.map_err(|problem| key.locate(problem))?;
         }
         self.put_queue_policy().await?;
-        for key in plan.listed.keys() {
+        for key in self.keys_in_order() {
             self.put(key).await.map_err(|problem| key.locate(problem))?;
             // Writing to the copy never waits, and a file may be long.
             tokio::task::yield_now().await;
@@ -79,11 +79,22 @@ impl<'a> Writer<'a> {
         self.warn_of_queue_policy(&before);
         let mut seen = BTreeSet::new();
         self.report.warnings.retain(|warning| seen.insert(warning.clone()));
+        self.report.lifted_protections.extend(self.queries.protections_lifted_since(&before));
         Ok(SettingsReport {
             changes: describe_changes(&self.queries.setting_changes_since(&before)),
-            lifted_protections: self.queries.protections_lifted_since(&before),
             ..self.report
         })
+    }
+
+    /// Keeps a repository's settings together. One that exists changes last, so that it has its rules before it starts runs.
+    fn keys_in_order(&self) -> Vec<&'a Key> {
+        let mut keys = Vec::from_iter(self.plan.listed.keys());
+        keys.sort_by_cached_key(|&key| {
+            let topic = key.kind().topic;
+            let repo = key.name_in("repos");
+            (repo.map_or(topic, |_| Topic::Repo), repo, topic == Topic::Repo && self.stored.contains_key(key))
+        });
+        keys
     }
 
     async fn put(&mut self, key: &Key) -> Result<(), Problem> {

@@ -31,6 +31,8 @@ impl Writer<'_> {
         input.repos.extend(key.name_in("repos").map(str::to_owned));
         let target = if input.mail.is_empty() {
             self.webhook_target(key, &name, input.clone())?
+        } else if self.plan.listed[key].keys().any(|field| field == "server" || field == "format") {
+            return Err(Problem::invalid("mail", "a webhook has no addresses; set mail = []"));
         } else if self.call.api.notify.mailer.is_none() {
             self.report_missing(
                 key,

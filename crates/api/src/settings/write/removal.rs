@@ -1,5 +1,7 @@
 //! Removes settings.
 
+use common::text::count;
+use serde_json::Value;
 use state_machine::{
     DeleteSecret, DeleteVariable, RemoveConnection, RemoveEnvironment, RemovePool, RemoveRepo, RemoveRole,
     RemoveRule, RemoveWorkflowPolicy,
@@ -16,6 +18,9 @@ impl Writer<'_> {
         if !self.stored.contains_key(key) {
             return Ok(());
         }
+        if self.plan.prunes && matches!(key.kind().topic, Topic::Repo | Topic::Environment) {
+            self.report_pruned_secrets(key);
+        }
         let name = key.name().to_owned();
         let release = self.queries.release();
         let command = match key.kind().topic {
@@ -28,6 +33,7 @@ impl Writer<'_> {
             Topic::Pool => RemovePool { name, is_forced: false }.into(),
             Topic::Connection => {
                 self.check_connection_is_unused(&name)?;
+                self.warn(key, ["its people and their tokens are removed with it"]);
                 RemoveConnection { name: name.into() }.into()
             }
             Topic::Environment => RemoveEnvironment { repo: self.repo_id(key)?, name }.into(),
@@ -43,11 +49,26 @@ impl Writer<'_> {
         self.commit(command).await
     }
 
+    /// No file can bring a secret back, and an outdated or cut-off file looks like any other.
+    fn report_pruned_secrets(&mut self, owner: &Key) {
+        let is_its_secret =
+            |key: &&Key| key.kind().topic == Topic::Secret && key.path().starts_with(owner.path());
+        let number = self.stored.keys().filter(is_its_secret).count();
+        if number > 0 {
+            self.report
+                .lifted_protections
+                .push(format!("removing {owner} deletes {}", count(number, "secret")));
+        }
+    }
+
     fn check_connection_is_unused(&self, name: &str) -> Result<(), Problem> {
-        for (key, values) in &self.plan.listed {
-            let of_role =
-                key.name_in("roles").and_then(|who| who.trim_start_matches("group:").split_once(':'));
-            if text(values, "connection").or(of_role.map(|(connection, _)| connection)) == Some(name) {
+        let is_its =
+            |who: &str| who.trim_start_matches("group:").split_once(':').is_some_and(|(of, _)| of == name);
+        // All else that the plan removes is gone by now.
+        for (key, values) in &self.stored {
+            let reviewers = values.get("reviewers").and_then(Value::as_array).into_iter().flatten();
+            let mut principals = reviewers.filter_map(Value::as_str).chain(key.name_in("roles"));
+            if text(values, "connection") == Some(name) || principals.any(is_its) {
                 return Err(Problem::new(
                     Code::Conflict,
                     format!("cannot remove it, because {key} needs it"),
