@@ -207,3 +207,31 @@ async fn earlier_commit_is_deployed_again_under_the_present_rules() {
     assert_eq!(team.node.finished(&rerun().await).await["jobs"][1]["outcome"], "failed");
     team.node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deleted_deployment_and_held_test_are_not_called_safe() {
+    let team = start(DEPLOY).await;
+    let older = push(&team, "older").await;
+    let newer = push(&team, "newer").await;
+    deploy(&team, &newer).await;
+    assert_eq!(team.node.delete(&format!("/v1/runs/{}", newer.run)).await.0, 200);
+    assert_eq!(warnings(&team, &older.run).await, ["changes_unknown"]);
+
+    let held =
+        "  e2e: {runs-on: linux, environment: {name: production, deployment: false}, steps: [run: 'true']}";
+    team.git.commit(crate::trust_support::FILE, &format!("{DEPLOY}{held}")).unwrap();
+    assert_eq!(
+        warnings(&team, &push(&team, "held").await.run).await,
+        ["checks_unfinished", "changes_unknown"]
+    );
+    team.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn failed_deployment_is_no_failed_check() {
+    let team = start(&DEPLOY.replace("'true'", "'false'")).await;
+    let failed = push(&team, "fine").await;
+    deploy(&team, &failed).await;
+    assert_eq!(warnings(&team, &failed.run).await, ["last_failed"]);
+    team.node.stop().await;
+}

@@ -140,3 +140,17 @@ async fn tabs_are_hidden_from_other_teams_and_deployments_from_the_public() {
     assert!(other.get("/deployments/team/demo").await.status().is_client_error());
     team.node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn main_is_not_green_while_a_workflow_lacks_its_first_result() {
+    let team = Team::start(CI, |_| {}).await;
+    push_main(&team, "fine").await;
+    let stuck = "name: Stuck\non: push\njobs: {test: {runs-on: nowhere, steps: [run: 'true']}}";
+    team.git.commit(".github/workflows/stuck.yml", stuck).unwrap();
+    team.send("push", &team.push_of("refs/heads/main", "ann")).await;
+    let browser = Browser::with_token(&team.node, &team.node.token).await;
+    for path in ["/repos", "/repos/team/demo"] {
+        assert_has(&browser.page(path).await, &["main has no full result for Stuck"]);
+    }
+    team.node.stop().await;
+}

@@ -31,12 +31,12 @@ async fn preview_deployment(call: &Call<'_, PreviewDeployment>) -> Result<Deploy
         return Err(Problem::new(Code::Conflict, format!("job {id} has no environment")));
     };
     let runs = call.runs();
-    let mut states = runs.environment_states(repo).await?.into_iter();
-    let state = states.find(|one| one.name.to_lowercase() == name.to_lowercase()).unwrap_or_default();
+    let state = runs.environment_states(repo, Some(name)).await?.pop().unwrap_or_default();
     let (verdict, of_commit) = runs.verdict_view(repo, run.event.commit.clone()).await?;
-    let changes = match state.current.as_ref().filter(|_| queries.is_deploying_job(id)) {
+    let changes = match &state.current {
+        _ if !queries.is_deploying_job(id) => None,
         Some(current) => Some(Box::pin(changes::between(call.api, repo, current, &run.event)).await),
-        None => None,
+        None => state.is_current_deleted.then_some(Err(changes::Error::DeletedRun)),
     };
     let mut all = warnings::about_checks(&of_commit, id, &verdict);
     all.extend(changes.as_ref().and_then(|changes| warnings::about_changes(name, changes)));

@@ -38,8 +38,7 @@ pub(super) async fn page(visit: &Visit, name: &str) -> Result<Page, Problem> {
         environment: non_empty(environment),
     };
     let history = visit.get(request).await?;
-    let mut states = visit.runs().environment_states(repo.id).await?;
-    states.retain(|one| environment.is_empty() || one.name.to_lowercase() == environment.to_lowercase());
+    let mut states = visit.runs().environment_states(repo.id, non_empty(environment).as_deref()).await?;
     states.sort_by_key(|one| {
         let is_unregistered = repo.queries.environment(repo.id, &one.name).is_none();
         is_unregistered
@@ -134,7 +133,8 @@ impl DeploymentsPage<'_> {
                     @if let Some(current) = &state.current {
                         (Status::Succeeded.pill_with("Current")) " " (describe(repo, current))
                         @if let Some(address) = &current.url { a href=(address) rel="noreferrer" { (shorten(address, 80)) } }
-                    } @else { span.muted { "No successful deployment is on record." } }
+                    } @else if state.is_current_deleted { span.muted { "The run of the last deployment was deleted." } }
+                    @else { span.muted { "No successful deployment is on record." } }
                     @if let Some(newer) = state.previous.as_ref().filter(|_| state.has_gone_back) {
                         p.notice.held { span { "It has gone back: the newer commit " (repo.commit_link(&newer.commit)) " was here before." } }
                     }

@@ -64,7 +64,7 @@ pub(crate) fn run_of(workflow: &WorkflowResultView) -> Option<RunId> {
     workflow.run.as_ref()?.id.parse().ok()
 }
 
-/// Renders the workflows that decide a commit's verdict, and then its others.
+/// Renders the workflows that decide a commit's verdict with their followers, and then its others.
 pub(crate) async fn cards(repo: &RepoVisit<'_>, queries: &RunQueries, verdict: &VerdictView) -> Markup {
     // A follower that builds the same commit is in both lists.
     let is_new =
@@ -73,7 +73,10 @@ pub(crate) async fn cards(repo: &RepoVisit<'_>, queries: &RunQueries, verdict: &
     all.sort_by_key(|one| (one.state != "failure", one.state != "pending", one.run.is_none()));
     let ids = Vec::from_iter(all.iter().copied().filter_map(run_of));
     let queries = &queries.runs(&repo.visit.api).find_available(&ids).await;
-    let rows = |counts: bool| html! { @for one in all.iter().filter(|one| one.counts == counts) { (row(repo, queries, one)) } };
+    let is_check = |one: &WorkflowResultView| {
+        one.counts || verdict.followers.iter().any(|follower| run_of(follower) == run_of(one))
+    };
+    let rows = |counts: bool| html! { @for one in all.iter().filter(|one| is_check(one) == counts) { (row(repo, queries, one)) } };
     let others = rows(false);
     html! {
         div #checks {

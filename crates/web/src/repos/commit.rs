@@ -1,10 +1,14 @@
 //! The pages of a commit and of a pull request, each with all its checks.
 
+use std::collections::BTreeSet;
+
 use api::Problem;
-use api::dto::VerdictView;
+use api::dto::{VerdictView, WorkflowResultView};
 use api::query::RunQueries;
 use common::text::shorten;
 use domain::{EventKind, Right, Run};
+use futures::FutureExt as _;
+use futures::future::join_all;
 use maud::{Markup, html};
 
 use super::{RepoVisit, checks, refs};
@@ -18,6 +22,7 @@ use crate::visit::{Visit, parse};
 
 /// Telling whose a failure is reads logs, so a page does it only for this many runs.
 const MAX_EXPLAINED_RUNS: usize = 3;
+const MAX_ENVIRONMENTS: usize = 8;
 
 /// `path` is the repository's name and the commit, which may be abbreviated.
 pub(crate) async fn page(visit: &Visit, path: &str) -> Result<Page, Problem> {
@@ -25,11 +30,7 @@ pub(crate) async fn page(visit: &Visit, path: &str) -> Result<Page, Problem> {
     let repo = &RepoVisit::open(visit, name).await?;
     let commit = &visit.runs().resolve_commit(repo.id, commit).await?;
     let (verdict, queries) = &visit.runs().verdict_view(repo.id, commit.clone()).await?;
-    let mut environments = Vec::new();
-    if repo.has_right(Right::Read) {
-        environments = visit.runs().environment_states(repo.id).await?;
-        environments.retain(|one| one.current.as_ref().is_some_and(|current| current.commit == *commit));
-    }
+    let environments = environments_with(repo, queries, commit).await?;
     let run = titled_run(repo, queries, commit, None);
     let label = format!("Commit {}", short_commit(commit));
     let results = results(repo, queries, verdict).await;
@@ -43,12 +44,33 @@ pub(crate) async fn page(visit: &Visit, path: &str) -> Result<Page, Problem> {
             }
             a href=(repo.runs_url(&[("search", commit)])) { "All runs" }
             @for one in &environments {
-                a.name href=(crate::deployments::url_of(name, &one.name)) { (Status::Succeeded.pill_with(&format!("Now in {}", shorten(&one.name, 30)))) }
+                a.name href=(crate::deployments::url_of(name, one)) { (Status::Succeeded.pill_with(&format!("Now in {}", shorten(one, 30)))) }
             }
         }
         (results)
     };
     Ok(Page::new(Section::Repos, format!("{label} · {name}"), body).live())
+}
+
+/// Returns the environments whose current deployment is of this commit.
+async fn environments_with(
+    repo: &RepoVisit<'_>,
+    queries: &RunQueries,
+    commit: &str,
+) -> Result<Vec<String>, Problem> {
+    let mut names = BTreeSet::new();
+    for (run, _) in queries.runs_of_commit(repo.id, commit).filter(|_| repo.has_right(Right::Read)) {
+        names.extend(queries.jobs_of(run).filter_map(|(_, job)| job.environment.as_deref()));
+    }
+    let mut current = Vec::new();
+    for name in names.into_iter().take(MAX_ENVIRONMENTS) {
+        let state =
+            repo.visit.runs().environment_states(repo.id, Some(name)).await?.pop().unwrap_or_default();
+        current.extend(
+            state.current.is_some_and(|deployment| deployment.commit == commit).then_some(state.name),
+        );
+    }
+    Ok(current)
 }
 
 /// `path` is the repository's name and the number.
@@ -109,21 +131,31 @@ pub(super) fn title_or(run: Option<&Run>, fallback: &str) -> String {
 async fn results(repo: &RepoVisit<'_>, queries: &RunQueries, verdict: &VerdictView) -> Markup {
     let (status, words) = checks::summarize(queries, repo.id, &verdict.commit);
     let failed = Vec::from_iter(verdict.workflows.iter().filter(|one| one.counts && one.state == "failure"));
-    let mut origins = Vec::new();
+    let mut reads = Vec::new();
     for workflow in failed.iter().take(MAX_EXPLAINED_RUNS) {
-        if let Some(id) = checks::run_of(workflow).filter(|_| workflow.carried_from.is_none())
-            && let Some(whose) = Box::pin(run::whose_failure(repo.visit, queries, id)).await
-        {
-            origins.push(
-                html! { p { a href={ "/runs/" (id) } { (shorten(&workflow.name, 60)) } " · " (whose) } },
-            );
-        }
+        reads.push(whose_failure(repo, queries, workflow).boxed());
     }
+    let origins = Vec::from_iter(join_all(reads).await.into_iter().flatten());
+    let followers = Vec::from_iter(verdict.followers.iter().filter(|one| one.state != "success"));
+    let status = if status == Status::Succeeded && !followers.is_empty() { Status::Partial } else { status };
     let details = html! {
+        @for one in followers {
+            p { b { (shorten(&one.name, 60)) } " follows the checks, and has " @if one.open { "not finished." } @else { "not passed." } }
+        }
         @for origin in &origins { (origin) }
         @if !origins.is_empty() && origins.len() < failed.len() { p { "Other workflows have not passed either. They are listed below." } }
         @for gap in verdict.gaps.iter().filter(|gap| gap.message != words) { p { (capitalized(&gap.message)) "." } }
     };
     let cards = checks::cards(repo, queries, verdict).await;
     html! { (answer(status, &capitalized(&words), details)) (cards) }
+}
+
+async fn whose_failure(
+    repo: &RepoVisit<'_>,
+    queries: &RunQueries,
+    workflow: &WorkflowResultView,
+) -> Option<Markup> {
+    let id = checks::run_of(workflow).filter(|_| workflow.carried_from.is_none())?;
+    let whose = run::whose_failure(repo.visit, queries, id).await?;
+    Some(html! { p { a href={ "/runs/" (id) } { (shorten(&workflow.name, 60)) } " · " (whose) } })
 }

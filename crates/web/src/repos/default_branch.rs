@@ -3,9 +3,9 @@
 use api::Problem;
 use api::dto::WorkflowView;
 use api::operations::repos::ListWorkflows;
-use api::query::{DefaultBranch, RedWorkflow, RunSearch};
+use api::query::{DefaultBranch, RedWorkflow, RunQueries, RunSearch};
 use common::text::shorten;
-use domain::{RefResult, RefVerdict, Right};
+use domain::{RefResult, RefVerdict, RepoId, Right};
 use maud::{Markup, html};
 
 use super::{RepoVisit, Tab, checks};
@@ -18,11 +18,16 @@ use crate::visit::{Visit, url};
 const RECENT_RUNS: usize = 5;
 
 /// Returns a branch's status, and the words that follow its name.
-pub(super) fn colour(has_failure: bool, has_success: bool) -> (Status, &'static str) {
-    match (has_failure, has_success) {
-        (true, _) => (Status::Failed, "is red"),
-        (false, true) => (Status::Succeeded, "is green"),
-        (false, false) => (Status::Waiting, "has no result yet"),
+pub(super) fn colour(queries: &RunQueries, repo: RepoId, is_red: bool) -> (Status, String) {
+    let successes = queries.default_branch_successes(repo);
+    if is_red {
+        (Status::Failed, "is red".to_owned())
+    } else if !successes.has_any {
+        (Status::Waiting, "has no result yet".to_owned())
+    } else if successes.incomplete.is_empty() {
+        (Status::Succeeded, "is green".to_owned())
+    } else {
+        (Status::Partial, format!("has no full result for {}", shorten(&successes.incomplete.join(", "), 80)))
     }
 }
 
@@ -57,7 +62,7 @@ impl BranchPage<'_> {
         let head = branch.queries.ref_head(repo.id, &branch.git_ref);
         let commits = Vec::from_iter(head.iter().map(|head| head.commit.as_str()));
         let queries = &branch.queries.runs(&repo.visit.api).for_commits(repo.id, &commits).await;
-        let (status, words) = colour(!branch.red.is_empty(), queries.has_success_on_default_branch(repo.id));
+        let (status, words) = colour(queries, repo.id, !branch.red.is_empty());
         let oldest = branch.red.iter().min_by_key(|red| red.verdict.failed_commits.keys().next());
         let details = html! {
             @if let Some(red) = oldest { p { (shorten(&red.verdict.workflow, 60)) " has been failing " (self.since(red)) "." } }

@@ -25,7 +25,7 @@ pub(crate) async fn page(visit: &Visit) -> Result<Page, Problem> {
         @for (name, repo) in queries.repo_names() {
             @let git_ref = queries.triggers(*repo).map(|triggers| triggers.git_ref.as_str());
             @let red = red_workflows.get(repo);
-            @let (status, words) = colour(red.is_some(), queries.has_success_on_default_branch(*repo));
+            @let (status, words) = colour(&queries, *repo, red.is_some());
             li.row {
                 (status.icon())
                 div.grow {

@@ -19,6 +19,8 @@ static FETCH_PERMITS: Semaphore = Semaphore::const_new(4);
 pub(super) enum Error {
     #[error("the repository was removed")]
     NoRepo,
+    #[error("the run of the last deployment was deleted")]
+    DeletedRun,
     #[error("this node is still fetching them")]
     Fetching,
     #[error(transparent)]

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use common::text::{count, shorten};
-use domain::{JobForm, JobId, JobState, Outcome, Run, RunId};
+use domain::{Job, JobForm, JobId, JobState, Outcome, Run, RunId};
 
 use super::changes;
 use crate::dto::{CommitChanges, DeploymentWarning, VerdictView};
@@ -85,9 +85,12 @@ pub(super) fn about_checks(queries: &RunQueries, job: JobId, verdict: &VerdictVi
         if !is_check {
             continue;
         }
-        if workflow.state == "failure" || run.is_some_and(|run| queries.is_failing(run)) {
+        let is_red = workflow.state == "failure" || run.is_some_and(|run| queries.is_failing(run));
+        if is_red && !run.is_some_and(|run| has_failed_only_in_environment(queries, run, job)) {
             failed.insert(workflow.name.clone());
-        } else if workflow.state == "pending" && !run.is_some_and(|run| queries.only_awaits_deployment(run)) {
+        } else if (workflow.open || workflow.state == "pending")
+            && run.is_none_or(|run| has_unfinished_check(queries, run, job))
+        {
             unfinished.insert(workflow.name.clone());
         } else if workflow.result == "unserved" || run.is_some_and(|run| queries.count_unserved_jobs(run) > 0)
         {
@@ -101,12 +104,34 @@ pub(super) fn about_checks(queries: &RunQueries, job: JobId, verdict: &VerdictVi
             None => workflow.result == "succeeded",
         };
     }
+    unfinished.extend(verdict.pending_delivery.then(|| "an event may still start workflows".to_owned()));
     all.extend((!failed.is_empty()).then_some(Warning::ChecksFailed(failed)));
     all.extend((!unfinished.is_empty()).then_some(Warning::ChecksUnfinished(unfinished)));
     if all.is_empty() && !has_passed_check {
         all.push(Warning::ChecksMissing("no job has built or tested this commit".to_owned()));
     }
     all
+}
+
+/// Returns whether only a run's deployments to the environment of `reviewed` went wrong, which says nothing about the code.
+fn has_failed_only_in_environment(queries: &RunQueries, run: RunId, reviewed: JobId) -> bool {
+    let environment = queries.job(reviewed).map(|job| &job.environment);
+    let has_members = |id| queries.group_members(id).next().is_some();
+    let went_wrong = |job: &Job| !matches!(job.result(), None | Some(Outcome::Succeeded | Outcome::Skipped));
+    let mut failed = queries.jobs_of(run).filter(|(id, job)| went_wrong(job) && !has_members(*id)).peekable();
+    failed.peek().is_some()
+        && failed.all(|(id, job)| queries.is_deploying_job(id) && Some(&job.environment) == environment)
+}
+
+/// Jobs that wait only for `reviewed` are no checks of it. Those behind another deployment may be.
+fn has_unfinished_check(queries: &RunQueries, run: RunId, reviewed: JobId) -> bool {
+    let open = queries
+        .jobs_of(run)
+        .filter(|(id, job)| *id != reviewed && job.outcome().is_none() && job.state != JobState::Open);
+    let (waiting, ready): (Vec<_>, Vec<_>) =
+        open.partition(|(_, job)| matches!(job.state, JobState::Waiting(_)));
+    let is_check = |(id, _): &(JobId, &Job)| !queries.is_deploying_job(*id);
+    !ready.is_empty() && ready.iter().chain(&waiting).any(is_check)
 }
 
 /// A deployment is no check.

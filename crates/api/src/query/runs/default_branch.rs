@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use domain::{RepoId, Run, RunId};
+use domain::{EventKind, Outcome, RefResult, RepoId, Run, RunId};
 use history::{Condition, RunSearch};
 
 use super::{RedWorkflow, RunQueries, Runs, WorkflowStatus};
@@ -19,6 +19,13 @@ pub struct DefaultBranch {
     pub recent: BTreeMap<String, Vec<RunId>>,
     /// Has the available runs of all these.
     pub queries: RunQueries,
+}
+
+#[derive(Default)]
+pub struct Successes<'a> {
+    pub has_any: bool,
+    /// The workflows that have passed without some jobs, or have started and never had a result.
+    pub incomplete: Vec<&'a str>,
 }
 
 impl DefaultBranch {
@@ -67,15 +74,31 @@ impl Runs<'_> {
 }
 
 impl RunQueries {
-    /// Returns whether a workflow of the default branch has last passed there.
-    pub fn has_success_on_default_branch(&self, repo: RepoId) -> bool {
-        let Some(triggers) = self.triggers(repo) else { return false };
-        let results = triggers
-            .workflows
-            .iter()
-            .map(|one| self.state.results_on_ref(repo, &one.path, &triggers.git_ref));
-        results
-            .flatten()
-            .any(|latest| latest.verdict.as_deref().map_or(!latest.failed, |verdict| !verdict.is_red()))
+    /// Says how far the enabled workflows have passed on the default branch.
+    pub fn default_branch_successes(&self, repo: RepoId) -> Successes<'_> {
+        let mut all = Successes::default();
+        let Some(triggers) = self.triggers(repo) else { return all };
+        let head = self.state.head_of(repo, &triggers.git_ref).unwrap_or_default();
+        let is_started = |path: &str| {
+            self.runs_of_commit(repo, head).any(|(_, run)| {
+                let is_of_push = run.event.kind == EventKind::Push && run.event.git_ref == triggers.git_ref;
+                is_of_push && *run.path == *path && run.outcome != Some(Outcome::Skipped)
+            })
+        };
+        for workflow in
+            triggers.workflows.iter().filter(|one| !self.state.is_workflow_disabled(repo, &one.path))
+        {
+            let results = Vec::from_iter(self.state.results_on_ref(repo, &workflow.path, &triggers.git_ref));
+            all.has_any |= results
+                .iter()
+                .any(|latest| latest.verdict.as_deref().map_or(!latest.failed, |verdict| !verdict.is_red()));
+            let verdict = self.state.ref_verdict(repo, &workflow.path, &triggers.git_ref);
+            if verdict.is_some_and(|verdict| verdict.result == RefResult::PassedInPart)
+                || results.is_empty() && is_started(&workflow.path)
+            {
+                all.incomplete.push(&workflow.name);
+            }
+        }
+        all
     }
 }

@@ -20,9 +20,11 @@ const MAX_OLD_DEPLOYMENTS: usize = 30;
 pub struct EnvironmentState {
     pub name: String,
     pub current: Option<DeploymentView>,
+    /// Whether `current` is missing because its run was deleted.
+    pub is_current_deleted: bool,
     /// The last success of another commit.
     pub previous: Option<DeploymentView>,
-    /// Whether `previous` had a later commit of the same ref, as after a rollback or a slow build.
+    /// Whether `previous` had a later commit of the same branch, or a later tag, as after a rollback or a slow build.
     pub has_gone_back: bool,
     /// The last deployment that has run, if it has not succeeded.
     pub broken: Option<DeploymentView>,
@@ -51,10 +53,19 @@ impl Deployment<'_> {
 
 impl Runs<'_> {
     /// Returns the registered environments and those that jobs name, sorted by name. Needs a role in the repository.
-    pub async fn environment_states(&self, repo: RepoId) -> Result<Vec<EnvironmentState>, Problem> {
+    pub async fn environment_states(
+        &self,
+        repo: RepoId,
+        only: Option<&str>,
+    ) -> Result<Vec<EnvironmentState>, Problem> {
         self.known.require(domain::Right::Read, domain::Subject::Repo(repo))?;
-        let old = RunQuery::Deployments { repo, environment: None, end: None, limit: MAX_OLD_DEPLOYMENTS };
-        self.load(vec![old]).await?.scan(move |queries| queries.environment_states(repo)).await
+        let only = only.map(str::to_lowercase);
+        let old =
+            RunQuery::Deployments { repo, environment: only.clone(), end: None, limit: MAX_OLD_DEPLOYMENTS };
+        let mut all =
+            self.load(vec![old]).await?.scan(move |queries| queries.environment_states(repo)).await?;
+        all.retain(|one| only.as_ref().is_none_or(|name| *name == one.name.to_lowercase()));
+        Ok(all)
     }
 
     /// Lists the deployments to one environment or to all, newest first.
@@ -138,14 +149,15 @@ impl RunQueries {
             let name = one.job.environment.as_deref().unwrap_or_default();
             by_name.entry(one.environment.clone()).or_insert((name, Vec::new())).1.push(one);
         }
-        let states = by_name
-            .iter()
-            .map(|(key, (name, own))| self.environment_state(name, own, current.get(key.as_str()).copied()));
+        let states = by_name.iter().map(|(key, (name, own))| {
+            self.environment_state(repo, name, own, current.get(key.as_str()).copied())
+        });
         states.collect()
     }
 
     fn environment_state(
         &self,
+        repo: RepoId,
         name: &str,
         own: &[&Deployment<'_>],
         current: Option<&Deployment<'_>>,
@@ -158,13 +170,16 @@ impl RunQueries {
         });
         let last_tried = last(&|one| one.job.outcome().is_some() && one.job.attempts > 0);
         let has_gone_back = current.zip(previous).is_some_and(|(current, previous)| {
-            current.run.event.git_ref == previous.run.event.git_ref
+            let refs = [current, previous].map(|one| &one.run.event.git_ref);
+            (refs[0] == refs[1] || refs.iter().all(|name| name.starts_with("refs/tags/")))
                 && self.first_run_id(current.id.run) < self.first_run_id(previous.id.run)
         });
         let view = |one: &Deployment<'_>| self.deployment_view(one, false);
         EnvironmentState {
             name: name.to_owned(),
             current: current.map(|one| self.deployment_view(one, true)),
+            is_current_deleted: current.is_none()
+                && self.state.deleted_deployments.contains(&(repo, name.to_lowercase().into())),
             previous: previous.map(view),
             has_gone_back,
             broken: last_tried.filter(|one| !one.has_succeeded()).map(view),

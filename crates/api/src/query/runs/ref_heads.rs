@@ -57,7 +57,7 @@ impl RefHead {
         let is_news =
             run.rerun_of.is_none() && event.kind.checks_commit() && !event.status_commit().is_empty();
         Some(Self {
-            pull_request: Some(event.pull_request().filter(|_| is_news)?.number),
+            pull_request: Some(history::pull_request_number(run).filter(|_| is_news)?),
             git_ref: event.git_ref.clone(),
             commit: event.status_commit().to_owned(),
             pusher: event.sender.clone(),

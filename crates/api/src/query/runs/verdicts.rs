@@ -79,7 +79,8 @@ impl RunQueries {
         let is_idle =
             |job: &Job| matches!(job.state, JobState::Finished(_) | JobState::Waiting(_) | JobState::Open);
         let mut ready = self.jobs_of(run).filter(|(_, job)| !is_idle(job)).peekable();
-        ready.peek().is_some() && ready.all(|(id, job)| job.state == JobState::Held && awaits(id))
+        ready.peek().is_some()
+            && ready.all(|(id, job)| job.state == JobState::Held && awaits(id) && self.is_deploying_job(id))
     }
 }
 
