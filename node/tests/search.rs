@@ -33,7 +33,7 @@ exit 1"#;
 const FAILING_BUILD: &str = r#"echo compiling quietly
 printf '\033[31merror\033[0m[E0425]: cannot find value `total` in "src/my basket.rs" with %s\n' "$KEY"
 echo '#7 0x4005d0 in   overflow()'
-echo giving up
+yes | head -n 600; echo 'error: the linker gave up'; yes | head -n 5
 exit 1"#;
 
 /// Each search, and the numbers of the runs that it finds. Run 1 is green, 2 has failed tests, and 3 is of pull
@@ -86,6 +86,12 @@ const SEARCHES: &[(&str, &[u64])] = &[
     ("#7 0x4005d0 in   overflow()", &[3]),
     ("#7", &[]),
     ("TestGateway E0425", &[]),
+    ("linker gave up", &[3]),
+    ("\"with ***\n#7 0x4005d0\"", &[3]),
+    ("job:everything title:cart test:refund", &[2]),
+    ("error:everything", &[]),
+    ("job:refund", &[]),
+    ("title:everything", &[]),
     ("quietly", &[]),
     (SECRET, &[]),
     ("{day} cart", &[2]),
@@ -203,6 +209,8 @@ async fn list_folds_reruns_gives_causes_and_offers_filters() {
     assert_eq!(page.matches("id=\"run-").count(), 1, "{page}");
     assert_has(&page, &[&row, "Attempt 1, #2", "Verify everything: TestGateway"]);
     assert_eq!(listed(&project, "search", "demo#2").await, [4, 2]);
+    let logs = matching_logs(&project.node, json!({ "text": "declined", "run": id(&rerun) })).await;
+    assert_eq!(logs, [format!("{}.0/1", id(&red))]);
     assert_has(&project.page("/runs?created=soon").await, &["expected a date", "value=\"soon\""]);
     project.node.stop().await;
 }
@@ -257,6 +265,10 @@ async fn leak_is_found_in_all_attempts_of_old_and_new_runs() {
     let many = search_logs(node, json!({ "text": "hunter1", "cursor": format!("{}.1/1:1", id(&new)) })).await;
     assert_eq!(many["matches"][0]["has_more_lines"], true, "{many}");
 
+    let again =
+        search_logs(node, json!({ "text": "hunter30", "cursor": format!("{}.1/1:9+", id(&old)) })).await;
+    assert!(again["matches"][0].is_object() && again["progress"]["matching_logs"] == 0, "{again}");
+
     let input = format!("{PASSWORD}\r\n");
     let first =
         troupe_with(&[&node.url("")], &node.token, &["search", "logs", "-", "-L", "3"], input.as_bytes())
@@ -293,6 +305,7 @@ async fn log_search_refuses_bad_requests_and_both_searches_hide_other_repositori
         (json!({ "text": "hunter", "limit": 0 }), 400),
         (json!({ "text": "hunter", "cursor": "x" }), 400),
         (json!({ "text": "hunter", "repo": "dmeo" }), 404),
+        (json!({ "text": "hunter", "search": "is:faild" }), 404),
         (json!({ "text": "hunter", "run": crate::cli_support::RUN }), 404),
     ] {
         let (status, problem) = node.post("/v1/log-search", body).await;
@@ -345,6 +358,7 @@ async fn log_search_names_the_logs_that_it_cannot_read() {
     }
     let done = project.troupe(&["search", "logs", PASSWORD]).await;
     assert_has(&done.stderr, &["did not search demo#1/leaks/1: ", "3 more could not be read"]);
+    assert_has(&done.text(), &["demo#1/leaks/1:stored error: login"]);
     assert_eq!(done.code, 5);
     project.node.stop().await;
 }

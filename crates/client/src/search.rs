@@ -39,7 +39,7 @@ pub struct LogsArgs {
     /// Read only runs of this repository.
     #[arg(long, short = 'R')]
     repo: Option<String>,
-    /// Read only this run.
+    /// Read only this run and its reruns.
     #[arg(long)]
     run: Option<RunName>,
     /// Read only the runs that `troupe search runs` finds for these words.
@@ -129,7 +129,8 @@ fn print_part(part: &LogSearchView) -> Result<(), Failure> {
     for found in &part.matches {
         let name = log_name(&found.log);
         for line in &found.lines {
-            output::print(&format!("{name}:{}: {}{}{}", line.number, line.before, line.text, line.after))?;
+            let place = line.number.map_or_else(|| "stored error".to_owned(), |number| number.to_string());
+            output::print(&format!("{name}:{place}: {}{}{}", line.before, line.text, line.after))?;
         }
         if found.has_more_lines {
             output::notice(&format!("{name} has more such lines; `troupe logs --grep` shows them"));

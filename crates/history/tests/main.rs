@@ -174,17 +174,18 @@ fn search_finds_the_newest_runs_that_pass_its_filter() {
 
 fn terms() -> Vec<Term> {
     let titles = ["ärger", "%", "_", "'", "cafe", "docs", "größe", "nowhere"];
-    let details = ["key \"öl\"", "到", "\0b", "7", "41", "line 400", "cafe"];
+    let details = ["key \"öl\"", "到", "a b", "7", "41", "line 400", "cafe"];
     let mut all = vec![
         Term::Repo(RepoId(2)),
         Term::Ids(RunId(380)..=RunId(390)),
         Term::GitHubRunId(1),
+        Term::Job("line".to_owned()),
         Term::GitHubRunNumber(1),
         Term::All(Vec::new()),
         Term::Any(Vec::new()),
     ];
     all.extend(titles.map(|text| Term::Title(text.to_owned())));
-    all.extend(details.map(|text| Term::Detail(text.to_owned())));
+    all.extend(details.map(|text| Term::Failure(text.to_owned())));
     all.extend(filters().iter().map(|change| {
         let mut filter = RunFilter::default();
         change(&mut filter);
@@ -292,7 +293,7 @@ fn signatures_of_removed_runs_are_erased_and_their_places_used_again() {
     assert!(signatures() == before);
     add(3, 905..=950);
     assert_eq!(signatures().len(), before.len());
-    let search = RunSearch::new(Repos::All, 50).with(Condition::Text(Term::Detail("line 90".to_owned())));
+    let search = RunSearch::new(Repos::All, 50).with(Condition::Text(Term::Failure("line 90".to_owned())));
     assert_eq!(found(&index, search), [90, 900, 901, 905, 906, 907, 908, 909].map(RunId).into());
 }
 

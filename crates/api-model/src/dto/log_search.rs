@@ -13,7 +13,7 @@ pub struct LogSearch {
     /// Read only runs of this repository.
     #[serde(default)]
     pub repo: Option<String>,
-    /// Read only the run with this id.
+    /// Read only the run with this id, and the other runs of its family of reruns.
     #[serde(default)]
     pub run: Option<String>,
     /// Read only the runs that this `search` of `listRuns` finds.
@@ -72,8 +72,8 @@ impl LogSearchProgress {
 
 impl std::fmt::Display for LogSearchProgress {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let logs = common::text::count(self.logs, "log");
-        write!(f, "{} of {logs} ({})", self.matching_logs, common::size::format(self.bytes))?;
+        let matching = common::text::count(self.matching_logs, "log");
+        write!(f, "{matching}; searched {} ({})", self.logs, common::size::format(self.bytes))?;
         if let Some(at) = self.reached_at {
             let time = common::text::rfc3339(at);
             write!(f, ", back to {}", time.split('T').next().unwrap_or_default())?;
@@ -119,8 +119,8 @@ pub struct LogMatchView {
 /// A line that has the text.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct MatchingLineView {
-    /// Number of the line, from 1.
-    pub number: u64,
+    /// Number of the line, from 1; null if only the attempt's stored errors or annotations have the text.
+    pub number: Option<u64>,
     /// Up to 100 characters before the text.
     pub before: String,
     /// The text as the log has it.

@@ -15,9 +15,9 @@ const MAX_LINE_CHARS: usize = 400;
 const MAX_PART_BYTES: usize = 2048;
 /// An error's explanation usually follows it.
 const LINES_FROM_ERROR: usize = 5;
-/// How far after the first error further ones are looked for.
+/// How far after the first error, and before the step's end, further ones are looked for.
 const SEARCHED_LINES: u64 = 500;
-const LAST_LINES: u64 = 3;
+const LAST_LINES: usize = 3;
 
 /// The failed tests of an attempt.
 #[derive(Default)]
@@ -53,7 +53,7 @@ pub(super) async fn read_output(
     let read = |lines| node.storage.collect_lines(attempt, &outline, lines, Vec::new());
     Ok(StepOutput {
         from_error: read(error..end.min(error + SEARCHED_LINES)).await?,
-        last: read(section.lines.start.max(end.saturating_sub(LAST_LINES))..end).await?,
+        last: read(section.lines.start.max(end.saturating_sub(SEARCHED_LINES))..end).await?,
     })
 }
 
@@ -64,10 +64,16 @@ pub(super) fn excerpt(tests: &TestTexts<'_>, output: &StepOutput) -> Option<Box<
     // The lines around a failed test name tests that have passed.
     if !tests.are_cause {
         quoted.extend(from_error().take(LINES_FROM_ERROR));
-        quoted.extend(output.last.iter().map(|line| line.text.as_str()));
+        quoted.extend(
+            output.last[output.last.len().saturating_sub(LAST_LINES)..].iter().map(|line| line.text.as_str()),
+        );
     }
     quoted.extend(from_error().take(1));
-    quoted.extend(from_error().filter(|line| matches!(guess_level(line.as_bytes()), Some(Level::Error))));
+    let is_error = |line: &&Line| matches!(guess_level(line.text.as_bytes()), Some(Level::Error));
+    // The first error may be one that the step always prints.
+    let last_errors = output.last.iter().rev().filter(is_error).take(LAST_LINES);
+    quoted
+        .extend(last_errors.chain(output.from_error.iter().filter(is_error)).map(|line| line.text.as_str()));
     let error = if tests.are_cause { tests.messages.first().copied() } else { from_error().next() };
     let error = error.unwrap_or_default();
     let error = match commands::parse(error.trim_start()) {

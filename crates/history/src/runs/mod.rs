@@ -40,7 +40,8 @@ pub(crate) const TABLES: &str = "
     CREATE INDEX runs_by_pull_request ON runs (repo, pull_request);
 
     CREATE TABLE details (
-        id INTEGER PRIMARY KEY, grp INTEGER NOT NULL REFERENCES groups ON DELETE CASCADE, text_key TEXT
+        id INTEGER PRIMARY KEY, grp INTEGER NOT NULL REFERENCES groups ON DELETE CASCADE,
+        jobs_key TEXT, failures_key TEXT
     );
     CREATE INDEX details_by_group ON details (grp);
 

@@ -20,7 +20,8 @@ pub enum RunQuery {
         ids: RangeInclusive<DeliveryId>,
         limit: usize,
     },
-    /// The newest deployments up to `end`, and each environment's last success. `environment` is in lower case.
+    /// The newest deployments up to `end`, and each environment's last success. `environment` limits both,
+    /// and is in lower case.
     Deployments {
         repo: RepoId,
         environment: Option<String>,

@@ -8,7 +8,7 @@ use super::deployments::is_deployment;
 use super::filter::{file_name, outcome_name, pull_request_branch, pull_request_number};
 use super::signatures::write::BlockWriter;
 use super::sql::{id_value, job_value, number, repo_value};
-use super::texts::{detail_text, title_text};
+use super::texts::{failure_text, job_text, title_text};
 use super::tokens::{field_tokens, text_tokens};
 use crate::Error;
 use crate::segment::{self, ArchivedGroup};
@@ -55,11 +55,12 @@ fn insert_run(
     let event = &run.event;
     let first = state.first_run_id(id);
     let title = title_text(run);
-    let detail = detail_text(state, id, run);
-    blocks.add(id, run, text_tokens(&title, &detail).chain(field_tokens(state, id, run)))?;
+    let jobs = job_text(state, id);
+    let failures = failure_text(state, id, run);
+    blocks.add(id, run, text_tokens(&title, &jobs, &failures).chain(field_tokens(state, id, run)))?;
     let detail_id = connection
-        .prepare_cached("INSERT INTO details (grp, text_key) VALUES (?, ?)")?
-        .insert(params![group, detail])?;
+        .prepare_cached("INSERT INTO details (grp, jobs_key, failures_key) VALUES (?, ?, ?)")?
+        .insert(params![group, jobs, failures])?;
     let mut insert = connection.prepare_cached(
         "INSERT INTO runs
          VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",

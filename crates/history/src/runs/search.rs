@@ -102,7 +102,7 @@ impl Searcher<'_> {
                 }
                 let ids = [id_value(0), job_value(end.unwrap_or(JobId { run: RunId(u128::MAX), index: 0 }))];
                 let mut found = groups(self.newest("0 FROM deployments", &repo, ids, &conditions, *limit)?);
-                found.extend(self.last_deployments(&repo[0])?);
+                found.extend(self.last_deployments(&repo[0], environment.as_deref())?);
                 Ok(found)
             }
             RunQuery::LastResults { repo, git_ref } => {
@@ -243,13 +243,17 @@ impl Searcher<'_> {
         Ok(oldest.first().map_or(first, |id| first.max(RunId(u128::from_be_bytes(*id)))))
     }
 
-    fn last_deployments(self, repo: &Value) -> Rows<i64> {
+    fn last_deployments(self, repo: &Value, only: Option<&str>) -> Rows<i64> {
         const ROWS: &str = "FROM deployments INDEXED BY deployments_by_end WHERE repo = ?";
         let last = format!(
             "SELECT grp {ROWS} AND environment_key = ? AND succeeded_at > 0 ORDER BY succeeded_at DESC, id DESC LIMIT 1"
         );
         let mut groups = Vec::new();
-        for environment in self.distinct("environment_key", ROWS, std::slice::from_ref(repo))? {
+        let environments = match only {
+            Some(name) => vec![text(name)],
+            None => self.distinct("environment_key", ROWS, std::slice::from_ref(repo))?,
+        };
+        for environment in environments {
             groups.extend(self.column::<i64>(&last, &[repo.clone(), environment])?);
         }
         Ok(groups)

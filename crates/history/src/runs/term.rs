@@ -8,7 +8,7 @@ use domain::{RepoId, Run, RunId};
 use rusqlite::types::Value;
 
 use super::sql::{Conditions, id_value, number, repo_value, text};
-use super::texts::{detail_text, title_text};
+use super::texts::{failure_text, job_text, title_text};
 use crate::RunFilter;
 
 /// Texts are in lower case, and may be any part of a word.
@@ -18,8 +18,10 @@ pub enum Term {
     Any(Vec<Term>),
     /// Text in the run's title, workflow or branch.
     Title(String),
-    /// Text in the names of its jobs or failed tests, or in its errors.
-    Detail(String),
+    /// Text in the names of its jobs.
+    Job(String),
+    /// Text in its errors, or in the names of its failed tests.
+    Failure(String),
     Filter(Box<RunFilter>),
     Repo(RepoId),
     Ids(RangeInclusive<RunId>),
@@ -33,7 +35,8 @@ struct Candidate<'a> {
     id: RunId,
     run: &'a Run,
     title: OnceCell<String>,
-    detail: OnceCell<String>,
+    jobs: OnceCell<String>,
+    failures: OnceCell<String>,
 }
 
 impl Candidate<'_> {
@@ -43,7 +46,8 @@ impl Candidate<'_> {
             Term::All(terms) => terms.iter().all(|term| self.meets(term)),
             Term::Any(terms) => terms.iter().any(|term| self.meets(term)),
             Term::Title(part) => self.title.get_or_init(|| title_text(run)).contains(part),
-            Term::Detail(part) => self.detail.get_or_init(|| detail_text(state, id, run)).contains(part),
+            Term::Job(part) => self.jobs.get_or_init(|| job_text(state, id)).contains(part),
+            Term::Failure(part) => self.failures.get_or_init(|| failure_text(state, id, run)).contains(part),
             Term::Filter(filter) => filter.passes(run),
             Term::Repo(repo) => run.repo == Some(*repo),
             Term::Ids(ids) => ids.contains(&id),
@@ -55,7 +59,8 @@ impl Candidate<'_> {
 
 impl Term {
     pub(super) fn holds(&self, state: &ClusterState, id: RunId, run: &Run) -> bool {
-        Candidate { state, id, run, title: OnceCell::new(), detail: OnceCell::new() }.meets(self)
+        Candidate { state, id, run, title: OnceCell::new(), jobs: OnceCell::new(), failures: OnceCell::new() }
+            .meets(self)
     }
 
     /// Returns a condition for a row of `runs`, and appends its parameters to `values`.
@@ -74,9 +79,13 @@ impl Term {
                 return format!("TRUE{}", conditions.sql);
             }
             Self::Title(part) => ("instr(words_key, ?)", vec![text(part)]),
-            Self::Detail(part) => {
-                ("SELECT instr(text_key, ?) FROM details WHERE details.id = runs.detail", vec![text(part)])
+            Self::Job(part) => {
+                ("SELECT instr(jobs_key, ?) FROM details WHERE details.id = runs.detail", vec![text(part)])
             }
+            Self::Failure(part) => (
+                "SELECT instr(failures_key, ?) FROM details WHERE details.id = runs.detail",
+                vec![text(part)],
+            ),
             Self::Repo(repo) => ("repo = ?", vec![repo_value(Some(*repo))]),
             Self::Ids(ids) => ("id BETWEEN ? AND ?", vec![id_value(ids.start().0), id_value(ids.end().0)]),
             Self::GitHubRunId(wanted) => ("github_id = ?", vec![number(*wanted)]),

@@ -1,7 +1,10 @@
 //! The texts of a run in which a search looks, in lower case.
 
+use std::collections::BTreeSet;
+
 use cluster_state::ClusterState;
-use domain::{AnnotationLevel, Attempt, Outcome, Run, RunId};
+use common::text::one_line;
+use domain::{AnnotationLevel, Outcome, Run, RunId};
 
 use super::filter::{file_name, pull_request_branch, short_ref};
 
@@ -18,45 +21,36 @@ pub(super) fn title_text(run: &Run) -> String {
     parts.join(" ").to_lowercase()
 }
 
-/// Returns the names of the jobs, and what their failed attempts say.
-pub(super) fn detail_text(state: &ClusterState, id: RunId, run: &Run) -> String {
-    let mut parts = Vec::from_iter(run.error.as_deref());
-    let mut failures = Vec::new();
-    for (id, job) in state.jobs_of(id) {
-        parts.push(&job.name);
-        if job.key != job.name {
-            parts.push(&job.key);
-        }
-        // Most jobs succeed at once, and cost no further lookup.
-        if job.attempts > 1 || job.outcome().is_some_and(Outcome::is_failure) {
-            failures.extend(state.reasons.get(&id).map(|reason| &**reason));
-            state.attempts_of(id).for_each(|(_, attempt)| add_failure(attempt, &mut failures));
-        }
-    }
-    // The jobs of a matrix often fail alike.
-    failures.sort_unstable();
-    failures.dedup();
-    // Each part by itself, because the quick conversion of ASCII ends at the first other character.
+pub(super) fn job_text(state: &ClusterState, id: RunId) -> String {
     let mut text = String::new();
-    for part in parts.into_iter().chain(failures) {
-        match part.is_ascii() {
-            true => text.push_str(part),
-            false => text.push_str(&part.to_lowercase()),
+    for (_, job) in state.jobs_of(id) {
+        text.extend([&*job.name, "\n"]);
+        if job.key != job.name {
+            text.extend([&*job.key, "\n"]);
         }
-        text.push('\n');
     }
-    text.make_ascii_lowercase();
-    text
+    text.to_lowercase()
 }
 
-fn add_failure<'a>(attempt: &'a Attempt, parts: &mut Vec<&'a str>) {
-    if !attempt.outcome.is_some_and(Outcome::is_failure) {
-        return;
+/// Returns the run's error, and the errors and tests of its failed attempts.
+pub(super) fn failure_text(state: &ClusterState, id: RunId, run: &Run) -> String {
+    // Sets, because the jobs of a matrix often fail alike.
+    let mut messages = BTreeSet::from_iter(run.error.as_deref());
+    let mut excerpts = BTreeSet::new();
+    let is_failure = |outcome: Option<Outcome>| outcome.is_some_and(Outcome::is_failure);
+    // Most jobs succeed at once, and cost no further lookup.
+    for (id, _) in state.jobs_of(id).filter(|(_, job)| job.attempts > 1 || is_failure(job.outcome())) {
+        messages.extend(state.reasons.get(&id).map(|reason| &**reason));
+        for (_, attempt) in state.attempts_of(id).filter(|(_, attempt)| is_failure(attempt.outcome)) {
+            excerpts.extend(attempt.failure_excerpt().map(|excerpt| excerpt.text.as_str()));
+            messages.insert(&*attempt.reason);
+            messages.extend(attempt.test_summary().map(|tests| tests.first_failed.as_str()));
+            for error in attempt.annotations.iter().filter(|one| one.level == AnnotationLevel::Error) {
+                messages.extend([&error.title, &error.file, &error.message].map(String::as_str));
+            }
+        }
     }
-    parts.push(&attempt.reason);
-    parts.extend(attempt.test_summary().map(|tests| tests.first_failed.as_str()));
-    parts.extend(attempt.failure_excerpt().map(|excerpt| excerpt.text.as_str()));
-    for error in attempt.annotations.iter().filter(|one| one.level == AnnotationLevel::Error) {
-        parts.extend([&error.title, &error.file, &error.message].map(String::as_str));
-    }
+    // A searched phrase has single spaces. So have the lines of an excerpt.
+    let excerpts = excerpts.into_iter().map(|text| text.replace('\n', " "));
+    Vec::from_iter(messages.into_iter().map(one_line).chain(excerpts)).join("\n").to_lowercase()
 }

@@ -21,7 +21,8 @@ pub(super) struct Token(pub(super) u64);
 #[derive(Clone, Copy)]
 enum Field {
     Title,
-    Detail,
+    Job,
+    Failure,
     Repo,
     Outcome,
     Event,
@@ -66,12 +67,18 @@ pub(super) fn mix(value: u64) -> u64 {
     value ^ (value >> 31)
 }
 
-pub(super) fn text_tokens<'a>(title: &'a str, detail: &'a str) -> impl Iterator<Item = Token> + 'a {
-    [(Field::Title, title), (Field::Detail, detail)].into_iter().flat_map(|(field, text)| {
-        (1..=GRAM_BYTES)
-            .flat_map(move |size| text.as_bytes().windows(size))
-            .map(move |gram| field.token(gram))
-    })
+pub(super) fn text_tokens<'a>(
+    title: &'a str,
+    jobs: &'a str,
+    failures: &'a str,
+) -> impl Iterator<Item = Token> + 'a {
+    [(Field::Title, title), (Field::Job, jobs), (Field::Failure, failures)].into_iter().flat_map(
+        |(field, text)| {
+            (1..=GRAM_BYTES)
+                .flat_map(move |size| text.as_bytes().windows(size))
+                .map(move |gram| field.token(gram))
+        },
+    )
 }
 
 pub(super) fn field_tokens(state: &ClusterState, id: RunId, run: &Run) -> Vec<Token> {
@@ -113,7 +120,8 @@ impl Need {
             Term::All(terms) => Self::All(terms.iter().map(Self::from_term).collect()),
             Term::Any(terms) => Self::Any(terms.iter().map(Self::from_term).collect()),
             Term::Title(text) => Field::Title.need_text(text),
-            Term::Detail(text) => Field::Detail.need_text(text),
+            Term::Job(text) => Field::Job.need_text(text),
+            Term::Failure(text) => Field::Failure.need_text(text),
             Term::Filter(filter) => Self::All(Self::from_filter(filter)),
             Term::Repo(repo) => Field::Repo.need(repo.0.to_le_bytes()),
             Term::Ids(ids) => Self::Ids(ids.clone()),

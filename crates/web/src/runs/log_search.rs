@@ -38,7 +38,7 @@ async fn render(visit: &Visit, request: &LogSearch, results: Markup) -> Result<P
         let (id, queries) = visit.runs().resolve_run(parse("run", key)?).await?;
         html! {
             input type="hidden" name="run" value=(id);
-            p { "In all jobs of " (run_link(&queries, id)) ". " a href="/log-search" { "Search all runs instead" } }
+            p { "In all jobs and attempts of " (run_link(&queries, id)) ". " a href="/log-search" { "Search all runs instead" } }
         }
     } else {
         let queries = visit.queries();
@@ -102,8 +102,9 @@ fn results(visit: &Visit, form: &Form, found: &LogSearchView) -> Result<Markup, 
                 li.padded {
                     (log_heading(visit, &one.log))
                     @for line in &one.lines {
-                        a.found-line href={ (log_url(&one.log)) "&line=" (line.number) } {
-                            span.muted { (line.number) } code { (line.before) mark { (line.text) } (line.after) }
+                        a.found-line href={ (log_url(&one.log)) @if let Some(number) = line.number { "&line=" (number) } } {
+                            span.muted { @if let Some(number) = line.number { (number) } @else { "stored error" } }
+                            code { (line.before) mark { (line.text) } (line.after) }
                         }
                     }
                     @if one.has_more_lines { div.muted { "This log has more such lines." } }

@@ -6,7 +6,6 @@ use std::collections::BTreeSet;
 
 use api::dto::names::{EVENTS, RUN_OUTCOMES};
 use api::operations::run_list::{ListRuns, find_page};
-use api::query::RunQueries;
 use api::{Answer, Code, Problem};
 use domain::RunId;
 use maud::{Markup, html};
@@ -62,11 +61,12 @@ fn read_query(visit: &Visit) -> Result<ListRuns, Problem> {
 }
 
 pub(super) async fn page(visit: &Visit) -> Answer {
+    let head = head(visit).await;
     let found = async { find_page(&visit.api, &visit.caller, &read_query(visit)?).await };
     let (found, next) = match found.await {
         // The form stays, so that a typing error can be mended.
         Err(problem) if problem.code == Code::Invalid && !visit.caller.is_anonymous() => {
-            let body = html! { (head(visit, &visit.queries().open_work())) p.notice.failed role="alert" { (problem.detail) } };
+            let body = html! { (head) p.notice.failed role="alert" { (problem.detail) } };
             return Ok(visit.show_refusal(&Page::new(Section::Runs, "Runs", body), &problem));
         }
         found => found?,
@@ -77,7 +77,7 @@ pub(super) async fn page(visit: &Visit) -> Answer {
         "No runs yet. Push to a repository to start one."
     };
     let body = html! {
-        (head(visit, &found.queries))
+        (head)
         div.card { (run_list(visit, &found.queries, &found.ids, if_empty)) }
         (paging(visit, "/runs", &FILTERS.map(|name| (name, visit.query(name))), next.as_deref()))
         @if !visit.query("search").is_empty() && !visit.caller.is_anonymous() {
@@ -94,9 +94,14 @@ fn is_filtered(visit: &Visit) -> bool {
     FILTERS.iter().any(|name| !visit.query(name).is_empty())
 }
 
-fn head(visit: &Visit, queries: &RunQueries) -> Markup {
+async fn head(visit: &Visit) -> Markup {
     let repo = visit.query("repo");
     let is_anonymous = visit.caller.is_anonymous();
+    let filters = if is_anonymous {
+        html! { input type="hidden" name="repo" value=(repo); }
+    } else {
+        filters(visit).await
+    };
     html! {
         div.heading {
             @if is_anonymous {
@@ -116,14 +121,16 @@ fn head(visit: &Visit, queries: &RunQueries) -> Markup {
                 button.primary { "Search" }
                 @if is_filtered(visit) && !is_anonymous { a.button href="/runs" { "Clear" } }
             }
-            @if is_anonymous { input type="hidden" name="repo" value=(repo); } @else { (filters(visit, queries)) }
+            (filters)
         }
     }
 }
 
-fn filters(visit: &Visit, queries: &RunQueries) -> Markup {
+async fn filters(visit: &Visit) -> Markup {
+    let queries = visit.queries();
     let repo = visit.query("repo").parse().ok().and_then(|name| Some(queries.find_repo(&name)?.0));
-    let runs = Vec::from_iter(queries.runs_in_memory(repo));
+    let newest = visit.runs().runs_for_filters(repo).await;
+    let runs = Vec::from_iter(newest.iter().map(|(_, run)| run));
     let workflows = newest_values(runs.iter().filter(|run| run.repo.is_some()).map(|run| &*run.name));
     let branches = newest_values(runs.iter().map(|run| run_branch(run)));
     let people = newest_values(

@@ -3,6 +3,7 @@
 use std::time::Instant;
 
 use common::text::shorten;
+use domain::Attempt;
 use regex::bytes::{Regex, RegexBuilder};
 use storage::logs::Line;
 
@@ -58,25 +59,33 @@ impl LineSearch {
             stopped_at: None,
         }
     }
+}
 
-    /// Ignores matches that end within `earlier`, the beginning of the same line.
-    fn find(&self, number: u64, earlier: &[u8], own: &[u8]) -> Option<MatchingLineView> {
-        let joined;
-        let bytes = if earlier.is_empty() {
-            own
-        } else {
-            joined = [earlier, own].concat();
-            &joined
-        };
-        let found = self.pattern.find_iter(bytes).find(|found| found.end() > earlier.len())?;
-        let reversed = String::from_iter(String::from_utf8_lossy(&bytes[..found.start()]).chars().rev());
-        Some(MatchingLineView {
-            number,
-            before: shorten(&reversed, CONTEXT_CHARS).chars().rev().collect(),
-            text: String::from_utf8_lossy(found.as_bytes()).into_owned(),
-            after: shorten(String::from_utf8_lossy(&bytes[found.end()..]).trim_end(), CONTEXT_CHARS),
-        })
-    }
+/// Looks in the texts that outlast an attempt's log, or that come from its test reports.
+pub(super) fn find_in_record(pattern: &Regex, attempt: &Attempt) -> Option<MatchingLineView> {
+    let annotations = attempt.annotations.iter().flat_map(|one| [one.title.as_str(), one.message.as_str()]);
+    let excerpt = attempt.failure_excerpt().map(|excerpt| excerpt.text.as_str());
+    let texts = annotations.chain(excerpt).chain([&*attempt.reason]);
+    texts.flat_map(str::lines).find_map(|line| find(pattern, None, &[], line.as_bytes()))
+}
+
+/// Ignores matches that end within `earlier`, the beginning of the same line.
+fn find(pattern: &Regex, number: Option<u64>, earlier: &[u8], own: &[u8]) -> Option<MatchingLineView> {
+    let joined;
+    let bytes = if earlier.is_empty() {
+        own
+    } else {
+        joined = [earlier, own].concat();
+        &joined
+    };
+    let found = pattern.find_iter(bytes).find(|found| found.end() > earlier.len())?;
+    let reversed = String::from_iter(String::from_utf8_lossy(&bytes[..found.start()]).chars().rev());
+    Some(MatchingLineView {
+        number,
+        before: shorten(&reversed, CONTEXT_CHARS).chars().rev().collect(),
+        text: String::from_utf8_lossy(found.as_bytes()).into_owned(),
+        after: shorten(String::from_utf8_lossy(&bytes[found.end()..]).trim_end(), CONTEXT_CHARS),
+    })
 }
 
 impl Collector for LineSearch {
@@ -99,10 +108,10 @@ impl Collector for LineSearch {
             return true;
         }
         self.bytes += line.bytes.len() as u64 + 1;
-        let mut found = self.find(number, &earlier.unwrap_or_default().0, &plain);
+        let mut found = find(&self.pattern, Some(number), &earlier.unwrap_or_default().0, &plain);
         if found.is_none() && plain.len() < line.bytes.len() {
             // The URL of a link is inside an escape sequence, and a download of the log has it.
-            found = self.find(number, &[], line.bytes);
+            found = find(&self.pattern, Some(number), &[], line.bytes);
         }
         self.lines.extend(found);
         self.has_more_lines = self.lines.len() > MAX_LINES;
@@ -136,7 +145,7 @@ mod tests {
                     break;
                 }
             }
-            found.push(Vec::from_iter(search.lines.iter().map(|line| line.number)));
+            found.push(Vec::from_iter(search.lines.iter().filter_map(|line| line.number)));
             next = search.stopped_at;
         }
         assert_eq!(found, [vec![], vec![256, 511], vec![]]);

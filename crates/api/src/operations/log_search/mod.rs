@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use domain::{AttemptId, JobId, RunId};
 use futures::{StreamExt as _, stream};
-use history::{Condition, RunSearch};
+use history::{Condition, Limit, RunSearch, Term};
 use regex::bytes::Regex;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
@@ -71,23 +71,35 @@ async fn search_logs(call: &mut Call<'_, SearchLogs>) -> Result<LogSearchView, P
             break Some(start);
         }
     };
-    view.progress.matching_logs = view.matches.len();
     view.progress.unread_logs = view.unread.len();
     Ok(LogSearchView { next: next.map(|cursor| cursor.to_string()), ..view })
 }
 
-/// Fails for an unknown repository or run, because "no log has it" would be a dangerous answer to a typing error.
+/// Fails if what is named selects nothing, because "no log has it" would be a dangerous answer to a typing error.
 async fn select_runs(call: &Call<'_, SearchLogs>, body: &LogSearch) -> Result<RunSearch, Problem> {
     let queries = call.queries();
     let repo =
         parse_param("repo", body.repo.as_deref())?.map(|name| queries.resolve_repo(&name)).transpose()?;
     let mut runs = RunSearch { has_side_runs: true, ..RunSearch::newest(repo, RUNS_PER_BATCH) };
     let term = search_text::parse(&queries, body.search.as_deref().unwrap_or_default(), clock::now())?;
+    let is_new_search = term.is_some() && body.cursor.is_none();
     runs.conditions.extend(term.map(Condition::Text));
     if let Some(key) = parse_param("run", body.run.as_deref())? {
         let (id, found) = call.runs().resolve_run(key).await?;
-        found.run(id).ok_or_else(|| Problem::not_found("run", &key))?;
-        runs.ids = id..=id;
+        let family = Vec::from_iter(found.attempts_of_family(id).into_iter().map(|(id, _)| id));
+        let (first, last) =
+            family.iter().min().zip(family.iter().max()).ok_or_else(|| Problem::not_found("run", &key))?;
+        runs.ids = *first..=*last;
+        runs.conditions
+            .push(Condition::Text(Term::Any(family.iter().map(|id| Term::Ids(*id..=*id)).collect())));
+    }
+    if is_new_search
+        && call.runs().search(RunSearch { limit: Limit::Runs(1), ..runs.clone() }).await?.ids.is_empty()
+    {
+        return Err(Problem::new(
+            Code::NotFound,
+            "no run matches the words that select runs, so no log was searched",
+        ));
     }
     Ok(runs)
 }
@@ -97,17 +109,23 @@ async fn select_runs(call: &Call<'_, SearchLogs>, body: &LogSearch) -> Result<Ru
 struct Cursor {
     attempt: AttemptId,
     line: u64,
+    /// Whether an earlier line of the same log has the text.
+    has_matched: bool,
 }
 
 impl Cursor {
     fn at_run(run: RunId) -> Self {
-        Self { attempt: AttemptId { job: JobId { run, index: 0 }, number: 1 }, line: 1 }
+        Self::at_log(AttemptId { job: JobId { run, index: 0 }, number: 1 })
+    }
+
+    fn at_log(attempt: AttemptId) -> Self {
+        Self { attempt, line: 1, has_matched: false }
     }
 }
 
 impl fmt::Display for Cursor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}", self.attempt, self.line)
+        write!(f, "{}:{}{}", self.attempt, self.line, if self.has_matched { "+" } else { "" })
     }
 }
 
@@ -115,11 +133,15 @@ impl FromStr for Cursor {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let parts = text.split_once(':');
-        let cursor = parts.and_then(|(attempt, line)| {
-            Some(Self { attempt: attempt.parse().ok()?, line: line.parse().ok()? })
-        });
-        cursor.ok_or("expected the cursor of an earlier answer")
+        let parse = || {
+            let (attempt, line) = text.trim_end_matches('+').split_once(':')?;
+            Some(Self {
+                attempt: attempt.parse().ok()?,
+                line: line.parse().ok()?,
+                has_matched: text.ends_with('+'),
+            })
+        };
+        parse().ok_or("expected the cursor of an earlier answer")
     }
 }
 
@@ -147,19 +169,32 @@ impl Reader<'_> {
         while let Some((at, result)) = results.next().await {
             let (cursor, log) = logs[at].clone();
             view.progress.reached_at = Some(log.created_at);
+            let mut found = LogMatchView { log, lines: Vec::new(), has_more_lines: false };
+            let mut stopped_at = None;
             match result {
                 Ok(None) => view.progress.removed_logs += 1,
-                Err(error) => view.unread.push(UnreadLogView { log, reason: error.to_string() }),
-                Ok(Some(LineSearch { lines, has_more_lines, bytes, stopped_at, .. })) => {
-                    view.progress.logs += usize::from(cursor.line <= 1);
-                    view.progress.bytes += bytes;
-                    if !lines.is_empty() {
-                        view.matches.push(LogMatchView { log, lines, has_more_lines });
-                    }
-                    if let Some(line) = stopped_at {
-                        return Some(Cursor { line, ..cursor });
-                    }
+                Err(error) => {
+                    view.unread.push(UnreadLogView { log: found.log.clone(), reason: error.to_string() })
                 }
+                Ok(Some(search)) => {
+                    view.progress.logs += usize::from(cursor.line <= 1);
+                    view.progress.bytes += search.bytes;
+                    found.lines = search.lines;
+                    found.has_more_lines = search.has_more_lines;
+                    stopped_at = search.stopped_at;
+                }
+            }
+            if found.lines.is_empty() && !cursor.has_matched && stopped_at.is_none() {
+                let record = batch.queries.attempt(cursor.attempt);
+                found.lines.extend(record.and_then(|record| lines::find_in_record(&self.pattern, record)));
+            }
+            let has_matched = cursor.has_matched || !found.lines.is_empty();
+            if !found.lines.is_empty() {
+                view.progress.matching_logs += usize::from(!cursor.has_matched);
+                view.matches.push(found);
+            }
+            if let Some(line) = stopped_at {
+                return Some(Cursor { line, has_matched, ..cursor });
             }
             if self.must_stop(view) {
                 return logs.get(at + 1).map(|(next, _)| *next);
@@ -201,7 +236,7 @@ fn list_logs(batch: &RunList, start: Cursor) -> Vec<(Cursor, SearchedLogView)> {
                     attempt: attempt.number,
                     created_at: run.created_at.0,
                 };
-                logs.push((if attempt == start.attempt { start } else { Cursor { attempt, line: 1 } }, log));
+                logs.push((if attempt == start.attempt { start } else { Cursor::at_log(attempt) }, log));
             }
         }
     }

@@ -81,7 +81,7 @@ impl Reader<'_> {
             // Stack traces number their lines in this way. So it is error text only together with a neighbour.
             let around = &phrases[at.saturating_sub(1)..phrases.len().min(at + 2)];
             let pairs =
-                around.windows(2).map(|pair| Term::Detail(trim_punctuation(&pair.join(" ")).to_owned()));
+                around.windows(2).map(|pair| Term::Failure(trim_punctuation(&pair.join(" ")).to_owned()));
             return [pull_request(number), run_number(number), Term::Title(word.to_owned())]
                 .into_iter()
                 .chain(pairs)
@@ -102,7 +102,7 @@ impl Reader<'_> {
         ];
         all.extend(others.into_iter().flatten());
         if number.is_none() || word.len() >= MIN_SEARCHED_DIGITS || phrases.len() > 1 {
-            all.push(Term::Detail(word.to_owned()));
+            all.extend([Term::Job(word.to_owned()), Term::Failure(word.to_owned())]);
         }
         all
     }
@@ -113,7 +113,9 @@ impl Reader<'_> {
         match name {
             _ if value.is_empty() => return None,
             "actor" | "author" | "user" | "by" => return Some(self.person(value)),
-            "job" | "test" | "error" => return Some(Term::Detail(value.to_owned())),
+            "title" => return Some(Term::Title(value.to_owned())),
+            "job" => return Some(Term::Job(value.to_owned())),
+            "test" | "error" => return Some(Term::Failure(value.to_owned())),
             "branch" => filter.branch = self.as_typed(value).to_owned(),
             "commit" | "sha" => return commit(value),
             "created" | "date" => return self.created(value),
@@ -223,7 +225,7 @@ fn labelled_number(text: &str) -> Option<Term> {
         "run" => Some(Term::Any(vec![run_number(number), Term::GitHubRunId(number)])),
         // A job of a matrix may be meant.
         "build" if label == "build " => {
-            Some(Term::Any(vec![Term::GitHubRunNumber(number), Term::Detail(format!("build ({number})"))]))
+            Some(Term::Any(vec![Term::GitHubRunNumber(number), Term::Job(format!("build ({number})"))]))
         }
         "build" => Some(Term::GitHubRunNumber(number)),
         _ => None,

@@ -2,13 +2,15 @@
 
 use common::text::{one_line, shorten};
 use domain::{AnnotationLevel, Job, JobForm, JobId, Outcome, RepoId, Run, RunId};
+use history::RunSearch;
 
-use super::RunQueries;
+use super::{RunList, RunQueries, Runs};
 
 const MAX_NAME_CHARS: usize = 60;
 const MAX_CAUSE_CHARS: usize = 160;
-/// How many of the newest runs the filters take their suggestions from.
-const SUGGESTING_RUNS: usize = 2000;
+/// Old runs are unpacked only to reach this many.
+const MIN_SUGGESTING_RUNS: usize = 20;
+const MAX_SUGGESTING_RUNS: usize = 2000;
 
 impl RunQueries {
     /// Returns a run's first attempt and its reruns, oldest first.
@@ -21,16 +23,12 @@ impl RunQueries {
         if let Some(error) = &self.run(id)?.error {
             return Some(shorten(&one_line(error), MAX_CAUSE_CHARS));
         }
-        let failed =
-            Vec::from_iter(self.jobs_of(id).filter(|(_, job)| job.result().is_some_and(Outcome::is_failure)));
+        let failed = self.jobs_of(id).filter(|(_, job)| job.result().is_some_and(Outcome::is_failure));
         let is_group = |job: &Job| matches!(job.form, JobForm::Group { .. });
-        let &(first, job) = failed.iter().min_by_key(|(_, job)| (is_group(job), job.finished_at))?;
+        let (first, job) = failed.min_by_key(|(_, job)| (is_group(job), job.finished_at))?;
         let name = shorten(if job.name.trim().is_empty() { &job.key } else { &job.name }, MAX_NAME_CHARS);
         let cause = shorten(&one_line(&self.recorded_cause(first, job)), MAX_CAUSE_CHARS);
-        Some(match failed.iter().filter(|(_, job)| !is_group(job)).count() {
-            0 | 1 => format!("{name}: {cause}"),
-            count => format!("{name}: {cause} ({count} jobs failed)"),
-        })
+        Some(format!("{name}: {cause}"))
     }
 
     fn recorded_cause(&self, id: JobId, job: &Job) -> String {
@@ -49,9 +47,13 @@ impl RunQueries {
         let reason = self.state.reasons.get(&id).or(attempt.map(|attempt| &attempt.reason));
         reason.filter(|text| !text.is_empty()).map_or("failed", |text| &**text).to_owned()
     }
+}
 
-    /// Returns the newest runs of this snapshot. They are enough to suggest values for filters.
-    pub fn runs_in_memory(&self, only: Option<RepoId>) -> impl Iterator<Item = &Run> {
-        self.loaded_runs(only).take(SUGGESTING_RUNS).map(|(_, run)| run)
+impl Runs<'_> {
+    /// Returns the newest available runs, from which filters suggest their values.
+    pub async fn runs_for_filters(&self, only: Option<RepoId>) -> RunList {
+        let queries = self.load_matches(&[RunSearch::newest(only, MIN_SUGGESTING_RUNS)]).await;
+        let ids = queries.loaded_runs(only).take(MAX_SUGGESTING_RUNS).map(|(id, _)| id).collect();
+        RunList { ids, queries }
     }
 }
