@@ -72,6 +72,7 @@ async fn spellings_work_or_name_their_equivalent() {
     let commit = green["commit"].as_str().unwrap();
     fail_pull_request(&project, commit).await;
     project.node.put("/v1/repos/demo/environments/production", json!({})).await;
+    project.node.add_repo("path").await;
     for key in ["npm", "npm-1", "cargo"] {
         crate::caches::keep(&project.node, "demo", "refs/heads/main", key).await;
     }
@@ -157,9 +158,32 @@ async fn api_calls_no_other_server() {
 }
 
 #[tokio::test]
-async fn list_marks_a_failing_run() {
+async fn piped_list_keeps_its_columns_and_names_failing_runs() {
     let mut run = cli_support::run(&[("failed", 1), ("running", 1)]);
     run["failing"] = true.into();
     let server = StandIn::start(move |_, _| ok(&json!({ "items": [run], "next": null }))).await;
-    assert_has(&server.troupe(&["runs"]).await.text(), &["open (failing)"]);
+    let listed = server.troupe(&["runs"]).await;
+    assert!(listed.text().contains(" open ") && !listed.text().contains("failing"), "{}", listed.text());
+    assert_has(&listed.stderr, &["failing", RUN]);
+}
+
+#[tokio::test]
+async fn checks_of_a_branch_ignore_forks_and_tags_of_that_name() {
+    let mut tag = cli_support::run(&[("succeeded", 1)]);
+    tag["event"] = "push".into();
+    tag["git_ref"] = "refs/tags/main".into();
+    let mut fork = tag.clone();
+    fork["event"] = "pull_request".into();
+    fork["pull_request"] = json!({ "number": 7, "branch": "eve:main", "base": "main" });
+    let server = StandIn::start(move |_, _| ok(&json!({ "items": [tag, fork], "next": null }))).await;
+    assert_eq!(server.troupe(&["pr", "checks", "main", "-R", "demo"]).await.code, 3);
+}
+
+#[tokio::test]
+async fn cancelled_run_is_no_failure_for_exit_status() {
+    let mut run = cli_support::run(&[("cancelled", 1)]);
+    run["outcome"] = "cancelled".into();
+    let server = StandIn::start(move |_, _| ok(&run)).await;
+    assert_eq!(server.troupe(&["run", "view", RUN, "--exit-status"]).await.code, 0);
+    assert_eq!(server.troupe(&["run", "view", RUN]).await.code, 1);
 }

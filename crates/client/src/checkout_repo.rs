@@ -18,7 +18,7 @@ pub const REPO_HELP: &str = "Name of the repository [default: that of the curren
 pub struct RepoArg {
     #[arg(help = REPO_HELP)]
     repo: Option<RepoName>,
-    /// Name the repository with an option instead.
+    /// Name the repository with this option instead of the argument.
     #[arg(long = "repo", short = 'R', value_name = "REPO", conflicts_with = "repo")]
     repo_option: Option<RepoName>,
 }

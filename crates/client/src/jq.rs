@@ -6,8 +6,11 @@ use jaq_core::load::{self, Arena, File, Loader};
 use jaq_core::{Compiler, Ctx, Vars, data};
 use jaq_json::Val;
 
-/// What jq has and jaq's library lacks.
+/// What jq has and jaq's library lacks, or defines differently.
 const DEFINITIONS: &str = r#"
+def join($separator): [.[] | $separator, (values | tostring)][1:] | add // "";
+def INDEX(rows; key): reduce rows as $row ({}; .[$row | key | tostring] = $row);
+def INDEX(key): INDEX(.[]; key);
 def @csv: map(if isstring then "\"" + gsub("\""; "\"\"") + "\"" elif . == null then "" end) | join(",");
 def @tsv: map(if . == null then "" else tostring end
     | gsub("\\\\"; "\\\\") | gsub("\t"; "\\t") | gsub("\n"; "\\n") | gsub("\r"; "\\r")) | join("\t");
@@ -79,6 +82,7 @@ impl Filter {
             print(match value {
                 Val::Null => String::new(),
                 Val::TStr(text) => String::from_utf8_lossy(&text).into_owned(),
+                Val::Num(number) => number.to_string().trim_end_matches(".0").to_owned(),
                 other => other.to_string(),
             })?;
         }
@@ -115,6 +119,9 @@ mod tests {
             ("{a: .[9].b}", r#"{"a":null}"#),
             ("@tsv", "a\\t\"\\\\\t457000000000001\t"),
             ("@csv", "\"a\t\"\"\\\",457000000000001,"),
+            (r#"[1, null], [] | join(",")"#, "1,|"),
+            ("40 / 2, 1 / 2", "20|0.5"),
+            ("[{a: 1}] | INDEX(.a)", r#"{"1":{"a":1}}"#),
             (".[] | IN(null, 1)", "false|false|true"),
         ] {
             assert_eq!(apply(code).unwrap(), expected, "{code}");

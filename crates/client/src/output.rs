@@ -17,6 +17,10 @@ pub(crate) fn set_filter(filter: jq::Filter) {
     FILTER.get_or_init(|| filter);
 }
 
+pub(crate) fn has_filter() -> bool {
+    FILTER.get().is_some()
+}
+
 /// The standard output for results of a limited size. Once its reader has gone, as `head` does, it drops the rest. The
 /// command thus finishes its work, and has its usual exit code.
 pub struct Results;

@@ -4,6 +4,7 @@ use std::ffi::OsString;
 use std::path::Path;
 use std::process::ExitCode;
 
+use api_model::operations::repos::GetRepo;
 use clap::error::ErrorKind;
 use clap::{CommandFactory, FromArgMatches as _, Parser, Subcommand};
 
@@ -83,7 +84,11 @@ pub fn main<C: Subcommand>(
         if let Some(expression) = &cli.jq {
             output::set_filter(expression.compile()?);
         }
-        run(cli.command, options, cli.json || cli.jq.is_some()).await
+        let (command, json) = match read_with_repo(&words, options).await? {
+            Some(command) => (command, true),
+            None => (cli.command, cli.json || cli.jq.is_some()),
+        };
+        run(command, options, json).await
     });
     // Shut down before printing the error, so that no log line follows it.
     runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
@@ -95,6 +100,7 @@ pub fn main<C: Subcommand>(
             if !failure.is_closed_pipe() {
                 output::notice(&format!("{failure}\n{}", hints::for_failure(&failure).unwrap_or_default()));
             }
+            suggest_fields::<C>(&words, &failure);
             ExitCode::from(failure.exit_code())
         }
     }
@@ -113,6 +119,27 @@ impl<C: Subcommand> Cli<C> {
             matches => Self::from_arg_matches(&matches?),
         }
     }
+}
+
+/// Returns the command that has an argument after `--json`, if its repository exists. Released programs rely on that
+/// reading, also for a repository that is named like a field of gh.
+async fn read_with_repo<C: Subcommand>(
+    words: &[OsString],
+    options: ClusterOptions<'_>,
+) -> Result<Option<C>, Failure> {
+    let Some(repo) = arguments::repo_of_other_reading(Cli::<C>::command, words) else { return Ok(None) };
+    let is_prefix = repo.ends_with('*');
+    match options.client()?.call(&GetRepo { repo }).await {
+        Err(failure) if failure.is_temporary() => Err(failure),
+        Err(_) if !is_prefix => Ok(None),
+        _ => Ok(Cli::try_parse_from(words).ok().map(|cli| cli.command)),
+    }
+}
+
+fn suggest_fields<C: Subcommand>(words: &[OsString], error: &impl ToString) {
+    output::notice(
+        &arguments::suggest_fields(Cli::<C>::command, words, &error.to_string()).unwrap_or_default(),
+    );
 }
 
 /// Prints the help, or an error with any advice for those who know gh.
@@ -134,6 +161,9 @@ fn report_usage<C: Subcommand>(words: &[OsString], mut error: clap::Error) -> Ex
         error = with_fixed_usage(program).try_get_matches_from(respelled).err().unwrap_or(error);
     }
     let _unread = error.print();
+    if error.use_stderr() {
+        suggest_fields::<C>(words, &error);
+    }
     output::notice(advice.unwrap_or_default());
     ExitCode::from(error.exit_code() as u8)
 }

@@ -100,8 +100,13 @@ async fn find_commit(client: &Client, args: &ChecksArgs) -> Result<GetVerdict, F
     };
     let branch = pull_request.is_none().then(|| subject.clone());
     let filter = ListRuns { repo: Some(repo.clone()), pull_request, branch, ..ListRuns::default() };
-    let moves_head =
-        |run: &RunView| run.rerun_of.is_none() && matches!(run.event.as_str(), "push" | "pull_request");
+    // The filter for a branch also finds tags and the branches of forks with that name.
+    let moves_head = |run: &RunView| match (run.event.as_str(), &run.pull_request) {
+        _ if run.rerun_of.is_some() => false,
+        ("push", _) => run.git_ref.strip_prefix("refs/heads/") == Some(subject.as_str()),
+        ("pull_request", Some(pull)) => pull_request == Some(pull.number) || pull.branch == subject,
+        _ => false,
+    };
     let Some(run) = resolve::find_runs(client, &filter, page::MAX_LIMIT).await?.into_iter().find(moves_head)
     else {
         let why =

@@ -6,7 +6,7 @@ use std::str::FromStr;
 use api_model::Problem;
 use domain::{JobId, ParseIdError, RepoName, RunId, RunKey};
 
-use super::gh::runs::parse_job_number;
+use super::gh::runs::run_of_job_number;
 
 const ID_LENGTH: usize = 26;
 pub const NEWEST: &str = "newest";
@@ -75,34 +75,12 @@ impl Reference {
         if self.job.is_some() {
             return Err(Problem::invalid("--job", "the target already names a job"));
         }
-        let (run, job) = match (self.run, name.parse::<JobId>(), parse_job_number(name)) {
+        let (run, job) = match (self.run, name.parse::<JobId>(), run_of_job_number(name)) {
             (RunName::Newest, Ok(id), _) => (RunName::Id(id.run), JobName::Index(id.index)),
-            (RunName::Newest, _, Some((run, index))) => (RunName::Number(None, run), JobName::Index(index)),
+            (RunName::Newest, _, Some(run)) => (RunName::Number(None, run), JobName::Text(name.to_owned())),
             (run, ..) => (run, JobName::Text(name.to_owned())),
         };
         Ok(Self { run, job: Some(job), attempt: None })
-    }
-}
-
-impl RunName {
-    /// Applies `--repo`. An id is unique without it.
-    pub fn in_repo(mut self, given: Option<&RepoName>) -> Result<Self, Problem> {
-        let Some(given) = given else { return Ok(self) };
-        match &mut self {
-            Self::Newest => {
-                return Err(Problem::invalid(
-                    "--repo",
-                    format!("needs a run; to choose one: troupe run list -R {given}"),
-                ));
-            }
-            Self::Number(repo, _) | Self::Build { repo, .. } => {
-                if !repo.get_or_insert_with(|| given.clone()).as_str().eq_ignore_ascii_case(given.as_str()) {
-                    return Err(Problem::invalid("--repo", "the run's name has another repository"));
-                }
-            }
-            Self::Id(_) | Self::Numeric(_) | Self::Prefix(_) => {}
-        }
-        Ok(self)
     }
 }
 

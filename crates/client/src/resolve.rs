@@ -10,25 +10,52 @@ use super::{Client, Failure, checkout_repo, gh, run_view};
 use api_model::dto::{JobView, RunView};
 use api_model::operations::run_list::ListRuns;
 use api_model::operations::runs::GetRun;
-use api_model::{Code, page};
+use api_model::{Code, Problem, page};
 
 pub const RUN_HELP: &str = "Run: its id or the beginning of it, NUMBER, REPO#NUMBER, REPO#WORKFLOW:BUILD, the URL of its page, or `newest` for the newest run of the checked-out branch";
 
-pub const REPO_HELP: &str =
+pub const RUN_REPO_HELP: &str =
     "Repository of a run that is named by its number [default: that of the current checkout]";
 
 #[derive(Debug, clap::Args)]
-pub struct RunArgs {
+pub struct NamedRun {
     #[arg(help = RUN_HELP, default_value = NEWEST)]
     run: RunName,
-    #[arg(long, short = 'R', help = REPO_HELP)]
+    #[arg(long, short = 'R', help = RUN_REPO_HELP)]
     repo: Option<RepoName>,
 }
 
-impl RunArgs {
-    pub fn into_name(self) -> Result<RunName, Failure> {
-        Ok(self.run.in_repo(self.repo.as_ref())?)
+impl NamedRun {
+    pub async fn into_name(self, client: &Client) -> Result<RunName, Failure> {
+        in_repo(client, self.run, self.repo.as_ref()).await
     }
+}
+
+/// Applies `--repo` to a run's name, and fails if the run belongs to another repository.
+pub async fn in_repo(
+    client: &Client,
+    mut name: RunName,
+    given: Option<&RepoName>,
+) -> Result<RunName, Failure> {
+    let Some(given) = given else { return Ok(name) };
+    let own = match &mut name {
+        RunName::Newest => {
+            let why = format!("needs a run; to choose one: troupe run list -R {given}");
+            return Err(Problem::invalid("--repo", why).into());
+        }
+        RunName::Number(repo, _) | RunName::Build { repo, .. } => {
+            repo.get_or_insert_with(|| given.clone()).to_string()
+        }
+        by_id => match run_view::fetch(client, run(client, by_id).await?).await {
+            // `run watch` also takes the id of a delivery.
+            Err(failure) if failure.is_not_found() => given.to_string(),
+            view => view?.repo.unwrap_or_default(),
+        },
+    };
+    if !own.eq_ignore_ascii_case(given.as_str()) {
+        return Err(Problem::invalid("--repo", "the run belongs to another repository").into());
+    }
+    Ok(name)
 }
 
 #[derive(Debug, clap::Args)]
@@ -39,7 +66,7 @@ pub struct TargetArgs {
     /// Select the run's job with this key, name or databaseId.
     #[arg(long, short, value_name = "NAME")]
     job: Option<String>,
-    #[arg(long, short = 'R', help = REPO_HELP)]
+    #[arg(long, short = 'R', help = RUN_REPO_HELP)]
     pub repo: Option<RepoName>,
 }
 
@@ -59,7 +86,7 @@ impl TargetArgs {
     pub async fn resolve(&self, client: &Client) -> Result<(Target, Option<u16>), Failure> {
         let newest = Reference { run: RunName::Newest, job: None, attempt: None };
         let mut reference = self.target.clone().unwrap_or(newest).with_job(self.job.as_deref())?;
-        reference.run = reference.run.in_repo(self.repo.as_ref())?;
+        reference.run = in_repo(client, reference.run, self.repo.as_ref()).await?;
         target(client, &reference).await
     }
 }
@@ -149,10 +176,9 @@ fn find_job<'a>(run: &'a RunView, name: &str) -> Result<(&'a JobView, Option<u16
     {
         (found, attempt) = (matching_jobs(run, job), Some(number));
     }
-    if let Some((_, index)) =
-        gh::runs::parse_job_number(name).filter(|(number, _)| found.is_empty() && *number == run.number)
-    {
-        found.extend(run.jobs.get(usize::from(index)));
+    if found.is_empty() {
+        let index = (0..run.jobs.len()).find(|index| name.parse() == Ok(gh::runs::job_number(run, *index)));
+        found.extend(index.map(|index| &run.jobs[index]));
     }
     let name = name.to_owned();
     match found.as_slice() {

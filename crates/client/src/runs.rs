@@ -19,7 +19,7 @@ use domain::{DeliveryId, RepoName, RunId};
 
 use super::api_client::Reply;
 use super::reference::RunName;
-use super::resolve::{self, REPO_HELP, RUN_HELP, RunArgs, TargetArgs};
+use super::resolve::{self, NamedRun, RUN_HELP, RUN_REPO_HELP, TargetArgs};
 use super::target::Target;
 use super::watch::WatchOptions;
 use super::{Client, Failure, artifacts, deletion, deliveries, output, run_view, table, watch};
@@ -50,7 +50,7 @@ pub enum Command {
         /// Exit with code 1 as soon as a run can no longer succeed. Its other jobs go on.
         #[arg(long)]
         fail_fast: bool,
-        #[arg(long, short = 'R', help = REPO_HELP)]
+        #[arg(long, short = 'R', help = RUN_REPO_HELP)]
         repo: Option<RepoName>,
         #[command(flatten)]
         _implied: ImpliedWatchOptions,
@@ -58,7 +58,7 @@ pub enum Command {
     /// Cancel a run's unfinished jobs; jobs whose `if` has always() or cancelled() still run.
     Cancel {
         #[command(flatten)]
-        run: RunArgs,
+        run: NamedRun,
         /// Also cancel the jobs whose `if` has always() or cancelled().
         #[arg(long)]
         force: bool,
@@ -66,17 +66,17 @@ pub enum Command {
     /// Pause a run: place none of its jobs and freeze its containers.
     Pause {
         #[command(flatten)]
-        run: RunArgs,
+        run: NamedRun,
     },
     /// Resume a paused run.
     Resume {
         #[command(flatten)]
-        run: RunArgs,
+        run: NamedRun,
     },
     /// Move a run forward, ahead of its repository's queued jobs; needs a maintainer.
     Prioritize {
         #[command(flatten)]
-        run: RunArgs,
+        run: NamedRun,
     },
     /// Approve a run from a fork, at the end of a long chain, of one of many tags, or from before a restore, so that it can start.
     Approve {
@@ -149,7 +149,7 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
         Command::Show(args) => view::run(client, &args, json).await,
         Command::Watch { run: Some(run), fail_fast, repo, .. } => {
             let options = WatchOptions { json, fail_fast };
-            let id = resolve::run(client, &run.in_repo(repo.as_ref())?).await?;
+            let id = resolve::run(client, &resolve::in_repo(client, run, repo.as_ref()).await?).await?;
             match watch::run(client, id, options).await {
                 // `troupe dispatch` prints the id of a delivery.
                 Err(missing) if missing.is_not_found() => {
@@ -163,13 +163,14 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
         }
         Command::Watch { run: None, wait, fail_fast, repo, .. } => {
             // The checked-out commit says nothing about another repository.
-            RunName::Newest.in_repo(repo.as_ref())?;
+            resolve::in_repo(client, RunName::Newest, repo.as_ref()).await?;
             watch_many::watch_commit(client, Duration::from_secs(wait), WatchOptions { json, fail_fast })
                 .await
         }
         Command::Cancel { run, force } => {
             let cancel = |run| CancelRun { run, force: force.then_some(true) };
-            let id = control_run(client, &run.into_name()?, cancel, "is being cancelled", json).await?;
+            let id = control_run(client, &run.into_name(client).await?, cancel, "is being cancelled", json)
+                .await?;
             if !force && !json {
                 report_remaining_jobs(client, id).await?;
             }
@@ -177,17 +178,21 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
         }
         Command::Download(args) => artifacts::run_download(client, args, json).await,
         Command::Delete(args) => deletion::run(client, &args, json).await,
-        Command::Pause { run } => {
-            control_run(client, &run.into_name()?, |run| PauseRun { run }, "is being paused", json)
-                .await
-                .map(|_| 0)
-        }
+        Command::Pause { run } => control_run(
+            client,
+            &run.into_name(client).await?,
+            |run| PauseRun { run },
+            "is being paused",
+            json,
+        )
+        .await
+        .map(|_| 0),
         Command::Resume { run } => {
-            control_run(client, &run.into_name()?, |run| ResumeRun { run }, "is resumed", json)
+            control_run(client, &run.into_name(client).await?, |run| ResumeRun { run }, "is resumed", json)
                 .await
                 .map(|_| 0)
         }
-        Command::Prioritize { run } => prioritize(client, &run.into_name()?, json).await,
+        Command::Prioritize { run } => prioritize(client, &run.into_name(client).await?, json).await,
         Command::Approve { run } => {
             control_run(client, &run, |run| ApproveRun { run }, "is approved", json).await.map(|_| 0)
         }

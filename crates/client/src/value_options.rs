@@ -12,7 +12,7 @@ use api_model::Problem;
 
 #[derive(Debug, clap::Args)]
 pub struct Scope {
-    /// Name the repository or the prefix with an option instead.
+    /// Name the repository or the prefix with this option instead of the argument.
     #[arg(long = "repo", short = 'R', value_name = "REPO")]
     repo_option: Option<SettingsOwner>,
     /// Use the prefix 'ORG/*'.
@@ -87,9 +87,10 @@ impl Source {
             .map_err(|error| Problem::invalid("REPO", error))?;
         let repo = scope.owner(client, owner).await?;
         let values = match (name, &self.env_file) {
-            (Some(name), _) => {
-                BTreeMap::from([(name, self.body.clone().map_or_else(read_standard_input, Ok)?)])
-            }
+            (Some(name), _) => BTreeMap::from([(
+                name.to_ascii_uppercase(),
+                self.body.clone().map_or_else(read_standard_input, Ok)?,
+            )]),
             (None, Some(path)) => read_env_file(path)?,
             (None, None) => {
                 return Err(Problem::invalid("NAME", "required, unless --env-file is given").into());

@@ -13,8 +13,8 @@ use api_model::{Code, Problem};
 #[derive(Debug, clap::Args)]
 #[command(group = clap::ArgGroup::new("which").required(true).multiple(true).args(["subject", "all", "key"]))]
 pub struct Args {
-    /// Repository whose caches to remove. Any other word is the whole key or the id of a cache, as is every word with
-    /// --repo or --ref.
+    /// Repository whose caches to remove. Any other word is the whole key or the id of a cache. With --repo or --ref,
+    /// it is always a key or an id.
     #[arg(value_name = "REPO|KEY|ID")]
     subject: Option<String>,
     #[arg(long, short = 'R', help = checkout_repo::REPO_HELP)]
@@ -30,6 +30,9 @@ pub struct Args {
 }
 
 pub async fn run(client: &Client, args: Args, json: bool) -> Result<(), Failure> {
+    if args.subject.is_none() && !args.all && args.filter.key.as_deref() == Some("") {
+        return Err(Problem::invalid("--key", "is empty; to remove all caches, use --all").into());
+    }
     let (repo, requests) = match named_repo(client, &args).await? {
         Some(repo) => {
             (repo.clone(), vec![RemoveCaches { repo, key: args.filter.key, scope: args.filter.scope }])
@@ -58,23 +61,30 @@ async fn named_repo(client: &Client, args: &Args) -> Result<Option<String>, Fail
         return Ok(Some(word));
     }
     let Ok(own) = checkout_repo::name_or_default(client, None::<&str>).await else { return Ok(Some(word)) };
+    let is_cache = fetch_all(client, &own, &args.filter).await?.iter().any(|cache| is_named(cache, &word));
     match client.get(&ListCaches { repo: word.clone(), limit: Some(1), ..ListCaches::default() }).await {
-        Err(failure) if failure.is_not_found() || failure.has_code(Code::Forbidden) => return Ok(None),
-        answer => answer?,
-    };
-    if fetch_all(client, &own, &args.filter).await?.iter().any(|cache| cache.key == word) {
-        let candidates =
-            format!("\ntroupe cache remove --all --repo {word}\ntroupe cache remove {word} --repo {own}");
-        return Err(Failure::Ambiguous { name: word, kind: "things, a repository and a key", candidates });
+        Err(failure) if is_cache && (failure.is_not_found() || failure.has_code(Code::Forbidden)) => Ok(None),
+        Err(failure) if failure.is_not_found() => {
+            Err(Problem::not_found("cache", &format!("{word:?} in {own}, and no repository of that name"))
+                .into())
+        }
+        Ok(_) if is_cache => {
+            let why = format!(
+                "names both a repository and a cache\nfor the cache, add --repo {own}; for the repository, use --all --repo {word}"
+            );
+            Err(Problem::invalid(&word, why).into())
+        }
+        answer => answer.map(|_| Some(word)),
     }
-    Ok(Some(word))
+}
+
+fn is_named(cache: &CacheView, word: &str) -> bool {
+    word == cache.key || word == cache_id(cache).to_string()
 }
 
 /// The API removes by scope and prefix, so this refuses a key that would take other caches with it.
 fn plan(repo: &str, caches: &[CacheView], args: &Args) -> Result<Vec<RemoveCaches>, Problem> {
-    let is_chosen = |cache: &&CacheView| {
-        args.subject.as_ref().is_none_or(|word| *word == cache.key || *word == cache_id(cache).to_string())
-    };
+    let is_chosen = |cache: &&CacheView| args.subject.as_ref().is_none_or(|word| is_named(cache, word));
     let (chosen, others): (Vec<_>, Vec<_>) = caches.iter().partition(is_chosen);
     let scopes = BTreeSet::from_iter(chosen.iter().map(|cache| &cache.scope));
     let key = match (&args.subject, chosen.first()) {
@@ -90,8 +100,9 @@ fn plan(repo: &str, caches: &[CacheView], args: &Args) -> Result<Vec<RemoveCache
         others.iter().find(|other| scopes.contains(&other.scope) && other.key.starts_with(prefix))
     {
         let why = format!(
-            "cannot remove it without the cache {:?}, whose key begins alike\nto remove both: troupe cache remove --key PREFIX",
-            other.key
+            "cannot remove it without the cache {:?}, whose key begins with it\n\
+             to remove all with that prefix: troupe cache remove --repo {repo} --scope {} --key {prefix:?}",
+            other.key, other.scope
         );
         return Err(Problem::invalid(prefix, why));
     }

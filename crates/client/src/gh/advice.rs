@@ -4,7 +4,7 @@ use clap::error::{ContextKind, ErrorKind};
 
 const CHOOSE_WORKFLOW: &str = "to choose a workflow: troupe workflow list";
 const FORGE_PAGES: &str = "that page is the forge's; `troupe browse` opens the builds of a repository";
-const SELECTED_REPOS: &str = "set it in each repository with --repo OWNER/NAME, or in all that begin alike with --repo 'OWNER/PREFIX*'";
+const SELECTED_REPOS: &str = "set it in each repository with --repo OWNER/NAME, or in all that share a prefix with --repo 'OWNER/PREFIX*'";
 
 /// The beginning of a command, the words that it refuses, and the advice. Without words, a row is for a missing argument
 /// or an unknown verb. The first match counts.

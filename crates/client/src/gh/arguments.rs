@@ -26,13 +26,17 @@ impl<'a> Invocation<'a> {
         found
     }
 
+    /// Returns None if the command has no fields of gh.
+    fn fields(&self) -> Option<Vec<String>> {
+        let option = self.command.get_arguments().find(|option| option.get_id() == "fields")?;
+        Some(option.get_possible_values().iter().map(|field| field.get_name().to_owned()).collect())
+    }
+
     /// A bare `--json` may also precede a run or a repository. Their names have no comma.
     fn are_fields(&self, word: &str) -> bool {
-        let Some(option) = self.command.get_arguments().find(|option| option.get_id() == "fields") else {
-            return false;
-        };
+        let Some(fields) = self.fields() else { return false };
         let is_list = word.contains(',') && !word.contains(['#', '/']);
-        let is_field = option.get_possible_values().iter().any(|field| field.get_name() == word);
+        let is_field = fields.iter().any(|field| field == word);
         !word.starts_with('-') && (is_list || is_field || self.command.get_positionals().next().is_none())
     }
 }
@@ -57,4 +61,30 @@ pub fn respell(program: &Command, words: &[OsString]) -> Vec<OsString> {
         respelled[at..invocation.end].rotate_left(2);
     }
     respelled
+}
+
+fn word_after_json(words: &[OsString]) -> Option<&str> {
+    words.windows(2).find(|pair| pair[0] == "--json")?[1].to_str().filter(|word| !word.starts_with('-'))
+}
+
+/// If the word after `--json` can be a field or an argument, returns the repository that the second reading names.
+pub fn repo_of_other_reading(program: fn() -> Command, words: &[OsString]) -> Option<String> {
+    let word = word_after_json(words)?;
+    let program = program();
+    let invocation = Invocation::find(&program, words);
+    invocation.command.get_positionals().find(|one| one.get_id() == "repo" && invocation.are_fields(word))?;
+    let all = program.try_get_matches_from(words).ok()?;
+    let matches = all.subcommand()?.1.subcommand()?.1;
+    let has_option = matches.ids().any(|id| id == "repo_option" || id == "org");
+    Some(matches.get_raw("repo").filter(|_| !has_option)?.next()?.to_str()?.to_owned())
+}
+
+/// Lists the fields if an error is about the word after `--json`, which may be a misspelled one.
+pub fn suggest_fields(program: fn() -> Command, words: &[OsString], error: &str) -> Option<String> {
+    let word = word_after_json(words)
+        .filter(|word| word.chars().all(char::is_alphabetic) && error.contains(word))?;
+    let program = program();
+    let invocation = Invocation::find(&program, words);
+    let fields = invocation.fields().filter(|_| !invocation.are_fields(word))?;
+    Some(format!("if {word} is meant as a field, use one of these: {}", fields.join(", ")))
 }

@@ -44,13 +44,19 @@ pub const STATUSES: [&str; 15] = [
     "stale",
 ];
 
-/// gh names a job by a number alone. Here that is its run's number, followed by five digits for its index.
-const JOBS_PER_RUN: u64 = 100_000;
+const JOB_NUMBERS_PER_RUN: u64 = 1_000_000_000;
+const INDEXES: u64 = 100_000;
 
-/// Returns the run's number and the job's index.
-pub fn parse_job_number(text: &str) -> Option<(u64, u16)> {
-    let number = text.parse::<u64>().ok().filter(|number| *number >= JOBS_PER_RUN)?;
-    Some((number / JOBS_PER_RUN, u16::try_from(number % JOBS_PER_RUN).ok()?))
+/// gh names a job by a number alone. Here that is its run's number, four check digits, and five for its index. The check
+/// digits keep it from naming a job of another repository.
+pub fn job_number(run: &RunView, index: usize) -> u64 {
+    let check = numeric_id(&run.id) % (JOB_NUMBERS_PER_RUN / INDEXES);
+    run.number * JOB_NUMBERS_PER_RUN + check * INDEXES + index as u64
+}
+
+/// Returns the run's number in a [`job_number`].
+pub fn run_of_job_number(text: &str) -> Option<u64> {
+    Some(text.parse::<u64>().ok()? / JOB_NUMBERS_PER_RUN).filter(|run| *run > 0)
 }
 
 pub fn conclusion(outcome: Option<&str>) -> &str {
@@ -121,7 +127,7 @@ pub fn describe_job(run: &RunView, id: JobId, job: &JobView, steps: &[StepView],
     json!({
         "completedAt": time(job.finished_at),
         "conclusion": conclusion(job.outcome.as_deref()),
-        "databaseId": run.number * JOBS_PER_RUN + u64::from(id.index),
+        "databaseId": job_number(run, id.index.into()),
         "name": job_name(job),
         "startedAt": time(job.started_at),
         "status": job_status(job),
@@ -146,6 +152,14 @@ fn describe_step(step: &StepView, number: u32) -> Value {
 mod tests {
     use super::*;
     use crate::samples;
+
+    #[test]
+    fn job_number_leads_to_its_run_and_differs_between_repositories() {
+        let run = samples::run(12, None);
+        let elsewhere = RunView { number: 12, ..samples::run(13, None) };
+        assert_eq!(run_of_job_number(&job_number(&run, 65_535).to_string()), Some(12));
+        assert_ne!(job_number(&run, 0), job_number(&elsewhere, 0));
+    }
 
     #[test]
     fn run_has_every_field() {

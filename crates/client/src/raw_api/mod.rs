@@ -66,7 +66,8 @@ pub async fn run(client: &Client, args: Args) -> Result<u8, Failure> {
     if args.paginate && method != Method::GET {
         return Err(Problem::invalid("--paginate", "works only with -X GET").into());
     }
-    if method == Method::GET || body.is_some() {
+    // A removal ignores its body, and without its filter would remove too much.
+    if [Method::GET, Method::HEAD, Method::DELETE].contains(&method) || body.is_some() {
         path = fields.iter().fold(path, |path, (name, value)| endpoint::with_parameter(&path, name, value));
     } else {
         body = Some(Value::Object(fields).to_string());
@@ -116,6 +117,9 @@ async fn receive(client: &Client, response: Response, args: &Args) -> Result<Opt
         .is_some_and(|kind| kind.as_bytes().starts_with(b"application/json"));
     if is_json && args.method != Some(Method::HEAD) {
         return client.read(response).await?.parse().map(Some);
+    }
+    if output::has_filter() {
+        return Err(Problem::invalid("--jq", "the answer is not JSON").into());
     }
     if !args.silent {
         copy_body(client, response).await.or_else(Failure::ignore_closed_pipe)?;

@@ -7,8 +7,9 @@ use crate::api_client::Reply;
 use crate::gh::{self, fields};
 use crate::pagination::{self, Limit, ListFormat};
 use crate::run_view::{branch, label, status};
-use crate::{Client, Failure, checkout_repo, output, table, times, workflows};
+use crate::{Client, Failure, checkout_repo, hints, output, table, times, workflows};
 use api_model::dto::RunView;
+use api_model::operations::repos::GetRepo;
 use api_model::operations::run_list::ListRuns;
 use api_model::page::Page;
 
@@ -74,6 +75,14 @@ impl ListArgs {
     }
 
     async fn choose_repo(&self, client: &Client, json: bool) -> Result<Option<String>, Failure> {
+        // The API lists no runs for an unknown repository, where gh fails.
+        if let Some(repo) =
+            self.repo.clone().filter(|repo| self.wants_latest_attempts() || hints::begins_with_host(repo))
+            && let Err(failure) = client.call(&GetRepo { repo }).await
+            && failure.is_not_found()
+        {
+            return Err(failure);
+        }
         if self.repo.is_some() || self.all_repos {
             return Ok(self.repo.clone());
         }
@@ -141,6 +150,13 @@ pub async fn list(client: &Client, args: &ListArgs, json: bool) -> Result<u8, Fa
         ListFormat { noun: "runs", columns, row: &row_for_pipe }
     };
     show.print(&list, json)?;
+    if !json && !std::io::stdout().is_terminal() {
+        // Scripts wait while the table says `open`, so it cannot say this itself.
+        let failing = Vec::from_iter(list.parse()?.items.iter().filter(|run| run.failing).map(label));
+        if !failing.is_empty() {
+            output::notice(&format!("open, but already failing: {}", failing.join(", ")));
+        }
+    }
     Ok(0)
 }
 
@@ -166,9 +182,7 @@ fn event_or_trial(run: &RunView) -> String {
 fn row_for_pipe(run: RunView) -> Vec<String> {
     let (age, took) = (times::age(run.created_at), times::elapsed(run.created_at, run.finished_at));
     let event = event_or_trial(&run);
-    // Scripts wait while the first word is `open`.
-    let open = if run.failing { "open (failing)" } else { "open" };
-    let outcome = super::show::outcome(&run).unwrap_or_else(|| open.to_owned());
+    let outcome = super::show::outcome(&run).unwrap_or_else(|| "open".to_owned());
     let (repo, title) = (table::or_dash(run.repo.as_deref()), table::or_dash(Some(&run.title)));
     vec![run.id, repo, run.number.to_string(), run.name, event, outcome, age, took, title]
 }

@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::show;
 use crate::gh::{self, fields};
 use crate::reference::{NEWEST, Reference, RunName};
-use crate::resolve::{self, REPO_HELP, RUN_HELP};
+use crate::resolve::{self, RUN_HELP, RUN_REPO_HELP};
 use crate::target::{Target, find_job};
 use crate::{Client, Failure, browse, logs, run_view};
 use api_model::dto::RunView;
@@ -18,7 +18,7 @@ use api_model::{Code, Problem};
 pub struct ShowArgs {
     #[arg(help = RUN_HELP, default_value = NEWEST)]
     run: Reference,
-    #[arg(long, short = 'R', help = REPO_HELP)]
+    #[arg(long, short = 'R', help = RUN_REPO_HELP)]
     repo: Option<RepoName>,
     /// Show only the job with this key, name or databaseId, with its steps.
     #[arg(long, short, value_name = "NAME")]
@@ -41,32 +41,37 @@ pub struct ShowArgs {
     #[arg(long, help = fields::HELP, group = "form", value_delimiter = ',')]
     #[arg(value_parser = PossibleValuesParser::new(gh::runs::FIELDS.into_iter().chain(["jobs"])))]
     fields: Vec<String>,
-    /// Exit with 1 if it did not succeed, also with --log, --log-failed, --web or --fields.
+    /// Exit with 1 only if it has failed or timed out, and also with --log, --log-failed, --web or --fields.
     #[arg(long)]
     exit_status: bool,
 }
 
 pub async fn run(client: &Client, args: &ShowArgs, json: bool) -> Result<u8, Failure> {
     let mut reference = args.run.clone().with_job(args.job.as_deref())?;
-    reference.run = reference.run.in_repo(args.repo.as_ref())?;
+    reference.run = resolve::in_repo(client, reference.run, args.repo.as_ref()).await?;
     if let Some(number) = args.attempt {
         reference.run = RunName::Id(find_attempt(client, &reference, number).await?);
     }
     let is_summary = !args.log && !args.log_failed && !args.web && args.fields.is_empty();
     if is_summary && args.job.is_none() {
-        let run = resolve::run(client, &reference.run).await?;
-        return show::show(client, Target::Run(run), args.steps, json).await;
+        // The name or the URL of a job stands for its run.
+        reference.job = None;
     }
     let (target, job_attempt) = resolve::target(client, &reference).await?;
     if is_summary {
-        return show::show(client, target, true, json).await;
+        let code = show::show(client, target, args.steps || args.job.is_some(), json).await?;
+        if !args.exit_status {
+            return Ok(code);
+        }
     }
     let run = run_view::fetch(client, target.run()).await?;
     let (page, outcome) = match target {
         Target::Run(id) => (format!("/runs/{id}"), &run.outcome),
         Target::Job(id) => (format!("/jobs/{id}"), &find_job(id, &run)?.outcome),
     };
-    let code = if args.log {
+    let code = if is_summary {
+        0
+    } else if args.log {
         logs::print_whole(client, target, job_attempt, &run, json).await?
     } else if args.log_failed {
         logs::print_failed(client, target, &run, json).await?
@@ -79,7 +84,8 @@ pub async fn run(client: &Client, args: &ShowArgs, json: bool) -> Result<u8, Fai
         }
         fields::print_one(&described, &args.fields).map(|()| 0)?
     };
-    Ok(code.max(run_view::exit_code(outcome.as_deref().filter(|_| args.exit_status))))
+    let has_failed = matches!(gh::runs::conclusion(outcome.as_deref()), "failure" | "timed_out");
+    Ok(code.max(u8::from(args.exit_status && has_failed)))
 }
 
 async fn find_attempt(client: &Client, reference: &Reference, number: u32) -> Result<RunId, Failure> {
