@@ -167,7 +167,9 @@ jobs: { test: { runs-on: linux, steps: [run: 'echo \"error: no discount\"; echo 
     let team = Team::start(workflow, |_| {}).await;
     let chat = WebhookServer::start(&[]).unwrap();
     team.set(&format!("notify add chat --webhook {} --pull-requests", chat.url())).await;
-    team.commit_at("refs/pull/7/head", "change");
+    let move_topic =
+        |note| team.in_git(&["update-ref", "refs/pull/7/head", &team.commit_at("refs/heads/topic", note)]);
+    move_topic("first");
     let mut opened = team.pull_request(7, "team/demo");
     opened["pull_request"]["title"] = "Add discounts".into();
     team.run("pull_request", &opened).await;
@@ -179,5 +181,14 @@ jobs: { test: { runs-on: linux, steps: [run: 'echo \"error: no discount\"; echo 
     ];
     assert_has(message["text"].as_str().unwrap(), &lines);
     assert_eq!(message["data"]["pull_request"], json!({ "number": 7, "branch": "topic" }));
+
+    team.set("edition upgrade team/demo --to 0.4 --yes").await;
+    move_topic("second");
+    team.run("pull_request", &team.pull_request(7, "team/demo")).await;
+    let older = &chat.received(2).unwrap()[1].body;
+    assert!(
+        older.contains("team/demo#2: CI failed on pull/7/head") && !older.contains("no discount"),
+        "{older}"
+    );
     team.node.stop().await;
 }

@@ -186,6 +186,7 @@ new_defaults! {
     VolumeEviction: "volume_eviction", V0_3, Imposed;
     WarmContainers: "warm_containers", V0_3, Imposed;
     ReuseSetup: "reuse_setup", V0_5, ByEdition;
+    DetailedMessages: "detailed_messages", V0_5, ByEdition;
 }
 
 /// The settings of a repository that an edition sets.

@@ -135,7 +135,7 @@ impl Settings {
         &self,
         id: &NotificationId,
         notification: &Notification,
-        details: &RunDetails,
+        details: Option<&RunDetails>,
         target: &NotificationTarget,
         reached: &mut DeliveredAddresses,
     ) -> Result<(), Failure> {

@@ -44,13 +44,15 @@ fn message_id(id: &NotificationId) -> String {
 }
 
 /// Beside a pull request, people would take `REPO#NUMBER` for another one, so the run's number is left out there.
-fn subject(run: &Notification, details: &RunDetails, verb: &str) -> String {
+fn subject(run: &Notification, details: Option<&RunDetails>, verb: &str) -> String {
     let Notification { repo, number, workflow, git_ref, .. } = run;
     let strip = |prefixes: [&str; 3]| prefixes.iter().find_map(|prefix| git_ref.strip_prefix(prefix));
     let in_ref = strip(["refs/pull/", "refs/merge-requests/", "refs/pull-requests/"])
         .and_then(|rest| rest.split('/').next());
-    let known = details.pull_request.as_ref().map(|pull| format!("{} ({})", pull.number, pull.branch));
-    match known.as_deref().or(in_ref) {
+    let known = details
+        .and_then(|details| details.pull_request.as_ref())
+        .map(|pull| format!("{} ({})", pull.number, pull.branch));
+    match known.as_deref().or(details.and(in_ref)) {
         Some(pull_request) => format!("{repo}: {workflow} {verb} on pull request #{pull_request}"),
         None => {
             let branch = strip(["refs/heads/", "refs/tags/", "refs/"]).unwrap_or(git_ref);
@@ -86,7 +88,7 @@ impl Message {
     pub(crate) fn for_run(
         id: &NotificationId,
         run: &Notification,
-        details: &RunDetails,
+        details: Option<&RunDetails>,
         base_url: &str,
     ) -> Self {
         let (kind, verb) = match run.outcome {
@@ -97,6 +99,7 @@ impl Message {
         };
         let Notification { repo, number, workflow, git_ref, commit, .. } = run;
         let url = format!("{base_url}/runs/{}", id.run);
+        let cause = details.and_then(|details| details.cause.as_deref());
         let facts = [
             ("Title", run.title.as_str()),
             ("Event", run.event.as_str()),
@@ -104,7 +107,7 @@ impl Message {
             ("Started by", &run.sender),
             ("Error", run.error.as_deref().unwrap_or_default()),
             ("Failed test", run.failed_test.as_deref().unwrap_or_default()),
-            ("Cause", details.cause.as_deref().unwrap_or_default()),
+            ("Cause", cause.unwrap_or_default()),
             ("Note", if *id.is_early { "other jobs are still running" } else { "" }),
             ("Note", if run.outdated { "a later run has already finished" } else { "" }),
         ];
@@ -145,8 +148,8 @@ impl Message {
             "error": run.error,
             "failed_jobs": jobs,
             "failed_test": *run.failed_test,
-            "cause": details.cause,
-            "pull_request": details.pull_request,
+            "cause": cause,
+            "pull_request": details.map(|details| &details.pull_request),
         });
         let tone = match run.outcome {
             _ if !waiting.is_empty() => Tone::Waiting,

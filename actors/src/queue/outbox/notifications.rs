@@ -133,7 +133,7 @@ async fn send(
         };
     }
     let details = run_details::read(&queue.replica.state(), &queue.storage, id.run, &message).await;
-    let sent = settings.send(&id, &message, &details, &target, &mut reached).await;
+    let sent = settings.send(&id, &message, details.as_ref(), &target, &mut reached).await;
     let subject = if domain::person_of_rule(&id.rule).is_some() { PERSONAL_MAIL } else { &id.rule };
     // The error may quote addresses and a receiver's answer, which only administrators may read.
     let shown = sent.as_ref().map_err(|_| "it was not delivered; the leader's log says why");

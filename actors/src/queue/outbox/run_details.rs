@@ -4,19 +4,21 @@
 use std::time::Duration;
 
 use cluster_state::ClusterState;
-use domain::{AttemptId, JobId, JobSpec, Notification, Outcome, RunId};
+use domain::{AttemptId, JobId, JobSpec, NewDefault, Notification, Outcome, RunId};
 use notify::RunDetails;
 use replication::ClusterStorage;
 
 /// The node with the log may be down, and later messages wait behind this one.
 const LOG_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// Returns None for a repository of an older edition, whose receivers may not be meant to see its logs.
 pub(super) async fn read(
     state: &ClusterState,
     storage: &ClusterStorage,
     run: RunId,
     message: &Notification,
-) -> RunDetails {
+) -> Option<RunDetails> {
+    state.find_repo(&message.repo).filter(|(repo, _)| state.repo_has(*repo, NewDefault::DetailedMessages))?;
     let pull_request = state.runs.get(&run).and_then(|run| state.root_run(run).event.pull_request()).cloned();
     let failed = message.failed_jobs.iter().filter_map(|(index, _)| {
         let job = JobId { run, index: *index };
@@ -25,12 +27,12 @@ pub(super) async fn read(
     });
     // The first failure often causes the others.
     let Some((id, attempt)) = failed.min_by_key(|(_, attempt)| attempt.finished_at) else {
-        return RunDetails { pull_request, cause: None };
+        return Some(RunDetails { pull_request, cause: None });
     };
     let line =
         tokio::time::timeout(LOG_TIMEOUT, Box::pin(error_line(state, storage, id))).await.ok().flatten();
     let reason = Some(attempt.reason.to_string()).filter(|reason| !reason.is_empty());
-    RunDetails { pull_request, cause: line.or(reason) }
+    Some(RunDetails { pull_request, cause: line.or(reason) })
 }
 
 /// Returns None if no line stands out, or the log cannot be read.
