@@ -100,7 +100,7 @@ jobs:
         [13, 12, 10]
     );
     let rest = project.page(&format!("/runs/{}?failures=10", id(&run))).await;
-    assert_has(&failures(&rest), &["failures 11 to 12", "Read the first failures"]);
+    assert_has(&failures(&rest), &["failed jobs 11 to 12", "Show the first failed jobs"]);
     project.node.stop().await;
 }
 
@@ -207,6 +207,50 @@ jobs:
     let path = between(&page, r#"id="longest-path""#, "</ol>").split("<summary").skip(1);
     assert_eq!(Vec::from_iter(path.map(|job| between(job, "<b>", "</b>"))), ["lint", "build (2)", "deploy"]);
     assert_has(&page, &["1 other job, longest first", "<q>&lt;fine&gt;</q>"]);
+    project.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn red_base_excuses_neither_another_error_nor_a_second_failed_step() {
+    let workflow = "
+on: push
+jobs:
+  build:
+    runs-on: linux
+    steps:
+      - uses: actions/checkout@v4
+      - run: cat error; exit 1
+      - { name: Lint, if: always(), run: test ! -e untidy }
+";
+    let project = Project::start(workflow).await;
+    project.push("error", "error: no download after 3s").await;
+    for (path, text, expected) in [
+        ("error", "error: no download after 4s", &["Probably not yours"][..]),
+        ("error", "error: bad syntax", &["May be yours: broken on main too, but with another error"]),
+        ("untidy", "", &["May be yours", "The step “Lint” failed too, in build"]),
+    ] {
+        assert_has(&failures(&run_page(&project, &project.push(path, text).await).await), expected);
+    }
+    project.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn general_message_hides_no_details() {
+    let workflow = r#"
+on: push
+jobs:
+  compile: { runs-on: linux, steps: [{ name: Make, run: 'echo bad syntax; echo "::error::Build failed"; exit 1' }] }
+  link: { runs-on: linux, steps: [{ name: Make, run: 'echo full disk; echo "::error::Build failed"; exit 1' }] }
+  test:
+    runs-on: linux
+    steps:
+      - run: |
+          fail() { echo "<testcase name='$1'><failure message='AssertionError'>trace of $1</failure></testcase>"; }
+          echo "<testsuite>$(fail a)$(fail b)</testsuite>" > report.xml; exit 1
+"#;
+    let project = Project::start(workflow).await;
+    let text = failures(&run_page(&project, &project.push("words", "one").await).await);
+    assert_has(&text, &["bad syntax", "full disk", "trace of a", "trace of b"]);
     project.node.stop().await;
 }
 

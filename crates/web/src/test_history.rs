@@ -43,7 +43,7 @@ pub(super) async fn page(visit: &Visit, repo: &RepoName) -> Result<Page, Problem
         div.heading { h1 { (name) } }
         @if rows.is_empty() {
             div.card { (empty("No recent run lists this test as failed, flaky or slow.")) }
-        } @else { (summary(&rows)) (lists(visit, &rows)) }
+        } @else { (summary(visit, &rows)) (lists(visit, &rows)) }
         p.muted {
             "This page covers the last " (count(history.runs, "run")) ", without forks and trials. "
             "A test that did not fail may also have been skipped, or not yet written."
@@ -53,12 +53,12 @@ pub(super) async fn page(visit: &Visit, repo: &RepoName) -> Result<Page, Problem
     Ok(Page::new(Section::Repos, format!("{} · {repo}", shorten(name, 80)), body))
 }
 
-fn summary(rows: &[Row<'_>]) -> Markup {
+fn summary(visit: &Visit, rows: &[Row<'_>]) -> Markup {
     let with = |outcome| rows.iter().filter(move |row| row.result.outcome == outcome);
     let flaky_commits = BTreeSet::from_iter(with(TestOutcome::Flaked).map(|row| &row.run.event.commit)).len();
     let failures = rows.len() - with(TestOutcome::NotFailed).count();
     html! {
-        (default_branch_state(rows))
+        (default_branch_state(visit, rows))
         @if flaky_commits > 0 {
             p.notice.whose.held { "Flaky: it both passed and failed on " (count(flaky_commits, "commit")) }
         }
@@ -72,7 +72,7 @@ fn summary(rows: &[Row<'_>]) -> Markup {
     }
 }
 
-fn default_branch_state(rows: &[Row<'_>]) -> Markup {
+fn default_branch_state(visit: &Visit, rows: &[Row<'_>]) -> Markup {
     let is_on_default =
         |run: &Run| run.event.git_ref == run.event.compared_ref() && run.event.counts_for_ref();
     let mut on_default = Vec::from_iter(rows.iter().filter(|row| is_on_default(row.run)));
@@ -95,7 +95,14 @@ fn default_branch_state(rows: &[Row<'_>]) -> Markup {
                 "Failing on " (branch) @if still_failing.values().any(|is_failing| *is_failing) { ", at least" } " since "
                 a href={ "/runs/" (row.result.attempt.job.run) } { (short_commit(&row.run.event.commit)) }
             } }
-        } @else { p.notice.whose.succeeded { "Not failing on " (branch) } }
+        } @else {
+            // Later runs may have ended before they reached the test.
+            p.notice.whose.succeeded { span {
+                "Not failing on " (branch) " at "
+                a href={ "/runs/" (newest.result.attempt.job.run) } { (short_commit(&newest.run.event.commit)) }
+                span.muted { ", its last result there, " (visit.time(newest.run.created_at.0)) }
+            } }
+        }
     }
 }
 

@@ -24,6 +24,9 @@ pub struct FailureKindView {
     pub failing_since: Option<String>,
     /// True if the base branch may have failed for longer.
     pub may_be_older: bool,
+    /// True if `base_commit` fails in the same test or step, but with another message.
+    #[serde(default)]
+    pub has_other_message: bool,
     /// Number of recent commits on which the test both passed and failed with this message.
     pub flaky_commits: u32,
     /// What an `unknown` failure lacks: `base_commit`, `base_run`, `base_result`, `stored_results`, `removed_run`,
@@ -72,6 +75,7 @@ impl FailureKindView {
             base_commit: base_commit.map(str::to_owned),
             failing_since: failure.map(|failure| failure.since.clone()),
             may_be_older: failure.is_some_and(|failure| failure.may_be_older),
+            has_other_message: failure.is_some_and(|failure| !failure.has_same_message),
             flaky_commits: evidence.flaky_commits as u32,
             missing,
         }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, Read, Seek, SeekFrom};
+use std::time::Duration;
 
 use bytes::Bytes;
 use flate2::read::DeflateDecoder;
@@ -10,6 +11,7 @@ use storage::artifacts::{Entry, Reader};
 use storage::blobs::ByteStream;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
+use tokio::time::timeout;
 use zip::CompressionMethod;
 use zip::read::{Config, ZipFileEntry, ZipReadOptions};
 use zip::result::ZipError;
@@ -22,6 +24,8 @@ const MAX_FILE_MIB: u64 = 256;
 const BLOCK_BYTES: u64 = 1 << 20;
 /// Limits what is fetched to list the files, and to unpack one piece of a file.
 const MAX_BLOCKS_PER_TURN: usize = 16;
+/// Limits the wait for a turn, and that for one block.
+const TIMEOUT: Duration = Duration::from_secs(10);
 const PIECE_BYTES: u64 = 256 << 10;
 
 #[derive(Debug, thiserror::Error)]
@@ -60,7 +64,10 @@ impl InnerZip {
             block: None,
             blocks_left: MAX_BLOCKS_PER_TURN,
         };
-        in_turn(move || Self::list(file)).await.map_err(Problem::internal)?.map_err(Error::into_problem)
+        in_turn(move || Self::list(file))
+            .await
+            .map_err(Problem::unreadable_output)?
+            .map_err(Error::into_problem)
     }
 
     fn list(mut file: SeekableFile) -> Result<Self, Error> {
@@ -90,7 +97,8 @@ impl InnerZip {
     pub(super) async fn read(mut self, path: &str) -> Result<Option<ByteStream>, Problem> {
         let Some(entry) = self.entries.remove(path) else { return Ok(None) };
         let file = self.file;
-        let opened = in_turn(move || Unpacker::open(file, entry)).await.map_err(Problem::internal)?;
+        let opened =
+            in_turn(move || Unpacker::open(file, entry)).await.map_err(Problem::unreadable_output)?;
         let pieces = stream::try_unfold(opened.map_err(Error::into_problem)?, |mut unpacker| async move {
             in_turn(move || io::Result::Ok(unpacker.next_piece()?.map(|piece| (piece, unpacker)))).await?
         });
@@ -107,7 +115,8 @@ fn usable_path(name: &str) -> Option<String> {
 /// Runs work on a blocking thread. Few may do so at once, because each waits for reads that need such threads too.
 async fn in_turn<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
     static PERMITS: Semaphore = Semaphore::const_new(4);
-    let permit = PERMITS.acquire().await.map_err(io::Error::other)?;
+    let busy = |_| io::Error::new(io::ErrorKind::TimedOut, "this node is reading too many zips");
+    let permit = timeout(TIMEOUT, PERMITS.acquire()).await.map_err(busy)?.map_err(io::Error::other)?;
     storage::traced::blocking(move || {
         let _permit = permit;
         Ok(work())
@@ -173,7 +182,7 @@ impl SeekableFile {
         self.blocks_left = self.blocks_left.checked_sub(1).ok_or_else(too_large)?;
         let range = start..self.entry.size.min(start + BLOCK_BYTES);
         let read = async { self.reader.read(&self.entry, range).await?.try_collect::<Vec<_>>().await };
-        Ok(self.runtime.block_on(read)?.concat())
+        Ok(self.runtime.block_on(timeout(TIMEOUT, read))??.concat())
     }
 }
 

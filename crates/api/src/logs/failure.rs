@@ -33,6 +33,15 @@ impl LogWithOutline<'_> {
         domain::decisive_step(&self.specs, |step| self.step_outcome(step))
     }
 
+    /// Returns the later steps that would have failed the attempt too, such as those with `if: always()`.
+    pub fn later_failed_steps(&self) -> impl Iterator<Item = usize> {
+        let start = self.failed_step().map_or(self.specs.len(), |step| step + 1);
+        (start..self.specs.len()).filter(|step| {
+            self.step_outcome(*step).is_some_and(Outcome::is_failure)
+                && self.specs[*step].continue_on_error != "true"
+        })
+    }
+
     /// Returns the section in which the attempt failed. None if it did not fail, or the section has no lines.
     fn failed_section(&self) -> Option<&Section> {
         self.failed_outcome()?;

@@ -7,6 +7,7 @@ use diagnosis::{BaseFailure, BaseOutcome, FailureEvidence, FailureKind, MissingE
 use domain::{Action, BuiltinAction, Flake, Outcome, StatusResult, StepSpec, TestFingerprint};
 
 use super::history::{BaseCommit, History, JobAttempt, removed_result};
+use super::stable_text;
 use crate::dto::{BaseResultView, FailedTestView, FailureKindView};
 
 impl History<'_> {
@@ -154,7 +155,11 @@ impl History<'_> {
         if outcome == Outcome::Succeeded || has_failed_by_tests {
             Some(BaseOutcome::Passed)
         } else {
-            outcome.is_failure().then(|| BaseOutcome::Failed(failure_in(other)))
+            let error = |one: &JobAttempt<'_>| Some(stable_text(&one.attempt.failure_excerpt()?.error));
+            let has_same_message = error(other).zip(error(&self.own)).is_none_or(|(base, own)| base == own);
+            outcome
+                .is_failure()
+                .then(|| BaseOutcome::Failed(BaseFailure { has_same_message, ..failure_in(other) }))
         }
     }
 }

@@ -2,6 +2,7 @@
 
 mod evidence;
 mod history;
+mod messages;
 mod one_test;
 mod statistics;
 mod stored;
@@ -14,6 +15,7 @@ use self::stored::read;
 use crate::dto::{FailedTestView, FailureKindView};
 use crate::query::RunQueries;
 use crate::services::Api;
+pub use messages::stable_text;
 pub use one_test::{TestHistory, TestOutcome, TestResult};
 pub(crate) use statistics::statistics;
 
@@ -59,6 +61,8 @@ pub async fn failed_tests(
         }
         None => (in_log.tests.into_iter().map(FailedTestView::from).collect(), in_log.has_more, false),
     };
+    // The log may name fewer tests than a report that is out of reach.
+    let has_more = has_more || reported.is_some_and(|summary| summary.failed as usize > tests.len());
     let are_earlier = is_from_reports && reported.is_some_and(|summary| summary.first_failed.is_empty());
     // Reported tests explain the failure even if their blob is out of reach.
     let has_tests = !tests.is_empty() || reported.is_some();

@@ -23,6 +23,8 @@ pub(crate) struct Excerpt {
     /// The URL of the log's page, with a query.
     pub(crate) page: String,
     pub(crate) tests: FailedTestList,
+    /// The numbers and names of the steps that failed after the one that is quoted.
+    pub(crate) later_steps: Vec<(usize, String)>,
     /// The lines around the error, or else the last ones.
     lines: Vec<Line>,
     /// The error's position in `lines`. None if no line stands out.
@@ -45,6 +47,9 @@ pub(crate) async fn excerpt(visit: &Visit, queries: &RunQueries, attempt: Attemp
         } else if let Some(script) = log.failed_step().and_then(|step| log.script(step)) {
             excerpt.script = shorten(script, MAX_TEXT_CHARS);
         }
+        for step in log.later_failed_steps() {
+            excerpt.later_steps.push((step + 1, shorten(log.step_name(step).unwrap_or("A step"), 120)));
+        }
         Some(excerpt)
     };
     timeout(TIMEOUT, Box::pin(read)).await.ok().flatten()
@@ -59,6 +64,12 @@ impl Excerpt {
             Some(next) => format!("{first}\n{next}"),
             None => first,
         })
+    }
+
+    /// Returns the lines before the error, which may say why a script gave up. Leaves out the echo of that script.
+    pub(crate) fn text_before_error(&self) -> String {
+        let before = self.lines[..self.error.unwrap_or(0)].iter().map(text);
+        Vec::from_iter(before.filter(|line| !line.starts_with("  $ "))).join("\n")
     }
 
     /// Returns the last three lines, or else the script.

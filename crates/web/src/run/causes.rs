@@ -1,26 +1,10 @@
 //! Groups the failures of a run's jobs by their cause. Pure.
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::LazyLock;
 
-use regex::Regex;
+use api::test_results::stable_text;
 
 use super::matrix::Values;
-
-/// What differs each time the same thing goes wrong. Other numbers count, because they may be an assertion's values.
-static VOLATILE: LazyLock<Regex> = LazyLock::new(|| {
-    let patterns = [
-        r"[0-9]{4}[-/][0-9]{2}[-/][0-9]{2}[T ][0-9:.,]+",
-        r"[0-9]{2}:[0-9]{2}:[0-9]{2}[0-9.,]*",
-        r"\b[0-9][0-9.]* ?(ms|s|secs?|seconds)\b",
-        r"\b0x[0-9a-fA-F]{9,}\b",
-        r"\b[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}\b",
-        r"/tmp/[^/ ]+/",
-        r"(localhost|127\.0\.0\.1):[3-6][0-9]{4}\b",
-        r"\b(pid|PID)[ =:]*[0-9]+|==[0-9]+==|\([0-9]+\) panicked",
-    ];
-    Regex::new(&patterns.join("|")).expect("the patterns are valid")
-});
 
 /// One failed test of a job, or the job's own error.
 pub(super) struct Symptom<'a> {
@@ -62,7 +46,9 @@ pub(super) fn group(symptoms: Vec<Symptom<'_>>) -> Vec<Cause<'_>> {
     let mut known = HashMap::new();
     for cause in group_across_jobs(symptoms) {
         let first = &cause.symptoms[0];
-        let key = (first.test.is_some(), stable_text(first.message), cause.jobs());
+        // Tests without a message have nothing in common.
+        let test = first.test.map(|(name, _)| if first.message.is_empty() { name } else { "" });
+        let key = (test, stable_text(first.message), cause.jobs());
         let index = *known.entry(key).or_insert(causes.len());
         match causes.get_mut(index) {
             Some(earlier) => earlier.symptoms.extend(cause.symptoms),
@@ -90,10 +76,6 @@ fn group_across_jobs(symptoms: Vec<Symptom<'_>>) -> Vec<Cause<'_>> {
         }
     }
     causes
-}
-
-fn stable_text(message: &str) -> String {
-    Vec::from_iter(VOLATILE.replace_all(message, "\0").split_whitespace()).join(" ")
 }
 
 /// Replaces a matrix value where it is a whole word, or a version after a name, as in `python3.12`.

@@ -21,9 +21,18 @@ pub(super) struct FailedJob<'a> {
     pub(super) excerpt: Excerpt,
     /// Whether the job ran, but its log could not be read.
     pub(super) lacks_log: bool,
+    /// Whether more may have gone wrong than its failed tests, as with an unreadable report or a lack of memory.
+    pub(super) has_other_trouble: bool,
     /// The text by which the job is compared with others. None if failed tests explain its failure.
     pub(super) error: Option<String>,
     pub(super) kind: Option<FailureKindView>,
+}
+
+impl FailedJob<'_> {
+    /// Returns whether the job has failures that have no kind.
+    pub(super) fn is_partly_classified(&self) -> bool {
+        self.has_other_trouble || self.excerpt.tests.has_more || !self.excerpt.later_steps.is_empty()
+    }
 }
 
 impl<'a> RunPage<'a> {
@@ -69,6 +78,10 @@ impl<'a> RunPage<'a> {
             _ if !excerpt.tests.tests.is_empty() && !excerpt.tests.are_earlier => None,
             _ => Some(excerpt.error_text().unwrap_or_else(|| format!("{reason}\n{}", excerpt.last_text()))),
         };
-        FailedJob { id, job, excerpt, lacks_log, error, kind }
+        let summary = self.queries.attempt(job.attempt_id(id)).and_then(|attempt| attempt.test_summary());
+        let listed = summary.and_then(|summary| summary.fingerprints.as_deref());
+        let has_other_trouble =
+            error.is_none() && listed.is_some_and(|tests| !tests.failed.is_empty() && !tests.are_only_cause);
+        FailedJob { id, job, excerpt, lacks_log, has_other_trouble, error, kind }
     }
 }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api::Problem;
 use api::dto::{FailedTestView, FailureKindView};
+use api::test_results::stable_text;
 use common::text::{count, shorten};
 use maud::{Markup, html};
 
@@ -50,13 +51,14 @@ impl RunPage<'_> {
                 @if all.len() > 1 || causes.len() > 1 {
                     p.tally {
                         (all.len()) " of " (count(total, "job")) " failed"
-                        @if is_partial { ". This page has read failures " (skipped + 1) " to " (end) }
+                        @if is_partial { ". This page shows failed jobs " (skipped + 1) " to " (end) }
                         ", with " (count(causes.len(), "cause")) ". "
-                        @if skipped > 0 { a href="?failures=0" { "Read the first failures" } " " }
-                        @if end < all.len() { a href={ "?failures=" (end) } { "Read the next failures" } }
+                        @if skipped > 0 { a href="?failures=0" { "Show the first failed jobs" } " " }
+                        @if end < all.len() { a href={ "?failures=" (end) } { "Show the next failed jobs" } }
                     }
                 }
                 (failures.list(causes))
+                (failures.further_trouble())
             }
         })
     }
@@ -75,7 +77,7 @@ impl Failures<'_> {
             return None;
         }
         let mut kinds = BTreeSet::from_iter(self.symptoms().iter().map(|symptom| self.kind(symptom)));
-        if self.jobs.len() < failed_jobs || self.jobs.iter().any(|job| job.excerpt.tests.has_more) {
+        if self.jobs.len() < failed_jobs || self.jobs.iter().any(FailedJob::is_partly_classified) {
             kinds.insert(Kind::Unknown);
         }
         Some(whose::answer(&kinds, short_ref(self.page.run.event.compared_ref())))
@@ -156,18 +158,70 @@ impl Failures<'_> {
                     }
                 }
                 (self.kind_labels(cause))
-                @if let Some(test) = self.test(first) {
-                    @let names = cause.tests().into_iter().filter_map(|one| Some(self.test_name(&self.jobs[one.job], self.test(one)?)));
-                    div.failed-test { (fold(&Vec::from_iter(names), "more failed test")) (test_output(test)) }
+                @if first.test.is_some() {
+                    (self.tests(cause))
                 } @else {
                     div.muted { (page.reason(failed.id).unwrap_or_default()) }
                     @if failed.lacks_log { div { "The log is gone or could not be read in time, so the error is not known." } }
                     (failed.excerpt.draw(lines))
+                    (self.other_contexts(cause))
                     (self.earlier_tests(cause))
                 }
                 @if !wordings.is_empty() { div.muted { "With other matrix values:" } (fold(&wordings, "more message")) }
             }
         }
+    }
+
+    /// The tests share their message, but each has its own details.
+    fn tests(&self, cause: &Cause<'_>) -> Markup {
+        let mut all = Vec::new();
+        for symptom in cause.tests() {
+            let Some(test) = self.test(symptom) else { continue };
+            let output = if all.is_empty() { test_output(test) } else { test_details(test) };
+            all.push(html! { div.failed-test { (self.test_name(&self.jobs[symptom.job], test)) (output) } });
+        }
+        fold(&all, "more failed test")
+    }
+
+    /// A general error, such as "Build failed", may follow different faults.
+    fn other_contexts(&self, cause: &Cause<'_>) -> Markup {
+        let mut seen = BTreeSet::new();
+        let all = cause
+            .symptoms
+            .iter()
+            .map(|one| &self.jobs[one.job])
+            .map(|job| (job, job.excerpt.text_before_error()));
+        let distinct = all.filter(|(_, text)| seen.insert(stable_text(text)));
+        let others = Vec::from_iter(distinct.skip(1).filter(|(_, text)| !text.is_empty()));
+        html! {
+            @if !others.is_empty() {
+                details.failed-test open[others.len() == 1] {
+                    summary.muted { "Other jobs printed different lines before this error" }
+                    @for (failed, text) in &others { a href=(failed.excerpt.page) { (job_name(failed.job)) } pre { (text) } }
+                }
+            }
+        }
+    }
+
+    /// Names what else went wrong in the jobs. Only a job's first failed step has a cause and a kind.
+    fn further_trouble(&self) -> Markup {
+        let mut by_trouble = BTreeMap::<_, Vec<_>>::new();
+        for failed in &self.jobs {
+            let link = |query: &str| html! { a.name href={ (failed.excerpt.page) (query) } { (job_name(failed.job)) } " " };
+            for (number, name) in &failed.excerpt.later_steps {
+                by_trouble
+                    .entry(format!("The step “{name}” failed too"))
+                    .or_default()
+                    .push(link(&format!("&step={number}")));
+            }
+            if failed.has_other_trouble && failed.excerpt.later_steps.is_empty() {
+                by_trouble
+                    .entry("More than the tests may have failed".to_owned())
+                    .or_default()
+                    .push(link(""));
+            }
+        }
+        html! { @for (trouble, jobs) in &by_trouble { div.more { (trouble) ", in " (fold(jobs, "more job")) } } }
     }
 
     fn jobs_of(&self, cause: &Cause<'_>) -> Markup {
@@ -276,10 +330,13 @@ impl Failures<'_> {
 }
 
 fn test_output(test: &FailedTestView) -> Markup {
+    html! { @if !test.message.is_empty() { pre { (test.message) } } (test_details(test)) }
+}
+
+fn test_details(test: &FailedTestView) -> Markup {
     let printed = Vec::from_iter(test.output.iter().map(|line| line.text.as_str())).join("\n");
     let details = if test.details.is_empty() { &printed } else { &test.details };
     html! {
-        @if !test.message.is_empty() { pre { (test.message) } }
         @if !details.is_empty() && *details != test.message {
             details open[test.message.is_empty()] { summary.muted { "Details" } pre { (details) } }
         }

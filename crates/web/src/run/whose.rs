@@ -10,6 +10,8 @@ use maud::{Markup, html};
 pub(super) enum Kind {
     New,
     Unknown,
+    /// The base fails in the same place, but with another message.
+    UnlikeBase,
     Base,
     Flaky,
     Machine,
@@ -19,6 +21,7 @@ impl Kind {
     pub(super) fn from_view(view: Option<&FailureKindView>) -> Self {
         match view.map(|view| view.name.as_str()) {
             Some("new") => Self::New,
+            Some("base") if view.is_some_and(|view| view.has_other_message) => Self::UnlikeBase,
             Some("base") => Self::Base,
             Some("flaky") => Self::Flaky,
             Some("machine") => Self::Machine,
@@ -30,6 +33,7 @@ impl Kind {
         match self {
             Self::New => "new in this change".to_owned(),
             Self::Unknown => "of unknown origin".to_owned(),
+            Self::UnlikeBase => format!("broken on {base} too, but with another error"),
             Self::Base => format!("already broken on {base}"),
             Self::Flaky => "flaky".to_owned(),
             Self::Machine => "a machine's fault".to_owned(),
@@ -47,7 +51,7 @@ pub(super) struct Answer {
 pub(super) fn answer(kinds: &BTreeSet<Kind>, base: &str) -> Answer {
     let (tone, answer) = match kinds.first() {
         Some(Kind::New) => ("failed", "Probably yours"),
-        Some(Kind::Unknown) | None => ("waiting", "May be yours"),
+        Some(Kind::Unknown | Kind::UnlikeBase) | None => ("waiting", "May be yours"),
         Some(Kind::Base | Kind::Flaky | Kind::Machine) => ("held", "Probably not yours"),
     };
     let partly = if kinds.len() > 1 { "partly " } else { "" };
