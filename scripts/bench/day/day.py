@@ -10,11 +10,12 @@ from typing import NamedTuple
 
 import on_act
 import on_troupe
+from fill import fill
 from languages import LANGUAGES
 from prepare import PULLS_IN_A_WORKLOAD, WORKLOADS, Source, prepare
 from report import job_times, print_report
 from results import Side, load_side
-from schedule import load_workload
+from schedule import Project, load_workload
 from status_server import receive_statuses
 
 DAY_SECONDS = 540
@@ -63,6 +64,11 @@ def parse_arguments() -> argparse.Namespace:
     pace = command.add_mutually_exclusive_group()
     pace.add_argument("--seconds", type=positive, default=DAY_SECONDS, help="length of the day (default: %(default)s)")
     pace.add_argument("--one-by-one", action="store_true", help="each event waits for the last; there is no nightly run")
+    command = commands.add_parser("fill", help="fill a node through a real Gitea, and keep both running until Ctrl-C")
+    command.add_argument("workload", choices=WORKLOADS)
+    command.add_argument("binary", type=Path, help="that of Troupe")
+    command.add_argument("--only", choices=list(LANGUAGES), action="append", help="can be repeated")
+    command.add_argument("--pulls", type=positive, default=PULLS_IN_A_WORKLOAD, help="only each project's last ones")
     command = commands.add_parser("act", help="give act the runs of a side, and add the result to the name act-NAME")
     command.add_argument("binary", type=Path, help="that of act")
     command.add_argument("name")
@@ -90,11 +96,15 @@ def folder_of_next_turn(directory: Path, name: str) -> Path:
     return directory / "results" / name / str(last + 1)
 
 
-def run_sides(directory: Path, args: argparse.Namespace) -> None:
+def chosen_projects(directory: Path, args: argparse.Namespace) -> list[Project]:
     prepared = {project.language: project for project in load_workload(directory, args.workload)}
     if missing := set(args.only or []) - set(prepared):
         raise SystemExit(f"no project is prepared for {', '.join(missing)}")
-    projects = [one.with_first_pulls(args.pulls) for one in prepared.values() if not args.only or one.language in args.only]
+    return [one for one in prepared.values() if not args.only or one.language in args.only]
+
+
+def run_sides(directory: Path, args: argparse.Namespace) -> None:
+    projects = [one.with_first_pulls(args.pulls) for one in chosen_projects(directory, args)]
     options = on_troupe.Options(directory, args.workload, None if args.one_by_one else args.seconds, not args.busy)
     receive_statuses()
     for contender in args.sides * args.turns:
@@ -115,6 +125,9 @@ def main() -> int:
             prepare(directory, args.clones.resolve(), args.sources)
         case "run":
             run_sides(directory, args)
+        case "fill":
+            projects = [one.with_last_pulls(args.pulls) for one in chosen_projects(directory, args)]
+            return 0 if fill(args.binary.resolve(strict=True), projects, directory) else 1
         case "act":
             folder = folder_of_next_turn(directory, f"act-{args.name}")
             side = on_act.replay(args.binary.resolve(), load_turns(directory, args.name)[-1], directory, folder)

@@ -176,10 +176,13 @@ def describe(node: Node) -> str:
     return f"{run(node.binary, '--version')}, {own['slots']} slots, {own['cpu_millis'] / 1000:g} CPUs, reuse {reuse}"
 
 
+def action_settings(directory: Path) -> dict[str, str]:
+    return {"TROUPE_ACTIONS__NODE_DIRECTORY": str(directory / "tools"), "TROUPE_ACTIONS__NODE_URL": ""}
+
+
 def replay(binary: Path, reuses: bool | None, projects: list[Project], folder: Path, options: Options) -> Side:
     """`folder` is emptied, and keeps the logs of the node and its jobs."""
-    settings = {"TROUPE_ACTIONS__NODE_DIRECTORY": str(options.directory / "tools"), "TROUPE_ACTIONS__NODE_URL": ""}
-    with initialized(binary, folder, IMAGE, settings) as node:
+    with initialized(binary, folder, IMAGE, action_settings(options.directory)) as node:
 
         def come_to_rest() -> None:
             wait_for_runs(node)

@@ -46,6 +46,13 @@ class Project:
         numbers = list(dict.fromkeys(event.number for event in self.events))[:count]
         return replace(self, events=[event for event in self.events if event.number in numbers])
 
+    def with_last_pulls(self, count: int) -> "Project":
+        """The last merge that is left out becomes the base."""
+        numbers = list(dict.fromkeys(event.number for event in self.events))[-count:]
+        earlier = [self.base, *(event for event in self.events if event.number not in numbers)]
+        base = replace(earlier[-1], kind="base", number=0)
+        return replace(self, base=base, events=[event for event in self.events if event.number in numbers])
+
 
 def load_workload(directory: Path, name: str) -> list[Project]:
     path = directory / f"{name}.json"
