@@ -72,6 +72,7 @@ const SEARCHES: &[(&str, &[u64])] = &[
     ("@zoë", &[2]),
     ("author:zoë is:failure branch:main event:push workflow:\"checks\" repo:demo", &[2]),
     ("branch:Topic", &[3]),
+    ("tag:Topic", &[3]),
     ("verify everything", &[3, 2, 1]),
     ("TestGateway", &[2]),
     ("testrefund", &[2]),
@@ -269,15 +270,14 @@ async fn leak_is_found_in_all_attempts_of_old_and_new_runs() {
         search_logs(node, json!({ "text": "hunter30", "cursor": format!("{}.1/1:9+", id(&old)) })).await;
     assert!(again["matches"][0].is_object() && again["progress"]["matching_logs"] == 0, "{again}");
 
-    let input = format!("{PASSWORD}\r\n");
-    let first =
-        troupe_with(&[&node.url("")], &node.token, &["search", "logs", "-", "-L", "3"], input.as_bytes())
-            .await;
+    // As Windows PowerShell saves it.
+    let input = Vec::from_iter(format!("\u{feff}{PASSWORD}\r\n").encode_utf16().flat_map(u16::to_le_bytes));
+    let first = troupe_with(&[&node.url("")], &node.token, &["search", "logs", "-", "-L", "3"], &input).await;
     assert_has(&first.text(), &["demo#2/leaks/1:", &format!("login {PASSWORD} done"), "demo#1/leaks/1:"]);
     let cursor = first.stderr.split_once("--cursor ").unwrap().1.lines().next().unwrap();
     let rest = project.troupe(&["search", "logs", PASSWORD, "--cursor", cursor]).await;
     assert!(rest.code == 0 && rest.text().starts_with("demo#1/leaks/2:"), "{}", rest.stderr);
-    let none = project.troupe(&["search", "logs", "nowhere", "--json"]).await;
+    let none = project.troupe(&["search", "logs", "login", "nowhere", "--json"]).await;
     assert_eq!((none.code, &none.json()["progress"]["logs"]), (1, &json!(6)));
 
     let browser = Browser::with_token(node, &node.token).await;

@@ -72,7 +72,7 @@ pub async fn run(client: &Client, args: &RunArgs, json: bool) -> Result<u8, Fail
     );
     if args.logs && !others.is_empty() {
         output::notice(&format!(
-            "the jobs that ran in {} have logs of their own, which stay",
+            "the jobs that ran in {} have logs of their own, which stay unless a deleted log was shared with them",
             others.join(", ")
         ));
     }

@@ -35,7 +35,8 @@ pub struct RunsArgs {
 pub struct LogsArgs {
     /// Text within one line, ignoring case. `-` reads it from standard input, which keeps a password out of the shell's
     /// history.
-    text: String,
+    #[arg(required = true)]
+    text: Vec<String>,
     /// Read only runs of this repository.
     #[arg(long, short = 'R')]
     repo: Option<String>,
@@ -71,7 +72,7 @@ async fn search_logs(client: &Client, args: LogsArgs, json: bool) -> Result<u8, 
         Some(name) => Some(resolve::run(client, &name).await?.to_string()),
         None => None,
     };
-    let request = LogSearch { text: read_text(text)?, repo, run, search, ..LogSearch::default() };
+    let request = LogSearch { text: read_text(text.join(" "))?, repo, run, search, ..LogSearch::default() };
     let mut all = LogSearchView { next: cursor, ..LogSearchView::default() };
     let result = read_until(client, request, limit as usize, &mut all, json).await;
     if let Some(cursor) = &all.next {
@@ -83,6 +84,9 @@ async fn search_logs(client: &Client, args: LogsArgs, json: bool) -> Result<u8, 
     }
     result?;
     output::notice(&format!("found in {}", all.progress));
+    if all.matches.is_empty() {
+        output::notice("only the runs that you may read were searched");
+    }
     Ok(if all.unread.is_empty() { u8::from(all.matches.is_empty()) } else { EXIT_UNAVAILABLE })
 }
 
@@ -93,7 +97,7 @@ fn read_text(argument: String) -> Result<String, Failure> {
     if stdin().is_terminal() {
         output::notice("type the text, then end the input with Ctrl-D");
     }
-    input::read_secret(stdin(), Path::new("standard input"))
+    input::read_text(Path::new("-"))
 }
 
 /// Adds answers to `all` until it has `limit` matches, or no run is left.

@@ -64,7 +64,7 @@ async fn render(visit: &Visit, request: &LogSearch, results: Markup) -> Result<P
             (scope)
         }
         (results)
-        p.muted { "Reads all attempts, newest run first, and ignores case. Troupe does not store the text, so you can look for a leaked password." }
+        p.muted { "Reads all attempts that you may see, newest run first, and ignores case. Troupe does not store the text, so you can look for a leaked password." }
     };
     Ok(Page { assets: assets::LOG_SEARCH, ..Page::new(Section::Runs, "Search logs", body) })
 }

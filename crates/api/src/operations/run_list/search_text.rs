@@ -116,7 +116,7 @@ impl Reader<'_> {
             "title" => return Some(Term::Title(value.to_owned())),
             "job" => return Some(Term::Job(value.to_owned())),
             "test" | "error" => return Some(Term::Failure(value.to_owned())),
-            "branch" => filter.branch = self.as_typed(value).to_owned(),
+            "branch" | "tag" => filter.branch = self.as_typed(value).to_owned(),
             "commit" | "sha" => return commit(value),
             "created" | "date" => return self.created(value),
             "repo" => return self.repo(value),
