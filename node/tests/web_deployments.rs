@@ -235,3 +235,49 @@ async fn failed_deployment_is_no_failed_check() {
     assert_eq!(warnings(&team, &failed.run).await, ["last_failed"]);
     team.node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn matrix_is_previewed_and_rolled_back_as_a_whole_and_half_of_it_is_a_warning() {
+    let team =
+        start(&format!("{DEPLOY}    strategy: {{fail-fast: false, matrix: {{region: [eu, us]}}}}\n")).await;
+    let mut runs = Vec::new();
+    for second in ["approve", "reject"] {
+        commit(&team, second);
+        let run = team.send("push", &team.push_of("refs/heads/main", "ann")).await.remove(0);
+        assert_has(&team.cli(&format!("job approve {run}/ship")).await.stderr, &["ship (eu), ship (us)"]);
+        team.set(&format!("job {second} {run}.3")).await;
+        team.set(&format!("job approve {run}.2")).await;
+        team.node.finished(&run).await;
+        runs.push(run);
+    }
+    assert_eq!(warnings(&team, &runs[0]).await, ["goes_back", "last_failed"]);
+    let browser = Browser::with_token(&team.node, &team.node.token).await;
+    let rollback = format!("/jobs/{}.1/rerun", runs[0]);
+    assert_has(
+        &browser.page("/deployments/team/demo").await,
+        &["may be half changed", "did not approve it", &rollback],
+    );
+    assert_has(&browser.page(&rollback).await, &["to production again?", "ship (eu)", "ship (us)"]);
+    team.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn second_deployment_is_warned_of_a_failed_follower_and_a_deleted_artifact() {
+    let workflow = DEPLOY
+        .replace(
+            "run: '! grep -q broken NOTE'",
+            "{uses: actions/upload-artifact@v4, with: {name: dist, path: NOTE}}",
+        )
+        .replace("run: 'true'", "{uses: actions/download-artifact@v4, with: {name: dist}}");
+    let team = start(&workflow).await;
+    let smoke = "on: {workflow_run: {workflows: [Deploy], types: [completed]}}\njobs: {smoke: {runs-on: linux, steps: [run: 'false']}}";
+    team.git.commit(".github/workflows/smoke.yml", smoke).unwrap();
+    let first = push(&team, "fine").await;
+    deploy(&team, &first).await;
+    team.node.run_until(|run| run["outcome"] == "failed").await;
+    assert_eq!(warnings(&team, &first.run).await, ["checks_failed"]);
+    team.set(&format!("artifact remove {} dist", first.run)).await;
+    let (_, again) = team.node.post(&format!("/v1/runs/{0}/rerun?job={0}.1", first.run), json!({})).await;
+    assert_eq!(warnings(&team, again["id"].as_str().unwrap()).await, ["checks_failed", "artifact_missing"]);
+    team.node.stop().await;
+}

@@ -152,13 +152,13 @@ fn preview_fields(preview: &DeploymentPreview) -> Vec<(&'static str, String)> {
         ("has now", current.to_owned()),
         ("would get", preview.verdict.commit.clone()),
     ];
-    fields.extend(
-        preview
-            .verdict
-            .workflows
-            .iter()
-            .map(|one| ("workflow", format!("{} ({}): {}", one.name, one.event, one.result))),
-    );
+    for one in preview.verdict.workflows.iter().chain(&preview.verdict.followers) {
+        let number = one.run.as_ref().map(|run| format!(" #{}", run.number)).unwrap_or_default();
+        let field = ("workflow", format!("{}{number} ({}): {}", one.name, one.event, one.result));
+        if !fields.contains(&field) {
+            fields.push(field);
+        }
+    }
     for (verb, list) in
         preview.changes.iter().flat_map(|all| [("adds", &all.added), ("removes", &all.removed)])
     {

@@ -25,9 +25,11 @@ endpoint!(PreviewDeployment => preview_deployment);
 
 async fn preview_deployment(call: &Call<'_, PreviewDeployment>) -> Result<DeploymentPreview, Problem> {
     let (id, queries) = call.path_job().await?;
+    let id = queries.job_with_environment(id).unwrap_or(id);
     let (job, run) =
         queries.job(id).zip(queries.run(id.run)).ok_or_else(|| Problem::not_found("job", &id))?;
     let Some((repo, name)) = run.repo.zip(job.environment.as_deref()) else {
+        queries.refuse_group(id)?;
         return Err(Problem::new(Code::Conflict, format!("job {id} has no environment")));
     };
     let runs = call.runs();

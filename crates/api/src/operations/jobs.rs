@@ -74,6 +74,7 @@ async fn reject_job(call: &Call<'_, RejectJob>) -> Result<ReviewReply, Problem> 
 
 async fn review(call: &Context<'_>, approve: bool) -> Result<ReviewReply, Problem> {
     let job = call.visible_path_job().await?;
+    call.queries().open_work().refuse_group(job)?;
     call.runs().check_reviewer(job, approve).await?;
     // Terminals and commit statuses show the comment too.
     let comment =

@@ -44,7 +44,8 @@ pub(super) async fn page(visit: &Visit, name: &str) -> Result<Page, Problem> {
         is_unregistered
             .then(|| std::cmp::Reverse(one.current.as_ref().and_then(|current| current.finished_at)))
     });
-    let runs = Vec::from_iter(history.items.iter().filter_map(|one| Some(job_of(one)?.run)));
+    let previous = states.iter().take(MAX_TILES).filter_map(|state| state.previous.as_ref());
+    let runs = Vec::from_iter(history.items.iter().chain(previous).filter_map(|one| Some(job_of(one)?.run)));
     let page = DeploymentsPage { repo, queries: &visit.runs().find_available(&runs).await };
     let rows = html! { @for one in &history.items { (page.history_row(one)) } };
     let content = html! {
@@ -71,6 +72,7 @@ fn describe(repo: &RepoVisit<'_>, one: &DeploymentView) -> Markup {
         a.name href={ "/jobs/" (one.job) } { (title(one)) }
         div.muted {
             (repo.commit_link(&one.commit)) " " span.tag { (shorten(short_ref(&one.git_ref), 40)) } " · #" (one.run_number)
+            @if !one.name.eq_ignore_ascii_case(&one.environment) { " " (shorten(&one.name, 40)) }
             @if !one.sender.is_empty() { " · by " (one.sender) }
             @if let Some(name) = &one.approved_by { " · approved by " (name) }
             @if let Some(comment) = &one.comment { ": “" (comment) "”" }
@@ -113,7 +115,11 @@ impl DeploymentsPage<'_> {
     }
 
     fn deploy_button(&self, one: &DeploymentView, label: &str) -> Markup {
-        html! { @if self.repo.has_right(Right::Submit) { a.button href={ "/jobs/" (one.job) "/rerun" } { (label) } } }
+        let Some(job) = job_of(one).filter(|_| self.repo.has_right(Right::Submit)) else { return html! {} };
+        // A matrix that deploys to one environment goes back as a whole.
+        let group = self.queries.job(job).and_then(|own| Some(JobId { run: job.run, index: own.group? }));
+        let whole = group.filter(|group| self.queries.job_with_environment(*group).is_some()).unwrap_or(job);
+        html! { a.button href={ "/jobs/" (whole) "/rerun" } { (label) } }
     }
 
     fn review_button(&self, one: &DeploymentView) -> Markup {
@@ -139,7 +145,7 @@ impl DeploymentsPage<'_> {
                         p.notice.held { span { "It has gone back: the newer commit " (repo.commit_link(&newer.commit)) " was here before." } }
                     }
                     @if let Some(broken) = &state.broken {
-                        p.notice.failed { span { a href={ "/jobs/" (broken.job) } { "The last deployment" } ", of " (repo.commit_link(&broken.commit)) ", did not succeed." } }
+                        p.notice.failed { span { "It may be half changed: " a href={ "/jobs/" (broken.job) } { (shorten(&broken.name, 40)) } " did not succeed for " (repo.commit_link(&broken.commit)) "." } }
                     }
                 }
                 @if !state.open.is_empty() {
@@ -161,11 +167,19 @@ impl DeploymentsPage<'_> {
         }
     }
 
+    fn failure_reason(&self, one: &DeploymentView) -> Option<String> {
+        let id = job_of(one).filter(|_| self.status(one).is_failure())?;
+        self.queries.job_view_builder(api::now())(id, self.queries.job(id)?).reason
+    }
+
     fn history_row(&self, one: &DeploymentView) -> Markup {
         html! {
             li.row {
                 (self.status(one).icon())
-                div.grow { a href=(url_of(self.repo.name.as_str(), &one.environment)) { (shorten(&one.environment, 60)) } " · " (describe(self.repo, one)) }
+                div.grow {
+                    a href=(url_of(self.repo.name.as_str(), &one.environment)) { (shorten(&one.environment, 60)) } " · " (describe(self.repo, one))
+                    @if let Some(reason) = self.failure_reason(one) { div.error { (shorten(&reason, 300)) } }
+                }
                 @if one.is_current { (Status::Succeeded.pill_with("Current")) }
                 @else if one.status == "succeeded" { (self.deploy_button(one, "Deploy again")) }
                 (self.review_button(one))

@@ -65,7 +65,7 @@ impl<'a> Review<'a> {
         let job: JobId = parse("job", job)?;
         let queries =
             visit.runs().find(job.run.into()).await?.runs(&visit.api).for_reviews(Some(job.run)).await;
-        let has_environment = queries.job(job).is_some_and(|job| job.environment.is_some());
+        let has_environment = queries.job_with_environment(job).is_some();
         let Some(run) = queries.run(job.run).filter(|_| has_environment).cloned() else { return Ok(None) };
         let Some(name) = repo_name(&queries, &run) else { return Ok(None) };
         let repo = RepoVisit::open(visit, name).await?;
@@ -85,7 +85,7 @@ impl<'a> Review<'a> {
         let environment = shorten(&preview.environment, 60);
         let commit = short_commit(&run.event.commit);
         let title = match self.decision {
-            _ if !queries.is_deploying_job(self.job) => {
+            _ if queries.job_with_environment(self.job).is_none_or(|job| !queries.is_deploying_job(job)) => {
                 format!("Run {commit} with the secrets of {environment}?")
             }
             Decision::Approve => format!("Deploy {commit} to {environment}?"),

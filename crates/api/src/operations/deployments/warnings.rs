@@ -15,6 +15,7 @@ pub(super) enum Warning {
     ChecksFailed(BTreeSet<String>),
     GoesBack { environment: String, removed: u64 },
     Diverges { environment: String, removed: u64 },
+    ArtifactMissing,
     UntrustedFiles(String),
     ChecksUnfinished(BTreeSet<String>),
     ChecksMissing(String),
@@ -45,6 +46,7 @@ impl Warning {
                     commits(removed)
                 ),
             ),
+            Self::ArtifactMissing => ("artifact_missing", "the job downloads an artifact that its run lacks; if that has expired or was deleted, rerun all jobs".to_owned()),
             Self::UntrustedFiles(why) => {
                 ("untrusted_files", format!("the job may get untrusted files: {why}"))
             }
@@ -65,7 +67,7 @@ impl Warning {
             Self::LastFailed(commit) => (
                 "last_failed",
                 format!(
-                    "the last deployment, of commit {commit:.7}, did not succeed and may have left changes"
+                    "the last deployment, of commit {commit:.7}, did not fully succeed, so the environment may be half changed"
                 ),
             ),
         };
@@ -81,7 +83,11 @@ pub(super) fn about_checks(queries: &RunQueries, job: JobId, verdict: &VerdictVi
     let mut has_passed_check = false;
     for workflow in verdict.workflows.iter().chain(&verdict.followers) {
         let run = workflow.run.as_ref().and_then(|run| run.id.parse::<RunId>().ok());
-        let is_check = workflow.counts || workflow.follows.is_some() || run == Some(job.run);
+        // While a rerun is open, the followers of its earlier attempt follow no run of the verdict.
+        let has_followed = run
+            .and_then(|id| queries.run(id))
+            .is_some_and(|run| run.event.cause.is_some() && queries.root_commit(run) == verdict.commit);
+        let is_check = workflow.counts || workflow.follows.is_some() || has_followed || run == Some(job.run);
         if !is_check {
             continue;
         }
@@ -154,7 +160,7 @@ pub(super) fn about_changes(
     }
 }
 
-/// Warns of other runs and deployments that may change the result.
+/// Warns of files, runs and deployments that may change the result.
 pub(super) fn about_others(
     queries: &RunQueries,
     job: JobId,
@@ -162,6 +168,7 @@ pub(super) fn about_others(
     environment: &EnvironmentState,
 ) -> Vec<Warning> {
     let mut all = Vec::from_iter(queries.review_warnings(job.run).into_iter().map(Warning::UntrustedFiles));
+    all.extend(queries.lacks_artifact(job).then_some(Warning::ArtifactMissing));
     let root = queries.root_commit(run);
     all.extend((root != run.event.commit).then(|| Warning::OtherCommit(root.to_owned())));
     let mut under_way = environment

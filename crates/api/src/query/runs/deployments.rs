@@ -4,13 +4,13 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use domain::{Job, JobForm, JobId, Outcome, RepoId, Run, Timestamp};
+use domain::{Action, BuiltinAction, Job, JobForm, JobId, Outcome, RepoId, Run, Timestamp};
 use history::RunQuery;
 
 use super::{RunQueries, Runs};
 use crate::dto::DeploymentView;
 use crate::page::{Page, PageRequest};
-use crate::problem::Problem;
+use crate::problem::{Code, Problem};
 
 /// The state of environments comes from this many old deployments, and from each one's last success.
 const MAX_OLD_DEPLOYMENTS: usize = 30;
@@ -26,7 +26,7 @@ pub struct EnvironmentState {
     pub previous: Option<DeploymentView>,
     /// Whether `previous` had a later commit of the same branch, or a later tag, as after a rollback or a slow build.
     pub has_gone_back: bool,
-    /// The last deployment that has run, if it has not succeeded.
+    /// A deployment that has not succeeded, of the last run that has deployed or tried to.
     pub broken: Option<DeploymentView>,
     /// Newest first.
     pub open: Vec<DeploymentView>,
@@ -169,6 +169,10 @@ impl RunQueries {
             last(&|one| one.has_succeeded() && one.run.event.commit != current.run.event.commit)
         });
         let last_tried = last(&|one| one.job.outcome().is_some() && one.job.attempts > 0);
+        // One region of a matrix may have failed or been rejected, although the last one has succeeded.
+        let broken = last_tried.and_then(|tried| {
+            last(&|one| one.id.run == tried.id.run && one.job.outcome().is_some() && !one.has_succeeded())
+        });
         let has_gone_back = current.zip(previous).is_some_and(|(current, previous)| {
             let refs = [current, previous].map(|one| &one.run.event.git_ref);
             (refs[0] == refs[1] || refs.iter().all(|name| name.starts_with("refs/tags/")))
@@ -182,7 +186,7 @@ impl RunQueries {
                 && self.state.deleted_deployments.contains(&(repo, name.to_lowercase().into())),
             previous: previous.map(view),
             has_gone_back,
-            broken: last_tried.filter(|one| !one.has_succeeded()).map(view),
+            broken: broken.map(view),
             open: own.iter().copied().filter(|one| one.job.outcome().is_none()).map(view).collect(),
         }
     }
@@ -192,6 +196,42 @@ impl RunQueries {
         self.job(id).is_some_and(|job| job.environment.is_some() && job.form == JobForm::Job)
             && self.state.purpose(id.run).may_get_credentials()
             && !self.state.skips_deployment(id)
+    }
+
+    /// Returns the job itself if it has an environment. A group whose members all have the same one has its first member.
+    pub fn job_with_environment(&self, id: JobId) -> Option<JobId> {
+        let mut members = self.group_members(id);
+        let (first, job) = members.next().or_else(|| Some((id, self.job(id)?)))?;
+        (job.environment.is_some() && members.all(|(_, other)| other.environment == job.environment))
+            .then_some(first)
+    }
+
+    /// Fails for a matrix or a called workflow, and names its members.
+    pub(crate) fn refuse_group(&self, id: JobId) -> Result<(), Problem> {
+        let keys = Vec::from_iter(self.group_members(id).map(|(_, job)| &*job.key));
+        if keys.is_empty() {
+            return Ok(());
+        }
+        let keys = common::text::shorten(&keys.join(", "), 300);
+        Err(Problem::new(Code::Conflict, format!("job {id} is a group; name one of its jobs: {keys}")))
+    }
+
+    /// Returns whether a job downloads an artifact of its run that is not there. Ignores steps with a condition.
+    pub(crate) fn lacks_artifact(&self, id: JobId) -> bool {
+        self.step_specs(id).iter().any(|step| {
+            let Action::Native { what: BuiltinAction::DownloadArtifact, with, .. } = &step.action else {
+                return false;
+            };
+            let input = |wanted| {
+                with.iter().find(|(name, _)| name.eq_ignore_ascii_case(wanted)).map(|(_, value)| value)
+            };
+            let name = input("name").filter(|name| !name.is_empty() && !name.contains("${{"));
+            ["", "success()"].contains(&step.condition.as_str())
+                && input("run-id").is_none()
+                && !self
+                    .run_artifacts(id.run)
+                    .any(|one| name.is_none_or(|name| one.name.eq_ignore_ascii_case(name)))
+        })
     }
 
     /// Returns the commit of the run that began a `workflow_run` chain, or else the run's own.
