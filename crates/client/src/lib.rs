@@ -36,6 +36,7 @@ mod gh;
 mod git;
 mod health;
 mod help;
+mod hidden_input;
 mod hints;
 pub mod host;
 mod identity;

@@ -115,7 +115,13 @@ async fn find_commit(client: &Client, args: &ChecksArgs) -> Result<GetVerdict, F
     };
     // Just after a push, the newest run is still that of the commit before.
     let pushed = if given.is_empty() { pushed_instead_of(&git, &run.commit).await? } else { None };
-    Ok(GetVerdict { repo, commit: pushed.unwrap_or(run.commit) })
+    let commit = pushed.unwrap_or(run.commit);
+    if given.is_empty() && git.run(&["rev-parse", "HEAD"]).await? != commit {
+        output::warn([
+            "the branch's newest commit is not the one that is checked out; for yours: troupe run watch",
+        ]);
+    }
+    Ok(GetVerdict { repo, commit })
 }
 
 /// Returns the commit that this checkout has pushed, if that has replaced `built`.

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use serde_json::{Value, json};
 
 use super::settings_owner::SettingsOwner;
-use super::{Client, Failure, checkout_repo, env_file, input, output, system};
+use super::{Client, Failure, checkout_repo, env_file, hidden_input, input, output};
 use api_model::Problem;
 
 #[derive(Debug, clap::Args)]
@@ -108,10 +108,15 @@ impl Source {
 }
 
 fn read_standard_input() -> Result<String, Failure> {
-    if std::io::stdin().is_terminal() {
-        output::notice(&format!("paste the value, then press {}", system::END_OF_INPUT));
-    }
-    let value = input::read_secret(std::io::stdin(), Path::new("-"))?;
+    let path = Path::new("-");
+    let value = if std::io::stdin().is_terminal() {
+        output::notice("paste the value, which is not shown, then press Ctrl-D");
+        let typed =
+            hidden_input::read().map_err(|source| Failure::ReadInput { path: path.to_owned(), source })?;
+        input::read_secret(typed.as_slice(), path)?
+    } else {
+        input::read_secret(std::io::stdin(), path)?
+    };
     if value.is_empty() {
         return Err(
             Problem::invalid("value", "is empty, expected it on the standard input or in --body").into()

@@ -74,6 +74,13 @@ impl ListArgs {
         self.status.is_some() || !self.fields.is_empty()
     }
 
+    /// An unknown workflow is no error, because only those of the default branch are known.
+    fn suggest_workflows(&self, is_list_empty: bool) {
+        if is_list_empty && self.workflow.is_some() {
+            output::notice("to check the workflow's name: troupe workflow list");
+        }
+    }
+
     async fn choose_repo(&self, client: &Client, json: bool) -> Result<Option<String>, Failure> {
         // The API lists no runs for an unknown repository, where gh fails.
         if let Some(repo) =
@@ -132,6 +139,7 @@ pub async fn list(client: &Client, args: &ListArgs, json: bool) -> Result<u8, Fa
         let mut items =
             latest_attempts::fetch(client, request, args.status.as_deref(), args.limit.count() + 1).await?;
         args.limit.apply(&mut items);
+        args.suggest_workflows(items.is_empty());
         if !args.fields.is_empty() {
             let described = items.iter().map(|run| gh::runs::describe_run(run, client.addr()));
             return fields::print_all(described, &args.fields).map(|()| 0);
@@ -150,6 +158,7 @@ pub async fn list(client: &Client, args: &ListArgs, json: bool) -> Result<u8, Fa
         ListFormat { noun: "runs", columns, row: &row_for_pipe }
     };
     show.print(&list, json)?;
+    args.suggest_workflows(!args.wants_latest_attempts() && list.raw_page()?.items.is_empty());
     if !json && !std::io::stdout().is_terminal() {
         // Scripts wait while the table says `open`, so it cannot say this itself.
         let failing = Vec::from_iter(list.parse()?.items.iter().filter(|run| run.failing).map(label));

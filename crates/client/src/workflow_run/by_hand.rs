@@ -44,7 +44,13 @@ pub fn to_dispatch(args: &Args, json: bool) -> Result<Option<DispatchArgs>, Fail
     if git_ref.is_none() && raw_field.is_empty() && field.is_empty() {
         let quoted = if workflow.contains(' ') { format!("{workflow:?}") } else { workflow.clone() };
         let repo = args.repo.as_ref().map(|repo| format!("{repo} ")).unwrap_or_default();
-        let advice = format!("to start the pushed workflow, as gh does: troupe dispatch {repo}{quoted}");
+        // With --json, gh reads the inputs from the standard input.
+        let inputs = if json { " -f NAME=VALUE\ninputs are never read from the standard input" } else { "" };
+        let advice = if args.cluster {
+            format!("give its path, such as .github/workflows/{workflow}")
+        } else {
+            format!("to start the pushed workflow, as gh does: troupe dispatch {repo}{quoted}{inputs}")
+        };
         return match args.repo {
             Some(_) if !args.cluster => refuse(format!("--repo needs --cluster or --ref\n{advice}")),
             _ if args.file.parent() == Some(Path::new("")) && workflow != "-" && !args.file.exists() => {
