@@ -198,7 +198,8 @@ async fn bad_file_changes_nothing_and_its_error_names_the_line() {
         ("[repos.old]\nclone_url = 'https://ada:hush@example.com/old.git'", "password"),
         ("[repos.old]\nclone_url = 'https://example.com/new.git'", "another repository"),
         ("[repos.old.variables]\nlower = 'x'", "upper-case"),
-        ("[repos.old.variables]\nPORT = 80", "in quotes"),
+        ("[repos.old.variables]\nPORT = 80", "PORT: expected text"),
+        ("[repos.old]\ndisabled_workflows = ['ci.yml']", "whole path"),
         ("[repos.old.environments.live]\nwait_seconds = 99999999", "30 days"),
         ("[repos.old.environments.live]\nreviewers = ['nobody']", "signed in"),
         ("\n[repos.old.variables.x]", "in quotes"),
@@ -302,6 +303,7 @@ async fn omitted_flags_leave_nothing_open_and_rules_precede_enabling() {
     let records = audit(&node, "").await;
     assert_eq!([&records[1]["action"], &records[0]["action"]], ["environment.put", "repo.enable"]);
     assert!(succeed(&node, "apply - --prune", &closed).await.contains("docker: true -> false"));
+    assert!(succeed(&node, "diff -", closed.replace("'token:bot'", "")).await.contains("every developer"));
     node.stop().await;
 }
 

@@ -15,6 +15,8 @@ use super::{Client, Failure, input, output};
 
 /// The node answers only at the end, and calls the forge for each new repository.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(3600);
+/// A longer list would bury what `apply` has changed.
+const MAX_UNLISTED: usize = 5;
 const HEADER: &str = "# The stored settings of a Troupe cluster, without secrets.
 # Compare them with `troupe settings diff FILE`, and store them with `troupe settings apply FILE`.
 ";
@@ -79,7 +81,14 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
             // The node refuses these cases too, but it knows neither the lines nor the flags.
             source.check(&source.send(client).await?)?;
             source.wanted.dry_run = false;
-            print_report(&source.send(client).await?, "changed", json)?;
+            let mut report = source.send(client).await?;
+            if !json && report.unlisted.len() > MAX_UNLISTED {
+                let number = std::mem::take(&mut report.unlisted).len();
+                output::notice(&format!(
+                    "kept {number} settings that are not in the file; `troupe settings diff` lists them"
+                ));
+            }
+            print_report(&report, "changed", json)?;
         }
     }
     Ok(0)

@@ -66,6 +66,14 @@ impl Queries {
             lifted.push("new repositories get the defaults of an older edition".to_owned());
         }
         for change in self.setting_changes_since(before) {
+            if let Some(StoredSetting::Environment { reviewers: old, .. }) = &change.old
+                && let Some(StoredSetting::Environment { repo, rules, reviewers }) = &change.new
+                && rules.approval
+                && reviewers.is_empty()
+                && !old.is_empty()
+            {
+                lifted.push(format!("every developer of {repo} may approve for {}", rules.name));
+            }
             let (Some(StoredSetting::Repo(old)), Some(StoredSetting::Repo(new))) = (change.old, change.new)
             else {
                 continue;

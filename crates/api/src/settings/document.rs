@@ -63,8 +63,12 @@ fn parse_table(
                 &dotted(&inner),
                 format!("unknown key; expected one of {}", known.join(", ")),
             ));
-        } else if Key::from_path(&inner).is_some_and(|key| key.kind().topic == Topic::Variable) {
-            parse_table(&Values::from_iter([("value".to_owned(), value.clone())]), &inner, content, entries)?;
+        } else if let Some(variable) =
+            Key::from_path(&inner).filter(|key| key.kind().topic == Topic::Variable)
+        {
+            let checked = variable.kind().fields().try_for_each(|field| check(field, value, content));
+            checked.map_err(|why| Problem::invalid(&dotted(&inner), why))?;
+            entries.insert(variable, Values::from_iter([("value".to_owned(), value.clone())]));
         } else if let Value::Object(table) = value {
             parse_table(table, &inner, content, entries)?;
         } else {

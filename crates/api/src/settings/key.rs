@@ -74,9 +74,8 @@ impl Key {
     pub(super) fn locate(&self, problem: Problem) -> Problem {
         let field = problem.field.as_deref().filter(|name| self.kind.field(name).is_some());
         let place = field.map_or_else(|| self.to_string(), |field| format!("{self}.{field}"));
-        let why = field.and_then(|field| {
-            problem.detail.trim_start_matches("invalid ").strip_prefix(field)?.strip_prefix(": ")
-        });
+        let rest = field.and_then(|field| problem.detail.strip_prefix(field));
+        let why = rest.and_then(|rest| rest.split_once(": ")).map(|(_, why)| why);
         let detail = format!("{place}: {}", why.unwrap_or(&problem.detail));
         Problem { field: Some(place), detail, ..problem }
     }

@@ -57,8 +57,9 @@ impl Writer<'_> {
 
     async fn register(&mut self, key: &Key, values: &Values) -> Result<(), Problem> {
         let invalid = |why: &str| Problem::invalid("clone_url", why);
-        let url = text(values, "clone_url")
-            .ok_or_else(|| invalid("required for a new repository without a connection"))?;
+        let url = text(values, "clone_url").ok_or_else(|| {
+            invalid("no repository has this name, and a new one needs clone_url or connection")
+        })?;
         if CloneUrl::parse(url).map_err(|error| invalid(&error.to_string()))?.embedded_token().is_some() {
             return Err(invalid("take the user and password out, and give them as the secret `token`"));
         }
@@ -73,7 +74,7 @@ impl Writer<'_> {
         input.webhook_secret = self.secret(key, "webhook_secret", !stored.is_empty());
         if stored.is_empty() && input.webhook_secret.is_none() && input.poll_seconds.unwrap_or(0) == 0 {
             input.webhook_secret = Some(hex::encode(rand::random::<[u8; 32]>()));
-            self.warn(key, ["it takes no webhooks until you replace its webhook_secret"]);
+            self.warn(key, ["pushes start no runs until you set its webhook_secret, on its settings page or with --secrets and --replace-secrets"]);
         }
         let wanted_credential = text(values, "cloned_with");
         for (field, credential) in [("token", &mut input.token), ("ssh_key", &mut input.ssh_key)] {
@@ -196,6 +197,9 @@ impl Writer<'_> {
         }
         let disabled = disabled_workflows(&values);
         for path in &disabled ^ &disabled_workflows(&stored) {
+            if disabled.contains(path) {
+                self.check_workflow_path(key, repo, path)?;
+            }
             self.commit(
                 SwitchWorkflow { repo, path: path.into(), is_enabled: !disabled.contains(path) }.into(),
             )
@@ -205,6 +209,20 @@ impl Writer<'_> {
             // `enable` has switched a connection's repository on, so here it can only go off.
             let command = SwitchRepo { repo, is_enabled: is_on(&values, "enabled") };
             Box::pin(self.commit_and_remove_webhook(key, command.into())).await?;
+        }
+        Ok(())
+    }
+
+    /// Only warns of an unknown path, because the file may exist on another branch.
+    fn check_workflow_path(&mut self, key: &Key, repo: RepoId, path: &str) -> Result<(), Problem> {
+        let is_known =
+            self.queries.triggers(repo).map(|all| all.workflows.iter().any(|one| one.path == path));
+        if is_known != Some(true) && !path.contains('/') {
+            let why = format!("expected a whole path, such as .github/workflows/{path:.100}");
+            return Err(Problem::invalid("disabled_workflows", why));
+        }
+        if is_known == Some(false) {
+            self.warn(key, [format!("the default branch has no workflow {path:.200}")]);
         }
         Ok(())
     }
