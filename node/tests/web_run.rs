@@ -134,8 +134,8 @@ async fn run_is_headed_by_the_number_that_it_builds_in_every_attempt() {
     let second =
         project.finished(project.node.get("/v1/runs").await.1["items"][0]["id"].as_str().unwrap()).await;
     let again = rerun(&project, &second).await;
-    // A git:// URL has no web page to link to.
-    let clone_url = format!("{}/team/demo", project.forge.api_url());
+    // A git:// URL has no web page to link to. With the same host and path, the repository keeps its runs.
+    let clone_url = project.git.url().replace("git://", "http://").replace("/demo", "/team/demo");
     let statuses = json!({ "forge": "gitea", "api_url": project.forge.api_url(), "token": "t" });
     let (status, answer) =
         project.node.put("/v1/repos/demo", json!({ "clone_url": clone_url, "statuses": statuses })).await;
@@ -251,6 +251,28 @@ jobs:
     let project = Project::start(workflow).await;
     let text = failures(&run_page(&project, &project.push("words", "one").await).await);
     assert_has(&text, &["bad syntax", "full disk", "trace of a", "trace of b"]);
+    project.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rejection_and_deleted_logs_are_named_as_such() {
+    let workflow = "
+on: push
+jobs:
+  build: { runs-on: linux, steps: [run: echo built] }
+  deploy: { needs: build, runs-on: linux, environment: live, steps: [run: 'true'] }
+";
+    let project = Project::start(workflow).await;
+    let node = &project.node;
+    node.put("/v1/repos/demo/environments/live", json!({ "approval": true })).await;
+    node.event("push", "1", &json!({ "ref": "refs/heads/main", "after": project.git.head().unwrap() })).await;
+    let run = node.run_until(|run| run["jobs"][1]["state"] == "held").await;
+    node.post(&format!("/v1/jobs/{}.1/reject?comment=outdated", id(&run)), Value::Null).await;
+    let text = failures(&run_page(&project, &project.finished(id(&run)).await).await);
+    assert_has(&text, &["Not deployed: ", "outdated"]);
+    assert!(!text.contains("unknown"), "{text}");
+    node.delete(&format!("/v1/runs/{}/logs", id(&run))).await;
+    assert_has(&run_page(&project, &run).await, &["has deleted the logs of 1 job."]);
     project.node.stop().await;
 }
 

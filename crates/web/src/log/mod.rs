@@ -126,7 +126,7 @@ impl Log<'_> {
                 }
                 div #matches data-keep { (self.search_controls(matches)) }
                 @if let Some(line) = cause.map_or_else(|| self.first_error(), |cause| cause.line) {
-                    a #first-error .button href={ (self.url()) "&line=" (line) } { "First error" }
+                    a #first-error .button .failed[cause.is_some()] href={ (self.url()) "&line=" (line) } { "First error" }
                 }
                 a.button href={ (self.url()) "&after=0#end" } { "End" }
                 a.button href={ "/attempts/" (self.stored_as) "/log?download=true" } { "Download" }

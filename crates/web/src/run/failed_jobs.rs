@@ -28,6 +28,10 @@ pub(super) struct FailedJob<'a> {
     pub(super) kind: Option<FailureKindView>,
 }
 
+pub(super) fn is_unstarted_deployment(job: &Job) -> bool {
+    job.attempts == 0 && job.environment.is_some()
+}
+
 impl FailedJob<'_> {
     /// Returns whether the job has failures that have no kind.
     pub(super) fn is_partly_classified(&self) -> bool {
@@ -68,6 +72,8 @@ impl<'a> RunPage<'a> {
         let excerpt = excerpt.unwrap_or_default();
         let kind = match job.outcome() {
             Some(Outcome::Lost) => Some(FailureKindView::for_lost_attempt()),
+            // Its reason says all, such as who has rejected it.
+            _ if is_unstarted_deployment(job) => None,
             _ if job.attempts == 0 => Some(FailureKindView::for_unstarted_job()),
             _ => excerpt.tests.job_kind.clone(),
         };

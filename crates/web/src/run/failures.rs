@@ -10,7 +10,7 @@ use maud::{Markup, html};
 
 use super::RunPage;
 use super::causes::{self, Cause, Symptom};
-use super::failed_jobs::FailedJob;
+use super::failed_jobs::{FailedJob, is_unstarted_deployment};
 use super::jobs::is_group;
 use super::matrix::shared_values;
 use super::whose::{self, Kind};
@@ -160,6 +160,8 @@ impl Failures<'_> {
                 (self.kind_labels(cause))
                 @if first.test.is_some() {
                     (self.tests(cause))
+                } @else if is_unstarted_deployment(failed.job) {
+                    div.failure-kind { "Not deployed: " (page.reason(failed.id).unwrap_or_default()) }
                 } @else {
                     div.muted { (page.reason(failed.id).unwrap_or_default()) }
                     @if failed.lacks_log { div { "The log is gone or could not be read in time, so the error is not known." } }

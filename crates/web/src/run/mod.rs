@@ -19,7 +19,8 @@ use std::collections::BTreeMap;
 use api::Problem;
 use api::dto::{JobView, RebuildResult, RunView};
 use api::query::RunQueries;
-use domain::{Job, JobId, Right, Run, RunId, RunKey, Subject};
+use common::text::count;
+use domain::{Job, JobId, LogRemoval, Right, Run, RunId, RunKey, Subject};
 use maud::{Markup, html};
 
 use crate::actions;
@@ -28,6 +29,9 @@ use crate::html::widgets::fact;
 use crate::html::{Page, Section};
 use crate::visit::{Visit, url};
 use source::SourceLinks;
+
+/// A nearer time would read as if it had passed.
+const SOON_MILLIS: u64 = 10_000;
 
 struct RunPage<'a> {
     visit: &'a Visit,
@@ -200,7 +204,7 @@ impl<'a> RunPage<'a> {
                 @if run.repo.is_some() { (fact("Trust level", run.event.trust().to_string())) }
                 (fact("Started", visit.time(run.created_at.0)))
                 (fact("Duration", visit.elapsed(run.created_at, run.finished_at)))
-                @if let Some(at) = self.view.expected_end_at { (fact("Expected end", visit.time(at))) }
+                @if let Some(at) = self.view.expected_end_at { (fact("Expected end", html! { @if at > visit.now + SOON_MILLIS { (visit.time(at)) } @else { "any moment" } })) }
                 @if let Some(by) = &self.view.approved_by { (fact("Approved by", queries.sender_name(by))) }
             }
         }
@@ -211,7 +215,11 @@ impl<'a> RunPage<'a> {
         let reviews = queries
             .jobs_of(self.id)
             .filter(|(id, _)| queries.hold_reason(*id) == Some(cluster_state::HoldReason::Review));
+        let removals =
+            queries.jobs_of(self.id).filter_map(|(id, job)| queries.log_removal(job.attempt_id(id)));
+        let deleted_logs = removals.filter(|removal| *removal == LogRemoval::Deleted).count();
         html! {
+            @if deleted_logs > 0 { p.notice.cancelled { "A maintainer has deleted the logs of " (count(deleted_logs, "job")) "." } }
             @if let Some(error) = &view.error { div.notice.failed { div { h2 { "This workflow cannot run" } pre { (error) } } } }
             (self.newer_run_notice())
             @if view.failing { p.notice.failed { "A job has failed, so this run can no longer succeed." } }

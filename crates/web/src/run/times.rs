@@ -25,7 +25,7 @@ impl RunPage<'_> {
         let ends =
             std::iter::once(self.run.created_at.0).chain(path.iter().filter_map(|job| job.finished_at));
         let body = html! {
-            @if !is_only_job { p.tally { "The longest path" @if self.run.outcome.is_none() { " so far" } ": the job that ended last, after the jobs that it waited for." } }
+            @if !is_only_job { p.tally { "The longest path" @if self.run.outcome.is_none() { " so far" } ": the job that ended last, after the jobs that it waited for. Times include the queue." } }
             ol #longest-path .rows {
                 @for (job, earlier_end) in path.iter().zip(ends) {
                     @let gap = job.queued_at.unwrap_or(0).saturating_sub(earlier_end);

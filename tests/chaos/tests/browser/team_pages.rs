@@ -82,7 +82,7 @@ async fn administrator_reads_the_pages_of_a_new_cluster_and_leaves_a_dialog() {
     .await;
     let browser = &tour.site.browser;
     tour.site.go("/trust").await;
-    browser.click("a", "Rotate identity key").await;
+    browser.click("a", "Rotate provenance key").await;
     browser.wait("one('dialog:modal').contains(document.activeElement)").await;
     tour.audit.check(browser, "dialog").await;
     browser.type_into("dialog button", &ESCAPE.to_string()).await;
