@@ -36,9 +36,11 @@ pub enum Command {
     /// List runs, newest first.
     List(Box<ListArgs>),
     /// Show a run and its jobs, with the reasons why they wait or failed; the exit code is 1 if the run did
-    /// not succeed.
-    #[command(visible_alias = "view")]
+    /// not succeed. Also written `view`.
     Show(view::ShowArgs),
+    /// Do the same as `troupe run show`, and say where the result differs from gh's.
+    #[command(hide = true)]
+    View(view::ShowArgs),
     /// Watch a run until it ends: live on a terminal, elsewhere one line per change; the exit code is 1 if it
     /// did not succeed. Without a run, watch all runs of the checked-out commit; skipped ones then count as passed.
     Watch {
@@ -147,6 +149,9 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
     match command {
         Command::List(args) => list(client, &args, json).await,
         Command::Show(args) => view::run(client, &args, json).await,
+        Command::View(args) => {
+            view::run(client, &args, json).await.inspect(|code| view::report_difference(&args, *code))
+        }
         Command::Watch { run: Some(run), fail_fast, repo, .. } => {
             let options = WatchOptions { json, fail_fast };
             let id = resolve::run(client, &resolve::in_repo(client, run, repo.as_ref()).await?).await?;

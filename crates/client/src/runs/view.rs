@@ -9,7 +9,7 @@ use crate::gh::{self, fields};
 use crate::reference::{NEWEST, Reference, RunName};
 use crate::resolve::{self, RUN_HELP, RUN_REPO_HELP};
 use crate::target::{Target, find_job};
-use crate::{Client, Failure, browse, logs, run_view};
+use crate::{Client, Failure, browse, logs, output, run_view};
 use api_model::dto::RunView;
 use api_model::operations::jobs::ListAttempts;
 use api_model::{Code, Problem};
@@ -41,7 +41,8 @@ pub struct ShowArgs {
     #[arg(long, help = fields::HELP, group = "form", value_delimiter = ',')]
     #[arg(value_parser = PossibleValuesParser::new(gh::runs::FIELDS.into_iter().chain(["jobs"])))]
     fields: Vec<String>,
-    /// Exit with 1 only if it has failed or timed out, and also with --log, --log-failed, --web or --fields.
+    /// Exit with 1 only if it has failed or timed out, and also with --job, --attempt, --log, --log-failed, --web
+    /// or --fields, which otherwise exit with 0.
     #[arg(long)]
     exit_status: bool,
 }
@@ -60,7 +61,7 @@ pub async fn run(client: &Client, args: &ShowArgs, json: bool) -> Result<u8, Fai
     let (target, job_attempt) = resolve::target(client, &reference).await?;
     if is_summary {
         let code = show::show(client, target, args.steps || args.job.is_some(), json).await?;
-        if !args.exit_status {
+        if !args.exit_status && args.job.is_none() && args.attempt.is_none() {
             return Ok(code);
         }
     }
@@ -86,6 +87,17 @@ pub async fn run(client: &Client, args: &ShowArgs, json: bool) -> Result<u8, Fai
     };
     let has_failed = matches!(gh::runs::conclusion(outcome.as_deref()), "failure" | "timed_out");
     Ok(code.max(u8::from(args.exit_status && has_failed)))
+}
+
+/// Released programs rely on these two differences from gh, so they can only be pointed out.
+pub fn report_difference(args: &ShowArgs, exit_code: u8) {
+    if args.log_failed {
+        output::notice("this shows only the causes; for all lines, use --log");
+    } else if exit_code == 1 && !args.exit_status {
+        output::notice(
+            "exiting with 1, because the run did not succeed; with --json conclusion, it is 0 as in gh",
+        );
+    }
 }
 
 async fn find_attempt(client: &Client, reference: &Reference, number: u32) -> Result<RunId, Failure> {
