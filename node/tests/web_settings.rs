@@ -42,7 +42,9 @@ jobs:
     browser.submit("/settings/demo?form=secret", "name=+key&value=first%0D%0Asecond%0D%0A").await;
     browser.submit("/settings/demo?form=variable", "name=NOTE&value=%3Cb%3E%0D%0Ac").await;
     // An empty value changes only the limits.
-    browser.submit("/settings/demo?form=secret&name=KEY", "value=&events=push").await;
+    assert!(
+        browser.submit("/settings/demo?form=secret&name=KEY", "value=&events=push").await.ends_with("#saved")
+    );
     let (_, log) = node.pushed(&git.repo()).await;
     assert!(log.contains("FIRST/SECOND|<B>/C|"), "{log}");
     for path in ["/settings/demo", "/settings/demo?form=variable&name=NOTE"] {

@@ -18,7 +18,10 @@ pub(crate) async fn page(visit: &Visit) -> Result<Page, Problem> {
     let all = visit.get(ListTokens {}).await?.items;
     let rows = html! { @for token in all.iter().filter(|token| token.right.api_right().is_some()) { (row(visit, token)) } };
     let button = html! { a.button.primary href="/tokens/new" { "Create service token" } };
-    Ok(TOKENS.page(list_card("Service tokens", "None.", rows, button)))
+    Ok(TOKENS.page(html! {
+        (list_card("Service tokens", "None.", rows, button))
+        p.muted { "Secrets for jobs are in the settings of " a href="/repos" { "each repository" } ", or " a href="/settings/*" { "shared by all" } "." }
+    }))
 }
 
 pub(super) fn row(visit: &Visit, token: &TokenView) -> Markup {

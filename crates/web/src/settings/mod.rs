@@ -206,6 +206,8 @@ async fn submit_dialog(visit: &Visit, settings: &Settings, form: &Form) -> Answe
         ));
     }
     match save::apply(visit, settings, dialog, form).await {
+        // The list shows no values of secrets, so it would look as if nothing had happened.
+        Ok(next_page) if dialog == Dialog::Secret => Ok(reply::redirect(&format!("{next_page}#saved"))),
         Ok(next_page) => Ok(reply::redirect(&next_page)),
         Err(problem) if matches!(problem.code, Code::Invalid | Code::LiftsProtection) => {
             let page = dialogs::page(visit, settings, dialog, Fields::refused(form, &problem))?;

@@ -24,10 +24,11 @@ pub(super) async fn page(visit: &Visit, settings: &Settings) -> Result<Page, Pro
             h1 { (title) }
             div.actions {
                 @if settings.environment.is_some() { a.button href=(settings.url_of(None)) { "All settings" } }
-                @if whole_repo.is_some() { a.button href="#options" { "Options" } a.button href="#forge" { "Forge" } }
+                @if whole_repo.is_some() { a.button href="#options" { "Jump to options" } }
                 @if settings.repo.is_some() { a.button href={ "/repos/" (settings.owner) } { "Repository" } }
             }
         }
+        p.notice.succeeded #saved { "The secret is saved." }
         @if settings.repo.is_none() {
             p { "Every repository whose name matches " code { (settings.owner) } " gets these, unless it has its own of the same name." }
         }
@@ -130,7 +131,7 @@ fn row(settings: &Settings, name: &str, detail: &str, [change, remove]: [Dialog;
 }
 
 fn describe_limits(limits: Option<&SecretLimitsView>) -> String {
-    let Some(limits) = limits else { return "Not limited".to_owned() };
+    let Some(limits) = limits else { return "Not limited to certain refs, events or workflows".to_owned() };
     let parts = [("refs", &limits.refs), ("events", &limits.events), ("workflows", &limits.workflows)];
     let parts = parts
         .iter()
