@@ -287,8 +287,17 @@ async fn leak_is_found_in_all_attempts_of_old_and_new_runs() {
         &page,
         &["<mark>hunter(2).*&lt;b&gt;</mark>", &format!("/jobs/{}.0?attempt=1&amp;line=", id(&old))],
     );
+    assert_has(&page, &[&format!("/runs/{}/delete?part=log", id(&old))]);
     assert!(!page.split("href=\"").skip(1).any(|rest| rest.split('"').next().unwrap().contains("hunter")));
     assert!(!browser.page("/log-search?text=hunter").await.contains("<mark>"));
+    let list = browser.page("/runs?search=hunter30").await;
+    let form = list.split_once("action=\"/log-search\"").unwrap().1.split_once("</form>").unwrap().0;
+    let fields = form
+        .split("name=\"")
+        .skip(1)
+        .map(|rest| rest.split_once("\">").unwrap().0.replace("\" value=\"", "="));
+    let answer = browser.post("/log-search", &Vec::from_iter(fields).join("&")).await;
+    assert_has(&answer.text().await.unwrap(), &["<mark>hunter30</mark>"]);
     assert!(!node.get("/v1/audit").await.1.to_string().contains("hunter"));
     project.node.stop().await;
 }

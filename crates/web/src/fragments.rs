@@ -191,7 +191,7 @@ fn run_row(visit: &Visit, queries: &RunQueries, id: RunId, run: &Run, earlier: &
                     div.earlier-attempt { "and " (count(earlier.len() - MAX_EARLIER_ATTEMPTS, "earlier attempt")) }
                 }
             }
-            div.end { (visit.time(run.created_at.0)) br; (visit.elapsed(run.created_at, run.finished_at)) }
+            div.end { (visit.time(run.created_at.0)) " " br; (visit.elapsed(run.created_at, run.finished_at)) }
         }
     }
 }

@@ -3,9 +3,11 @@
 use api::dto::log_search::{LogSearch, LogSearchProgress, LogSearchView, SearchedLogView};
 use api::operations::log_search::SearchLogs;
 use api::{Answer, Problem};
+use domain::JobId;
 use maud::{Markup, html};
 
 use super::choice;
+use crate::deletion::{self, Part};
 use crate::fragments::run_link;
 use crate::html::{Page, Section, assets};
 use crate::visit::{Form, Visit, non_empty, parse};
@@ -25,7 +27,7 @@ pub(crate) async fn page(visit: &Visit) -> Result<Page, Problem> {
 pub(crate) async fn submit(visit: &Visit, form: &Form) -> Answer {
     let request = LogSearch { cursor: form.optional("cursor"), ..read_fields(|name| form.get(name)) };
     match visit.post(SearchLogs {}, form, &request).await {
-        Ok(found) => Ok(visit.show(&render(visit, &request, results(visit, form, &found)?).await?)),
+        Ok(found) => Ok(visit.show(&render(visit, &request, results(visit, form, &found).await?).await?)),
         Err(problem) => {
             let notice = html! { p #refusal.notice.failed role="alert" { (problem.detail) } };
             Ok(visit.show_refusal(&render(visit, &request, notice).await?, &problem))
@@ -69,13 +71,17 @@ async fn render(visit: &Visit, request: &LogSearch, results: Markup) -> Result<P
     Ok(Page { assets: assets::LOG_SEARCH, ..Page::new(Section::Runs, "Search logs", body) })
 }
 
-fn results(visit: &Visit, form: &Form, found: &LogSearchView) -> Result<Markup, Problem> {
+async fn results(visit: &Visit, form: &Form, found: &LogSearchView) -> Result<Markup, Problem> {
     let mut progress = match form.get("progress") {
         "" => LogSearchProgress::default(),
         earlier => serde_json::from_str(earlier).map_err(|error| Problem::invalid("progress", error))?,
     };
     progress.include(found.progress);
     let carried = serde_json::to_string(&progress).map_err(Problem::internal)?;
+    let jobs: Vec<JobId> =
+        found.matches.iter().map(|one| parse("job", &one.log.job)).collect::<Result<_, _>>()?;
+    let runs = Vec::from_iter(jobs.iter().map(|job| job.run));
+    let queries = visit.runs().find_available(&runs).await;
     Ok(html! {
         div.card.padded.search-progress {
             span #progress role="status" {
@@ -98,9 +104,12 @@ fn results(visit: &Visit, form: &Form, found: &LogSearchView) -> Result<Markup, 
             @for unread in &found.unread {
                 li.padded { (log_heading(visit, &unread.log)) div.run-failure { "Not searched: " (unread.reason) } }
             }
-            @for one in &found.matches {
+            @for (one, job) in found.matches.iter().zip(jobs) {
                 li.padded {
-                    (log_heading(visit, &one.log))
+                    div.found-log {
+                        div { (log_heading(visit, &one.log)) }
+                        (deletion::button(&queries, job.run, &Part::Log(job), "Delete log"))
+                    }
                     @for line in &one.lines {
                         a.found-line href={ (log_url(&one.log)) @if let Some(number) = line.number { "&line=" (number) } } {
                             span.muted { @if let Some(number) = line.number { (number) } @else { "stored error" } }

@@ -81,9 +81,12 @@ pub(super) async fn page(visit: &Visit) -> Answer {
         div.card { (run_list(visit, &found.queries, &found.ids, if_empty)) }
         (paging(visit, "/runs", &FILTERS.map(|name| (name, visit.query(name))), next.as_deref()))
         @if !visit.query("search").is_empty() && !visit.caller.is_anonymous() {
-            p.muted {
-                "Of a log, this search knows only the failed tests and the first errors. "
-                a href=(url("/log-search", [("text", visit.query("search")), ("repo", visit.query("repo"))])) { "Search whole logs for this text" }
+            form.search-progress method="post" action="/log-search" {
+                input type="hidden" name="csrf" value=(visit.signature("csrf"));
+                input type="hidden" name="text" value=(visit.query("search").trim_matches('"'));
+                input type="hidden" name="repo" value=(visit.query("repo"));
+                span.muted { "Of a log, this search knows only the failed tests and the first errors." }
+                button { "Search whole logs for this text" }
             }
         }
     };
