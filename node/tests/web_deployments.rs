@@ -156,7 +156,7 @@ async fn approval_warns_of_red_checks_and_of_another_history_on_a_node_without_t
     let browser = Browser::with_token(&team.node, &team.node.token).await;
     assert_has(
         &browser.page(&broken.page("approve")).await,
-        &["may not be safe", "have not passed: Deploy", "Approve job anyway"],
+        &["may not be safe", "have failed or were cancelled: Deploy", "Approve job anyway"],
     );
     browser.submit(&broken.page("reject"), "comment=Tests+are+red").await;
     assert_has(

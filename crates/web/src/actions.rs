@@ -320,7 +320,7 @@ pub(super) fn rerun_consequences(
     scope: RerunScope,
 ) -> Result<Markup, Problem> {
     Ok(html! {
-        p { "A new attempt repeats these jobs, and reuses the outputs and artifacts of the others:" }
+        p { "These jobs run again, with the outputs and artifacts of the other jobs:" }
         (job_list(queries, &queries.jobs_to_rerun(run, scope)?))
     })
 }

@@ -39,7 +39,7 @@ pub(super) fn button(queries: &RunQueries, run: RunId, part: &Part, label: &str)
         Part::Log(job) => url(&path, [("part", "log"), ("job", &job.to_string())]),
         Part::Artifact(name) => url(&path, [("part", "artifact"), ("name", name)]),
     };
-    html! { @if queries.has_right_for_run(Right::Admin, run) { a.button href=(href) { (label) } } }
+    html! { @if queries.has_right_for_run(Right::Admin, run) { a.button href=(href) data-dialog { (label) } } }
 }
 
 pub(super) async fn dialog(visit: &Visit, id: RunId) -> Result<Page, Problem> {
@@ -63,9 +63,9 @@ pub(super) async fn dialog(visit: &Visit, id: RunId) -> Result<Page, Problem> {
                     p { "It has deployed to " strong { (name) } ". That environment's history loses this deployment, even if it is the current one." }
                 }
                 @if !others.0.is_empty() { p { "So are its other attempts:" } ul { (others) } }
-                label.check { input type="checkbox" name="only_logs"; "Delete only this run's logs" }
+                p { "To keep the run: " button name="only_logs" value="true" { "Delete only its logs" } }
             };
-            (format!("Delete {label}?"), body, "Delete")
+            (format!("Delete {label}?"), body, "Delete run")
         }
         Part::Log(job) => {
             let name = job_name(queries.job(job).ok_or_else(|| Problem::not_found("job", &job))?);
@@ -93,7 +93,9 @@ pub(super) async fn submit(visit: &Visit, id: &str, form: &Form) -> Answer {
     let (run, mut next) = (id.to_string(), format!("/runs/{id}"));
     match Part::from_query(visit)? {
         Part::Whole if form.is_checked("only_logs") => {
-            visit.post(DeleteLogs { run, job: None }, form, &()).await?
+            visit.post(DeleteLogs { run, job: None }, form, &()).await?;
+            // The run's page may look as before.
+            return Ok(crate::forms::result(visit, Section::Runs, "The logs are deleted", html! {}, &next));
         }
         Part::Whole => {
             next = url(

@@ -9,14 +9,17 @@ use maud::{Markup, html};
 use crate::fragments::{cause, job_name, run_label, run_list, run_title, short_commit, short_ref};
 use crate::html::widgets::{card, omitted_count};
 use crate::html::{Account, Page, Section, Status};
-use crate::visit::Visit;
+use crate::repos::default_branch::colour;
+use crate::visit::{Visit, url};
 use crate::{contacts, enable, overview};
 
 const MAX_ROWS: usize = 8;
+const MAX_OWN_RUNS: usize = 14;
+const MAX_REPOS: usize = 12;
 
 pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
     let queries = visit.runs().for_reviews(None).await;
-    let mut own = visit.runs().own_runs(MAX_ROWS).await?;
+    let mut own = visit.runs().own_runs(MAX_OWN_RUNS).await?;
     let is_own = |repo: &RepoId| {
         queries.has_right(Right::Submit, Subject::Repo(*repo)) && queries.inactivity(*repo).is_none()
     };
@@ -37,6 +40,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
         div.heading { h1 { "Overview" } }
         div #notices { (enable::hint(&queries)) (contacts::failing_repos(visit, &queries, MAX_ROWS)) }
         div #first-steps { (crate::admin::checklist::card(visit)) }
+        div #repos { (repo_links(&failed_runs, &repos, &red)) }
         div #approvals { (approvals(visit, &queries, &waiting)) }
         div #red {
             @if !red.is_empty() {
@@ -48,12 +52,35 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
         }
         div #own {
             @if !own.ids.is_empty() || queries.is_person() && !has_pushed {
-                (card("Your pull requests and pushes", run_list(visit, &own.queries, &own.ids, "Your next push appears here.")))
+                (card("Your pull requests and pushes", html! {
+                    (run_list(visit, &own.queries, &own.ids, "Your next push appears here."))
+                    @if has_pushed { p.more { a href=(url("/runs", queries.viewer_name().map(|name| ("sender", name)))) { "All your runs" } } }
+                }))
             }
         }
         (summary)
     };
     Ok(Page::new(Section::Overview, "Overview", body).live())
+}
+
+/// Links to the repositories whose default branches have moved last, each with the state of that branch.
+fn repo_links(queries: &RunQueries, repos: &[RepoId], red: &[RedWorkflow]) -> Markup {
+    let last_push = |repo| Some(queries.ref_head(repo, &queries.triggers(repo)?.git_ref)?.changed_at);
+    let mut shown = Vec::from_iter(repos.iter().filter_map(|id| Some((*id, &queries.repo(*id)?.name))));
+    shown.sort_by_cached_key(|(id, _)| std::cmp::Reverse(last_push(*id)));
+    shown.truncate(MAX_REPOS);
+    shown.sort_by_key(|(_, name)| name.as_str());
+    html! {
+        @if !shown.is_empty() {
+            nav.actions.repo-links aria-label="Your repositories" {
+                @for (id, name) in shown {
+                    @let (status, words) = colour(queries, id, red.iter().any(|one| one.series.repo == id));
+                    a.button href={ "/repos/" (name) } title={ "The default branch " (words) } { (status.icon()) " " (shorten(name.as_str(), 40)) }
+                }
+                @if repos.len() > MAX_REPOS { a href="/repos" { "All repositories" } }
+            }
+        }
+    }
 }
 
 fn red_workflow(visit: &Visit, queries: &RunQueries, red: &RedWorkflow) -> Markup {
@@ -65,14 +92,14 @@ fn red_workflow(visit: &Visit, queries: &RunQueries, red: &RedWorkflow) -> Marku
         li.row {
             (Status::Failed.icon())
             div.grow {
-                @if let Some(run) = run { a.name href={ "/runs/" (verdict.run) } { (run_title(run)) } }
-                @else { a.name href={ "/repos/" (repo) } { "The failed run is no longer available" } }
+                a.name href=(if run.is_some() { format!("/runs/{}", verdict.run) } else { format!("/repos/{repo}") }) {
+                    (repo) ": " (shorten(&verdict.workflow, 60)) " is red on " (shorten(short_ref(&series.git_ref), 40))
+                }
                 div.muted {
-                    (repo) "#" (verdict.number) " · " (shorten(&verdict.workflow, 60)) " · "
-                    @if let Some(run) = run { (cause(queries, run)) " · " }
-                    code { (short_commit(&verdict.commit)) } " "
-                    @if let Some(first) = since { "· failing since " code { (short_commit(first)) } " " }
-                    span.tag { (shorten(short_ref(&series.git_ref), 40)) }
+                    (repo) "#" (verdict.number) " · "
+                    @if let Some(run) = run { (cause(queries, run)) } @else { "the run is no longer available" }
+                    " · " code { (short_commit(&verdict.commit)) }
+                    @if let Some(first) = since { " · " a href={ "/commit/" (repo) "/" (first) } { "failing since " code { (short_commit(first)) } } }
                 }
                 (crate::repos::checks::failure_line(queries, verdict.run))
             }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use api::dto::{JobView, OrderView, QueueView, TurnView};
 use api::query::RunQueries;
 use api::{Problem, now};
+use cluster_state::HoldReason;
 use common::text::{count, relative, shorten};
 use domain::{JobId, Timestamp};
 use maud::{Markup, html};
@@ -108,7 +109,11 @@ impl WaitingRuns<'_> {
         let first = jobs.first()?;
         let id = first.id.run;
         let (run, first_job) = queries.run(id).zip(queries.job(first.id))?;
-        let reasons = BTreeSet::from_iter(jobs.iter().map(WaitingJob::reason));
+        let awaits_review = |job: &&WaitingJob<'_>| {
+            job.turn.is_none() && queries.hold_reason(job.id) == Some(HoldReason::Review)
+        };
+        let reasons =
+            BTreeSet::from_iter(jobs.iter().filter(|job| !awaits_review(job)).map(WaitingJob::reason));
         Some(html! {
             li.row.queued-run id={ (kind) "-" (id) } {
                 (job_status(queries, first.id, first_job).icon())
@@ -119,8 +124,11 @@ impl WaitingRuns<'_> {
                         div { "Its next job should start " b { @if at.0 < visit.now + SOON_MS { "soon" } @else { (relative(at.0, visit.now)) } } }
                     }
                     @for reason in reasons.iter().take(MAX_REASONS_PER_RUN) { div.muted { (message(reason)) } }
+                    @for job in jobs.iter().filter(awaits_review).take(MAX_REASONS_PER_RUN) {
+                        div.muted { (shorten(&job.view.key, 60)) " waits for " a href={ "/jobs/" (job.id) "/approve" } { "approval" } }
+                    }
                     details {
-                        summary { (count(jobs.len(), "job")) @if let Some(turn) = first.turn { ", from position " (turn.position) " in " (turn.share) } }
+                        summary { @if jobs.len() == 1 { "Job " (shorten(&first.view.key, 60)) } @else { (count(jobs.len(), "job")) } @if let Some(turn) = first.turn { ", from position " (turn.position) " in " (turn.share) } }
                         ul { @for job in jobs.iter().take(MAX_JOBS_PER_RUN) { (self.job(job, reasons.len() > 1)) } }
                         (omitted_count(jobs.len(), MAX_JOBS_PER_RUN))
                     }

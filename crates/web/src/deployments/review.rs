@@ -190,7 +190,7 @@ impl<'a> Review<'a> {
                     @if let Some(refusal) = &refusal { div { "You cannot approve it: " (refusal.detail) "." } }
                     (actions::comment_field(comment))
                     div.actions {
-                        @if refusal.is_none() { button.primary { "Approve job" @if is_risky { " anyway" } } }
+                        @if refusal.is_none() { button.primary[!is_risky].risky[is_risky] { "Approve job" @if is_risky { " anyway" } } }
                         // The address is relative, so that it also works below a path.
                         button.danger formaction="reject" { "Reject job" }
                     }

@@ -90,9 +90,9 @@ pub(crate) async fn pull_request(visit: &Visit, path: &str) -> Result<Page, Prob
     let earlier = html! { @for one in &history.earlier { (refs::row(repo, &of_earlier, one, html! {})) } };
     let body = html! {
         p.crumbs.muted { a href={ "/repos/" (name) } { (name) } " / " a href={ "/pulls/" (name) } { "Pull requests" } " / " (number) }
-        h1 { (title_or(run, &label)) }
+        h1 { (title_or(run.or_else(|| titled_run(repo, queries, &head.commit, None)), &label)) }
         p.byline.muted {
-            @if head.is_open == Some(false) { (Status::Cancelled.pill_with("Closed")) }
+            @if head.is_open == Some(false) { (Status::Cancelled.pill_with("Closed or merged")) }
             @if let Some((run, pull)) = run.and_then(|run| Some((run, run.event.pull_request()?))) {
                 span { span.tag { (shorten(&pull.branch, 60)) } " into " span.tag { (shorten(short_ref(&run.event.base_ref), 60)) } }
             }

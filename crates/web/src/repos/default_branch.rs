@@ -4,7 +4,7 @@ use api::Problem;
 use api::dto::WorkflowView;
 use api::operations::repos::ListWorkflows;
 use api::query::{DefaultBranch, RedWorkflow, RunQueries, RunSearch};
-use common::text::shorten;
+use common::text::{count, shorten};
 use domain::{RefResult, RefVerdict, RepoId, Right};
 use maud::{Markup, html};
 
@@ -18,7 +18,7 @@ use crate::visit::{Visit, url};
 const RECENT_RUNS: usize = 5;
 
 /// Returns a branch's status, and the words that follow its name.
-pub(super) fn colour(queries: &RunQueries, repo: RepoId, is_red: bool) -> (Status, String) {
+pub(crate) fn colour(queries: &RunQueries, repo: RepoId, is_red: bool) -> (Status, String) {
     let successes = queries.default_branch_successes(repo);
     if is_red {
         (Status::Failed, "is red".to_owned())
@@ -66,6 +66,7 @@ impl BranchPage<'_> {
         let oldest = branch.red.iter().min_by_key(|red| red.verdict.failed_commits.keys().next());
         let details = html! {
             @if let Some(red) = oldest { p { (shorten(&red.verdict.workflow, 60)) " has been failing " (self.since(red)) "." } }
+            @if branch.red.len() > 1 { p { "The list below has " (count(branch.red.len() - 1, "more failure")) "." } }
             @if let Some(head) = &head {
                 p {
                     "Newest commit " (repo.commit_link(&head.commit)) ", " (repo.visit.time(head.changed_at.0)) ": "

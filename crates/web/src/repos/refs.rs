@@ -66,7 +66,7 @@ fn title(repo: &RepoVisit<'_>, queries: &RunQueries, head: &RefHead) -> Markup {
         @if let Some(number) = head.pull_request {
             a.name href={ "/pull/" (repo.name) "/" (number) } { "PR " (number) " " (title_or(run, "")) } " "
             @if let Some(pull) = run.and_then(|run| run.event.pull_request()) { span.tag { (shorten(&pull.branch, 40)) } " " }
-            @if head.is_open == Some(false) { (Status::Cancelled.pill_with("Closed")) }
+            @if head.is_open == Some(false) { (Status::Cancelled.pill_with("Closed or merged")) }
         } @else {
             @let branch = short_ref(&head.git_ref);
             a.name href=(repo.runs_url(&[("branch", branch)])) { (shorten(branch, 80)) } " " (title_or(run, ""))

@@ -34,7 +34,7 @@ impl Warning {
         let commits = |number: &u64| count(*number as usize, "commit");
         let (code, message) = match self {
             Self::ChecksFailed(names) => {
-                ("checks_failed", format!("checks of this commit have not passed: {}", list(names)))
+                ("checks_failed", format!("checks of this commit have failed or were cancelled: {}", list(names)))
             }
             Self::GoesBack { environment, removed } => {
                 ("goes_back", format!("this takes {environment} back by {}, to older code", commits(removed)))

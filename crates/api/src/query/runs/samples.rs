@@ -106,18 +106,36 @@ impl RunQueries {
         let Some((person, record)) = self.viewer.and_then(|token| self.state.person_of_token(token)) else {
             return Vec::new();
         };
-        let mut last_commits = BTreeMap::new();
-        let mut seen = BTreeSet::new();
         let own = self
             .loaded_runs(None)
             .take(SEARCHED_RUNS)
             .filter(|(id, _)| self.state.is_started_by(*id, person, record));
-        let newest = own.filter(|(_, run)| {
-            let branch = (run.repo, &run.event.git_ref);
-            *last_commits.entry(branch).or_insert(&run.event.commit) == &run.event.commit
-                && seen.insert((branch, &run.path))
+        let mut last_commits = BTreeMap::new();
+        let mut seen = BTreeSet::new();
+        let mut outdated = BTreeSet::new();
+        let mut newest = Vec::new();
+        for (id, run) in own {
+            let event = &run.event;
+            let is_head =
+                *last_commits.entry((run.repo, &event.git_ref)).or_insert(&event.commit) == &event.commit;
+            let history = run.repo.and_then(|repo| self.state.ref_history(repo, &event.git_ref));
+            if is_head
+                && history.is_some_and(|history| history.head().is_none_or(|head| **head != *event.commit))
+            {
+                outdated.insert(&event.commit);
+            }
+            if is_head && seen.insert((run.repo, &event.git_ref, &run.path)) {
+                newest.push((id, run));
+            }
+        }
+        // What still needs the person comes first. A failure does not, once its ref has moved on or is gone.
+        newest.sort_by_key(|(_, run)| {
+            run.outcome.is_some_and(|outcome| !outcome.is_failure() || outdated.contains(&run.event.commit))
         });
-        newest.map(|(id, _)| id).take(limit).collect()
+        // A push and its pull request often build the same.
+        let mut builds = BTreeSet::new();
+        newest.retain(|(_, run)| builds.insert((run.repo, &run.event.commit, &run.path)));
+        newest.into_iter().map(|(id, _)| id).take(limit).collect()
     }
 
     fn last_attempts_on(&self, node: NodeId, limit: usize) -> Vec<AttemptId> {
