@@ -183,7 +183,7 @@ impl Story {
         lead.sees("h1", repo).await;
         lead.print_steps(&format!("from the sign-in page to {repo} enabled"));
 
-        lead.sees("main", ".github/workflows/ci.yml").await;
+        lead.sees(".workflow:has([title='.github/workflows/ci.yml'])", "No result").await;
         lead.sees("main", "Schedule").await;
         lead.sees("main", "No runs yet").await;
         println!("the workflow of {repo} and its schedule are listed before any push");

@@ -95,7 +95,7 @@ impl Story {
 
         administrator.go("/audit").await;
         for action in ["connection.put", "sign_in", "repo.enable", "secret.put", "job.secrets", "role.put"] {
-            administrator.sees("td code", action).await;
+            administrator.sees("main", action).await;
         }
         self.check(administrator, "audit").await;
     }
