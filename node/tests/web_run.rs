@@ -201,7 +201,7 @@ jobs:
     let run = node.run_until(|run| run["jobs"].as_array().is_some_and(|jobs| jobs.iter().any(waits))).await;
     let page = run_page(&project, &run).await;
     assert_has(between(&page, r#"id="status""#, "</span>"), &["Waiting for approval"]);
-    node.post(&format!("/v1{}?comment=%3Cfine%3E", link(&page, "Review and approve")), Value::Null).await;
+    node.post(&format!("/v1{}?comment=%3Cfine%3E", link(&page, "Approve or reject")), Value::Null).await;
 
     let page = run_page(&project, &project.finished(id(&run)).await).await;
     let path = between(&page, r#"id="longest-path""#, "</ol>").split("<summary").skip(1);

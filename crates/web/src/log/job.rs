@@ -74,7 +74,7 @@ impl JobPage<'_> {
                 span.muted { (self.facts()) }
                 div.actions {
                     (self.attempts())
-                    @if may_approve { a.button.primary href={ "/jobs/" (shown.job) "/approve" } { "Review and approve" } }
+                    @if may_approve { a.button.primary href={ "/jobs/" (shown.job) "/approve" } { "Approve or reject" } }
                     @if can_rerun { (actions::button(queries, shown.job.run, &format!("/jobs/{}/rerun", shown.job), "Rerun job")) }
                     @if has_finished_log { (deletion::button(queries, shown.job.run, &Part::Log(shown.job), "Delete log")) }
                 }

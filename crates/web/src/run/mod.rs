@@ -160,8 +160,8 @@ impl<'a> RunPage<'a> {
                     @if may_reject && !may_approve { " You started this run, so somebody else must approve it." }
                 }
                 span.actions {
-                    @if may_approve { a.button.primary href={ "/jobs/" (id) "/approve" } { "Review and approve" } }
-                    @if may_reject { (self.job_button(id, "reject", "Reject")) }
+                    @if may_approve { a.button.primary href={ "/jobs/" (id) "/approve" } { "Approve or reject" } }
+                    @else if may_reject { (self.job_button(id, "reject", "Reject")) }
                 }
             }
         }

@@ -110,7 +110,7 @@ impl Tour {
         let run = self.site.push(git, &format!("Change prices {HOSTILE}")).await;
         self.site.go(&format!("/runs/{run}")).await;
         browser.wait("one('.jobs > :first-child .icon:is(.succeeded, .failed)')").await;
-        browser.click("a", "Review and approve").await;
+        browser.click("a", "Approve or reject").await;
         browser.type_into("[name=comment]", HOSTILE).await;
         self.audit.check(browser, name).await;
         browser.click("button", "Approve job").await;
