@@ -141,3 +141,15 @@ jobs:
     assert_eq!(Download::of(&team, &id(&ended)).await.verify("dist", "--ref main").await.code, 1);
     team.node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn plain_word_finds_a_person_only_in_the_new_edition() {
+    let team = Team::start(PLAIN, configure).await;
+    team.push(MAIN).await;
+    for (edition, text, count) in [("0.5", "ann", 1), ("0.4", "ann", 0), ("0.4", "main+actor:ann", 1)] {
+        team.set(&format!("edition upgrade team/demo --to {edition} --yes")).await;
+        let (_, found) = team.node.get(&format!("/v1/runs?repo=team/demo&search={text}")).await;
+        assert_eq!(found["items"].as_array().unwrap().len(), count, "{edition} {text}");
+    }
+    team.node.stop().await;
+}

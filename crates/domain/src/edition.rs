@@ -187,6 +187,7 @@ new_defaults! {
     WarmContainers: "warm_containers", V0_3, Imposed;
     ReuseSetup: "reuse_setup", V0_5, ByEdition;
     DetailedMessages: "detailed_messages", V0_5, ByEdition;
+    WideSearch: "wide_search", V0_5, ByEdition;
 }
 
 /// The settings of a repository that an edition sets.

@@ -46,15 +46,20 @@ async fn list_runs(call: &Call<'_, ListRuns>) -> Result<Page<RunView>, Problem> 
         id: request.param("id")?,
         search: request.param("search")?,
     };
-    let (found, next) = find_page(call.api, call.caller, &query).await?;
+    let queries = call.queries();
+    let repo = request.param::<RepoName>("repo")?.and_then(|name| queries.find_repo(&name));
+    let edition = repo.map_or_else(|| queries.edition(), |(_, repo)| repo.edition());
+    let (found, next) = find_page(call.api, call.caller, &query, Some(edition)).await?;
     Ok(Page { items: found.iter().map(|(id, run)| found.queries.brief_run_view(id, run)).collect(), next })
 }
 
 /// Returns one page of runs, and the cursor of the next. Pages call it directly, so that they unpack old runs only once.
+/// They give no `edition`, because no program depends on what their search finds.
 pub async fn find_page(
     api: &Api,
     caller: &Caller,
     query: &ListRuns,
+    edition: Option<domain::Edition>,
 ) -> Result<(RunList, Option<String>), Problem> {
     let queries = api.queries(Some(caller));
     let limit = query.limit.unwrap_or(DEFAULT_LIMIT);
@@ -64,8 +69,8 @@ pub async fn find_page(
         .map(|name| queries.find_repo(&name).map(|(id, _)| id));
     let filter = read_filter(&queries, query)?;
     let mut conditions = Vec::from_iter(query.github_run_number.map(Condition::GitHubRunNumber));
-    conditions
-        .extend(search_text::parse(&queries, trimmed(query.search.as_deref()), now())?.map(Condition::Text));
+    let term = search_text::parse_for_edition(&queries, trimmed(query.search.as_deref()), now(), edition)?;
+    conditions.extend(term.map(Condition::Text));
     // A list of only the public runs would puzzle somebody who has forgotten their token.
     if caller.is_anonymous() && repo.flatten().is_none() {
         return Err(crate::auth::no_token("listRuns"));
