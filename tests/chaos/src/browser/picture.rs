@@ -18,6 +18,8 @@ pub async fn take(path: &Path) {
     site.cluster.finished(0, &site.push(&git, "Add prices").await).await;
     fixtures::git(&git.repo(), &["checkout", "-q", "-b", "discounts"]).unwrap();
     let commit = git.commit("prices.c", include_str!("../../../browser/picture/prices.c")).unwrap();
+    // The branch that the server has checked out is the default one.
+    fixtures::git(&git.repo(), &["checkout", "-q", "main"]).unwrap();
     let node = &site.cluster.nodes[0];
     let push = Webhook::titled(&commit, "discounts", "Round discounts to whole cents", &commit);
     let run = run_of(node, &push.accepted(node).await).await;
