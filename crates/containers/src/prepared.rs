@@ -5,7 +5,6 @@ use std::collections::HashSet;
 use std::path::PathBuf;
 
 use bytes::Bytes;
-use domain::{AttemptId, Fence};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 
@@ -51,13 +50,9 @@ pub trait PreparingEngine: Send + Sync {
     /// Returns None if the container does not run, or if this process cannot see those of the engine.
     fn first_process<'a>(&'a self, id: &'a ContainerId) -> BoxFuture<'a, Option<FirstProcess>>;
 
-    /// Makes a warm container that of an attempt, also for a node that restarts.
-    fn claim<'a>(
-        &'a self,
-        id: &'a ContainerId,
-        attempt: AttemptId,
-        fence: Fence,
-    ) -> BoxFuture<'a, Result<(), Error>>;
+    /// Makes a warm container that of the spec's attempt, also for a node that restarts. After an error, the caller must
+    /// remove the container.
+    fn claim<'a>(&'a self, id: &'a ContainerId, spec: &'a ContainerSpec) -> BoxFuture<'a, Result<(), Error>>;
 
     /// Lists this node's warm containers that no attempt has claimed.
     fn unclaimed(&self) -> BoxFuture<'_, Result<Vec<ContainerId>, Error>>;

@@ -55,7 +55,40 @@ fn parse_network_number(name: &str, node: NodeId) -> Option<u16> {
     rest.strip_prefix("slot-").or_else(|| rest.strip_prefix("build-"))?.parse().ok()
 }
 
+/// The settings of a network that can change only by replacing it.
+#[derive(PartialEq, Eq)]
+struct FixedSettings {
+    bridge: Option<String>,
+    mtu: Option<String>,
+}
+
+impl FixedSettings {
+    fn from_labels(mut labels: HashMap<String, String>) -> Self {
+        Self { bridge: labels.remove(BRIDGE), mtu: labels.remove(MTU) }
+    }
+}
+
 impl Engine {
+    async fn wanted_settings(&self, bridge: Bridge) -> Result<FixedSettings, Error> {
+        let mtu = self.reduced_mtu().await?.map(|mtu| mtu.to_string());
+        Ok(FixedSettings { bridge: self.reachable.is_some().then(|| bridge.to_string()), mtu })
+    }
+
+    /// Returns None if the network does not exist.
+    async fn actual_settings(&self, bridge: Bridge) -> Result<Option<FixedSettings>, Error> {
+        match self.docker.inspect_network(&network_name(bridge), None).await {
+            Ok(network) => Ok(Some(FixedSettings::from_labels(network.labels.unwrap_or_default()))),
+            Err(e) if status(&e) == Some(404) => Ok(None),
+            Err(e) => Err(request_error("inspect the network", &e)),
+        }
+    }
+
+    /// Returns whether [`Self::network`] would keep the network as it is.
+    pub(super) async fn is_network_current(&self, bridge: Bridge) -> Result<bool, Error> {
+        let (wanted, actual) = tokio::try_join!(self.wanted_settings(bridge), self.actual_settings(bridge))?;
+        Ok(actual == Some(wanted))
+    }
+
     pub(super) async fn slot_network(&self, attempt: AttemptId, slot: u16) -> Result<String, Error> {
         self.network(bridge_for(self.node, self.guard.as_ref(), attempt, BridgeUse::Slot(slot))).await
     }
@@ -65,20 +98,17 @@ impl Engine {
         let name = network_name(wanted);
         self.check_installation().await?;
         self.ensure_firewall_rules().await?;
-        let bridge = self.reachable.is_some().then(|| wanted.to_string());
-        let mtu = self.reduced_mtu().await?.map(|mtu| mtu.to_string());
-        let is_current = |labels: HashMap<String, String>| {
-            labels.get(BRIDGE) == bridge.as_ref() && labels.get(MTU) == mtu.as_ref()
-        };
+        let settings = self.wanted_settings(wanted).await?;
         let shares_range =
             wanted.is_restricted || parse_network_number(&name, self.node) >= Some(Capacity::BASE_SLOTS);
         let _guard = if shares_range { Some(self.shared_ranges.lock().await) } else { None };
-        match self.docker.inspect_network(&name, None).await {
-            Ok(there) if is_current(there.labels.clone().unwrap_or_default()) => return Ok(name),
+        match self.actual_settings(wanted).await? {
+            Some(actual) if actual == settings => return Ok(name),
             // The firewall's settings or the routes have changed since the network was created.
-            Ok(there) => {
+            Some(actual) => {
+                Box::pin(self.remove_warm_containers(&name)).await?;
                 if !self.remove_unused_network(&name).await? {
-                    if there.labels.unwrap_or_default().get(BRIDGE) != bridge.as_ref() {
+                    if actual.bridge != settings.bridge {
                         self.accept_other_bridge(wanted)?;
                     }
                     tracing::warn!(
@@ -88,9 +118,9 @@ impl Engine {
                     return Ok(name);
                 }
             }
-            Err(e) if status(&e) == Some(404) => {}
-            Err(e) => return Err(request_error("inspect the network", &e)),
+            None => {}
         }
+        let FixedSettings { bridge, mtu } = settings;
         let mut labels = HashMap::from([(NODE.to_owned(), self.node.to_string())]);
         let mut options = HashMap::new();
         for (label, option, value) in [(BRIDGE, BRIDGE_NAME, bridge), (MTU, MTU_OPTION, mtu)] {

@@ -1,10 +1,9 @@
 //! Implements [`PreparingEngine`]: warm containers, and images for a job's own engine.
 
 use bollard::exec::{CreateExecOptions, StartExecResults};
-use bollard::models::HealthConfig;
+use bollard::models::{ContainerSummary, HealthConfig};
 use bollard::query_parameters as query;
 use bytes::Bytes;
-use domain::{AttemptId, Fence};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
@@ -21,13 +20,15 @@ use crate::prepared::{ContainerChanges, PreparingEngine};
 use crate::{ContainerId, ContainerRole, ContainerSpec, Error, FirstProcess};
 
 impl Engine {
+    fn warm_bridge(&self, slot: u16) -> Bridge {
+        Bridge { node: self.node, used_by: BridgeUse::Slot(slot), is_restricted: false }
+    }
+
     async fn start_warm(&self, mut spec: ContainerSpec) -> Result<ContainerId, Error> {
         self.apply_default_user(&mut spec.extras);
         spec.env.clear();
         let slot = spec.slot;
-        let network = self
-            .network(Bridge { node: self.node, used_by: BridgeUse::Slot(slot), is_restricted: false })
-            .await?;
+        let network = self.network(self.warm_bridge(slot)).await?;
         self.create_volumes(&spec.extras).await?;
         let mut body = body::job_container(spec, &self.init, network)?;
         body.cmd = Some(vec!["wait".to_owned()]);
@@ -44,15 +45,34 @@ impl Engine {
         Ok(ContainerId(id))
     }
 
-    async fn claim(&self, id: &ContainerId, attempt: AttemptId, fence: Fence) -> Result<(), Error> {
+    async fn claim(&self, id: &ContainerId, spec: &ContainerSpec) -> Result<(), Error> {
         self.ensure_firewall_rules().await?;
-        let name = query::RenameContainerOptions { name: claimed_name(attempt, fence) };
-        self.docker.rename_container(&id.0, name).await.map_err(|e| request_error("rename the container", &e))
+        let name = query::RenameContainerOptions { name: claimed_name(spec.attempt, spec.fence) };
+        let (renamed, is_current) = tokio::join!(
+            self.docker.rename_container(&id.0, name),
+            Box::pin(self.is_network_current(self.warm_bridge(spec.slot)))
+        );
+        renamed.map_err(|e| request_error("rename the container", &e))?;
+        is_current?.then_some(()).ok_or_else(|| Error::Machine {
+            action: "use the container",
+            why: "the MTU or the firewall's settings have changed since its network was created".into(),
+        })
     }
 
-    async fn unclaimed(&self) -> Result<Vec<ContainerId>, Error> {
-        let filters = Some(self.node_label_filter());
-        let options = query::ListContainersOptions { all: true, filters, ..Default::default() };
+    /// Removes the containers that wait in a network, so that it can be replaced.
+    pub(super) async fn remove_warm_containers(&self, network: &str) -> Result<(), Error> {
+        // A claim changes the name, so removing by name cannot hit a container that a job has just got.
+        for name in self.unclaimed(Some(network)).await?.into_iter().filter_map(|one| one.names?.pop()) {
+            self.remove(name.trim_start_matches('/')).await?;
+        }
+        Ok(())
+    }
+
+    async fn unclaimed(&self, network: Option<&str>) -> Result<Vec<ContainerSummary>, Error> {
+        let mut filters = self.node_label_filter();
+        filters.extend(network.map(|name| ("network".to_owned(), vec![name.to_owned()])));
+        let options =
+            query::ListContainersOptions { all: true, filters: Some(filters), ..Default::default() };
         let all = parse_leniently(self.docker.list_containers(Some(options)).await);
         let mut all = all.map_err(|e| request_error("list containers", &e))?;
         all.retain(|one| {
@@ -60,7 +80,7 @@ impl Engine {
             labels.and_then(|labels| labels.get(ATTEMPT)).is_some_and(String::is_empty)
                 && claimant(one).is_none()
         });
-        Ok(all.into_iter().filter_map(|one| one.id.map(ContainerId)).collect())
+        Ok(all)
     }
 
     /// Asks inside the engine's container. The job can replace the socket on this machine with a link.
@@ -150,17 +170,15 @@ impl PreparingEngine for DockerEngine {
         })
     }
 
-    fn claim<'a>(
-        &'a self,
-        id: &'a ContainerId,
-        attempt: AttemptId,
-        fence: Fence,
-    ) -> BoxFuture<'a, Result<(), Error>> {
-        async move { self.engine()?.claim(id, attempt, fence).await }.boxed()
+    fn claim<'a>(&'a self, id: &'a ContainerId, spec: &'a ContainerSpec) -> BoxFuture<'a, Result<(), Error>> {
+        async move { self.engine()?.claim(id, spec).await }.boxed()
     }
 
     fn unclaimed(&self) -> BoxFuture<'_, Result<Vec<ContainerId>, Error>> {
-        async move { self.engine()?.unclaimed().await }.boxed()
+        Box::pin(async move {
+            let all = self.engine()?.unclaimed(None).await?;
+            Ok(all.into_iter().filter_map(|one| one.id.map(ContainerId)).collect())
+        })
     }
 
     fn remove_firewall_helper(&self) -> BoxFuture<'_, Result<(), Error>> {

@@ -105,7 +105,7 @@ impl WarmContainers {
         let moved =
             blocking(move || warm.is_waiting().then(|| warm.move_into(&attempt, own)).transpose()).await;
         if matches!(moved, Ok(Some(()))) {
-            match engine.claim(&id, spec.attempt, spec.fence).await {
+            match engine.claim(&id, spec).await {
                 Ok(()) => return Ok(Some((id, first_process))),
                 Err(error) => tracing::warn!(%error, "cannot claim a warm container; starting a new one"),
             }
