@@ -8,6 +8,7 @@ pub mod cli;
 pub mod config;
 mod disk_fitness;
 pub mod driver;
+mod engine_options;
 mod headroom;
 mod http;
 mod logging;

@@ -32,7 +32,6 @@ pub use fake::FakeEngine;
 pub use first_process::FirstProcess;
 pub use footprint::Footprint;
 pub use memory::MemoryEngine;
-pub use network_guard::BRIDGE_PREFIX;
 pub use prepared::PreparingEngine;
 pub use reachable::Reachable;
 pub use rights::Rights;

@@ -11,5 +11,6 @@ mod wire;
 
 pub use bridge::{BRIDGE_PREFIX, Bridge, BridgeUse, NAME_SERVER, RESTRICTED_PREFIX};
 pub use guard::{BridgeLoan, NetworkGuard, NetworkWatch};
-pub use host::{GuardError, HelperSocket};
+pub use host::{GuardError, HelperSocket, trial_script};
 pub use session::{Progress, Proxy, Settings, explain};
+pub use wire::dns::Resolver;

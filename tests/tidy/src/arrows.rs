@@ -337,6 +337,7 @@ pub(crate) const ARROWS: &[(&str, &[&str])] = &[
             "init-binary",
             "job-context",
             "machines",
+            "network-guard",
             "notify",
             "provenance",
             "raft-store",

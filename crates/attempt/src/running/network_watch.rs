@@ -30,7 +30,7 @@ const SAVE_INTERVAL: Duration = Duration::from_millis(500);
 const NEWS_DELAY: Duration = Duration::from_secs(1);
 /// How many hosts get an annotation. The log and the record have the others.
 const MAX_ANNOTATED: usize = 10;
-pub(super) const LOST_RULES: &str = "another program has removed the node's firewall rules or put its own first, so this job's network may have been open for a while";
+pub(super) const LOST_RULES: &str = "the node's firewall rules are missing, unreadable or behind another program's, so this job's network may have been open for a while";
 
 #[derive(Default)]
 pub(crate) struct AttemptNetwork {

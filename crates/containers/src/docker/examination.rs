@@ -11,12 +11,10 @@ use super::registries::{Registries, with_url_safe_auth};
 use super::{DockerEngine, address, firewall};
 use crate::Error;
 
-/// Prints the kernel's features that the network guard needs and does not get.
-const GUARD_FEATURES: &str = "for rule in '-j NFLOG' '-j NFQUEUE' '-m connmark --mark 1'; do\n\
-    iptables -w 10 -A FORWARD $rule 2>/dev/null || echo \"lacks $rule\"; done\n";
 /// Prints the rules that decide about connections on one line, because only the last lines of a script are read.
+/// Docker's chain outlasts a flush, and so tells lost rules from unreadable ones.
 const HOST_RULES: &str = "{ iptables -w 2 -S; iptables -w 2 -t nat -S; nft list ruleset; } 2>/dev/null |\n\
-    grep -iE 'drop|reject|dport|masquerade|snat' | grep -vE 'TROUPE-|DOCKER-ISOLATION|KUBE-' | tr '\\n' '|'";
+    grep -iE 'drop|reject|dport|masquerade|snat|^-N DOCKER$' | grep -vE 'TROUPE-|DOCKER-ISOLATION|KUBE-' | tr '\\n' '|'";
 
 /// What an engine says about itself.
 #[derive(Debug, Clone, Default)]
@@ -79,11 +77,14 @@ impl DockerEngine {
         Ok(output.split_terminator('|').map(|rule| rule.trim().to_owned()).collect())
     }
 
-    /// Sets a node's firewall rules in a network of their own. Returns what the network guard would lack.
-    pub async fn try_firewall(&self) -> Result<Vec<String>, Error> {
-        let output =
-            self.run_script(firewall::script(&[]) + GUARD_FEATURES, "none", "set firewall rules").await?;
-        Ok(output.lines().filter_map(|line| line.strip_prefix("lacks ")).map(str::to_owned).collect())
+    /// Sets a node's firewall rules in a network of their own.
+    pub async fn try_firewall(&self) -> Result<(), Error> {
+        self.run_script(firewall::script(&[]), "none", "set firewall rules").await.map(drop)
+    }
+
+    /// Sets the network guard's rules in a network of their own.
+    pub async fn try_guard_rules(&self) -> Result<(), Error> {
+        self.run_script(network_guard::trial_script(), "none", "set firewall rules").await.map(drop)
     }
 
     async fn run_script(&self, script: String, network: &str, action: &'static str) -> Result<String, Error> {

@@ -28,6 +28,10 @@ const MAX_BACKLOG: usize = 32 * 1024;
 const BATCH: usize = 64;
 const LIST_ADDRESSES: &str = "list the machine's addresses";
 
+pub(super) fn kernel_has_ipv6() -> bool {
+    std::path::Path::new("/proc/sys/net/ipv6").exists()
+}
+
 /// Whoever reads the log holds this, so that the packets keep their order.
 struct LogReader {
     buffer: Vec<u8>,
@@ -53,10 +57,9 @@ impl Capture {
         registry: SharedRegistry,
     ) -> Result<Self, GuardError> {
         let routes = helper.open(libc::AF_NETLINK, libc::SOCK_RAW, libc::NETLINK_ROUTE).await?;
-        let has_ipv6 = std::path::Path::new("/proc/sys/net/ipv6").exists();
         let open_raw = |family| helper.open(family, libc::SOCK_RAW, libc::IPPROTO_RAW);
         let raw_ipv4 = open_raw(libc::AF_INET).await?;
-        let raw_ipv6 = if has_ipv6 { Some(open_raw(libc::AF_INET6).await?) } else { None };
+        let raw_ipv6 = if kernel_has_ipv6() { Some(open_raw(libc::AF_INET6).await?) } else { None };
         let mut log = Channel::open(helper, 0).await?;
         let mut queue = Channel::open(helper, 1).await?;
         let conntrack = Channel::open(helper, 2).await?;

@@ -9,10 +9,10 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::capture::Capture;
+use super::capture::{Capture, kernel_has_ipv6};
 use super::error::{GuardError, failed_to};
 use super::helper::{Helper, HelperSocket};
-use super::iptables::Firewall;
+use super::iptables::{Firewall, Ports};
 use super::listeners::Listeners;
 use super::rule_order::RuleState;
 use crate::bridge::node_tag;
@@ -25,6 +25,21 @@ const NUMBERS: std::ops::Range<u64> = 30_000..60_000;
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 const SCRIPT_TIMEOUT: Duration = Duration::from_secs(90);
+
+/// Returns a script that sets every kind of rule that the guard uses. Run it only in a throwaway network namespace.
+#[must_use]
+pub fn trial_script() -> String {
+    let firewall = Firewall {
+        node_tag: node_tag(NodeId(0)),
+        log_group: 1,
+        queue: 1,
+        ports: Ports { dns_udp: 1, dns_tcp: 1, proxy: 2 },
+        proxy_ports: [3].into(),
+        logs_machine: true,
+        has_ipv6: kernel_has_ipv6(),
+    };
+    firewall.set_script()
+}
 
 struct CheckRequest {
     /// A bridge that is about to get another attempt.
@@ -120,7 +135,7 @@ impl Keeper {
         if state == RuleState::Open && registry.has_restricted() {
             tracing::warn!(
                 ?output,
-                "another program has removed the network guard's rules, or put its own first"
+                "the network guard's rules are missing, unreadable or behind another program's"
             );
         }
         registry.rule_losses += u64::from(state == RuleState::Open);

@@ -13,5 +13,6 @@ mod proxy;
 mod rule_order;
 
 pub(crate) use connection::Connection;
+pub use connection::trial_script;
 pub use error::GuardError;
 pub use helper::HelperSocket;

@@ -78,7 +78,7 @@ pub async fn check(purpose: Purpose, path: PathBuf, config: &Config) -> Finding 
 
 fn judge(purpose: Purpose, name: &str, disk: Disk, config: &Config) -> Finding {
     let fail = |cause: &str, remedy: &str| Check::Disks.failed(format!("{name} {cause}"), remedy);
-    let reserve = crate::wiring::disk_budget(config).reserve;
+    let reserve = crate::engine_options::disk_budget(config).reserve;
     let (least, advised) = match purpose {
         Purpose::Data => (config.raft.min_free_mib * MIB, reserve),
         Purpose::Docker => (config.raft.min_free_mib * MIB, reserve.max(ROOM_FOR_IMAGES)),

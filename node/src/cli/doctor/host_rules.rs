@@ -63,9 +63,8 @@ pub fn judge_ports(rules: &[String], config: &Config, is_new: bool) -> Vec<Findi
 pub fn judge_node_networks(rules: &[String], routes: &[Route]) -> Option<Finding> {
     let is_masqueraded = |route: &Route| {
         let mut translating = rules.iter().filter(|rule| has_word(rule, &["masquerade", "snat"]));
-        translating.any(|rule| {
-            !has_word(rule, &["-s", "saddr"]) || rule.split(' ').any(|word| route.lies_in(word) == Some(true))
-        })
+        translating
+            .any(|rule| !has_word(rule, &["-s", "saddr"]) || rule.split(' ').any(|word| route.lies_in(word)))
     };
     let route = routes.iter().find(|route| route.is_of_node() && !is_masqueraded(route))?;
     let fault = Check::Network.failed(
@@ -125,7 +124,7 @@ mod tests {
     fn network_of_the_node_needs_a_rule_that_covers_it() {
         let routes = super::super::routes::parse(&format!(
             "{}o1 000012AC 0 1 0 0 0 0000FFFF",
-            containers::BRIDGE_PREFIX
+            network_guard::BRIDGE_PREFIX
         ));
         for (source, is_lost) in [
             ("-s 172.18.0.0/16", false),

@@ -202,15 +202,19 @@ impl JobTrial<'_> {
 }
 
 async fn check_firewall(engine: &DockerEngine, config: &Config) -> Finding {
-    if crate::wiring::reachable(config).contains(&containers::Reachable::Everything) {
+    if crate::engine_options::reachable(config).contains(&containers::Reachable::Everything) {
         return Check::Firewall.unchecked("runner.reachable turns the rules for jobs off");
     }
-    match engine.try_firewall().await {
-        Ok(missing) if config.runner.network_guard && !missing.is_empty() => Check::Firewall.warning(
-            format!("the network guard cannot work, because iptables refuses {}", missing.join(", ")),
-            "run `modprobe -a xt_NFLOG xt_NFQUEUE xt_connmark`, or set runner.network_guard = false",
-        ),
-        Ok(_) => Check::Firewall.passed("iptables takes the rules for jobs"),
-        Err(error) => engine_failure(Check::Firewall, "cannot set the rules for jobs with iptables", error),
+    if let Err(error) = engine.try_firewall().await {
+        return engine_failure(Check::Firewall, "cannot set the rules for jobs with iptables", error);
     }
+    if config.runner.network_guard
+        && let Err(error) = engine.try_guard_rules().await
+    {
+        let fault = engine_failure(Check::Firewall, "cannot set the network guard's rules", error);
+        let remedy =
+            "install ip6tables and the kernel's netfilter modules, or set runner.network_guard = false";
+        return Check::Firewall.warning(fault.detail, remedy);
+    }
+    Check::Firewall.passed("iptables takes the rules for jobs")
 }

@@ -203,7 +203,8 @@ pub fn judge_local_server(contact: &Contact, config: &Config) -> Option<Finding>
         Reachable::Port(port) => port == address.port(),
         Reachable::Address(ip, port) => ip == address.ip() && port.is_none_or(|port| port == address.port()),
     };
-    let is_open = !address.ip().is_loopback() && crate::wiring::reachable(config).into_iter().any(opens);
+    let is_open =
+        !address.ip().is_loopback() && crate::engine_options::reachable(config).into_iter().any(opens);
     (!is_open).then(|| Check::Network.warning(cause, remedy))
 }
 

@@ -5,6 +5,7 @@ use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::time::{Duration, Instant};
 
 use futures::future::select_ok;
+use network_guard::Resolver;
 use tokio::net::{TcpStream, lookup_host};
 
 use super::finding::{Check, Finding, PATIENCE, read_text, within};
@@ -16,13 +17,13 @@ const SLOW_LOOKUP: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Obstacle {
-    #[error("its name does not resolve: {0}")]
+    #[error("cannot resolve its name: {0}")]
     Name(String),
     #[error("{0} refuses the connection")]
     Refused(SocketAddr),
-    #[error("the connection times out")]
+    #[error("timed out connecting")]
     Silence,
-    #[error("the connection fails: {0}")]
+    #[error("cannot connect: {0}")]
     Route(ErrorKind),
     #[error("its address lies in Docker's network {0}")]
     Overlap(String),
@@ -103,11 +104,9 @@ async fn connect(addresses: &[SocketAddr]) -> Result<SocketAddr, Obstacle> {
 }
 
 /// Names the servers in the text of a `resolv.conf`.
-pub fn name_servers(resolver: &str) -> String {
-    let servers = resolver.lines().filter_map(|line| line.strip_prefix("nameserver")).map(str::trim);
-    Some(Vec::from_iter(servers).join(", "))
-        .filter(|list| !list.is_empty())
-        .unwrap_or_else(|| "none".to_owned())
+fn name_servers(resolver: &str) -> String {
+    let servers = Vec::from_iter(Resolver::parse(resolver).servers.iter().map(IpAddr::to_string));
+    if servers.is_empty() { "none".to_owned() } else { servers.join(", ") }
 }
 
 pub fn judge_names(contacts: &[Contact], resolver: &str) -> Finding {
@@ -119,7 +118,7 @@ pub fn judge_names(contacts: &[Contact], resolver: &str) -> Finding {
     match resolved.map(|contact| contact.lookup).max() {
         None if named.is_empty() => Check::Names.unchecked("no source and no peer has a name to look up"),
         // Each source and peer that is needed has its own failure.
-None => Check::Names.warning(
+        None => Check::Names.warning(
             format!("this machine resolves none of the names of its sources and peers (name servers: {servers})"),
             format!("correct the name servers {place}, check /etc/nsswitch.conf, and let port 53 through the firewall"),
         ),

@@ -3,6 +3,9 @@
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
 
+use ipnet::Ipv4Net;
+use network_guard::BRIDGE_PREFIX;
+
 use super::finding::{Check, Finding};
 
 pub const FILE: &str = "/proc/net/route";
@@ -11,52 +14,51 @@ pub const OVERLAP_REMEDY: &str = "choose unused ranges with bip and default-addr
 
 pub struct Route {
     device: String,
-    first: u32,
-    mask: u32,
+    range: Ipv4Net,
 }
 
 /// Leaves out the routes that lead everywhere, also as the two halves that VPNs add.
 pub fn parse(table: &str) -> Vec<Route> {
     let route = |line: &str| {
         let fields = Vec::from_iter(line.split_whitespace());
-        let number = |at: usize| u32::from_str_radix(fields.get(at)?, 16).ok().map(u32::from_be);
-        Some(Route { device: (*fields.first()?).to_owned(), first: number(1)?, mask: number(7)? })
+        let address =
+            |at: usize| Some(Ipv4Addr::from(u32::from_str_radix(fields.get(at)?, 16).ok()?.to_ne_bytes()));
+        let range = Ipv4Net::with_netmask(address(1)?, address(7)?).ok()?;
+        Some(Route { device: (*fields.first()?).to_owned(), range })
     };
-    table.lines().filter_map(route).filter(|route| route.mask.count_ones() > 1).collect()
+    table.lines().filter_map(route).filter(|route| route.range.prefix_len() > 1).collect()
 }
 
 impl Route {
     pub fn contains(&self, address: IpAddr) -> bool {
-        matches!(address, IpAddr::V4(address) if address.to_bits() & self.mask == self.first)
+        matches!(address, IpAddr::V4(address) if self.range.contains(&address))
     }
 
     pub fn is_of_node(&self) -> bool {
-        self.device.starts_with(containers::BRIDGE_PREFIX)
+        self.device.starts_with(BRIDGE_PREFIX)
     }
 
-    /// Takes a range such as `10.0.0.0/8`. None for other text.
-    pub fn lies_in(&self, range: &str) -> Option<bool> {
-        let (first, bits) = range.split_once('/')?;
-        let shared_bits = (first.parse::<Ipv4Addr>().ok()?.to_bits() ^ self.first).leading_zeros();
-        Some(shared_bits.min(self.mask.count_ones()) >= bits.parse::<u32>().ok()?)
+    /// Takes a range such as `10.0.0.0/8`. False for other text.
+    pub fn lies_in(&self, range: &str) -> bool {
+        range.parse::<Ipv4Net>().is_ok_and(|range| range.contains(&self.range))
     }
 
     pub fn is_of_docker(&self) -> bool {
         let id = self.device.strip_prefix("br-").unwrap_or_default();
-        ["docker0", "podman", containers::BRIDGE_PREFIX].iter().any(|name| self.device.starts_with(name))
+        ["docker0", "podman", BRIDGE_PREFIX].iter().any(|name| self.device.starts_with(name))
             || id.len() == 12 && id.bytes().all(|byte| byte.is_ascii_hexdigit())
     }
 }
 
 impl fmt::Display for Route {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{} on {}", Ipv4Addr::from_bits(self.first), self.mask.count_ones(), self.device)
+        write!(f, "{} on {}", self.range, self.device)
     }
 }
 
 pub fn judge_overlaps(routes: &[Route]) -> Vec<Finding> {
     let overlap = |own: &Route| {
-        let overlaps = |other: &&Route| (own.first ^ other.first) & own.mask & other.mask == 0;
+        let overlaps = |other: &&Route| own.range.contains(&other.range) || other.range.contains(&own.range);
         let other = routes.iter().filter(|other| !other.is_of_docker()).find(overlaps)?;
         Some(
             Check::Network
