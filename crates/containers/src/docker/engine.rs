@@ -10,7 +10,7 @@ use bollard::Docker;
 use bollard::errors::Error as Bollard;
 use domain::NodeId;
 use network_guard::NetworkGuard;
-use tokio::sync::{Mutex, OnceCell};
+use tokio::sync::{Mutex, OnceCell, RwLock};
 use tokio_util::task::TaskTracker;
 
 use super::evict::Evictor;
@@ -51,7 +51,9 @@ pub(super) struct Engine {
     /// Whether the engine has failed to lift a container's limit for locked memory.
     pub(super) limits_locked_memory: AtomicBool,
     pub(super) guarded: Mutex<Option<firewall::FirewallAttempt>>,
-    /// Held while a network in a shared range is looked up or created.
+    /// A lock for each network by its name. Whoever creates or replaces the network holds it for writing.
+    pub(super) network_locks: parking_lot::Mutex<HashMap<String, Arc<RwLock<()>>>>,
+    /// Held while a network in a shared range is created.
     pub(super) shared_ranges: Mutex<()>,
     pub(super) may_have_firewall_helper: AtomicBool,
     /// The requests that create helper containers.
@@ -98,6 +100,7 @@ impl Engine {
             directories: OnceCell::new(),
             limits_locked_memory: AtomicBool::default(),
             guarded: Mutex::default(),
+            network_locks: parking_lot::Mutex::default(),
             shared_ranges: Mutex::default(),
             may_have_firewall_helper: AtomicBool::default(),
             helper_creations: TaskTracker::new(),

@@ -1,12 +1,14 @@
 //! Gives each slot and each build its own network, so that jobs cannot reach each other's ports.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 
 use bollard::models::{HostConfig, NetworkCreateRequest, NetworkDisconnectRequest};
 use bollard::query_parameters as query;
 use domain::{AttemptId, Capacity, NodeId};
 use job_protocol::docker_wire::{DEFAULT_MTU, MTU_OPTION};
 use network_guard::{Bridge, BridgeUse, NetworkGuard};
+use tokio::sync::OwnedRwLockReadGuard;
 
 use super::super::Error;
 use super::classify_error::{ignore_missing, is_in_use, request_error, status};
@@ -95,15 +97,30 @@ impl Engine {
 
     /// Makes sure that the firewall rules are set and the network exists. Returns the network's name.
     pub(super) async fn network(&self, wanted: Bridge) -> Result<String, Error> {
-        let name = network_name(wanted);
+        drop(Box::pin(self.hold_network(wanted)).await?);
+        Ok(network_name(wanted))
+    }
+
+    /// Like [`Self::network`], but returns a guard that keeps the network from being replaced.
+    pub(super) async fn hold_network(&self, wanted: Bridge) -> Result<OwnedRwLockReadGuard<()>, Error> {
         self.check_installation().await?;
         self.ensure_firewall_rules().await?;
+        let lock = Arc::clone(self.network_locks.lock().entry(network_name(wanted)).or_default());
+        let shared = Arc::clone(&lock).read_owned().await;
+        if self.is_network_current(wanted).await? {
+            return Ok(shared);
+        }
+        drop(shared);
+        let exclusive = lock.write_owned().await;
+        self.create_or_replace_network(wanted).await?;
+        Ok(exclusive.downgrade())
+    }
+
+    async fn create_or_replace_network(&self, wanted: Bridge) -> Result<(), Error> {
+        let name = network_name(wanted);
         let settings = self.wanted_settings(wanted).await?;
-        let shares_range =
-            wanted.is_restricted || parse_network_number(&name, self.node) >= Some(Capacity::BASE_SLOTS);
-        let _guard = if shares_range { Some(self.shared_ranges.lock().await) } else { None };
         match self.actual_settings(wanted).await? {
-            Some(actual) if actual == settings => return Ok(name),
+            Some(actual) if actual == settings => return Ok(()),
             // The firewall's settings or the routes have changed since the network was created.
             Some(actual) => {
                 Box::pin(self.remove_warm_containers(&name)).await?;
@@ -115,7 +132,7 @@ impl Engine {
                         name,
                         "cannot replace a network that is in use; it keeps its old firewall rules and MTU"
                     );
-                    return Ok(name);
+                    return Ok(());
                 }
             }
             None => {}
@@ -135,12 +152,12 @@ impl Engine {
             labels: Some(labels),
             ..Default::default()
         };
-        if shares_range {
-            Box::pin(self.create_in_shared_range(request)).await?;
+        if wanted.is_restricted || parse_network_number(&name, self.node) >= Some(Capacity::BASE_SLOTS) {
+            let _guard = self.shared_ranges.lock().await;
+            Box::pin(self.create_in_shared_range(request)).await
         } else {
-            self.create_network(request).await?;
+            self.create_network(request).await.map(drop)
         }
-        Ok(name)
     }
 
     /// The guard sees nothing of a network whose bridge has another name.

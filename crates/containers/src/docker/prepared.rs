@@ -14,6 +14,7 @@ use tokio::io::AsyncWriteExt;
 use super::classify_error::{request_error, start_error};
 use super::engine::Engine;
 use super::labels::{ATTEMPT, FENCE, WARM, claimant, claimed_name};
+use super::networks::network_name;
 use super::responses::parse_leniently;
 use super::{DockerEngine, body};
 use crate::prepared::{ContainerChanges, PreparingEngine};
@@ -28,9 +29,11 @@ impl Engine {
         self.apply_default_user(&mut spec.extras);
         spec.env.clear();
         let slot = spec.slot;
-        let network = self.network(self.warm_bridge(slot)).await?;
+        let bridge = self.warm_bridge(slot);
+        // A job that replaces the network could not remove a container that is still being created.
+        let _guard = Box::pin(self.hold_network(bridge)).await?;
         self.create_volumes(&spec.extras).await?;
-        let mut body = body::job_container(spec, &self.init, network)?;
+        let mut body = body::job_container(spec, &self.init, network_name(bridge))?;
         body.cmd = Some(vec!["wait".to_owned()]);
         // A health check would run the image's or the workflow's code while the container waits.
         body.healthcheck = Some(HealthConfig { test: Some(vec!["NONE".to_owned()]), ..Default::default() });

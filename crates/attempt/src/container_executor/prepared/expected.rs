@@ -111,6 +111,13 @@ impl Expected {
         self.entries.retain(|entry| entry.waiting.is_some() || !entry.template.is_like(template));
     }
 
+    /// Gives up these containers, so that their jobs get new ones.
+    pub(super) fn discard(&mut self, ids: &[ContainerId]) {
+        for entry in &mut self.entries {
+            self.unwanted.extend(entry.waiting.take_if(|own| ids.contains(&own.id)));
+        }
+    }
+
     /// Takes the containers that are beyond the limit, or too old.
     pub(super) fn take_unwanted(&mut self, limit: usize) -> Vec<WarmContainer> {
         for (rank, entry) in self.entries.iter_mut().enumerate() {

@@ -217,6 +217,8 @@ impl WarmContainers {
             if missing().is_none() {
                 let asked = tokio::time::timeout(CHECK_INTERVAL, self.asked.notified());
                 stop.run_until_cancelled(asked).await;
+                // Only after a wait, so that containers that end at once cause no busy loop.
+                self.discard_ended().await;
                 continue;
             }
             let quiet = stop.run_until_cancelled(self.node.activity.quiet()).await;
@@ -229,6 +231,15 @@ impl WarmContainers {
                 self.note_leftovers();
             }
         }
+    }
+
+    /// A waiting container ends when the engine restarts, or when its network is replaced.
+    async fn discard_ended(&self) {
+        let all =
+            Vec::from_iter(self.expected.lock().waiting().map(|one| (one.id.clone(), one.directory.clone())));
+        let ended = all.into_iter().filter_map(|(id, directory)| (!directory.is_waiting()).then_some(id));
+        let ids = blocking(move || Ok(Vec::from_iter(ended))).await.unwrap_or_default();
+        self.update(|expected| expected.discard(&ids));
     }
 
     fn note_leftovers(&self) {
