@@ -53,7 +53,8 @@ impl Obstacle {
                 "delete that as root on the host; in jobs, give `docker run` the option --user"
             }
             Self::Firewall(_) => {
-                "install iptables on its machine, or set runner.reachable = [\"*\"] to let jobs reach everything"
+                "run `troupe doctor` on its machine; if that lacks iptables, install it, or set runner.reachable = [\"*\"] \
+                 to let jobs reach everything"
             }
         }
     }

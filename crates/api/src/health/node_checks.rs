@@ -70,8 +70,7 @@ pub(super) fn nodes(facts: &Facts) -> Vec<Finding> {
         };
         Finding::new(Warning, format!("no answer from {nodes}"), advice)
     });
-    let is_lost = |member: &MemberFacts| facts.state.nodes.get(&member.id).is_some_and(|node| node.lost);
-    let lost = finding_for(&names(facts, |member| member.answers && is_lost(member)), |nodes| {
+    let lost = finding_for(&running_without_lease(facts), |nodes| {
         Finding::new(
             Warning,
             format!("no lease, and so no jobs, on {nodes}"),
@@ -79,6 +78,10 @@ pub(super) fn nodes(facts: &Facts) -> Vec<Finding> {
         )
     });
     refusing.chain(silent).chain(lost).collect()
+}
+
+pub(super) fn running_without_lease(facts: &Facts) -> Vec<&str> {
+    names(facts, |member| member.answers && facts.state.nodes.get(&member.id).is_some_and(|node| node.lost))
 }
 
 pub(super) fn quarantine(facts: &Facts) -> Vec<Finding> {

@@ -411,6 +411,16 @@ fn odd_keys_are_found_even_if_they_stop_nobody() {
 }
 
 #[test]
+fn copies_on_a_running_node_without_a_lease_are_not_given_up() {
+    let mut facts = well(3);
+    apply(&mut facts, state_machine::LoseNode { node: NodeId(1), boot: BootId(1) });
+    facts.blobs.unavailable = 1;
+    assert!(super::work_checks::copies(&facts)[0].advice.contains("Docker engine of n1"));
+    facts.members[0].answers = false;
+    assert!(super::work_checks::copies(&facts)[0].advice.contains("forget-lost"));
+}
+
+#[test]
 fn node_that_refuses_this_one_is_not_called_silent_or_lost() {
     let mut facts = well(3);
     facts.has_leader = false;

@@ -6,6 +6,7 @@ use common::text::{count, relative};
 use domain::settings::{BUCKET, Value};
 use domain::{Capability, CloneCredential, DeliveryState, Repo, RepoId, Timestamp};
 
+use super::node_checks::running_without_lease;
 use super::verdict::Severity::{Critical, Notice, Warning};
 use super::verdict::{Facts, Finding, join_names};
 
@@ -35,6 +36,12 @@ pub(super) fn copies(facts: &Facts) -> Vec<Finding> {
     let blobs = |number: u64| format!("{} of logs, artifacts or caches", count(number as usize, "blob"));
     let unavailable = (facts.blobs.unavailable > 0).then(|| {
         let problem = format!("no reachable copy of {}", blobs(facts.blobs.unavailable));
+        let running = running_without_lease(facts);
+        if !running.is_empty() {
+            let nodes = join_names(&running);
+            let advice = format!("first check the log and the Docker engine of {nodes}; a node's copies count only while it has a lease");
+            return Finding::new(Critical, problem, advice);
+        }
         if matches!(facts.state.settings.get(&BUCKET.name.into()), Some(Value::Text(url)) if !url.is_empty()) {
             let advice = "put the missing objects back into storage.bucket, and check its lifecycle rules; start any lost \
                 nodes; if the copies are gone for good, run `troupe cluster forget-lost`";
