@@ -1,6 +1,7 @@
 //! Checks the disks of the node and of Docker, with the limits at which a node stops taking jobs.
 
 use std::io::{self, Write as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -126,6 +127,21 @@ fn judge(purpose: Purpose, name: &str, disk: Disk, config: &Config) -> Finding {
     Check::Disks.passed(format!("{name} has {free} free"))
 }
 
+/// Root may use Docker and every file, so its checks say little about a node of another user.
+pub async fn check_owner(data: PathBuf) -> Option<Finding> {
+    let owner = blocking(move || data.metadata()).await.ok()?.ok()?.uid();
+    judge_owner(owner, rustix::process::geteuid().is_root())
+}
+
+fn judge_owner(owner: u32, is_root: bool) -> Option<Finding> {
+    (is_root && owner != 0).then(|| {
+        Check::Node.warning(
+            format!("user {owner} owns the data directory, but root has made these checks"),
+            format!("if the node runs as that user, repeat this command with `sudo -u '#{owner}'`"),
+        )
+    })
+}
+
 /// Finds what a start as root has left in the data directory of a node without root.
 pub async fn check_files(data: PathBuf) -> Option<Finding> {
     let find = move || {
@@ -181,6 +197,12 @@ mod tests {
 
     use super::super::finding::{Outcome, assert_finds};
     use super::*;
+
+    #[test]
+    fn root_is_told_to_check_as_the_owner_of_the_data() {
+        assert_finds(judge_owner(1000, true).as_slice(), Outcome::Warning, "sudo -u '#1000'");
+        assert_eq!([judge_owner(0, true), judge_owner(1000, false)], [None, None]);
+    }
 
     #[test]
     fn each_fault_of_a_disk_is_told_apart() {

@@ -203,6 +203,7 @@ impl Examination<'_> {
         let folder = subject.folder.clone().unwrap_or_default();
         if !has_failed(findings, Check::Disks) {
             findings.push(disks::check_sync(folder.clone(), config).await);
+            findings.extend(disks::check_owner(config.node.data_dir.clone()).await);
             findings.extend(disks::check_files(config.node.data_dir.clone()).await);
         }
         let (sources, peers) =
