@@ -27,6 +27,19 @@ async fn new_run_is_known_to_every_node_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn node_that_may_be_behind_does_not_deny_an_attempt() {
+    let cluster = Cluster::start_with(&Plan { wires: true, ..Plan::fake(3).patient() }).await;
+    let leader = cluster.leader().await;
+    let (behind, other) = cluster.others(leader);
+    let run = cluster.nodes[leader].submit(&json!({ "script": "true", "labels": ["elsewhere"] })).await;
+    let path = format!("/v1/attempts/{run}.0/1");
+    let ask = async || cluster.nodes[behind].request(Method::GET, &path).send().await.unwrap().status();
+    assert_eq!(ask().await, StatusCode::NOT_FOUND);
+    cluster.cut(&[(behind, leader), (leader, behind), (behind, other), (other, behind)]);
+    assert_eq!(ask().await, StatusCode::SERVICE_UNAVAILABLE);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn follower_explains_that_a_silent_node_is_unavailable() {
     let mut cluster = Cluster::start_with(&Plan::fake(3).patient()).await;
     cluster.agreed().await;
