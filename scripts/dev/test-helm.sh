@@ -14,6 +14,8 @@ ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 readonly ROOT PROGRAM=test-helm CHART=$ROOT/config/helm/troupe FILES=$ROOT/scripts/dev/test-helm WORK=$PWD
 # shellcheck source=scripts/lib/common.sh
 source "$ROOT/scripts/lib/common.sh"
+# shellcheck source=scripts/lib/doctor.sh
+source "$ROOT/scripts/lib/doctor.sh"
 # shellcheck source=scripts/lib/engines.sh
 source "$ROOT/scripts/lib/engines.sh"
 # shellcheck source=scripts/lib/gitea-repository.sh
@@ -27,7 +29,7 @@ source "$FILES/images.sh"
 # shellcheck source=scripts/dev/test-helm/pushes.sh
 source "$FILES/pushes.sh"
 
-readonly PARTS=(leader docker network restarts upgrade full-node budget scaling keda lost-volume reinstall last-release)
+readonly PARTS=(leader docker doctor network restarts upgrade full-node budget scaling keda lost-volume reinstall last-release)
 readonly FIRST_VALUES=(--values "$FILES/values.yaml")
 readonly RELEASE_0_4=7b8d41575ba94e331815fa2edf3bbf7a0c002d2b
 export TROUPE_ADDR=http://troupe.troupe.svc.cluster.local:7070
@@ -136,6 +138,13 @@ check_install() {
     matches 'tostring | contains("troupe-keys") | not' kubectl get deployment troupe-worker -o json || die "workers get the keys"
     expect_refusal Forbidden kubectl get secret troupe-keys --as system:serviceaccount:troupe:troupe-tokens
     say "three peers form a cluster, a worker joins, and a job runs"
+}
+
+check_doctor() {
+    local doctor=(--container troupe -- sh -c "$(doctor_command --config /etc/troupe/config/troupe.toml)")
+    expect_passed_checks "$(kubectl exec troupe-peer-0 "${doctor[@]}")" config disks node ports
+    expect_passed_checks "$(kubectl exec "$(find_worker)" "${doctor[@]}")" config docker disks firewall job service node
+    say "the doctor works in the pods of a peer and a worker"
 }
 
 check_upgrade() {

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs the Debian package on an emulated machine with systemd and cgroup v2, and runs jobs there: a green one, one
 # above its memory limit, one that shares its limit with services, a rootless `docker build`, one during an upgrade of
-# the package, and one across a reboot. Needs root.
+# the package, and one across a reboot. Also runs `troupe doctor`. Needs root.
 #
 #   scripts/dev/test-systemd.sh [apparmor|selinux]...      (default: apparmor)
 #
@@ -17,6 +17,8 @@ ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 readonly ROOT PROGRAM=test-systemd
 # shellcheck source=scripts/lib/common.sh
 source "$ROOT/scripts/lib/common.sh"
+# shellcheck source=scripts/lib/doctor.sh
+source "$ROOT/scripts/lib/doctor.sh"
 # shellcheck source=scripts/lib/virtual-machine.sh
 source "$ROOT/scripts/lib/virtual-machine.sh"
 
@@ -82,6 +84,11 @@ init_node() {
 
 run_green_job() {
     expect "a job succeeds" "troupe submit --label ubuntu-latest --follow 'test -e /sys/fs/cgroup/memory.max'"
+}
+
+run_doctor() {
+    expect_passed_checks "$(in_machine "set -a; . /etc/default/troupe; $(doctor_command)" </dev/null)" \
+        docker limits firewall job service engine node
 }
 
 run_job_above_its_memory() {
@@ -172,6 +179,7 @@ test_with() {
     if [[ $1 == selinux ]]; then
         phase "denials" check_denials
     else
+        phase "doctor" run_doctor
         phase "memory limit" run_job_above_its_memory
         phase "shared memory limit" share_memory_with_services
         phase "upgrade" upgrade_during_job
