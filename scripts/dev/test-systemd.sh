@@ -87,7 +87,7 @@ run_green_job() {
 }
 
 run_doctor() {
-    expect_passed_checks "$(in_machine "set -a; . /etc/default/troupe; $(doctor_command)" </dev/null)" \
+    expect_passed_checks "$(in_machine "set -a; . /etc/default/troupe; $(doctor_command --dir /etc/troupe)" </dev/null)" \
         docker limits firewall job service engine node
 }
 
