@@ -97,12 +97,12 @@ impl Engine {
 
     /// Makes sure that the firewall rules are set and the network exists. Returns the network's name.
     pub(super) async fn network(&self, wanted: Bridge) -> Result<String, Error> {
-        drop(Box::pin(self.hold_network(wanted)).await?);
+        drop(Box::pin(self.lock_network(wanted)).await?);
         Ok(network_name(wanted))
     }
 
     /// Like [`Self::network`], but returns a guard that keeps the network from being replaced.
-    pub(super) async fn hold_network(&self, wanted: Bridge) -> Result<OwnedRwLockReadGuard<()>, Error> {
+    pub(super) async fn lock_network(&self, wanted: Bridge) -> Result<OwnedRwLockReadGuard<()>, Error> {
         self.check_installation().await?;
         self.ensure_firewall_rules().await?;
         let lock = Arc::clone(self.network_locks.lock().entry(network_name(wanted)).or_default());

@@ -31,7 +31,7 @@ impl Engine {
         let slot = spec.slot;
         let bridge = self.warm_bridge(slot);
         // A job that replaces the network could not remove a container that is still being created.
-        let _guard = Box::pin(self.hold_network(bridge)).await?;
+        let _guard = Box::pin(self.lock_network(bridge)).await?;
         self.create_volumes(&spec.extras).await?;
         let mut body = body::job_container(spec, &self.init, network_name(bridge))?;
         body.cmd = Some(vec!["wait".to_owned()]);
