@@ -29,6 +29,7 @@ QUEUED = api("POST", "runs", {"script": "true"})
 
 # Values for the names in paths.
 REAL: dict[str, object] = {
+    "commit": FAILED["commit"],
     "connection": "forge",
     "delivery": FAILED["delivery"],
     "environment": "production",
@@ -58,6 +59,8 @@ REAL_BY_OPERATION: dict[str, dict[str, object]] = {
     "pauseRun": {"run": WAITING["id"]},
     "resumeRun": {"run": WAITING["id"]},
     "cancelRun": {"run": QUEUED["id"]},
+    "deleteRun": {"run": QUEUED["id"]},
+    "deleteLogs": {"run": QUEUED["id"]},
     "putRepo": {"repo": "spare"},
     "removeRepo": {"repo": "spare"},
 }
