@@ -13,4 +13,3 @@ pub use bridge::{BRIDGE_PREFIX, Bridge, BridgeUse, NAME_SERVER, RESTRICTED_PREFI
 pub use guard::{BridgeLoan, NetworkGuard, NetworkWatch};
 pub use host::{GuardError, HelperSocket, trial_script};
 pub use session::{Progress, Proxy, Settings, explain};
-pub use wire::dns::Resolver;

@@ -8,7 +8,7 @@ use bollard::query_parameters as query;
 use domain::{AttemptId, Capacity, NodeId};
 use job_protocol::docker_wire::{DEFAULT_MTU, MTU_OPTION};
 use network_guard::{Bridge, BridgeUse, NetworkGuard};
-use tokio::sync::OwnedRwLockReadGuard;
+use tokio::sync::{OwnedRwLockReadGuard, RwLock};
 
 use super::super::Error;
 use super::classify_error::{ignore_missing, is_in_use, request_error, status};
@@ -101,11 +101,15 @@ impl Engine {
         Ok(network_name(wanted))
     }
 
+    pub(super) fn network_lock(&self, bridge: Bridge) -> Arc<RwLock<()>> {
+        Arc::clone(self.network_locks.lock().entry(network_name(bridge)).or_default())
+    }
+
     /// Like [`Self::network`], but returns a guard that keeps the network from being replaced.
     pub(super) async fn lock_network(&self, wanted: Bridge) -> Result<OwnedRwLockReadGuard<()>, Error> {
         self.check_installation().await?;
         self.ensure_firewall_rules().await?;
-        let lock = Arc::clone(self.network_locks.lock().entry(network_name(wanted)).or_default());
+        let lock = self.network_lock(wanted);
         let shared = Arc::clone(&lock).read_owned().await;
         if self.is_network_current(wanted).await? {
             return Ok(shared);

@@ -1,7 +1,7 @@
 //! Implements [`PreparingEngine`]: warm containers, and images for a job's own engine.
 
 use bollard::exec::{CreateExecOptions, StartExecResults};
-use bollard::models::{ContainerSummary, HealthConfig};
+use bollard::models::HealthConfig;
 use bollard::query_parameters as query;
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -32,6 +32,8 @@ impl Engine {
         let bridge = self.warm_bridge(slot);
         // A job that replaces the network could not remove a container that is still being created.
         let _guard = Box::pin(self.lock_network(bridge)).await?;
+        // The engine may have refused to remove the old network, and no job would take a container from there.
+        self.require_current_network(bridge).await?;
         self.create_volumes(&spec.extras).await?;
         let mut body = body::job_container(spec, &self.init, network_name(bridge))?;
         body.cmd = Some(vec!["wait".to_owned()]);
@@ -51,27 +53,31 @@ impl Engine {
     async fn claim(&self, id: &ContainerId, spec: &ContainerSpec) -> Result<(), Error> {
         self.ensure_firewall_rules().await?;
         let name = query::RenameContainerOptions { name: claimed_name(spec.attempt, spec.fence) };
-        let (renamed, is_current) = tokio::join!(
-            self.docker.rename_container(&id.0, name),
-            Box::pin(self.is_network_current(self.warm_bridge(spec.slot)))
-        );
+        let bridge = self.warm_bridge(spec.slot);
+        // Whoever replaces the network removes the containers that still wait.
+        let _guard = self.network_lock(bridge).read_owned().await;
+        let (renamed, checked) =
+            tokio::join!(self.docker.rename_container(&id.0, name), self.require_current_network(bridge));
         renamed.map_err(|e| request_error("rename the container", &e))?;
-        is_current?.then_some(()).ok_or_else(|| Error::Machine {
-            action: "use the container",
+        checked
+    }
+
+    async fn require_current_network(&self, bridge: Bridge) -> Result<(), Error> {
+        Box::pin(self.is_network_current(bridge)).await?.then_some(()).ok_or_else(|| Error::Machine {
+            action: "use a warm container",
             why: "the MTU or the firewall's settings have changed since its network was created".into(),
         })
     }
 
-    /// Removes the containers that wait in a network, so that it can be replaced.
+    /// Removes the containers that wait in a network, so that it can be replaced. Needs its lock for writing.
     pub(super) async fn remove_warm_containers(&self, network: &str) -> Result<(), Error> {
-        // A claim changes the name, so removing by name cannot hit a container that a job has just got.
-        for name in self.unclaimed(Some(network)).await?.into_iter().filter_map(|one| one.names?.pop()) {
-            self.remove(name.trim_start_matches('/')).await?;
+        for id in self.unclaimed(Some(network)).await? {
+            self.remove(&id.0).await?;
         }
         Ok(())
     }
 
-    async fn unclaimed(&self, network: Option<&str>) -> Result<Vec<ContainerSummary>, Error> {
+    async fn unclaimed(&self, network: Option<&str>) -> Result<Vec<ContainerId>, Error> {
         let mut filters = self.node_label_filter();
         filters.extend(network.map(|name| ("network".to_owned(), vec![name.to_owned()])));
         let options =
@@ -83,7 +89,7 @@ impl Engine {
             labels.and_then(|labels| labels.get(ATTEMPT)).is_some_and(String::is_empty)
                 && claimant(one).is_none()
         });
-        Ok(all)
+        Ok(all.into_iter().filter_map(|one| one.id.map(ContainerId)).collect())
     }
 
     /// Asks inside the engine's container. The job can replace the socket on this machine with a link.
@@ -178,10 +184,7 @@ impl PreparingEngine for DockerEngine {
     }
 
     fn unclaimed(&self) -> BoxFuture<'_, Result<Vec<ContainerId>, Error>> {
-        Box::pin(async move {
-            let all = self.engine()?.unclaimed(None).await?;
-            Ok(all.into_iter().filter_map(|one| one.id.map(ContainerId)).collect())
-        })
+        async move { self.engine()?.unclaimed(None).await }.boxed()
     }
 
     fn remove_firewall_helper(&self) -> BoxFuture<'_, Result<(), Error>> {

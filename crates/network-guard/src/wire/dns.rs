@@ -87,18 +87,16 @@ pub(crate) fn is_reverse(name: &str) -> bool {
     name.ends_with(".in-addr.arpa") || name.ends_with(".ip6.arpa")
 }
 
-/// The settings of a `resolv.conf`.
 #[derive(Debug, Clone, Default)]
-pub struct Resolver {
-    pub servers: Vec<IpAddr>,
+pub(crate) struct Resolver {
+    pub(crate) servers: Vec<IpAddr>,
     search_domains: Vec<String>,
     /// Whether even a name with a dot is tried with the search domains first, as in a pod of Kubernetes.
     searches_first: bool,
 }
 
 impl Resolver {
-    #[must_use]
-    pub fn parse(resolv_conf: &str) -> Self {
+    pub(crate) fn parse(resolv_conf: &str) -> Self {
         let mut resolver = Self::default();
         for mut words in resolv_conf.lines().map(str::split_whitespace) {
             match words.next() {

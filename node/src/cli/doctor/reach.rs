@@ -5,7 +5,6 @@ use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::time::{Duration, Instant};
 
 use futures::future::select_ok;
-use network_guard::Resolver;
 use tokio::net::{TcpStream, lookup_host};
 
 use super::finding::{Check, Finding, PATIENCE, read_text, within};
@@ -103,9 +102,10 @@ async fn connect(addresses: &[SocketAddr]) -> Result<SocketAddr, Obstacle> {
     Err(hiding.filter(|_| !is_own(first.ip())).map_or(obstacle, |route| Obstacle::Overlap(route.to_string())))
 }
 
-/// Names the servers in the text of a `resolv.conf`.
+/// Names the servers of a `resolv.conf` as they are written, also those with a zone or a typing error.
 fn name_servers(resolver: &str) -> String {
-    let servers = Vec::from_iter(Resolver::parse(resolver).servers.iter().map(IpAddr::to_string));
+    let servers =
+        Vec::from_iter(resolver.lines().filter_map(|line| line.strip_prefix("nameserver")).map(str::trim));
     if servers.is_empty() { "none".to_owned() } else { servers.join(", ") }
 }
 
