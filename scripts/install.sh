@@ -41,6 +41,8 @@ read_options() {
             if [ "$1" = --from ]; then FROM=$2; else BIN_DIR=$2; fi
             shift
             ;;
+        --from=?*) FROM=${1#*=} ;;
+        --bin-dir=?*) BIN_DIR=${1#*=} ;;
         --no-docker) WANTS_DOCKER=false ;;
         --force) FORCE=true ;;
         -h | --help) usage && exit ;;
@@ -49,6 +51,7 @@ read_options() {
         shift
     done
     [ -n "$FROM" ] || die "cannot tell where the release is" "give its URL or folder with --from"
+    FROM=${FROM%/install.sh}
     FROM=${FROM%/}
     # The address of a private release may contain a password.
     SHOWN_FROM=$(printf '%s\n' "$FROM" | sed 's|://[^/]*@|://|')
@@ -108,16 +111,20 @@ download() {
     http://* | https://*)
         on_path curl || die "cannot download without curl" "install it, or give a folder with --from"
         curl --fail --silent --show-error --location --proto-redir "=https,${FROM%%:*}" --retry 3 \
-            --connect-timeout 30 --speed-time 60 --output "$WORK/$1" "$FROM/$1"
+            --connect-timeout 30 --speed-time 60 --output "$WORK/$1" "$FROM/$1" ||
+            die "cannot get $SHOWN_FROM/$1" \
+                "give the address of the files, such as .../releases/download/TAG; behind a proxy, use sudo --preserve-env=https_proxy"
         ;;
-    *) cp "${FROM#file://}/$1" "$WORK/$1" ;;
-    esac || die "cannot get $SHOWN_FROM/$1" "check the address; behind a proxy, use sudo --preserve-env=https_proxy"
+    *) cp "${FROM#file://}/$1" "$WORK/$1" || die "cannot get $SHOWN_FROM/$1" "download $1 into that folder, or give a URL with https://" ;;
+    esac
 }
 
 # Sets VERSION, FILE and CHECKSUM.
 choose_file() {
     download SHA256SUMS
-    VERSION=$(sed -n 's/^[0-9a-f]*  troupe_\([0-9][0-9A-Za-z.-]*\)_a..64$/\1/p' "$WORK/SHA256SUMS" | head -n 1)
+    # The file may have passed through an editor on Windows.
+    LC_ALL=C tr -d '\r\357\273\277' <"$WORK/SHA256SUMS" >"$WORK/checksums"
+    VERSION=$(sed -n 's/^[0-9a-f]*  troupe_\([0-9][0-9A-Za-z.-]*\)_a..64$/\1/p' "$WORK/checksums" | head -n 1)
     [ -n "$VERSION" ] || die "cannot find a release in $SHOWN_FROM/SHA256SUMS" "check the address, and that it needs no sign-in"
     case $SYSTEM-$METHOD-$ARCH in
     Darwin-*-amd64) FILE=troupe-client-macos-x64 ;;
@@ -126,7 +133,7 @@ choose_file() {
     *-apt-*) FILE=troupe_${VERSION}_$ARCH.deb ;;
     *) FILE=troupe_${VERSION}_$ARCH.rpm ;;
     esac
-    CHECKSUM=$(awk -v file="$FILE" '$2 == file { print $1 }' "$WORK/SHA256SUMS")
+    CHECKSUM=$(awk -v file="$FILE" '$2 == file { print $1 }' "$WORK/checksums")
     [ -n "$CHECKSUM" ] || die "cannot find $FILE in the release" "choose another release, or build from source"
 }
 
@@ -162,16 +169,23 @@ update_apt_lists() {
     cat "$WORK/errors" >&2
 }
 
+# Warns if apt lacks the package, as on a machine without a mirror. Arguments: PACKAGE
+apt_offers() {
+    LC_ALL=C apt-cache policy "$1" | grep -q 'Candidate: [0-9]' && return
+    warn "cannot find the package $1; install it later, and check with 'troupe doctor'"
+    return 1
+}
+
 install_with_apt() {
     # apt reads the file as a user of its own.
     chmod a+rX "$WORK" "$WORK/$FILE"
     set -- "$WORK/$FILE"
     if [ -z "$OLD_VERSION" ]; then
-        # The package's recommendation would put Docker beside an engine from another source.
-        on_path iptables || set -- "$@" iptables
-        on_path ssh || set -- "$@" openssh-client
         update_apt_lists
-        if $WANTS_DOCKER && ! has_engine; then
+        # The package's recommendation would put Docker beside an engine from another source.
+        if ! on_path iptables && apt_offers iptables; then set -- "$@" iptables; fi
+        if ! on_path ssh && apt_offers openssh-client; then set -- "$@" openssh-client; fi
+        if $WANTS_DOCKER && ! has_engine && apt_offers docker.io; then
             say "also installing the distribution's Docker, because this machine has no engine"
             set -- "$@" docker.io apparmor
             # Since Debian 13, the client is a package of its own.
@@ -204,10 +218,14 @@ report() {
     elif [ -z "$OLD_VERSION" ]; then
         has_engine || warn "a node needs a Docker engine to run containers, and this machine has none"
         on_path git || warn "a node needs git, and this machine has none"
-        say "next: 'sudo troupe init' on the first machine, and 'sudo troupe join TOKEN' on each other one"
+        # sudo has a PATH of its own.
+        if [ "$METHOD" = copy ]; then program=$TARGET; else program=troupe; fi
+        say "next: 'sudo $program init' on the first machine, and 'sudo $program join TOKEN' on each other one"
     elif [ "$OLD_VERSION" != "$VERSION" ]; then
         [ "$METHOD" != copy ] || say "a running node stays at $OLD_VERSION until you restart it"
         say "next: check 'troupe health' before you upgrade another node"
+    else
+        say "this machine had $VERSION already"
     fi
 }
 

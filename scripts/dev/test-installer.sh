@@ -74,6 +74,12 @@ check_upgrades() {
     installs troupe_0.9.0_amd64 --from 0.9.0 --force
 }
 
+check_spellings() {
+    installs troupe_0.10.2_amd64 --from=0.10.2/install.sh
+    sed -i 's/$/\r/; 1s/^/\xef\xbb\xbf/' 0.9.0/SHA256SUMS
+    installs troupe_0.9.0_amd64 --from 0.9.0 --force
+}
+
 check_partial_script() {
     local missing
     for missing in 2 3 15 20 1000 5000; do
@@ -101,6 +107,7 @@ imitate_machine
 for version in 0.9.0 0.10.2 0.11.0-rc.1 1.0.0; do make_release "$version"; done
 check_machines
 check_upgrades
+check_spellings
 check_partial_script
 check_bad_input
 say "passed"

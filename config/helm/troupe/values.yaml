@@ -1,4 +1,4 @@
-# Required: the image of `scripts/package.sh image` in your registry, with its tag.
+# Required: the release's image, or that of `scripts/package.sh image`, in your registry, with its tag.
 image: ""
 # Any image whose entry point is kubectl. It stores the workers' token in a Secret.
 kubectlImage: rancher/kubectl:v1.35.0

@@ -7,7 +7,7 @@
 {{- end }}
 
 {{- define "troupe.image" -}}
-{{ required "set image: build it with `scripts/package.sh image`, and push it to your registry" .Values.image | quote }}
+{{ required "set image: push the release's image, or that of `scripts/package.sh image`, to your registry" .Values.image | quote }}
 {{- end }}
 
 {{- define "troupe.keysSecret" -}}
