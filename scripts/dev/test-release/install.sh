@@ -68,9 +68,14 @@ curl -fsSL $RELEASE/troupe_${VERSION}_arm64.image.tar.gz | tar -xzO layer.tar | 
 curl -fsSL --output node.deb $RELEASE/troupe_${VERSION}_arm64.deb
 dpkg-deb --fsys-tarfile node.deb | tar -xO ./usr/bin/troupe | cmp - usr/bin/troupe
 grep '^labels = .*ARM64' usr/share/troupe/troupe.toml
+# Under emulation, a TLS handshake of an unoptimized node takes seconds.
+export TROUPE_RAFT__HEARTBEAT_MS=1000 TROUPE_RAFT__ELECTION_MS=5000 TROUPE_RAFT__PROPOSE_TIMEOUT_MS=60000
+export TROUPE_LEASES__LEADER_MS=300000 TROUPE_LEASES__NODE_MS=240000
 TROUPE_RUNNER__EXECUTOR=fake setsid --fork $troupe init --dir /arm/node >/var/log/troupe.log 2>&1 </dev/null
 END
     expect '^arm64' on "$1" dpkg-deb --field /arm/node.deb Architecture
+    # init signs in only if the node is ready within its own time limit.
+    troupe="TROUPE_TOKEN=\$(cat /arm/node/data/admin-token) $troupe"
     wait_for "the arm64 node" on "$1" sh -c "$troupe status"
     expect '"arch": *"arm64"' on "$1" sh -c "$troupe nodes --json"
     # An emulated process cannot start the job's init, so the job stays in the queue.
