@@ -50,9 +50,10 @@ check_leader() {
     kill_container "$leader" troupe
     kubectl delete pod "$leader" --now --wait=false >/dev/null
     touch site/finish
+    # Until Kubernetes has replaced the pod, the Service may send requests to its old address.
+    wait_for "the killed peer" has_ready_peers
     expect_green leader
     [[ $(grep -cF '?push' site.log) -eq 1 ]] || die "the job of the push started twice"
-    wait_for "the killed peer" has_ready_peers
     say "a push is green although the leader's pod is deleted at the push, and again during the job"
 }
 
