@@ -361,6 +361,28 @@ async fn rejection_makes_no_branch_green_if_a_later_job_is_skipped_or_fails() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn rejection_hides_no_check_that_is_unfinished_or_cancelled() {
+    let more = "  show: {environment: demo, runs-on: linux, steps: [run: 'true']}
+  browsers: {runs-on: nowhere, concurrency: {group: browsers, cancel-in-progress: true}, steps: [run: 'true']}";
+    let team = start(&format!("{DEPLOY}{more}")).await;
+    team.set("environment set team/demo demo --approval").await;
+    let browser = Browser::with_token(&team.node, &team.node.token).await;
+    let pushed = push(&team, "fine").await;
+    team.set(&format!("job reject {}/show", pushed.run)).await;
+    team.node.until_state("main has a verdict", |state| !state.latest_results.is_empty()).await;
+    assert_has(&browser.page("/repos/team/demo").await, &["main has no full result"]);
+    assert_eq!(warnings(&team, &pushed.run).await, ["rejected_elsewhere", "checks_unfinished"]);
+
+    team.commit_at("refs/heads/topic", "takes the group");
+    team.send("push", &team.push_of("refs/heads/topic", "ann")).await;
+    let is_cancelled = |run: &Value| run["jobs"][3]["outcome"] == "cancelled";
+    team.node.get_until(&format!("/v1/runs/{}", pushed.run), "the cancel", is_cancelled).await;
+    assert_has(&browser.page("/repos/team/demo").await, &["main has no full result"]);
+    assert_eq!(warnings(&team, &pushed.run).await, ["checks_failed"]);
+    team.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn rejection_for_another_environment_is_no_failed_check() {
     let team =
         start(&format!("{DEPLOY}  show: {{environment: demo, runs-on: linux, steps: [run: 'true']}}")).await;

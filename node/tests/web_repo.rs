@@ -59,6 +59,34 @@ async fn repository_says_whether_main_is_green_and_since_when_it_is_red() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn nightly_success_is_not_the_last_pass_of_failing_pushes() {
+    let cron = "0 3 1 1 *";
+    let workflow = CI
+        .replace("[push, pull_request]", &format!("{{push: , schedule: [cron: '{cron}']}}"))
+        .replace("if grep", "if test $GITHUB_EVENT_NAME = push && grep");
+    let team = Team::start(&workflow, |_| {}).await;
+    let (passed, _) = push_main(&team, "fine").await;
+    push_main(&team, "broken").await;
+    let state = team.node.store().state();
+    let (repo, triggers) = state.triggers.iter().next().unwrap();
+    let tick = state_machine::Tick {
+        id: domain::DeliveryId(u128::MAX),
+        repo: *repo,
+        path: FILE.into(),
+        cron: cron.into(),
+        zone: String::new(),
+        due: domain::Timestamp(triggers.schedules[0].last.0 + 1),
+    };
+    team.node.store().propose(tick.into()).await.unwrap();
+    team.node.run_until(|run| run["event"] == "schedule" && run["outcome"] == "succeeded").await;
+
+    let browser = Browser::with_token(&team.node, &team.node.token).await;
+    let last_pass = format!("It last passed on <a href=\"/commit/team/demo/{passed}\"");
+    assert_has(answer(&browser.page("/repos/team/demo").await), &["main is red", &last_pass]);
+    team.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn commit_has_all_its_checks_and_a_rerun_takes_the_place_of_its_run() {
     let team = Team::start(CI, |_| {}).await;
     let browser = Browser::with_token(&team.node, &team.node.token).await;

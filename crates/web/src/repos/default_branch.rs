@@ -5,7 +5,7 @@ use api::dto::WorkflowView;
 use api::operations::repos::ListWorkflows;
 use api::query::{DefaultBranch, RedWorkflow, RunQueries, RunSearch};
 use common::text::{count, shorten};
-use domain::{Outcome, RefResult, RefVerdict, RepoId, Right};
+use domain::{RefResult, RefVerdict, RepoId, Right};
 use maud::{Markup, html};
 
 use super::{RepoVisit, Tab, checks};
@@ -77,14 +77,8 @@ impl BranchPage<'_> {
         answer(status, &format!("{} {words}", short_ref(&branch.git_ref)), details)
     }
 
-    /// Renders nothing if that run is not among the recent ones.
     fn last_pass(&self, red: &RedWorkflow) -> Markup {
-        let ids = self.branch.recent.get(&red.series.path).into_iter().flatten();
-        let passed = ids
-            .filter_map(|id| self.branch.queries.run(*id))
-            .filter(|run| run.outcome == Some(Outcome::Succeeded));
-        // A rerun keeps its delivery, so that of an old commit does not become the newest.
-        let last = passed.max_by_key(|run| run.delivery).filter(|_| red.series.cron.is_empty());
+        let last = self.branch.last_pass(red);
         html! { @if let Some(run) = last { " It last passed on " (self.repo.commit_link(&run.event.commit)) "." } }
     }
 

@@ -42,6 +42,17 @@ impl DefaultBranch {
         let mut runs = state.runs_reporting_on(Some(series.repo), verdict.red_since()?).map(|(_, run)| run);
         runs.find(|run| *run.path == *series.path && is_of_event(run))
     }
+
+    /// Returns a workflow's last success, if it is among the recent runs. A schedule says nothing about pushes.
+    pub fn last_pass(&self, red: &RedWorkflow) -> Option<&Run> {
+        let ids = self.recent.get(&red.series.path)?;
+        let passed = ids.iter().filter_map(|id| self.queries.run(*id)).filter(|run| {
+            run.outcome == Some(Outcome::Succeeded)
+                && self.queries.state.series_of(run).as_ref() == Some(&red.series)
+        });
+        // A rerun keeps its delivery, so that of an old commit does not become the newest.
+        passed.max_by_key(|run| run.delivery)
+    }
 }
 
 impl Runs<'_> {
@@ -107,7 +118,9 @@ impl RunQueries {
             let verdict = self.state.ref_verdict(repo, &workflow.path, &triggers.git_ref);
             if verdict.is_some_and(|verdict| {
                 verdict.result == RefResult::PassedInPart
-                    || verdict.is_red() && self.has_rejected_check(verdict.run)
+                    || verdict.is_red()
+                        && self.is_rejected_run(verdict.run)
+                        && !self.has_passed_but_for_rejections(verdict.run)
             }) || results.is_empty() && is_started(&workflow.path)
             {
                 all.incomplete.push(&workflow.name);

@@ -1,6 +1,6 @@
 //! Answers what a review asks about one job that may deploy.
 
-use domain::{Action, BuiltinAction, JobForm, JobId, Outcome, Run, RunId};
+use domain::{Action, BuiltinAction, Job, JobForm, JobId, JobState, Outcome, Run, RunId};
 
 use super::RunQueries;
 use crate::problem::{Code, Problem};
@@ -11,14 +11,25 @@ impl RunQueries {
         self.job(id).is_some_and(|job| history::is_deploying_job(&self.state, id, job))
     }
 
-    /// Returns whether a rejection may have kept a job from running that is no deployment, such as a smoke test.
-    pub(crate) fn has_rejected_check(&self, run: RunId) -> bool {
+    /// Returns whether a rejected run has a job that is no deployment and has ended without a result, such as a smoke test.
+    pub(crate) fn rejection_hides_check(&self, run: RunId) -> bool {
         self.is_rejected_run(run)
             && self.jobs_of(run).any(|(id, job)| {
                 let is_left_out = job.outcome() == Some(Outcome::Skipped) && !job.needs.is_empty();
-                let is_rejected = job.form == JobForm::Job && self.is_rejected_job(id);
-                (is_left_out || is_rejected) && !self.is_deploying_job(id)
+                let is_stopped = job.outcome() == Some(Outcome::Cancelled) || self.is_rejected_job(id);
+                (is_left_out || job.form == JobForm::Job && is_stopped) && !self.is_deploying_job(id)
             })
+    }
+
+    /// Returns whether rejections are a run's only failures, and all its jobs that do not deploy have their results.
+    pub(crate) fn has_passed_but_for_rejections(&self, run: RunId) -> bool {
+        let is_open_check = |(id, job): (JobId, &Job)| {
+            job.outcome().is_none() && job.state != JobState::Open && !self.is_deploying_job(id)
+        };
+        self.is_rejected_run(run)
+            && !self.rejection_hides_check(run)
+            && self.count_unserved_jobs(run) == 0
+            && !self.jobs_of(run).any(is_open_check)
     }
 
     /// Returns the job itself if it has an environment. A group whose members all have the same one has its first member.
