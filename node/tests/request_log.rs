@@ -19,7 +19,13 @@ struct LoggingNode {
 impl LoggingNode {
     /// `log` is the content of the configuration's table of that name.
     async fn start(log: &str) -> Self {
+        Self::with_http(log, "").await
+    }
+
+    /// `http` has further keys of that table, each after a comma.
+    async fn with_http(log: &str, http: &str) -> Self {
         let plan = Plan {
+            http: http.to_owned(),
             has_secrets_key: false,
             more: format!("log = {{ {log} }}"),
             ..Plan::single("one", TROUPE)
@@ -108,6 +114,22 @@ async fn access_log_has_one_line_per_request_without_secrets_even_at_level_warn(
     assert!(first["peer"].as_str().unwrap().parse::<std::net::SocketAddr>().is_ok(), "{first}");
     assert_eq!(entry("second")["path"], "/sign-in/***");
     assert_eq!(entry("third")["path"], "/v1/tokens/***");
+    assert!(!node.log().contains("hunter2"), "{}", node.log());
+}
+
+#[tokio::test]
+async fn access_log_masks_secrets_below_a_path_prefix() {
+    let node = LoggingNode::with_http("access = true", ", public_url = 'http://127.0.0.1/ci'").await;
+    for (path, masked) in [
+        ("/ci/sign-in/hunter2", "/ci/sign-in/***"),
+        ("/ci/view/hunter2/index.html", "/ci/view/***"),
+        ("/ci/v1/tokens/hunter2", "/ci/v1/tokens/***"),
+        ("/view/hunter2/index.html", "/view/***"),
+    ] {
+        node.get(path, "one").await;
+        let line = node.lines_with("answered a request").pop().unwrap();
+        assert!(line.contains(masked), "{line}");
+    }
     assert!(!node.log().contains("hunter2"), "{}", node.log());
 }
 

@@ -15,6 +15,8 @@ pub(super) struct AccessEntry<'a> {
     pub request_id: &'a str,
     pub peer: SocketAddr,
     pub method: &'a Method,
+    /// The path of `http.public_url`. A proxy may have removed it from the request.
+    pub prefix: &'a str,
     /// The request path without the query string, which may contain a token.
     pub path: &'a str,
     pub status: StatusCode,
@@ -24,10 +26,13 @@ pub(super) struct AccessEntry<'a> {
 
 impl AccessEntry<'_> {
     pub(super) fn write(&self) {
+        let own_path = web::path_prefix::strip(self.prefix, self.path);
+        let prefix = self.path.strip_suffix(own_path).unwrap_or_default();
+        let path = format!("{prefix}{}", mask_secrets(own_path));
         tracing::info!(
             target: ACCESS_TARGET,
             method = %self.method,
-            path = %common::text::shorten(&mask_secrets(self.path), MAX_PATH_CHARS),
+            path = %common::text::shorten(&path, MAX_PATH_CHARS),
             status = self.status.as_u16(),
             duration_ms = self.duration.as_micros() as f64 / 1000.0,
             peer = %self.peer,

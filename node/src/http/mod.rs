@@ -94,7 +94,8 @@ impl Routes {
                     metrics.record(status, duration);
                     if has_access_log {
                         let (method, path) = (&method, path.as_str());
-                        AccessEntry { request_id: &id, peer, method, path, status, duration }.write();
+                        let prefix = api.http.public_origin_and_path().1;
+                        AccessEntry { request_id: &id, peer, method, prefix, path, status, duration }.write();
                     }
                     response
                 }
