@@ -246,7 +246,9 @@ async fn run_is_rejected_rerun_and_approved_and_the_feeds_follow() {
     let expected =
         ["needs approval", "waits for deploy", "&lt;odd&gt;", "a.c:3", "<strong>bold</strong>", &zip];
     assert_in_order(&browser.page(&format!("/runs/{id}")).await, &expected);
-    assert_eq!(header(&browser.get(&zip).await, "content-type"), "application/zip");
+    let download = browser.get(&zip).await;
+    assert_eq!(header(&download, "content-type"), "application/zip");
+    assert_eq!(header(&download, "cross-origin-resource-policy"), "same-site");
     assert_eq!(stranger.get(&zip).await.status(), 303);
     assert_in_order(&browser.page(&format!("/runs/{id}/cancel")).await, &["<ul><li>tidy</li></ul>"]);
 

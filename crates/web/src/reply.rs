@@ -8,6 +8,8 @@ use warp::reply::Response;
 
 use crate::html::{Page, Viewer, assets};
 
+pub(super) const RESOURCE_POLICY: HeaderName = HeaderName::from_static("cross-origin-resource-policy");
+
 /// Allows only this node's own resources, and the sources that follow in the arguments.
 fn content_security_policy(form_action: &str, connect_src: &str) -> String {
     format!(

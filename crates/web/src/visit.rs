@@ -256,13 +256,13 @@ impl Visit {
     /// Forwards a download to the same path under `/v1`. Browsers cannot call the API directly, because it
     /// does not accept cookies.
     pub(super) async fn download(&self) -> Answer {
-        self.call(
-            Method::GET,
-            &format!("/v1{}", request_url(&self.request)),
-            self.request.headers.clone(),
-            Bytes::new(),
-        )
-        .await
+        let path = format!("/v1{}", request_url(&self.request));
+        let response = self.call(Method::GET, &path, self.request.headers.clone(), Bytes::new()).await?;
+        if self.caller.is_anonymous() {
+            return Ok(response);
+        }
+        // A browser may send the cookie for a sandboxed report. A forge on the same site can still embed the file.
+        Ok(reply::with_header(response, reply::RESOURCE_POLICY, "same-site"))
     }
 
     /// Calls the API with the visitor's token, within this process.

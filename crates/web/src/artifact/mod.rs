@@ -9,7 +9,6 @@ use common::size;
 use common::text::count;
 use domain::AttemptId;
 use maud::{Markup, html};
-use warp::http::HeaderName;
 
 use crate::fragments::{job_name, run_link};
 use crate::html::widgets::table;
@@ -61,7 +60,7 @@ pub(super) async fn open(visit: &Visit, rest: &str) -> Answer {
         reply::redirect(&sandbox::url(&ticket, path))
     };
     // If a browser sent the cookie for a report, that report could otherwise embed the files of other artifacts.
-    Ok(reply::with_header(response, HeaderName::from_static("cross-origin-resource-policy"), "same-origin"))
+    Ok(reply::with_header(response, reply::RESOURCE_POLICY, "same-origin"))
 }
 
 fn folder_page(files: &ArtifactFiles, here: Location<'_>, folder: &Folder) -> Page {
