@@ -10,6 +10,7 @@ use crate::cli_support::{Done, troupe, troupe_with};
 use crate::openapi_support::Description;
 use crate::support::Alone;
 use crate::teams_support::Connected;
+use crate::trust_support::Team;
 
 const FILE: &str = r#"[repos.demo]
 clone_url = "https://example.com/demo.git"
@@ -142,6 +143,29 @@ async fn export_applied_to_an_empty_cluster_exports_the_same_file() {
     assert_eq!(succeed(&new, "export --secret-names", "").await, empty);
     new.stop().await;
     old.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pruning_a_repository_with_runs_lifts_a_protection() {
+    let team = Team::start("on: push\njobs: {a: {runs-on: linux, steps: [run: 'true']}}", |_| {}).await;
+    assert!(!succeed(&team.node, "diff - --prune", FILE).await.contains("detaches"));
+    team.push("refs/heads/main").await;
+    let refused = settings(&team.node, "apply - --prune", FILE).await;
+    assert!(refused.code == 4 && refused.stderr.contains("detaches its runs"), "{}", refused.stderr);
+    assert_eq!(team.node.get("/v1/repos/team/demo").await.0, 200);
+    succeed(&team.node, "apply - --prune --lift-protections", FILE).await;
+    assert_eq!(team.node.get("/v1/repos/team/demo").await.0, 404);
+    team.node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn secret_for_jobs_that_the_settings_lack_names_the_flag_of_the_export() {
+    let node = Alone::start().await;
+    let secrets = json!({ "repos": { "demo": { "secrets": { "KEY": { "value": "hush" } } } } });
+    let settings = json!({ "repos": { "demo": { "clone_url": "https://example.com/demo.git" } } });
+    let (_, problem) = node.post("/v1/settings", json!({ "settings": settings, "secrets": secrets })).await;
+    assert!(problem["detail"].as_str().unwrap().contains("--secret-names"), "{problem}");
+    node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

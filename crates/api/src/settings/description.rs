@@ -132,7 +132,7 @@ impl Shape {
     pub(super) fn expectation(self) -> String {
         match self {
             Self::Flag => "true or false, without quotes".to_owned(),
-            Self::Number(limit) => format!("a whole number from 0 to {limit}"),
+            Self::Number(limit) => format!("a whole number from 0 to {limit}, without quotes"),
             Self::Text | Self::Secret => "text in quotes".to_owned(),
             Self::Choice(all) => format!("one of \"{}\"", all.join("\", \"")),
             Self::List => "a list of texts, such as [\"a\", \"b\"]".to_owned(),

@@ -38,10 +38,10 @@ impl Plan {
         plan.complete_flags(stored);
         plan.secrets.retain(|_, values| !values.is_empty());
         if let Some(key) = plan.secrets.keys().find(|key| !plan.listed.contains_key(key)) {
-            return Err(Problem::invalid(
-                &key.to_string(),
-                "the secrets have this table, but the settings do not",
-            ));
+            let is_for_jobs = key.kind().topic == Topic::Secret;
+            let advice = if is_for_jobs { "; export them with --secret-names" } else { "" };
+            let why = format!("the secrets have this table, but the settings do not{advice}");
+            return Err(Problem::invalid(&key.to_string(), why));
         }
         for path in &wanted.remove {
             let key = Key::from_path(path).filter(|key| key.kind().is_named() && stored.contains_key(key));

@@ -1,7 +1,7 @@
 //! Removes settings.
 
 use common::text::count;
-use domain::ListChange;
+use domain::{ListChange, RepoId};
 use serde_json::Value;
 use state_machine::{
     ChangeNetworkList, DeleteSecret, DeleteVariable, RemoveConnection, RemoveEnvironment, RemovePool,
@@ -29,6 +29,7 @@ impl Writer<'_> {
             Topic::Edition | Topic::Queue => return Ok(()),
             Topic::Repo => {
                 let id = self.repo_id(key)?;
+                self.report_pruned_runs(key, id);
                 return Box::pin(self.commit_and_remove_webhook(key, RemoveRepo { id }.into())).await;
             }
             Topic::WorkflowPolicy => RemoveWorkflowPolicy { repos: name }.into(),
@@ -63,6 +64,15 @@ impl Writer<'_> {
             self.report
                 .lifted_protections
                 .push(format!("removing {owner} deletes {}", count(number, "secret")));
+        }
+    }
+
+    /// A repository that is added again is a new one, so reverting the file does not bring its runs back.
+    fn report_pruned_runs(&mut self, key: &Key, id: RepoId) {
+        if self.plan.prunes && self.queries.repo(id).is_some_and(|repo| repo.next_number > 1) {
+            let sentence =
+                format!("removing {key} detaches its runs for good, and stops its waiting deployments");
+            self.report.lifted_protections.push(sentence);
         }
     }
 
