@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use crate::project_support::assert_has;
 use crate::setup_support::MAIN;
-use crate::shells::{WAITS, configure, shell, start_run, token};
+use crate::shells::{WAITS, configure, enter_and_release, shell, start_run, token};
 use crate::trust_support::{Ended, FILE, Team};
 
 const ISSUER: &str = "https://ci.example.com";
@@ -150,7 +150,7 @@ async fn entered_job_gets_no_token_and_one_with_other_sources_gets_another_subje
     team.commit_at("refs/heads/topic", "not reviewed");
     let run = team.send("push", &team.push_of(MAIN, "ann")).await.remove(0);
     team.node.run_until(|run| run["jobs"][0]["state"] == "running").await;
-    assert_eq!(shell(&team, &token(&team, "admin").await, &format!("{run}.0"), "touch go").await.code, 0);
+    enter_and_release(&team, &token(&team, "admin").await, &format!("{run}.0"), "true").await;
     let ended = team.ended(&run).await;
     assert!(!ended.says(0, "somebody has opened a shell in it").logs[0].contains("value"));
     let claims = claims(&team, &ended, 1).await;

@@ -45,6 +45,14 @@ pub async fn shell(team: &Team, token: &str, job: &str, script: &str) -> Done {
     troupe_with(&[&team.node.url("")], token, &["shell", job, "--", "sh", "-c", script], b"").await
 }
 
+/// Runs a script that must succeed, and then ends the step [`WAITS`].
+pub async fn enter_and_release(team: &Team, token: &str, job: &str, script: &str) {
+    let done = shell(team, token, job, script).await;
+    assert_eq!(done.code, 0, "{}", done.stderr);
+    // A shell ends with its job, so this one may be cut off before it reports its code.
+    shell(team, token, job, "touch go").await;
+}
+
 /// Pushes `main`, and waits until all jobs of its run are running. Returns the run's id.
 pub async fn start_run(team: &Team) -> String {
     let id = team.send("push", &team.push_of(MAIN, "ann")).await.remove(0);

@@ -10,7 +10,7 @@ use crate::cli_support::{Done, troupe};
 use crate::project_support::assert_has;
 use crate::provenance::{Download, id};
 use crate::setup_support::MAIN;
-use crate::shells::{WAITS, configure, shell, token};
+use crate::shells::{WAITS, configure, enter_and_release, shell, token};
 use crate::support::{SECRET, read, sign};
 use crate::trust_support::Team;
 
@@ -230,7 +230,7 @@ jobs:
     team.set("environment set team/demo production --approval --prevent-self-review").await;
     team.send("push", &team.push_of(MAIN, "ann")).await;
     let run = until_job(&team, 1, 0, "running").await;
-    assert_eq!(shell(&team, &developer, &format!("{run}.0"), "echo edited >NOTE; touch go").await.code, 0);
+    enter_and_release(&team, &developer, &format!("{run}.0"), "echo edited >NOTE").await;
     until_job(&team, 1, 1, "held").await;
 
     assert_has(&team.set(&format!("run show {run}")).await, &["build: token:submit had a shell"]);
@@ -334,7 +334,7 @@ async fn token_that_cannot_push_reads_no_secret_and_ends_with_its_repository() {
         &team.set("repo add team/demo --shells true").await,
         &["lifts a protection: team/demo allows shells"],
     );
-    assert_eq!(shell(&team, &admin, &job, "touch go").await.code, 0);
+    enter_and_release(&team, &admin, &job, "true").await;
     until_job(&team, 1, 0, "finished").await;
 
     team.set("repo remove team/demo").await;
