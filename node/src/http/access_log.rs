@@ -15,9 +15,9 @@ pub(super) struct AccessEntry<'a> {
     pub request_id: &'a str,
     pub peer: SocketAddr,
     pub method: &'a Method,
-    /// The path of `http.public_url`. A proxy may have removed it from the request.
+    /// The path of `http.public_url`, or empty if a proxy has removed it from the request.
     pub prefix: &'a str,
-    /// The request path without the query string, which may contain a token.
+    /// The rest of the request path, without the query string, which may contain a token.
     pub path: &'a str,
     pub status: StatusCode,
     /// Time until the response headers were ready. A streamed body may take much longer.
@@ -26,9 +26,7 @@ pub(super) struct AccessEntry<'a> {
 
 impl AccessEntry<'_> {
     pub(super) fn write(&self) {
-        let own_path = web::path_prefix::strip(self.prefix, self.path);
-        let prefix = self.path.strip_suffix(own_path).unwrap_or_default();
-        let path = format!("{prefix}{}", mask_secrets(own_path));
+        let path = format!("{}{}", self.prefix, mask_secrets(self.path));
         tracing::info!(
             target: ACCESS_TARGET,
             method = %self.method,

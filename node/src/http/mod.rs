@@ -76,6 +76,7 @@ impl Routes {
                 let (api, metrics, started) = (api.clone(), metrics.clone(), Instant::now());
                 let id = request_id::take_or_generate(&headers);
                 let own_path = web::path_prefix::strip(api.http.public_origin_and_path().1, path.as_str());
+                let prefix_length = path.as_str().len() - own_path.len();
                 let request = Request::new(method.clone(), own_path, &query, headers, boxed(body))
                     .map(|request| request.with_peer(peer.ip(), &api.http.proxies));
                 let hook = hook.get().map(|hook| hook());
@@ -93,8 +94,7 @@ impl Routes {
                     let (status, duration) = (response.status(), started.elapsed());
                     metrics.record(status, duration);
                     if has_access_log {
-                        let (method, path) = (&method, path.as_str());
-                        let prefix = api.http.public_origin_and_path().1;
+                        let (method, (prefix, path)) = (&method, path.as_str().split_at(prefix_length));
                         AccessEntry { request_id: &id, peer, method, prefix, path, status, duration }.write();
                     }
                     response

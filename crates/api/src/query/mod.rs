@@ -31,11 +31,11 @@ use tokio::sync::Semaphore;
 
 use crate::problem::Problem;
 pub use history::{Condition, RunSearch};
+pub(crate) use runs::{Checks, HostSearch, WantedArtifact, awaits_own_result};
 pub use runs::{
     DefaultBranch, EnvironmentState, Named, PullRequestHistory, RedWorkflow, RefHead, RunList, RunQueries,
     Runs, WorkflowStatus,
 };
-pub(crate) use runs::{HostSearch, WantedArtifact};
 pub use store::ApiStore;
 
 /// One snapshot of the replicated state, as one caller sees it. Cheap to clone.

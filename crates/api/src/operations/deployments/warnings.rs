@@ -7,7 +7,7 @@ use domain::{Job, JobForm, JobId, JobState, Outcome, Run, RunId};
 
 use super::changes;
 use crate::dto::{CommitChanges, DeploymentWarning, VerdictView};
-use crate::query::{EnvironmentState, RunQueries};
+use crate::query::{Checks, EnvironmentState, RunQueries, awaits_own_result};
 
 /// The most serious comes first. The sets hold the names of workflows.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -97,8 +97,8 @@ pub(super) fn about_checks(queries: &RunQueries, job: JobId, verdict: &VerdictVi
         }
         let is_red = workflow.state == "failure" || run.is_some_and(|run| queries.is_failing(run));
         let is_red = is_red && !run.is_some_and(|run| has_failed_only_in_environment(queries, run, job));
-        let is_rejected = is_red
-            && run.is_some_and(|run| queries.is_rejected_run(run) && !queries.rejection_hides_check(run));
+        let checks = run.and_then(|run| queries.checks_of_rejected_run(run));
+        let is_rejected = is_red && checks.is_some_and(|checks| checks != Checks::Hidden);
         all.extend(is_rejected.then(|| Warning::Rejected(workflow.name.clone())));
         if is_red && !is_rejected {
             failed.insert(workflow.name.clone());
@@ -139,9 +139,7 @@ fn has_failed_only_in_environment(queries: &RunQueries, run: RunId, reviewed: Jo
 
 /// Jobs that wait only for `reviewed` are no checks of it. Those behind another deployment may be.
 fn has_unfinished_check(queries: &RunQueries, run: RunId, reviewed: JobId) -> bool {
-    let open = queries
-        .jobs_of(run)
-        .filter(|(id, job)| *id != reviewed && job.outcome().is_none() && job.state != JobState::Open);
+    let open = queries.jobs_of(run).filter(|(id, job)| *id != reviewed && awaits_own_result(job));
     let (waiting, ready): (Vec<_>, Vec<_>) =
         open.partition(|(_, job)| matches!(job.state, JobState::Waiting(_)));
     let is_check = |(id, _): &(JobId, &Job)| !queries.is_deploying_job(*id);

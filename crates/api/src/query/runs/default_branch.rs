@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use domain::{EventKind, Outcome, RefResult, RepoId, Run, RunId};
 use history::{Condition, RunQuery, RunSearch};
 
+use super::deploying_jobs::Checks;
 use super::{RedWorkflow, RunQueries, Runs, WorkflowStatus};
 use crate::problem::Problem;
 
@@ -119,8 +120,9 @@ impl RunQueries {
             if verdict.is_some_and(|verdict| {
                 verdict.result == RefResult::PassedInPart
                     || verdict.is_red()
-                        && self.is_rejected_run(verdict.run)
-                        && !self.has_passed_but_for_rejections(verdict.run)
+                        && self
+                            .checks_of_rejected_run(verdict.run)
+                            .is_some_and(|checks| checks != Checks::Passed)
             }) || results.is_empty() && is_started(&workflow.path)
             {
                 all.incomplete.push(&workflow.name);

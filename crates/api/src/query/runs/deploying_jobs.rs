@@ -5,31 +5,45 @@ use domain::{Action, BuiltinAction, Job, JobForm, JobId, JobState, Outcome, Run,
 use super::RunQueries;
 use crate::problem::{Code, Problem};
 
+/// The state of a rejected run's jobs that do not deploy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Checks {
+    Passed,
+    /// One is unfinished, or no node has its labels.
+    Incomplete,
+    /// One has ended without a result, such as a smoke test after the deployment.
+    Hidden,
+}
+
+/// An open group waits only for its members.
+pub(crate) fn awaits_own_result(job: &Job) -> bool {
+    job.outcome().is_none() && job.state != JobState::Open
+}
+
 impl RunQueries {
     /// Returns whether running this job would deploy.
     pub fn is_deploying_job(&self, id: JobId) -> bool {
         self.job(id).is_some_and(|job| history::is_deploying_job(&self.state, id, job))
     }
 
-    /// Returns whether a rejected run has a job that is no deployment and has ended without a result, such as a smoke test.
-    pub(crate) fn rejection_hides_check(&self, run: RunId) -> bool {
-        self.is_rejected_run(run)
-            && self.jobs_of(run).any(|(id, job)| {
-                let is_left_out = job.outcome() == Some(Outcome::Skipped) && !job.needs.is_empty();
-                let is_stopped = job.outcome() == Some(Outcome::Cancelled) || self.is_rejected_job(id);
-                (is_left_out || job.form == JobForm::Job && is_stopped) && !self.is_deploying_job(id)
-            })
-    }
-
-    /// Returns whether rejections are a run's only failures, and all its jobs that do not deploy have their results.
-    pub(crate) fn has_passed_but_for_rejections(&self, run: RunId) -> bool {
-        let is_open_check = |(id, job): (JobId, &Job)| {
-            job.outcome().is_none() && job.state != JobState::Open && !self.is_deploying_job(id)
+    /// Says what became of the jobs that do not deploy. Returns None unless rejections are the run's only failures.
+    pub(crate) fn checks_of_rejected_run(&self, run: RunId) -> Option<Checks> {
+        if !self.is_rejected_run(run) {
+            return None;
+        }
+        let checks = || self.jobs_of(run).filter(|(id, _)| !self.is_deploying_job(*id));
+        let is_hidden = |(id, job): (JobId, &Job)| {
+            let is_left_out = job.outcome() == Some(Outcome::Skipped) && !job.needs.is_empty();
+            let is_stopped = job.outcome() == Some(Outcome::Cancelled) || self.is_rejected_job(id);
+            is_left_out || job.form == JobForm::Job && is_stopped
         };
-        self.is_rejected_run(run)
-            && !self.rejection_hides_check(run)
-            && self.count_unserved_jobs(run) == 0
-            && !self.jobs_of(run).any(is_open_check)
+        Some(if checks().any(is_hidden) {
+            Checks::Hidden
+        } else if self.count_unserved_jobs(run) > 0 || checks().any(|(_, job)| awaits_own_result(job)) {
+            Checks::Incomplete
+        } else {
+            Checks::Passed
+        })
     }
 
     /// Returns the job itself if it has an environment. A group whose members all have the same one has its first member.

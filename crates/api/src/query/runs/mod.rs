@@ -39,6 +39,7 @@ use super::Queries;
 use crate::problem::{OrProblem as _, Problem};
 use crate::services::Api;
 pub use default_branch::DefaultBranch;
+pub(crate) use deploying_jobs::{Checks, awaits_own_result};
 pub use deployments::EnvironmentState;
 pub use last_results::{RedWorkflow, WorkflowStatus};
 pub(crate) use network::HostSearch;

@@ -1,7 +1,7 @@
 //! Removes settings.
 
 use common::text::count;
-use domain::{ListChange, RepoId};
+use domain::ListChange;
 use serde_json::Value;
 use state_machine::{
     ChangeNetworkList, DeleteSecret, DeleteVariable, RemoveConnection, RemoveEnvironment, RemovePool,
@@ -20,8 +20,8 @@ impl Writer<'_> {
         if !self.stored.contains_key(key) {
             return Ok(());
         }
-        if self.plan.prunes && matches!(key.kind().topic, Topic::Repo | Topic::Environment) {
-            self.report_pruned_secrets(key);
+        if self.plan.prunes {
+            self.report_losses(key)?;
         }
         let name = key.name().to_owned();
         let release = self.queries.release();
@@ -29,7 +29,6 @@ impl Writer<'_> {
             Topic::Edition | Topic::Queue => return Ok(()),
             Topic::Repo => {
                 let id = self.repo_id(key)?;
-                self.report_pruned_runs(key, id);
                 return Box::pin(self.commit_and_remove_webhook(key, RemoveRepo { id }.into())).await;
             }
             Topic::WorkflowPolicy => RemoveWorkflowPolicy { repos: name }.into(),
@@ -55,25 +54,25 @@ impl Writer<'_> {
         self.commit(command).await
     }
 
-    /// No file can bring a secret back, and an outdated or cut-off file looks like any other.
-    fn report_pruned_secrets(&mut self, owner: &Key) {
+    /// Reports what reverting the file would not bring back. An outdated or cut-off file looks like any other.
+    fn report_losses(&mut self, owner: &Key) -> Result<(), Problem> {
+        let topic = owner.kind().topic;
         let is_its_secret =
             |key: &&Key| key.kind().topic == Topic::Secret && key.path().starts_with(owner.path());
-        let number = self.stored.keys().filter(is_its_secret).count();
-        if number > 0 {
-            self.report
-                .lifted_protections
-                .push(format!("removing {owner} deletes {}", count(number, "secret")));
-        }
-    }
-
-    /// A repository that is added again is a new one, so reverting the file does not bring its runs back.
-    fn report_pruned_runs(&mut self, key: &Key, id: RepoId) {
-        if self.plan.prunes && self.queries.repo(id).is_some_and(|repo| repo.next_number > 1) {
-            let sentence =
-                format!("removing {key} detaches its runs for good, and stops its waiting deployments");
+        let secrets = self.stored.keys().filter(is_its_secret).count();
+        if matches!(topic, Topic::Repo | Topic::Environment) && secrets > 0 {
+            let sentence = format!("removing {owner} deletes {}", count(secrets, "secret"));
             self.report.lifted_protections.push(sentence);
         }
+        // A repository that is added again is a new one.
+        if topic == Topic::Repo
+            && self.queries.repo(self.repo_id(owner)?).is_some_and(|repo| repo.next_number > 1)
+        {
+            let sentence =
+                format!("removing {owner} detaches its runs for good, and stops its waiting deployments");
+            self.report.lifted_protections.push(sentence);
+        }
+        Ok(())
     }
 
     fn check_connection_is_unused(&self, name: &str) -> Result<(), Problem> {
