@@ -44,10 +44,10 @@ async fn next_builder_has_the_state_of_the_last_in_the_same_kind_of_engine() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn builder_starts_empty_for_a_tag_and_in_an_earlier_edition() {
-    for is_rootful in [false, true] {
+    for engine in ["--rootless-docker trusted", "--docker true"] {
         let project = project_with_played_builder().await;
         let team = &project.team;
-        team.set(&format!("repo add team/demo --docker {is_rootful}")).await;
+        team.set(&format!("repo add team/demo {engine}")).await;
         let first = stamp(project.push().await.says(0, "kept the built layers"));
         team.commit_at("refs/tags/v1", "");
         assert_ne!(stamp(team.push("refs/tags/v1").await.says(0, "tags always run fresh")), first);
