@@ -18,7 +18,7 @@ async fn job_runs_with_its_service_and_its_engine_and_leaves_no_files() {
         assert_finds(&result, "passed", check, "");
     }
     assert_finds(&result, "unchecked", "mtu", "no other machine");
-    assert_eq!(fs::read_dir(&dir).unwrap().count(), 1);
+    assert_eq!(fs::read_dir(&dir).unwrap().count(), 1, "{result:#}");
 
     doctor.env("DOCKER_HOST", format!("unix://{}/none", dir.path().display()));
     let result = finish(doctor.spawn().unwrap()).await.json();

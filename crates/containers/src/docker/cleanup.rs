@@ -38,9 +38,7 @@ impl Engine {
         };
         let all = parse_leniently(self.docker.list_containers(Some(options)).await);
         for id in all.map_err(|e| request_error("list containers", &e))?.into_iter().filter_map(|c| c.id) {
-            let options = query::RemoveContainerOptions { force: true, v: true, ..Default::default() };
-            let removed = self.docker.remove_container(&id, Some(options)).await;
-            ignore_missing_or_in_use(removed, "remove the container")?;
+            self.remove(&id).await?;
             removed_objects.push(format!("the container {id}"));
         }
         let options = query::ListNetworksOptions { filters: Some(self.node_label_filter()) };

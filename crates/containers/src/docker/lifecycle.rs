@@ -211,6 +211,14 @@ impl Engine {
         let options = query::RemoveContainerOptions { force: true, v: true, ..Default::default() };
         let remove = || self.docker.remove_container(id, Some(options.clone()));
         let mut removed = remove().await;
+        let refusal = removed.as_ref().err().map(error_text).unwrap_or_default();
+        let dependents = Vec::from_iter(podman::dependents(&refusal));
+        if !dependents.is_empty() {
+            for dependent in dependents {
+                Box::pin(self.remove(dependent)).await?;
+            }
+            removed = remove().await;
+        }
         // Deleting a large workspace takes a while, and goes on after its request was abandoned.
         if removed.as_ref().is_err_and(|error| error_text(error).contains("is already in progress")) {
             let until_gone = query::WaitContainerOptions { condition: "removed".to_owned() };

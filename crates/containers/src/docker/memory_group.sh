@@ -69,6 +69,10 @@ if [ "$action" = create ]; then
 else
     # In version 1, the engine has created the group in every hierarchy.
     for folder in "$group" /sys/fs/cgroup/*"${group#"$top"}"; do
+        # Podman keeps its monitors in the group, and they outlive their containers.
+        while [ -d "$folder/conmon" ] && read -r process <"$folder/conmon/cgroup.procs"; do
+            echo "$process" >"${folder%/*}/conmon/cgroup.procs" || [ ! -e "/proc/$process" ]
+        done
         [ ! -d "$folder" ] || find "$folder" -depth -type d -exec rmdir {} +
     done
 fi

@@ -36,7 +36,17 @@ pub(super) fn adapt(body: &mut ContainerCreateBody) -> Result<(), Error> {
     if host.cap_add.iter().flatten().any(|capability| capability == "ALL") {
         host.cap_drop = None;
     }
+    // Podman ignores both lists of paths, and an engine in a container must write to `/proc/sys`.
+    if host.readonly_paths.as_ref().is_some_and(Vec::is_empty) {
+        host.security_opt.get_or_insert_default().push("unmask=ALL".to_owned());
+    }
     Ok(())
+}
+
+/// Returns the containers for whose sake Podman refuses to remove one, because they share its network.
+pub(super) fn dependents(error_text: &str) -> impl Iterator<Item = &str> {
+    let after = error_text.split_once("dependent containers which must be removed before it: ");
+    after.and_then(|(_, rest)| rest.split_once(':')).into_iter().flat_map(|(ids, _)| ids.split(", "))
 }
 
 impl super::images::Images {
