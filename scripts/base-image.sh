@@ -167,8 +167,9 @@ copy_libraries() {
 make_engine() {
     local rootfs=$WORK/engine plugins modules module programs=() name
     for name in dockerd containerd containerd-shim-runc-v2 runc docker-init docker-proxy docker ip{,6}tables{,-restore}; do
-        programs+=("$(command -v "$name")") || die "this machine's Docker engine has no $name on the PATH" \
-            "to do: run scripts/dev/docker-up.sh first"
+        # Docker's own packages keep docker-init off the PATH.
+        programs+=("$(PATH=$PATH:/usr/libexec/docker command -v "$name")") ||
+            die "this machine's Docker engine has no $name on the PATH" "to do: run scripts/dev/docker-up.sh first"
     done
     # A newer client without buildx cannot use BuildKit, but the distribution's can. The later program wins.
     if ! docker buildx version >/dev/null 2>&1 && [[ -x /usr/bin/docker ]]; then programs+=(/usr/bin/docker); fi

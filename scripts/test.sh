@@ -73,6 +73,13 @@ disable_ssh_service() {
     mkdir -p /etc/ssh && touch /etc/ssh/sshd_not_to_be_run
 }
 
+# The tests start their own Prometheus. The package's service would listen on all addresses, without a password.
+disable_prometheus_service() {
+    if on_path promtool || ! is_root || ! on_path apt-get || [[ ! -d /run/systemd/system ]]; then return 0; fi
+    say "masking prometheus.service, so that installing Prometheus starts no service"
+    systemctl mask --quiet prometheus.service
+}
+
 install_bucket_servers() { scripts/dev/bucket-server.sh moto && scripts/dev/bucket-server.sh azurite; }
 
 install_missing() {
@@ -80,6 +87,7 @@ install_missing() {
     find_rust
     mapfile -t packages < <(packages_for_tests | sort -u)
     disable_ssh_service
+    disable_prometheus_service
     install_packages "${packages[@]}"
     scripts/dev/cargo-tool.sh nextest
     # Debian 12 has an sccache without WebDAV, and a Go without GOCACHEPROG.

@@ -50,6 +50,8 @@ install_missing() {
     local packages
     mapfile -t packages < <(missing_packages docker:docker.io dockerd:docker.io iptables:iptables | sort -u)
     install_packages "${packages[@]}"
+    # Since Debian 13, the client is a package of its own.
+    on_path docker || install_packages docker-cli
 }
 
 # Succeeds if the pid is a running dockerd. A zombie process keeps its name, but its link `exe` cannot be
