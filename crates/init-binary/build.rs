@@ -38,7 +38,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         cargo.env(format!("CARGO_TARGET_{}_LINKER", target.to_uppercase().replace(['-', '.'], "_")), linker);
     }
     if !cargo.status()?.success() {
-        return Err(format!("cannot build troupe-init: {cargo:?} failed").into());
+        let hint = "if the linker lacks -lc, install the static C library (libc6-dev or glibc-static)";
+        return Err(format!("cannot build troupe-init; {hint}. This command failed: {cargo:?}").into());
     }
     let program = out.join(target).join(profile).join("troupe-init");
     println!("cargo::rustc-env=INIT_PROGRAM={}", program.display());
