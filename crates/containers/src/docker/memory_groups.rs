@@ -119,7 +119,10 @@ impl Engine {
 
     /// The script gives a new group its own CPU weight, because only the runtime knows how it converts Docker's shares.
     async fn run_group_script(&self, name: &str, arguments: &str, cpu_millis: u32) -> Result<String, Error> {
-        let mut body = self.host_script_body(format!("set -- {arguments}\n{SCRIPT}"), &["DAC_OVERRIDE"]);
+        let mut capabilities = vec!["DAC_OVERRIDE"];
+        // Moving Podman's monitors to another cpuset counts as a change of their scheduling.
+        capabilities.extend(self.images.is_podman().await?.then_some("SYS_NICE"));
+        let mut body = self.host_script_body(format!("set -- {arguments}\n{SCRIPT}"), &capabilities);
         body.labels = Some(HashMap::from([(NODE.to_owned(), self.node.to_string())]));
         let host = body.host_config.get_or_insert_default();
         host.binds.get_or_insert_default().push(format!("/sys/fs/cgroup:{HOST_ROOT}/sys/fs/cgroup"));
