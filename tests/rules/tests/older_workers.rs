@@ -1,6 +1,7 @@
 //! Workers of release 0.4 in a cluster that has agreed on 0.5.
 
 use domain::{Edition, JobState, NodeId, Release, Shadow};
+use planner::Planner;
 use state_machine::{NodeRegistration, PutPool, RaiseRelease, SetShadow, SwitchEdition};
 
 use crate::support::workers::{announcement, job_for, join, pool, registration, worker_token};
@@ -73,6 +74,18 @@ fn queued_job_follows_the_edition_of_its_repository() {
     // The worker can restart with its job, also after another switch.
     cluster.done(switch(Edition::V0_5));
     cluster.register(worker(2, "0.4.0"));
+}
+
+#[test]
+fn planner_that_knows_a_queued_job_follows_its_edition() {
+    let mut cluster = with_older_worker();
+    cluster.push(vec![run(1, vec![job_for("cloud")])]);
+    let mut planner = Planner::default();
+    for (edition, placements) in [(Edition::V0_4, 1), (Edition::V0_5, 0), (Edition::V0_4, 1)] {
+        cluster.done(switch(edition));
+        let plan = planner.plan(&cluster.state, &[NodeId(2)].into(), cluster.state.now);
+        assert_eq!(plan.placements.len(), placements, "{edition}");
+    }
 }
 
 #[test]

@@ -43,7 +43,7 @@ impl QueueIndex {
     pub(super) fn update(&mut self, old: &LastState, new: &ClusterState, shapes: &mut Shapes) {
         let mut added = Vec::new();
         let mut is_valid =
-            old.policy.aging_seconds == new.policy().aging_seconds && old.closes_same_pools(new);
+            old.policy.aging_seconds == new.policy().aging_seconds && old.closes_same_nodes(new);
         self.planned.sort_unstable_by_key(|(job, _)| *job);
         new.queue.changes_since(&old.queue, |key, was, _| match was {
             Some(()) => is_valid = is_valid && self.remove(new, key, shapes).is_some(),
