@@ -15,6 +15,8 @@ readonly ROOT PROGRAM=test-clients
 cd "$ROOT"
 # shellcheck source=scripts/lib/common.sh
 source scripts/lib/common.sh
+# shellcheck source=scripts/lib/target.sh
+source scripts/lib/target.sh
 
 export CARGO_PROFILE_PORTABLE_OPT_LEVEL=0 CARGO_PROFILE_PORTABLE_LTO=off
 export GIT_CONFIG_GLOBAL=/dev/null
@@ -242,7 +244,7 @@ test_windows() {
     install_packages "${packages[@]}"
     if [[ -z ${TROUPE_BIN:-} ]]; then
         find_rust
-        cargo build --locked -p node
+        cargo build "${SHARED_BUILD[@]}"
         TROUPE_BIN=${CARGO_TARGET_DIR:-target}/debug/troupe
     fi
     TROUPE_BIN=$(realpath "$TROUPE_BIN")

@@ -13,6 +13,8 @@ ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 readonly ROOT PROGRAM=test-setups IMAGE=troupe/test-setups:local
 # shellcheck source=scripts/lib/common.sh
 source "$ROOT/scripts/lib/common.sh"
+# shellcheck source=scripts/lib/target.sh
+source "$ROOT/scripts/lib/target.sh"
 
 readonly HERE=$ROOT/scripts/dev/test-setups
 WORK=$(mktemp -d)
@@ -34,7 +36,7 @@ make_image() {
 main() {
     [[ $# -gt 0 ]] || set -- npm pnpm yarn pip uv
     if [[ -z ${TROUPE_BIN:-} ]]; then
-        (cd "$ROOT" && cargo build --locked -p node)
+        (cd "$ROOT" && cargo build "${SHARED_BUILD[@]}")
         TROUPE_BIN=${CARGO_TARGET_DIR:-$ROOT/target}/debug/troupe
     fi
     "$ROOT/scripts/dev/docker-up.sh"

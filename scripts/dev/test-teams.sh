@@ -31,7 +31,7 @@ main() {
     "$ROOT/scripts/dev/axe-core.sh" >/dev/null
     CARGO_TARGET_DIR=$(realpath -m "${CARGO_TARGET_DIR:-$ROOT/target}")
     if [[ -z ${TROUPE_BROWSE_BIN:-} ]]; then
-        (cd "$ROOT" && cargo build --locked -p chaos --bin browse)
+        (cd "$ROOT" && cargo build "${SHARED_BUILD[@]}" --bin browse)
         TROUPE_BROWSE_BIN=$CARGO_TARGET_DIR/debug/browse
     fi
     TROUPE_BROWSE_BIN=$(realpath "$TROUPE_BROWSE_BIN")

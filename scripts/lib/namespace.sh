@@ -3,6 +3,9 @@
 #
 # Source this after common.sh; do not run it. The caller sets ROOT. Needs root.
 
+# shellcheck source=scripts/lib/target.sh
+source "$ROOT/scripts/lib/target.sh"
+
 readonly BUILD_CACHE=${TROUPE_BUILD_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/troupe}
 
 # Arguments: WHAT COMMAND...
@@ -17,7 +20,7 @@ wait_for() {
 # Builds TROUPE_BIN unless it is set.
 find_binary() {
     if [[ -z ${TROUPE_BIN:-} ]]; then
-        (cd "$ROOT" && cargo build --locked -p node)
+        (cd "$ROOT" && cargo build "${SHARED_BUILD[@]}")
         TROUPE_BIN=${CARGO_TARGET_DIR:-$ROOT/target}/debug/troupe
     fi
 }
