@@ -65,10 +65,17 @@ impl Model {
         }
         match moves.into_iter().find(|at| Some(at) >= self.builds.reached.get(git_ref)) {
             Some(at) => _ = self.builds.reached.insert(git_ref.to_owned(), at),
-            // Git cannot tell how a ref that is gone has moved.
-            None if self.repository.head(git_ref).is_none() => {}
+            None if self.is_order_unknown(git_ref, commit) => {}
             None => self.report(Fault::BuiltOutOfOrder, what),
         }
+    }
+
+    /// Returns whether git cannot show that the ref's last build is newer than `commit` (docs/adr/0064).
+    fn is_order_unknown(&self, git_ref: &str, commit: CommitId) -> bool {
+        let repository = &self.repository;
+        let Some(head) = repository.head(git_ref) else { return true };
+        let last = self.builds.reached.get(git_ref).and_then(|at| repository.moves[*at].to);
+        last.is_some_and(|last| !repository.contains(last, commit) && !repository.contains(head, last))
     }
 
     /// Notes what the filter of a push has answered.
