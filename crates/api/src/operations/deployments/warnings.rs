@@ -97,8 +97,8 @@ pub(super) fn about_checks(queries: &RunQueries, job: JobId, verdict: &VerdictVi
         }
         let is_red = workflow.state == "failure" || run.is_some_and(|run| queries.is_failing(run));
         let is_red = is_red && !run.is_some_and(|run| has_failed_only_in_environment(queries, run, job));
-        let checks = run.and_then(|run| queries.checks_of_rejected_run(run));
-        let is_rejected = is_red && checks.is_some_and(|checks| checks != Checks::Hidden);
+        let checks = run.filter(|_| is_red).and_then(|run| queries.checks_of_rejected_run(run));
+        let is_rejected = checks.is_some_and(|checks| checks != Checks::Hidden);
         all.extend(is_rejected.then(|| Warning::Rejected(workflow.name.clone())));
         if is_red && !is_rejected {
             failed.insert(workflow.name.clone());

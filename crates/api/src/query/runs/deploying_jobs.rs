@@ -31,15 +31,17 @@ impl RunQueries {
         if !self.is_rejected_run(run) {
             return None;
         }
-        let checks = || self.jobs_of(run).filter(|(id, _)| !self.is_deploying_job(*id));
-        let is_hidden = |(id, job): (JobId, &Job)| {
+        let has_check = |is_wanted: &dyn Fn(JobId, &Job) -> bool| {
+            self.jobs_of(run).any(|(id, job)| is_wanted(id, job) && !self.is_deploying_job(id))
+        };
+        let is_hidden = |id: JobId, job: &Job| {
             let is_left_out = job.outcome() == Some(Outcome::Skipped) && !job.needs.is_empty();
             let is_stopped = job.outcome() == Some(Outcome::Cancelled) || self.is_rejected_job(id);
             is_left_out || job.form == JobForm::Job && is_stopped
         };
-        Some(if checks().any(is_hidden) {
+        Some(if has_check(&is_hidden) {
             Checks::Hidden
-        } else if self.count_unserved_jobs(run) > 0 || checks().any(|(_, job)| awaits_own_result(job)) {
+        } else if self.count_unserved_jobs(run) > 0 || has_check(&|_, job| awaits_own_result(job)) {
             Checks::Incomplete
         } else {
             Checks::Passed

@@ -57,10 +57,13 @@ impl Writer<'_> {
     /// Reports what reverting the file would not bring back. An outdated or cut-off file looks like any other.
     fn report_losses(&mut self, owner: &Key) -> Result<(), Problem> {
         let topic = owner.kind().topic;
+        if !matches!(topic, Topic::Repo | Topic::Environment) {
+            return Ok(());
+        }
         let is_its_secret =
             |key: &&Key| key.kind().topic == Topic::Secret && key.path().starts_with(owner.path());
         let secrets = self.stored.keys().filter(is_its_secret).count();
-        if matches!(topic, Topic::Repo | Topic::Environment) && secrets > 0 {
+        if secrets > 0 {
             let sentence = format!("removing {owner} deletes {}", count(secrets, "secret"));
             self.report.lifted_protections.push(sentence);
         }
