@@ -73,7 +73,8 @@ impl ContainerExecutor {
         which: impl Fn(&ContainerRole) -> bool,
     ) -> Result<(), containers::Error> {
         let mut all = self.engine.list().await?;
-        // Podman refuses to remove a container while another shares its network.
+        // Podman removes a container together with those that share its network. So those go first, while an engine's
+        // files can still be reclaimed.
         all.sort_by_key(|found| (found.part == ContainerRole::Engine, found.part == ContainerRole::Job));
         let same =
             |found: &ListedContainer| found.attempt == attempt && found.fence == fence && which(&found.part);
