@@ -99,11 +99,7 @@ main() {
     mapfile -t missing < <(missing_packages curl:curl git:git ip:iproute2 jq:jq python3:python3)
     install_packages "${missing[@]}"
     install_python_packages schemathesis "$FILES/requirements.txt"
-    if [[ -z $TROUPE_BIN ]]; then
-        find_rust
-        cargo build --quiet "${SHARED_BUILD[@]}"
-        TROUPE_BIN=$(realpath "${CARGO_TARGET_DIR:-target}/debug/troupe")
-    fi
+    find_binary
     work=$(mktemp -d)
     # Proxies, SSH agents and settings of Troupe stay outside.
     env -i "PATH=$PATH" "HOME=$work" "TROUPE_BIN=$TROUPE_BIN" "VENV=$VENV" LANG=C.UTF-8 \

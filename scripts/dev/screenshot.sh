@@ -10,8 +10,11 @@ readonly ROOT PROGRAM=screenshot
 cd "$ROOT"
 # shellcheck source=scripts/lib/common.sh
 source scripts/lib/common.sh
+# shellcheck source=scripts/lib/target.sh
+source scripts/lib/target.sh
 
 find_rust
 on_path chromedriver || install_packages chromium chromium-driver
-[[ -n ${TROUPE_BIN:-} ]] || cargo build --quiet -p node
+find_binary
+export TROUPE_BIN
 exec cargo run --quiet -p chaos --bin browse -- screenshot docs/run.png

@@ -242,12 +242,7 @@ test_windows() {
     local packages
     mapfile -t packages < <(missing_packages git:git jq:jq openssl:openssl tmux:tmux)
     install_packages "${packages[@]}"
-    if [[ -z ${TROUPE_BIN:-} ]]; then
-        find_rust
-        cargo build "${SHARED_BUILD[@]}"
-        TROUPE_BIN=${CARGO_TARGET_DIR:-target}/debug/troupe
-    fi
-    TROUPE_BIN=$(realpath "$TROUPE_BIN")
+    find_binary
     docker image inspect troupe/busybox:local >/dev/null 2>&1 || scripts/base-image.sh
     scripts/dev/test-systems/wine-image.sh
     start_node

@@ -335,7 +335,7 @@ main() {
     IMAGES=$(mktemp -d)
     trap 'remove_groups; rm -rf "$IMAGES"' EXIT
     package_image troupe:0.4 "$released"
-    package_image troupe:new "$(realpath "$TROUPE_BIN")"
+    package_image troupe:new "$TROUPE_BIN"
     build_other_images
     git -C "$ROOT" show "$RELEASE_0_4:config/helm/troupe/values.yaml" >"$IMAGES/values-0.4.yaml"
     (

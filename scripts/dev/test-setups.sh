@@ -35,14 +35,11 @@ make_image() {
 
 main() {
     [[ $# -gt 0 ]] || set -- npm pnpm yarn pip uv
-    if [[ -z ${TROUPE_BIN:-} ]]; then
-        (cd "$ROOT" && cargo build "${SHARED_BUILD[@]}")
-        TROUPE_BIN=${CARGO_TARGET_DIR:-$ROOT/target}/debug/troupe
-    fi
+    find_binary
     "$ROOT/scripts/dev/docker-up.sh"
     docker image inspect "$IMAGE" >/dev/null 2>&1 || (make_image)
     cp "$HERE/list_tree.py" "$WORK"
-    python3 -B "$ROOT/scripts/bench/again/compare_trees.py" --troupe "$(realpath "$TROUPE_BIN")" --directory "$WORK" --image "$IMAGE" "$@"
+    python3 -B "$ROOT/scripts/bench/again/compare_trees.py" --troupe "$TROUPE_BIN" --directory "$WORK" --image "$IMAGE" "$@"
 }
 
 main "$@"

@@ -17,14 +17,6 @@ wait_for() {
     done
 }
 
-# Builds TROUPE_BIN unless it is set.
-find_binary() {
-    if [[ -z ${TROUPE_BIN:-} ]]; then
-        (cd "$ROOT" && cargo build "${SHARED_BUILD[@]}")
-        TROUPE_BIN=${CARGO_TARGET_DIR:-$ROOT/target}/debug/troupe
-    fi
-}
-
 # Builds TROUPE_BIN if necessary. Then runs a script in a temporary directory and in new
 # namespaces, with the argument --inside. Arguments: SCRIPT [OPTION OF UNSHARE]...
 run_isolated() {
@@ -34,7 +26,7 @@ run_isolated() {
     # shellcheck disable=SC2064
     trap "rm -rf '$work'" EXIT
     # All processes end with the first one of the namespace.
-    TROUPE_BIN=$(realpath "$TROUPE_BIN") TROUPE_BUILD_CACHE=$BUILD_CACHE HOME=$work TMPDIR=$work \
+    TROUPE_BIN=$TROUPE_BIN TROUPE_BUILD_CACHE=$BUILD_CACHE HOME=$work TMPDIR=$work \
         unshare --net --pid --fork --kill-child --mount-proc --wd "$work" "${@:2}" "$1" --inside
 }
 

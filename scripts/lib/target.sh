@@ -13,6 +13,16 @@ readonly SHARED_BUILD=(--locked --workspace --examples --bin troupe)
 # Incremental compilation makes a first build slower, and pays off only for those who edit the code.
 export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
 
+# Builds TROUPE_BIN unless it is set, and makes its path absolute. Needs common.sh and ROOT.
+find_binary() {
+    if [[ -z ${TROUPE_BIN:-} ]]; then
+        find_rust
+        (cd "$ROOT" && cargo build "${SHARED_BUILD[@]}")
+        TROUPE_BIN=$(cd "$ROOT" && realpath "${CARGO_TARGET_DIR:-target}/debug/troupe")
+    fi
+    TROUPE_BIN=$(realpath "$TROUPE_BIN")
+}
+
 # Compiles a `troupe` binary from the working directory, reusing the libraries that were compiled for the
 # tests.
 #
