@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::support::{Alone, SECRET, sign};
+use crate::support::{Alone, SECRET, short_timeouts, sign};
 
 const PUSH: &str = r#"{"ref":"refs/heads/main","before":"0000000000000000000000000000000000000000",
 "after":"1111111111111111111111111111111111111111","repository":{"full_name":"demo"},
@@ -96,7 +96,7 @@ async fn a_body_over_the_limit_is_cut_off() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn slow_headers_slow_bodies_and_idle_connections_time_out() {
-    let node = Alone::start().await;
+    let node = Alone::with(short_timeouts).await;
     for sent in ["GET /healthz HTTP/1.1\r\nHost: x\r\n", ""] {
         assert_eq!(node.raw(sent).await, "", "{sent:?}");
     }
@@ -243,11 +243,7 @@ async fn a_node_without_a_cluster_is_not_ready() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn connections_over_the_limit_per_address_are_closed_until_others_end() {
-    let node = Alone::with(|config| {
-        config.http.max_connections_per_address = 2;
-        config.http.header_timeout_ms = 60_000;
-    })
-    .await;
+    let node = Alone::with(|config| config.http.max_connections_per_address = 2).await;
     let first = held(&node).await;
     let second = held(&node).await;
     // This one is not closed by a timeout, but because the first two use up the limit.
@@ -267,7 +263,6 @@ async fn connections_over_the_limit_per_address_are_closed_until_others_end() {
 async fn slow_senders_make_room_for_others() {
     let node = Alone::with(|config| {
         config.http.max_connections = 3;
-        config.http.header_timeout_ms = 60_000;
         config.http.body_timeout_ms = 600_000;
     })
     .await;
@@ -305,7 +300,6 @@ async fn connections_over_the_total_limit_are_closed_and_builds_continue() {
     let node = Alone::with(|config| {
         config.node.slots = 1;
         config.http.max_connections = 3;
-        config.http.header_timeout_ms = 60_000;
     })
     .await;
     let (status, run) = node.post("/v1/runs", json!({ "script": "true" })).await;
@@ -465,11 +459,7 @@ async fn an_idempotency_key_creates_one_dispatch_event_or_rerun() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn webhooks_have_their_own_size_limit() {
-    let node = Alone::with(|config| {
-        config.http.max_hook_bytes = 26_214_400;
-        config.http.body_timeout_ms = 60_000;
-    })
-    .await;
+    let node = Alone::with(|config| config.http.max_hook_bytes = 26_214_400).await;
     node.add_repo("demo").await;
     let large = |bytes: usize| {
         let message = "x".repeat(bytes);

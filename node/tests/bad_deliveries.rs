@@ -56,9 +56,7 @@ async fn aliases_of_a_long_text_fail_their_own_run() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn webhook_with_a_huge_list_starts_a_run_with_a_warning() {
-    let node = Alone::with(|config| {
-        (config.http.max_hook_bytes, config.http.body_timeout_ms) = (25 << 20, 60_000);
-    });
+    let node = Alone::with(|config| config.http.max_hook_bytes = 25 << 20);
     let (node, git) = (node.await, GitServer::start(&format!("on: push\n{JOBS}")).unwrap());
     register(&node, "demo", &git).await;
     let (commit, list) = (git.head().unwrap(), r#"{"a":0},"#.repeat(500_000));

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use sha2::Sha256;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::support::{Alone, SECRET, sign, sign_bytes};
+use crate::support::{Alone, SECRET, short_timeouts, sign, sign_bytes};
 
 const SHA: &str = "1111111111111111111111111111111111111111";
 
@@ -196,7 +196,7 @@ async fn trickle(node: &Alone, begin: &str, byte: &[u8]) -> String {
 async fn slow_requests_time_out_even_if_bytes_keep_arriving() {
     let defaults = node::config::Config::default().http;
     assert!(defaults.header_timeout_ms <= 10_000 && defaults.body_timeout_ms <= 10_000);
-    let node = Alone::start().await;
+    let node = Alone::with(short_timeouts).await;
     node.add_repo("demo").await;
     let headers = trickle(&node, "GET /healthz HTTP/1.1\r\nHost: x\r\nX-Slow: ", b"x").await;
     assert!(headers.is_empty() || headers.starts_with("HTTP/1.1 408"), "{headers}");

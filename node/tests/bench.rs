@@ -96,7 +96,7 @@ async fn figures_of_submits_add_up_and_nothing_stays_queued() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn clients_share_connections_over_http2() {
-    let bench = Bench::with(|config| config.http.header_timeout_ms = 60_000).await;
+    let bench = Bench::with(|_| {}).await;
     let done =
         bench.submit_over_http(&["--http2", "--clients", "20", "--seconds", "300", "--max", "40"]).await;
     assert_eq!(done.code, 0, "{}", done.stderr);

@@ -31,8 +31,7 @@ jobs:
 pub const WAITS: &str = "{ run: 'until test -e go; do sleep 0.05; done' }";
 
 pub fn configure(config: &mut Config) {
-    // The command line reuses connections, and sends input in larger pieces than other tests allow.
-    (config.http.header_timeout_ms, config.http.body_timeout_ms) = (60_000, 60_000);
+    // The command line sends input in larger pieces than other tests allow.
     config.http.max_body_bytes = 1 << 20;
 }
 

@@ -56,7 +56,7 @@ async fn send_and_wait_for_close(node: &Alone, bytes: &[u8]) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn head_has_no_body_and_the_authority_is_the_host() {
-    let node = Alone::with(|config| config.http.header_timeout_ms = 60_000).await;
+    let node = Alone::start().await;
     let mut client = Client::connect(&node).await;
     let head = client.send(Request::head("http://ci/healthz"), "").await;
     assert_eq!(head.headers()["content-length"], "3");
@@ -71,7 +71,7 @@ async fn head_has_no_body_and_the_authority_is_the_host() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn refused_uploads_get_their_status() {
-    let node = Alone::with(|config| config.http.header_timeout_ms = 60_000).await;
+    let node = Alone::start().await;
     let mut client = Client::connect(&node).await;
     for (token, status) in [("wrong", 401), (node.token.as_str(), 413)] {
         let submit = Request::post("http://ci/v1/runs").header("authorization", format!("Bearer {token}"));
@@ -82,11 +82,7 @@ async fn refused_uploads_get_their_status() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn open_requests_count_as_connections() {
-    let node = Alone::with(|config| {
-        config.http.max_connections_per_address = 2;
-        config.http.header_timeout_ms = 60_000;
-    })
-    .await;
+    let node = Alone::with(|config| config.http.max_connections_per_address = 2).await;
     let mut client = Client::connect(&node).await;
     let unread = [client.get("/v1/openapi.json").await, client.get("/v1/openapi.json").await];
     assert!(unread.iter().all(|response| response.status() == 200));

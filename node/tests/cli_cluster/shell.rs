@@ -16,8 +16,6 @@ impl Shell {
     pub async fn start() -> Self {
         let node = Alone::with(|config| {
             (config.node.slots, config.node.cpu_millis, config.node.memory_mib) = (4, 16_000, 32_000);
-            // The command line reuses connections, so the node must not close them within a command.
-            (config.http.header_timeout_ms, config.http.body_timeout_ms) = (60_000, 60_000);
         })
         .await;
         let (_, made) = node.post("/v1/tokens", json!({ "name": "cli", "right": "admin" })).await;

@@ -39,6 +39,11 @@ pub fn usual_role() -> Role {
     if std::env::var_os("TROUPE_TEST_WORKER").is_some() { Role::Worker } else { Role::Peer }
 }
 
+/// For the tests that wait until the node gives up on a request.
+pub fn short_timeouts(config: &mut Config) {
+    (config.http.header_timeout_ms, config.http.body_timeout_ms) = (300, 300);
+}
+
 /// A node and a client with its admin token.
 pub struct Alone {
     pub http: reqwest::Client,
@@ -142,8 +147,8 @@ impl Alone {
         config.actions.source = "http://127.0.0.1:1".to_owned();
         (config.actions.node_url, config.actions.node_musl_url) = (String::new(), String::new());
         config.image.base = "127.0.0.1:1/none".to_owned();
-        config.http.header_timeout_ms = 300;
-        config.http.body_timeout_ms = 300;
+        // A busy machine can stall a request for seconds.
+        (config.http.header_timeout_ms, config.http.body_timeout_ms) = (60_000, 60_000);
         // The start waits for the release, which is checked every second heartbeat.
         config.raft.heartbeat_ms = 50;
         change(&mut config);
