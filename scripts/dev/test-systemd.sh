@@ -9,7 +9,7 @@
 # sockets. It is permissive, because Debian's policy refuses much of what Docker itself does.
 #
 # Environment:
-#   TROUPE_BIN     the binary to pack (default: build it)
+#   TROUPE_BIN     the binary to pack (default: build it). Under emulation, only an optimized one is fast enough
 #   TROUPE_HOLD=1  after a failure, print how to log in, and keep the machine until this script is interrupted
 set -euo pipefail
 
