@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::support::{Alone, SECRET, short_timeouts, sign};
+use crate::support::{Alone, SECRET, sign};
 
 const PUSH: &str = r#"{"ref":"refs/heads/main","before":"0000000000000000000000000000000000000000",
 "after":"1111111111111111111111111111111111111111","repository":{"full_name":"demo"},
@@ -91,18 +91,6 @@ async fn a_body_over_the_limit_is_cut_off() {
         Err(error) => assert!(error.is_request() || error.is_body(), "{error:?}"),
     }
     assert_eq!(node.get("/healthz").await.0, StatusCode::OK);
-    node.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn slow_headers_slow_bodies_and_idle_connections_time_out() {
-    let node = Alone::with(short_timeouts).await;
-    for sent in ["GET /healthz HTTP/1.1\r\nHost: x\r\n", ""] {
-        assert_eq!(node.raw(sent).await, "", "{sent:?}");
-    }
-    node.add_repo("demo").await;
-    let slow = "POST /v1/hooks/demo HTTP/1.1\r\nHost: x\r\nContent-Length: 100\r\n\r\nabc";
-    assert!(node.raw(slow).await.starts_with("HTTP/1.1 408"));
     node.stop().await;
 }
 

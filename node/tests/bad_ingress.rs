@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use sha2::Sha256;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::support::{Alone, SECRET, short_timeouts, sign, sign_bytes};
+use crate::support::{Alone, SECRET, sign, sign_bytes};
 
 const SHA: &str = "1111111111111111111111111111111111111111";
 
@@ -196,18 +196,31 @@ async fn trickle(node: &Alone, begin: &str, byte: &[u8]) -> String {
 async fn slow_requests_time_out_even_if_bytes_keep_arriving() {
     let defaults = node::config::Config::default().http;
     assert!(defaults.header_timeout_ms <= 10_000 && defaults.body_timeout_ms <= 10_000);
-    let node = Alone::with(short_timeouts).await;
+    // The timeouts also apply to the ordinary requests here, so they leave room for a busy machine.
+    let node = Alone::with(|config| {
+        (config.http.header_timeout_ms, config.http.body_timeout_ms) = (5_000, 5_000);
+    })
+    .await;
     node.add_repo("demo").await;
-    let headers = trickle(&node, "GET /healthz HTTP/1.1\r\nHost: x\r\nX-Slow: ", b"x").await;
-    assert!(headers.is_empty() || headers.starts_with("HTTP/1.1 408"), "{headers}");
+    let health = "GET /healthz HTTP/1.1\r\nHost: x\r\n";
+    let (slow_header, whole_request) = (format!("{health}X-Slow: "), format!("{health}\r\n"));
     let body = "POST /v1/hooks/demo HTTP/1.1\r\nHost: x\r\nContent-Length: 4000\r\n\r\n";
-    assert!(trickle(&node, body, b"x").await.starts_with("HTTP/1.1 408"));
     let chunks = "POST /v1/hooks/demo HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n";
-    assert!(trickle(&node, chunks, b"1\r\nx\r\n").await.starts_with("HTTP/1.1 408"));
-    // A connection that is idle after a request, and one that never sends anything: both must be closed.
-    let answered = node.raw("GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n").await;
-    assert!(answered.starts_with("HTTP/1.1 200"), "{answered}");
-    assert_eq!(node.raw("").await, "");
+    let (silent, stopped_head, slow_head, stopped_body, slow_body, slow_chunks, idle) = tokio::join!(
+        node.raw(""),
+        node.raw(health),
+        trickle(&node, &slow_header, b"x"),
+        node.raw(body),
+        trickle(&node, body, b"x"),
+        trickle(&node, chunks, b"1\r\nx\r\n"),
+        node.raw(&whole_request),
+    );
+    assert_eq!([silent, stopped_head], ["", ""]);
+    assert!(slow_head.is_empty() || slow_head.starts_with("HTTP/1.1 408"), "{slow_head}");
+    for answer in [stopped_body, slow_body, slow_chunks] {
+        assert!(answer.starts_with("HTTP/1.1 408"), "{answer}");
+    }
+    assert!(idle.starts_with("HTTP/1.1 200"), "{idle}");
     assert!(node.store().state().deliveries.is_empty());
     node.stop().await;
 }

@@ -39,11 +39,6 @@ pub fn usual_role() -> Role {
     if std::env::var_os("TROUPE_TEST_WORKER").is_some() { Role::Worker } else { Role::Peer }
 }
 
-/// For the tests that wait until the node gives up on a request.
-pub fn short_timeouts(config: &mut Config) {
-    (config.http.header_timeout_ms, config.http.body_timeout_ms) = (300, 300);
-}
-
 /// A node and a client with its admin token.
 pub struct Alone {
     pub http: reqwest::Client,
