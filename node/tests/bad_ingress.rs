@@ -203,7 +203,8 @@ async fn slow_requests_time_out_even_if_bytes_keep_arriving() {
     .await;
     node.add_repo("demo").await;
     let health = "GET /healthz HTTP/1.1\r\nHost: x\r\n";
-    let (slow_header, whole_request) = (format!("{health}X-Slow: "), format!("{health}\r\n"));
+    let slow_header = format!("{health}X-Slow: ");
+    let whole_request = format!("{health}\r\n");
     let body = "POST /v1/hooks/demo HTTP/1.1\r\nHost: x\r\nContent-Length: 4000\r\n\r\n";
     let chunks = "POST /v1/hooks/demo HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n";
     let (silent, stopped_head, slow_head, stopped_body, slow_body, slow_chunks, idle) = tokio::join!(
