@@ -2,6 +2,9 @@
 //!
 //! The state machine, the files, the indexes and the upkeep are the real ones. Raft, the clock, the size of disks and
 //! the bucket's server are simulated. `TROUPE_LEDGER_SEEDS` sets the number of years.
+//!
+//! Tokio's clock is paused, so it advances only while no task has work. A peer's time limits then expire if it is
+//! stuck, but not because the machine is busy.
 
 #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
@@ -34,7 +37,7 @@ async fn play_years(has_bucket: bool) -> BTreeMap<&'static str, u32> {
     events
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn year_on_disks_keeps_what_was_acknowledged() {
     let events = play_years(false).await;
     for event in ["scratch file", "cache evicted", "copies moved", "history shortened"] {
@@ -42,7 +45,7 @@ async fn year_on_disks_keeps_what_was_acknowledged() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn year_with_a_bucket_keeps_what_was_acknowledged() {
     assert!(play_years(true).await.contains_key("loss named"));
 }
@@ -57,7 +60,7 @@ async fn violation_without(rule: Rule, has_bucket: bool) -> Violation {
     panic!("the ledger does not notice that {rule:?} is taken out");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn ledger_notices_blobs_that_go_before_their_backups() {
     for has_bucket in [false, true] {
         let found = violation_without(Rule::KeptBackups, has_bucket).await;
@@ -65,12 +68,12 @@ async fn ledger_notices_blobs_that_go_before_their_backups() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn ledger_notices_history_that_gives_way_too_soon() {
     assert_eq!(violation_without(Rule::LastingPressure, false).await, Violation::ShortenedWithoutNeed);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn ledger_notices_deployments_and_numbers_that_repeat() {
     let found = violation_without(Rule::RepeatsWait, false).await;
     assert!(matches!(found, Violation::DeployedAgain { .. }), "{found:?}");
@@ -78,7 +81,7 @@ async fn ledger_notices_deployments_and_numbers_that_repeat() {
     assert!(matches!(found, Violation::NumberRepeated { .. }), "{found:?}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn ledger_notices_a_loss_that_the_cluster_does_not_name() {
     assert_eq!(violation_without(Rule::LostObjects, true).await, Violation::LossNotNamed);
 }
