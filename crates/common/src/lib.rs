@@ -8,6 +8,7 @@ pub mod error;
 pub mod oom_score;
 pub mod path;
 pub mod pattern;
+pub mod resolv_conf;
 pub mod retry_after;
 pub mod size;
 pub mod system;

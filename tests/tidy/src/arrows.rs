@@ -115,7 +115,7 @@ pub(crate) const ARROWS: &[(&str, &[&str])] = &[
             "storage",
         ],
     ),
-    ("crates/network-guard", &["domain", "egress", "job-protocol"]),
+    ("crates/network-guard", &["common", "domain", "egress", "job-protocol"]),
     ("crates/diagnosis", &[]),
     ("crates/domain", &[]),
     ("crates/cluster-state", &["codec", "domain", "table"]),

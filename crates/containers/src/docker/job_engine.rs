@@ -73,9 +73,9 @@ pub(super) fn unconfined() -> Vec<String> {
 /// Parses the non-loopback DNS servers from a `resolv.conf`. A nested engine cannot pass Docker's embedded
 /// resolver on to its containers, and would otherwise fall back to a public server.
 fn dns_servers(resolv_conf: &str) -> Vec<String> {
-    let servers = resolv_conf.lines().filter_map(|line| line.trim().strip_prefix("nameserver"));
-    let address = |text: &str| text.trim().parse::<std::net::IpAddr>().ok();
-    servers.filter_map(address).filter(|address| !address.is_loopback()).map(|a| a.to_string()).collect()
+    let servers = common::resolv_conf::name_servers(resolv_conf);
+    let addresses = servers.filter_map(|server| server.parse::<std::net::IpAddr>().ok());
+    addresses.filter(|address| !address.is_loopback()).map(|a| a.to_string()).collect()
 }
 
 impl Engine {
@@ -172,8 +172,7 @@ mod tests {
 
     #[test]
     fn containers_of_the_engine_use_the_servers_of_this_machine() {
-        let text =
-            "search x\nnameserver 127.0.0.53\nnameserver 10.0.0.2\n nameserver fd00::2\nnameserver ::1\n";
+        let text = "search x\nnameserver 127.0.0.53\nnameserver 10.0.0.2 # office\n nameserver fd00::2\nnameserver ::1\n";
         assert_eq!(dns_servers(text), ["10.0.0.2", "fd00::2"]);
     }
 }

@@ -97,12 +97,10 @@ pub(crate) struct Resolver {
 
 impl Resolver {
     pub(crate) fn parse(resolv_conf: &str) -> Self {
-        let mut resolver = Self::default();
+        let servers = common::resolv_conf::name_servers(resolv_conf).filter_map(|one| one.parse().ok());
+        let mut resolver = Self { servers: servers.collect(), ..Self::default() };
         for mut words in resolv_conf.lines().map(str::split_whitespace) {
             match words.next() {
-                Some("nameserver") => {
-                    resolver.servers.extend(words.next().and_then(|one| one.parse::<IpAddr>().ok()))
-                }
                 Some("search" | "domain") => resolver.search_domains = words.map(plain_host).collect(),
                 Some("options") => {
                     let dots = words.find_map(|word| word.strip_prefix("ndots:")?.parse::<u8>().ok());

@@ -104,8 +104,7 @@ async fn connect(addresses: &[SocketAddr]) -> Result<SocketAddr, Obstacle> {
 
 /// Names the servers of a `resolv.conf` as they are written, also those with a zone or a typing error.
 fn name_servers(resolver: &str) -> String {
-    let servers =
-        Vec::from_iter(resolver.lines().filter_map(|line| line.strip_prefix("nameserver")).map(str::trim));
+    let servers = Vec::from_iter(common::resolv_conf::name_servers(resolver));
     if servers.is_empty() { "none".to_owned() } else { servers.join(", ") }
 }
 
