@@ -93,7 +93,7 @@ pub(crate) async fn read(
     let mut proxies =
         Vec::from_iter(egress::network().proxies().filter(|url| url.scheme() == "http").filter_map(proxy));
     proxies.dedup();
-    if rules.blocking().next().is_some() {
+    if rules.blocks() {
         // A job could otherwise reach the proxy unseen, at an address that one of its ranges allows.
         for proxy in &mut proxies {
             let lookup = tokio::net::lookup_host((proxy.host.clone(), proxy.port));

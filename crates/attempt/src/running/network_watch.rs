@@ -79,7 +79,7 @@ impl AttemptNetwork {
             let (rules, progress): (Option<NetworkRules>, Option<_>) = read.await.map_err(unreadable)?;
             network.rules = rules.unwrap_or_default();
             earlier = Some(progress.unwrap_or_default());
-            if network.rules.blocking().next().is_some() && network.guard().is_none() {
+            if network.rules.blocks() && network.guard().is_none() {
                 return Err(AttemptError::node(
                     "cannot go on with a restricted job: the network guard is now off",
                 ));

@@ -117,6 +117,12 @@ impl NetworkRules {
         self.0.iter().filter(|rule| rule.list.mode == ListMode::Block)
     }
 
+    /// Returns whether any list blocks what it does not allow.
+    #[must_use]
+    pub fn blocks(&self) -> bool {
+        self.blocking().next().is_some()
+    }
+
     /// Returns a list that keeps the job off every node that cannot enforce it.
     #[must_use]
     pub fn required(&self) -> Option<&NetworkRule> {

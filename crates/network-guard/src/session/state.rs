@@ -109,7 +109,7 @@ impl Session {
     }
 
     pub(crate) fn is_restricted(&self) -> bool {
-        self.settings.rules.blocking().next().is_some()
+        self.settings.rules.blocks()
     }
 
     pub(crate) fn set_origin(&mut self, origin: ContactOrigin) {
