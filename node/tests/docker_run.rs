@@ -4,9 +4,14 @@ use std::io::{BufRead as _, BufReader, Read as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
+use futures::StreamExt as _;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{UnixListener, UnixStream};
 
 use crate::run_support::{Checkout, Done, done, read};
 
@@ -276,6 +281,49 @@ fn a_second_interrupt_ends_it_at_once_and_leaves_nothing_either() {
     let filter = format!("label=test.mark={mark}");
     let left = Command::new("docker").args(["ps", "-aq", "--filter", &filter]).output().unwrap();
     assert_eq!(String::from_utf8_lossy(&left.stdout), "");
+    there.assert_nothing_kept();
+}
+
+/// Passes a connection on to the engine. The first removal of a network waits longer than all retries of a cleanup.
+async fn relay_slowly(mut client: UnixStream, has_delayed: &AtomicBool) {
+    let host = std::env::var("DOCKER_HOST").unwrap_or_else(|_| "unix:///var/run/docker.sock".to_owned());
+    let mut engine = UnixStream::connect(host.strip_prefix("unix://").unwrap()).await.unwrap();
+    let ((mut requests, mut to_client), (mut answers, mut to_engine)) = (client.split(), engine.split());
+    let ask = async {
+        let mut buffer = vec![0; 4096];
+        while let length @ 1.. = requests.read(&mut buffer).await? {
+            let request = String::from_utf8_lossy(&buffer[..length]);
+            let is_removal = request.starts_with("DELETE ") && request.contains("/networks/");
+            if is_removal && !has_delayed.swap(true, Ordering::SeqCst) {
+                tokio::time::sleep(Duration::from_secs(12)).await;
+            }
+            to_engine.write_all(&buffer[..length]).await?;
+        }
+        to_engine.shutdown().await
+    };
+    let answer = async {
+        tokio::io::copy(&mut answers, &mut to_client).await?;
+        to_client.shutdown().await
+    };
+    // Either side may hang up at any time.
+    let _ended = tokio::try_join!(ask, answer);
+}
+
+#[tokio::test]
+async fn a_green_run_stays_green_when_the_engine_cleans_up_slowly() {
+    let ci = "on: push\njobs:\n  a:\n    runs-on: ubuntu-latest\n    steps: [{run: 'true'}]\n";
+    let (there, sockets) = (Checkout::of(&[(FILE, ci)]), tempfile::tempdir().unwrap());
+    let socket = sockets.path().join("docker.sock");
+    let (listener, has_delayed) = (UnixListener::bind(&socket).unwrap(), AtomicBool::new(false));
+    let clients = futures::stream::repeat(()).then(|()| async { listener.accept().await.unwrap().0 });
+    let mut command = tokio::process::Command::from(run(&there, &["--json"]));
+    command.env("DOCKER_HOST", format!("unix://{}", socket.display()));
+    let done = tokio::select! {
+        output = command.output() => Done::from(output.unwrap()),
+        () = clients.for_each_concurrent(None, |client| relay_slowly(client, &has_delayed)) => unreachable!(),
+    };
+    assert_eq!((done.code, has_delayed.into_inner()), (Some(0), true), "{}", done.stderr);
+    assert_nothing_left(&view(&done));
     there.assert_nothing_kept();
 }
 

@@ -66,6 +66,7 @@ use futures::future::BoxFuture;
 use network_guard::NetworkGuard;
 
 use self::classify_error::request_error;
+pub use self::cleanup::RemovalError;
 use self::engine::Engine;
 pub use self::examination::EngineFacts;
 use self::guard_helper::GuardHelper;

@@ -27,7 +27,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 pub use container_options::{RUNNER_IMAGE_PREFIX, options};
-pub use docker::{DockerEngine, DockerOptions, EngineFacts, OwnFolders, Registry};
+pub use docker::{DockerEngine, DockerOptions, EngineFacts, OwnFolders, Registry, RemovalError};
 pub use fake::FakeEngine;
 pub use first_process::FirstProcess;
 pub use footprint::Footprint;

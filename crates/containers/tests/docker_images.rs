@@ -151,8 +151,8 @@ async fn built_image_is_removed_with_its_node() -> Result {
     let bench = Bench::new(34, DockerOptions::default())?;
     let action = bench.action("action", "COPY say /")?;
     let name = bench.build(&action, "Dockerfile").await.0?;
-    assert_eq!(bench.executor.remove_all().await?.last(), Some(&format!("the image {name}")));
-    assert_eq!(bench.executor.remove_all().await?, [""; 0]);
+    assert_eq!(bench.executor.remove_all(PATIENCE).await?.last(), Some(&format!("the image {name}")));
+    assert_eq!(bench.executor.remove_all(PATIENCE).await?, [""; 0]);
     Ok(())
 }
 

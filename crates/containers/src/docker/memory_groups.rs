@@ -77,7 +77,7 @@ impl Engine {
         Ok(())
     }
 
-    async fn remove_memory_group(&self, attempt: AttemptId) -> Result<(), Error> {
+    pub(super) async fn remove_memory_group(&self, attempt: AttemptId) -> Result<(), Error> {
         self.adopt_earlier_groups().await?;
         let name = self.memory_group_name(attempt);
         let is_known = self.memory_groups.lock().await.contains_key(&attempt);
@@ -107,14 +107,10 @@ impl Engine {
         Box::pin(self.has_adopted_groups.get_or_try_init(adopt)).await.copied()
     }
 
-    /// Removes the groups of all containers of this node.
-    pub(super) async fn remove_memory_groups(&self) -> Result<(), Error> {
+    /// Lists the attempts of this node that have a group.
+    pub(super) async fn attempts_with_groups(&self) -> Result<Vec<AttemptId>, Error> {
         self.adopt_earlier_groups().await?;
-        let attempts = Vec::from_iter(self.memory_groups.lock().await.keys().copied());
-        for attempt in attempts {
-            self.remove_memory_group(attempt).await?;
-        }
-        Ok(())
+        Ok(self.memory_groups.lock().await.keys().copied().collect())
     }
 
     /// The script gives a new group its own CPU weight, because only the runtime knows how it converts Docker's shares.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use common::tasks::{Task, TaskBoard};
 use containers::eviction::{Budget, EvictionPass};
-use containers::{ContainerEngine, DockerOptions, SidecarEngine};
+use containers::{ContainerEngine, DockerOptions, RemovalError, SidecarEngine};
 use domain::RepoId;
 use hyper::Method;
 
@@ -21,6 +21,17 @@ async fn endpoint_is_disconnected_only_when_its_container_is_gone() -> Result {
         stub.executor.forget_slots(0).await?;
         assert_eq!([stub.count("/disconnect"), stub.count("DELETE")], [calls; 2]);
     }
+    Ok(())
+}
+
+#[tokio::test]
+async fn removal_of_everything_names_the_step_that_gets_no_answer() -> Result {
+    let stub = Stub::new(LONG)?;
+    stub.says(Method::DELETE, "-guard", Say::Nothing);
+    let error = stub.executor.remove_all(Duration::from_secs(1)).await.unwrap_err();
+    assert!(matches!(error, RemovalError::Stalled { .. }), "{error}");
+    let expected = "timed out after 1 s waiting for the engine to remove the container troupe-";
+    assert!(error.to_string().starts_with(expected), "{error}");
     Ok(())
 }
 

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use tempfile::TempDir;
 
-use super::local_node::Leftovers;
+use super::leftovers::Leftovers;
 use crate::cli::output;
 use crate::config::{self, Config};
 

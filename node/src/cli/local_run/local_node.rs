@@ -9,11 +9,9 @@ use std::time::Duration;
 use containers::DockerEngine;
 use domain::{NodeId, Release};
 use raft_store::Store;
-use raft_store::disk::LocalDisk;
-use safe_fs::remove_tree;
-use tokio::time::Instant;
 
 use super::abandoned;
+use super::leftovers::Leftovers;
 use super::node_error::Error;
 use crate::cli::{Client, Failure, NodeFailure, output};
 use crate::config::{self, Config};
@@ -24,13 +22,6 @@ const NODE_NAME: &str = "local";
 /// Timeout for the node to elect itself and become ready for jobs.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
-/// Time limit for removing containers, networks and volumes, including retries.
-const CLEANUP_TIMEOUT: Duration = Duration::from_secs(10);
-
-const CLEANUP_RETRY_DELAY: Duration = Duration::from_millis(100);
-/// Cleanup is done once this many consecutive checks find nothing left in Docker. One check is not enough: a
-/// container that the node requested just before stopping can appear late.
-const REQUIRED_EMPTY_CHECKS: u32 = 2;
 /// Raft log segment size in MiB. Small, because the node lives for only one run.
 const LOG_SEGMENT_MIB: u64 = 4;
 /// Minimum memory for a job that requests no resources. The number of slots is reduced to provide it.
@@ -51,13 +42,6 @@ pub struct NodeHandle {
     pub store: Store,
     /// Where to commit the working tree. The path does not exist yet, and is removed with the node.
     pub sources: PathBuf,
-}
-
-/// The resources to clean up after a local node: its directory and its Docker objects.
-pub struct Leftovers {
-    node: NodeId,
-    engine: Option<DockerEngine>,
-    dir: PathBuf,
 }
 
 /// Fails if Docker is unavailable. Also sets `runner.user` to the current user, unless it is already set, the
@@ -119,10 +103,10 @@ impl LocalNode {
         };
         let token = std::fs::read_to_string(config.node.data_dir.join(raft_store::TOKEN_FILE))?;
         let client = Client::new(&[format!("http://{}", server.http_addr)], &token)?;
-        let engine = connect_engine(server.node, &path, &config.runner.executor)?;
+        let leftovers = Leftovers::new(server.node, path, &config.runner.executor)?;
         let handle = NodeHandle { client, store, sources: dir.path().join("sources") };
         // From here on, `Leftovers` removes the directory.
-        let leftovers = Leftovers { node: server.node, engine, dir: dir.keep() };
+        drop(dir.keep());
         Ok(Self { handle, server, leftovers, _alive: alive })
     }
 
@@ -133,7 +117,7 @@ impl LocalNode {
 
     /// Returns Docker under this node's id, so that `stop` removes what is made with it. None with the fake executor.
     pub fn engine(&self) -> Option<&DockerEngine> {
-        self.leftovers.engine.as_ref()
+        self.leftovers.engine()
     }
 
     /// Resolves when the node fails.
@@ -146,94 +130,6 @@ impl LocalNode {
         // Whatever still runs after the time limit is removed below.
         let _in_time = tokio::time::timeout(STOP_TIMEOUT, Box::pin(self.server.stop())).await;
         self.leftovers.remove().await
-    }
-}
-
-/// Why one try to remove the leftovers has failed.
-#[derive(Debug, thiserror::Error)]
-enum CleanupError {
-    #[error(transparent)]
-    Engine(containers::Error),
-    #[error("the engine still had {}", objects.join(", "))]
-    StillThere { objects: Vec<String> },
-    #[error("timed out after {} s", CLEANUP_TIMEOUT.as_secs())]
-    TimedOut,
-    #[error(transparent)]
-    Directory(std::io::Error),
-}
-
-impl Leftovers {
-    /// Identifies a killed run's resources from the node id that is stored in its directory.
-    pub fn from_dir(dir: PathBuf, executor: &config::Executor) -> Result<Self, Failure> {
-        let node = raft_store::identity::load_or_create(&LocalDisk, &dir.join(abandoned::DATA_DIR));
-        let node = node.map_err(crate::server::Error::from)?;
-        Ok(Self { node, engine: connect_engine(node, &dir, executor)?, dir })
-    }
-
-    /// Removes containers, networks, volumes and the directory. Retries for some seconds, since another
-    /// process may be removing them or still writing.
-    pub async fn remove(&self) -> Result<(), Error> {
-        let end = Instant::now() + CLEANUP_TIMEOUT;
-        let mut empty_checks = 0;
-        loop {
-            let tried =
-                match tokio::time::timeout_at(end, self.remove_docker_objects(&mut empty_checks)).await {
-                    // Remove the directory last: a later cleanup needs its node id to find the containers. This
-                    // step has no timeout, because deleting a large build is slow.
-                    Ok(Ok(())) => self.remove_directory().await,
-                    Ok(failed) => failed,
-                    Err(_) => Err(CleanupError::TimedOut),
-                };
-            let Err(error) = tried else { return Ok(()) };
-            if Instant::now() + CLEANUP_RETRY_DELAY >= end {
-                return Err(Error::CleanupFailed {
-                    node: self.node,
-                    dir: self.dir.clone(),
-                    source: error.into(),
-                });
-            }
-            tokio::time::sleep(CLEANUP_RETRY_DELAY).await;
-        }
-    }
-
-    /// Removes the node's Docker objects. Fails if any were still there, so that the caller retries.
-    /// `empty_checks` counts the consecutive checks that found nothing.
-    async fn remove_docker_objects(&self, empty_checks: &mut u32) -> Result<(), CleanupError> {
-        while let (Some(engine), true) = (&self.engine, *empty_checks < REQUIRED_EMPTY_CHECKS) {
-            if *empty_checks > 0 {
-                tokio::time::sleep(CLEANUP_RETRY_DELAY).await;
-            }
-            let had = engine.remove_all().await.map_err(CleanupError::Engine)?;
-            if !had.is_empty() {
-                *empty_checks = 0;
-                return Err(CleanupError::StillThere { objects: had });
-            }
-            *empty_checks += 1;
-        }
-        Ok(())
-    }
-
-    async fn remove_directory(&self) -> Result<(), CleanupError> {
-        let dir = self.dir.clone();
-        // `std::fs::remove_dir_all` fails on the very deep or unreadable directories that jobs can leave.
-        let removed = tokio::task::spawn_blocking(move || remove_tree(&dir));
-        let removed = removed.await.unwrap_or_else(|join| Err(std::io::Error::other(join)));
-        removed.map_err(CleanupError::Directory)
-    }
-}
-
-/// Connects to Docker, or returns `None` if the fake executor is configured.
-fn connect_engine(
-    node: NodeId,
-    dir: &Path,
-    executor: &config::Executor,
-) -> Result<Option<DockerEngine>, Error> {
-    match executor {
-        config::Executor::Fake => Ok(None),
-        config::Executor::Docker => {
-            let engine = DockerEngine::connect(node, init_binary::path(&dir.join(abandoned::DATA_DIR)));
-            engine.map(Some).map_err(|source| Error::Engine { source })
-        }
     }
 }
 

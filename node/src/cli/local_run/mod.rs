@@ -5,6 +5,7 @@
 
 mod abandoned;
 mod git_server;
+mod leftovers;
 mod local_node;
 pub mod node_error;
 mod trigger;
