@@ -3,6 +3,7 @@
 //! The crates `forge-api` and `sign-in` make the requests. This crate decides which are due, and puts the answers
 //! into the replicated state.
 
+mod access;
 mod checkup;
 mod comparison;
 mod connector;

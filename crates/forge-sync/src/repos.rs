@@ -6,15 +6,15 @@ use std::sync::Arc;
 use clock::now;
 use cluster_state::ForgeFacts;
 use domain::{
-    Capability, CloneCredential, ContactKind, DeliveryId, Event, EventKind, ForgeAccess, NewDefault,
-    ONLY_TRIGGERS, Refusal, Repo, RepoId, Right, Shadow, StatusApi,
+    Capability, ContactKind, DeliveryId, Event, EventKind, NewDefault, ONLY_TRIGGERS, Refusal, Repo, RepoId,
+    Right, Shadow,
 };
 use forge_api::ForgeRepo;
 use forge_api::actions::OwnActions;
 use git::{AccessError, CloneUrl, CredentialCheckError};
 use secrets::Purpose;
 use sha2::{Digest, Sha256};
-use state_machine::{AcceptDelivery, EnableRepo, UpdateLinkedRepo};
+use state_machine::{AcceptDelivery, EnableRepo};
 
 use crate::{Connector, Error, Server};
 
@@ -225,40 +225,6 @@ impl Server {
             return Ok(());
         };
         self.connector.read_triggers(id, format!("refs/heads/{}", repo.default_branch), commit).await
-    }
-
-    /// Gives a repository the connection's current token, unless it has it already.
-    pub(crate) async fn update_access(&self, id: RepoId, record: &Repo) -> Result<(), Error> {
-        let (token, scope) = (self.token_for(record.name.as_str()).await?, record.sealing_name());
-        let stored = record
-            .access
-            .status
-            .as_ref()
-            .map(|status| self.connector.open(scope, Purpose::Statuses, &status.token));
-        if matches!(stored, Some(Ok(stored)) if stored == token) {
-            return Ok(());
-        }
-        let access = Some(self.seal_access(scope, &token)?);
-        self.connector
-            .commit(UpdateLinkedRepo {
-                repo: id,
-                facts: None,
-                is_missing: false,
-                access,
-                pushes_checked_until: None,
-            })
-            .await
-            .map(drop)
-    }
-
-    fn seal_access(&self, scope: &str, token: &str) -> Result<ForgeAccess, Error> {
-        let status = StatusApi {
-            forge: self.api(token)?.forge.as_str().to_owned(),
-            api_url: self.settings.api_url.clone(),
-            token: self.connector.seal(scope, Purpose::Statuses, token)?,
-        };
-        let clone = CloneCredential::Token(self.connector.seal(scope, Purpose::Fetching, token)?);
-        Ok(ForgeAccess { clone, status: Some(status) })
     }
 
     pub(crate) fn facts(&self, repo: &ForgeRepo) -> Result<ForgeFacts, Error> {

@@ -258,17 +258,7 @@ impl Watcher {
         self.checked.retain(|id, _| state.repos.contains(id));
         self.missed_changes.retain(|id, _| state.repos.contains(id));
         self.repaired.retain(|_, at| at.elapsed() < WEBHOOK_REPAIR_PAUSE);
-        let mut failed_owners = HashSet::new();
-        for (_, id) in state.repos_of_connection(&self.name) {
-            let Some(record) = state.repos.get(&id) else { continue };
-            let owner = record.name.as_str().split('/').next();
-            if !failed_owners.contains(&owner)
-                && let Err(error) = server.update_access(id, record).await
-            {
-                failed_owners.insert(owner);
-                problems.push(error.to_string());
-            }
-        }
+        problems.extend(server.update_access().await);
         problems.extend(self.fetch_problem.clone());
         for organization in &server.settings.enable_all {
             let sync = self.organizations.entry(organization.clone()).or_default();

@@ -346,6 +346,41 @@ fn refused_status_counts_until_the_repository_is_corrected() {
 }
 
 #[test]
+fn refused_status_of_an_app_is_not_blamed_on_a_stored_token() {
+    use domain::ConnectionKind::{GitHub, Gitea};
+    for (kind, command) in [(Gitea, "connection add hub --token-file"), (GitHub, "connection check hub")] {
+        let mut facts = with_keys(&[&[RIGHT]], &[RIGHT]);
+        apply(&mut facts, ReportStatus { resend: None, repo: RepoId(1), refusal: Some("401".to_owned()) });
+        let settings = domain::ConnectionSettings {
+            kind,
+            url: "https://forge".to_owned(),
+            api_url: String::new(),
+            client_id: String::new(),
+            secrets: Sealed([&[1][..], &RIGHT.0, &[0; 28]].concat().into()),
+            groups: vec!["acme".to_owned()],
+            enable_all: Vec::new(),
+            groups_claim: String::new(),
+            scopes: Vec::new(),
+            app_url: String::new(),
+            has_forge_names: false.into(),
+        };
+        let (name, settings) = (Arc::<str>::from("hub"), Arc::new(settings));
+        let link = domain::RepoLink {
+            connection: Arc::clone(&name),
+            forge_id: 1,
+            is_public: false,
+            is_missing: false,
+            pushes_checked_until: facts.now,
+            is_archived: false.into(),
+        };
+        apply(&mut facts, state_machine::PutConnection { name, settings, expected_version: None });
+        Arc::make_mut(&mut facts.state).repo_links.insert(RepoId(1), link);
+        let findings = super::work_checks::statuses(&facts);
+        assert!(findings[0].advice.contains(command), "{}", findings[0].advice);
+    }
+}
+
+#[test]
 fn failed_delivery_is_named_at_once_and_stuck_after_five_minutes() {
     let mut facts = with_keys(&[&[RIGHT]], &[RIGHT]);
     let delivery = domain::Delivery {

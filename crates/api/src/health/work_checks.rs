@@ -2,9 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use cluster_state::ClusterState;
 use common::text::{count, relative};
 use domain::settings::{BUCKET, Value};
 use domain::{Capability, CloneCredential, DeliveryState, Repo, RepoId, Timestamp};
+use forge::Forge;
 
 use super::node_checks::running_without_lease;
 use super::verdict::Severity::{Critical, Notice, Warning};
@@ -101,6 +103,18 @@ fn deferred_deliveries(facts: &Facts) -> Option<Finding> {
     Some(Finding::new(Notice, problem, format!("see why with `troupe delivery {id}`")))
 }
 
+fn advice_for_refusal(state: &ClusterState, repo: RepoId) -> String {
+    let Some(name) = state.repo_status(repo).link.map(|link| &link.connection) else {
+        return "correct the token or the URL with `troupe repo add`".to_owned();
+    };
+    let forge = state.connections.get(name).and_then(|one| Forge::from_connection(one.settings.kind));
+    if forge.is_some_and(Forge::connects_as_app) {
+        format!("see what the App lacks with `troupe connection check {name}`")
+    } else {
+        format!("replace the token with `troupe connection add {name} --token-file FILE`")
+    }
+}
+
 pub(super) fn statuses(facts: &Facts) -> Vec<Finding> {
     let state = &facts.state;
     let refused: Vec<_> =
@@ -108,13 +122,7 @@ pub(super) fn statuses(facts: &Facts) -> Vec<Finding> {
     let refusal = refused.iter().max_by_key(|(_, refused)| refused.at).map(|(repo, last)| {
         let repos = repositories(facts, refused.iter().map(|(repo, _)| **repo));
         let problem = format!("the forge refuses commit statuses of {repos}: {}", last.why);
-        let advice = match state.repo_status(**repo).link {
-            Some(link) => format!(
-                "replace the token with `troupe connection add {} --token-file FILE`",
-                link.connection
-            ),
-            None => "correct the token or the URL with `troupe repo add`".to_owned(),
-        };
+        let advice = advice_for_refusal(state, **repo);
         Finding::new(Warning, problem, advice)
     });
     let late = state.outbox.iter().filter(|(_, notice)| age(facts, notice.at) > MAX_STATUS_AGE);
