@@ -104,7 +104,9 @@ async fn connect(addresses: &[SocketAddr]) -> Result<SocketAddr, Obstacle> {
 
 /// Names the servers of a `resolv.conf` as they are written, also those with a zone or a typing error.
 fn name_servers(resolver: &str) -> String {
-    let servers = Vec::from_iter(common::resolv_conf::name_servers(resolver));
+    // Unlike Docker, the C library ignores a line that is indented.
+    let lines = resolver.lines().filter(|line| !line.starts_with(char::is_whitespace));
+    let servers = Vec::from_iter(lines.flat_map(common::resolv_conf::name_servers));
     if servers.is_empty() { "none".to_owned() } else { servers.join(", ") }
 }
 
