@@ -5,13 +5,13 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use futures::StreamExt as _;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{UnixListener, UnixStream};
+use tokio_util::sync::CancellationToken;
 
 use crate::run_support::{Checkout, Done, done, read};
 
@@ -284,8 +284,8 @@ fn a_second_interrupt_ends_it_at_once_and_leaves_nothing_either() {
     there.assert_nothing_kept();
 }
 
-/// Passes a connection on to the engine. The first removal of a network waits longer than all retries of a cleanup.
-async fn relay_slowly(mut client: UnixStream, has_delayed: &AtomicBool) {
+/// Passes a connection on to the engine. The first removal of a network waits until `may_remove` is cancelled.
+async fn relay(mut client: UnixStream, has_delayed: &AtomicBool, may_remove: &CancellationToken) {
     let host = std::env::var("DOCKER_HOST").unwrap_or_else(|_| "unix:///var/run/docker.sock".to_owned());
     let mut engine = UnixStream::connect(host.strip_prefix("unix://").unwrap()).await.unwrap();
     let ((mut requests, mut to_client), (mut answers, mut to_engine)) = (client.split(), engine.split());
@@ -295,7 +295,7 @@ async fn relay_slowly(mut client: UnixStream, has_delayed: &AtomicBool) {
             let request = String::from_utf8_lossy(&buffer[..length]);
             let is_removal = request.starts_with("DELETE ") && request.contains("/networks/");
             if is_removal && !has_delayed.swap(true, Ordering::SeqCst) {
-                tokio::time::sleep(Duration::from_secs(12)).await;
+                may_remove.cancelled().await;
             }
             to_engine.write_all(&buffer[..length]).await?;
         }
@@ -309,21 +309,61 @@ async fn relay_slowly(mut client: UnixStream, has_delayed: &AtomicBool) {
     let _ended = tokio::try_join!(ask, answer);
 }
 
-#[tokio::test]
-async fn a_green_run_stays_green_when_the_engine_cleans_up_slowly() {
-    let ci = "on: push\njobs:\n  a:\n    runs-on: ubuntu-latest\n    steps: [{run: 'true'}]\n";
-    let (there, sockets) = (Checkout::of(&[(FILE, ci)]), tempfile::tempdir().unwrap());
+const GREEN: &str = "on: push\njobs:\n  a:\n    runs-on: ubuntu-latest\n    steps: [{run: 'true'}]\n";
+
+/// Runs a workflow on an engine that hangs in the cleanup. When the command says so, it gets the signal. Without one,
+/// the engine goes on.
+async fn run_with_slow_cleanup(there: &Checkout, signal: Option<Signal>) -> Done {
+    let sockets = tempfile::tempdir().unwrap();
     let socket = sockets.path().join("docker.sock");
     let (listener, has_delayed) = (UnixListener::bind(&socket).unwrap(), AtomicBool::new(false));
-    let clients = futures::stream::repeat(()).then(|()| async { listener.accept().await.unwrap().0 });
-    let mut command = tokio::process::Command::from(run(&there, &["--json"]));
-    command.env("DOCKER_HOST", format!("unix://{}", socket.display()));
-    let done = tokio::select! {
-        output = command.output() => Done::from(output.unwrap()),
-        () = clients.for_each_concurrent(None, |client| relay_slowly(client, &has_delayed)) => unreachable!(),
+    let (may_remove, mut command) =
+        (CancellationToken::new(), tokio::process::Command::from(run(there, &["--json"])));
+    let mut child = command.env("DOCKER_HOST", format!("unix://{}", socket.display())).spawn().unwrap();
+    let ended = async {
+        let (mut said, mut words) = (tokio::io::BufReader::new(child.stderr.take().unwrap()), String::new());
+        while !words.contains("still cleaning up") {
+            assert_ne!(said.read_line(&mut words).await.unwrap(), 0, "it has not waited:\n{words}");
+        }
+        let pid = Pid::from_raw(child.id().unwrap().try_into().unwrap()).unwrap();
+        signal.map_or_else(|| may_remove.cancel(), |signal| kill_process(pid, signal).unwrap());
+        let (rest, output) = tokio::join!(said.read_to_string(&mut words), child.wait_with_output());
+        rest.unwrap();
+        Done { stderr: words, ..output.unwrap().into() }
     };
-    assert_eq!((done.code, has_delayed.into_inner()), (Some(0), true), "{}", done.stderr);
+    let clients = futures::stream::repeat(()).then(|()| async { listener.accept().await.unwrap().0 });
+    tokio::select! {
+        done = ended => done,
+        () = clients.for_each_concurrent(None, |client| relay(client, &has_delayed, &may_remove)) => unreachable!(),
+    }
+}
+
+#[tokio::test]
+async fn a_green_run_stays_green_when_the_engine_cleans_up_slowly() {
+    let there = Checkout::of(&[(FILE, GREEN)]);
+    let done = run_with_slow_cleanup(&there, None).await;
+    assert_eq!(done.code, Some(0), "{}", done.stderr);
     assert_nothing_left(&view(&done));
+    there.assert_nothing_kept();
+}
+
+#[tokio::test]
+async fn an_interrupt_leaves_a_slow_cleanup_to_the_next_run() {
+    let there = Checkout::of(&[(FILE, GREEN)]);
+    let first = run_with_slow_cleanup(&there, Some(Signal::TERM)).await;
+    assert_eq!(
+        (first.code, outcomes(&view(&first))),
+        (Some(6), vec![("a", "succeeded")]),
+        "{}",
+        first.stderr
+    );
+    assert!(
+        first.stderr.contains("cannot remove all that this run created: interrupted"),
+        "{}",
+        first.stderr
+    );
+    assert_eq!(done(run(&there, &[])).code, Some(0));
+    assert_nothing_left(&view(&first));
     there.assert_nothing_kept();
 }
 

@@ -28,6 +28,11 @@ impl Interrupts {
         Ok(Self { count, _listener: listener })
     }
 
+    #[must_use]
+    pub fn count(&self) -> u32 {
+        *self.count.borrow()
+    }
+
     /// Waits until at least `number` interrupts have been received in total.
     pub async fn wait_for(&self, number: u32) {
         if self.count.clone().wait_for(|count| *count >= number).await.is_err() {

@@ -70,13 +70,10 @@ impl Removal<'_> {
 
     async fn remove_helpers(&self) -> Result<(), RemovalError> {
         // The groups' helper needs the init, which a node of another release has installed under another name.
-        if self.engine.init.exists() {
-            match self.remove_memory_groups().await {
-                Err(RemovalError::Engine(error)) => {
-                    tracing::warn!(%error, "cannot remove the control groups of jobs");
-                }
-                other => other?,
-            }
+        if self.engine.init.exists()
+            && let Err(error) = self.remove_memory_groups().await
+        {
+            tracing::warn!(%error, "cannot remove the control groups of jobs");
         }
         // This container has no label.
         let name = self.engine.firewall_helper_name();

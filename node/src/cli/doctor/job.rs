@@ -68,6 +68,8 @@ impl JobTrial<'_> {
     /// Removes what it has created, also after an interrupt.
     pub async fn run(&self, interrupts: &Interrupts) -> Vec<Finding> {
         let runner_image = images::find_runner_image(&self.docker.engine, &self.subject.config).await;
+        // Outside the time limit, so that a leftover that stays is named, and does not look like a fault of the node.
+        Box::pin(local_run::remove_abandoned(&config::Executor::Docker, self.folder, interrupts)).await;
         let node = match within(self.limit, Box::pin(self.start_node(runner_image.clone()))).await {
             Ok(node) => node,
             Err(why) => {
@@ -85,7 +87,7 @@ impl JobTrial<'_> {
             "on a busy machine, raise --timeout. If `docker run` hangs too, restart containerd and Docker",
         );
         findings.extend(ended.map_or(Some(late), Result::err));
-        if let Err(error) = Box::pin(node.stop()).await {
+        if let Err(error) = Box::pin(node.stop(interrupts)).await {
             findings.push(Check::Docker.warning(error, "run this command again, which removes them"));
         }
         findings

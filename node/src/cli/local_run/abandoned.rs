@@ -10,8 +10,9 @@ use std::path::{Path, PathBuf};
 use tempfile::TempDir;
 
 use super::leftovers::Leftovers;
+use crate::cli::interrupts::Interrupts;
 use crate::cli::output;
-use crate::config::{self, Config};
+use crate::config::Executor;
 
 const RUN_DIR_PREFIX: &str = "troupe-run-";
 /// The node's data directory, relative to the run's directory.
@@ -29,16 +30,16 @@ pub fn create_run_dir(temporary: &Path) -> io::Result<(TempDir, File)> {
 }
 
 /// Removes the containers and directories left by this user's killed runs, and prints each result.
-pub async fn remove(config: &Config, temporary: &Path) {
+pub async fn remove(executor: &Executor, temporary: &Path, interrupts: &Interrupts) {
     // Skip the cleanup without a Docker engine. The containers could not be removed, and deleting the
     // directory would lose the node id that identifies them.
-    if config.runner.executor == config::Executor::Fake {
+    if *executor == Executor::Fake {
         return;
     }
     for (dir, _lock) in find_abandoned(temporary) {
         let path = dir.display().to_string();
-        let removed = match Leftovers::from_dir(dir, &config.runner.executor) {
-            Ok(leftovers) => leftovers.remove().await.map_err(|error| error.to_string()),
+        let removed = match Leftovers::from_dir(dir, executor) {
+            Ok(leftovers) => leftovers.remove(interrupts).await.map_err(|error| error.to_string()),
             Err(error) => Err(error.to_string()),
         };
         match removed {

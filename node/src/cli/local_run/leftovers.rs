@@ -11,12 +11,15 @@ use safe_fs::remove_tree;
 
 use super::abandoned;
 use super::node_error::Error;
-use crate::cli::Failure;
+use crate::cli::interrupts::Interrupts;
+use crate::cli::{Failure, output};
 use crate::config::Executor;
 
 /// How long the engine may take for one object. The whole cleanup has no limit, because a busy engine is slow but
 /// gets there.
 const STEP_TIMEOUT: Duration = Duration::from_secs(30);
+/// After this time, the user learns why the command has not ended, and can end it.
+const SLOW_CLEANUP: Duration = Duration::from_secs(10);
 /// The pauses add up to 11 s.
 const RETRY_DELAYS: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
 const MAX_RETRIES: u32 = 9;
@@ -31,7 +34,7 @@ pub struct Leftovers {
     dir: PathBuf,
 }
 
-/// Why one try to remove the leftovers has failed.
+/// Why the leftovers are not removed.
 #[derive(Debug, thiserror::Error)]
 enum CleanupError {
     #[error(transparent)]
@@ -40,6 +43,8 @@ enum CleanupError {
     StillThere { objects: Vec<String> },
     #[error(transparent)]
     Directory(std::io::Error),
+    #[error("interrupted")]
+    Interrupted,
 }
 
 impl Leftovers {
@@ -65,19 +70,35 @@ impl Leftovers {
         self.engine.as_ref()
     }
 
-    /// Removes containers, networks, volumes and the directory. Retries, since another process may be removing them
-    /// or still writing.
-    pub async fn remove(&self) -> Result<(), Error> {
-        let mut retries = 0;
-        while let Err(error) = self.try_to_remove().await {
-            if retries == MAX_RETRIES || matches!(error, CleanupError::Engine(RemovalError::Stalled { .. })) {
-                let (node, dir) = (self.node, self.dir.clone());
-                return Err(Error::CleanupFailed { node, dir, source: error.into() });
+    /// Removes containers, networks, volumes and the directory. Only a slow cleanup can be interrupted, so that
+    /// pressing Ctrl-C once too often leaves nothing behind.
+    pub async fn remove(&self, interrupts: &Interrupts) -> Result<(), Error> {
+        let given_up = async {
+            tokio::time::sleep(SLOW_CLEANUP).await;
+            let next = interrupts.count() + 1;
+            output::notice("still cleaning up; interrupt to leave the rest to the next run");
+            interrupts.wait_for(next).await;
+        };
+        let removed = tokio::select! {
+            removed = self.remove_with_retries() => removed,
+            () = given_up => Err(CleanupError::Interrupted),
+        };
+        removed.map_err(|error| Error::CleanupFailed {
+            node: self.node,
+            dir: self.dir.clone(),
+            source: error.into(),
+        })
+    }
+
+    /// Another process may be removing the same objects, or still writing.
+    async fn remove_with_retries(&self) -> Result<(), CleanupError> {
+        for retry in 0..MAX_RETRIES {
+            match self.try_to_remove().await {
+                ended @ (Ok(()) | Err(CleanupError::Engine(RemovalError::Stalled { .. }))) => return ended,
+                Err(_) => tokio::time::sleep(RETRY_DELAYS.delay(retry)).await,
             }
-            tokio::time::sleep(RETRY_DELAYS.delay(retries)).await;
-            retries += 1;
         }
-        Ok(())
+        self.try_to_remove().await
     }
 
     async fn try_to_remove(&self) -> Result<(), CleanupError> {

@@ -13,6 +13,7 @@ use raft_store::Store;
 use super::abandoned;
 use super::leftovers::Leftovers;
 use super::node_error::Error;
+use crate::cli::interrupts::Interrupts;
 use crate::cli::{Client, Failure, NodeFailure, output};
 use crate::config::{self, Config};
 use crate::server::RunningNode as _;
@@ -67,13 +68,12 @@ pub async fn check_engine(config: &mut Config) -> Result<(), Error> {
 
 impl LocalNode {
     /// Starts the node with the job settings from `config`. `images` lists extra labels for the node, each
-    /// with an optional default image. Its directory is made in `temporary`, after those of killed runs have gone.
+    /// with an optional default image. Its directory is made in `temporary`.
     pub async fn start(
         mut config: Config,
         images: &[(String, Option<String>)],
         temporary: &Path,
     ) -> Result<Self, Failure> {
-        Box::pin(abandoned::remove(&config, temporary)).await;
         let created = abandoned::create_run_dir(temporary);
         let (dir, alive) =
             created.map_err(|source| Error::Directory { path: temporary.to_owned(), source })?;
@@ -126,10 +126,10 @@ impl LocalNode {
     }
 
     /// Stops the node, even if jobs still run, and removes what it left behind.
-    pub async fn stop(self) -> Result<(), Error> {
+    pub async fn stop(self, interrupts: &Interrupts) -> Result<(), Error> {
         // Whatever still runs after the time limit is removed below.
         let _in_time = tokio::time::timeout(STOP_TIMEOUT, Box::pin(self.server.stop())).await;
-        self.leftovers.remove().await
+        self.leftovers.remove(interrupts).await
     }
 }
 

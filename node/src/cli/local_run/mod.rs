@@ -22,6 +22,7 @@ use super::interrupts::Interrupts;
 use super::lint;
 use super::{Failure, output, plan};
 use crate::config::Config;
+pub use abandoned::remove as remove_abandoned;
 use api::dto;
 use api::operations::repos::PutRepo;
 use api::operations::secrets::PutSecret;
@@ -54,7 +55,10 @@ pub async fn run(args: Args, bytes: &[u8], json: bool) -> Result<u8, Failure> {
     check_engine(&mut config).await?;
     let interrupts = Interrupts::listen()?;
     let temporary = std::env::temp_dir();
-    let started = LocalNode::start(config, &args.label, &temporary);
+    let started = async {
+        Box::pin(remove_abandoned(&config.runner.executor, &temporary, &interrupts)).await;
+        LocalNode::start(config, &args.label, &temporary).await
+    };
     let node = tokio::select! {
         started = started => started?,
         () = interrupts.wait_for(1) => return Err(Failure::Interrupted),
@@ -106,7 +110,7 @@ async fn run_and_stop(
         () = interrupts.wait_for(2) => Ok(None),
     };
     // Stop the node and clean up, even after an error or an interrupt.
-    let stopped = node.stop().await;
+    let stopped = node.stop(interrupts).await;
     // Print the run's result even if the cleanup failed.
     let code = match ended {
         Ok(Some(ended)) => print_result(&ended, json),
