@@ -288,7 +288,8 @@ fn a_second_interrupt_ends_it_at_once_and_leaves_nothing_either() {
 async fn relay(mut client: UnixStream, has_delayed: &AtomicBool, may_remove: &CancellationToken) {
     let host = std::env::var("DOCKER_HOST").unwrap_or_else(|_| "unix:///var/run/docker.sock".to_owned());
     let mut engine = UnixStream::connect(host.strip_prefix("unix://").unwrap()).await.unwrap();
-    let ((mut requests, mut to_client), (mut answers, mut to_engine)) = (client.split(), engine.split());
+    let (mut requests, mut to_client) = client.split();
+    let (mut answers, mut to_engine) = engine.split();
     let ask = async {
         let mut buffer = vec![0; 4096];
         while let length @ 1.. = requests.read(&mut buffer).await? {
@@ -316,12 +317,14 @@ const GREEN: &str = "on: push\njobs:\n  a:\n    runs-on: ubuntu-latest\n    step
 async fn run_with_slow_cleanup(there: &Checkout, signal: Option<Signal>) -> Done {
     let sockets = tempfile::tempdir().unwrap();
     let socket = sockets.path().join("docker.sock");
-    let (listener, has_delayed) = (UnixListener::bind(&socket).unwrap(), AtomicBool::new(false));
-    let (may_remove, mut command) =
-        (CancellationToken::new(), tokio::process::Command::from(run(there, &["--json"])));
+    let listener = UnixListener::bind(&socket).unwrap();
+    let has_delayed = AtomicBool::new(false);
+    let may_remove = CancellationToken::new();
+    let mut command = tokio::process::Command::from(run(there, &["--json"]));
     let mut child = command.env("DOCKER_HOST", format!("unix://{}", socket.display())).spawn().unwrap();
     let ended = async {
-        let (mut said, mut words) = (tokio::io::BufReader::new(child.stderr.take().unwrap()), String::new());
+        let mut said = tokio::io::BufReader::new(child.stderr.take().unwrap());
+        let mut words = String::new();
         while !words.contains("still cleaning up") {
             assert_ne!(said.read_line(&mut words).await.unwrap(), 0, "it has not waited:\n{words}");
         }

@@ -16,8 +16,10 @@ const UPDATES_AT_ONCE: usize = 100;
 impl Server {
     /// Gives the current token to each repository that lacks it. Returns the different problems.
     pub(crate) async fn update_access(&self) -> Vec<String> {
-        let (state, mut problems) = (self.connector.state(), Vec::new());
-        let (mut updates, mut failed_owners) = (Vec::new(), HashSet::new());
+        let state = self.connector.state();
+        let mut problems = Vec::new();
+        let mut updates = Vec::new();
+        let mut failed_owners = HashSet::new();
         for (_, id) in state.repos_of_connection(&self.name) {
             let Some(record) = state.repos.get(&id) else { continue };
             let owner = record.name.as_str().split('/').next();
@@ -45,11 +47,11 @@ impl Server {
 
     /// Returns None if the repository has the current token already.
     async fn access_update(&self, repo: RepoId, record: &Repo) -> Result<Option<UpdateLinkedRepo>, Error> {
-        let (token, scope) = (self.token_for(record.name.as_str()).await?, record.sealing_name());
+        let token = self.token_for(record.name.as_str()).await?;
         if self.stored_token(record).is_some_and(|stored| stored == token) {
             return Ok(None);
         }
-        let access = Some(self.seal_access(scope, &token)?);
+        let access = Some(self.seal_access(record.sealing_name(), &token)?);
         Ok(Some(UpdateLinkedRepo {
             repo,
             facts: None,

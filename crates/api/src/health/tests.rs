@@ -364,7 +364,8 @@ fn refused_status_of_an_app_is_not_blamed_on_a_stored_token() {
             app_url: String::new(),
             has_forge_names: false.into(),
         };
-        let (name, settings) = (Arc::<str>::from("hub"), Arc::new(settings));
+        let name = Arc::<str>::from("hub");
+        let settings = Arc::new(settings);
         let link = domain::RepoLink {
             connection: Arc::clone(&name),
             forge_id: 1,
