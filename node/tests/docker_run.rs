@@ -4,16 +4,14 @@ use std::io::{BufRead as _, BufReader, Read as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::sync::atomic::{AtomicBool, Ordering};
 
-use futures::StreamExt as _;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
-use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::{UnixListener, UnixStream};
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _};
+use tokio::net::UnixListener;
 use tokio_util::sync::CancellationToken;
 
-use crate::run_support::{Checkout, Done, done, read};
+use crate::run_support::{Checkout, Done, done, read, slow_engine};
 
 const FILE: &str = ".github/workflows/ci.yml";
 const LABEL: [&str; 2] = ["--label", "ubuntu-latest=troupe/busybox:local"];
@@ -284,32 +282,6 @@ fn a_second_interrupt_ends_it_at_once_and_leaves_nothing_either() {
     there.assert_nothing_kept();
 }
 
-/// Passes a connection on to the engine. The first removal of a network waits until `may_remove` is cancelled.
-async fn relay(mut client: UnixStream, has_delayed: &AtomicBool, may_remove: &CancellationToken) {
-    let host = std::env::var("DOCKER_HOST").unwrap_or_else(|_| "unix:///var/run/docker.sock".to_owned());
-    let mut engine = UnixStream::connect(host.strip_prefix("unix://").unwrap()).await.unwrap();
-    let (mut requests, mut to_client) = client.split();
-    let (mut answers, mut to_engine) = engine.split();
-    let ask = async {
-        let mut buffer = vec![0; 4096];
-        while let length @ 1.. = requests.read(&mut buffer).await? {
-            let request = String::from_utf8_lossy(&buffer[..length]);
-            let is_removal = request.starts_with("DELETE ") && request.contains("/networks/");
-            if is_removal && !has_delayed.swap(true, Ordering::SeqCst) {
-                may_remove.cancelled().await;
-            }
-            to_engine.write_all(&buffer[..length]).await?;
-        }
-        to_engine.shutdown().await
-    };
-    let answer = async {
-        tokio::io::copy(&mut answers, &mut to_client).await?;
-        to_client.shutdown().await
-    };
-    // Either side may hang up at any time.
-    let _ended = tokio::try_join!(ask, answer);
-}
-
 const GREEN: &str = "on: push\njobs:\n  a:\n    runs-on: ubuntu-latest\n    steps: [{run: 'true'}]\n";
 
 /// Runs a workflow on an engine that hangs in the cleanup. When the command says so, it gets the signal. Without one,
@@ -318,7 +290,6 @@ async fn run_with_slow_cleanup(there: &Checkout, signal: Option<Signal>) -> Done
     let sockets = tempfile::tempdir().unwrap();
     let socket = sockets.path().join("docker.sock");
     let listener = UnixListener::bind(&socket).unwrap();
-    let has_delayed = AtomicBool::new(false);
     let may_remove = CancellationToken::new();
     let mut command = tokio::process::Command::from(run(there, &["--json"]));
     let mut child = command.env("DOCKER_HOST", format!("unix://{}", socket.display())).spawn().unwrap();
@@ -334,10 +305,9 @@ async fn run_with_slow_cleanup(there: &Checkout, signal: Option<Signal>) -> Done
         rest.unwrap();
         Done { stderr: words, ..output.unwrap().into() }
     };
-    let clients = futures::stream::repeat(()).then(|()| async { listener.accept().await.unwrap().0 });
     tokio::select! {
         done = ended => done,
-        () = clients.for_each_concurrent(None, |client| relay(client, &has_delayed, &may_remove)) => unreachable!(),
+        () = slow_engine::serve(&listener, &may_remove) => unreachable!(),
     }
 }
 

@@ -1,5 +1,7 @@
 //! A git checkout with workflows, for running `troupe workflow run` in it.
 
+pub mod slow_engine;
+
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
