@@ -167,6 +167,9 @@ impl Tour {
 
     async fn read_the_rest(&mut self) {
         let browser = &self.site.browser;
+        // Scrolling up loads earlier lines, which push the steps above them away, unless it ends at the page's top.
+        // The step `Count` is farther down if the page warns of the killed node.
+        browser.eval("scrollTo(0, 0), new Promise(requestAnimationFrame)").await;
         browser.click("summary", "Count").await;
         self.has_counted(401).await;
         browser.type_into("#L2", &format!("{ARROW_DOWN}{ARROW_DOWN}\n")).await;
