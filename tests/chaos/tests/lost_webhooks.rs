@@ -2,6 +2,7 @@
 //! number of repositories.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::iter::repeat;
 use std::time::{Duration, Instant};
 
 use chaos::client::Client;
@@ -12,6 +13,9 @@ use reqwest::Method;
 use serde_json::{Value, json};
 
 const WORKFLOW: &str = "on: push\njobs: { test: { runs-on: linux, steps: [uses: actions/checkout@v4] } }";
+/// How many repositories get two pushes to `main`. A run needs six calls or more, so three runs in each of 500
+/// repositories would not fit GitHub's hourly limit.
+const MAX_PUSHED_TWICE: usize = 100;
 
 async fn connect(cluster: &Cluster, forge: &MockForge, receiver: usize) {
     let url = cluster.nodes[receiver].url();
@@ -91,12 +95,14 @@ async fn newest_commit_of_each_branch_is_built_once() {
     connect(&cluster, &forge, receiver).await;
     until_none_missing("first lists", repos, async || repos - count_listed(&forge, start)).await;
 
-    let changes = [("main", &commits[1]), ("topic", &commits[2]), ("main", &commits[2])];
+    // Connecting happens once, so the pushes need not share an hour's calls with it.
+    forge.reset_rate_limits();
+    let older = ids.iter().take(MAX_PUSHED_TWICE).map(|&id| (id, "main", &commits[1]));
+    let newest = |branch| ids.iter().zip(repeat(&commits[2])).map(move |(&id, commit)| (id, branch, commit));
+    let pushes = Vec::from_iter(older.chain(newest("topic")).chain(newest("main")));
     let (first_push, mut death) = (Instant::now(), None);
-    for (at, ((branch, commit), id)) in
-        changes.iter().flat_map(|change| ids.iter().map(move |id| (change, *id))).enumerate()
-    {
-        if at == repos * 5 / 2 {
+    for (at, &(id, branch, commit)) in pushes.iter().enumerate() {
+        if at == pushes.len() - repos.div_ceil(2) {
             cluster.nodes[leader].kill();
             death = Some(Instant::now());
         }
