@@ -2,7 +2,6 @@
 //! number of repositories.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::iter::repeat;
 use std::time::{Duration, Instant};
 
 use chaos::client::Client;
@@ -13,7 +12,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 
 const WORKFLOW: &str = "on: push\njobs: { test: { runs-on: linux, steps: [uses: actions/checkout@v4] } }";
-/// How many repositories get two pushes to `main`. A run needs six calls or more, so three runs in each of 500
+/// How many repositories get two pushes to `main`. A run needs about six calls, so three runs in each of 500
 /// repositories would not fit GitHub's hourly limit.
 const MAX_PUSHED_TWICE: usize = 100;
 
@@ -97,9 +96,11 @@ async fn newest_commit_of_each_branch_is_built_once() {
 
     // Connecting happens once, so the pushes need not share an hour's calls with it.
     forge.reset_rate_limits();
-    let older = ids.iter().take(MAX_PUSHED_TWICE).map(|&id| (id, "main", &commits[1]));
-    let newest = |branch| ids.iter().zip(repeat(&commits[2])).map(move |(&id, commit)| (id, branch, commit));
-    let pushes = Vec::from_iter(older.chain(newest("topic")).chain(newest("main")));
+    let mut pushes = Vec::new();
+    pushes.extend(ids.iter().take(MAX_PUSHED_TWICE).map(|&id| (id, "main", &commits[1])));
+    for branch in ["topic", "main"] {
+        pushes.extend(ids.iter().map(|&id| (id, branch, &commits[2])));
+    }
     let (first_push, mut death) = (Instant::now(), None);
     for (at, &(id, branch, commit)) in pushes.iter().enumerate() {
         if at == pushes.len() - repos.div_ceil(2) {
