@@ -9,12 +9,12 @@ list_skips() {
         node/tests/docker_package.rs::container_image_starts_a_working_node \
         node/tests/docker_package.rs::debian_package_has_a_valid_unit_that_starts_a_working_node \
         node/tests/docker_package.rs::release_has_the_binary_the_package_and_the_image_with_checksums \
-        crates/git/src/checkout.rs::chown_changes_links_and_not_their_targets \
-        crates/git/tests/workspace.rs::files_of_another_owner_are_unchanged_for_git
+        crates/events/git/src/checkout.rs::chown_changes_links_and_not_their_targets \
+        crates/events/git/tests/workspace.rs::files_of_another_owner_are_unchanged_for_git
     skip_unless can_make_networks "permission to make network namespaces" \
         tests/chaos/tests/network.rs::jobs_are_recorded_and_reach_only_what_their_lists_allow \
         node/tests/docker_rootless.rs::networks_of_a_job_and_its_engine_take_the_mtu_of_the_route \
-        crates/containers/src/docker/firewall/tests.rs::job_reaches_other_servers_but_not_its_node_or_metadata_services
+        crates/jobs/containers/src/docker/firewall/tests.rs::job_reaches_other_servers_but_not_its_node_or_metadata_services
     skip_unless engine_has_fuse "a Docker engine with /dev/fuse" \
         node/tests/docker_doctor.rs::job_runs_with_its_service_and_its_engine_and_leaves_no_files \
         node/tests/docker_rootless/builders.rs::next_builder_has_the_state_of_the_last_in_the_same_kind_of_engine \
@@ -51,7 +51,7 @@ list_skips() {
         tests/chaos/tests/workers.rs::killed_worker_adopts_its_job \
         tests/chaos/tests/workers.rs::job_ends_with_the_log_so_far_if_no_peer_has_room
     skip_unless can_run_sshd "permission to chroot, which sshd needs as root" \
-        crates/git/tests/checkouts.rs::ssh_checkout_needs_the_right_key_and_an_unchanged_host_key \
+        crates/events/git/tests/checkouts.rs::ssh_checkout_needs_the_right_key_and_an_unchanged_host_key \
         node/tests/agent_hosts.rs::job_leaves_a_full_host_which_is_unfit_until_it_has_room \
         node/tests/agent_hosts.rs::job_that_fills_its_host_fails_and_chunks_make_room \
         node/tests/agent_hosts.rs::folder_of_root_is_moved_aside_and_named_while_it_is_there \
@@ -93,15 +93,15 @@ list_skips() {
         node/tests/compiler_caches.rs::step_that_turns_the_caches_off_does_not_see_gos_directory \
         node/tests/compiler_caches.rs::go_and_maven_find_their_downloads_but_not_what_a_job_has_installed
     skip_unless has_corpora "third-party test data (TROUPE_CORPORA)" \
-        crates/forge/tests/corpus.rs::every_github_payload_is_normalised_or_answered \
-        crates/forge/tests/corpus.rs::every_payload_of_every_forge_is_normalised_or_answered \
-        crates/forge/tests/corpus.rs::no_other_field_of_a_genuine_payload_is_needed \
-        crates/forge/tests/corpus.rs::pushes_tags_and_pull_requests_agree_with_the_golden_files \
+        crates/events/forge/tests/corpus.rs::every_github_payload_is_normalised_or_answered \
+        crates/events/forge/tests/corpus.rs::every_payload_of_every_forge_is_normalised_or_answered \
+        crates/events/forge/tests/corpus.rs::no_other_field_of_a_genuine_payload_is_needed \
+        crates/events/forge/tests/corpus.rs::pushes_tags_and_pull_requests_agree_with_the_golden_files \
         node/tests/interfaces/workflows.rs::workflows_of_others_that_were_accepted_are_the_same_jobs \
-        crates/workflow/tests/acceptance.rs::workflow_files_of_well_known_projects_are_accepted \
-        crates/workflow/tests/expression_corpus.rs::every_recorded_expression_agrees \
-        crates/workflow/tests/reader_corpus.rs::every_file_is_read_as_recorded \
-        crates/workflow/tests/reader_corpus.rs::valid_workflows_are_read
+        crates/events/workflow/tests/acceptance.rs::workflow_files_of_well_known_projects_are_accepted \
+        crates/events/workflow/tests/expression_corpus.rs::every_recorded_expression_agrees \
+        crates/events/workflow/tests/reader_corpus.rs::every_file_is_read_as_recorded \
+        crates/events/workflow/tests/reader_corpus.rs::valid_workflows_are_read
 }
 
 is_root() { [[ $(id -u) -eq 0 ]]; }

@@ -54,7 +54,7 @@ fn workflows_of_every_key_are_the_same_jobs() {
 /// What the language has is listed where it is read, and checked there.
 #[test]
 fn every_key_is_in_a_workflow_of_our_own() {
-    let list = include_str!("../../../crates/workflow/src/schema/tests.rs");
+    let list = include_str!("../../../crates/events/workflow/src/schema/tests.rs");
     let (_, list) = list.split_once("const READ: &[&str] = &[").unwrap();
     let keys = list.split("];").next().unwrap().split('"').skip(1).step_by(2);
     let mut used = Vec::new();

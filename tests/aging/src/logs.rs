@@ -11,7 +11,7 @@ use storage::logs::{Content, Frame, LogStore, Stream};
 
 use crate::projects::sorted_entries;
 
-const SAMPLES: &str = "../../crates/diagnosis/tests/logs/tune";
+const SAMPLES: &str = "../../crates/output/diagnosis/tests/logs/tune";
 /// A tool writes a few lines at a time.
 const PIECE_BYTES: usize = 512;
 const EXCERPT_BYTES: usize = 1000;

@@ -20,7 +20,8 @@ pub fn troupe() -> PathBuf {
     let built = modified(&binary)
         .unwrap_or_else(|| panic!("{} does not exist; to do: cargo build -p node", binary.display()));
     let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let libraries = std::fs::read_dir(repository.join("crates")).unwrap().map(|entry| entry.unwrap().path());
+    let children = |folder: PathBuf| std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
+    let libraries = children(repository.join("crates")).flat_map(children);
     let mut crates = libraries.chain(["actors", "node", "raft-store"].map(|name| repository.join(name)));
     let newer = crates.find_map(|folder| newer(&folder.join("src"), built));
     if let Some(source) = newer {

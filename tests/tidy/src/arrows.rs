@@ -4,7 +4,7 @@
 /// and build dependencies count too.
 pub(crate) const ARROWS: &[(&str, &[&str])] = &[
     (
-        "crates/api",
+        "crates/interfaces/api",
         &[
             "actors",
             "api-model",
@@ -35,7 +35,7 @@ pub(crate) const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     (
-        "crates/attempt",
+        "crates/jobs/attempt",
         &[
             "clock",
             "cluster-state",
@@ -69,7 +69,7 @@ pub(crate) const ARROWS: &[(&str, &[&str])] = &[
     ),
     // These five also build for macOS and Windows, so they may use no crate that needs Linux.
     (
-        "crates/api-model",
+        "crates/interfaces/api-model",
         &[
             "artifact-formats",
             "cluster-state",
@@ -81,9 +81,9 @@ pub(crate) const ARROWS: &[(&str, &[&str])] = &[
             "workflow",
         ],
     ),
-    ("crates/artifact-formats", &["domain", "secrets"]),
+    ("crates/output/artifact-formats", &["domain", "secrets"]),
     (
-        "crates/client",
+        "crates/interfaces/client",
         &[
             "api-model",
             "artifact-formats",
@@ -96,13 +96,13 @@ pub(crate) const ARROWS: &[(&str, &[&str])] = &[
             "workflow",
         ],
     ),
-    ("crates/container-options", &["domain"]),
-    ("crates/git-url", &[]),
-    ("crates/clock", &["domain", "raft-store"]),
-    ("crates/codec", &["domain"]),
-    ("crates/common", &[]),
+    ("crates/jobs/container-options", &["domain"]),
+    ("crates/events/git-url", &[]),
+    ("crates/state/clock", &["domain", "raft-store"]),
+    ("crates/state/codec", &["domain"]),
+    ("crates/base/common", &[]),
     (
-        "crates/containers",
+        "crates/jobs/containers",
         &[
             "container-options",
             "domain",
@@ -115,16 +115,16 @@ pub(crate) const ARROWS: &[(&str, &[&str])] = &[
             "storage",
         ],
     ),
-    ("crates/network-guard", &["common", "domain", "egress", "job-protocol"]),
-    ("crates/diagnosis", &[]),
-    ("crates/domain", &[]),
-    ("crates/cluster-state", &["codec", "domain", "table"]),
-    ("crates/planner", &["cluster-state", "domain", "state-machine"]),
-    ("crates/state-machine", &["cluster-state", "domain"]),
-    ("crates/table", &[]),
-    ("crates/egress", &[]),
+    ("crates/jobs/network-guard", &["common", "domain", "egress", "job-protocol"]),
+    ("crates/output/diagnosis", &[]),
+    ("crates/state/domain", &[]),
+    ("crates/state/cluster-state", &["codec", "domain", "table"]),
+    ("crates/state/planner", &["cluster-state", "domain", "state-machine"]),
+    ("crates/state/state-machine", &["cluster-state", "domain"]),
+    ("crates/state/table", &[]),
+    ("crates/base/egress", &[]),
     (
-        "crates/expansion",
+        "crates/events/expansion",
         &[
             "clock",
             "cluster-state",
@@ -140,11 +140,11 @@ pub(crate) const ARROWS: &[(&str, &[&str])] = &[
             "workflow",
         ],
     ),
-    ("crates/faults", &["domain"]),
-    ("crates/forge", &["domain"]),
-    ("crates/forge-api", &["domain", "egress", "forge", "secrets"]),
+    ("crates/base/faults", &["domain"]),
+    ("crates/events/forge", &["domain"]),
+    ("crates/events/forge-api", &["domain", "egress", "forge", "secrets"]),
     (
-        "crates/forge-sync",
+        "crates/events/forge-sync",
         &[
             "clock",
             "cluster-state",
@@ -161,9 +161,9 @@ pub(crate) const ARROWS: &[(&str, &[&str])] = &[
             "workflow",
         ],
     ),
-    ("crates/git", &["domain", "egress", "git-url", "safe-fs", "secrets"]),
+    ("crates/events/git", &["domain", "egress", "git-url", "safe-fs", "secrets"]),
     (
-        "crates/job-context",
+        "crates/jobs/job-context",
         &[
             "clock",
             "cluster-state",
@@ -178,12 +178,12 @@ pub(crate) const ARROWS: &[(&str, &[&str])] = &[
             "workflow",
         ],
     ),
-    ("crates/history", &["cluster-state", "codec", "domain", "state-machine"]),
-    ("crates/init-binary", &[]),
-    ("crates/job-init", &["job-protocol"]),
-    ("crates/job-protocol", &[]),
+    ("crates/state/history", &["cluster-state", "codec", "domain", "state-machine"]),
+    ("crates/jobs/init-binary", &[]),
+    ("crates/jobs/job-init", &["job-protocol"]),
+    ("crates/jobs/job-protocol", &[]),
     (
-        "crates/job-services",
+        "crates/jobs/job-services",
         &[
             "cluster-state",
             "domain",
@@ -195,10 +195,10 @@ pub(crate) const ARROWS: &[(&str, &[&str])] = &[
             "storage",
         ],
     ),
-    ("crates/machines", &["job-protocol"]),
-    ("crates/notify", &["cluster-state", "domain", "egress", "secrets"]),
+    ("crates/jobs/machines", &["job-protocol"]),
+    ("crates/output/notify", &["cluster-state", "domain", "egress", "secrets"]),
     (
-        "crates/provenance",
+        "crates/output/provenance",
         &[
             "artifact-formats",
             "cluster-state",
@@ -212,7 +212,7 @@ pub(crate) const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     (
-        "crates/replication",
+        "crates/output/replication",
         &[
             "clock",
             "cluster-state",
@@ -228,7 +228,7 @@ pub(crate) const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     (
-        "crates/runner-image",
+        "crates/jobs/runner-image",
         &[
             "clock",
             "cluster-state",
@@ -240,11 +240,11 @@ pub(crate) const ARROWS: &[(&str, &[&str])] = &[
             "storage",
         ],
     ),
-    ("crates/safe-fs", &[]),
-    ("crates/secrets", &["domain"]),
-    ("crates/sign-in", &["forge", "forge-api"]),
+    ("crates/base/safe-fs", &[]),
+    ("crates/base/secrets", &["domain"]),
+    ("crates/interfaces/sign-in", &["forge", "forge-api"]),
     (
-        "crates/storage",
+        "crates/output/storage",
         &[
             "artifact-formats",
             "cluster-state",
@@ -257,11 +257,11 @@ pub(crate) const ARROWS: &[(&str, &[&str])] = &[
             "workflow",
         ],
     ),
-    ("crates/traces", &["cluster-state", "codec", "domain", "egress", "state-machine"]),
-    ("crates/transport", &[]),
-    ("crates/web", &["api", "cluster-state", "codec", "domain", "storage", "workflow"]),
+    ("crates/output/traces", &["cluster-state", "codec", "domain", "egress", "state-machine"]),
+    ("crates/base/transport", &[]),
+    ("crates/interfaces/web", &["api", "cluster-state", "codec", "domain", "storage", "workflow"]),
     (
-        "crates/workers",
+        "crates/jobs/workers",
         &[
             "actors",
             "attempt",
@@ -278,7 +278,7 @@ pub(crate) const ARROWS: &[(&str, &[&str])] = &[
             "transport",
         ],
     ),
-    ("crates/workflow", &["domain"]),
+    ("crates/events/workflow", &["domain"]),
     ("raft-store", &["cluster-state", "codec", "domain", "planner", "state-machine", "transport"]),
     (
         "actors",

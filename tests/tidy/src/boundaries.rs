@@ -14,14 +14,14 @@ struct Never {
 }
 
 const PURE: &[&str] = &[
-    "crates/common",
-    "crates/diagnosis",
-    "crates/domain",
-    "crates/cluster-state",
-    "crates/state-machine",
-    "crates/planner",
-    "crates/table",
-    "crates/workflow",
+    "crates/base/common",
+    "crates/output/diagnosis",
+    "crates/state/domain",
+    "crates/state/cluster-state",
+    "crates/state/state-machine",
+    "crates/state/planner",
+    "crates/state/table",
+    "crates/events/workflow",
 ];
 
 const NEVER: &[Never] = &[
@@ -67,10 +67,10 @@ struct Home {
 const HOMES: &[Home] = &[
     Home {
         library: "bollard",
-        places: &["crates/containers/src/docker.rs", "crates/containers/src/docker/"],
+        places: &["crates/jobs/containers/src/docker.rs", "crates/jobs/containers/src/docker/"],
     },
-    Home { library: "bincode", places: &["crates/codec/src/lib.rs"] },
-    Home { library: "ring::aead", places: &["crates/secrets/src/lib.rs"] },
+    Home { library: "bincode", places: &["crates/state/codec/src/lib.rs"] },
+    Home { library: "ring::aead", places: &["crates/base/secrets/src/lib.rs"] },
     Home { library: "ractor_cluster", places: &["actors/src/gateway.rs", "actors/src/gateway/"] },
 ];
 
@@ -90,7 +90,7 @@ const STATE_WITHOUT_OLD_RUNS: &str =
 
 const CONFINED: &[Confined] = &[
     Confined {
-        krate: "crates/api",
+        krate: "crates/interfaces/api",
         pattern: STATE_WITHOUT_OLD_RUNS,
         places: &[
             "archive.rs",
@@ -107,31 +107,31 @@ const CONFINED: &[Confined] = &[
         why: "the state lacks old runs; use `Queries`, and `Runs` for runs",
     },
     Confined {
-        krate: "crates/web",
+        krate: "crates/interfaces/web",
         pattern: STATE_WITHOUT_OLD_RUNS,
         places: &[],
         why: "the state lacks old runs; use `Queries`, and `Runs` for runs",
     },
     Confined {
-        krate: "crates/api",
+        krate: "crates/interfaces/api",
         pattern: r"\bstate\s*\.\s*((runs|jobs|attempts)(_of\w*)?|deliveries|artifacts|logs)\b",
         places: &["archive.rs", "conversions.rs", "health/", "query/open_work.rs", "query/runs/"],
         why: "the state lacks old runs; add the query to `Runs`, or to open_work.rs if it needs no finished run",
     },
     Confined {
-        krate: "crates/client",
+        krate: "crates/interfaces/client",
         pattern: r"\b(unix|windows|rustix|crossterm_winapi)\s*::",
         places: &["system/"],
         why: "the command line builds for Unix and Windows; add a function to both modules of `system`",
     },
     Confined {
-        krate: "crates/attempt",
+        krate: "crates/jobs/attempt",
         pattern: r"\bClusterState\b|\.\s*state\s*\(\s*\)",
         places: &["node/local_peer.rs", "node/replica.rs"],
         why: "a worker lacks most of the state; read the `JobView`, or ask `PeerServices`",
     },
     Confined {
-        krate: "crates/attempt",
+        krate: "crates/jobs/attempt",
         pattern: r"\bMount\b|\.\s*(sidecars|preparing)\s*\(|\bdirectories\s*\.\s*(workspace|control|temp|staging|actions|runtimes|engine)\b",
         places: &["agent_executor/", "container_executor/", "disk/", "golden.rs", "job_files/"],
         why: "a machine may share no files with the node; use `Machine` and `JobFiles`",
@@ -163,8 +163,11 @@ pub fn never(file: &File) -> Vec<Violation> {
 }
 
 /// The files that say which release has added a capability, an edition, or a version of the workers' protocol.
-const RELEASE_TABLES: &[&str] =
-    &["crates/domain/src/capability.rs", "crates/domain/src/edition.rs", "crates/workers/src/protocol.rs"];
+const RELEASE_TABLES: &[&str] = &[
+    "crates/state/domain/src/capability.rs",
+    "crates/state/domain/src/edition.rs",
+    "crates/jobs/workers/src/protocol.rs",
+];
 
 /// Reports product code that names a release. `Release::FIRST` is allowed, because it stands for no capability.
 pub fn releases(file: &File) -> Vec<Violation> {
@@ -221,7 +224,7 @@ mod tests {
     #[test]
     fn whole_state_and_mounts_are_reported_outside_their_parts_of_attempt() {
         let is_reported = |path: &str, code| {
-            !confined(&File::sample(&format!("crates/attempt/src/{path}"), code)).is_empty()
+            !confined(&File::sample(&format!("crates/jobs/attempt/src/{path}"), code)).is_empty()
         };
         for code in ["node.storage.parts().replica.state()", "fn f(state: &ClusterState) {}"] {
             assert!(is_reported("running/a.rs", code) && !is_reported("node/local_peer.rs", code), "{code}");
@@ -236,8 +239,9 @@ mod tests {
 
     #[test]
     fn recent_runs_are_reported_outside_the_queries_for_runs() {
-        let is_reported =
-            |path: &str, code| !confined(&File::sample(&format!("crates/{path}"), code)).is_empty();
+        let is_reported = |path: &str, code| {
+            !confined(&File::sample(&format!("crates/interfaces/{path}"), code)).is_empty()
+        };
         for (path, code) in [
             ("api/src/operations/a.rs", "call.api.store.state_without_old_runs()"),
             ("api/src/query/a.rs", "self.state.runs_of(repo, end)"),
@@ -277,7 +281,7 @@ mod tests {
         let comparison = "state.release >= Release::SIXTH";
         assert_eq!(count("actors/src/a.rs", comparison), 1);
         assert_eq!(count("actors/tests/a.rs", comparison), 0);
-        assert_eq!(count("crates/domain/src/capability.rs", comparison), 0);
+        assert_eq!(count("crates/state/domain/src/capability.rs", comparison), 0);
         assert_eq!(count("actors/src/a.rs", "Release::FIRST.max(Release::current())"), 0);
     }
 
@@ -291,9 +295,9 @@ mod tests {
             "#[cfg(test)]\nmod tests { use std::fs; }",
         ];
         for code in fine {
-            assert_eq!(never_in("crates/domain/src/a.rs", code), [], "{code}");
+            assert_eq!(never_in("crates/state/domain/src/a.rs", code), [], "{code}");
         }
-        assert_eq!(never_in("crates/domain/tests/simulation.rs", "use std::env;"), []);
+        assert_eq!(never_in("crates/state/domain/tests/simulation.rs", "use std::env;"), []);
     }
 
     #[test]
@@ -315,9 +319,12 @@ mod tests {
 
     #[test]
     fn library_in_its_files_is_accepted() {
-        assert_eq!(homes(&File::sample("crates/containers/src/docker.rs", "use bollard::Docker;")), []);
-        assert_eq!(homes(&File::sample("crates/containers/src/docker/exec.rs", "use bollard::Docker;")), []);
-        assert_eq!(homes(&File::sample("crates/codec/src/lib.rs", "bincode::encode()")), []);
+        assert_eq!(homes(&File::sample("crates/jobs/containers/src/docker.rs", "use bollard::Docker;")), []);
+        assert_eq!(
+            homes(&File::sample("crates/jobs/containers/src/docker/exec.rs", "use bollard::Docker;")),
+            []
+        );
+        assert_eq!(homes(&File::sample("crates/state/codec/src/lib.rs", "bincode::encode()")), []);
         assert_eq!(
             homes(&File::sample("actors/src/gateway/session.rs", "use ractor_cluster::NodeServer;")),
             []

@@ -18,14 +18,15 @@ const BANNED: &[(&str, &str)] = &[
 
 /// The files that may read `from_fork`: those that define, fill in or pass on the field, and the one that judges it.
 const KNOW_FORKS: [&str; 4] = [
-    "crates/forge/src/",
-    "crates/domain/src/model/event.rs",
-    "crates/state-machine/src/apply/triggers.rs",
-    "crates/domain/src/trust.rs",
+    "crates/events/forge/src/",
+    "crates/state/domain/src/model/event.rs",
+    "crates/state/state-machine/src/apply/triggers.rs",
+    "crates/state/domain/src/trust.rs",
 ];
 
 /// The places that build HTTP clients: one for all calls of a node, the command line's, and those of tests.
-const BUILD_HTTP_CLIENTS: [&str; 3] = ["crates/egress/src/tls.rs", "crates/client/src/api_client/", "tests/"];
+const BUILD_HTTP_CLIENTS: [&str; 3] =
+    ["crates/base/egress/src/tls.rs", "crates/interfaces/client/src/api_client/", "tests/"];
 
 /// Reports forbidden patterns.
 pub fn habits(file: &File) -> Vec<Violation> {
@@ -46,8 +47,7 @@ pub fn habits(file: &File) -> Vec<Violation> {
     }
     let product = code.split("#[cfg(test)]").next().unwrap_or_default();
     if file.path.contains("/src/") && !KNOW_FORKS.iter().any(|known| file.path.starts_with(known)) {
-        let why =
-            "`.from_fork`: ask the run's trust level, or add the question to crates/domain/src/trust.rs";
+        let why = "`.from_fork`: ask the run's trust level, or add the question to crates/state/domain/src/trust.rs";
         let reads = product.match_indices(".from_fork");
         found.extend(reads.map(|(at, _)| Violation::new(&file.path, line_of(&code, at), why.to_owned())));
     }

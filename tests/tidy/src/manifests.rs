@@ -12,28 +12,28 @@ const SHARED: &[&str] = &["common", "fixtures"];
 /// Libraries that a crate must not depend on, except as development dependencies. `deny.toml` defines which
 /// crate may use which library.
 const NEVER: &[(&str, &[&str])] = &[
-    ("crates/common", PURE_NEVER),
-    ("crates/diagnosis", PURE_NEVER),
-    ("crates/domain", PURE_NEVER),
-    ("crates/cluster-state", PURE_NEVER),
-    ("crates/planner", PURE_NEVER),
-    ("crates/state-machine", PURE_NEVER),
-    ("crates/table", PURE_NEVER),
-    ("crates/workflow", PURE_NEVER),
+    ("crates/base/common", PURE_NEVER),
+    ("crates/output/diagnosis", PURE_NEVER),
+    ("crates/state/domain", PURE_NEVER),
+    ("crates/state/cluster-state", PURE_NEVER),
+    ("crates/state/planner", PURE_NEVER),
+    ("crates/state/state-machine", PURE_NEVER),
+    ("crates/state/table", PURE_NEVER),
+    ("crates/events/workflow", PURE_NEVER),
     ("raft-store", &["ractor", "ractor_cluster", "warp", "bollard"]),
     ("actors", &["warp"]),
-    ("crates/api-model", NO_ACTORS),
-    ("crates/attempt", NO_ACTORS),
-    ("crates/client", NO_ACTORS),
-    ("crates/containers", NO_ACTORS),
-    ("crates/expansion", NO_ACTORS),
-    ("crates/forge-api", NO_ACTORS),
-    ("crates/forge-sync", NO_ACTORS),
-    ("crates/git", NO_ACTORS),
-    ("crates/job-context", NO_ACTORS),
-    ("crates/storage", NO_ACTORS),
-    ("crates/secrets", NO_ACTORS),
-    ("crates/sign-in", NO_ACTORS),
+    ("crates/interfaces/api-model", NO_ACTORS),
+    ("crates/jobs/attempt", NO_ACTORS),
+    ("crates/interfaces/client", NO_ACTORS),
+    ("crates/jobs/containers", NO_ACTORS),
+    ("crates/events/expansion", NO_ACTORS),
+    ("crates/events/forge-api", NO_ACTORS),
+    ("crates/events/forge-sync", NO_ACTORS),
+    ("crates/events/git", NO_ACTORS),
+    ("crates/jobs/job-context", NO_ACTORS),
+    ("crates/output/storage", NO_ACTORS),
+    ("crates/base/secrets", NO_ACTORS),
+    ("crates/interfaces/sign-in", NO_ACTORS),
 ];
 
 const NO_ACTORS: &[&str] = &["openraft", "ractor", "ractor_cluster", "warp"];
@@ -137,19 +137,22 @@ mod tests {
 
     #[test]
     fn dependency_that_is_not_allowed_is_reported() {
-        assert_eq!(arrows_of("crates/domain", "[dependencies]\nworkflow.workspace = true"), 1);
-        assert_eq!(arrows_of("crates/transport", "[dependencies]\ndomain.workspace = true"), 1);
+        assert_eq!(arrows_of("crates/state/domain", "[dependencies]\nworkflow.workspace = true"), 1);
+        assert_eq!(arrows_of("crates/base/transport", "[dependencies]\ndomain.workspace = true"), 1);
         assert_eq!(arrows_of("raft-store", "[dependencies]\nactors = { path = \"../actors\" }"), 1);
         assert_eq!(
             arrows_of(
-                "crates/forge",
+                "crates/events/forge",
                 "[dependencies]\nx = { package = \"workflow\", path = \"../workflow\" }"
             ),
             1
         );
-        assert_eq!(arrows_of("crates/job-init", "[build-dependencies]\ndomain.workspace = true"), 1);
+        assert_eq!(arrows_of("crates/jobs/job-init", "[build-dependencies]\ndomain.workspace = true"), 1);
         assert_eq!(
-            arrows_of("crates/workflow", "[target.'cfg(unix)'.dependencies]\ntransport.workspace = true"),
+            arrows_of(
+                "crates/events/workflow",
+                "[target.'cfg(unix)'.dependencies]\ntransport.workspace = true"
+            ),
             1
         );
     }
@@ -167,9 +170,9 @@ mod tests {
 
     #[test]
     fn library_that_a_crate_must_not_use_is_reported() {
-        assert_eq!(arrows_of("crates/domain", "[dependencies]\ntokio.workspace = true"), 1);
+        assert_eq!(arrows_of("crates/state/domain", "[dependencies]\ntokio.workspace = true"), 1);
         assert_eq!(arrows_of("raft-store", "[dependencies]\nractor.workspace = true"), 1);
-        assert_eq!(arrows_of("crates/domain", "[dev-dependencies]\nrand.workspace = true"), 0);
+        assert_eq!(arrows_of("crates/state/domain", "[dev-dependencies]\nrand.workspace = true"), 0);
     }
 
     #[test]
@@ -181,7 +184,7 @@ mod tests {
 
     #[test]
     fn crate_without_the_lints_is_reported() {
-        let lints_of = |manifest| lints(&File::sample("crates/domain/Cargo.toml", manifest)).len();
+        let lints_of = |manifest| lints(&File::sample("crates/state/domain/Cargo.toml", manifest)).len();
         assert_eq!(lints_of("[package]\nname = \"domain\""), 1);
         assert_eq!(lints_of("[lints]\nworkspace = false"), 1);
         assert_eq!(lints_of("[lints]\nworkspace = true"), 0);
@@ -190,6 +193,6 @@ mod tests {
     #[test]
     fn new_crate_without_allowed_dependencies_is_reported() {
         assert_eq!(arrows_of("plugins", "[package]\nname = \"plugins\""), 1);
-        assert_eq!(arrows_of("crates/domain", "no toml"), 1);
+        assert_eq!(arrows_of("crates/state/domain", "no toml"), 1);
     }
 }

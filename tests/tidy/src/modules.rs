@@ -67,10 +67,10 @@ mod tests {
 
     #[test]
     fn module_without_a_description_is_reported() {
-        assert_eq!(head(&File::sample("crates/domain/src/a.rs", "use b;\n")).len(), 1);
-        assert_eq!(head(&File::sample("crates/domain/src/a.rs", "\n//! Late.\n")).len(), 1);
-        assert_eq!(head(&File::sample("crates/domain/src/a.rs", "")).len(), 1);
-        assert!(head(&File::sample("crates/domain/src/a.rs", "//! Queues.\n")).is_empty());
+        assert_eq!(head(&File::sample("crates/state/domain/src/a.rs", "use b;\n")).len(), 1);
+        assert_eq!(head(&File::sample("crates/state/domain/src/a.rs", "\n//! Late.\n")).len(), 1);
+        assert_eq!(head(&File::sample("crates/state/domain/src/a.rs", "")).len(), 1);
+        assert!(head(&File::sample("crates/state/domain/src/a.rs", "//! Queues.\n")).is_empty());
         assert!(head(&File::sample("docs/a.md", "text")).is_empty());
     }
 
@@ -78,9 +78,9 @@ mod tests {
     fn long_file_is_reported_and_only_code_counts() {
         let code = "a();\n".repeat(MAX_LINES);
         let fine = format!("//! X.\n\n{code}// more\n#[cfg(test)]\nmod tests {{\n{code}}}\n");
-        assert!(size(&File::sample("crates/domain/src/a.rs", &fine)).is_empty());
+        assert!(size(&File::sample("crates/state/domain/src/a.rs", &fine)).is_empty());
         let long = format!("{code}b();\n");
-        assert_eq!(size(&File::sample("crates/domain/src/a.rs", &long)).len(), 1);
-        assert!(size(&File::sample("crates/domain/tests/a.rs", &long)).is_empty());
+        assert_eq!(size(&File::sample("crates/state/domain/src/a.rs", &long)).len(), 1);
+        assert!(size(&File::sample("crates/state/domain/tests/a.rs", &long)).is_empty());
     }
 }

@@ -72,7 +72,8 @@ pub fn unfinished_work(file: &File) -> Vec<Violation> {
         Violation::new(&file.path, line_of(&file.text, m.start()), what)
     };
     // The Test Anything Protocol marks expected failures with such a word.
-    let is_tool_output = file.path.starts_with("crates/diagnosis/tests/logs/") && !file.path.ends_with(".md");
+    let is_tool_output =
+        file.path.starts_with("crates/output/diagnosis/tests/logs/") && !file.path.ends_with(".md");
     pattern.find_iter(&file.text).filter(|_| !is_tool_output).map(violation).collect()
 }
 

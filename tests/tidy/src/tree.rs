@@ -18,10 +18,14 @@ impl File {
         Self { path: path.to_owned(), text: text.to_owned() }
     }
 
-    /// Returns the folder of the file's crate (`domain`, `tests/chaos`), or "" if it belongs to none.
+    /// Returns the folder of the file's crate (`node`, `tests/chaos`), or "" if it belongs to none.
     pub fn krate(&self) -> &str {
         let parts: Vec<_> = self.path.match_indices('/').map(|(at, _)| at).collect();
-        let depth = if self.path.starts_with("tests/") || self.path.starts_with("crates/") { 1 } else { 0 };
+        let depth = match self.path.split('/').next() {
+            Some("crates") => 2,
+            Some("tests") => 1,
+            _ => 0,
+        };
         parts.get(depth).map_or("", |&at| &self.path[..at])
     }
 
@@ -78,7 +82,7 @@ mod tests {
     #[test]
     fn file_belongs_to_its_crate() {
         let krate = |path| File::sample(path, "").krate().to_owned();
-        assert_eq!(krate("crates/domain/src/ids.rs"), "crates/domain");
+        assert_eq!(krate("crates/state/domain/src/ids.rs"), "crates/state/domain");
         assert_eq!(krate("tests/chaos/src/lib.rs"), "tests/chaos");
         assert_eq!(krate("README.md"), "");
     }
@@ -86,10 +90,10 @@ mod tests {
     #[test]
     fn test_code_is_recognized() {
         let is_test = |path| File::sample(path, "").is_test_code();
-        assert!(is_test("crates/domain/tests/simulation.rs"));
-        assert!(is_test("crates/domain/src/queue/tests.rs"));
+        assert!(is_test("crates/state/domain/tests/simulation.rs"));
+        assert!(is_test("crates/state/domain/src/queue/tests.rs"));
         assert!(is_test("tests/tidy/tests/tree.rs"));
-        assert!(!is_test("crates/domain/src/queue.rs"));
+        assert!(!is_test("crates/state/domain/src/queue.rs"));
         assert!(!is_test("tests/chaos/src/oracle.rs"));
     }
 
