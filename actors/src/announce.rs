@@ -28,7 +28,8 @@ pub async fn keep_announced(
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut changes = vault.changes();
     loop {
-        let (state, keys) = (replica.state(), vault.key_ids());
+        let state = replica.state();
+        let keys = vault.key_ids();
         let settings = Arc::new(state.with_default_retention(Values::clone(&own)));
         let has_settings = state.announced_settings.get(&node) == Some(&settings);
         let announcements = [

@@ -31,7 +31,8 @@ impl Default for Options {
 pub fn child(shelf: Arc<dyn BulkService>, incoming: mpsc::Receiver<Link>, options: Options) -> Child {
     let incoming = Arc::new(tokio::sync::Mutex::new(incoming));
     Child::task("bulk", move |stop| {
-        let (shelf, incoming) = (Arc::clone(&shelf), Arc::clone(&incoming));
+        let shelf = Arc::clone(&shelf);
+        let incoming = Arc::clone(&incoming);
         Box::pin(async move {
             // The lock is held until this task ends. It is free here, because the task's previous run has
             // ended.

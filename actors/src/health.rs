@@ -242,7 +242,8 @@ impl ChildRecord {
     }
 
     fn status(&self, now: Instant) -> ActorStatus {
-        let (restarts, last) = (self.recent_restarts(now), self.last_failure.clone());
+        let restarts = self.recent_restarts(now);
+        let last = self.last_failure.clone();
         match (self.up, self.given_up) {
             (true, _) => ActorStatus::Running { restarts, storm: self.is_storm(restarts), last },
             (false, false) => ActorStatus::Restarting { restarts, last },
@@ -251,7 +252,9 @@ impl ChildRecord {
     }
 
     fn problem(&self, child: &'static str, now: Instant) -> Option<ActorProblem> {
-        let (restarts, window, last) = (self.recent_restarts(now), self.window, self.last_failure.clone());
+        let restarts = self.recent_restarts(now);
+        let window = self.window;
+        let last = self.last_failure.clone();
         match self.up {
             false => Some(ActorProblem::Down { child, restarts, window, last }),
             true => self.is_storm(restarts).then_some(ActorProblem::Storm { child, restarts, window, last }),
@@ -267,7 +270,8 @@ mod tests {
 
     #[test]
     fn trouble_names_down_children_first_and_ends_with_the_window() {
-        let (board, now) = (StatusBoard::default(), Instant::now());
+        let board = StatusBoard::default();
+        let now = Instant::now();
         let [a, b] = ["a", "b"].map(|name| ChildInfo { name, kind: "Task", backlog: None });
         for child in [&a, &b] {
             board.record_started(child, LIMIT);

@@ -135,7 +135,8 @@ impl<M: Send + 'static> Tasks<M> {
     ) {
         // Release the memory of finished tasks.
         while self.running.try_join_next().is_some() {}
-        let (name, address) = (self.name, self.address.clone());
+        let name = self.name;
+        let address = self.address.clone();
         self.running.spawn(async move {
             let why = match AssertUnwindSafe(work).catch_unwind().await {
                 Ok(Ok(message)) => {

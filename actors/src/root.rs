@@ -100,7 +100,9 @@ pub async fn start_worker(parts: ActorDependencies, peer: Handler) -> Result<Han
 
 async fn start_tree(parts: ActorDependencies, peer: Option<Handler>) -> Result<Handle, StartError> {
     let ActorDependencies { replica, work, sources, wire, bulk, gateway, queue, runner, policy } = parts;
-    let (node, boot, handle_replica) = (runner.facts.node, runner.facts.boot, Arc::clone(&replica));
+    let node = runner.facts.node;
+    let boot = runner.facts.boot;
+    let handle_replica = Arc::clone(&replica);
     let storage = runner.storage.clone();
     let blobs = storage.parts().blobs.clone();
     // Remove leftover temporary files before any actor starts to write blobs.
@@ -182,7 +184,9 @@ fn handler(
     outer: OuterHandler,
 ) -> Handler {
     Arc::new(move |request| -> BoxFuture<'static, Outcome> {
-        let (replica, heartbeats, runners) = (Arc::clone(&replica), heartbeats.clone(), runners.clone());
+        let replica = Arc::clone(&replica);
+        let heartbeats = heartbeats.clone();
+        let runners = runners.clone();
         let outer = Arc::clone(&outer);
         Box::pin(async move {
             match request {
@@ -240,8 +244,10 @@ impl Handle {
     /// # Errors
     /// Returns [`LeaveError`] immediately, without waiting for attempts, if the drain cannot be committed.
     pub fn leave(&self, requeue: bool) -> impl Future<Output = Result<(), LeaveError>> + Send + use<> {
-        let (replica, runners, node, life) =
-            (Arc::clone(&self.replica), self.runners.clone(), self.node, Some(self.boot));
+        let replica = Arc::clone(&self.replica);
+        let runners = self.runners.clone();
+        let node = self.node;
+        let life = Some(self.boot);
         async move {
             // Use the cluster's time, so that every node that applies this sees the deadline as already past.
             let until = requeue.then(|| replica.state().now);

@@ -315,7 +315,9 @@ impl Supervisor {
         while slot.restarts.front().is_some_and(|at| now.duration_since(*at) > self.policy.window) {
             slot.restarts.pop_front();
         }
-        let (child, restarts, window) = (slot.child.info.name, slot.restarts.len(), self.policy.window);
+        let child = slot.child.info.name;
+        let restarts = slot.restarts.len();
+        let window = self.policy.window;
         let board = &self.policy.board;
         if restarts >= self.policy.restarts {
             let failure = Failure::TooOften { child, restarts, window, last };

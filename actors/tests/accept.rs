@@ -119,7 +119,8 @@ async fn machine_failure_loses_the_attempt_and_does_not_fail_the_job() {
 
 #[tokio::test]
 async fn image_that_another_node_has_evicted_is_pulled_again() {
-    let (steps, error) = (spec(vec![run("true")]), || Error::ImageGone("No such image".to_owned()));
+    let steps = spec(vec![run("true")]);
+    let error = || Error::ImageGone("No such image".to_owned());
     let rig = Rig::on(44, &steps, |_, init| Arc::new(Lacking(FakeEngine::new(init), error, 0.into())));
     let finished = rig.finish().await;
     assert_eq!(finished.outcome, Outcome::Succeeded, "{finished:?}");

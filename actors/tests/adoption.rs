@@ -75,9 +75,11 @@ fn first(job: JobId) -> AttemptId {
 
 #[tokio::test]
 async fn adopted_attempts_keep_their_slots() {
-    let (copy, dir) = (OneCopy::led_by(ME), tempfile::tempdir().unwrap());
+    let copy = OneCopy::led_by(ME);
+    let dir = tempfile::tempdir().unwrap();
     copy.apply(Command::RegisterNode(facts(1)));
-    let (third, prepared) = (first(submit(&copy, 1, &[])), first(submit(&copy, 2, &[])));
+    let third = first(submit(&copy, 1, &[]));
+    let prepared = first(submit(&copy, 2, &[]));
     let also_prepared = first(submit(&copy, 3, &[]));
     let over = AttemptId { job: JobId { run: RunId(99), index: 0 }, number: 1 };
     let left = vec![

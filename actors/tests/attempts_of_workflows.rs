@@ -124,7 +124,8 @@ async fn secrets_are_available_and_never_shown() {
 #[tokio::test]
 async fn undecryptable_secret_fails_only_the_jobs_that_use_it() {
     let given = |_: &ClusterState, _: RepoId, _: JobId, _: &Event| {
-        let (name, repo) = ("GONE".to_owned(), "team/demo".to_owned());
+        let name = "GONE".to_owned();
+        let repo = "team/demo".to_owned();
         let gone = SecretError::Sealed { name: name.clone(), repo, source: OpenError::UnknownKey };
         let repository = [("TOKEN".to_owned(), Ok("hunter2!".to_owned())), (name, Err(gone))].into();
         JobSecrets { repository, ..JobSecrets::default() }

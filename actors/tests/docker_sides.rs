@@ -171,7 +171,8 @@ async fn restarted_node_adopts_a_job_with_its_services() {
         vec![run("touch begun; until test -e go; do sleep 0.1; done"), run("wget -qO- http://web/who")];
     let job = JobSpec { services: vec![service("web", SLOW, HEALTH)], ..spec(steps) };
     let given = pair.place(pair.submit(push(MAIN), &[job]), 0, 0);
-    let (attempt, fence) = (given.attempt, given.fence);
+    let attempt = given.attempt;
+    let fence = given.fence;
     let mut running = pair.begin(given, false);
     let workspace = pair.nodes[0].logs.attempt_dir(attempt).join("workspace");
     until("the step begins", async || workspace.join("begun").exists()).await;
@@ -207,7 +208,8 @@ async fn service_is_restarted_if_its_node_died_before_the_job_started() {
     let steps = vec![run("echo ran")];
     let job = JobSpec { services: vec![service("web", "sleep 600", gate)], ..spec(steps) };
     let given = pair.place(pair.submit(push(MAIN), &[job]), 0, 0);
-    let (attempt, fence) = (given.attempt, given.fence);
+    let attempt = given.attempt;
+    let fence = given.fence;
     let mut running = pair.begin(given, false);
     let first = one(&pair, None).await;
     running.die().await;

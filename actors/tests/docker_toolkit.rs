@@ -23,7 +23,8 @@ async fn restarted(number: u64, steps: Vec<StepSpec>, meanwhile: impl FnOnce(&Ri
     std::fs::write(rig.file("workspace/go"), "").unwrap();
     rig.appears("workspace/going").await;
     rig.restart();
-    let (finished, output) = (rig.begin(true).end().await, rig.output().await);
+    let finished = rig.begin(true).end().await;
+    let output = rig.output().await;
     assert_eq!(finished.outcome, Outcome::Succeeded, "{finished:?}\n{output}");
     rig.work.clean(rig.attempt, rig.fence).await;
     assert!(!rig.file("toolkit").exists());

@@ -89,7 +89,8 @@ impl Work for MuteWork {
 
 fn parts(replica: Arc<dyn Replica>, mute: &Arc<Mute>, dir: &Path) -> ActorDependencies {
     let facts = facts(ME, "mine");
-    let (name, boot) = (facts.name.clone(), facts.boot);
+    let name = facts.name.clone();
+    let boot = facts.boot;
     ActorDependencies {
         replica: Arc::clone(&replica),
         work: Arc::new(MuteWork(Arc::clone(mute))),
@@ -135,7 +136,8 @@ async fn heard(handle: &Handle, copy: &Arc<OneCopy>, node: NodeId) {
 
 #[tokio::test]
 async fn placement_is_withdrawn_from_a_responsive_node_and_not_from_a_silent_one() {
-    let (copy, dir) = (OneCopy::led_by(ME), tempfile::tempdir().unwrap());
+    let copy = OneCopy::led_by(ME);
+    let dir = tempfile::tempdir().unwrap();
     let mut parts = parts(Arc::clone(&copy) as _, &Arc::default(), dir.path());
     parts.queue.acknowledge = Duration::from_millis(100);
     let handle = root::start(parts).await.unwrap();
@@ -203,7 +205,8 @@ impl Replica for Doubtful {
 
 #[tokio::test]
 async fn leader_grants_no_lease_and_places_no_job_before_a_quorum_confirms_it() {
-    let (copy, dir) = (OneCopy::led_by(ME), tempfile::tempdir().unwrap());
+    let copy = OneCopy::led_by(ME);
+    let dir = tempfile::tempdir().unwrap();
     let doubtful = Arc::new(Doubtful {
         copy: Arc::clone(&copy),
         asked: watch::channel(0).0,
@@ -229,7 +232,9 @@ async fn leader_grants_no_lease_and_places_no_job_before_a_quorum_confirms_it() 
 
 /// Starts a single node with a running job that reports no steps.
 async fn running(heartbeat: Duration) -> (Arc<OneCopy>, Arc<Mute>, Handle, tempfile::TempDir) {
-    let (copy, mute, dir) = (OneCopy::led_by(ME), Arc::<Mute>::default(), tempfile::tempdir().unwrap());
+    let copy = OneCopy::led_by(ME);
+    let mute = Arc::<Mute>::default();
+    let dir = tempfile::tempdir().unwrap();
     let mut parts = parts(Arc::clone(&copy) as _, &mute, dir.path());
     parts.runner.heartbeat = heartbeat;
     let handle = root::start(parts).await.unwrap();

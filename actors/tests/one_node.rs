@@ -92,7 +92,9 @@ fn first(job: JobId) -> AttemptId {
 
 #[tokio::test]
 async fn submitted_run_is_placed_and_finishes() {
-    let (copy, bench, dir) = (OneCopy::led_by(ME), Arc::default(), tempfile::tempdir().unwrap());
+    let copy = OneCopy::led_by(ME);
+    let bench = Arc::default();
+    let dir = tempfile::tempdir().unwrap();
     let node = start(&copy, &bench, dir.path(), 1).await;
     let jobs: Vec<_> = (1..=5).map(|n| submit(&copy, n, &[])).collect();
     for job in &jobs {
@@ -115,7 +117,9 @@ async fn submitted_run_is_placed_and_finishes() {
 
 #[tokio::test]
 async fn first_job_of_a_cluster_ends_once_its_artifacts_can_be_signed() {
-    let (copy, bench, dir) = (OneCopy::led_by(ME), Arc::default(), tempfile::tempdir().unwrap());
+    let copy = OneCopy::led_by(ME);
+    let bench = Arc::default();
+    let dir = tempfile::tempdir().unwrap();
     let mut parts = parts(&copy, &bench, dir.path(), 1);
     fs::write(dir.path().join("key"), "ab".repeat(32)).unwrap();
     let vault = secrets::Vault::read(&dir.path().join("key")).unwrap();
@@ -136,8 +140,11 @@ async fn first_job_of_a_cluster_ends_once_its_artifacts_can_be_signed() {
 
 #[tokio::test]
 async fn job_frees_its_slot_while_it_waits_for_copies() {
-    let (copy, bench, dir) = (OneCopy::led_by(ME), Arc::default(), tempfile::tempdir().unwrap());
-    let (mut parts, shelves) = (parts(&copy, &bench, dir.path(), 1), Arc::<support::Shelves>::default());
+    let copy = OneCopy::led_by(ME);
+    let bench = Arc::default();
+    let dir = tempfile::tempdir().unwrap();
+    let mut parts = parts(&copy, &bench, dir.path(), 1);
+    let shelves = Arc::<support::Shelves>::default();
     let add = |node, dir: &Path| {
         shelves.add(node, Arc::clone(&copy) as _, dir, LogStore::new(dir.join("attempts"), 0))
     };
@@ -152,7 +159,8 @@ async fn job_frees_its_slot_while_it_waits_for_copies() {
     copy.apply(state_machine::RaiseRelease { to: domain::Release::SECOND }.into());
     let domain::Blob { size, digest } = parts.runner.storage.parts().blobs.put(&b"kept"[..]).unwrap();
     let node = root::start(parts).await.unwrap();
-    let (job, next) = (submit(&copy, 1, &[]), submit(&copy, 2, &[]));
+    let job = submit(&copy, 1, &[]);
+    let next = submit(&copy, 2, &[]);
     until_state(&copy, job, JobState::Running).await;
     let artifacts = vec![Artifact { name: String::new(), path: "a".to_owned(), size, digest }];
     let finished = AttemptResult { artifacts, ..AttemptResult::new(Outcome::Succeeded, "") };
@@ -167,7 +175,9 @@ async fn job_frees_its_slot_while_it_waits_for_copies() {
 
 #[tokio::test]
 async fn cancelled_run_ends() {
-    let (copy, bench, dir) = (OneCopy::led_by(ME), Arc::default(), tempfile::tempdir().unwrap());
+    let copy = OneCopy::led_by(ME);
+    let bench = Arc::default();
+    let dir = tempfile::tempdir().unwrap();
     let node = start(&copy, &bench, dir.path(), 1).await;
     let job = submit(&copy, 1, &[]);
     until_state(&copy, job, JobState::Running).await;
@@ -178,7 +188,9 @@ async fn cancelled_run_ends() {
 
 #[tokio::test]
 async fn refused_result_becomes_a_failure_and_is_not_retried() {
-    let (copy, bench, dir) = (OneCopy::led_by(ME), Arc::default(), tempfile::tempdir().unwrap());
+    let copy = OneCopy::led_by(ME);
+    let bench = Arc::default();
+    let dir = tempfile::tempdir().unwrap();
     let node = start(&copy, &bench, dir.path(), 1).await;
     let job = submit(&copy, 1, &[]);
     until_state(&copy, job, JobState::Running).await;
@@ -194,7 +206,9 @@ async fn refused_result_becomes_a_failure_and_is_not_retried() {
 
 #[tokio::test]
 async fn panic_in_a_runner_fails_the_attempt_and_not_the_node() {
-    let (copy, bench, dir) = (OneCopy::led_by(ME), Arc::<Bench>::default(), tempfile::tempdir().unwrap());
+    let copy = OneCopy::led_by(ME);
+    let bench = Arc::<Bench>::default();
+    let dir = tempfile::tempdir().unwrap();
     *bench.panics.lock().unwrap() = true;
     let node = start(&copy, &bench, dir.path(), 1).await;
     let job = submit(&copy, 1, &[]);
@@ -209,9 +223,12 @@ async fn panic_in_a_runner_fails_the_attempt_and_not_the_node() {
 
 #[tokio::test]
 async fn restarted_node_adopts_running_attempts_and_removes_ended_ones() {
-    let (copy, bench, dir) = (OneCopy::led_by(ME), Arc::<Bench>::default(), tempfile::tempdir().unwrap());
+    let copy = OneCopy::led_by(ME);
+    let bench = Arc::<Bench>::default();
+    let dir = tempfile::tempdir().unwrap();
     let node = start(&copy, &bench, dir.path(), 1).await;
-    let (kept, over) = (submit(&copy, 1, &[]), submit(&copy, 2, &[]));
+    let kept = submit(&copy, 1, &[]);
+    let over = submit(&copy, 2, &[]);
     until_state(&copy, kept, JobState::Running).await;
     until_state(&copy, over, JobState::Running).await;
     node.shutdown().await;
@@ -236,7 +253,9 @@ async fn restarted_node_adopts_running_attempts_and_removes_ended_ones() {
 
 #[tokio::test]
 async fn result_waits_on_disk_while_nothing_can_be_proposed() {
-    let (copy, bench, dir) = (OneCopy::led_by(ME), Arc::<Bench>::default(), tempfile::tempdir().unwrap());
+    let copy = OneCopy::led_by(ME);
+    let bench = Arc::<Bench>::default();
+    let dir = tempfile::tempdir().unwrap();
     let node = start(&copy, &bench, dir.path(), 1).await;
     let job = submit(&copy, 1, &[]);
     until_state(&copy, job, JobState::Running).await;
@@ -281,7 +300,9 @@ async fn until_gone(path: &Path) {
 
 #[tokio::test]
 async fn unowned_files_are_removed_only_when_the_state_is_recent() {
-    let (copy, bench, dir) = (OneCopy::led_by(ME), Arc::<Bench>::default(), tempfile::tempdir().unwrap());
+    let copy = OneCopy::led_by(ME);
+    let bench = Arc::<Bench>::default();
+    let dir = tempfile::tempdir().unwrap();
     fs::create_dir(dir.path().join("blobs")).unwrap();
     fs::write(dir.path().join("blobs/.tmphalf"), "half").unwrap();
     let node = start(&copy, &bench, dir.path(), 1).await;
@@ -327,7 +348,9 @@ async fn unowned_files_are_removed_only_when_the_state_is_recent() {
 
 #[tokio::test]
 async fn remains_of_an_ended_attempt_are_removed_later() {
-    let (copy, bench, dir) = (OneCopy::led_by(ME), Arc::<Bench>::default(), tempfile::tempdir().unwrap());
+    let copy = OneCopy::led_by(ME);
+    let bench = Arc::<Bench>::default();
+    let dir = tempfile::tempdir().unwrap();
     let node = start(&copy, &bench, dir.path(), 1).await;
     let job = submit(&copy, 1, &[]);
     until_state(&copy, job, JobState::Running).await;
@@ -343,7 +366,9 @@ async fn remains_of_an_ended_attempt_are_removed_later() {
 
 #[tokio::test]
 async fn attempts_are_killed_when_the_lease_cannot_be_renewed() {
-    let (copy, bench, dir) = (OneCopy::led_by(ME), Arc::<Bench>::default(), tempfile::tempdir().unwrap());
+    let copy = OneCopy::led_by(ME);
+    let bench = Arc::<Bench>::default();
+    let dir = tempfile::tempdir().unwrap();
     let mut parts = parts(&copy, &bench, dir.path(), 1);
     parts.queue.lease = Duration::from_millis(600);
     parts.runner.first_lease = parts.queue.lease;
@@ -366,9 +391,12 @@ async fn attempts_are_killed_when_the_lease_cannot_be_renewed() {
 
 #[tokio::test]
 async fn delivery_that_cannot_be_expanded_waits_with_a_reason() {
-    let (copy, bench, dir) = (OneCopy::led_by(ME), Arc::<Bench>::default(), tempfile::tempdir().unwrap());
+    let copy = OneCopy::led_by(ME);
+    let bench = Arc::<Bench>::default();
+    let dir = tempfile::tempdir().unwrap();
     let node = start(&copy, &bench, dir.path(), 1).await;
-    let (repo, id) = (RepoId(1), DeliveryId(1));
+    let repo = RepoId(1);
+    let id = DeliveryId(1);
     let name = "a/b".parse().unwrap();
     let clone_url = "https://127.0.0.1:1/a/b.git".to_owned();
     copy.apply(Command::from(state_machine::PutRepo::new(
@@ -403,7 +431,9 @@ async fn delivery_that_cannot_be_expanded_waits_with_a_reason() {
 
 #[tokio::test]
 async fn leaving_node_takes_no_new_jobs_and_waits_for_running_ones() {
-    let (copy, bench, dir) = (OneCopy::led_by(ME), Arc::<Bench>::default(), tempfile::tempdir().unwrap());
+    let copy = OneCopy::led_by(ME);
+    let bench = Arc::<Bench>::default();
+    let dir = tempfile::tempdir().unwrap();
     let node = start(&copy, &bench, dir.path(), 1).await;
     let job = submit(&copy, 1, &[]);
     until_state(&copy, job, JobState::Running).await;
@@ -426,9 +456,12 @@ async fn leaving_node_takes_no_new_jobs_and_waits_for_running_ones() {
 
 #[tokio::test]
 async fn attempt_ended_by_the_drain_deadline_is_queued_again_and_not_counted_as_a_loss() {
-    let (copy, bench, dir) = (OneCopy::led_by(ME), Arc::<Bench>::default(), tempfile::tempdir().unwrap());
+    let copy = OneCopy::led_by(ME);
+    let bench = Arc::<Bench>::default();
+    let dir = tempfile::tempdir().unwrap();
     let node = start(&copy, &bench, dir.path(), 1).await;
-    let (job, cancelled) = (submit(&copy, 1, &[]), submit(&copy, 2, &[]));
+    let job = submit(&copy, 1, &[]);
+    let cancelled = submit(&copy, 2, &[]);
     until_state(&copy, job, JobState::Running).await;
     until_state(&copy, cancelled, JobState::Running).await;
     let until = Some(copy.until("", |_| true).await.now);
@@ -438,7 +471,8 @@ async fn attempt_ended_by_the_drain_deadline_is_queued_again_and_not_counted_as_
     until_state(&copy, job, JobState::Queued).await;
     until_state(&copy, cancelled, JobState::Finished(Outcome::Cancelled)).await;
     let state = copy.until("", |_| true).await;
-    let (record, attempt) = (state.jobs.get(&job).unwrap(), state.attempts.get(&first(job)).unwrap());
+    let record = state.jobs.get(&job).unwrap();
+    let attempt = state.attempts.get(&first(job)).unwrap();
     assert_eq!((record.losses, &*attempt.reason), (0, "its node drains"));
     assert_eq!(attempt.outcome, Some(Outcome::Lost));
     copy.apply(Command::from(state_machine::SetDrain { node: ME, drain: false, until: None, boot: None }));
@@ -448,7 +482,9 @@ async fn attempt_ended_by_the_drain_deadline_is_queued_again_and_not_counted_as_
 
 #[tokio::test]
 async fn node_without_a_cluster_leaves_its_attempts_running() {
-    let (copy, bench, dir) = (OneCopy::led_by(ME), Arc::<Bench>::default(), tempfile::tempdir().unwrap());
+    let copy = OneCopy::led_by(ME);
+    let bench = Arc::<Bench>::default();
+    let dir = tempfile::tempdir().unwrap();
     let node = start(&copy, &bench, dir.path(), 1).await;
     let job = submit(&copy, 1, &[]);
     until_state(&copy, job, JobState::Running).await;

@@ -102,7 +102,8 @@ impl World {
         let key = dir.path().join("key");
         std::fs::write(&key, "ab".repeat(32)).unwrap();
         let vault = Vault::read(&key).unwrap();
-        let (copy, bench) = (OneCopy::led_by(ME), Arc::<Bench>::default());
+        let copy = OneCopy::led_by(ME);
+        let bench = Arc::<Bench>::default();
         let node = root::start(parts(&copy, &bench, dir.path(), &vault, patience)).await.unwrap();
         Self { copy, bench, vault, dir, node: Some(node) }
     }
@@ -162,7 +163,8 @@ impl World {
             panic!("it is not given to a node");
         };
         let commit = "c".repeat(40);
-        let (git_ref, payload) = (String::new(), String::new());
+        let git_ref = String::new();
+        let payload = String::new();
         let expand = Command::from(state_machine::ExpandDelivery {
             delivery,
             fence,
@@ -241,7 +243,8 @@ async fn each_forge_gets_its_own_status_values_in_order() {
             move |told: &[Told], word: &str| told.iter().any(|one| one.repository == of && one.state == word)
         };
         let job = world.push(number, number * 10, true);
-        let (first, last) = (words[0], *words.last().unwrap());
+        let first = words[0];
+        let last = *words.last().unwrap();
         let begun = ended.clone();
         let now = seen(told(&forge, move |told, _| begun(told, first)).await);
         assert_eq!(now[0].description, "waiting for approval");
@@ -315,7 +318,8 @@ async fn failed_statuses_are_retried_and_rejected_ones_are_dropped() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn hanging_forge_delays_neither_other_forges_nor_builds() {
-    let (hangs, answers) = (start_forge("github"), start_forge("github"));
+    let hangs = start_forge("github");
+    let answers = start_forge("github");
     hangs.fail(&[Trouble::Silence; 1000]);
     let world = World::new(PATIENCE * 10).await;
     for number in 1..=10 {

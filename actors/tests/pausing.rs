@@ -28,7 +28,8 @@ async fn paused(rig: &Rig, running: &mut Running) {
     rig.appears("workspace/lines").await;
     rig.cluster.paused.send_replace(true);
     stands_still(running, true).await;
-    let (before, until) = (lines(rig), Instant::now() + Duration::from_millis(300));
+    let before = lines(rig);
+    let until = Instant::now() + Duration::from_millis(300);
     while Instant::now() < until {
         assert_eq!(lines(rig), before);
         tokio::task::yield_now().await;
@@ -38,7 +39,8 @@ async fn paused(rig: &Rig, running: &mut Running) {
 async fn pauses_and_goes_on(kind: Kind, number: u64) {
     // The time limits of the job and of its action are shorter than the pause. The action's second step runs
     // after it.
-    let (path, steps) = ("act".to_owned(), vec![run(SCRIPT), run("echo again")]);
+    let path = "act".to_owned();
+    let steps = vec![run(SCRIPT), run("echo again")];
     let action =
         Action::Composite { path, inputs: Vec::new(), steps, outputs: Vec::new(), source: None.into() };
     let limited = StepSpec { timeout_minutes: "0.1".to_owned(), action, ..StepSpec::default() };

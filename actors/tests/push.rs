@@ -89,7 +89,8 @@ async fn start_on(
     outbox: notify::Settings,
 ) -> Node {
     let name: domain::NodeName = "n1".parse().unwrap();
-    let (boot, attempts) = (BootId(1), dir.join("attempts"));
+    let boot = BootId(1);
+    let attempts = dir.join("attempts");
     let init = init_binary::install(dir).unwrap();
     let executor = if docker { Kind::Containers } else { Kind::Processes }.executor(node, init);
     let shelf = support::storage_alone(node, Arc::clone(&copy) as _, dir);
@@ -257,7 +258,8 @@ async fn pushed(docker: bool) {
     let first = state.attempts.get(&attempt(0)).unwrap();
     assert_eq!(state.runs.get(&run).unwrap().outcome, Some(Outcome::Succeeded), "{first:?}");
     let steps: Vec<_> = first.steps.iter().map(|step| (step.exit_code, step.outcome)).collect();
-    let (fine, bad) = ((Some(0), Some(Outcome::Succeeded)), (Some(3), Some(Outcome::Failed)));
+    let fine = (Some(0), Some(Outcome::Succeeded));
+    let bad = (Some(3), Some(Outcome::Failed));
     assert_eq!(steps, [fine, fine, bad]);
     assert_eq!(node.output(attempt(0)).await, "on main of team/demo: hello there\n");
     assert_eq!(node.output(attempt(1)).await, "tested\n");

@@ -37,7 +37,10 @@ async fn run_is_placed_and_finishes_with_the_real_store() {
         ca::issue(&dir.path().join("ca"), &dir.path().join("n1"), &"n1".parse().unwrap(), 30).unwrap();
     let identity = Identity::load(files).unwrap();
     let port = Port::bind("127.0.0.1:0", identity.clone(), Limits::default()).await.unwrap();
-    let (addr, me, name, boot) = (port.local_addr().unwrap().to_string(), NodeId(7), "n1", BootId(1));
+    let addr = port.local_addr().unwrap().to_string();
+    let me = NodeId(7);
+    let name = "n1";
+    let boot = BootId(1);
     let dialer = Dialer::new(identity);
     let options = Options {
         data_dir: dir.path().join("data"),
@@ -59,7 +62,8 @@ async fn run_is_placed_and_finishes_with_the_real_store() {
         compaction: Compaction::default(),
     };
     let incoming = port.incoming(Protocol::Actors).unwrap();
-    let (stop, mut tasks) = (CancellationToken::new(), tokio::task::JoinSet::new());
+    let stop = CancellationToken::new();
+    let mut tasks = tokio::task::JoinSet::new();
     tasks.spawn(port.run(stop.clone(), Default::default()));
     let store = Store::open(options).await.unwrap();
     let bench = Arc::<Bench>::default();

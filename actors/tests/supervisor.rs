@@ -64,7 +64,8 @@ async fn reaches(lives: &watch::Sender<usize>, wanted: usize) {
 
 #[tokio::test]
 async fn a_child_that_panics_is_restarted_and_its_sibling_is_left_alone() {
-    let (bad, good) = (Arc::new(watch::channel(0).0), Arc::new(watch::channel(0).0));
+    let bad = Arc::new(watch::channel(0).0);
+    let good = Arc::new(watch::channel(0).0);
     let children = vec![fragile(&bad, false, 4), fragile(&good, false, 0)];
     let (supervisor, over) = Supervisor::start(policy(10), children).await.unwrap();
     reaches(&bad, 4).await;
@@ -85,8 +86,10 @@ async fn a_failed_pre_start_is_scheduled_again() {
 
 #[tokio::test]
 async fn supervisors_end_up_to_the_root_after_too_many_restarts() {
-    let (lives, policy) = (Arc::new(watch::channel(0).0), policy(2));
-    let (inner, of_inner) = (Arc::clone(&lives), policy.clone());
+    let lives = Arc::new(watch::channel(0).0);
+    let policy = policy(2);
+    let inner = Arc::clone(&lives);
+    let of_inner = policy.clone();
     let child = Child::supervisor("inner", of_inner, move || vec![fragile(&inner, false, usize::MAX)]);
     let (_, over) = Supervisor::start(policy.clone(), vec![child]).await.unwrap();
     tokio::time::timeout(PATIENCE, over).await.unwrap().unwrap();
@@ -125,7 +128,8 @@ async fn standing(board: &StatusBoard, wanted: impl Fn(&ActorStatus) -> bool) ->
 #[tokio::test]
 async fn board_shows_restarting_children_and_restart_storms() {
     let policy = policy(4);
-    let (board, told) = (policy.board.clone(), Arc::new(Notify::new()));
+    let board = policy.board.clone();
+    let told = Arc::new(Notify::new());
     let (supervisor, over) = Supervisor::start(policy, vec![ends_when_told(&told)]).await.unwrap();
     assert_eq!(board.worst_problem(), None);
     for time in 1..=3 {
@@ -149,13 +153,17 @@ async fn board_shows_restarting_children_and_restart_storms() {
 
 #[tokio::test]
 async fn panicked_task_is_restarted_and_a_stopped_one_ends_before_its_supervisor() {
-    let (lives, ended) = (Arc::new(watch::channel(0).0), Arc::new(AtomicBool::new(false)));
+    let lives = Arc::new(watch::channel(0).0);
+    let ended = Arc::new(AtomicBool::new(false));
     let runs = Arc::new(AtomicUsize::new(0));
     let child = {
-        let (lives, ended, runs) = (Arc::clone(&lives), Arc::clone(&ended), Arc::clone(&runs));
+        let lives = Arc::clone(&lives);
+        let ended = Arc::clone(&ended);
+        let runs = Arc::clone(&runs);
         Child::task("task", move |stop| {
-            let (lives, ended, run) =
-                (Arc::clone(&lives), Arc::clone(&ended), runs.fetch_add(1, Ordering::SeqCst));
+            let lives = Arc::clone(&lives);
+            let ended = Arc::clone(&ended);
+            let run = runs.fetch_add(1, Ordering::SeqCst);
             Box::pin(async move {
                 lives.send_modify(|n| *n += 1);
                 assert!(run >= 2, "too early");

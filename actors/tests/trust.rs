@@ -121,7 +121,8 @@ impl History {
         let is_protected =
             self.state.repos.get(&self.repo).unwrap().protects(event.ref_and_commit().0, self.default_ref);
         let level = TrustLevel::decide(&event, is_protected, cause.map(Event::trust));
-        let (default_ref, pull_request_head) = (self.default_ref.to_owned(), String::new());
+        let default_ref = self.default_ref.to_owned();
+        let pull_request_head = String::new();
         event.verified = Some(Arc::new(VerifiedFacts {
             level,
             is_protected,
@@ -161,7 +162,9 @@ impl History {
             self.read("cache", self.caches[&size], event);
         }
         if access.check_save().is_ok() {
-            let (key, size, mut digest) = (self.pick(&KEYS), self.index, [0; 32]);
+            let key = self.pick(&KEYS);
+            let size = self.index;
+            let mut digest = [0; 32];
             digest[..8].copy_from_slice(&size.to_be_bytes());
             let entry = access.entry(key.to_owned(), VERSION, Blob { digest, size }, NODE);
             self.apply(Command::from(state_machine::PutCache {

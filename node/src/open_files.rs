@@ -22,7 +22,8 @@ pub fn fit_connection_limit(Config { http, node, .. }: &mut Config) {
     let allowed = getrlimit(Resource::Nofile).current;
     let room = max_connections(allowed, node.slots);
     if room < http.max_connections {
-        let (files, wanted) = (allowed.unwrap_or(u64::MAX), http.max_connections);
+        let files = allowed.unwrap_or(u64::MAX);
+        let wanted = http.max_connections;
         tracing::warn!(
             files,
             wanted,
@@ -36,10 +37,9 @@ pub fn fit_connection_limit(Config { http, node, .. }: &mut Config) {
 
 /// Gives workers half of the files that HTTP leaves. Their logs and uploads need the other half.
 pub(crate) fn cluster_port_limits(Config { http, node, .. }: &Config) -> transport::Limits {
-    let (usual, left) = (
-        transport::Limits::default(),
-        max_connections(getrlimit(Resource::Nofile).current, node.slots).saturating_sub(http.max_connections),
-    );
+    let usual = transport::Limits::default();
+    let left =
+        max_connections(getrlimit(Resource::Nofile).current, node.slots).saturating_sub(http.max_connections);
     transport::Limits {
         worker_links: (left / 2).clamp(usual.worker_links, 10 * domain::limits::MAX_WORKERS),
         ..usual

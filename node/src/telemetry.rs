@@ -145,7 +145,8 @@ pub async fn serve(
     shutdown: CancellationToken,
 ) {
     let upkeep = {
-        let (handle, shutdown) = (handle.clone(), shutdown.clone());
+        let handle = handle.clone();
+        let shutdown = shutdown.clone();
         async move {
             while tokio::time::timeout(Duration::from_secs(5), shutdown.cancelled()).await.is_err() {
                 handle.run_upkeep();

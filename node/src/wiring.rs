@@ -133,7 +133,8 @@ pub(crate) async fn start(
     let data = std::path::absolute(&config.node.data_dir)
         .map_err(|source| Error::Init { path: config.node.data_dir.clone(), source })?;
     let attempts = data.join("attempts");
-    let (mirrors, outputs) = (Mirrors::new(data.join("mirrors"), GIT_TIMEOUT), WorkerLinks::default());
+    let mirrors = Mirrors::new(data.join("mirrors"), GIT_TIMEOUT);
+    let outputs = WorkerLinks::default();
     let (replica, peers, mirrors): (SharedReplica, Arc<dyn Peers>, _) = match &access {
         ClusterAccess::Peer(peer) => {
             let replica = Arc::new(peer.store.clone());

@@ -414,12 +414,14 @@ async fn an_idempotency_key_creates_one_dispatch_event_or_rerun() {
         let answer = request.send().await.unwrap();
         (answer.status().as_u16(), answer.json::<Value>().await.unwrap())
     };
-    let (dispatch, event) = (json!({ "workflow": "ci.yml" }), json!({ "event_type": "deploy" }));
+    let dispatch = json!({ "workflow": "ci.yml" });
+    let event = json!({ "event_type": "deploy" });
     for (path, body, other) in [
         ("/v1/repos/demo/dispatch", &dispatch, json!({ "workflow": "other.yml" })),
         ("/v1/repos/demo/events", &event, json!({ "event_type": "other" })),
     ] {
-        let (key, another) = (format!("k {path}"), format!("another {path}"));
+        let key = format!("k {path}");
+        let another = format!("another {path}");
         let (status, first) = post(path, &key, body).await;
         assert_eq!((status, &first["duplicate"]), (202, &json!(false)), "{first}");
         let (status, again) = post(path, &key, body).await;

@@ -35,7 +35,8 @@ async fn errors(node: &Alone, delivery: &Value) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn aliases_of_a_long_text_fail_their_own_run() {
-    let (node, git) = (Alone::start().await, GitServer::start(&format!("on: push\n{JOBS}")).unwrap());
+    let node = Alone::start().await;
+    let git = GitServer::start(&format!("on: push\n{JOBS}")).unwrap();
     register(&node, "demo", &git).await;
     let aliases: String = (0..8000).map(|n| format!("  B{n}: *t\n")).collect();
     let workflow = format!("on: push\nenv:\n  A: &t {}\n{aliases}{JOBS}", "x".repeat(900_000));
@@ -57,9 +58,11 @@ async fn aliases_of_a_long_text_fail_their_own_run() {
 #[tokio::test(flavor = "multi_thread")]
 async fn webhook_with_a_huge_list_starts_a_run_with_a_warning() {
     let node = Alone::with(|config| config.http.max_hook_bytes = 25 << 20);
-    let (node, git) = (node.await, GitServer::start(&format!("on: push\n{JOBS}")).unwrap());
+    let node = node.await;
+    let git = GitServer::start(&format!("on: push\n{JOBS}")).unwrap();
     register(&node, "demo", &git).await;
-    let (commit, list) = (git.head().unwrap(), r#"{"a":0},"#.repeat(500_000));
+    let commit = git.head().unwrap();
+    let list = r#"{"a":0},"#.repeat(500_000);
     let body = format!(r#"{{"ref":"refs/heads/main","after":"{commit}","extra":[{list}0]}}"#);
     let answer = node.hook("demo", &body, "d-1", "push", Some(&sign(SECRET, &body))).await;
     assert_eq!(answer.status(), StatusCode::ACCEPTED);
@@ -76,7 +79,8 @@ async fn silent_server_of_an_action_delays_no_other_delivery() {
     let git = GitServer::start(&format!("on: push\n{JOBS}").replace("run: 'true'", "uses: a/b@v1")).unwrap();
     register(&node, "demo", &git).await;
     // More than a node has children for.
-    let (mut stuck, mut connections) = (Vec::new(), Vec::new());
+    let mut stuck = Vec::new();
+    let mut connections = Vec::new();
     for n in 0..5 {
         let workflow = format!("on: push\n{JOBS}").replace("run: 'true'", &format!("uses: a/b{n}@v1"));
         git.commit(".github/workflows/ci.yml", &workflow).unwrap();
@@ -96,7 +100,8 @@ async fn silent_server_of_an_action_delays_no_other_delivery() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn waiting_delivery_is_listed_and_can_be_cancelled() {
-    let (node, mut git) = (Alone::start().await, GitServer::start(&format!("on: push\n{JOBS}")).unwrap());
+    let node = Alone::start().await;
+    let mut git = GitServer::start(&format!("on: push\n{JOBS}")).unwrap();
     register(&node, "demo", &git).await;
     register(&node, "other", &git).await;
     let built = push(&node, &git, "main").await;
@@ -104,10 +109,12 @@ async fn waiting_delivery_is_listed_and_can_be_cancelled() {
     git.commit("file", "text").unwrap();
     git.stop().unwrap();
     let waiting = push(&node, &git, "main").await;
-    let (built, waiting) = (built.as_str().unwrap(), waiting.as_str().unwrap());
+    let built = built.as_str().unwrap();
+    let waiting = waiting.as_str().unwrap();
 
     let (_, token) = node.post("/v1/tokens", json!({ "name": "ann", "right": "submit" })).await;
-    let (addr, token) = (node.url(""), token["token"].as_str().unwrap());
+    let addr = node.url("");
+    let token = token["token"].as_str().unwrap();
     let delivery = async |args: &[&str]| troupe(&[&addr], token, &[&["delivery"], args].concat()).await;
     let listed = async |args: &[&str]| -> Vec<Value> {
         let list = delivery(&[&["--json"], args].concat()).await.json();

@@ -163,7 +163,8 @@ async fn a_pull_request_target_has_secrets_and_runs_nothing_that_a_stranger_chos
         git(&server.repo(), &["checkout", "-q", "-b", branch, "main"]).unwrap();
         server.commit(".github/workflows/ci.yml", &stolen).unwrap()
     };
-    let (old, head) = (of_branch("old"), of_branch("of-a-fork"));
+    let old = of_branch("old");
+    let head = of_branch("of-a-fork");
     git(&server.repo(), &["update-ref", "refs/pull/7/head", &head]).unwrap();
     git(&server.repo(), &["checkout", "-q", "main"]).unwrap();
     git(&server.repo(), &["branch", "-q", "-D", "of-a-fork"]).unwrap();

@@ -73,7 +73,8 @@ async fn figures_of_submits_add_up_and_nothing_stays_queued() {
             (&stage["submits"], &stage["accepted"], &stage["errors"]),
             (&json!(40), &json!(40), &json!({}))
         );
-        let (latency, disk) = (&stage["latency"], &stage["fdatasync"]);
+        let latency = &stage["latency"];
+        let disk = &stage["fdatasync"];
         assert_eq!(latency["count"], 40);
         let order = ["p50_ms", "p95_ms", "p99_ms", "max_ms"].map(|name| number(&latency[name]));
         assert!(order.is_sorted() && order[0] > 0.0, "{latency}");
@@ -167,7 +168,8 @@ async fn invalid_options_are_refused() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failed_command_to_stop_the_leader_is_reported_and_nothing_stays_queued() {
     let bench = Bench::with(|_| {}).await;
-    let (links, disk) = (bench.node.links(), bench.dir.path().to_str().unwrap());
+    let links = bench.node.links();
+    let disk = bench.dir.path().to_str().unwrap();
     let mut args = vec!["bench", "failover", "--disk", disk, "--end"];
     args.push("test \"$TROUPE_LEADER\" = alone && exit 7");
     args.extend(links.iter().map(String::as_str));
@@ -199,7 +201,8 @@ async fn failures_of_docker_are_counted_and_reported() {
     let report = done.json();
     assert_eq!(report["room"], 2);
     let stage = &report["stages"][0];
-    let (docker, troupe) = (&stage["docker"], &stage["troupe"]);
+    let docker = &stage["docker"];
+    let troupe = &stage["troupe"];
     assert_eq!((&docker["succeeded"], &docker["failed"]), (&json!(4), &json!(1)));
     assert!(docker["reasons"][0].as_str().unwrap().ends_with("7: no more room"), "{docker}");
     assert_eq!((&troupe["succeeded"], &troupe["failed"]), (&json!(5), &json!(0)), "{troupe}");

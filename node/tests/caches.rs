@@ -63,7 +63,8 @@ async fn caches_are_listed_in_pages_and_removed_by_scope_and_key_prefix() {
     assert_eq!((&first["sha256"], &first["version"]), (&json!("02".repeat(32)), &json!("01".repeat(32))));
     assert!(first["created_at"].as_u64().unwrap() > 0 && first["used_at"] == first["created_at"], "{first}");
     // Page by page, each cache appears once.
-    let (mut seen, mut cursor) = (Vec::new(), String::new());
+    let mut seen = Vec::new();
+    let mut cursor = String::new();
     loop {
         let (_, page) = node.get(&format!("{all}?limit=1{cursor}")).await;
         seen.extend(keys(&page));
@@ -109,7 +110,8 @@ async fn caches_are_listed_in_pages_and_removed_by_scope_and_key_prefix() {
 async fn the_command_line_lists_and_removes_caches() {
     let node = begun().await;
     let (_, made) = node.post("/v1/tokens", json!({ "name": "cli", "right": "admin" })).await;
-    let (addr, token) = (node.url(""), made["token"].as_str().unwrap().to_owned());
+    let addr = node.url("");
+    let token = made["token"].as_str().unwrap().to_owned();
     let troupe = async |args: &[&str]| troupe(&[&addr], &token, args).await;
     let listed = troupe(&["cache", "list", "team/app", "--scope", MAIN, "--key", "a"]).await;
     let lines: Vec<_> =

@@ -214,7 +214,8 @@ async fn watching_outlives_its_connection() {
 async fn lint_says_where_and_what() {
     let dir = tempfile::tempdir().unwrap();
     let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
-    let (good, bad) = (path("good.yml"), path("bad.yml"));
+    let good = path("good.yml");
+    let bad = path("bad.yml");
     std::fs::write(&good, "on: push\njobs:\n  a:\n    runs-on: linux\n    steps:\n      - run: 'true'\n")
         .unwrap();
     let wrong =
@@ -253,14 +254,16 @@ async fn plan_follows_a_skip_through_needs() {
 #[tokio::test]
 async fn a_plan_says_which_jobs_run_what_is_skipped_and_why() {
     let dir = tempfile::tempdir().unwrap();
-    let (file, event) = (dir.path().join("ci.yml"), dir.path().join("event.json"));
+    let file = dir.path().join("ci.yml");
+    let event = dir.path().join("event.json");
     let text = "on:\n  push:\n    branches: [main]\njobs:\n  build:\n    runs-on: ${{ vars.RUNNER || 'linux' }}\n    \
         strategy:\n      max-parallel: 1\n      matrix:\n        cc: [gcc, clang]\n    steps:\n      - run: make\n  \
         publish:\n    needs: build\n    if: vars.PUBLISH == 'yes'\n    runs-on: linux\n    steps:\n      - run: 'true'\n  docs:\n    if: vars.DOCS == 'yes'\n    \
         runs-on: linux\n    steps:\n      - run: 'true'\n";
     std::fs::write(&file, text).unwrap();
     std::fs::write(&event, r#"{"event": "push", "ref": "refs/heads/feature"}"#).unwrap();
-    let (file, event) = (file.to_str().unwrap(), event.to_str().unwrap());
+    let file = file.to_str().unwrap();
+    let event = event.to_str().unwrap();
     let plan = async |more: &[&str]| {
         let args = [&["workflow", "plan", file], more].concat();
         troupe_with(&[], "", &args, b"").await
@@ -271,7 +274,8 @@ async fn a_plan_says_which_jobs_run_what_is_skipped_and_why() {
 
     let told = plan(&["--var", "RUNNER=big", "--var", "PUBLISH=yes"]).await;
     assert_eq!(told.code, 0, "{}", told.stderr);
-    let (told, text) = (rows(&told.text()), told.text());
+    let text = told.text();
+    let told = rows(&text);
     let expected: &[&[&str]] = &[
         &["build", "-", "-", "group,", "1", "at", "one", "time"],
         &["publish", "build", "-", "decided"],

@@ -11,8 +11,8 @@ async fn working() -> StandIn {
 
 #[tokio::test]
 async fn node_with_a_full_disk_is_passed_over() {
-    let (full, next) =
-        (StandIn::start(|_, _| problem(507, "no_space", "the disk is full")).await, working().await);
+    let full = StandIn::start(|_, _| problem(507, "no_space", "the disk is full")).await;
+    let next = working().await;
     let done = troupe(&[&full.addr, &next.addr], "token", &["submit", "true"]).await;
     assert_eq!((done.code, done.text().trim()), (0, RUN), "{}", done.stderr);
     // If no other node answers, the full disk is what the user needs to know.
@@ -24,7 +24,8 @@ async fn node_with_a_full_disk_is_passed_over() {
 async fn frozen_node_is_passed_over_even_for_a_change_that_must_not_be_repeated() {
     // The kernel accepts connections, as it does for a stopped process.
     let frozen = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (frozen, next) = (frozen.local_addr().unwrap().to_string(), working().await);
+    let frozen = frozen.local_addr().unwrap().to_string();
+    let next = working().await;
     let done = troupe(&[&frozen, &next.addr], "token", &["token", "revoke", RUN]).await;
     assert_eq!((done.code, next.asked("DELETE").len()), (0, 1), "{}", done.stderr);
     // The message tells a failed probe from the long wait for an answer.

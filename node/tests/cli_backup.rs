@@ -95,8 +95,10 @@ async fn restore_refuses_a_retention_that_would_delete_its_runs() {
     let node = Alone::with(|config| config.queue.retention_hours = 8760).await;
     node.until_state("the settings are agreed", |state| !state.settings.is_empty()).await;
     let dir = tempfile::tempdir().unwrap();
-    let (file, config) = (dir.path().join("a.backup"), dir.path().join("node.toml"));
-    let (file, config) = (file.to_str().unwrap(), config.to_str().unwrap());
+    let file = dir.path().join("a.backup");
+    let config = dir.path().join("node.toml");
+    let file = file.to_str().unwrap();
+    let config = config.to_str().unwrap();
     assert_eq!(take(&node, &[file]).await.code, 0);
     node.stop().await;
     for (hours, code) in [(720, 4), (8760, 0)] {

@@ -69,7 +69,8 @@ async fn json_has_attempt_offset_and_text_or_base64() {
     let done = server.troupe(&["--json", "logs", RUN, "-f"]).await;
     let pieces: Vec<serde_json::Value> =
         done.text().lines().map(|line| serde_json::from_str(line).unwrap()).collect();
-    let (one, two) = (format!("{JOB}/1"), format!("{JOB}/2"));
+    let one = format!("{JOB}/1");
+    let two = format!("{JOB}/2");
     let expected = json!([
         { "attempt": one, "offset": 0, "text": "hello " },
         { "attempt": one, "offset": 6, "text": "wor" },

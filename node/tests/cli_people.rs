@@ -22,7 +22,8 @@ fn output(begin: usize, bytes: &[u8]) -> String {
 async fn a_job_that_waits_says_why_and_what_is_made_prints_its_id_alone() {
     let node = Alone::start().await;
     let (_, made) = node.post("/v1/tokens", json!({ "name": "cli", "right": "admin" })).await;
-    let (addr, token) = (node.url(""), made["token"].as_str().unwrap().to_owned());
+    let addr = node.url("");
+    let token = made["token"].as_str().unwrap().to_owned();
     let troupe = async |args: &[&str]| {
         let done = troupe(&[&addr], &token, args).await;
         (done.code, done.text(), done.stderr)

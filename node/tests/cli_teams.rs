@@ -25,7 +25,8 @@ impl User {
 
     async fn administrator_of(node: &Alone) -> Self {
         let (_, made) = node.post("/v1/tokens", json!({ "name": "cli", "right": "admin" })).await;
-        let (user, line) = (Self::new(), format!("login {} --with-token", node.url("")));
+        let user = Self::new();
+        let line = format!("login {} --with-token", node.url(""));
         assert_has(&user.run_with(&line, made["token"].as_str().unwrap(), 0).await.text(), "as token:cli");
         user
     }
@@ -58,7 +59,8 @@ fn assert_has(text: &str, part: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn login_is_remembered_for_its_cluster_only() {
     let node = Alone::start().await;
-    let (user, addr) = (User::administrator_of(&node).await, node.url(""));
+    let user = User::administrator_of(&node).await;
+    let addr = node.url("");
     assert_eq!(user.logins_file().metadata().unwrap().permissions().mode() & 0o777, 0o600);
     assert_has(&user.run("whoami", 0).await.text(), "token:cli");
     user.run_with(&format!("login {addr} --with-token"), "wrong", 4).await;
@@ -137,7 +139,8 @@ async fn audit_goes_on_after_an_empty_page() {
 #[tokio::test(flavor = "multi_thread")]
 async fn failing_credentials_show_in_add_check_list_and_watch() {
     let node = Alone::start().await;
-    let (user, url) = (User::administrator_of(&node).await, format!("{CLOSED}/acme/web.git"));
+    let user = User::administrator_of(&node).await;
+    let url = format!("{CLOSED}/acme/web.git");
     std::fs::write(user.home.path().join("token"), "a-token").unwrap();
     let add = format!("repo add web {url} --secret 12345678 --token-file token");
     assert_eq!(user.run(&format!("{add} --no-check"), 0).await.stderr, "");
@@ -164,7 +167,8 @@ async fn failing_credentials_show_in_add_check_list_and_watch() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn connection_enables_and_disables_repositories() {
-    let (node, forge) = (Alone::start().await, MockForge::gitlab().unwrap());
+    let node = Alone::start().await;
+    let forge = MockForge::gitlab().unwrap();
     let user = User::administrator_of(&node).await;
     forge.add_administrator("root");
     forge.set_member("acme", "root", Some(Role::Admin));

@@ -130,7 +130,8 @@ async fn go_reuses_packages_but_runs_its_tests() {
         ("a_test.go", test),
     ])
     .await;
-    let [first, second] = [project.push("succeeded").await, project.push("succeeded").await];
+    let first = project.push("succeeded").await;
+    let second = project.push("succeeded").await;
     assert!(
         count(&second, "hits") > 100 && count(&second, "stored") < count(&first, "stored") / 10,
         "{}",
@@ -384,7 +385,8 @@ async fn directory_that_cannot_be_kept_gives_a_warning() {
 /// Serves the files of a directory on loopback, until the tasks are dropped. Returns the port.
 async fn serve(directory: &TempDir) -> (String, JoinSet<()>) {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (port, mut tasks) = (listener.local_addr().unwrap().port(), JoinSet::new());
+    let port = listener.local_addr().unwrap().port();
+    let mut tasks = JoinSet::new();
     tasks.spawn(warp::serve(warp::fs::dir(directory.path().to_owned())).incoming(listener).run());
     (port.to_string(), tasks)
 }

@@ -133,7 +133,8 @@ jobs:
 async fn node_runs_only_the_jobs_that_suit_its_configuration() {
     let sources = fixtures::PrivateGit::start(WORKFLOW, "", "").unwrap();
     let node = support::Alone::with(|config| {
-        let (name, data_dir) = (config.node.name.clone(), config.node.data_dir.clone());
+        let name = config.node.name.clone();
+        let data_dir = config.node.data_dir.clone();
         config.node = node::config::Node { name, data_dir, ..load(TRAITS).unwrap().node };
         // Shorter leases mean more heartbeats, so the node announces its sources sooner.
         config.leases.node_ms = 5000;

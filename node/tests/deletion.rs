@@ -87,7 +87,8 @@ fn is_statement(project: &Project, blob: domain::Blob) -> bool {
 async fn run_is_deleted_with_its_reruns_by_a_maintainer_only() {
     let (project, [first, rerun]) = run_and_rerun().await;
     let (_, made) = project.node.post("/v1/tokens", json!({ "name": "developer", "right": "submit" })).await;
-    let (developer, delete) = (made["token"].as_str().unwrap(), format!("/runs/{first}/delete"));
+    let developer = made["token"].as_str().unwrap();
+    let delete = format!("/runs/{first}/delete");
     assert_eq!(call(&project.node, developer, &format!("DELETE /v1/runs/{first}"), Value::Null).await.0, 403);
     assert!(
         !Browser::with_token(&project.node, developer)

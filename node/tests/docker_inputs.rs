@@ -70,7 +70,8 @@ jobs:
 fn artifacts_take_many_files_links_and_paths_outside_the_workspace() {
     let there = checkout(include_str!("inputs/artifacts.yml"));
     let done = run(&there, &["--artifacts", "../kept"]);
-    let (said, kept) = (done.stdout + &done.stderr, there.path("../kept"));
+    let said = done.stdout + &done.stderr;
+    let kept = there.path("../kept");
     assert_eq!(done.code, Some(0), "{said}");
     for (path, text) in [
         ("many/1001", "1001\n"),

@@ -42,8 +42,8 @@ async fn next_job_gets_unused_spares_and_a_warm_container() {
     let mut used = Vec::new();
     for number in 2..4 {
         project.until_ready(["checkout", "cache", "container"]).await;
-        let (waiting, inodes) =
-            (warm(), ["package-lock.json", "deps/a"].map(|file| spare_inode(&project, file)));
+        let waiting = warm();
+        let inodes = ["package-lock.json", "deps/a"].map(|file| spare_inode(&project, file));
         project.commit("src/code", &format!("code-{number}"));
         let ended = project.push().await;
         assert_eq!([line(&ended, "container")], waiting[..]);
@@ -162,7 +162,8 @@ async fn next_engine_gets_the_images_that_were_pulled_but_not_those_that_were_bu
         docker(&format!("tag troupe/busybox:local {image}"));
     }
     // BuildKit uses plain HTTP only for registries that are listed.
-    let (context, engine) = (tempfile::tempdir().unwrap(), format!("troupe/engine:{}", std::process::id()));
+    let context = tempfile::tempdir().unwrap();
+    let engine = format!("troupe/engine:{}", std::process::id());
     for (name, text) in [
         ("daemon.json", r#"{ "insecure-registries": ["http://registry.test:5000"] }"#),
         ("Dockerfile", "FROM troupe/engine:local\nCOPY daemon.json /etc/docker/"),

@@ -230,7 +230,8 @@ fn an_interrupt_cancels_the_run_and_leaves_nothing() {
     let there = Checkout::of(&[(FILE, ci)]);
     let mut child = run(&there, &["--json"]).spawn().unwrap();
     let mut said = BufReader::new(child.stderr.take().unwrap());
-    let (mut words, mut line) = (String::new(), String::new());
+    let mut words = String::new();
+    let mut line = String::new();
     while !line.contains("a | begun") {
         line.clear();
         assert_ne!(said.read_line(&mut line).unwrap(), 0, "it ended before the job began:\n{words}");
@@ -262,7 +263,8 @@ fn a_second_interrupt_ends_it_at_once_and_leaves_nothing_either() {
     let there = Checkout::of(&[(FILE, &ci.replace("TEST", &mark))]);
     let mut child = hearing(&run(&there, &[])).spawn().unwrap();
     let pid = Pid::from_child(&child);
-    let (mut out, mut said) = (child.stdout.take().unwrap(), BufReader::new(child.stderr.take().unwrap()));
+    let mut out = child.stdout.take().unwrap();
+    let mut said = BufReader::new(child.stderr.take().unwrap());
     let mut line = String::new();
     let mut lines = BufReader::new(&mut out);
     while !line.contains("a | begun") {
@@ -350,7 +352,8 @@ fn the_next_run_removes_what_a_killed_run_left() {
     let there = Checkout::of(&[(FILE, killed), (NEXT, next)]);
     let begun = || {
         let mut child = run(&there, &[]).spawn().unwrap();
-        let (mut lines, mut line) = (BufReader::new(child.stdout.take().unwrap()), String::new());
+        let mut lines = BufReader::new(child.stdout.take().unwrap());
+        let mut line = String::new();
         while !line.contains("| begun") {
             line.clear();
             assert_ne!(lines.read_line(&mut line).unwrap(), 0, "it ended before the job began");

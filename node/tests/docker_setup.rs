@@ -60,7 +60,8 @@ async fn second_push_skips_the_set_up_and_sees_the_same() {
         Vec::from_iter(listed["items"].as_array().unwrap().iter().map(|run| &run["number"])),
         [4, 3, 2, 1]
     );
-    let (job, id) = (&second.run["jobs"][0], second.run["id"].as_str().unwrap());
+    let job = &second.run["jobs"][0];
+    let id = second.run["id"].as_str().unwrap();
     let parts = job["time"].as_array().unwrap();
     let sum: u64 = parts.iter().map(|part| part["millis"].as_u64().unwrap()).sum();
     assert_eq!(sum, job["finished_at"].as_u64().unwrap() - job["queued_at"].as_u64().unwrap(), "{parts:#?}");
@@ -362,7 +363,8 @@ jobs:
     let builder = project.builder(&fresh).await;
     assert!(!builder.is("protected_ref", "succeeded").logs[0].contains("tested"), "{}", builder.logs[0]);
 
-    let [second, third] = [project.push().await, project.push().await];
+    let second = project.push().await;
+    let third = project.push().await;
     assert_hit(&second);
     second.says(0, "the installs at the start of this script are reused from the snapshot of run #1");
     assert!(line(&second, "tested").starts_with("shell "));

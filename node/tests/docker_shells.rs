@@ -13,7 +13,8 @@ fn without_warm(config: &mut node::config::Config) {
 #[tokio::test(flavor = "multi_thread")]
 async fn shell_in_a_warm_container_has_the_variables_of_its_job() {
     let project = Project::start("on: push\njobs: {}", configure).await;
-    let (team, job) = (&project.team, json!({ "script": "hostname; false", "env": { "KIND": "own" } }));
+    let team = &project.team;
+    let job = json!({ "script": "hostname; false", "env": { "KIND": "own" } });
     let failed = team.ended(team.node.post("/v1/runs", job).await.1["id"].as_str().unwrap()).await;
     project.until_ready(["container"]).await;
     let warm = project.docker("ps -q --filter label=troupe.warm").concat();
@@ -38,7 +39,8 @@ async fn tools_that_a_shell_could_change_reach_no_later_job() {
     project.register_action("team/setup-tool").await;
     let team = &project.team;
     let plant = "touch /troupe/tools/planted 2>/dev/null; echo $GITHUB_JOB";
-    let (failed, developer) = (team.push(MAIN).await, token(team, "submit").await);
+    let failed = team.push(MAIN).await;
+    let developer = token(team, "submit").await;
 
     // A debug run has copies, so the tools stay.
     let run = keep(team, &failed.run).await;
@@ -65,7 +67,8 @@ async fn tools_that_a_shell_could_change_reach_no_later_job() {
 #[tokio::test(flavor = "multi_thread")]
 async fn entered_job_gets_no_snapshot() {
     let project = Project::reusing(&format!("{WORKFLOW}      - {WAITS}\n"), without_warm).await;
-    let (team, run) = (&project.team, start_run(&project.team).await);
+    let team = &project.team;
+    let run = start_run(&project.team).await;
     let has_checked_out =
         |attempt: &domain::Attempt| attempt.steps.first().is_some_and(|step| step.outcome.is_some());
     team.node

@@ -86,7 +86,8 @@ async fn each_level_gets_the_same_resources_on_a_worker() {
 
 async fn try_every_cell(role: Role) {
     let dir = tempfile::tempdir().unwrap();
-    let (key, program) = (dir.path().join("app.pem"), dir.path().join("node24/bin/node"));
+    let key = dir.path().join("app.pem");
+    let program = dir.path().join("node24/bin/node");
     let args = ["-q", "-t", "rsa", "-b", "2048", "-m", "PEM", "-N", "", "-f"];
     assert!(Command::new("ssh-keygen").args(args).arg(&key).status().unwrap().success());
     std::fs::create_dir_all(program.parent().unwrap()).unwrap();
@@ -143,7 +144,8 @@ async fn try_every_cell(role: Role) {
             TrustLevel::Branch => ("push", team.push_of("refs/heads/side", "ann")),
             TrustLevel::ProtectedRef => ("push", team.push_of("refs/heads/main", "ann")),
         };
-        let (tokens, mut logs) = (github.token_requests().len(), String::new());
+        let tokens = github.token_requests().len();
+        let mut logs = String::new();
         for run in team.send(event, &body).await {
             let ended = team.ended(&run).await;
             assert_eq!(ended.run["trust"], level.as_str());

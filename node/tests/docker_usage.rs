@@ -14,7 +14,8 @@ async fn job_reports_its_processor_time_and_its_memory_without_cached_files() {
     let node = &project.team.node;
     let job = serde_json::json!({ "script": SCRIPT, "memory_mib": 512 });
     let run = node.finished(id(&node.post("/v1/runs", job).await.1)).await;
-    let (job, used) = (&run["jobs"][0], &run["jobs"][0]["used"]);
+    let job = &run["jobs"][0];
+    let used = &run["jobs"][0]["used"];
     assert_eq!(job["outcome"], "succeeded", "{job:#}");
     assert!(used["processor_millis"].as_u64() >= Some(1000), "{used}");
     assert!((40..200).contains(&used["peak_memory_mib"].as_u64().unwrap()), "{used}");

@@ -67,7 +67,8 @@ async fn each_event_builds_the_ref_and_commit_that_github_documents() {
     git(&server.repo(), &["tag", "v1"]).unwrap();
     let tagged = server.head().unwrap();
     let main = server.commit("later", "x").unwrap();
-    let (next, group) = (branch(&server, "next", "a"), branch(&server, "queue/pr-1", "b"));
+    let next = branch(&server, "next", "a");
+    let group = branch(&server, "queue/pr-1", "b");
     let review = request(&server, 7, "c");
     let strangers = review["head"]["sha"].as_str().unwrap().to_owned();
     let node = start(&server).await;

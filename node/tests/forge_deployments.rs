@@ -68,7 +68,9 @@ jobs:
     let commit = hub.git.commit("change", "").unwrap();
     fixtures::git(&hub.git.repo(), &["update-ref", "refs/pull/1/head", &commit]).unwrap();
     hub.forge.add_user("eve");
-    let (author, branch, fork_owner) = ("eve".to_owned(), "fix".to_owned(), Some("eve".to_owned()));
+    let author = "eve".to_owned();
+    let branch = "fix".to_owned();
+    let fork_owner = Some("eve".to_owned());
     let request = PullRequest { number: 1, author, branch, commit, fork_owner };
     let mut body = hub.forge.put_pull_request(hub.id, &request).unwrap();
     body["action"] = "opened".into();

@@ -22,7 +22,8 @@ jobs:
       - run: |
           curl --silent --fail-with-body --header "Authorization: Bearer ${{ github.token }}" --data '{"body": "Built"}' \
               "$GITHUB_API_URL/repos/$GITHUB_REPOSITORY/issues/1/comments""#;
-    let (node, forge) = (Connected::node(240).await, MockForge::github().unwrap());
+    let node = Connected::node(240).await;
+    let forge = MockForge::github().unwrap();
     let git = PrivateGit::named("acme/app", workflow, "", "").unwrap();
     let id = forge.add_repo("acme/app", &git.url());
     forge.set_head(id, "main", &git.commit("README", "").unwrap()).unwrap();
@@ -93,7 +94,9 @@ async fn public_runs_protected_branches_and_forks_of_members_follow_the_forge() 
     for (number, login, role) in [(1, "stranger", Role::Read), (2, "member", Role::Write)] {
         world.forge.add_user(login);
         world.forge.set_role(world.id, login, Some(role)).unwrap();
-        let (author, branch, fork_owner) = (login.to_owned(), "fix".to_owned(), Some(login.to_owned()));
+        let author = login.to_owned();
+        let branch = "fix".to_owned();
+        let fork_owner = Some(login.to_owned());
         let request = PullRequest { number, author, branch, commit: commit.clone(), fork_owner };
         let mut body = world.forge.put_pull_request(world.id, &request).unwrap();
         body["action"] = "opened".into();
@@ -128,8 +131,9 @@ jobs:
     let count = |method: &str, part: &str| {
         calls.iter().filter(|call| call.method == method && call.target.contains(part)).count()
     };
-    let (created, changed, looked_up) =
-        (count("POST", "check-runs"), count("PATCH", "check-runs"), count("GET", "check-runs"));
+    let created = count("POST", "check-runs");
+    let changed = count("PATCH", "check-runs");
+    let looked_up = count("GET", "check-runs");
     println!(
         "{} calls, of which {created} create a check, {changed} change one, and {looked_up} look one up",
         calls.len()

@@ -146,7 +146,8 @@ impl World {
     async fn call(&self, token: &str, method: Method, path: &str, body: &Value) -> (u16, String) {
         let request = self.node().http.request(method, self.node().url(path)).bearer_auth(token);
         let mut response = if body.is_null() { request } else { request.json(body) }.send().await.unwrap();
-        let (status, mut text) = (response.status().as_u16(), String::new());
+        let status = response.status().as_u16();
+        let mut text = String::new();
         let is_stream = response.headers()["content-type"] == "text/event-stream";
         while !(is_stream && text.contains(OURS))
             && let Some(chunk) = response.chunk().await.unwrap()
@@ -233,7 +234,8 @@ impl World {
         if matches!(rule, Rule::Named | Rule::InForge) {
             // A person's token allows everything, so the repository decides.
             let wanted = if is_person || has_right && rule == Rule::Named { 404 } else { 403 };
-            let (hidden, missing) = (call(&self.theirs).await, call(&Ids::missing()).await);
+            let hidden = call(&self.theirs).await;
+            let missing = call(&Ids::missing()).await;
             let is_refused_alike = hidden.0 == 403 && operation.method == "post" && is_person;
             assert!(hidden.0 == wanted || is_refused_alike, "{id} with {right}: {hidden:?}");
             let blank =
@@ -277,7 +279,9 @@ impl World {
 
 /// Enables a repository, gives it settings, and pushes a run that has a finished, a queued and a held job.
 async fn add_team(connected: &Connected, team: &str) -> (Ids, PrivateGit) {
-    let (node, repo, upper) = (&connected.node, format!("{team}/app"), team.to_uppercase());
+    let node = &connected.node;
+    let repo = format!("{team}/app");
+    let upper = team.to_uppercase();
     let source = connected.add_repo(&repo, &WORKFLOW.replace("TEAM", team));
     let list = json!({ "add": [format!("{team}.test")], "mode": "off" });
     assert_eq!(node.post(&format!("/v1/network/lists/{repo}*"), list).await.0, 200);
@@ -392,7 +396,8 @@ async fn no_page_shows_or_changes_another_teams_repository() {
         let mut known = BTreeSet::from_iter(unread.clone());
         while let Some(path) = unread.pop() {
             let answer = browser.get(&path).await;
-            let (status, page) = (answer.status().as_u16(), answer.text().await.unwrap());
+            let status = answer.status().as_u16();
+            let page = answer.text().await.unwrap();
             assert!(status < 400, "a link leads to {path}, which answers {status} with {right}");
             assert!(
                 !page.to_lowercase().contains(THEIRS) && !page.contains(&world.theirs.run),
@@ -419,7 +424,8 @@ async fn no_page_shows_or_changes_another_teams_repository() {
             "/deliveries/{delivery}",
             "/badges/{repo}.svg",
         ] {
-            let (hidden, missing) = (world.theirs.fill(path), Ids::missing().fill(path));
+            let hidden = world.theirs.fill(path);
+            let missing = Ids::missing().fill(path);
             assert_eq!(browser.get(&hidden).await.status(), browser.get(&missing).await.status(), "{path}");
             assert_eq!(browser.get(&hidden).await.status(), 404, "{path}");
             let status = browser.post(&hidden, &fields).await.status();
@@ -428,10 +434,8 @@ async fn no_page_shows_or_changes_another_teams_repository() {
             assert!(status == 404 || status == 403 && (lacks_right || is_person), "{path}: {status}");
         }
         for ids in [&world.theirs, &Ids::missing()] {
-            let (path, status) = (
-                ids.fill("/settings/{repo}?form=remove-secret&name=ZEBRA"),
-                if right == "admin" || is_person { 404 } else { 403 },
-            );
+            let path = ids.fill("/settings/{repo}?form=remove-secret&name=ZEBRA");
+            let status = if right == "admin" || is_person { 404 } else { 403 };
             assert_eq!(browser.get(&path).await.status(), status);
             assert_eq!(browser.post(&path, &fields).await.status(), status);
         }

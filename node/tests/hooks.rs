@@ -106,7 +106,8 @@ async fn gitlab_token_is_accepted_but_not_for_another_repository() {
 async fn fork_pull_request_is_marked_and_its_texts_stay_data() {
     let node = Alone::start().await;
     node.add_repo("team/demo").await;
-    let (hostile, branch) = ("$(touch x) `id`\"; rm -rf / #", "x$(id)`id`;\"'");
+    let hostile = "$(touch x) `id`\"; rm -rf / #";
+    let branch = "x$(id)`id`;\"'";
     let body = json!({ "action": "synchronize", "number": 7, "before": OLD, "sender": { "login": "eve" },
         "repository": { "full_name": "team/demo" },
         "pull_request": { "number": 7, "title": hostile, "user": { "login": "eve" }, "merged": false,

@@ -35,8 +35,8 @@ async fn public(team: &Team, path: &str) -> Value {
 /// Returns null unless the job's token is valid now.
 async fn claims(team: &Team, ended: &Ended, job: usize) -> Value {
     let answer = ended.logs[job].split(r#"{"value":""#).nth(1).unwrap_or_else(|| panic!("{:?}", ended.logs));
-    let (token, keys) =
-        (answer.split('"').next().unwrap(), public(team, "/.well-known/jwks").await.to_string());
+    let token = answer.split('"').next().unwrap();
+    let keys = public(team, "/.well-known/jwks").await.to_string();
     let printed = std::process::Command::new("node").args(["-e", VERIFY, token, &keys]).output().unwrap();
     serde_json::from_slice(&printed.stdout).unwrap_or_else(|_| panic!("{printed:?}"))
 }
@@ -60,7 +60,8 @@ async fn token_says_what_the_cluster_has_verified() {
     let pushed = team.push(MAIN).await;
     let subject = "repo:team@3/demo@7:ref:refs/heads/main";
     pushed.says(0, subject).says(0, "***").says(0, "cannot authenticate").says(1, "url=missing");
-    let (plain, file) = (claims(&team, &pushed, 0).await, format!("team/demo/{FILE}@{MAIN}"));
+    let plain = claims(&team, &pushed, 0).await;
+    let file = format!("team/demo/{FILE}@{MAIN}");
     for (name, value) in [
         ("iss", ISSUER),
         ("sub", subject),
@@ -93,7 +94,8 @@ async fn token_says_what_the_cluster_has_verified() {
 
     team.commit_at("refs/pull/7/head", "of a fork");
     let runs = team.send("pull_request", &team.pull_request(7, "eve/demo")).await;
-    let (fork, target) = (team.ended(&runs[0]).await, team.ended(&runs[1]).await);
+    let fork = team.ended(&runs[0]).await;
+    let target = team.ended(&runs[1]).await;
     assert!(!fork.says(0, "no identity token: runs of the trust level `fork`").logs[0].contains("value"));
     assert_eq!(
         claims(&team, &target, 0).await["sub"],

@@ -172,7 +172,8 @@ async fn new_nodes_and_pools_have_githubs_labels_and_existing_ones_keep_theirs()
 
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_stay_with_their_cluster() {
-    let (node, mut machine) = (Alone::start().await, Machine::new(4));
+    let node = Alone::start().await;
+    let mut machine = Machine::new(4);
     let (_, created) = node.post("/v1/tokens", json!({ "name": "new", "right": "join" })).await;
     let join = format!("join {} HERE --name new", created["token"].as_str().unwrap());
     fs::write(machine.path("troupe.toml"), "http.advertise = 'localhost:7070'").unwrap();
@@ -197,8 +198,8 @@ async fn keys_stay_with_their_cluster() {
 /// Returns those of `texts` that are in the process's writable memory, or in its files.
 fn found_on(machine: &Machine, texts: &[&str]) -> Vec<String> {
     let process = PathBuf::from(format!("/proc/{}", machine.node.as_ref().unwrap().id().unwrap()));
-    let (mut memory, mut dump) =
-        (fs::File::open(process.join("mem")).unwrap(), fs::File::create(machine.path("memory")).unwrap());
+    let mut memory = fs::File::open(process.join("mem")).unwrap();
+    let mut dump = fs::File::create(machine.path("memory")).unwrap();
     for line in fs::read_to_string(process.join("maps")).unwrap().lines().filter(|line| line.contains(" rw"))
     {
         let [start, end] =
@@ -223,8 +224,8 @@ jobs:
     runs-on: linux
     needs: elsewhere
     steps: [{ uses: actions/checkout@v4 }, { run: 'test -n ${{ secrets.OWN }}; sleep 300' }]";
-    let (git, mut machine) =
-        (fixtures::PrivateGit::start(workflow, "ann", "clone-password").unwrap(), Machine::new(5));
+    let git = fixtures::PrivateGit::start(workflow, "ann", "clone-password").unwrap();
+    let mut machine = Machine::new(5);
     let node = Alone::with(|config| {
         (config.cluster.ca_key, config.cluster.manages_keys) =
             (config.cluster.ca.with_file_name("ca-key.pem"), true);

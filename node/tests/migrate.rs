@@ -141,7 +141,8 @@ async fn repository_is_planned_runs_in_shadow_and_moves() {
 #[tokio::test(flavor = "multi_thread")]
 async fn page_plans_and_moves_an_organisation() {
     let world = start().await;
-    let (browser, path) = (Browser::with_token(&world.node, &world.node.token).await, "/migrate?target=acme");
+    let browser = Browser::with_token(&world.node, &world.node.token).await;
+    let path = "/migrate?target=acme";
     assert_has(&browser.page(path).await, &["acme/app", "enter the secret KEY", "variable REGION"]);
     let form = format!("{}&repos=acme/app&mode=shadow&secrets=on", browser.fields(path).await);
     assert_eq!(browser.post(path, &form).await.status(), 200);

@@ -24,7 +24,8 @@ pub async fn until_seen(node: &Alone, git_ref: &str, commit: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn plain_repository_is_polled_for_branches_and_tags() {
-    let (node, server) = (Connected::node(240).await, GitServer::start(WORKFLOW).unwrap());
+    let node = Connected::node(240).await;
+    let server = GitServer::start(WORKFLOW).unwrap();
     let first = server.commit("README", "").unwrap();
     let run =
         async |words: &str| troupe(&[&node.url("")], &node.token, &Vec::from_iter(words.split(' '))).await;

@@ -79,15 +79,16 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - run: git ls-remote origin main && echo \"direct=$no_proxy\"";
-    let (git, forge) =
-        (PrivateGit::start(workflow, "", "").unwrap(), MockForge::with_token("gitlab", "t0ken").unwrap());
+    let git = PrivateGit::start(workflow, "", "").unwrap();
+    let forge = MockForge::with_token("gitlab", "t0ken").unwrap();
     let mut machine = Machine::new(1);
     create_certificates(&machine.path(""));
     let (server, _serving) =
         serve_tls(&machine.path(""), address_of(&forge.api_url()), address_of(&git.url())).await;
     let proxy = CompanyProxy::start(server).unwrap();
     let behind_proxy = |url: &str| format!("https://{HOST}{}", url::Url::parse(url).unwrap().path());
-    let (url, ca_file) = (proxy.url(), machine.path("company.pem"));
+    let url = proxy.url();
+    let ca_file = machine.path("company.pem");
     let settings =
         format!("[network]\nproxy = {url:?}\nno_proxy = ['*.corp.example']\nca_file = {ca_file:?}\n");
     std::fs::write(machine.path("troupe.toml"), settings).unwrap();

@@ -51,7 +51,8 @@ async fn green_and_red() -> (Project, [String; 2]) {
 
 async fn text(project: &Project, path: &str) -> String {
     let answer = project.node.authorized(Method::GET, path).send().await.unwrap();
-    let (status, bytes) = (answer.status(), answer.bytes().await.unwrap());
+    let status = answer.status();
+    let bytes = answer.bytes().await.unwrap();
     assert_eq!(status, 200, "{path}: {}", String::from_utf8_lossy(&bytes));
     String::from_utf8_lossy(&bytes).into_owned()
 }
@@ -187,7 +188,8 @@ async fn old_runs_are_hidden_and_guarded_like_new_ones() {
         let body = json!({ "name": format!("{right}-{repo}"), "right": right, "repos": [repo] });
         node.post("/v1/tokens", body).await.1["token"].as_str().unwrap().to_owned()
     };
-    let (stranger, reader) = (token("submit", "other").await, token("read", "demo").await);
+    let stranger = token("submit", "other").await;
+    let reader = token("read", "demo").await;
     for (request, readers_status) in [
         (format!("GET /v1/runs/{green}"), 200),
         (format!("GET /v1/jobs/{green}.1"), 200),
@@ -215,12 +217,14 @@ async fn old_runs_are_hidden_and_guarded_like_new_ones() {
 #[tokio::test(flavor = "multi_thread")]
 async fn deleted_old_run_is_in_no_index_and_in_no_blob_that_is_in_use() {
     let (project, [green, red]) = green_and_red().await;
-    let (node, data) = (&project.node, project.node.peer_dir());
+    let node = &project.node;
+    let data = project.node.peer_dir();
     node.archive_runs().await;
     let holders = async |word: &str| {
         // A list waits for the index.
         text(&project, "/v1/runs").await;
-        let (store, state) = (storage::blobs::Blobs::new(data.join("blobs")), node.store().state());
+        let store = storage::blobs::Blobs::new(data.join("blobs"));
+        let state = node.store().state();
         let blobs = state.used_blobs().flat_map(|blob| files_with(&store.path(&blob.digest), word));
         [blobs.count(), files_with(&data.join("index"), word).len()].map(|count| count > 0)
     };

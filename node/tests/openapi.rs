@@ -65,7 +65,8 @@ async fn the_document_is_valid_and_complete() {
 
 fn check_operation(description: &Description, operation: &Operation) {
     let document = &description.0;
-    let (name, about) = (operation.name(), &operation.about);
+    let name = operation.name();
+    let about = &operation.about;
     let filled = |value: &Value| value.as_str().is_some_and(|text| !text.is_empty());
     assert!(filled(&about["summary"]) && filled(&about["operationId"]), "{name}: {about}");
     let tags: Vec<_> = document["tags"].as_array().unwrap().iter().map(|tag| &tag["name"]).collect();
@@ -232,10 +233,12 @@ async fn parameters_are_refused_outside_of_what_is_described() {
         };
         assert_eq!(ask("unheard-of", "1").await, Some(json!("unheard-of")), "{}", operation.name());
         for one in operation.parameters.iter().filter(|one| one["in"] == "query") {
-            let (name, schema) = (one["name"].as_str().unwrap(), &one["schema"]);
+            let name = one["name"].as_str().unwrap();
+            let schema = &one["schema"];
             let named = |value: &str| format!("{} with {name}={value}", operation.name());
             let any = schema["pattern"] == "^.*$";
-            let (mut good, mut bad) = (Vec::new(), if any { Vec::new() } else { vec!["!".to_owned()] });
+            let mut good = Vec::new();
+            let mut bad = if any { Vec::new() } else { vec!["!".to_owned()] };
             if let Some(most) = schema["maximum"].as_u64() {
                 good.push(most.to_string());
                 bad.push((most + 1).to_string());

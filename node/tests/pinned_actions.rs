@@ -69,7 +69,8 @@ async fn moved_tag_does_not_run_when_the_lock_names_the_old_commit() {
 async fn deferred_job_of_another_repository_has_the_lock_of_that_repository() {
     let team =
         Team::start("on: push\njobs: { a: { uses: team/lib/.github/workflows/d.yml@main } }", |_| {}).await;
-    let (first, library) = (library_with_a_moved_tag(&team).await, team.git.repo().with_file_name("lib"));
+    let first = library_with_a_moved_tag(&team).await;
+    let library = team.git.repo().with_file_name("lib");
     let called = "on: workflow_call\njobs: { b: { if: github.run_attempt, runs-on: linux, steps: [uses: team/lib@v1] } }";
     std::fs::create_dir_all(library.join(".github/workflows")).unwrap();
     std::fs::write(library.join(".github/workflows/d.yml"), called).unwrap();

@@ -20,7 +20,8 @@ pub struct Project {
 impl Project {
     /// In `workflow`, `$SHARED` stands for the folder [`Self::dir`].
     pub async fn start(workflow: &str) -> Self {
-        let (dir, forge) = (tempfile::tempdir().unwrap(), MockForge::with_token("gitea", "t").unwrap());
+        let dir = tempfile::tempdir().unwrap();
+        let forge = MockForge::with_token("gitea", "t").unwrap();
         let git = GitServer::start(&workflow.replace("$SHARED", dir.path().to_str().unwrap())).unwrap();
         let node = Alone::with(|config| (config.node.slots, config.http.max_body_bytes) = (2, 2 << 20)).await;
         node.share(dir.path());

@@ -98,8 +98,8 @@ pub fn dependencies(build: &Value) -> Vec<String> {
 async fn statement_says_what_went_in_and_any_change_is_refused() {
     let team = start().await;
     push(&team, "one").await;
-    let (download, commit) =
-        (Download::of(&team, &push(&team, "two").await).await, team.in_git(&["rev-parse", "main"]));
+    let download = Download::of(&team, &push(&team, "two").await).await;
+    let commit = team.in_git(&["rev-parse", "main"]);
     let build = download.build_definition().await;
     assert_eq!(dependencies(&build), ["source self", "action team/lib@v1", "cache deps-***"]);
     assert_eq!(build["resolvedDependencies"][0]["digest"]["gitCommit"], commit);
@@ -145,7 +145,8 @@ async fn statement_says_what_went_in_and_any_change_is_refused() {
 #[tokio::test(flavor = "multi_thread")]
 async fn file_is_found_after_its_run_is_gone() {
     let team = start().await;
-    let (first, second) = (push(&team, "one").await, push(&team, "two").await);
+    let first = push(&team, "one").await;
+    let second = push(&team, "two").await;
     team.set(&format!("provenance get {second}")).await;
     let statement = team.set(&format!("provenance get {first}")).await;
     team.node.store().propose(ForgetRuns { runs: vec![first.parse().unwrap()] }.into()).await.unwrap();
@@ -172,7 +173,8 @@ async fn file_is_found_after_its_run_is_gone() {
 async fn newest_artifact_ignores_failures_forks_and_reruns_of_old_commits() {
     let team = start().await;
     team.git.commit(FILE, &WORKFLOW.replace("uses: team/lib@v1", "run: 'true'")).unwrap();
-    let (first, second) = (push(&team, "one").await, push(&team, "two").await);
+    let first = push(&team, "one").await;
+    let second = push(&team, "two").await;
     push(&team, "bad").await;
     team.ended(team.set(&format!("run rerun {first}")).await.trim()).await;
     team.commit_at("refs/heads/topic", "topic");
@@ -190,7 +192,8 @@ async fn newest_artifact_ignores_failures_forks_and_reruns_of_old_commits() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn statements_survive_a_merge_and_expire() {
-    let (team, mut signed) = (start().await, Vec::new());
+    let team = start().await;
+    let mut signed = Vec::new();
     for note in ["1", "2", "3", "4"] {
         let words = format!("provenance get {}", push(&team, note).await);
         signed.push((team.set(&words).await, words));

@@ -9,7 +9,8 @@ async fn reruns_of_single_jobs_turn_the_commit_green() {
     let job =
         |name| format!("  {name}:\n    runs-on: linux\n    steps:\n      - run: '! mkdir $SHARED/{name}'\n");
     let project = Project::start(&format!("on: push\njobs:\n{}{}", job("a"), job("b"))).await;
-    let (first, clone) = (project.push("file", "").await, project.clone_repo());
+    let first = project.push("file", "").await;
+    let clone = project.clone_repo();
     let mut outcomes = Vec::new();
     for job in ["a", "b"] {
         let new = project.troupe(&["run", "rerun", &format!("{}/{job}", id(&first))]).await.text();

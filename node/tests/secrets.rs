@@ -175,14 +175,16 @@ async fn webhook_answers_do_not_reveal_which_repositories_exist() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_key_is_rotated_while_the_node_serves() {
     let file = tempfile::NamedTempFile::new().unwrap();
-    let (old, new) = ("a".repeat(64), "b".repeat(64));
+    let old = "a".repeat(64);
+    let new = "b".repeat(64);
     std::fs::write(file.path(), &old).unwrap();
     let node = Alone::with(|config| config.secrets.key_file = file.path().to_owned()).await;
     node.add_repo("team/app").await;
     let put = node.put("/v1/repos/team/app/secrets/TOKEN", json!({ "value": "s3cret" })).await;
     assert_eq!(put.0, StatusCode::CREATED);
     let (_, made) = node.post("/v1/tokens", json!({ "name": "cli", "right": "read" })).await;
-    let (addr, token) = (node.url(""), made["token"].as_str().unwrap());
+    let addr = node.url("");
+    let token = made["token"].as_str().unwrap();
     let store = node.store();
     // Writes the key file and waits until the cluster knows that the node has these keys; returns their ids.
     let use_keys = async |lines: &[&str]| {
@@ -224,7 +226,8 @@ async fn the_key_is_rotated_while_the_node_serves() {
     assert!(!status().await.contains("KEY FOR SECRETS"), "the old key is gone");
     let hook = node.hook("team/app", "{}", "d", "ping", Some(&sign(SECRET, "{}"))).await;
     assert_eq!(hook.status(), StatusCode::OK);
-    let (vault, state) = (Vault::read(file.path()).unwrap(), store.state());
+    let vault = Vault::read(file.path()).unwrap();
+    let state = store.state();
     let repo = state.repos.first().unwrap().0;
     let given = job_context::job_secrets::JobSecrets::open(
         &vault,

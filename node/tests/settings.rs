@@ -70,7 +70,8 @@ jobs:
     let waited = attempts[1]["placed_at"].as_u64().unwrap() - attempts[0]["finished_at"].as_u64().unwrap();
     assert!(waited >= 1000, "it was tried again after {waited} ms");
 
-    let (deploy, publish) = (job(&run, "deploy"), job(&run, "publish"));
+    let deploy = job(&run, "deploy");
+    let publish = job(&run, "publish");
     assert_eq!(
         deploy["reason"],
         format!(
@@ -85,7 +86,8 @@ jobs:
     assert_eq!((status, &again["code"]), (StatusCode::CONFLICT, &json!("conflict")), "{again}");
     let run = node.run_until(|run| run["outcome"].is_string()).await;
     assert_eq!(run["outcome"], "failed");
-    let (deploy, publish) = (job(&run, "deploy"), job(&run, "publish"));
+    let deploy = job(&run, "deploy");
+    let publish = job(&run, "publish");
     assert_eq!((&deploy["outcome"], &deploy["approved_by"]), (&json!("succeeded"), &deploy["approved_by"]));
     assert!(deploy["approved_by"].as_str().unwrap().starts_with("token:"));
     let reason = publish["reason"].as_str().unwrap();
@@ -115,8 +117,8 @@ async fn variable_of_an_environment_overrides_that_of_the_repository_and_goes_wi
     push(&node, &git.head().unwrap()).await;
     let run = node.run_until(|run| run["outcome"].is_string()).await;
     assert_eq!(run["outcome"], "succeeded", "{run}");
-    let (environment, list) =
-        ("/v1/repos/demo/environments/staging", "/v1/repos/demo/variables?environment=staging");
+    let environment = "/v1/repos/demo/environments/staging";
+    let list = "/v1/repos/demo/variables?environment=staging";
     assert_eq!(node.get(list).await.1["items"], json!([{ "name": "HOST", "value": "staged" }]));
     node.delete(environment).await;
     assert_eq!(node.get(list).await.0, StatusCode::NOT_FOUND);

@@ -215,8 +215,9 @@ async fn shell_needs_a_developer_and_for_guarded_secrets_a_maintainer() {
     let secret = json!({ "value": "only-main", "limits": { "refs": ["main"] } });
     assert_eq!(team.node.put("/v1/repos/team/demo/secrets/KEY", secret).await.0, StatusCode::CREATED);
     let run = start_run(&team).await;
-    let [viewer, developer, maintainer] =
-        [token(&team, "read").await, token(&team, "submit").await, token(&team, "admin").await];
+    let viewer = token(&team, "read").await;
+    let developer = token(&team, "submit").await;
+    let maintainer = token(&team, "admin").await;
     assert_says(&shell(&team, &developer, &run, "true").await, 2, "this needs one job");
     for (token, job, why) in [
         (&viewer, "plain", "needs submit"),
@@ -244,7 +245,8 @@ async fn only_its_own_token_writes_to_a_shell_and_a_revoked_one_is_hung_up() {
     let team =
         Team::start(&format!("on: push\njobs: {{ a: {{ runs-on: linux, steps: [{WAITS}] }} }}"), configure)
             .await;
-    let (node, run) = (&team.node, start_run(&team).await);
+    let node = &team.node;
+    let run = start_run(&team).await;
     let (_, own) = node.post("/v1/tokens", json!({ "name": "own", "right": "submit" })).await;
     let post = |path: &str, body: Value| {
         let request = node.http.post(node.url(&format!("/v1/jobs/{run}.0/shells{path}")));
@@ -298,7 +300,8 @@ async fn revoked_shell_is_hung_up_although_its_client_does_not_read() {
     let team =
         Team::start(&format!("on: push\njobs: {{ a: {{ runs-on: linux, steps: [{WAITS}] }} }}"), configure)
             .await;
-    let (node, run) = (&team.node, start_run(&team).await);
+    let node = &team.node;
+    let run = start_run(&team).await;
     let (_, own) = node.post("/v1/tokens", json!({ "name": "own", "right": "submit" })).await;
     let dir = tempfile::tempdir().unwrap();
     let stalled = node.share(dir.path()).join("stalled");

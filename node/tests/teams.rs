@@ -31,7 +31,8 @@ async fn log_of(node: &Alone, run: &Value) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn maintainer_enables_a_repository_that_then_builds_and_survives_a_rename() {
     let world = Connected::to_gitlab(&["acme"], 240).await;
-    let (node, repo) = (&world.node, world.add_repo("acme/app", WORKFLOW));
+    let node = &world.node;
+    let repo = world.add_repo("acme/app", WORKFLOW);
     let ada = world.member("ada", "acme", Role::Admin).await.token();
     let bob = world.member("bob", "acme", Role::Write).await.token();
     let enable = "PUT /v1/connections/forge/repos/acme/app";
@@ -99,7 +100,9 @@ async fn maintainer_enables_a_repository_that_then_builds_and_survives_a_rename(
 #[tokio::test(flavor = "multi_thread")]
 async fn roles_follow_the_forge_and_outlast_its_outage() {
     let world = Connected::to_gitlab(&["acme"], 1).await;
-    let (node, forge, _repo) = (&world.node, &world.forge, world.add_repo("acme/app", WORKFLOW));
+    let node = &world.node;
+    let forge = &world.forge;
+    let _repo = world.add_repo("acme/app", WORKFLOW);
     // Every renewal must then refresh the person's token first.
     forge.set_token_seconds(30);
     assert_eq!(node.put("/v1/connections/forge", json!({ "enable_all": ["acme"] })).await.0, 200);
@@ -143,7 +146,9 @@ async fn roles_follow_the_forge_and_outlast_its_outage() {
 #[tokio::test(flavor = "multi_thread")]
 async fn expired_token_shows_and_statuses_are_sent_once_it_is_replaced() {
     let world = Connected::to_gitlab(&["acme"], 240).await;
-    let (node, forge, repo) = (&world.node, &world.forge, world.add_repo("acme/app", WORKFLOW));
+    let node = &world.node;
+    let forge = &world.forge;
+    let repo = world.add_repo("acme/app", WORKFLOW);
     assert_eq!(node.put("/v1/connections/forge/repos/acme/app", NONE).await.0, 201);
     node.until_state("the triggers are known", |state| !state.triggers.is_empty()).await;
     forge.revoke_token(&world.token);
@@ -170,7 +175,8 @@ async fn expired_token_shows_and_statuses_are_sent_once_it_is_replaced() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn github_app_reports_checks_with_annotations_and_reruns_them() {
-    let (node, forge) = (Connected::node(240).await, MockForge::github().unwrap());
+    let node = Connected::node(240).await;
+    let forge = MockForge::github().unwrap();
     let urls = ["/login/hub/callback", "/v1/connections/hub/webhook"].map(|path| node.url(path));
     let app = forge.register_application(&urls[0], &urls[1]).unwrap();
     let workflow =
@@ -213,7 +219,8 @@ async fn github_app_reports_checks_with_annotations_and_reruns_them() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn identity_provider_admits_listed_groups_and_roles_are_given_to_them() {
-    let (node, provider) = (Connected::node(1).await, IdentityProvider::start().unwrap());
+    let node = Connected::node(1).await;
+    let provider = IdentityProvider::start().unwrap();
     node.add_repo("acme/app").await;
     let body = json!({ "kind": "oidc", "url": provider.url, "groups": ["Staff"], "client_id": CLIENT_ID, "client_secret": CLIENT_SECRET });
     assert_eq!(node.put("/v1/connections/sso", body).await.0, 201);
@@ -269,7 +276,8 @@ async fn public_repository_is_readable_without_a_token_and_nothing_else_is() {
     node.post("/v1/repos/open/dispatch", json!({ "workflow": "ci.yml", "git_ref": "main" })).await;
     let run = node.run_until(|run| run["outcome"] == "succeeded").await;
     assert!(log_of(&node, &run).await.contains("by token:bootstrap"));
-    let (id, stranger) = (run["id"].as_str().unwrap(), Browser::new(&node));
+    let id = run["id"].as_str().unwrap();
+    let stranger = Browser::new(&node);
     let shown = [
         "repos/open".to_owned(),
         "runs?repo=open".to_owned(),
@@ -309,7 +317,8 @@ async fn rule_of_a_repository_is_its_own_and_cannot_reach_the_private_network() 
     node.add_repo("other/app").await;
     let (_, created) =
         node.post("/v1/tokens", json!({ "name": "t", "right": "admin", "repos": ["acme/*"] })).await;
-    let (token, rule) = (created["token"].as_str().unwrap(), json!({ "url": node.url("/chat") }));
+    let token = created["token"].as_str().unwrap();
+    let rule = json!({ "url": node.url("/chat") });
     for (query, status) in [("", 403), ("?repo=other/app", 404), ("?repo=acme/app", 201)] {
         assert_eq!(
             call(&node, token, &format!("PUT /v1/notifications/chat{query}"), rule.clone()).await.0,

@@ -38,8 +38,8 @@ async fn recipients(node: &Alone, mail: &MailServer) -> Vec<String> {
 #[tokio::test(flavor = "multi_thread")]
 async fn whoever_pushed_hears_of_the_failure_until_they_turn_that_off() {
     let (world, mail, repo) = start(FAIL).await;
-    let (ann, bob) =
-        (world.member("ann", "labs", Role::Write).await, world.member("bob", "labs", Role::Write).await);
+    let ann = world.member("ann", "labs", Role::Write).await;
+    let bob = world.member("bob", "labs", Role::Write).await;
     let commit = world.push(&repo, "ann");
     ended(&world.node, 1).await;
     assert_eq!(recipients(&world.node, &mail).await, ["ann@example.com"]);
@@ -51,7 +51,8 @@ async fn whoever_pushed_hears_of_the_failure_until_they_turn_that_off() {
     assert!(!home.contains("Your next push appears here"), "{home}");
     assert_has(&bob.page("/").await, &["Failing on a default branch", "Your next push appears here"]);
 
-    let (url, token) = (world.node.url(""), ann.token());
+    let url = world.node.url("");
+    let token = ann.token();
     assert_eq!(troupe(&[&url], &token, &["notify", "me", "--mail", "no address"]).await.code, 2);
     let chosen = troupe(&[&url], &token, &["notify", "me", "--failure", "off"]).await;
     assert_has(&chosen.text(), &["failure:   off", "approval:  on"]);
@@ -67,8 +68,8 @@ async fn whoever_pushed_hears_of_the_failure_until_they_turn_that_off() {
 #[tokio::test(flavor = "multi_thread")]
 async fn reviewers_hear_of_a_waiting_deployment_and_see_its_history() {
     let (world, mail, repo) = start(DEPLOY).await;
-    let (ann, bob) =
-        (world.member("ann", "labs", Role::Write).await, world.member("bob", "labs", Role::Write).await);
+    let ann = world.member("ann", "labs", Role::Write).await;
+    let bob = world.member("bob", "labs", Role::Write).await;
     let rules = json!({ "reviewers": ["ann", "bob"], "prevent_self_review": true });
     assert_eq!(world.node.put("/v1/repos/labs/app/environments/production", rules).await.0, 201);
     world
@@ -142,7 +143,8 @@ async fn closing_a_pull_request_ends_what_waits_for_it_but_not_its_own_run() {
     for (number, from) in [(1, "eve/demo"), (2, "team/demo")] {
         let mut body = team.pull_request(number, from);
         body["action"] = "closed".into();
-        let (body, key) = (body.to_string(), format!("closed-{number}"));
+        let body = body.to_string();
+        let key = format!("closed-{number}");
         // A forge may send a webhook twice.
         for _ in 0..2 {
             let sent =

@@ -85,8 +85,8 @@ async fn start(sources: &PrivateGit, change: impl FnOnce(&mut Config)) -> Alone 
 #[tokio::test(flavor = "multi_thread")]
 async fn action_uses_the_whole_toolkit() {
     let program = node_js();
-    let (sources, actions) =
-        (PrivateGit::start(WORKFLOW, "", "").unwrap(), PrivateGit::start("", "", "").unwrap());
+    let sources = PrivateGit::start(WORKFLOW, "", "").unwrap();
+    let actions = PrivateGit::start("", "", "").unwrap();
     action(&actions.repo());
     actions.commit("readme", "").unwrap();
     let dir = runtimes(&program);
@@ -149,7 +149,8 @@ async fn toolkit_saves_caches_and_shares_artifacts_with_built_in_actions() {
     // The job is a process of this machine, so the thousands of files of the packages need not be committed.
     let script = installed.join("main.mjs");
     std::fs::copy(own.join("main.mjs"), &script).unwrap();
-    let (sources, dir) = (PrivateGit::start(SERVICES, "", "").unwrap(), runtimes(&program));
+    let sources = PrivateGit::start(SERVICES, "", "").unwrap();
+    let dir = runtimes(&program);
     sources.commit("main.mjs", &format!("import {};", json!(script))).unwrap();
     sources.commit("action.yml", "runs: {using: node20, main: main.mjs}").unwrap();
     let node = start(&sources, |config| config.actions.node_directory = dir.path().to_owned()).await;

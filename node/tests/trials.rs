@@ -29,7 +29,8 @@ async fn try_with(project: &Project, clone: &Path, token: &str, more: &[&str]) -
 #[tokio::test(flavor = "multi_thread")]
 async fn working_tree_runs_with_the_caches_and_leaves_no_trace() {
     let project = Project::start(WORKFLOW).await;
-    let (node, admin) = (&project.node, &project.node.token);
+    let node = &project.node;
+    let admin = &project.node.token;
     node.put("/v1/repos/demo/secrets/KEY", json!({ "value": "s3cret-value" })).await;
     project.push("a.txt", "pushed\n").await;
     let clone = project.clone_repo();
@@ -70,7 +71,8 @@ async fn working_tree_runs_with_the_caches_and_leaves_no_trace() {
 #[tokio::test(flavor = "multi_thread")]
 async fn large_changes_and_a_base_that_the_forge_lacks_are_explained() {
     let project = Project::start(WORKFLOW).await;
-    let (clone, token) = (project.clone_repo(), &project.node.token);
+    let clone = project.clone_repo();
+    let token = &project.node.token;
     std::fs::write(clone.join("large"), Vec::from_iter((0..1_200_000).map(|_| rand::random::<u8>())))
         .unwrap();
     let refused = try_with(&project, &clone, token, &[]).await;

@@ -130,7 +130,8 @@ async fn run_has_only_a_ref_that_contains_its_commit_and_the_registered_identity
     let on = "on: [deployment, create, workflow_dispatch, pull_request]";
     let team = team(&format!("{on}\njobs: {{a: {{runs-on: linux, steps: [run: '{tells}']}}}}")).await;
     team.set("repo add team/demo URL --protected-ref refs/tags/v*").await;
-    let (main, side) = (team.in_git(&["rev-parse", "main"]), team.commit_at(SIDE, ""));
+    let main = team.in_git(&["rev-parse", "main"]);
+    let side = team.commit_at(SIDE, "");
     let deployment = |commit: &str| {
         let repository = json!({ "id": 999, "full_name": "demo", "default_branch": "side" });
         json!({ "action": "created", "deployment": { "ref": "main", "sha": commit }, "repository": repository })
@@ -248,7 +249,8 @@ async fn stored_token_fetches_only_listed_submodules_and_shared_actions() {
 #[tokio::test(flavor = "multi_thread")]
 async fn another_source_has_neither_the_mirror_nor_the_caches_nor_the_runs() {
     let team = team(&CACHES.replace("MODE\n    s", "s")).await;
-    let (old, run) = (team.in_git(&["rev-parse", "main"]), team.push(MAIN).await.run);
+    let old = team.in_git(&["rev-parse", "main"]);
+    let run = team.push(MAIN).await.run;
     let other = fixtures::GitServer::start(&format!(
         "on: push\njobs: {{a: {{runs-on: linux, steps: [{{uses: actions/checkout@v4, with: {{ref: '{old}'}}}}]}}}}"
     ))

@@ -31,7 +31,8 @@ async fn look_at_forge(world: &Connected, groups: &[&str]) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn person_who_cannot_be_told_from_the_pusher_does_not_approve() {
-    let (team, provider) = (Team::start(DEPLOY, configure).await, IdentityProvider::start().unwrap());
+    let team = Team::start(DEPLOY, configure).await;
+    let provider = IdentityProvider::start().unwrap();
     let ann = person_of(&team, &provider, "ann@example.com").await;
     team.set("role add developer ann@example.com --repo team/demo").await;
     team.set("environment set team/demo production --approval --prevent-self-review").await;
@@ -46,7 +47,8 @@ async fn person_who_cannot_be_told_from_the_pusher_does_not_approve() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn operator_changes_weights_but_no_image() {
-    let (team, provider) = (Team::start(DEPLOY, configure).await, IdentityProvider::start().unwrap());
+    let team = Team::start(DEPLOY, configure).await;
+    let provider = IdentityProvider::start().unwrap();
     let operator = person_of(&team, &provider, "otto").await;
     team.set("role add operator otto").await;
     let set = async |repo: Value| {
@@ -63,7 +65,8 @@ async fn operator_changes_weights_but_no_image() {
 #[tokio::test(flavor = "multi_thread")]
 async fn repository_keeps_all_when_it_is_archived_or_changes_its_owner() {
     let world = Connected::to_gitlab(&["labs"], 240).await;
-    let (node, repo) = (&world.node, world.add_repo("labs/app", DEPLOY));
+    let node = &world.node;
+    let repo = world.add_repo("labs/app", DEPLOY);
     assert_eq!(node.put("/v1/connections/forge/repos/labs/app", Value::Null).await.0, 201);
     node.put("/v1/repos/labs/*/secrets/SHARED", json!({ "value": "shared-value" })).await;
     node.put("/v1/policies/labs/*", json!({})).await;

@@ -112,7 +112,8 @@ impl<'a> Browser<'a> {
 
     pub async fn page(&self, path: &str) -> String {
         let answer = self.get(path).await;
-        let (status, text) = (answer.status(), answer.text().await.unwrap());
+        let status = answer.status();
+        let text = answer.text().await.unwrap();
         assert_eq!(status, 200, "{path}: {text}");
         text
     }
@@ -132,7 +133,8 @@ impl<'a> Browser<'a> {
 #[tokio::test(flavor = "multi_thread")]
 async fn sign_in_leads_back_to_the_page_and_never_to_another_site() {
     let node = Alone::start().await;
-    let (browser, (_, secret)) = (Browser::new(&node), token(&node, "read").await);
+    let browser = Browser::new(&node);
+    let (_, secret) = token(&node, "read").await;
     let form = header(&browser.get("/runs?branch=a%26b").await, "location");
     assert!(header(&browser.get(&form).await, "content-security-policy").starts_with("default-src 'none'"));
     assert_eq!(browser.post(&form, "token=wrong").await.status(), 403);
@@ -156,7 +158,8 @@ async fn sign_in_leads_back_to_the_page_and_never_to_another_site() {
 async fn links_work_once_and_sessions_end_with_sign_out_or_their_token() {
     let node = Alone::start().await;
     let (_, link) = node.post("/v1/sign-in-links", json!({})).await;
-    let (link, mut browser) = (link["path"].as_str().unwrap(), Browser::new(&node));
+    let link = link["path"].as_str().unwrap();
+    let mut browser = Browser::new(&node);
     let other = Browser::with_token(&node, &token(&node, "read").await.1).await;
     assert_eq!(other.get(link).await.status(), 409, "a link does not replace another token's session");
     let answer = browser.get(link).await;
@@ -186,7 +189,8 @@ async fn actions_need_the_right_and_a_form_of_the_same_session() {
     let (_, made) =
         node.post("/v1/runs", json!({ "script": "true", "name": "<i>x", "labels": ["gpu"] })).await;
     let run = format!("/runs/{}", made["id"].as_str().unwrap());
-    let (cancel, of_reader) = (format!("{run}/cancel"), reader.fields("/").await);
+    let cancel = format!("{run}/cancel");
+    let of_reader = reader.fields("/").await;
     assert!(!reader.page(&run).await.contains(&cancel));
     for (browser, fields) in [(&reader, of_reader.as_str()), (&admin, &of_reader), (&admin, "")] {
         assert_eq!(browser.post(&cancel, fields).await.status(), 403);
@@ -234,8 +238,10 @@ jobs:
 #[tokio::test(flavor = "multi_thread")]
 async fn run_is_rejected_rerun_and_approved_and_the_feeds_follow() {
     let node = Alone::with(|config| config.node.slots = 2).await;
-    let (git, (_, secret)) = (GitServer::start(WORKFLOW).unwrap(), token(&node, "submit").await);
-    let (browser, stranger) = (Browser::with_token(&node, &secret).await, Browser::new(&node));
+    let git = GitServer::start(WORKFLOW).unwrap();
+    let (_, secret) = token(&node, "submit").await;
+    let browser = Browser::with_token(&node, &secret).await;
+    let stranger = Browser::new(&node);
     node.put("/v1/repos/demo", json!({ "clone_url": git.url(), "webhook_secret": SECRET })).await;
     node.put("/v1/repos/demo/environments/live", json!({ "approval": true })).await;
     let push = json!({ "ref": "refs/heads/main", "after": git.head().unwrap(), "repository": { "default_branch": "main" } });

@@ -33,7 +33,8 @@ impl Reader {
 
     /// Follows a link from page to page, and returns what a pattern finds in them.
     async fn walk(&self, start: &str, link: &str, pattern: &str) -> Vec<String> {
-        let (mut next, mut all) = (Some(start.to_owned()), Vec::new());
+        let mut next = Some(start.to_owned());
+        let mut all = Vec::new();
         while let Some(query) = next {
             let page = self.get(&query, 200).await;
             all.extend(found(pattern, &page));

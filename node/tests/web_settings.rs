@@ -35,8 +35,8 @@ jobs:
       - uses: actions/cache/save@v4
         with: {key: files-1, path: file}
 ";
-    let (git, node) =
-        (GitServer::start(workflow).unwrap(), Alone::with(|config| config.node.slots = 1).await);
+    let git = GitServer::start(workflow).unwrap();
+    let node = Alone::with(|config| config.node.slots = 1).await;
     node.put("/v1/repos/demo", json!({ "clone_url": git.url(), "webhook_secret": SECRET })).await;
     let browser = maintainer(&node).await;
     browser.submit("/settings/demo?form=secret", "name=+key&value=first%0D%0Asecond%0D%0A").await;
@@ -68,7 +68,8 @@ async fn secret_is_never_sent_back_and_no_form_loses_its_value_or_limits() {
     let node = Alone::start().await;
     node.add_repo("demo").await;
     let browser = maintainer(&node).await;
-    let (add, change) = ("/settings/demo?form=secret", "/settings/demo?form=secret&name=KEY");
+    let add = "/settings/demo?form=secret";
+    let change = "/settings/demo?form=secret&name=KEY";
     let page = refused(&browser, add, "name=KEY&value=hunter2&refs=main&events=psuh").await;
     assert!(page.contains("psuh") && page.contains("value=\"main\"") && !page.contains("hunter2"), "{page}");
     assert!(refused(&browser, add, "name=KEY&value=").await.contains("must not be empty"));
@@ -106,7 +107,8 @@ async fn environment_has_its_own_rules_and_secrets() {
     );
     assert!(browser.page(&own).await.contains("Approval by somebody else"));
     assert!(browser.page(&format!("{own}&form=environment")).await.contains("value=\"3630s\""));
-    let (change, typed) = (format!("{own}&form=environment"), "refs=main&wait=3630s");
+    let change = format!("{own}&form=environment");
+    let typed = "refs=main&wait=3630s";
     let keep = format!("name=\"{}\"", api::KEEP_HEADER);
     assert!(browser.page(&change).await.contains(&keep));
     let first =

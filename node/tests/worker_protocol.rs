@@ -88,8 +88,8 @@ impl Cluster {
     async fn start() -> Self {
         let peer =
             Alone::with_worker(|config| config.http.public_url = "http://127.0.0.1:1".to_owned()).await;
-        let (own, other) =
-            (Box::pin(Tenant::start(&peer, "own")).await, Box::pin(Tenant::start(&peer, "foreign")).await);
+        let own = Box::pin(Tenant::start(&peer, "own")).await;
+        let other = Box::pin(Tenant::start(&peer, "foreign")).await;
         Self { peer, own, other }
     }
 
@@ -131,7 +131,8 @@ impl Cluster {
 #[tokio::test(flavor = "multi_thread")]
 async fn requests_reach_only_the_workers_open_attempts() {
     let cluster = Cluster::start().await;
-    let (Cluster { peer, own, other }, uplink) = (&cluster, &cluster.own.worker.uplink);
+    let Cluster { peer, own, other } = &cluster;
+    let uplink = &cluster.own.worker.uplink;
     let secrets = uplink.call(requests::Secrets { attempt: own.attempt }).await.unwrap();
     assert_eq!(Vec::from_iter(secrets.all().into_keys()), ["USED"]);
     let token = uplink.call(requests::IdentityToken { attempt: own.attempt, audience: None }).await.unwrap();
@@ -203,12 +204,15 @@ async fn requests_reach_only_the_workers_open_attempts() {
 #[tokio::test(flavor = "multi_thread")]
 async fn proposals_change_only_the_workers_own_jobs() {
     let cluster = Cluster::start().await;
-    let (Cluster { own, other, .. }, state) = (&cluster, cluster.peer.store().state());
-    let (me, attempt, fence_of) =
-        (own.worker.node, other.attempt, |attempt| state.attempts.get(&attempt).unwrap().fence);
+    let Cluster { own, other, .. } = &cluster;
+    let state = cluster.peer.store().state();
+    let me = own.worker.node;
+    let attempt = other.attempt;
+    let fence_of = |attempt| state.attempts.get(&attempt).unwrap().fence;
     let [own_cache, cache] = [own.repo, other.repo]
         .map(|repo| domain::CacheEntry { node: me, ..state.caches_of(repo).next().unwrap().1.clone() });
-    let (fence, pack) = (fence_of(attempt), state.artifacts_of(attempt).next().unwrap().1.pack);
+    let fence = fence_of(attempt);
+    let pack = state.artifacts_of(attempt).next().unwrap().1.pack;
     let artifact = |attempt, node| state_machine::PutArtifact {
         attempt,
         fence: fence_of(attempt),
@@ -283,8 +287,9 @@ async fn proposals_change_only_the_workers_own_jobs() {
 #[tokio::test(flavor = "multi_thread")]
 async fn links_read_only_the_sources_and_blobs_of_its_jobs() {
     let cluster = Cluster::start().await;
-    let (Cluster { own, other, .. }, state, uplink) =
-        (&cluster, cluster.peer.store().state(), &cluster.own.worker.uplink);
+    let Cluster { own, other, .. } = &cluster;
+    let state = cluster.peer.store().state();
+    let uplink = &cluster.own.worker.uplink;
     let peer = *state.peers().next().unwrap().0;
     let blobs = |of: &Tenant| {
         [
@@ -309,15 +314,16 @@ async fn links_read_only_the_sources_and_blobs_of_its_jobs() {
     let sources =
         |repo: &str, url, object| Purpose::Sources(RelayRequest { repo: repo.parse().unwrap(), url, object });
     let get = async |purpose, path: &str| {
-        let (mut link, mut answer) =
-            (uplink.open(&purpose).await.map_err(|error| error.to_string())?.stream, String::new());
+        let mut link = uplink.open(&purpose).await.map_err(|error| error.to_string())?.stream;
+        let mut answer = String::new();
         link.write_all(format!("GET {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n").as_bytes())
             .await
             .unwrap();
         link.read_to_string(&mut answer).await.unwrap();
         Ok::<_, String>(answer)
     };
-    let (fetch, own_sources) = ("/info/refs?service=git-upload-pack", || sources("own", own.git.url(), None));
+    let fetch = "/info/refs?service=git-upload-pack";
+    let own_sources = || sources("own", own.git.url(), None);
     assert_has(&get(own_sources(), fetch).await.unwrap(), &["refs/heads/main"]);
     assert_has(
         &get(own_sources(), "/info/refs?service=git-receive-pack").await.unwrap(),
@@ -364,8 +370,8 @@ async fn token_and_certificate_of_a_worker_make_no_peer() {
 
     let [ca, cert, key] = ["ca.pem", "node.pem", "node-key.pem"].map(|name| node.data_dir().join(name));
     let identity = transport::Identity::load(transport::Files { ca, cert, key }).unwrap();
-    let (dialer, stop) =
-        (transport::Dialer::new(identity.clone()), tokio_util::sync::CancellationToken::new());
+    let dialer = transport::Dialer::new(identity.clone());
+    let stop = tokio_util::sync::CancellationToken::new();
     let dial = async |addr: &str, protocol| dialer.dial(addr, protocol, None, Duration::from_secs(60)).await;
     let pki = node.data_dir().with_file_name("");
     let of_peer =
@@ -373,9 +379,10 @@ async fn token_and_certificate_of_a_worker_make_no_peer() {
             .unwrap();
     let bind =
         async |identity| transport::Port::bind("127.0.0.1:0", identity, Default::default()).await.unwrap();
-    let (real, posing) = (bind(of_peer).await, bind(identity).await);
-    let (counters, addrs) =
-        (real.counters(), [&real, &posing].map(|port| port.local_addr().unwrap().to_string()));
+    let real = bind(of_peer).await;
+    let posing = bind(identity).await;
+    let counters = real.counters();
+    let addrs = [&real, &posing].map(|port| port.local_addr().unwrap().to_string());
     let checks = async {
         for protocol in [Protocol::Raft, Protocol::Actors, Protocol::Bulk] {
             assert!(dial(&addrs[0], protocol).await.unwrap().stream.read_u8().await.is_err());

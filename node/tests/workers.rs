@@ -129,7 +129,8 @@ async fn pool_shows_its_demand_and_sets_what_its_workers_offer() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn webhook_creates_a_machine_and_deletes_it_if_it_never_joins() {
-    let (provider, secret) = (WebhookServer::start(&[]).unwrap(), tempfile::NamedTempFile::new().unwrap());
+    let provider = WebhookServer::start(&[]).unwrap();
+    let secret = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&secret, notify::new_secret() + "\n").unwrap();
     let settings = node::config::Provider {
         url: provider.url(),

@@ -45,7 +45,8 @@ impl Load {
         let words = std::env::args().skip(1).filter(|word| !word.starts_with('-'));
         let numbers: std::result::Result<Vec<u64>, _> = words.take(2).map(|word| word.parse()).collect();
         let numbers = numbers?;
-        let (jobs, spec_bytes) = (numbers.first().copied(), numbers.get(1).copied());
+        let jobs = numbers.first().copied();
+        let spec_bytes = numbers.get(1).copied();
         Ok(Self { jobs: jobs.unwrap_or(1_000_000), spec_bytes: spec_bytes.unwrap_or(512) as usize })
     }
 }
@@ -144,7 +145,8 @@ async fn apply_while<T>(
         *next += BATCH;
     };
     times.sort_unstable();
-    let (median, longest) = (times.get(times.len() / 2), times.last());
+    let median = times.get(times.len() / 2);
+    let longest = times.last();
     let words = format!(
         "longest {}, median {}, of {} batches of {BATCH}",
         ms(longest.copied().unwrap_or_default()),
@@ -159,7 +161,8 @@ fn open(dir: &Path) -> Result<StateMachine> {
 }
 
 fn cold_start(load: Load, dir: &Path) -> Result {
-    let (empty, since) = (resident()?, Instant::now());
+    let empty = resident()?;
+    let since = Instant::now();
     let machine = open(dir)?;
     say("cold start from it", format!("{:.2} s", since.elapsed().as_secs_f64()));
     say("memory of the new process", memory(load, empty)?);
@@ -180,7 +183,8 @@ async fn main() -> Result {
     let empty = resident()?;
     say("memory of the process at first", format!("{} MiB", empty >> 10));
     let mut machine = open(&here)?;
-    let (mut next, mut busy) = (1, Duration::ZERO);
+    let mut next = 1;
+    let mut busy = Duration::ZERO;
     while next <= jobs {
         busy += apply(&mut machine, load, next, FILL.min(jobs + 1 - next)).await?;
         next += FILL.min(jobs + 1 - next);

@@ -135,7 +135,9 @@ impl Bootstrap {
         }
         let ids: Vec<u64> = found.keys().copied().collect();
         if ids.len() as u64 == self.me.expect && *self.founders.borrow() != ids {
-            let (disk, data_dir, nodes) = (Arc::clone(&self.disk), self.data_dir.clone(), ids.clone());
+            let disk = Arc::clone(&self.disk);
+            let data_dir = self.data_dir.clone();
+            let nodes = ids.clone();
             let save_founders = move || markers::save_founders(&*disk, &data_dir, &nodes);
             if let Err(error) = disk::blocking(&*self.disk, save_founders).await {
                 errors.log_once(format!("cannot write in {}: {error}", self.data_dir.display()));
@@ -161,7 +163,8 @@ impl Bootstrap {
 
     /// Marks the data directory as a member's, because other nodes now rely on this node's votes and entries.
     async fn record_membership(&self) {
-        let (disk, data_dir) = (Arc::clone(&self.disk), self.data_dir.clone());
+        let disk = Arc::clone(&self.disk);
+        let data_dir = self.data_dir.clone();
         let mark = move || markers::mark_as_member(&*disk, &data_dir);
         if let Err(error) = disk::blocking(&*self.disk, mark).await {
             tracing::error!(%error, "cannot record membership in {}", self.data_dir.display());
@@ -215,7 +218,8 @@ impl Bootstrap {
 
     async fn try_commit(&self, store: &Store) -> io::Result<()> {
         let path = self.data_dir.join(TOKEN_FILE);
-        let (disk, file) = (Arc::clone(&self.disk), path.clone());
+        let disk = Arc::clone(&self.disk);
+        let file = path.clone();
         let secret = disk::blocking(&*self.disk, move || load_or_create_secret(&*disk, &file)).await?;
         let token_hash: [u8; 32] = Sha256::digest(&secret).into();
         let at = self.clock.now();

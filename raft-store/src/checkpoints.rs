@@ -51,7 +51,8 @@ mod tests {
             }
             checkpoints.all()
         };
-        let (ahead, behind) = (up_to(30_000), up_to(22_000));
+        let ahead = up_to(30_000);
+        let behind = up_to(22_000);
         assert!(ahead.len() <= STRIDES.len() * KEPT_PER_STRIDE);
         assert!(ahead.keys().any(|index| behind.contains_key(index)), "{ahead:?} {behind:?}");
     }

@@ -80,11 +80,13 @@ impl Client {
             connect_timeout: REQUEST_TIMEOUT,
             guest: true,
         };
-        let (tasks, shutdown) = (TaskTracker::new(), CancellationToken::new());
+        let tasks = TaskTracker::new();
+        let shutdown = CancellationToken::new();
         let (leaders, leadership) = watch::channel(Leadership::default());
         let silent = |addr: &String| NodeRaftStatus { addr: addr.clone(), leader: None, applied: 0 };
         let (all, standings) = watch::channel(options.nodes.iter().map(silent).collect());
-        let (leaders, all) = (Arc::new(leaders), Arc::new(all));
+        let leaders = Arc::new(leaders);
+        let all = Arc::new(all);
         for (number, addr) in options.nodes.into_iter().enumerate() {
             let ask = poll_leader(caller.clone(), addr, number, Arc::clone(&leaders), Arc::clone(&all));
             let shutdown = shutdown.clone();

@@ -183,7 +183,9 @@ impl Connection {
         if let Some(link) = cached.and_then(if_reusable) {
             return Ok(link);
         }
-        let (caller, target, address) = (self.caller.clone(), self.target, self.address.clone());
+        let caller = self.caller.clone();
+        let target = self.target;
+        let address = self.address.clone();
         let open = async move {
             let target = target.map(|id| (id, address.name.as_str()));
             caller.open(&address.cluster_addr, target).await

@@ -73,7 +73,8 @@ pub(crate) async fn watch(
     tasks: TaskBoard,
 ) {
     while !sender.is_closed() {
-        let (task_disk, at) = (SharedDisk::clone(&disk), dir.clone());
+        let task_disk = SharedDisk::clone(&disk);
+        let at = dir.clone();
         let reading = tasks
             .watch(Task::DiskSpace, blocking(&*disk, move || Reading::take(&*task_disk, &at, min_free)))
             .await;
@@ -90,7 +91,9 @@ pub(crate) async fn watch(
 
 fn publish(sender: &watch::Sender<Space>, space: Space, free: u64, min_free: u64, dir: &Path) {
     let changed = sender.send_if_modified(|before| std::mem::replace(before, space) != space);
-    let (dir, free_mib, least_mib) = (dir.display(), free >> 20, min_free >> 20);
+    let dir = dir.display();
+    let free_mib = free >> 20;
+    let least_mib = min_free >> 20;
     match space {
         _ if !changed => {}
         Space::Enough => tracing::info!(%dir, free_mib, "the disk has room again"),

@@ -99,7 +99,8 @@ impl Encodable for VoteOf<TypeConfig> {
     type Read = Vote;
 
     fn to_encoded(&self) -> Vote {
-        let (term, voted_for) = (self.leader_id.term, Some(self.leader_id.voted_for));
+        let term = self.leader_id.term;
+        let voted_for = Some(self.leader_id.voted_for);
         Vote { term, voted_for, committed: self.committed }
     }
 
@@ -164,8 +165,8 @@ impl Encodable for SnapshotMetaOf<TypeConfig> {
     type Read = SnapshotMeta;
 
     fn to_encoded(&self) -> SnapshotMeta {
-        let (last_log_id, last_membership) =
-            (self.last_log_id.to_encoded(), self.last_membership.to_encoded());
+        let last_log_id = self.last_log_id.to_encoded();
+        let last_membership = self.last_membership.to_encoded();
         SnapshotMeta { last_log_id, last_membership, snapshot_id: String::new() }
     }
 
@@ -301,7 +302,8 @@ impl Encodable for VoteRequest<TypeConfig> {
     type Read = EncodedVoteRequest;
 
     fn to_encoded(&self) -> EncodedVoteRequest {
-        let (vote, last_log_id) = (self.vote.to_encoded(), self.last_log_id.to_encoded());
+        let vote = self.vote.to_encoded();
+        let last_log_id = self.last_log_id.to_encoded();
         EncodedVoteRequest { vote, last_log_id, leadership_transfer: self.leadership_transfer_from.is_some() }
     }
 
@@ -330,7 +332,8 @@ impl Encodable for VoteResponse<TypeConfig> {
     type Read = EncodedVoteResponse;
 
     fn to_encoded(&self) -> EncodedVoteResponse {
-        let (vote, last_log_id) = (self.vote.to_encoded(), self.last_log_id.to_encoded());
+        let vote = self.vote.to_encoded();
+        let last_log_id = self.last_log_id.to_encoded();
         EncodedVoteResponse { vote, granted: self.vote_granted, last_log_id }
     }
 

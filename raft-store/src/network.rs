@@ -121,10 +121,12 @@ impl RaftNetworkV2<TypeConfig> for Client {
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
-        let (since, is_heartbeat) = (Instant::now(), rpc.entries.is_empty());
+        let since = Instant::now();
+        let is_heartbeat = rpc.entries.is_empty();
         let sent = self.peer.acknowledged.on_send(&rpc);
         let previous = rpc.prev_log_id;
-        let (request, interval) = (Request::Append(rpc), option.hard_ttl());
+        let request = Request::Append(rpc);
+        let interval = option.hard_ttl();
         let result = if is_heartbeat {
             self.replication.call_and_keep_link(&request, interval).await
         } else {

@@ -172,7 +172,8 @@ mod tests {
             let config = config(timings, Compaction::default())?;
             // A follower waits for the lease, which is the upper bound, and then for a time between the
             // bounds.
-            let (min, lease) = (config.election_timeout_min, config.election_timeout_max);
+            let min = config.election_timeout_min;
+            let lease = config.election_timeout_max;
             assert_eq!(lease + min, election);
             assert!(lease + lease <= election * 6 / 5 && min > heartbeat, "{min} {lease}");
         }

@@ -126,7 +126,8 @@ pub(crate) async fn write(
     groups: Vec<CommandGroup>,
     deadline: Instant,
 ) -> Vec<ProposalResult> {
-    let (mut admitted, mut rejections) = (Vec::new(), Vec::new());
+    let mut admitted = Vec::new();
+    let mut rejections = Vec::new();
     let is_current = is_current_leader(raft);
     {
         let state = &view.current().state;
@@ -202,7 +203,8 @@ async fn append(
         let (by, from) = sender.unzip();
         Proposal::new(Entry { at, command, by: by.into(), from: from.flatten().into() })
     });
-    let (mut answers, since) = (Vec::with_capacity(count), Instant::now());
+    let mut answers = Vec::with_capacity(count);
+    let since = Instant::now();
     if let Ok(mut results) = raft.client_write_many(proposals, WriteOption::default()).await {
         if planted::is(Bug::AnswerBeforeQuorum)
             && raft.metrics().borrow_watched().state == ServerState::Leader
@@ -254,12 +256,13 @@ pub(crate) struct Proposer {
 impl Proposer {
     /// Runs until `shutdown`, or until every sender of proposals is dropped.
     pub(crate) async fn run(self, mut pending: mpsc::Receiver<PendingProposal>, shutdown: CancellationToken) {
-        let (mut in_flight, mut last) = (JoinSet::new(), Instant::now());
+        let mut in_flight = JoinSet::new();
+        let mut last = Instant::now();
         let mut idle: Vec<(u64, Connection)> = Vec::new();
         let mut batch = Vec::new();
         loop {
-            let (paced, capacity) =
-                (!in_flight.is_empty() && batch.len() < LARGE_BATCH, MAX_BATCH - batch.len());
+            let paced = !in_flight.is_empty() && batch.len() < LARGE_BATCH;
+            let capacity = MAX_BATCH - batch.len();
             let due = async {
                 if paced {
                     tokio::time::sleep_until(last + MIN_BATCH_INTERVAL).await;
@@ -340,7 +343,8 @@ impl BatchSender {
             let answers = match (&leadership.leader, raft.as_ref().filter(|_| leadership.is_me)) {
                 (_, Some(raft)) => {
                     let space = *self.space.borrow();
-                    let (view, clock) = (&self.caller.view, &*self.clock);
+                    let view = &self.caller.view;
+                    let clock = &*self.clock;
                     write(raft, view, clock, space, CommandOrigin::Here, groups, last_deadline(&batch)).await
                 }
                 (Some((leader, address)), None) => self.forward(*leader, address.clone(), groups).await,
@@ -462,7 +466,8 @@ mod tests {
 
     #[tokio::test]
     async fn batch_gathers_the_commands_of_ready_tasks() {
-        let ((sender, mut pending), mut batch) = (mpsc::channel(MAX_PENDING), vec![0]);
+        let (sender, mut pending) = mpsc::channel(MAX_PENDING);
+        let mut batch = vec![0];
         let mut callers = JoinSet::new();
         for (number, sender) in (1..100).zip(std::iter::repeat(sender)) {
             callers.spawn(async move { sender.send(number).await });
@@ -473,7 +478,8 @@ mod tests {
 
     #[tokio::test]
     async fn full_batch_leaves_further_commands_pending() {
-        let ((sender, mut pending), mut batch) = (mpsc::channel(MAX_PENDING), vec![0]);
+        let (sender, mut pending) = mpsc::channel(MAX_PENDING);
+        let mut batch = vec![0];
         assert!((1..=MAX_BATCH).all(|number| sender.try_send(number).is_ok()));
         gather(&mut pending, &mut batch).await;
         assert_eq!((batch.len(), pending.try_recv()), (MAX_BATCH, Ok(MAX_BATCH)));

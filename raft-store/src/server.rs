@@ -72,9 +72,11 @@ impl Server {
                 link = incoming.accept() => link,
             };
             let Some(link) = link else { return };
-            let (server, shutdown) = (Arc::clone(&self), shutdown.clone());
+            let server = Arc::clone(&self);
+            let shutdown = shutdown.clone();
             tasks.spawn(async move {
-                let (peer, remote) = (link.peer.clone(), link.remote.clone());
+                let peer = link.peer.clone();
+                let remote = link.remote.clone();
                 tokio::select! {
                     biased;
                     () = shutdown.cancelled() => {}

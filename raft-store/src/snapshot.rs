@@ -309,7 +309,8 @@ impl<'a, R: Read> Reader<'a, R> {
     }
 
     fn next_body(&mut self) -> Result<(), SnapshotError> {
-        let (mut length, mut crc) = ([0; 4], [0; 4]);
+        let mut length = [0; 4];
+        let mut crc = [0; 4];
         self.read_checked(&mut length)?;
         self.read_checked(&mut crc)?;
         let length = u32::from_le_bytes(length) as usize;

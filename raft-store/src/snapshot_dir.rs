@@ -186,7 +186,8 @@ mod tests {
 
     #[test]
     fn slow_builder_does_not_replace_a_newer_snapshot() -> Result<(), SnapshotError> {
-        let (here, there) = (tempfile::tempdir().expect("one"), tempfile::tempdir().expect("another"));
+        let here = tempfile::tempdir().expect("one");
+        let there = tempfile::tempdir().expect("another");
         let snapshots = open(here.path());
         snapshots.write(&meta(3), &state(3))?;
         let newer = open(there.path()).write(&meta(9), &state(9))?;

@@ -70,7 +70,8 @@ mod tests {
 
     #[test]
     fn snapshot_interval_grows_with_the_state() {
-        let (small, large) = (with_jobs(0), with_jobs(300));
+        let small = with_jobs(0);
+        let large = with_jobs(300);
         for (applied, snapshot, due_small, due_large) in [
             (99, 0, false, false),
             (100, 0, true, false),

@@ -91,7 +91,8 @@ impl View {
     /// Returns the hashes of the current state and of a few earlier states, by log index.
     #[must_use]
     pub fn hashes(&self) -> StateHashes {
-        let (current, mut hashes) = (self.current(), self.checkpoints().all());
+        let current = self.current();
+        let mut hashes = self.checkpoints().all();
         hashes.insert(current.index, current.state.hash());
         hashes
     }
@@ -182,7 +183,8 @@ impl StateMachine {
     /// Fails if this build is older than the cluster's agreed release, because it would apply entries
     /// differently from the other nodes.
     fn check_release(&self) -> io::Result<()> {
-        let (agreed, present) = (self.state.release, Release::current());
+        let agreed = self.state.release;
+        let present = Release::current();
         if agreed <= present {
             return Ok(());
         }
@@ -237,7 +239,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     where
         Strm: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + OptionalSend,
     {
-        let (mut answers, mut effects) = (Vec::new(), Vec::new());
+        let mut answers = Vec::new();
+        let mut effects = Vec::new();
         while let Some(next) = entries.next().await {
             let (entry, responder) = next?;
             let index = entry.log_id.index;
@@ -303,7 +306,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         meta: &SnapshotMetaOf<TypeConfig>,
         mut received: SnapshotFile,
     ) -> io::Result<()> {
-        let (snapshots, announced) = (Arc::clone(&self.snapshots), meta.clone());
+        let snapshots = Arc::clone(&self.snapshots);
+        let announced = meta.clone();
         let install = move || -> io::Result<_> {
             // Verify the checksums and the metadata before replacing the current snapshot.
             let content = received.content()?;
@@ -346,8 +350,9 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
 
     async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<TypeConfig, SnapshotFile>> {
         loop {
-            let (snapshots, meta, state) =
-                (Arc::clone(&self.snapshots), self.meta.clone(), self.state.clone());
+            let snapshots = Arc::clone(&self.snapshots);
+            let meta = self.meta.clone();
+            let state = self.state.clone();
             let write = move || -> io::Result<_> {
                 let file = snapshots.write(&meta, &state)?;
                 Ok(Snapshot { meta: file.meta()?, snapshot: file })

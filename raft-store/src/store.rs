@@ -462,7 +462,8 @@ async fn open_blocking<T: Send + 'static>(
     path: PathBuf,
     open: impl FnOnce(SharedDisk, &Path) -> std::io::Result<T> + Send + 'static,
 ) -> Result<T, OpenError> {
-    let (shared, at) = (Arc::clone(on), path.clone());
+    let shared = Arc::clone(on);
+    let at = path.clone();
     let opened = disk::blocking(&**on, move || open(shared, &at)).await;
     opened.map_err(|source| OpenError::Storage { what, path, source })
 }

@@ -67,7 +67,8 @@ impl Listener for mpsc::Receiver<Link> {
 
 impl From<Link> for Channel {
     fn from(link: Link) -> Self {
-        let (peer, remote) = (link.peer.to_string(), link.remote.to_string());
+        let peer = link.peer.to_string();
+        let remote = link.remote.to_string();
         Self { stream: Box::new(link.stream), peer, remote, version: link.version }
     }
 }

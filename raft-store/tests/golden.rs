@@ -111,7 +111,8 @@ fn commands_are_encoded_as_ever() -> Result {
 #[test]
 fn limited_token_is_unreadable_for_earlier_releases() -> Result {
     let grant = domain::Grant { repos: vec!["a/*".to_owned()], ad_hoc: true };
-    let (name, grant) = ("t".to_owned(), Some(std::sync::Arc::new(grant)).into());
+    let name = "t".to_owned();
+    let grant = Some(std::sync::Arc::new(grant)).into();
     let command = state_machine::CreateToken {
         id: TokenId(1),
         name,

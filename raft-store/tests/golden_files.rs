@@ -74,7 +74,8 @@ async fn a_log_of_the_first_release_is_read_whole() -> Result {
 async fn a_log_with_something_of_a_later_release_is_refused_and_left_as_it_is() -> Result {
     let mut bytes = log()?;
     // A record of an unknown kind in a valid frame.
-    let (at, body) = (bytes.len() as u64, [7, 1, 2, 3]);
+    let at = bytes.len() as u64;
+    let body = [7, 1, 2, 3];
     let mut head = b"TRL1".to_vec();
     head.extend((body.len() as u32).to_le_bytes());
     head.extend(0_u64.to_le_bytes());

@@ -273,7 +273,8 @@ async fn settings_waits_and_reviews_are_in_a_snapshot() -> Result {
     use domain::{JobId, NewJob, NewRun, RepoId, Retry, RunId, SpecBytes};
     let dir = tempfile::tempdir()?;
     let mut machine = StateMachine::open(disk(), &dir.path().join("a"))?;
-    let (repo, node) = (RepoId(1), domain::NodeId(1));
+    let repo = RepoId(1);
+    let node = domain::NodeId(1);
     let text = |text: &str| text.to_owned();
     let delivery = domain::DeliveryId(5);
     let retry = Retry { failed: true, backoff_seconds: 60, ..Retry::only_on_loss(2) };

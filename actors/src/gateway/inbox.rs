@@ -56,7 +56,8 @@ impl Actor for Inbox {
                 return Ok(());
             }
         };
-        let (work, stop) = ((self.gateway.inner.handler)(request), state.stop.clone());
+        let work = (self.gateway.inner.handler)(request);
+        let stop = state.stop.clone();
         state.tracker.spawn(async move {
             let outcome = stop.run_until_cancelled(work).await.unwrap_or(Err(Rejection::Unavailable));
             send_reply(reply, &outcome);

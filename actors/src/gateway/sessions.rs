@@ -167,7 +167,9 @@ fn parse_session_name(presented: &str) -> Option<(&str, BootId)> {
 pub(super) fn child(gateway: Gateway, wire: PeerLinks) -> Child {
     let incoming = Arc::new(tokio::sync::Mutex::new(wire.incoming));
     Child::task("sessions", move |stop| {
-        let (gateway, dialer, incoming) = (gateway.clone(), wire.dialer.clone(), Arc::clone(&incoming));
+        let gateway = gateway.clone();
+        let dialer = wire.dialer.clone();
+        let incoming = Arc::clone(&incoming);
         Box::pin(async move {
             // The lock is held until this task ends. It is free here, because the task's previous run has
             // ended.
@@ -215,7 +217,8 @@ impl SessionManager {
         let (inbox, inbox_exit) = Actor::spawn(None, Inbox { gateway: gateway.clone(), limit }, ()).await?;
         pg::join(inbox_group(options.name.as_str(), options.boot), vec![inbox.get_cell()]);
         // The protocol requires a cookie. Security comes from the certificates.
-        let (cookie, name) = ("troupe".to_owned(), session_name(options.name.as_str(), options.boot));
+        let cookie = "troupe".to_owned();
+        let name = session_name(options.name.as_str(), options.boot);
         let isolated = Some(NodeConnectionMode::Isolated);
         let node = NodeServer::new(0, cookie, name, HOST.to_owned(), None, isolated)
             .with_listen_addr(std::net::Ipv4Addr::LOCALHOST.into())
@@ -325,7 +328,9 @@ impl SessionManager {
             }
             let Ok(expected) = node.name.as_str().parse::<PeerName>() else { continue };
             self.dialing.insert(*id);
-            let (dialer, addr, id) = (self.dialer.clone(), node.cluster_addr.clone(), *id);
+            let dialer = self.dialer.clone();
+            let addr = node.cluster_addr.clone();
+            let id = *id;
             self.dials.spawn(async move {
                 (id, dialer.dial(&addr, Protocol::Actors, Some(&expected), options.dial_timeout).await)
             });
@@ -402,7 +407,8 @@ fn introduce(gateway: &Gateway, pings: &mut JoinSet<(u64, bool)>, id: u64, sessi
     let Some(boot) = session.boot else { return };
     session.introduced = true;
     let options = &gateway.inner.options;
-    let (group, timeout) = (inbox_group(session.peer.as_str(), boot), options.ping_every);
+    let group = inbox_group(session.peer.as_str(), boot);
+    let timeout = options.ping_every;
     let request = Request::Introduce { from: options.me, ticket: gateway.inner.tickets.issue(&session.peer) };
     let ticketed = TicketedRequest { ticket: NO_TICKET, request };
     pings.spawn(async move { (id, call_inbox(&group, id, &ticketed, timeout).await.is_ok()) });

@@ -14,7 +14,8 @@ use super::QueueContext;
 pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
     let mut tick = tokio::time::interval(queue.options.reconcile);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut tasks, mut watchers) = (JoinSet::new(), HashMap::<_, AbortHandle>::new());
+    let mut tasks = JoinSet::new();
+    let mut watchers = HashMap::<_, AbortHandle>::new();
     loop {
         tokio::select! {
             () = stop.cancelled() => return Ok(()),

@@ -35,7 +35,8 @@ pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<
     let mut effects = queue.replica.effects();
     let mut tick = tokio::time::interval(queue.options.reconcile);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut rounds, mut busy) = (JoinSet::new(), HashSet::new());
+    let mut rounds = JoinSet::new();
+    let mut busy = HashSet::new();
     loop {
         tokio::select! {
             () = stop.cancelled() => return Ok(()),
@@ -122,7 +123,8 @@ enum UnreadableJob {
 
 fn build_decide_task(state: &ClusterState, id: JobId) -> Result<Decide, UnreadableJob> {
     let unknown = || UnreadableJob::Unknown { id };
-    let (job, run) = (state.jobs.get(&id).ok_or_else(unknown)?, state.runs.get(&id.run).ok_or_else(unknown)?);
+    let job = state.jobs.get(&id).ok_or_else(unknown)?;
+    let run = state.runs.get(&id.run).ok_or_else(unknown)?;
 
     let undecided =
         state.job_spec(id).map_err(|error| UnreadableJob::Spec { id, error })?.ok_or_else(unknown)?;

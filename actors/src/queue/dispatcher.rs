@@ -29,7 +29,9 @@ pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<
     let mut effects = queue.replica.effects();
     let mut tick = tokio::time::interval(queue.options.reconcile);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut calls, mut in_flight, mut intents) = (JoinSet::new(), InFlight::new(), Intents::default());
+    let mut calls = JoinSet::new();
+    let mut in_flight = InFlight::new();
+    let mut intents = Intents::default();
     loop {
         tokio::select! {
             () = stop.cancelled() => return Ok(()),

@@ -31,7 +31,8 @@ pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<
     let mut effects = queue.replica.effects();
     let mut tick = tokio::time::interval(queue.options.reconcile);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut calls, mut in_flight) = (JoinSet::new(), HashSet::new());
+    let mut calls = JoinSet::new();
+    let mut in_flight = HashSet::new();
     loop {
         tokio::select! {
             () = stop.cancelled() => return Ok(()),
@@ -194,7 +195,8 @@ mod tests {
 
     fn delivery(state: DeliveryState, git_ref: &str, accepted: u64) -> Delivery {
         let event = Arc::new(Event { git_ref: git_ref.to_owned(), ..Event::new(EventKind::Push) });
-        let (accepted_at, only_path) = (Timestamp(1), Arc::from(""));
+        let accepted_at = Timestamp(1);
+        let only_path = Arc::from("");
         Delivery {
             repo: RepoId(1),
             event,
@@ -270,7 +272,8 @@ mod tests {
 
     #[test]
     fn waiting_delivery_is_retried_once_before_a_later_one() {
-        let (pause, due) = (retry_delay(9).as_millis() as u64, NOW - 10);
+        let pause = retry_delay(9).as_millis() as u64;
+        let due = NOW - 10;
         let of = |tried: u64| {
             let waiting = delivery(waits(tried + pause), "refs/heads/main", 5);
             state([(1, waiting), (2, delivery(waits(due), "refs/heads/main", 6))])

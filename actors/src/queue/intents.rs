@@ -63,7 +63,8 @@ mod tests {
 
     #[test]
     fn intent_is_measured_once_and_replaced_by_a_different_one() {
-        let (mut intents, begin) = (Intents::default(), Instant::now());
+        let mut intents = Intents::default();
+        let begin = Instant::now();
         let job = JobId { run: domain::RunId(1), index: 0 };
         let at = |seconds| begin + Duration::from_secs(seconds);
         intents.record(job, Intent::Pause, at(0));

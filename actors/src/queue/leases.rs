@@ -125,7 +125,8 @@ async fn revoke_unacknowledged(
     unheld: &mut UnacknowledgedPlacements,
     stop: &CancellationToken,
 ) {
-    let (state, acknowledge) = (queue.replica.state(), queue.options.acknowledge);
+    let state = queue.replica.state();
+    let acknowledge = queue.options.acknowledge;
     let now = queue.leases.began.elapsed();
     for (node, attempt, fence) in unheld.find_overdue(now, acknowledge, &state, &queue.leases.heartbeats()) {
         let reason = format!("the node did not start it within {acknowledge:?}");
@@ -145,7 +146,8 @@ async fn revoke_unacknowledged(
 async fn end_stranded_reservations(queue: &QueueContext, stop: &CancellationToken) {
     let state = queue.replica.state();
     for end in queue.leases.with_table(|table, now| table.stranded_reservations(&state, now)) {
-        let (job, node) = (end.job, end.node);
+        let job = end.job;
+        let node = end.node;
         match stop.run_until_cancelled(queue.propose(Task::Leases, end.into())).await {
             Some(Ok(reply)) => {
                 tracing::info!(%job, %node, ?reply, "ended a reservation: its node takes no jobs")

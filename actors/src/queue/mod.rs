@@ -162,7 +162,8 @@ impl HeartbeatReceiver {
 
     /// Returns the nodes that currently get no jobs, with the reasons.
     pub(crate) fn absences(&self, replica: &SharedReplica) -> Outcome {
-        let (leases, state) = (self.current().ok_or(Rejection::NotLeader)?, replica.state());
+        let leases = self.current().ok_or(Rejection::NotLeader)?;
+        let state = replica.state();
         Ok(Answer::Absences(leases.with_table(|table, now| table.unavailable_nodes(&state, now))))
     }
 

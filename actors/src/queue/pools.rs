@@ -64,7 +64,8 @@ pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<
 
 impl Pools {
     async fn run(mut self) -> Result<(), ActorProcessingErr> {
-        let (mut tick, mut last) = (tokio::time::interval(INTERVAL), Instant::now());
+        let mut tick = tokio::time::interval(INTERVAL);
+        let mut last = Instant::now();
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
@@ -79,8 +80,8 @@ impl Pools {
 
     async fn scale(&mut self) -> Result<(), ActorProcessingErr> {
         let state = self.queue.replica.state();
-        let (absences, now) =
-            (self.queue.leases.with_table(|table, now| table.unavailable_nodes(&state, now)), self.now());
+        let absences = self.queue.leases.with_table(|table, now| table.unavailable_nodes(&state, now));
+        let now = self.now();
         let (demand, state) =
             tokio::task::spawn_blocking(move || (planner::demand(&state, &absences, now), state)).await?;
         self.gauges.record(&demand);
@@ -224,7 +225,8 @@ impl Pools {
         pool: &Arc<PoolSettings>,
         call: impl FnOnce(QueueContext, PoolProvider) -> F,
     ) {
-        let (providers, cluster) = (self.queue.options.providers.clone(), self.queue.replica.state().cluster);
+        let providers = self.queue.options.providers.clone();
+        let cluster = self.queue.replica.state().cluster;
         let call = call(self.queue.clone(), PoolProvider { providers, cluster, pool: Arc::clone(pool) });
         let permits = Arc::clone(
             self.permits

@@ -100,7 +100,8 @@ fn reseal_commands(vault: &Vault, state: &ClusterState, unreadable: &mut Unreada
         let sealed = opened.map(|text| vault.seal(kept.name, kept.purpose, &text));
         match sealed {
             Ok(Ok(now)) => {
-                let (was, now) = (kept.sealed.clone(), Sealed(now.into()));
+                let was = kept.sealed.clone();
+                let now = Sealed(now.into());
                 found.push(match kept.repo {
                     Some(repo) => Reseal { repo, old: was, new: now }.into(),
                     None => ResealShared { old: was, new: now }.into(),
@@ -110,7 +111,8 @@ fn reseal_commands(vault: &Vault, state: &ClusterState, unreadable: &mut Unreada
                 tracing::debug!(%error, "failed to reseal a secret: the keys have just changed")
             }
             Err(error) => {
-                let (repo, purpose) = (kept.name, kept.purpose);
+                let repo = kept.name;
+                let purpose = kept.purpose;
                 tracing::warn!(%error, repo, ?purpose, "failed to open a secret; it keeps its old key");
                 unreadable.secrets.insert(kept.sealed.clone());
             }
@@ -191,13 +193,16 @@ mod tests {
 
     #[test]
     fn secrets_are_resealed_once_every_node_has_the_key() -> Result {
-        let (old, both, new) = (vault(&["a"])?, vault(&["b", "a"])?, vault(&["b"])?);
-        let (mut state, mut unreadable) = (ClusterState::default(), UnreadableSecrets::default());
+        let old = vault(&["a"])?;
+        let both = vault(&["b", "a"])?;
+        let new = vault(&["b"])?;
+        let mut state = ClusterState::default();
+        let mut unreadable = UnreadableSecrets::default();
         for command in [node(1)?, node(2)?].into_iter().chain(repository(&old)?) {
             done(&mut state, command);
         }
-        let (settings, secret) =
-            (notify::Settings { vault: old, ..Default::default() }, notify::new_secret());
+        let settings = notify::Settings { vault: old, ..Default::default() };
+        let secret = notify::new_secret();
         let target =
             settings.webhook_target("chat", "https://h/chat", &secret, domain::WebhookFormat::Standard)?;
         let (repos, branches) = Default::default();

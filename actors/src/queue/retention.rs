@@ -27,9 +27,11 @@ pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<
 
 async fn delete_regularly(queue: &QueueContext) -> Infallible {
     loop {
-        let (state, now) = (queue.replica.state(), clock::now());
+        let state = queue.replica.state();
+        let now = clock::now();
         let keep = queue.options.retention.agreed_in(&state);
-        let (runs, artifacts) = (state.expired_runs(keep, now), state.expired_artifacts(now));
+        let runs = state.expired_runs(keep, now);
+        let artifacts = state.expired_artifacts(now);
         let logs = state.runs_with_expired_logs(keep, now);
         let history = state_machine::expired_history(&state, keep, now);
         let mut deletions = vec![

@@ -65,7 +65,8 @@ impl Actor for Scheduler {
         (queue, backlog): Self::Arguments,
     ) -> Result<State, ActorProcessingErr> {
         let tasks = Tasks::new("scheduler", Address::new(myself, backlog));
-        let (applied, pause) = (LogIndex::default(), queue.options.debounce);
+        let applied = LogIndex::default();
+        let pause = queue.options.debounce;
         let mut state = State { queue, tasks, applied, planner: None, pause, counted: None };
         state.update_gauges();
         state.wait_for_plan_trigger();
@@ -104,7 +105,8 @@ impl Actor for Scheduler {
 
 impl State {
     fn wait_for_plan_trigger(&mut self) {
-        let (queue, seen) = (self.queue.clone(), self.applied);
+        let queue = self.queue.clone();
+        let seen = self.applied;
         self.tasks.spawn(async move {
             let mut applied = queue.replica.applied();
             tokio::select! {
@@ -118,7 +120,8 @@ impl State {
     }
 
     fn plan(&mut self) {
-        let (queue, pause) = (self.queue.clone(), self.pause);
+        let queue = self.queue.clone();
+        let pause = self.pause;
         let mut planner = self.planner.take().unwrap_or_default();
         self.tasks.spawn(async move {
             if !pause.is_zero() {

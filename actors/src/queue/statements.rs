@@ -60,7 +60,8 @@ async fn sign(
     batch: &[AttemptId],
     failures: &mut BTreeMap<AttemptId, Instant>,
 ) -> io::Result<()> {
-    let (storage, vault) = (&queue.storage, &queue.options.outbox.vault);
+    let storage = &queue.storage;
+    let vault = &queue.options.outbox.vault;
     if queue.replica.state().provenance_keys.is_empty() {
         if !crate::keys::may_seal(&queue.replica.state(), storage.parts().node, &vault.key_ids()) {
             return Err(io::Error::other(

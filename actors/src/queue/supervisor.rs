@@ -150,8 +150,10 @@ impl State {
     /// Spawns a task that reports the next leadership change, or a quorum's confirmation if the queue has not
     /// started yet. Each message spawns the next such task, so exactly one runs at a time.
     fn watch_leadership(&mut self) {
-        let (replica, now) = (Arc::clone(&self.arguments.replica), self.leadership.clone());
-        let (is_open, pause) = (self.queue.is_some(), self.arguments.options.reconcile);
+        let replica = Arc::clone(&self.arguments.replica);
+        let now = self.leadership.clone();
+        let is_open = self.queue.is_some();
+        let pause = self.arguments.options.reconcile;
         self.tasks.spawn(async move {
             let mut leadership = replica.leadership();
             let is_same =
@@ -171,7 +173,8 @@ impl State {
         myself: &ActorRef<Mail<Message>>,
         confirmed: Instant,
     ) -> Result<(), ActorProcessingErr> {
-        let (term, arguments) = (self.leadership.term, &self.arguments);
+        let term = self.leadership.term;
+        let arguments = &self.arguments;
         let table =
             LeaseTable::new(arguments.options.lease).with_safe_job_time(arguments.options.safe_job_time);
         let queue = QueueContext {

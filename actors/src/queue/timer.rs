@@ -49,7 +49,8 @@ struct ScheduleScan {
 
 pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
     let mut effects = queue.replica.effects();
-    let (mut logged, mut swept) = (BTreeSet::new(), None);
+    let mut logged = BTreeSet::new();
+    let mut swept = None;
     loop {
         let state = queue.replica.state();
         let now = clock::now();
@@ -137,7 +138,9 @@ fn scan_schedules(state: &ClusterState, now: Timestamp) -> ScheduleScan {
         for schedule in triggers.schedules.iter() {
             // `schedule.last` is in cluster time, so setting the local clock back cannot start a workflow
             // twice.
-            let (path, cron, zone) = (schedule.path.clone(), schedule.cron.clone(), schedule.zone.clone());
+            let path = schedule.path.clone();
+            let cron = schedule.cron.clone();
+            let zone = schedule.zone.clone();
             let Some((missed, coming)) = missed_and_next_times(&cron, &zone, schedule.last, now) else {
                 found.invalid.insert((*repo, path, cron, zone));
                 continue;

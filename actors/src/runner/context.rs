@@ -127,7 +127,8 @@ impl RunnerContext {
     }
 
     pub(super) fn is_drained(&self) -> bool {
-        let (state, mine) = (self.replica.state(), clock::now());
+        let state = self.replica.state();
+        let mine = clock::now();
         let now = state.now.max(Timestamp(mine.0.saturating_sub(CLOCK_TOLERANCE.as_millis() as u64)));
         state.nodes.get(&self.options.facts.node).is_some_and(|node| node.is_past_drain_deadline(now))
     }

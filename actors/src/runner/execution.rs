@@ -35,7 +35,9 @@ pub(super) async fn run_attempt(
     task: Task,
     progress_updates: watch::Receiver<AttemptProgress>,
 ) {
-    let (attempt, fence, kill) = (task.attempt, task.fence, task.kill.clone());
+    let attempt = task.attempt;
+    let fence = task.fence;
+    let kill = task.kill.clone();
     let work = Arc::clone(&context.work);
     // The call itself may panic, not only the future that it returns.
     let work = AssertUnwindSafe(async move {
@@ -86,7 +88,8 @@ pub(super) async fn report_end(
 }
 
 async fn store_result(context: &RunnerContext, end: &AttemptReport) -> std::io::Result<()> {
-    let (root, end) = (context.options.attempts.clone(), end.clone());
+    let root = context.options.attempts.clone();
+    let end = end.clone();
     blocking(move || store(&root, &end)).await
 }
 
@@ -100,7 +103,8 @@ pub(super) async fn clean_if_disk_is_low(context: &RunnerContext, end: &AttemptR
 
 /// Reports a stored result until it is applied, then cleans up.
 pub(super) async fn report_and_clean(context: RunnerContext, end: AttemptReport) {
-    let (attempt, fence) = (end.attempt, end.fence);
+    let attempt = end.attempt;
+    let fence = end.fence;
     clean_if_disk_is_low(&context, &end).await;
     if let Some(supervisor) = context.supervisor.find() {
         supervisor.send(SupervisorMessage::Stopped(attempt));

@@ -151,7 +151,8 @@ impl Runners {
 
     /// Kills, cancels, pauses or resumes each attempt as the replicated state requires. Idempotent.
     pub(super) fn sync_with_state(&self) {
-        let (state, node) = (self.context.replica.state(), self.context.options.facts.node);
+        let state = self.context.replica.state();
+        let node = self.context.options.facts.node;
         for (attempt, held) in self.context.active_runners().iter_mut() {
             if current_job_state(&state, node, *attempt, held.fence).is_none() {
                 held.kill.cancel();
@@ -190,7 +191,8 @@ impl Runners {
     /// Waits until this node has no runners and no placed jobs. Unless the node is draining, new jobs may
     /// still arrive afterwards.
     pub async fn wait_until_idle(&self) {
-        let (mut busy, mut applied) = (self.busy.subscribe(), self.context.replica.applied());
+        let mut busy = self.busy.subscribe();
+        let mut applied = self.context.replica.applied();
         let node = self.context.options.facts.node;
         loop {
             let given = self.context.replica.state().held_jobs(node).next().is_some();

@@ -45,7 +45,8 @@ pub(super) async fn run(
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut leadership = runners.context.replica.leadership();
     // Register again after each restart of this task. Registration is idempotent.
-    let (mut registered, mut pending_since) = (false, None);
+    let mut registered = false;
+    let mut pending_since = None;
     loop {
         tokio::select! {
             () = stop.cancelled() => return Ok(()),
@@ -90,7 +91,8 @@ async fn register(runners: &Runners, pending_since: &mut Option<Instant>) -> boo
         fail("this machine was stalled recently, or its clock is slow");
         return false;
     }
-    let (facts, sent) = (runners.context.options.facts.clone(), pending_since.unwrap_or_else(Instant::now));
+    let facts = runners.context.options.facts.clone();
+    let sent = pending_since.unwrap_or_else(Instant::now);
     match runners.context.replica.propose(Command::RegisterNode(facts)).await {
         Ok(Reply::Refused(refusal)) => {
             fail(&format!("the cluster refused to register this node: {refusal}"));

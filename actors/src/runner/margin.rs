@@ -151,7 +151,8 @@ mod tests {
 
     #[test]
     fn long_stall_extends_the_margin_and_decays() {
-        let (margin, now) = (Margin::new(CONFIGURED), Instant::now());
+        let margin = Margin::new(CONFIGURED);
+        let now = Instant::now();
         margin.record_stall(Duration::from_secs(3), now);
         assert_eq!(margin.for_lease(LEASE, now), CONFIGURED);
         margin.record_stall(Duration::from_secs(24), now);
@@ -166,9 +167,11 @@ mod tests {
 
     #[test]
     fn faster_leader_clock_extends_the_margin_by_the_proven_difference() {
-        let (margin, begin) = (Margin::new(CONFIGURED), Instant::now());
+        let margin = Margin::new(CONFIGURED);
+        let begin = Instant::now();
         let reading = |term, at: u64, leader: f64| {
-            let (sent, leader) = (begin + Duration::from_secs(at), Duration::from_secs_f64(leader));
+            let sent = begin + Duration::from_secs(at);
+            let leader = Duration::from_secs_f64(leader);
             ClockReading { term, leader, sent, received: sent + Duration::from_millis(100) }
         };
         margin.record_reading(reading(1, 0, 5.0));

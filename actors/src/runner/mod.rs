@@ -31,10 +31,12 @@ pub use options::Options;
 /// Builds the supervised actors and tasks that run attempts. The heartbeat task starts before the runners,
 /// because they need its lease.
 pub(crate) fn children(runners: &Runners, gateway: &Gateway, sources: &WorkflowSources) -> Vec<Child> {
-    let (heartbeat_arguments, supervisor_arguments) =
-        ((runners.clone(), gateway.clone()), (runners.clone(), sources.clone()));
-    let (watched_runners, work) = (runners.clone(), Arc::clone(&runners.context.work));
-    let (reaped_runners, margin) = (runners.clone(), runners.context.margin.clone());
+    let heartbeat_arguments = (runners.clone(), gateway.clone());
+    let supervisor_arguments = (runners.clone(), sources.clone());
+    let watched_runners = runners.clone();
+    let work = Arc::clone(&runners.context.work);
+    let reaped_runners = runners.clone();
+    let margin = runners.context.margin.clone();
     let preparing = Arc::clone(&work);
     vec![
         Child::task("stalls", move |stop| Box::pin(margin::measure_stalls(margin.clone(), stop))),

@@ -160,7 +160,9 @@ fn parse_directory_name(name: &str) -> Option<AttemptId> {
 
 /// Removes the listed logs and blobs. Continues after errors and returns the first. Blocking.
 fn remove(attempts: &Path, store: &Blobs, options: &Options, found: &OldFiles) -> io::Result<()> {
-    let (mut logs, mut blobs, mut failed) = (0, 0, None);
+    let mut logs = 0;
+    let mut blobs = 0;
+    let mut failed = None;
     for attempt in &found.logs {
         match safe_fs::remove_tree(&report::attempt_directory(attempts, *attempt)) {
             Ok(()) => logs += 1,

@@ -311,7 +311,8 @@ impl State {
         };
         let (runner, _) = Actor::spawn_linked(None, Runner, arguments, myself.get_cell()).await?;
         self.attempts.insert(runner.get_id(), attempt);
-        let (runner, since) = (Address::new(runner, backlog), clock::now());
+        let runner = Address::new(runner, backlog);
+        let since = clock::now();
         let held = ActiveRunner {
             fence,
             slot,
@@ -379,7 +380,8 @@ impl State {
 
     fn expand(&mut self, delivery: DeliveryId, fence: Fence) {
         if self.expanding.insert(delivery) {
-            let (context, sources) = (self.runners.context.clone(), self.sources.clone());
+            let context = self.runners.context.clone();
+            let sources = self.sources.clone();
             self.tasks.spawn(async move {
                 expansion::delivery::expand(&context.replica, &sources, delivery, fence).await;
                 Ok(SupervisorMessage::Expanded(delivery))

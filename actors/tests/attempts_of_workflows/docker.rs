@@ -119,7 +119,8 @@ async fn time_between_steps_is_printed() {
     let rig = Rig::new(Kind::Containers, 108, &job(vec![run("true"); 20]));
     let finished = rig.finish().await;
     assert_eq!(finished.outcome, Outcome::Succeeded, "{finished:?}");
-    let (first, last) = (&finished.steps[0], &finished.steps[19]);
+    let first = &finished.steps[0];
+    let last = &finished.steps[19];
     let ran: u64 = finished.steps.iter().map(|step| step.finished_at.0 - step.started_at.0).sum();
     let all = last.finished_at.0 - first.started_at.0;
     println!(

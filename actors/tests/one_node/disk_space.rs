@@ -40,7 +40,9 @@ async fn start_with_one_slot(copy: &Arc<OneCopy>, dir: &Path, boot: u64, is_slow
 }
 
 fn submit_script(copy: &OneCopy, id: u128, script: &str) -> JobId {
-    let (key, sender, run) = (id.to_string(), "t".to_owned(), new_run(RunId(id), &spec(vec![run(script)])));
+    let key = id.to_string();
+    let sender = "t".to_owned();
+    let run = new_run(RunId(id), &spec(vec![run(script)]));
     copy.apply(Command::from(state_machine::SubmitRun {
         key,
         digest: [0; 32],
@@ -58,7 +60,8 @@ async fn until_gone(path: &Path, is_gone: impl Fn(&Path) -> bool) {
 #[tokio::test]
 async fn next_job_starts_before_the_last_workspace_is_deleted_which_a_restart_finishes() {
     const SUCCEEDED: JobState = JobState::Finished(Outcome::Succeeded);
-    let (copy, dir) = (OneCopy::led_by(ME), tempfile::tempdir().unwrap());
+    let copy = OneCopy::led_by(ME);
+    let dir = tempfile::tempdir().unwrap();
     let trash = dir.path().join("attempts/trash");
     let node = start_with_one_slot(&copy, dir.path(), 1, true).await;
     submit_script(&copy, 1, "mkdir modules && cd modules && touch $(seq 200)");
@@ -93,7 +96,9 @@ async fn hang_in_cleanup(copy: &Arc<OneCopy>, bench: &Arc<Bench>, dir: &Path) ->
 
 #[tokio::test]
 async fn slot_is_free_during_four_slow_cleanups_but_not_during_five() {
-    let (copy, bench, dir) = (OneCopy::led_by(ME), Arc::<Bench>::default(), tempfile::tempdir().unwrap());
+    let copy = OneCopy::led_by(ME);
+    let bench = Arc::<Bench>::default();
+    let dir = tempfile::tempdir().unwrap();
     let (node, _) = hang_in_cleanup(&copy, &bench, dir.path()).await;
     for id in 3..7 {
         let job = submit(&copy, id, &[]);
@@ -112,7 +117,9 @@ async fn slot_is_free_during_four_slow_cleanups_but_not_during_five() {
 
 #[tokio::test]
 async fn low_disk_is_cleaned_before_the_result_frees_the_slot() {
-    let (copy, bench, dir) = (OneCopy::led_by(ME), Arc::<Bench>::default(), tempfile::tempdir().unwrap());
+    let copy = OneCopy::led_by(ME);
+    let bench = Arc::<Bench>::default();
+    let dir = tempfile::tempdir().unwrap();
     *bench.is_disk_low.lock().unwrap() = true;
     let (node, job) = hang_in_cleanup(&copy, &bench, dir.path()).await;
     assert_eq!(copy.state().jobs.get(&job).unwrap().state, JobState::Running);
@@ -123,7 +130,9 @@ async fn low_disk_is_cleaned_before_the_result_frees_the_slot() {
 
 #[tokio::test]
 async fn ended_attempt_is_cleaned_while_nothing_can_be_committed() {
-    let (copy, bench, dir) = (OneCopy::led_by(ME), Arc::<Bench>::default(), tempfile::tempdir().unwrap());
+    let copy = OneCopy::led_by(ME);
+    let bench = Arc::<Bench>::default();
+    let dir = tempfile::tempdir().unwrap();
     let node = start(&copy, &bench, dir.path(), 1).await;
     let job = submit(&copy, 1, &[]);
     until_state(&copy, job, JobState::Running).await;

@@ -54,7 +54,8 @@ impl Node {
             .copy
             .until("the first attempt ends", |s| s.attempts.get(&first(job)).unwrap().outcome.is_some())
             .await;
-        let (attempt, job) = (state.attempts.get(&first(job)).unwrap(), state.jobs.get(&job).unwrap());
+        let attempt = state.attempts.get(&first(job)).unwrap();
+        let job = state.jobs.get(&job).unwrap();
         assert!(attempt.reason.starts_with("preempted by job"), "{attempt:?}");
         assert_eq!((attempt.outcome, job.outcome(), job.losses), (Some(Outcome::Cancelled), None, 0));
     }
@@ -115,7 +116,8 @@ async fn restarted_node_stops_what_was_preempted_meanwhile() {
 async fn preemption_at_a_drain_deadline_is_not_a_loss() {
     let node = Node::new();
     let handle = node.start(1).await;
-    let (job, other) = (submit_with(&node.copy, 1, preemptible()), submit(&node.copy, 2, &[]));
+    let job = submit_with(&node.copy, 1, preemptible());
+    let other = submit(&node.copy, 2, &[]);
     until_state(&node.copy, job, JobState::Running).await;
     until_state(&node.copy, other, JobState::Running).await;
     preempt(&node.copy, job);
@@ -140,7 +142,8 @@ async fn node_without_taints_takes_jobs_during_an_upgrade() {
 #[tokio::test]
 async fn tainted_node_gets_no_job_before_the_cluster_knows_its_taints() {
     let node = Node::in_first_release();
-    let (plain, mut parts) = (submit(&node.copy, 1, &[]), node.parts(1));
+    let plain = submit(&node.copy, 1, &[]);
+    let mut parts = node.parts(1);
     parts.runner.traits = Arc::new(tainted());
     let handle = root::start(parts).await.unwrap();
     // The reaper's sweeps give the scheduler time for a wrong plan.

@@ -30,7 +30,9 @@ async fn installed_tools_stay_until_the_image_changes_or_the_shadow_ends() {
         &format!("on: push\njobs: {{a: {{runs-on: linux, container: '{image}', steps: {steps}}}}}"),
     );
     let commit = server.commit("setup/action.yml", "runs: {using: node24, main: main.js}").unwrap();
-    let (context, mut images, mut seen) = (dir.path().join("image"), Vec::new(), String::new());
+    let context = dir.path().join("image");
+    let mut images = Vec::new();
+    let mut seen = String::new();
     std::fs::create_dir(&context).unwrap();
     for (delivery, tool) in (1..).zip(["old", "old", "new"]) {
         let text = format!("FROM troupe/busybox:local\nWORKDIR /opt/hostedtoolcache/{tool}\n");

@@ -41,7 +41,8 @@ impl PullRequest {
 
     /// Returns the run once it has ended.
     async fn build(&self, node: &Node, action: &str, merged_as: Option<&str>) -> (RunId, domain::Run) {
-        let (head, merged) = (serde_json::json!({ "sha": self.head }), merged_as.is_some());
+        let head = serde_json::json!({ "sha": self.head });
+        let merged = merged_as.is_some();
         let about =
             serde_json::json!({ "number": 7, "head": head, "merged": merged, "merge_commit_sha": merged_as });
         let event = Event {
@@ -79,9 +80,10 @@ async fn jobs_build_the_merge_unless_the_repository_builds_heads() {
         if let Some(merge) = &*run.event.merge {
             // Another node makes the same commit, although the base has moved on.
             request.server.commit("later", "").unwrap();
-            let (mirrors, url) =
-                (Mirrors::new(dir.path().join("other"), Duration::from_secs(20)), request.server.url());
-            let (git_ref, commit) = (run.event.git_ref.clone(), request.head.clone());
+            let mirrors = Mirrors::new(dir.path().join("other"), Duration::from_secs(20));
+            let url = request.server.url();
+            let git_ref = run.event.git_ref.clone();
+            let commit = request.head.clone();
             let head = git::Source { repo: REPO, url: git::CloneUrl::parse(&url).unwrap(), git_ref, commit };
             mirrors.ensure_merge(&head, merge).await.unwrap();
             assert_eq!(git(&mirrors.dir(REPO), &["cat-file", "-t", &merge.commit]).unwrap().trim(), "commit");

@@ -38,7 +38,8 @@ struct World {
 
 impl World {
     async fn new() -> Self {
-        let (dir, mail) = (tempfile::tempdir().unwrap(), MailServer::start().unwrap());
+        let dir = tempfile::tempdir().unwrap();
+        let mail = MailServer::start().unwrap();
         std::fs::write(dir.path().join("key"), "ab".repeat(32)).unwrap();
         let of_mail =
             MailSettings { url: mail.url(), from: "ci@example.com".to_owned(), ..Default::default() };
@@ -58,7 +59,8 @@ impl World {
     }
 
     fn rule(&self, name: &str, target: NotificationTarget) {
-        let (repos, branches) = (Vec::new(), vec!["main".to_owned()]);
+        let repos = Vec::new();
+        let branches = vec!["main".to_owned()];
         let rule = NotificationRule {
             on_approval: false.into(),
             repos,
@@ -129,12 +131,14 @@ fn has_error(state: &ClusterState) -> bool {
 #[tokio::test(flavor = "multi_thread")]
 async fn failed_schedule_and_its_recovery_are_told_beside_a_dead_receiver() {
     let world = World::new().await;
-    let (dead, chat) = (world.webhook("a-dead", &[None]), world.webhook("chat", &[Some(503)]));
+    let dead = world.webhook("a-dead", &[None]);
+    let chat = world.webhook("chat", &[Some(503)]);
     world.rule("team", world.settings.mail_target(&["team@example.com".to_owned()]).unwrap());
     world.night().await;
     world.git.commit(PATH, &workflow("exit 0")).unwrap();
     world.night().await;
-    let (all, mails) = (received(&chat, 3), block_in_place(|| world.mail.received(2)).unwrap());
+    let all = received(&chat, 3);
+    let mails = block_in_place(|| world.mail.received(2)).unwrap();
     assert_eq!(field(&all, "/type"), ["run.failed", "run.failed", "run.recovered"]);
     assert!(all[0].id == all[1].id && all[1].id != all[2].id);
     let link = format!("https://ci.example.com/runs/{}", world.node.copy.state().runs.first().unwrap().0);

@@ -103,7 +103,8 @@ async fn reruns_take_over_outputs_artifacts_and_logs_of_removed_runs() {
         of = id;
     }
     let output = |index| node.output(AttemptId { job: JobId { run: of, index }, number: 1 });
-    let (build, ship) = (output(0).await, output(3).await);
+    let build = output(0).await;
+    let ship = output(3).await;
     assert!(build.starts_with("built 1\n"), "{build}");
     assert!(ship.ends_with("built 1\np1=1\np2=2\nsuccess 1 2 1+3\n"), "{ship}");
     node.end().await;

@@ -377,7 +377,8 @@ impl Cluster {
 
     pub fn begin(&self, given: Given, adopted: bool) -> Running {
         let (progress, told) = watch::channel(AttemptProgress::default());
-        let (cancel, kill) = (CancellationToken::new(), CancellationToken::new());
+        let cancel = CancellationToken::new();
+        let kill = CancellationToken::new();
         let task = Task {
             attempt: given.attempt,
             fence: given.fence,

@@ -89,7 +89,8 @@ fn verify(path: &Path, json: bool) -> Result<u8, Failure> {
 fn report_missing_blobs(blobs: Option<BackupBlobs>) -> u8 {
     let missing = blobs.map(|blobs| blobs.missing).unwrap_or_default();
     for gap in &missing {
-        let (logs, files) = (gap.logs, gap.files);
+        let logs = gap.logs;
+        let files = gap.files;
         output::notice(&format!("{logs} logs and {files} files of {} are missing: {}", gap.node, gap.why));
     }
     if missing.is_empty() { 0 } else { EXIT_INCOMPLETE }

@@ -25,8 +25,10 @@ pub async fn run(path: &Path, yes: bool, json: bool) -> Result<u8, Failure> {
     std::fs::metadata(data).map_err(|source| Error::DataDir { path: data.clone(), source })?;
     let _lock = server::lock_data_dir(data)?;
     let recovery = Recovery::open(data).await.map_err(NodeFailure::from)?;
-    let (node, found) = (recovery.node(), recovery.stored_cluster().clone());
-    let (state, mut survivors) = (recovery.state(), AvailableOutput::default());
+    let node = recovery.node();
+    let found = recovery.stored_cluster().clone();
+    let state = recovery.state();
+    let mut survivors = AvailableOutput::default();
     survivors.add_disk(&state, data).map_err(|source| Error::DataDir { path: data.clone(), source })?;
     let lost = LostOutputView::new(&survivors.lost(&state), usize::MAX);
     if let Some(doubt) = found.doubt {

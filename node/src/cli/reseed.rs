@@ -27,7 +27,8 @@ const MISSED_HEARTBEATS: u64 = 5;
 /// refuses to remove it, or no node can sign the new certificate.
 pub async fn run(client: &Client, path: &Path, json: bool) -> Result<u8, Failure> {
     let config = Config::load(Some(path))?;
-    let (name, data) = (&config.node.name, &config.node.data_dir);
+    let name = &config.node.name;
+    let data = &config.node.data_dir;
     // Check that the directory exists first. Locking would create it and so hide a mistyped path.
     fs::metadata(data).map_err(|source| Error::DataDir { path: data.clone(), source })?;
     let lock = server::lock_data_dir(data)?;
@@ -55,7 +56,8 @@ pub async fn run(client: &Client, path: &Path, json: bool) -> Result<u8, Failure
 /// Looks up the member named in the configuration. Fails if the leader still hears from that member, because
 /// the configuration may then belong to another machine.
 async fn find_stopped_member(client: &Client, config: &Config) -> Result<Option<MemberView>, Failure> {
-    let (name, enough) = (&config.node.name, config.raft.heartbeat_ms * MISSED_HEARTBEATS);
+    let name = &config.node.name;
+    let enough = config.raft.heartbeat_ms * MISSED_HEARTBEATS;
     let is_alive =
         |found: &Option<MemberView>| found.as_ref().and_then(|it| it.silent_ms).is_some_and(|ms| ms < enough);
     let mut found = find_member(client, name).await?;

@@ -23,7 +23,8 @@ pub async fn run(path: Option<&Path>, ticket: Option<&raft_store::JoinTicket>) -
         join::join(&config, ticket, None).await?;
     }
     let handle = telemetry::start_metrics()?;
-    let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
     let hangup = signal(SignalKind::hangup())?;
     if config.node.role == Role::Peer {
         let server = Box::pin(Server::start(&config)).await?;

@@ -84,8 +84,10 @@ impl Config {
             "runner.images",
             "storage.bucket_options",
         ];
-        let (own, defaults) = (toml::Table::try_from(self)?, toml::Table::try_from(Self::default())?);
-        let (shared, mut chosen) = (self.shared_settings(), toml::Table::new());
+        let own = toml::Table::try_from(self)?;
+        let defaults = toml::Table::try_from(Self::default())?;
+        let shared = self.shared_settings();
+        let mut chosen = toml::Table::new();
         let is_portable = |name: &&str| !name.starts_with("mail.") && !name.starts_with("pools.");
         for name in shared.keys().map(|name| &**name).filter(is_portable).chain(MORE) {
             if let Some(value) = setting(&own, name).filter(|value| Some(*value) != setting(&defaults, name))
@@ -110,7 +112,9 @@ mod tests {
     #[test]
     fn every_setting_that_must_be_the_same_on_all_nodes_is_announced() {
         let announced = Config::default().shared_settings();
-        let (mut section, mut is_section_shared, mut comment) = ("", false, String::new());
+        let mut section = "";
+        let mut is_section_shared = false;
+        let mut comment = String::new();
         let reference = include_str!("../../../config/reference.toml");
         let mut missing = Vec::new();
         for line in reference.lines() {
@@ -133,7 +137,8 @@ mod tests {
     #[test]
     fn providers_are_compared_by_name_and_not_handed_on() {
         let with = |program: &str| {
-            let (mut config, command) = (Config::default(), vec![program.to_owned()]);
+            let mut config = Config::default();
+            let command = vec![program.to_owned()];
             config
                 .pools
                 .providers
@@ -147,7 +152,8 @@ mod tests {
 
     #[test]
     fn spelling_makes_no_difference_and_passwords_are_not_announced() {
-        let (mut one, mut other) = (Config::default(), Config::default());
+        let mut one = Config::default();
+        let mut other = Config::default();
         one.actions.allowed = vec!["actions/*".to_owned(), "Docker/login-action".to_owned()];
         other.actions.allowed = vec!["docker/login-action".to_owned(), "actions/*".to_owned()];
         (one.http.public_url, other.http.public_url) = ("https://ci/".to_owned(), "https://ci".to_owned());

@@ -32,8 +32,8 @@ pub fn serve_links(
     routes: Routes,
     shutdown: CancellationToken,
 ) -> Box<dyn Fn(Link) -> BoxFuture<'static, ()> + Send + Sync> {
-    let (open, timeout) =
-        (Arc::new(ConnectionCounts::new(limits)), Duration::from_millis(limits.header_timeout_ms));
+    let open = Arc::new(ConnectionCounts::new(limits));
+    let timeout = Duration::from_millis(limits.header_timeout_ms);
     Box::new(move |Link { stream, remote, .. }| match open.try_reserve(remote.ip()) {
         Some(slot) => {
             let evicted = slot.client.evicted.clone();
@@ -56,7 +56,8 @@ pub async fn serve(
     grace: Duration,
     board: TaskBoard,
 ) {
-    let (open, tasks) = (Arc::new(ConnectionCounts::new(&limits)), TaskTracker::new());
+    let open = Arc::new(ConnectionCounts::new(&limits));
+    let tasks = TaskTracker::new();
     let timeout = Duration::from_millis(limits.header_timeout_ms);
     loop {
         let accepted = tokio::select! {

@@ -49,7 +49,8 @@ impl Forwarder {
         timeout: Duration,
     ) -> io::Result<()> {
         let (reader, mut writer) = tokio::io::split(client);
-        let (mut reader, mut start) = (BufReader::new(reader), Vec::new());
+        let mut reader = BufReader::new(reader);
+        let mut start = Vec::new();
         tokio::time::timeout(timeout, (&mut reader).take(MAX_START_BYTES).read_until(b'\n', &mut start))
             .await??;
         let path = start.split(|byte| b" ?".contains(byte)).nth(1).unwrap_or_default();

@@ -73,7 +73,9 @@ impl Routes {
             .and(warp::header::headers_cloned())
             .and(warp::body::stream())
             .then(move |method: Method, path: FullPath, query: String, headers: HeaderMap, body| {
-                let (api, metrics, started) = (api.clone(), metrics.clone(), Instant::now());
+                let api = api.clone();
+                let metrics = metrics.clone();
+                let started = Instant::now();
                 let id = request_id::take_or_generate(&headers);
                 let own_path = web::path_prefix::strip(api.http.public_origin_and_path().1, path.as_str());
                 let prefix_length = path.as_str().len() - own_path.len();
@@ -91,10 +93,12 @@ impl Routes {
                     let span = tracing::error_span!("request", request_id = %id);
                     let mut response = route(&api, request).instrument(span).await;
                     add_headers(&api, &id, response.headers_mut());
-                    let (status, duration) = (response.status(), started.elapsed());
+                    let status = response.status();
+                    let duration = started.elapsed();
                     metrics.record(status, duration);
                     if has_access_log {
-                        let (method, (prefix, path)) = (&method, path.as_str().split_at(prefix_length));
+                        let method = &method;
+                        let (prefix, path) = path.as_str().split_at(prefix_length);
                         AccessEntry { request_id: &id, peer, method, prefix, path, status, duration }.write();
                     }
                     response

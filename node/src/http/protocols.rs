@@ -46,7 +46,8 @@ pub(super) async fn serve(
     shutdown: CancellationToken,
 ) {
     let client = Arc::clone(&slot.client);
-    let (activity, handlers) = (Arc::new(Activity::new(slot)), Handlers::default());
+    let activity = Arc::new(Activity::new(slot));
+    let handlers = Handlers::default();
     let mut builder = auto::Builder::new(handlers.clone());
     builder.http1().timer(TokioTimer::new()).header_read_timeout(timeout).max_buf_size(BUFFER_BYTES);
     builder
@@ -57,7 +58,8 @@ pub(super) async fn serve(
         .max_concurrent_streams(MAX_STREAMS)
         .max_header_list_size(BUFFER_BYTES as u32)
         .max_send_buf_size(BUFFER_BYTES);
-    let (service, requests) = (routes.service(remote), activity.clone());
+    let service = routes.service(remote);
+    let requests = activity.clone();
     let service = hyper::service::service_fn(move |mut request: Request<Incoming>| {
         let exchange = Exchange::begin(&client, request.body());
         if request.version() != Version::HTTP_2 {
@@ -72,7 +74,8 @@ pub(super) async fn serve(
             );
         }
         set_host(&mut request);
-        let (is_head, open) = (request.method() == Method::HEAD, requests.try_open_request().map(Arc::new));
+        let is_head = request.method() == Method::HEAD;
+        let open = requests.try_open_request().map(Arc::new);
         let (head, body) = request.into_parts();
         let (body, unread) =
             RequestBody::http2(body, Arc::clone(&exchange), Instant::now() + routes.api.http.body_timeout());

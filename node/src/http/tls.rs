@@ -35,7 +35,9 @@ async fn refuse_plain_http(stream: &mut TcpStream) -> io::Result<()> {
     let problem = Problem::new(Code::Invalid, "this address serves HTTPS; use https:// instead of http://");
     let body = serde_json::to_string(&problem)?;
     let head = "HTTP/1.1 400 Bad Request\r\ncontent-type: application/problem+json\r\nconnection: close";
-    let (id_header, id, length) = (request_id::HEADER, request_id::generate(), body.len());
+    let id_header = request_id::HEADER;
+    let id = request_id::generate();
+    let length = body.len();
     let answer = format!("{head}\r\n{id_header}: {id}\r\ncontent-length: {length}\r\n\r\n{body}");
     stream.write_all(answer.as_bytes()).await?;
     stream.shutdown().await?;

@@ -88,7 +88,8 @@ impl Server {
         if let Some(renewal) = &renewal {
             renewal.renew_if_due().await;
         }
-        let (vault, mailer) = (load_vault(config)?, build_mailer(config)?);
+        let vault = load_vault(config)?;
+        let mailer = build_mailer(config)?;
         let backup_bucket = Keeper::bucket(config).map_err(Error::BackupBucket)?;
         let trace_destination = TraceDestination::from_config(config)?;
         // Set up fault injection for tests. This must happen before the store applies any entry.
@@ -97,7 +98,8 @@ impl Server {
         let with_slots = slots::choose_for_peer(config)?;
         let config = &*with_slots;
         let Process { node, boot, http_addr, .. } = process;
-        let (identity, https) = (process.identity.clone(), process.https.clone());
+        let identity = process.identity.clone();
+        let https = process.https.clone();
         let port = transport::Port::bind(
             &config.cluster.listen,
             identity.clone(),
@@ -111,10 +113,12 @@ impl Server {
         let actor_links = port.incoming(transport::Protocol::Actors)?;
         let bulk_links = port.incoming(transport::Protocol::Bulk)?;
         let worker_links = port.incoming(transport::Protocol::Worker)?;
-        let (strangers, signer) = (port.join_connections()?, load_signer(config)?);
+        let strangers = port.join_connections()?;
+        let signer = load_signer(config)?;
         let dialer = transport::Dialer::new(identity.clone());
-        let (shutdown, tasks, streams) =
-            (process.shutdown.clone(), process.tasks.clone(), TaskTracker::new());
+        let shutdown = process.shutdown.clone();
+        let tasks = process.tasks.clone();
+        let streams = TaskTracker::new();
         let links = Arc::new(port.counters());
         tasks.spawn(port.run(shutdown.child_token(), board.clone()));
         let store = Box::pin(Store::open(Options {
@@ -156,7 +160,8 @@ impl Server {
         if let Some(renewal) = renewal {
             process.spawn(renewal.repeat());
         }
-        let (actor_links, bulk_links) = (store.members_only(actor_links), store.members_only(bulk_links));
+        let actor_links = store.members_only(actor_links);
+        let bulk_links = store.members_only(bulk_links);
         process.reloads.push(watch_secret_keys(config, &vault, &store, &process));
         let advertised = process.advertised_http_addr(config);
         let base_url = config.http.base_url(&advertised);
@@ -171,8 +176,8 @@ impl Server {
             bulk: bulk_links,
             notify: notify.clone(),
         };
-        let (access, fitness) =
-            (ClusterAccess::Peer(access.into()), obstacles::of_peer(node, store.clone(), vault.clone()));
+        let access = ClusterAccess::Peer(access.into());
+        let fitness = obstacles::of_peer(node, store.clone(), vault.clone());
         let context = wiring::NodeContext {
             node,
             boot,
@@ -229,7 +234,8 @@ impl Server {
         let routes = Routes::new(api, &config.log);
         let request_hook = Arc::clone(&routes.hook);
         let serve_http = crate::http::serve_links(&config.http, routes.clone(), shutdown.clone());
-        let (gateway, settings) = (actors.gateway().clone(), config.settings_for_workers());
+        let gateway = actors.gateway().clone();
+        let settings = config.settings_for_workers();
         let hub = Hub::new(HubParts {
             store: store.clone(),
             gateway,
@@ -278,7 +284,8 @@ impl RunningNode for Server {
     }
 
     fn collector(&self) -> Arc<dyn Fn() -> transport::Counters + Send + Sync> {
-        let (store, links) = (self.store.clone(), Arc::clone(&self.links));
+        let store = self.store.clone();
+        let links = Arc::clone(&self.links);
         Arc::new(move || {
             store.update_leader_gauge();
             links()
@@ -320,7 +327,8 @@ pub(crate) fn check_files(config: &Config) -> Result<(), Error> {
 /// The hub is weak, because it holds the gateway that holds this handler.
 fn other_requests(node: LocalNode, hub: Weak<Hub>) -> Handler {
     Arc::new(move |request| {
-        let (node, hub) = (node.clone(), hub.upgrade().ok_or(Rejection::Unavailable));
+        let node = node.clone();
+        let hub = hub.upgrade().ok_or(Rejection::Unavailable);
         Box::pin(async move {
             match request {
                 Request::WriteToWorkerShell { worker, id, input } => {
@@ -359,13 +367,17 @@ fn watch_secret_keys(config: &Config, vault: &Vault, store: &Store, process: &Pr
     let reload = Arc::new(Notify::new());
     let file = config.secrets.key_file.clone();
     if !file.as_os_str().is_empty() {
-        let (vault, reload, stop) = (vault.clone(), Arc::clone(&reload), shutdown.child_token());
+        let vault = vault.clone();
+        let reload = Arc::clone(&reload);
+        let stop = shutdown.child_token();
         let board = process.board.clone();
         tasks.spawn(
             async move { vault.watch_key_file(&file, FILE_CHECK_INTERVAL, &reload, &stop, &board).await },
         );
     }
-    let (vault, store, settings) = (vault.clone(), store.clone(), Arc::new(config.shared_settings()));
+    let vault = vault.clone();
+    let store = store.clone();
+    let settings = Arc::new(config.shared_settings());
     let node = process.node;
     let board = process.board.clone();
     let announce =
@@ -381,7 +393,8 @@ fn voting_options(config: &Config) -> Voting {
 
 /// Loads the signer for the certificates of joining nodes. Returns `None` if `cluster.ca_key` is not set.
 fn load_signer(config: &Config) -> Result<Option<transport::ca::Signer>, Error> {
-    let (ca, key) = (&config.cluster.ca, &config.cluster.ca_key);
+    let ca = &config.cluster.ca;
+    let key = &config.cluster.ca_key;
     if key.as_os_str().is_empty() {
         return Ok(None);
     }

@@ -52,7 +52,8 @@ impl Worker {
         process.spawn(Arc::clone(&uplink).run());
         let followed = Arc::clone(&uplink);
         process.spawn(super::proxy::follow_edition(move || followed.state()));
-        let (started, link) = (Arc::new(OnceLock::new()), Arc::clone(&uplink));
+        let started = Arc::new(OnceLock::new());
+        let link = Arc::clone(&uplink);
         let parts = Arc::clone(&started);
         let readiness = Box::new(move || readiness(node, &link, parts.get()));
         process.serve_http(
@@ -76,8 +77,8 @@ impl Worker {
             );
         }
         uplink.set_lease_millis(config.leases.leader_ms, config.leases.safe_job_ms);
-        let (http_addr, access) =
-            (process.advertised_http_addr(&config), ClusterAccess::Worker(Arc::clone(&uplink)));
+        let http_addr = process.advertised_http_addr(&config);
+        let access = ClusterAccess::Worker(Arc::clone(&uplink));
         let context = NodeContext {
             node,
             boot,
@@ -143,7 +144,8 @@ fn dismissal(status: &LinkStatus) -> Error {
 }
 
 fn disk_fitness(config: &Config) -> Fitness {
-    let (data, least) = (config.node.data_dir.clone(), config.raft.min_free_mib << 20);
+    let data = config.node.data_dir.clone();
+    let least = config.raft.min_free_mib << 20;
     Fitness::new(move || {
         Vec::from_iter(
             DiskSpace::measure(&data)

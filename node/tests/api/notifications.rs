@@ -22,7 +22,8 @@ fn is_signed(webhook: &Webhook, secret: &str) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn secret_is_shown_once_and_kept_for_the_same_server() {
-    let (node, receiver) = (Alone::start().await, WebhookServer::start(&[Some(403)]).unwrap());
+    let node = Alone::start().await;
+    let receiver = WebhookServer::start(&[Some(403)]).unwrap();
     let description = Description::of(&node).await;
     let call = async |method, path: &str, body| description.call(&node, method, path, body).await;
     let added = call("PUT", RULE, Some(json!({ "url": receiver.url() }))).await;
@@ -64,7 +65,8 @@ async fn secret_is_shown_once_and_kept_for_the_same_server() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn failed_run_is_mailed_and_a_refused_webhook_is_listed() {
-    let (mail, receiver) = (MailServer::start().unwrap(), WebhookServer::start(&[Some(429)]).unwrap());
+    let mail = MailServer::start().unwrap();
+    let receiver = WebhookServer::start(&[Some(429)]).unwrap();
     let node = Alone::with(|config| {
         (config.mail.url, config.mail.from) = (mail.url(), "ci@example.com".to_owned());
         config.http.public_url = "https://ci.example.com/".to_owned();

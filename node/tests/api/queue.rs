@@ -65,7 +65,8 @@ async fn queue_why_and_plan_agree_on_order_and_limits() {
     let submit = async |body| call("POST", "/v1/runs", Some(body)).await["id"].as_str().unwrap().to_owned();
     let plain = submit(json!({ "script": "true", "image": "alpine" })).await;
     let urgent = submit(json!({ "script": "true", "priority": 90, "require": "zone == a" })).await;
-    let (first, second) = (why(&urgent).await, why(&plain).await);
+    let first = why(&urgent).await;
+    let second = why(&plain).await;
     let alone = json!({ "count": 1, "names": ["alone"] });
     let rejected =
         json!([{ "code": "expression", "reason": "it does not match `zone == a`", "nodes": alone }]);

@@ -41,7 +41,8 @@ pub(super) async fn push(node: &Alone, server: &GitServer) -> String {
 
 /// The ids of all runs that pass the filters, read in pages of one.
 async fn listed(node: &Alone, query: &str) -> Vec<String> {
-    let (mut ids, mut cursor) = (Vec::new(), String::new());
+    let mut ids = Vec::new();
+    let mut cursor = String::new();
     loop {
         let (status, page) = node.get(&format!("/v1/runs?limit=1&{query}{cursor}")).await;
         assert_eq!(status, 200, "{query}: {page}");
@@ -53,12 +54,15 @@ async fn listed(node: &Alone, query: &str) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn runs_and_events_are_filtered() {
-    let (node, server) = (Alone::start().await, GitServer::start(WORKFLOW).unwrap());
+    let node = Alone::start().await;
+    let server = GitServer::start(WORKFLOW).unwrap();
     let (_, made) = node.post("/v1/tokens", json!({ "name": "Deploy Bot", "right": "submit" })).await;
     let submit = node.http.post(node.url("/v1/runs")).bearer_auth(made["token"].as_str().unwrap());
     let made: Value = submit.json(&json!({ "script": "true" })).send().await.unwrap().json().await.unwrap();
-    let (ad_hoc, pushed) = (made["id"].as_str().unwrap(), &*push(&node, &server).await);
-    let (commit, id) = (server.head().unwrap()[..7].to_uppercase(), ad_hoc[..20].to_lowercase());
+    let ad_hoc = made["id"].as_str().unwrap();
+    let pushed = &*push(&node, &server).await;
+    let commit = server.head().unwrap()[..7].to_uppercase();
+    let id = ad_hoc[..20].to_lowercase();
     for (queries, expected) in [
         (
             "branch=main branch=refs/heads/main event=push sender=ann sender=@Ann repo=demo&number=1",
@@ -84,7 +88,8 @@ async fn runs_and_events_are_filtered() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn repository_shows_its_workflows_and_keeps_public_badges() {
-    let (node, server) = (Alone::start().await, GitServer::start(WORKFLOW).unwrap());
+    let node = Alone::start().await;
+    let server = GitServer::start(WORKFLOW).unwrap();
     let repo = json!({ "clone_url": server.url(), "webhook_secret": SECRET, "public_badges": true });
     node.put("/v1/repos/demo", repo).await;
     push(&node, &server).await;
@@ -107,8 +112,8 @@ async fn repository_shows_its_workflows_and_keeps_public_badges() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn partial_rerun_takes_over_jobs_with_their_artifacts() {
-    let (node, server) =
-        (Alone::with(|config| config.node.slots = 1).await, GitServer::start(WORKFLOW).unwrap());
+    let node = Alone::with(|config| config.node.slots = 1).await;
+    let server = GitServer::start(WORKFLOW).unwrap();
     let description = Description::of(&node).await;
     let call = async |method, path: String| description.call(&node, method, &path, None).await;
     let first = push(&node, &server).await;
@@ -117,7 +122,8 @@ async fn partial_rerun_takes_over_jobs_with_their_artifacts() {
 
     let second = rerun("jobs=failed").await.body["id"].as_str().unwrap().to_owned();
     let run = node.run_until(|run| run["outcome"].is_string()).await;
-    let (build, test) = (&run["jobs"][0], &run["jobs"][1]);
+    let build = &run["jobs"][0];
+    let test = &run["jobs"][1];
     assert!(build["reused_from"] == format!("{first}.0") && build["outcome"] == "succeeded", "{run:#}");
     assert!(
         test["reused_from"].is_null() && test["outcome"] == "failed" && test["needs"] == json!(["build"]),

@@ -102,7 +102,8 @@ async fn following_goes_on_after_a_preemption() {
     );
     let start = |args: &[&str]| command(&[&shell.node.url("")], &shell.token, args).spawn().unwrap();
     let mut follower = start(&["submit", &script, "--cpu-millis", "16000", "--preemptible", "--follow"]);
-    let (mut output, mut text) = (BufReader::new(follower.stdout.take().unwrap()), String::new());
+    let mut output = BufReader::new(follower.stdout.take().unwrap());
+    let mut text = String::new();
     output.read_line(&mut text).await.unwrap();
     let run = shell.node.run_until(|_| true).await;
     let mut watcher = start(&["run", "watch", run["id"].as_str().unwrap()]);

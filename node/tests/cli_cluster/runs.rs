@@ -69,7 +69,8 @@ async fn runs_and_jobs_are_named_in_every_form_and_rerun() {
 async fn lists_filter_runs_and_describe_workflows() {
     let shell = Shell::start().await;
     let server = shell.add_demo(&WORKFLOW.replace("linux", "nowhere")).await;
-    let (id, head) = (shell.push(&server).await.remove(0), server.head().unwrap());
+    let id = shell.push(&server).await.remove(0);
+    let head = server.head().unwrap();
     shell.run("submit true --label nowhere", 0).await;
     let commit = format!("--commit {}", &head[..7]);
     for filter in
@@ -108,7 +109,8 @@ async fn watch_follows_all_runs_of_the_checkout() {
     git(dir.path(), &["clone", "-q", &server.url(), "."]).unwrap();
     fails("0", 3, "no run for commit").await;
 
-    let (mut waiting, mut line) = (watch("1h"), String::new());
+    let mut waiting = watch("1h");
+    let mut line = String::new();
     BufReader::new(waiting.stderr.as_mut().unwrap()).read_line(&mut line).await.unwrap();
     assert_has(&line, &["waiting for a run of commit"]);
     let ids = shell.push(&server).await;

@@ -32,7 +32,8 @@ impl Tmux {
 /// Returns another address of a node. It dies with all its connections when the tasks are dropped.
 async fn relay(url: &str) -> (String, JoinSet<()>) {
     let listener = TcpListener::bind(fixtures::own_address().unwrap()).await.unwrap();
-    let (addr, node) = (listener.local_addr().unwrap().to_string(), url.replace("http://", ""));
+    let addr = listener.local_addr().unwrap().to_string();
+    let node = url.replace("http://", "");
     let mut tasks = JoinSet::new();
     tasks.spawn(async move {
         let mut connections = JoinSet::new();
@@ -53,7 +54,8 @@ async fn top_opens_runs_and_outlives_its_addresses() {
     let shell = Shell::start().await;
     assert_has(&shell.run("top", 2).await.stderr, &["needs a terminal"]);
     let run = shell.run("submit true --label gpu", 0).await.text();
-    let (first, second) = (relay(&shell.node.url("")).await, relay(&shell.node.url("")).await);
+    let first = relay(&shell.node.url("")).await;
+    let second = relay(&shell.node.url("")).await;
     let tmux = Tmux::start(&format!("{},{}", first.0, second.0), &shell.token, TOP);
     let screen = tmux.shows(&["leader alone", "0/4", "no live node has the labels gpu"]).await;
     // On a busy machine, a slow answer may already have made it change the address.

@@ -89,7 +89,8 @@ impl StandIn {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let addr = format!("http://{}", listener.local_addr().unwrap());
         let asked = Arc::new(Mutex::new(Vec::new()));
-        let (log, counts) = (asked.clone(), Mutex::new(HashMap::<String, usize>::new()));
+        let log = asked.clone();
+        let counts = Mutex::new(HashMap::<String, usize>::new());
         let mut tasks = JoinSet::new();
         tasks.spawn(async move {
             while let Ok((mut stream, _)) = listener.accept().await {

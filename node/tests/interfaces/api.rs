@@ -65,7 +65,8 @@ impl<'a> Reader<'a> {
     }
 
     fn parameter(&mut self, name: &str, one: &'a Value) {
-        let (place, own) = (one["in"].as_str().unwrap(), one["name"].as_str().unwrap());
+        let place = one["in"].as_str().unwrap();
+        let own = one["name"].as_str().unwrap();
         let at = format!("{name} {place} {own}");
         self.sent(&at, &one["schema"]);
         if one["required"] == true && place != "path" {

@@ -159,7 +159,8 @@ impl Live {
         let server = PrivateGit::start(WORKFLOW, "", "").unwrap();
         let forge = MockForge::with_token("github", "status").unwrap();
         std::fs::write(self.path("status"), "status").unwrap();
-        let (api, token) = (forge.api_url(), self.path("status").display().to_string());
+        let api = forge.api_url();
+        let token = self.path("status").display().to_string();
         let statuses = ["--status-forge", "github", "--status-api", &api, "--status-token-file", &token];
         let url = server.url();
         let add = ["repo", "add", "team/demo", &url, "--secret", SECRET];
@@ -287,7 +288,8 @@ impl Live {
         self.run("cluster recover --yes", &["cluster", "recover", "--yes", "--config", &config]).await;
         self.run("config print", &["config", "print"]).await;
         self.run("config print of a file that is not there", &["config", "print", "--config", "/no"]).await;
-        let (pki, ci) = (self.path("pki").display().to_string(), self.path("ci.yml"));
+        let pki = self.path("pki").display().to_string();
+        let ci = self.path("ci.yml");
         std::fs::create_dir(&pki).unwrap();
         self.run("ca init", &["ca", "init", "--dir", &pki]).await;
         self.run("ca init where one is", &["ca", "init", "--dir", &pki]).await;

@@ -55,7 +55,9 @@ pub fn variables(all: &mut Variables) {
 }
 
 fn text(text: &mut String) {
-    let (mut format, mut arguments, mut rest) = (String::new(), Vec::new(), text.as_str());
+    let mut format = String::new();
+    let mut arguments = Vec::new();
+    let mut rest = text.as_str();
     let escaped = |plain: &str| plain.replace('\'', "''").replace('{', "{{").replace('}', "}}");
     while let Some((plain, inside)) = rest.split_once("${{") {
         let is_end = |at: &usize| {

@@ -49,7 +49,8 @@ pub fn plan(bytes: &[u8], files: &dyn Files) -> Result<String, String> {
 }
 
 fn event(kind: EventKind, branch: &str) -> Event {
-    let (git_ref, base_ref) = (format!("refs/heads/{branch}"), format!("refs/heads/{branch}"));
+    let git_ref = format!("refs/heads/{branch}");
+    let base_ref = format!("refs/heads/{branch}");
     let (title, payload) = match kind {
         EventKind::PullRequest => ("", json!({ "action": "opened" })),
         EventKind::RepositoryDispatch => ("", json!({ "action": "built" })),

@@ -91,8 +91,10 @@ fn shell_lines(page: &str) -> Vec<String> {
 
 /// Splits a line at the shell's operators into commands, and those into words without their quotes.
 pub fn split_commands(line: &str) -> Vec<Vec<String>> {
-    let (mut commands, mut words) = (Vec::new(), Vec::new());
-    let (mut word, mut quote) = (None::<String>, None);
+    let mut commands = Vec::new();
+    let mut words = Vec::new();
+    let mut word = None::<String>;
+    let mut quote = None;
     for c in line.chars().chain([';']) {
         match c {
             _ if quote == Some(c) => quote = None,
@@ -140,7 +142,8 @@ fn parse_error(example: &[String]) -> Option<clap::Error> {
 fn examples_in_the_manual_parse() {
     let mut pages = markdown_files(&root().join("docs"));
     pages.extend(["README.md", "CONTRIBUTING.md"].map(|name| root().join(name)));
-    let (mut count, mut errors) = (0, Vec::new());
+    let mut count = 0;
+    let mut errors = Vec::new();
     for page in pages {
         for example in examples(&fs::read_to_string(&page).unwrap()) {
             count += 1;

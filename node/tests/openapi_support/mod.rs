@@ -46,7 +46,8 @@ impl Operation {
 
     /// Whether the path can belong to this operation: the number of parts and the fixed parts are the same.
     fn matches(&self, path: &str) -> bool {
-        let (own, given): (Vec<_>, Vec<_>) = (self.path.split('/').collect(), path.split('/').collect());
+        let own: Vec<_> = self.path.split('/').collect();
+        let given: Vec<_> = path.split('/').collect();
         own.len() == given.len()
             && own.iter().zip(given).all(|(own, given)| own.starts_with('{') || *own == given)
     }
@@ -146,7 +147,8 @@ impl Description {
 
     /// Panics unless the answer is as described.
     pub async fn expect(&self, operation: &Operation, response: Response) -> Answer {
-        let (status, headers) = (response.status().as_u16(), response.headers().clone());
+        let status = response.status().as_u16();
+        let headers = response.headers().clone();
         let kind = headers.get("content-type").map_or("", |kind| kind.to_str().unwrap()).to_owned();
         let is_endless = operation.path == "/v1/events" && status == 200;
         let bytes = if is_endless { Default::default() } else { response.bytes().await.unwrap() };

@@ -89,7 +89,8 @@ impl Alone {
     }
 
     pub async fn add_worker(&self, name: &str, change: impl FnOnce(&mut Config)) -> Worker {
-        let (mut config, dir) = (self.config.clone(), self.dir.path().join(name));
+        let mut config = self.config.clone();
+        let dir = self.dir.path().join(name);
         let Config { node, cluster, secrets, github_app, http, .. } = &mut config;
         [cluster.ca, cluster.cert, cluster.key] =
             ["ca.pem", "node.pem", "node-key.pem"].map(|file| dir.join(file));

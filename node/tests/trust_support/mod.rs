@@ -100,21 +100,23 @@ impl Team {
     /// A pull request from the repository `from`, whose head is at its ref.
     pub fn pull_request(&self, number: u32, from: &str) -> Value {
         let side = |name: &str, git_ref: &str, repo: &str| json!({ "ref": name, "sha": self.in_git(&["rev-parse", git_ref]), "repo": { "full_name": repo } });
-        let (head, base) =
-            (side("topic", &format!("refs/pull/{number}/head"), from), side("main", "main", "team/demo"));
+        let head = side("topic", &format!("refs/pull/{number}/head"), from);
+        let base = side("main", "main", "team/demo");
         let request = json!({ "number": number, "head": head, "base": base });
         json!({ "action": "opened", "number": number, "sender": { "login": "eve" }, "pull_request": request })
     }
 
     /// Sends a webhook as GitHub does, and returns the runs of all its deliveries.
     pub async fn send(&self, event: &str, body: &Value) -> Vec<String> {
-        let (id, mut body) = (self.deliveries.fetch_add(1, Ordering::Relaxed), body.clone());
+        let id = self.deliveries.fetch_add(1, Ordering::Relaxed);
+        let mut body = body.clone();
         // An equal body would count as a repetition.
         body["number_in_test"] = id.into();
         let body = body.to_string();
         let response =
             self.node.hook("team/demo", &body, &id.to_string(), event, Some(&sign(SECRET, &body))).await;
-        let (status, answer) = (response.status(), response.json::<Value>().await.unwrap());
+        let status = response.status();
+        let answer = response.json::<Value>().await.unwrap();
         assert_eq!(status, StatusCode::ACCEPTED, "{answer}");
         let mut runs = self.node.runs_of(&answer["delivery"]).await;
         for delivery in answer["more"].as_array().into_iter().flatten() {

@@ -44,7 +44,9 @@ pub async fn run(clients: usize, seconds: u64) -> Result {
 async fn submit_until(client: Client, until: Instant) -> Result<usize> {
     let mut submitted = 0;
     while Instant::now() < until {
-        let (key, sender, run) = (String::new(), "bench".to_owned(), jobs::new_run(1));
+        let key = String::new();
+        let sender = "bench".to_owned();
+        let run = jobs::new_run(1);
         let submit = Command::from(state_machine::SubmitRun {
             key,
             digest: [0; 32],
@@ -91,7 +93,9 @@ async fn schedule(voter: &Voter) -> Result<Infallible> {
 
 /// Runs what this voter's own state gives it. A real node gets a message from the leader instead.
 async fn run_attempts(voter: &Voter, starts: &Cell<usize>) -> Result<Infallible> {
-    let (mut applied, mut runners, mut seen) = (voter.store.applied(), JoinSet::new(), Fence(0));
+    let mut applied = voter.store.applied();
+    let mut runners = JoinSet::new();
+    let mut seen = Fence(0);
     loop {
         let current = voter.store.view().current();
         for (job, record) in current.state.held_jobs(voter.id).filter(|(_, job)| job.fence > seen) {

@@ -24,7 +24,8 @@ pub fn processor_time() -> Duration {
 
 /// The median time to append one specification to a file and sync it.
 pub fn fdatasync_time(dir: &Path) -> Result<Duration> {
-    let (mut file, mut times) = (tempfile::NamedTempFile::new_in(dir)?, Vec::new());
+    let mut file = tempfile::NamedTempFile::new_in(dir)?;
+    let mut times = Vec::new();
     for _ in 0..200 {
         let since = Instant::now();
         file.write_all(&[1; SPEC_BYTES])?;

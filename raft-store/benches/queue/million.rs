@@ -55,7 +55,8 @@ pub async fn serve(voter: Voter, load: Load) -> Result {
 }
 
 async fn measure(voter: &Voter, load: Load) -> Result<Vec<(&'static str, String)>> {
-    let (store, Load { jobs, nodes, jobs_per_run }) = (&voter.store, load);
+    let store = &voter.store;
+    let Load { jobs, nodes, jobs_per_run } = load;
     let sync = machine::fdatasync_time(&voter.data_dir)?;
     for_each(REPOS, |n| put_repo(store, n)).await?;
     for_each(
@@ -64,7 +65,9 @@ async fn measure(voter: &Voter, load: Load) -> Result<Vec<(&'static str, String)
     )
     .await?;
 
-    let (first, written, busy) = (store.status().applied, machine::written_mib()?, machine::processor_time());
+    let first = store.status().applied;
+    let written = machine::written_mib()?;
+    let busy = machine::processor_time();
     let since = Instant::now();
     for_each(jobs.div_ceil(jobs_per_run), |n| push(store, load, n)).await?;
     let queueing = since.elapsed();
@@ -73,9 +76,11 @@ async fn measure(voter: &Voter, load: Load) -> Result<Vec<(&'static str, String)
     let finished = voter.wait_for("the last job", |state| state.open_jobs == 0);
     let (most_running, ()) = tokio::try_join!(run_all(store, &mut scheduler, jobs), finished)?;
     let total = since.elapsed();
-    let (written, busy) = (machine::written_mib()? - written, machine::processor_time() - busy);
+    let written = machine::written_mib()? - written;
+    let busy = machine::processor_time() - busy;
 
-    let (state, status) = (store.state(), store.status());
+    let state = store.state();
+    let status = store.status();
     jobs::check_state(&state, jobs)?;
     let mut used = vec![false; nodes];
     state.jobs.iter().for_each(|(_, job)| used[job.node.0 as usize - 1] = true);
@@ -102,7 +107,9 @@ async fn measure(voter: &Voter, load: Load) -> Result<Vec<(&'static str, String)
 
 /// Places and runs this many jobs. Returns the most that were on nodes at once.
 async fn run_all(store: &Store, scheduler: &mut Scheduler, jobs: usize) -> Result<usize> {
-    let (mut runners, mut started, mut most) = (JoinSet::new(), 0, 0);
+    let mut runners = JoinSet::new();
+    let mut started = 0;
+    let mut most = 0;
     while started < jobs {
         let (placements, fence) = scheduler.place().await?;
         started += placements.len();
@@ -122,7 +129,9 @@ async fn run_all(store: &Store, scheduler: &mut Scheduler, jobs: usize) -> Resul
 
 /// The first plan is named apart, because it indexes the whole queue.
 fn describe_plans(mut times: Vec<Duration>) -> String {
-    let (count, total, first) = (times.len(), times.iter().sum::<Duration>(), times.remove(0));
+    let count = times.len();
+    let total = times.iter().sum::<Duration>();
+    let first = times.remove(0);
     times.sort_unstable();
     let later = times
         .last()
@@ -155,7 +164,8 @@ async fn put_repo(store: &Store, number: usize) -> Result {
 /// Commits the three entries that turn a webhook into a run.
 async fn push(store: &Store, load: Load, number: usize) -> Result {
     let delivery = DeliveryId::from_parts(jobs::now(), rand::random());
-    let (sha, git_ref) = (format!("{number:040x}"), "refs/heads/main".to_owned());
+    let sha = format!("{number:040x}");
+    let git_ref = "refs/heads/main".to_owned();
     let accept = Command::from(state_machine::AcceptDelivery {
         id: delivery,
         repo: repo_id(number % REPOS),

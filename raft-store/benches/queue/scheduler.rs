@@ -56,7 +56,8 @@ impl Scheduler {
     }
 
     async fn plan(&mut self) -> Result<Vec<Placement>> {
-        let (state, candidates) = (self.store.state(), Arc::clone(&self.candidates));
+        let state = self.store.state();
+        let candidates = Arc::clone(&self.candidates);
         let mut planner = self.planner.take().unwrap_or_default();
         let planning = tokio::task::spawn_blocking(move || {
             let since = Instant::now();

@@ -113,7 +113,8 @@ impl Voter {
     pub async fn of_this_process() -> Result<Option<Self>> {
         let Ok(text) = env::var(VOTER) else { return Ok(None) };
         let (number, seeds, dir): (usize, Vec<String>, PathBuf) = serde_json::from_str(&text)?;
-        let (certified, data_dir) = (certify(&dir, &name(number))?, dir.join(name(number)));
+        let certified = certify(&dir, &name(number))?;
+        let data_dir = dir.join(name(number));
         let port = Port::bind(&seeds[number], certified.clone(), Limits::default()).await?;
         let incoming = Box::new(port.incoming(Protocol::Raft)?);
         let mut tasks = JoinSet::new();

@@ -97,13 +97,16 @@ pub struct Part {
 /// Reads a whole backup and verifies its checksum. Returns the list of parts and the file size. Only text
 /// parts are kept in memory.
 pub(super) fn read(mut input: impl Read) -> Result<(Vec<Part>, u64), BackupError> {
-    let (mut checksum, mut at, mut parts) = (Sha256::new(), HEAD_BYTES, Vec::<Part>::new());
+    let mut checksum = Sha256::new();
+    let mut at = HEAD_BYTES;
+    let mut parts = Vec::<Part>::new();
     let mut take = |bytes: &mut [u8], checksum: &mut Sha256| -> Result<(), BackupError> {
         input.read_exact(bytes).map_err(read_error)?;
         checksum.update(bytes);
         Ok(())
     };
-    let (mut magic, mut format) = ([0; 8], [0; 4]);
+    let mut magic = [0; 8];
+    let mut format = [0; 4];
     take(&mut magic, &mut checksum).and_then(|()| take(&mut format, &mut checksum)).map_err(|error| {
         match error {
             BackupError::Damaged { .. } => BackupError::NotABackup,
@@ -118,7 +121,8 @@ pub(super) fn read(mut input: impl Read) -> Result<(Vec<Part>, u64), BackupError
     }
     let mut body = Vec::new();
     loop {
-        let (before, mut head) = (checksum.clone(), [0; FRAME_HEAD]);
+        let before = checksum.clone();
+        let mut head = [0; FRAME_HEAD];
         take(&mut head, &mut checksum)?;
         let length = u32::from_le_bytes([head[1], head[2], head[3], head[4]]) as usize;
         if length > MAX_FRAME {

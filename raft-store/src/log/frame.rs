@@ -219,7 +219,8 @@ mod tests {
 
     #[test]
     fn every_sector_that_is_missing_and_every_cut_is_a_torn_write() {
-        let (good, offset) = (frame(500, &[7; 3000]), 500_u64);
+        let good = frame(500, &[7; 3000]);
+        let offset = 500_u64;
         for cut in 1..good.len() {
             assert_eq!(scan(&good[..cut], 0, offset), FrameScan::Torn, "cut at {cut}");
             // The same cut in a file that already has its full length.

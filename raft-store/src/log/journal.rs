@@ -124,7 +124,8 @@ impl Journal {
         cache_bytes: u64,
     ) -> io::Result<Self> {
         let recovered = recover::recover(&disk, dir)?;
-        let (end, summary) = (recovered.end, &recovered.contents.summary);
+        let end = recovered.end;
+        let summary = &recovered.contents.summary;
         let doubt = mark::check(&*disk, dir, end, summary)?;
         // A killed process or a failed sync may have left unsynced writes in the page cache. They were never
         // acknowledged, but recovery has just made them part of the log, so sync them first.
@@ -330,7 +331,8 @@ impl Journal {
         while self.segments.get(1).is_some_and(|next| next.start < needed) {
             files.extend(self.segments.pop_front());
         }
-        let (disk, dir) = (Arc::clone(&self.disk), self.dir.clone());
+        let disk = Arc::clone(&self.disk);
+        let dir = self.dir.clone();
         (!files.is_empty()).then_some(ObsoleteSegments { disk, dir, files })
     }
 
@@ -486,7 +488,9 @@ impl Journal {
 
     /// Returns a blocking closure that preallocates the next segment file. Run it without the journal's lock.
     pub(super) fn make_spare(&self) -> impl FnOnce() -> io::Result<Spare> + Send + 'static {
-        let (disk, dir, bytes) = (Arc::clone(&self.disk), self.dir.clone(), self.segment_bytes);
+        let disk = Arc::clone(&self.disk);
+        let dir = self.dir.clone();
+        let bytes = self.segment_bytes;
         move || Spare::create(&*disk, &dir, bytes)
     }
 

@@ -194,7 +194,8 @@ impl LogStore {
             return;
         }
         shared.syncing = true;
-        let (waiting, sync) = (std::mem::take(&mut shared.waiting), shared.journal.begin_sync());
+        let waiting = std::mem::take(&mut shared.waiting);
+        let sync = shared.journal.begin_sync();
         let store = self.clone();
         shared.disk.spawn_blocking(Box::new(move || {
             let since = Instant::now();
@@ -219,7 +220,8 @@ impl LogStore {
             return;
         }
         shared.preparing = true;
-        let (make, store) = (shared.journal.make_spare(), self.clone());
+        let make = shared.journal.make_spare();
+        let store = self.clone();
         shared.disk.spawn_blocking(Box::new(move || {
             let created = make();
             let mut shared = store.shared.lock();

@@ -195,7 +195,9 @@ fn check_torn_write(segments: &[Segment], dir: &Path, bad: BadFrame) -> io::Resu
     let first = bad.segment == 0 && bad.offset == 0 && segment.start > 0;
     if bad.is_damage || first || synced > segment.start + bad.offset {
         let file = segment.path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        let (dir, offset, why) = (dir.display().to_string(), bad.offset, bad.why);
+        let dir = dir.display().to_string();
+        let offset = bad.offset;
+        let why = bad.why;
         return Err(RecoveryError::Damaged { dir, file, offset, why }.into());
     }
     Ok(bad)
@@ -245,7 +247,8 @@ enum MissingEntries {
 
 /// Checks that the files hold every entry between the last purged entry and the end of the log.
 fn check_complete(contents: &JournalIndex) -> Result<(), MissingEntries> {
-    let (summary, range) = (&contents.summary, contents.range());
+    let summary = &contents.summary;
+    let range = contents.range();
     let first = summary.purged.map(|purged| purged.index + 1);
     match (first, summary.last) {
         (Some(first), Some(last)) if last.index + 1 > first && range.start > first => {

@@ -64,11 +64,15 @@ mod tests {
 
     #[test]
     fn absent_node_is_removed_once_its_token_has_expired() {
-        let (me, late, hash, rules) =
-            (1, 2, [7; 32], VotingRules::new(Voting::default(), Duration::from_millis(100)));
+        let me = 1;
+        let late = 2;
+        let hash = [7; 32];
+        let rules = VotingRules::new(Voting::default(), Duration::from_millis(100));
         let mut state = ClusterState::default();
         let name: domain::NodeName = "late".parse().expect("a good name");
-        let (id, expires_at, cluster_addr) = (TokenId(1), Timestamp(60_000), "h:1".to_owned());
+        let id = TokenId(1);
+        let expires_at = Timestamp(60_000);
+        let cluster_addr = "h:1".to_owned();
         let made =
             Command::from(state_machine::CreateJoinToken { id, name: "t".to_owned(), hash, expires_at });
         let join = Command::from(state_machine::Join {

@@ -195,10 +195,14 @@ impl Store {
             let now = move || std::time::UNIX_EPOCH + Duration::from_millis(clock.now().0);
             let _ = self.membership().signer.set(signer.with_clock(now));
         }
-        let (store, tasks, shutdown) = (self.downgrade(), self.tasks().clone(), self.shutdown_token());
+        let store = self.downgrade();
+        let tasks = self.tasks().clone();
+        let shutdown = self.shutdown_token();
         self.tasks().spawn(async move {
             while let Some(Some(connection)) = shutdown.run_until_cancelled(strangers.recv()).await {
-                let (store, shutdown, keys) = (store.clone(), shutdown.clone(), Arc::clone(&keys));
+                let store = store.clone();
+                let shutdown = shutdown.clone();
+                let keys = Arc::clone(&keys);
                 tasks.spawn(async move {
                     let Some(store) = crate::store::upgrade(&store) else { return };
                     let remote = connection.remote();
@@ -377,7 +381,8 @@ impl Members {
         let signer = self.signer.get().ok_or_else(|| refused("cluster.ca_key is not set here".to_owned()))?;
         let signer = signer.reload().map_err(|error| refused(error.to_string()))?;
         let request: [u8; 32] = Sha256::digest(csr_pem).into();
-        let (mut applied, view) = (self.view.index(), &self.view);
+        let mut applied = self.view.index();
+        let view = &self.view;
         // A worker's certificate has its id, so it is of no use to a later worker of the same name.
         let admitted = || {
             let state = &view.current().state;

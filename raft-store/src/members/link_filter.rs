@@ -21,9 +21,11 @@ impl Store {
     #[must_use]
     pub fn members_only(&self, mut incoming: mpsc::Receiver<Link>) -> mpsc::Receiver<Link> {
         let (passed, links) = mpsc::channel(incoming.max_capacity());
-        let (store, shutdown) = (self.downgrade(), self.shutdown_token());
+        let store = self.downgrade();
+        let shutdown = self.shutdown_token();
         self.tasks().spawn(async move {
-            let (mut open, mut unknown) = (Vec::<(PeerName, LinkGuard)>::new(), JoinSet::new());
+            let mut open = Vec::<(PeerName, LinkGuard)>::new();
+            let mut unknown = JoinSet::new();
             let mut check_interval = tokio::time::interval(MEMBERSHIP_CHECK_INTERVAL);
             loop {
                 let link = tokio::select! {
@@ -61,7 +63,8 @@ async fn recheck_membership(store: Store, link: Link) -> Option<Link> {
     if store.membership().is_member_name(&link.peer) {
         return Some(link);
     }
-    let (peer, remote) = (&link.peer, &link.remote);
+    let peer = &link.peer;
+    let remote = &link.remote;
     match current {
         Ok(_) => {
             tracing::warn!(%peer, %remote, "refused a link: its certificate names no member of this cluster")

@@ -135,7 +135,8 @@ impl Members {
         if metrics.state != ServerState::Leader || metrics.current_leader != Some(me) {
             return None;
         }
-        let (now, state) = (Instant::now(), self.view.current().state.clone());
+        let now = Instant::now();
+        let state = self.view.current().state.clone();
         let mut observations = self.observations();
         if observations.term != metrics.current_term {
             *observations = TermObservations { term: metrics.current_term, ..TermObservations::default() };

@@ -38,7 +38,8 @@ async fn wait_for_dismissal(members: &Members) -> Option<Dismissal> {
     let mut must_announce = true;
     let mut hints = BTreeSet::new();
     let mut applied = members.view.index();
-    let (pause, mut leadership) = (members.silent_after(), members.leadership.clone());
+    let pause = members.silent_after();
+    let mut leadership = members.leadership.clone();
     loop {
         if let Some(name) = members.removal_in_state() {
             return Some(Dismissal::Removed(name));

@@ -136,7 +136,8 @@ impl Members {
     /// Lists the members that this node knows. If `as_leader` is set and this node leads, includes each
     /// member's lag and time since last contact.
     pub(crate) fn list(&self, as_leader: bool) -> Vec<Member> {
-        let (metrics, state) = (self.metrics(), self.view.current().state.clone());
+        let metrics = self.metrics();
+        let state = self.view.current().state.clone();
         let observed = if as_leader { self.leader_view().map(|(observed, _)| observed) } else { None };
         let membership = &metrics.membership_config;
         let voters: Vec<u64> = membership.voter_ids().collect();
@@ -205,7 +206,8 @@ impl Members {
         }
         let command = Command::from(state_machine::RemoveMember { node, name });
         let deadline = Instant::now() + self.timings.propose * 9 / 10;
-        let (view, clock) = (&self.view, &*self.clock);
+        let view = &self.view;
+        let clock = &*self.clock;
         let groups = vec![(bearer.cloned(), vec![Arc::new(command)])];
         let answers =
             proposer::write(&self.raft, view, clock, Space::Enough, CommandOrigin::Here, groups, deadline)

@@ -51,7 +51,8 @@ impl VotingRules {
     /// `heartbeat`.
     pub(crate) fn new(voting: Voting, heartbeat: Duration) -> Self {
         let Voting { max_voters, dead_after } = voting;
-        let (reachable_within, settle) = (heartbeat * 5, heartbeat * 20);
+        let reachable_within = heartbeat * 5;
+        let settle = heartbeat * 20;
         Self { max_voters, spared_voters: 0, dead_after, reachable_within, settle }
     }
 

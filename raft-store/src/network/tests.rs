@@ -79,7 +79,8 @@ enum Call {
 ///
 /// It drops a call that takes too long. Like openraft, it makes a new client for each vote.
 async fn failures_and_links(far: Far, call: Call) -> io::Result<(usize, usize)> {
-    let (dir, far) = (tempfile::tempdir()?, Arc::new(far));
+    let dir = tempfile::tempdir()?;
+    let far = Arc::new(far);
     let caller = Connector {
         transport: Arc::clone(&far) as Arc<dyn Transport>,
         disk: Arc::new(LocalDisk),
@@ -95,7 +96,8 @@ async fn failures_and_links(far: Far, call: Call) -> io::Result<(usize, usize)> 
     let address = NodeAddress { name: "far".to_owned(), cluster_addr: "far:1".to_owned() };
     let mut heartbeats = network.new_heartbeat_client(2, &address).await;
     for failures in 0..10 {
-        let (vote, option) = (Vote::new(1, 1), RPCOption::new(INTERVAL));
+        let vote = Vote::new(1, 1);
+        let option = RPCOption::new(INTERVAL);
         let once = async {
             match call {
                 Call::Heartbeat => {

@@ -62,7 +62,8 @@ struct Inquiry<'a> {
 
 impl Inquiry<'_> {
     async fn run(&self, doubt: LogDoubt) -> io::Result<()> {
-        let (raft, timings) = (&self.members.raft, self.members.timings);
+        let raft = &self.members.raft;
+        let timings = self.members.timings;
         // This node may have cast a vote and lost the record. Wait until that election must have ended.
         tokio::time::sleep(timings.election).await;
         let bound = self.find_target().await;

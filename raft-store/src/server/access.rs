@@ -208,7 +208,8 @@ async fn actors_receive_links_of_present_members_only() -> Result {
     let dir = tempfile::tempdir()?;
     let (mut node, _) = cluster(dir.path()).await?;
     let dial = async |name: &str| -> Result<transport::Link> {
-        let (ca, out) = (dir.path().join("ca"), dir.path().join(format!("{name}-of-actors")));
+        let ca = dir.path().join("ca");
+        let out = dir.path().join(format!("{name}-of-actors"));
         let dialer = Dialer::new(Identity::load(ca::issue(&ca, &out, &name.parse()?, 1)?)?);
         Ok(dialer.dial(&node.addr, Protocol::Actors, None, PEER_TIMEOUT).await?)
     };

@@ -31,7 +31,8 @@ pub(super) fn is_allowed_for_guests(request: &Request) -> bool {
 impl Server {
     /// Checks the caller's greeting and certificate. Returns why the link is refused, or None to accept it.
     pub(super) async fn refusal_reason(&self, hello: &Hello, link: &Channel) -> Option<String> {
-        let (from, peer) = (hello.from, &link.peer);
+        let from = hello.from;
+        let peer = &link.peer;
         let refusal = self.check_greeting(hello, peer);
         if refusal.is_some() {
             return refusal;
@@ -145,7 +146,9 @@ impl Server {
         // Time out before the sender does, so that the sender still receives the results.
         let deadline = Instant::now() + self.propose_timeout * 9 / 10;
         let space = *self.space.borrow();
-        let (raft, view, clock) = (&self.raft, &self.view, &*self.clock);
+        let raft = &self.raft;
+        let view = &self.view;
+        let clock = &*self.clock;
         let answers = proposer::write(raft, view, clock, space, source, groups, deadline).await;
         let denied = answers.iter().filter_map(|answer| match answer {
             ProposalResult::Denied(why) => Some(why),

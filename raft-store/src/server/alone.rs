@@ -41,7 +41,8 @@ impl Alone {
         let port = Port::bind("127.0.0.1:0", mine.clone(), Limits::default()).await?;
         let addr = port.local_addr()?.to_string();
         let incoming = port.incoming(Protocol::Raft)?;
-        let (of_actors, strangers) = (port.incoming(Protocol::Actors)?, port.join_connections()?);
+        let of_actors = port.incoming(Protocol::Actors)?;
+        let strangers = port.join_connections()?;
         let signer = ca::Signer::load(&dir.join("ca/ca.pem"), &dir.join("ca/ca-key.pem"))?;
         let mut tasks = JoinSet::new();
         tasks.spawn(port.run(CancellationToken::new(), Default::default()));
@@ -85,15 +86,18 @@ impl Alone {
 
     /// Admits a node that never comes.
     pub(crate) async fn admit(&self, node: u64, name: &str) -> Result {
-        let (token_hash, state) = ([node as u8; 32], self.store.state());
-        let (id, expires_at) = (TokenId(node.into()), state.now.plus_millis(60_000));
+        let token_hash = [node as u8; 32];
+        let state = self.store.state();
+        let id = TokenId(node.into());
+        let expires_at = state.now.plus_millis(60_000);
         let made = Command::from(state_machine::CreateJoinToken {
             id,
             name: name.to_owned(),
             hash: token_hash,
             expires_at,
         });
-        let (node, cluster_addr) = (NodeId(node), "127.0.0.1:1".to_owned());
+        let node = NodeId(node);
+        let cluster_addr = "127.0.0.1:1".to_owned();
         let join = Command::from(state_machine::Join {
             token_hash,
             node,

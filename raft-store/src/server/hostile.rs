@@ -123,8 +123,8 @@ async fn node_reports_and_registers_only_in_its_own_name() -> Result {
     let dir = tempfile::tempdir()?;
     let rig = Rig::start(dir.path()).await?;
     let peer = ME + 1;
-    let (of_another, own) =
-        ([register(ME, "me", "0.1.0"), report(ME)], [register(peer, "peer", "0.1.0"), report(peer)]);
+    let of_another = [register(ME, "me", "0.1.0"), report(ME)];
+    let own = [register(peer, "peer", "0.1.0"), report(peer)];
     let commands = of_another.into_iter().chain(own).map(Arc::new).collect();
     let mut link = rig.link().await?;
     wire::send(&mut link.stream, &Request::ProposeFor(vec![(None, commands)])).await?;

@@ -69,7 +69,9 @@ impl SnapshotReceiver {
             let chunk = tokio::time::timeout(PEER_TIMEOUT, wire::receive_raw(&mut link.stream))
                 .await
                 .map_err(|_| peer_timeout("rest of the snapshot"))??;
-            let (file, at, length) = (Arc::clone(&partial.file.file), partial.got, chunk.len() as u64);
+            let file = Arc::clone(&partial.file.file);
+            let at = partial.got;
+            let length = chunk.len() as u64;
             if length == 0 || length > partial.bytes - at {
                 return Err(io::Error::other("the snapshot is longer than announced"));
             }

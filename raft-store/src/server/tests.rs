@@ -123,7 +123,8 @@ async fn a_snapshot_goes_on_where_its_link_broke_off() -> Result {
     let dir = tempfile::tempdir()?;
     let (meta, good) = snapshot_elsewhere(&dir.path().join("elsewhere")).await?;
     let receiver = Receiver::start(dir.path()).await?;
-    let (bytes, half) = (good.len() as u64, good.len() / 2);
+    let bytes = good.len() as u64;
+    let half = good.len() / 2;
 
     let (mut link, from) = receiver.announce(&meta, bytes).await?;
     assert_eq!(from, 0);

@@ -47,7 +47,8 @@ fn sealed() -> Sealed {
 }
 
 fn submit(run: u64) -> Command {
-    let (id, specs) = (job(run).run, vec![SpecBytes(Arc::from([1_u8; 512]))]);
+    let id = job(run).run;
+    let specs = vec![SpecBytes(Arc::from([1_u8; 512]))];
     Command::from(state_machine::SubmitRun {
         key: format!("token:{run}"),
         digest: [run as u8; 32],
@@ -63,7 +64,9 @@ fn place(run: u64, node: NodeId) -> Command {
 
 /// Writes a backup of a cluster with `runs` finished runs.
 fn write_filled(runs: u64, file: &Path) -> Result {
-    let (node, mut state, mut index) = (NodeId(1), ClusterState::default(), 0);
+    let node = NodeId(1);
+    let mut state = ClusterState::default();
+    let mut index = 0;
     let mut apply = |command| {
         index += 1;
         match state.apply(index, &Entry::new(Timestamp(1_000_000 + index), command)).0 {
@@ -79,7 +82,8 @@ fn write_filled(runs: u64, file: &Path) -> Result {
     apply(register(node))?;
     for run in 1..=runs {
         apply(submit(run))?;
-        let (attempt, fence) = (AttemptId { job: job(run), number: 1 }, apply(place(run, node))?);
+        let attempt = AttemptId { job: job(run), number: 1 };
+        let fence = apply(place(run, node))?;
         let what = Progress::finished(Outcome::Succeeded, "");
         apply(Command::Report(AttemptReport { attempt, fence, node, what }))?;
     }
@@ -118,8 +122,11 @@ async fn restore(nodes: &mut Nodes, n: usize, backup: &Backup, has: &[u8; 32]) -
 
 /// The hash of `before` with the fields that a restore resets taken from `after`.
 fn but_for_the_cluster(before: &ClusterState, after: &ClusterState) -> u64 {
-    let (nodes, removed) = (after.nodes.clone(), after.removed.clone());
-    let (cluster, now, outbox) = (after.cluster, after.now, after.outbox.clone());
+    let nodes = after.nodes.clone();
+    let removed = after.removed.clone();
+    let cluster = after.cluster;
+    let now = after.now;
+    let outbox = after.outbox.clone();
     ClusterState {
         cluster,
         now,
@@ -240,7 +247,8 @@ fn underway(node: NodeId, next: u64) -> Vec<Command> {
 #[tokio::test(flavor = "multi_thread")]
 async fn restore_restarts_running_work_and_drops_old_statuses() -> Result {
     let mut nodes = filled(0).await?;
-    let (old, store) = (nodes.id(0)?, nodes.store(0));
+    let old = nodes.id(0)?;
+    let store = nodes.store(0);
     store.propose(register(old)).await?.accepted()?;
     for command in underway(old, store.linearizable().await? + 1) {
         store.propose(command).await?.accepted()?;

@@ -51,7 +51,8 @@ async fn leadership_is_handed_over_on_request_and_before_a_stop() -> Result {
     let mut nodes = Nodes::new(3, 3)?;
     begun(&mut nodes).await?;
     let first = nodes.leader().await?;
-    let (second, third) = ((first + 1) % 3, (first + 2) % 3);
+    let second = (first + 1) % 3;
+    let third = (first + 2) % 3;
     // Ask a node that neither leads nor will lead.
     let to = nodes.id(second)?;
     assert_eq!(nodes.store(third).transfer_leader(Some(to)).await?, to);
@@ -71,10 +72,12 @@ async fn request_for_another_leader_waits_until_a_node_leads() -> Result {
     let mut nodes = Nodes::new(3, 3)?;
     begun(&mut nodes).await?;
     let leader = nodes.leader().await?;
-    let (asked, started) = ((leader + 1) % 3, (leader + 2) % 3);
+    let asked = (leader + 1) % 3;
+    let started = (leader + 2) % 3;
     nodes.stop(leader).await;
     nodes.stop(started).await;
-    let (store, to) = (nodes.store(asked).clone(), nodes.id(asked)?);
+    let store = nodes.store(asked).clone();
+    let to = nodes.id(asked)?;
     let (leader, started) = tokio::join!(store.transfer_leader(Some(to)), nodes.start(started));
     started?;
     assert_eq!(leader, Ok(to));
@@ -87,13 +90,15 @@ async fn a_removed_node_knows_it_also_when_it_was_away_and_when_it_led() -> Resu
     let mut nodes = Nodes::new(3, 3)?;
     begun(&mut nodes).await?;
     let leader = nodes.leader().await?;
-    let (other, away) = ((leader + 1) % 3, (leader + 2) % 3);
+    let other = (leader + 1) % 3;
+    let away = (leader + 2) % 3;
     let spare = nodes.admit("spare").await?;
     nodes.start(spare).await?;
     nodes.sees(leader, "the spare learner", |store| store.status().learners.len() == 1).await?;
 
     nodes.stop(away).await;
-    let (gone, led) = (nodes.id(away)?, nodes.id(leader)?);
+    let gone = nodes.id(away)?;
+    let led = nodes.id(leader)?;
     // The spare becomes a voter once it has been reachable for a while.
     nodes.store(other).remove_member(gone).await?;
     let without = |id: NodeId| {
@@ -125,7 +130,8 @@ async fn a_removal_that_would_cost_the_majority_is_refused() -> Result {
     let mut nodes = Nodes::new(3, 3)?;
     begun(&mut nodes).await?;
     let leader = nodes.leader().await?;
-    let (other, away) = ((leader + 1) % 3, (leader + 2) % 3);
+    let other = (leader + 1) % 3;
+    let away = (leader + 2) % 3;
     nodes.stop(away).await;
     let id = nodes.id(other)?;
     // The leader has not noticed the silence yet.
@@ -147,7 +153,8 @@ async fn a_dead_voters_place_is_taken_by_a_learner_and_it_comes_back_as_one() ->
     nodes.start(spare).await?;
     nodes.sees(leader, "the spare learner", |store| store.status().learners.len() == 1).await?;
     let dead = (leader + 1) % 3;
-    let (dead_id, spare_id) = (nodes.id(dead)?, nodes.id(spare)?);
+    let dead_id = nodes.id(dead)?;
+    let spare_id = nodes.id(spare)?;
     nodes.stop(dead).await;
     nodes
         .sees(leader, "the spare in the dead one's place", |store| {
@@ -197,7 +204,8 @@ async fn a_leader_that_comes_back_elsewhere_says_so_in_the_membership() -> Resul
     nodes.stop(0).await;
     nodes.move_away(0)?;
     nodes.start(0).await?;
-    let (id, addr) = (nodes.id(0)?.0, nodes.addr(0).to_owned());
+    let id = nodes.id(0)?.0;
+    let addr = nodes.addr(0).to_owned();
     nodes
         .sees(0, "its new address in the membership", |store| {
             let leader = store.leadership().borrow().leader.clone();
@@ -225,7 +233,8 @@ async fn a_node_that_lost_its_log_does_not_vote_again_under_its_id() -> Result {
     let mut nodes = Nodes::new(3, 3)?;
     begun(&mut nodes).await?;
     let leader = nodes.leader().await?;
-    let (other, wiped) = ((leader + 1) % 3, (leader + 2) % 3);
+    let other = (leader + 1) % 3;
+    let wiped = (leader + 2) % 3;
     let id = nodes.id(wiped)?;
     // The mark is written slightly after the log.
     let mark = nodes.data_dir(wiped).join("member");

@@ -34,7 +34,8 @@ fn submit(spec: usize, label: usize) -> Command {
     let job = domain::NewJob { labels, ..domain::NewJob::named("big") };
     let specs = vec![domain::SpecBytes(vec![0; spec].into())];
     let run = domain::NewRun::new(domain::RunId(1), "", vec![job], specs);
-    let (key, sender) = (String::new(), String::new());
+    let key = String::new();
+    let sender = String::new();
     Command::from(state_machine::SubmitRun { key, digest: [0; 32], sender, run, max_open_jobs: 10 })
 }
 

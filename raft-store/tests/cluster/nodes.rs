@@ -111,7 +111,8 @@ impl Nodes {
             expires_at,
         });
         store.propose(token).await?.accepted()?;
-        let (name, request) = (name.parse()?, [1; 32]);
+        let name = name.parse()?;
+        let request = [1; 32];
         let join =
             Command::from(state_machine::Join { token_hash: hash, node, name, cluster_addr: addr, request });
         store.propose(join).await?.accepted()?;
@@ -151,7 +152,8 @@ impl Nodes {
 
     pub async fn start(&mut self, n: usize) -> Result {
         let data_dir = self.data_dir(n);
-        let (seeds, expect) = (self.seeds.clone(), self.expect);
+        let seeds = self.seeds.clone();
+        let expect = self.expect;
         let pace = (self.voting, self.compaction);
         let node = &mut self.nodes[n];
         node.running = Some(start(node, &data_dir, (seeds, expect), pace).await?);

@@ -81,9 +81,11 @@ async fn shortened_log_of_a_follower_or_a_leader_is_repaired() -> Result {
 async fn elects_no_leader_without_the_entries(lose: fn(&Path, &Path) -> Result, why: &str) -> Result {
     let mut nodes = begun(3).await?;
     let holder = nodes.leader().await?;
-    let (loser, behind) = ((holder + 1) % 3, (holder + 2) % 3);
+    let loser = (holder + 1) % 3;
+    let behind = (holder + 2) % 3;
     nodes.stop(behind).await;
-    let (log, older) = (nodes.data_dir(loser).join("log"), nodes.data_dir(loser).join("older"));
+    let log = nodes.data_dir(loser).join("log");
+    let older = nodes.data_dir(loser).join("older");
     copy_log(&log, &older)?;
     create_tokens(&nodes, holder).await?;
     nodes.stop_all().await;

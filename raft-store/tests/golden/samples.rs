@@ -364,7 +364,9 @@ fn first_commands() -> Result<Vec<Command>> {
 }
 
 fn commands_of_output() -> Vec<Command> {
-    let (attempt, fence, node) = (AttemptId { job: JOB, number: 1 }, Fence(2), NodeId(3));
+    let attempt = AttemptId { job: JOB, number: 1 };
+    let fence = Fence(2);
+    let node = NodeId(3);
     let blob = Blob { digest: [4; 32], size: 5 };
     let log = Some(SealedLog { blob, frame_bytes: 6 });
     let copies =
@@ -372,7 +374,9 @@ fn commands_of_output() -> Vec<Command> {
     let report =
         Box::new(AttemptReport { attempt, fence, node, what: Progress::finished(Outcome::Failed, "r") });
     let pack = Box::new(Pack { manifest: blob, data: Blob { size: 7, ..blob }, files: 8, bytes: 9 });
-    let (name, retention_days, quota) = (Arc::from("n"), Some(10), Some(11));
+    let name = Arc::from("n");
+    let retention_days = Some(10);
+    let quota = Some(11);
     vec![
         AddCopies { copies: copies.clone() }.into(),
         DropCopies { node, digests: vec![blob.digest], keep: Some(2) }.into(),
@@ -402,7 +406,8 @@ fn commands_of_people() -> Result<Vec<Command>> {
         },
     };
     let id = NotificationId { rule: "n".into(), index: 1, run: RunId(2), is_early: false.into() };
-    let (sender, key) = ("s".to_owned(), "k".to_owned());
+    let sender = "s".to_owned();
+    let key = "k".to_owned();
     Ok(vec![
         OpenSession { key: [1; 32], pad: vec![2], link_until: Some(Timestamp(3)), from: Some([4; 32]) }
             .into(),
@@ -418,7 +423,8 @@ fn commands_of_people() -> Result<Vec<Command>> {
 
 fn commands_of_the_queue() -> Result<Vec<Command>> {
     let limits = Limits { jobs_at_once: Some(1), starts_per_minute: Some(2), open_jobs: Some(3) };
-    let (allowance, node) = (Allowance { weight: Some(4), limits }, NodeId(1));
+    let allowance = Allowance { weight: Some(4), limits };
+    let node = NodeId(1);
     let policy = Policy {
         aging_seconds: 5,
         preemptions_per_hour: 6,
@@ -470,8 +476,10 @@ fn commands_of_repair() -> Vec<Command> {
 }
 
 fn commands_like_github() -> Vec<Command> {
-    let (repo, job) = (RepoId(1), JobId { run: RunId(2), index: 3 });
-    let (environment, name) = ("e".to_owned(), "N".to_owned());
+    let repo = RepoId(1);
+    let job = JobId { run: RunId(2), index: 3 };
+    let environment = "e".to_owned();
+    let name = "N".to_owned();
     let value = "v".to_owned();
     vec![
         state_machine::ExpireJobs { jobs: vec![job] }.into(),
@@ -488,9 +496,11 @@ fn commands_like_github() -> Vec<Command> {
 }
 
 fn commands_of_trust() -> Vec<Command> {
-    let (refs, workflows) = (vec!["main".to_owned()], vec!["ci.yml".to_owned()]);
+    let refs = vec!["main".to_owned()];
+    let workflows = vec!["ci.yml".to_owned()];
     let limits = domain::SecretLimits { refs, events: vec![EventKind::Release], workflows };
-    let (environment, name) = (Some("e".to_owned()), "N".to_owned());
+    let environment = Some("e".to_owned());
+    let name = "N".to_owned();
     vec![
         state_machine::PutLimitedSecret { repo: RepoId(1), environment, name, value: Some(sealed()), limits }
             .into(),
@@ -502,7 +512,10 @@ fn commands_of_teams() -> Result<Vec<Command>> {
         ConnectionKind, ConnectionSettings, ContactKind, Grant, PersonId, Principal, Profile, Role,
     };
     let text = || "t".to_owned();
-    let (name, person, repo, node) = (Arc::<str>::from("c"), PersonId(1), RepoId(2), NodeId(3));
+    let name = Arc::<str>::from("c");
+    let person = PersonId(1);
+    let repo = RepoId(2);
+    let node = NodeId(3);
     let settings = Arc::new(ConnectionSettings {
         kind: ConnectionKind::GitLab,
         url: "u".to_owned(),
@@ -522,7 +535,8 @@ fn commands_of_teams() -> Result<Vec<Command>> {
         roles: vec![(repo, Right::Submit)],
         mail: Default::default(),
     });
-    let (address, repos_version) = (Some([192, 0, 2, 1].into()), Fence(4));
+    let address = Some([192, 0, 2, 1].into());
+    let repos_version = Fence(4);
     let grant = Arc::new(Grant { repos: vec![text()], ad_hoc: true });
     let token = state_machine::CreateToken {
         id: TokenId(5),
@@ -542,7 +556,8 @@ fn commands_of_teams() -> Result<Vec<Command>> {
     };
     let access = domain::ForgeAccess { clone: domain::CloneCredential::Token(sealed()), status: None };
     let rerun = state_machine::Rerun { id: RunId(1), of: RunId(2), sender: text(), key: text() };
-    let (blob, places) = (domain::Blob { digest: [1; 32], size: 2 }, vec![domain::CopyLocation::Bucket]);
+    let blob = domain::Blob { digest: [1; 32], size: 2 };
+    let places = vec![domain::CopyLocation::Bucket];
     Ok(vec![
         state_machine::PutConnection { name: name.clone(), settings, expected_version: Some(Fence(1)) }
             .into(),
@@ -661,7 +676,8 @@ fn commands_of_shells() -> Vec<Command> {
 fn commands_of_provenance() -> Vec<Command> {
     let key =
         domain::ProvenanceKey { public: [1].into(), private: Sealed([2].into()), created_at: Timestamp(3) };
-    let (blob, job) = (domain::Blob { digest: [4; 32], size: 5 }, JobId { run: RunId(6), index: 7 });
+    let blob = domain::Blob { digest: [4; 32], size: 5 };
+    let job = JobId { run: RunId(6), index: 7 };
     let segment = domain::StatementSegment { blob, statements: 8, signed_at: Timestamp(9) };
     let segment = Some(state_machine::NewSegment {
         segment,
@@ -687,7 +703,8 @@ fn commands_of_provenance() -> Vec<Command> {
 }
 
 fn commands_of_workers() -> Vec<Command> {
-    let (pool, name) = (|| "pool".to_owned(), || planner::machine_name("pool", 1).expect("a name"));
+    let pool = || "pool".to_owned();
+    let name = || planner::machine_name("pool", 1).expect("a name");
     let token = state_machine::CreateJoinToken {
         id: TokenId(2),
         name: "t".to_owned(),
@@ -893,7 +910,8 @@ fn commands_of_verdicts() -> Vec<Command> {
 }
 
 fn commands_of_old_runs() -> Vec<Command> {
-    let (blob, kind) = (Blob { digest: [1; 32], size: 2 }, OutputKind::Artifacts(Some(Timestamp(3))));
+    let blob = Blob { digest: [1; 32], size: 2 };
+    let kind = OutputKind::Artifacts(Some(Timestamp(3)));
     let quota_bytes = [(Some(RepoId(1)), 5)].into();
     let output = ArchivedOutput { bundle: Some(blob), bundled: 4, single: vec![blob], quota_bytes };
     let outputs = [(kind, output)].into();

@@ -63,7 +63,8 @@ impl Logs {
 
 /// The last step prints everything.
 fn frames(steps: &[StepResult], output: &[u8]) -> Vec<u8> {
-    let (mut bytes, mut offset) = (Vec::new(), 0);
+    let mut bytes = Vec::new();
+    let mut offset = 0;
     for (number, step) in steps.iter().enumerate() {
         let printed = if number + 1 == steps.len() { output } else { &[] };
         let pieces = printed.chunks(PIECE_BYTES).map(|piece| Content::Output(Stream::Stdout, piece.to_vec()));

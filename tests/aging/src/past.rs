@@ -90,7 +90,9 @@ impl Past {
         self.state.now = Timestamp(self.today.0 - (jobs + 500) * self.millis_per_job);
         let turns =
             Vec::from_iter((0..projects.len()).flat_map(|at| std::iter::repeat_n(at, 120 / (at + 1))));
-        let (began, mut upkeep_at, mut reported) = (Instant::now(), self.state.now, 0);
+        let began = Instant::now();
+        let mut upkeep_at = self.state.now;
+        let mut reported = 0;
         let mut changes = vec![Changes::default(); projects.len()];
         while self.finished_jobs < jobs {
             let at = turns[self.random.random_range(0..turns.len())];
@@ -186,9 +188,10 @@ impl Past {
         mut runs: Vec<NewRun>,
         triggers: Option<Triggers>,
     ) -> Result<Vec<RunId>> {
-        let (id, verified) =
-            (DeliveryId::from_parts(self.state.now, self.random.random()), event.verified.take());
-        let (commit, git_ref) = (event.commit.clone(), event.git_ref.clone());
+        let id = DeliveryId::from_parts(self.state.now, self.random.random());
+        let verified = event.verified.take();
+        let commit = event.commit.clone();
+        let git_ref = event.git_ref.clone();
         if event.kind == EventKind::Push {
             self.state.head_of(repo, &git_ref).unwrap_or_default().clone_into(&mut event.before);
             *event.ref_move = event.before.is_empty().then(Arc::default);
@@ -199,7 +202,8 @@ impl Past {
                 .skipped
                 .extend(runs.pop().map(|run| SkippedWorkflow::new(&run.path, &run.name, SkipCause::Paths)));
         }
-        let (key, digest) = (format!("github:{id}"), self.random.random());
+        let key = format!("github:{id}");
+        let digest = self.random.random();
         self.apply(AcceptDelivery { id, repo, key, digest, event, only_path: String::new() })?;
         let fence = self.apply(AssignExpansion { delivery: id, node: self.node })?;
         for run in &mut runs {
@@ -245,7 +249,9 @@ impl Past {
 
     /// `failing` is the chance that it fails.
     fn attempt(&mut self, job: JobId, failing: f64) -> Result<()> {
-        let (attempt, node, began) = (AttemptId { job, number: 1 }, self.node, self.state.now);
+        let attempt = AttemptId { job, number: 1 };
+        let node = self.node;
+        let began = self.state.now;
         self.apply(Place { placements: vec![Placement { job, number: 1, node }] })?;
         let fence = self.state.jobs.get(&job).context("a job is missing")?.fence;
         let report = |what| Command::Report(AttemptReport { attempt, fence, node, what });
@@ -275,7 +281,8 @@ impl Past {
 
     fn steps(&self, job: JobId, began: Timestamp, outcome: Outcome) -> Result<Vec<StepResult>> {
         let specs = self.state.job_spec::<JobSpec>(job)?.context("a job has no steps")?.steps;
-        let (count, millis) = (specs.len() as u64, self.millis_per_job / specs.len().max(1) as u64);
+        let count = specs.len() as u64;
+        let millis = self.millis_per_job / specs.len().max(1) as u64;
         let result = |(number, spec): (u64, domain::StepSpec)| {
             let outcome = if number + 1 == count { outcome } else { Outcome::Succeeded };
             StepResult {

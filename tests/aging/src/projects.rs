@@ -45,8 +45,8 @@ impl Payloads {
 
     /// Returns an event with a title and sender of its own. `branch` is the default branch.
     pub fn event(&self, branch: &str, target: Target, commit: &str, random: &mut StdRng) -> Result<Event> {
-        let (verb, thing) =
-            (VERBS[random.random_range(0..VERBS.len())], THINGS[random.random_range(0..THINGS.len())]);
+        let verb = VERBS[random.random_range(0..VERBS.len())];
+        let thing = THINGS[random.random_range(0..THINGS.len())];
         let title = format!("{verb} the {thing} (#{})", random.random_range(1..100_000));
         let default_ref = format!("refs/heads/{branch}");
         let git_ref = match target {
@@ -166,7 +166,8 @@ impl Files for Project {
     }
 
     fn pin(&self, remote: &Remote) -> PinResult {
-        let (repository, git_ref) = (remote.repository.clone(), remote.git_ref.clone());
+        let repository = remote.repository.clone();
+        let git_ref = remote.git_ref.clone();
         let clone_url = format!("http://127.0.0.1:1/{repository}");
         PinResult::At(ActionSource { repository, git_ref, clone_url, commit: "5".repeat(40) })
     }

@@ -51,7 +51,8 @@ impl Client {
     /// Returns all items of a list, page by page, or `None` if a page is not answered with 200. `filter` is
     /// empty or `&name=value`.
     pub async fn all(&self, path: &str, filter: &str) -> Option<Vec<Value>> {
-        let (mut items, mut cursor) = (Vec::new(), String::new());
+        let mut items = Vec::new();
+        let mut cursor = String::new();
         loop {
             let page = self.found(&format!("{path}?limit=500{filter}{cursor}")).await?;
             items.extend(page["items"].as_array()?.iter().cloned());

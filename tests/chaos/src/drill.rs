@@ -127,7 +127,8 @@ pub async fn run(what: What, trials: usize, lease_ms: u64) -> Drill {
         let builds = busy(&evidence, what.busy()).await;
         let leader = cluster.leader().await;
         let hit = if what == What::Leaders { leader } else { number % cluster.nodes.len() };
-        let (node, at) = (cluster.nodes[hit].id().unwrap(), now_nanos());
+        let node = cluster.nodes[hit].id().unwrap();
+        let at = now_nanos();
         match what {
             What::Stills => cluster.nodes[hit].signal(Signal::STOP),
             _ => cluster.nodes[hit].kill(),
@@ -278,7 +279,8 @@ struct Load {
 impl Load {
     fn start(cluster: &Cluster, pause: Duration) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
-        let (clients, over) = (cluster.nodes.iter().map(Client::of).collect::<Vec<_>>(), Arc::clone(&stop));
+        let clients = cluster.nodes.iter().map(Client::of).collect::<Vec<_>>();
+        let over = Arc::clone(&stop);
         let mut submits = JoinSet::new();
         submits.spawn(async move {
             for number in 0.. {

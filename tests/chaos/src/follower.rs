@@ -31,7 +31,8 @@ impl Follower {
             .spawn()
             .unwrap();
         let lines = Arc::new(Mutex::new(Vec::new()));
-        let (mut output, seen) = (BufReader::new(process.stdout.take().unwrap()).lines(), lines.clone());
+        let mut output = BufReader::new(process.stdout.take().unwrap()).lines();
+        let seen = lines.clone();
         let mut reader = JoinSet::new();
         reader.spawn(async move {
             while let Ok(Some(line)) = output.next_line().await {

@@ -137,7 +137,8 @@ async fn all_expanded(world: &World) {
         _ => None,
     };
     let mut pending: BTreeSet<String> = world.history().operations.iter().filter_map(accepted).collect();
-    let (client, mut last) = (&world.clients[0], BTreeMap::new());
+    let client = &world.clients[0];
+    let mut last = BTreeMap::new();
     within(time_limit(world, SOON), async || {
         for delivery in pending.clone() {
             let seen = client.found(&format!("/v1/deliveries/{delivery}")).await?;
@@ -320,7 +321,8 @@ async fn all_copied(world: &World) {
 
 /// Waits until the disks have all copies, undamaged. Reading the output has shown each node its damaged ones.
 async fn copies(world: &World) {
-    let (disks, mut checked) = (world.disks().await, Err("node-1 does not show its storage".to_owned()));
+    let disks = world.disks().await;
+    let mut checked = Err("node-1 does not show its storage".to_owned());
     within(time_limit(world, TIDY), async || {
         checked = stored::check_copies(&world.clients[0].found("/v1/storage").await?, &disks);
         checked.clone().ok()

@@ -90,9 +90,11 @@ async fn finished(cluster: &Cluster, node: usize, run: &str) -> Value {
 }
 
 async fn row(cluster: &Cluster, node: usize, run: &Value) -> Row {
-    let (job, text) = (&run["jobs"][0], |value: &Value| value.as_str().unwrap_or_default().to_owned());
+    let job = &run["jobs"][0];
+    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let number = |name: &str| job[name].as_u64().unwrap_or_default();
-    let (outcome, attempts) = (text(&run["outcome"]), number("attempts"));
+    let outcome = text(&run["outcome"]);
+    let attempts = number("attempts");
     let mut log = String::new();
     if outcome != "succeeded" {
         let path = format!("/v1/attempts/{}/{attempts}/log", text(&job["id"]));

@@ -69,7 +69,8 @@ async fn all(args: &Args) -> std::io::Result<Conclusion> {
     let classes = if args.faults.is_empty() { Class::ALL.to_vec() } else { args.faults.clone() };
     let mut report = Report::new(&classes);
     let length = Duration::from_secs(args.seconds).max(LONGEST);
-    let (began, time) = (Instant::now(), Duration::from_secs(args.minutes * 60));
+    let began = Instant::now();
+    let time = Duration::from_secs(args.minutes * 60);
     for seed in (args.seed..).take(usize::try_from(args.seeds).unwrap_or(usize::MAX)) {
         if began.elapsed() >= time {
             break;

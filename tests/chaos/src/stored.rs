@@ -30,7 +30,8 @@ impl BlobFile {
 
     /// Inverts one byte in place.
     pub fn flip(&self, offset: u64) -> io::Result<()> {
-        let (file, mut byte) = (File::options().read(true).write(true).open(&self.path)?, [0]);
+        let file = File::options().read(true).write(true).open(&self.path)?;
+        let mut byte = [0];
         file.read_exact_at(&mut byte, offset)?;
         file.write_all_at(&[!byte[0]], offset)
     }

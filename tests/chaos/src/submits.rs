@@ -43,13 +43,16 @@ impl Submits {
     /// Starts one client per node. No node can run the submitted jobs, so they stay in the queue.
     #[must_use]
     pub fn start<'a>(nodes: impl IntoIterator<Item = &'a Node>) -> Self {
-        let (stop, accepted) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
+        let stop = Arc::new(AtomicBool::new(false));
+        let accepted = Arc::new(AtomicUsize::new(0));
         let goal = Arc::new(AtomicUsize::new(0));
         let mut clients = JoinSet::new();
         for node in nodes {
             let request = node.request(Method::POST, "/v1/runs");
             let request = request.json(&json!({ "script": "true", "labels": ["no-such-node"] }));
-            let (name, stop, count) = (node.name.clone(), Arc::clone(&stop), Arc::clone(&accepted));
+            let name = node.name.clone();
+            let stop = Arc::clone(&stop);
+            let count = Arc::clone(&accepted);
             let goal = Arc::clone(&goal);
             clients.spawn(async move {
                 let mut seen = Seen::default();

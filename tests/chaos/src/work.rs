@@ -189,7 +189,8 @@ impl Job {
     pub fn check_output(&self, text: &str, run: &str, attempt: u64, whole: bool) -> Result<(), String> {
         let text = if whole { text } else { Self::without_words(text) };
         let head = |word: &str| format!("{word} {run} {} {attempt} ", self.key);
-        let (begin, end) = (head("begin"), head("end"));
+        let begin = head("begin");
+        let end = head("end");
         let mut number = 0;
         let all: Vec<&str> = text.split_inclusive('\n').collect();
         let is_time = |words: &str| words.trim_end().parse::<f64>().is_ok();
@@ -255,7 +256,8 @@ mod tests {
 
     #[test]
     fn output_check_detects_every_wrong_line() {
-        let (good, job) = (output(), PLAIN);
+        let good = output();
+        let job = PLAIN;
         assert_eq!(job.check_output(&good, "R", 2, true), Ok(()));
         assert_eq!(Job::times(&good), (Some(7.25), Some(8.5)));
         for bad in [
@@ -273,7 +275,8 @@ mod tests {
 
     #[test]
     fn interrupted_output_must_match_the_beginning() {
-        let (good, job) = (output(), PLAIN);
+        let good = output();
+        let job = PLAIN;
         for end in [0, 5, 19, 24, 40, good.len()] {
             assert_eq!(job.check_output(&good[..end], "R", 2, false), Ok(()), "{end}");
         }

@@ -227,7 +227,8 @@ impl Person<'_> {
         let title = format!("{MARK}{key}");
         let webhook = Webhook::titled(&self.work.commit, kind.name(), &title, &key);
         let delivery = loop {
-            let (node, action) = (self.node(), Action::Push { key: key.clone(), kind });
+            let node = self.node();
+            let action = Action::Push { key: key.clone(), kind };
             let request = self.world.clients[node].webhook(&webhook);
             let answer = self.send(node, action, request).await;
             if let Answer::Done(delivery) = answer {
@@ -270,9 +271,11 @@ impl Person<'_> {
 
     /// Reads a run from random nodes until it has finished or the time limit is reached.
     async fn follow(&mut self, run: &str) {
-        let (given_up, mut last) = (Instant::now() + TIME_LIMIT, None);
+        let given_up = Instant::now() + TIME_LIMIT;
+        let mut last = None;
         while Instant::now() < given_up && !self.world.is_stopped() {
-            let (node, asked) = (self.node(), now_nanos());
+            let node = self.node();
+            let asked = now_nanos();
             let seen: Option<Run> = match self.world.clients[node].get(&format!("/v1/runs/{run}")).await {
                 Some((StatusCode::OK, value)) => serde_json::from_value(value).ok(),
                 Some((StatusCode::NOT_FOUND, _)) => None,

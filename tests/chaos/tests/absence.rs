@@ -118,7 +118,8 @@ async fn build_outlives_its_only_peer_and_a_deployment_is_not_repeated() {
 #[tokio::test(flavor = "multi_thread")]
 async fn result_of_a_cut_off_worker_counts_unless_another_node_has_taken_its_job() {
     let cluster = start(1, 1, SHORT_LEASES).await;
-    let (peer, worker) = (&cluster.nodes[0], &cluster.nodes[1]);
+    let peer = &cluster.nodes[0];
+    let worker = &cluster.nodes[1];
     let script = format!("[ $CI_RUN_ATTEMPT = 1 ] || exit 0; {COUNT}");
     let cut_off_during_a_job = async || {
         let run = peer.submit(&json!({ "script": script, "memory_mib": 64 })).await;

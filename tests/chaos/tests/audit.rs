@@ -83,7 +83,8 @@ impl Load {
     async fn run_client(&self, client: usize, work: Work) -> Answers {
         let mut answers = Answers::default();
         for turn in (0..).take_while(|_| !self.is_stopped.load(Ordering::Relaxed)) {
-            let (name, node) = (format!("CHANGE_{client}_{turn}"), client + turn);
+            let name = format!("CHANGE_{client}_{turn}");
+            let node = client + turn;
             match work {
                 Work::CreateTokens => {
                     let body = json!({ "name": name, "right": "read" });
@@ -96,7 +97,8 @@ impl Load {
                     answers.runs.push(run);
                 }
                 Work::PutVariables => {
-                    let (path, body) = (format!("/v1/repos/team*/variables/{name}"), json!({ "value": "1" }));
+                    let path = format!("/v1/repos/team*/variables/{name}");
+                    let body = json!({ "value": "1" });
                     let put =
                         self.send_once(node, |node| self.request(Method::PUT, node, &path).json(&body)).await;
                     let exists = matches!(put, Answer::Done(_));

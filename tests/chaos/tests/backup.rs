@@ -69,7 +69,8 @@ async fn backup_restores_a_cluster_after_the_loss_of_all_machines() {
     let delivery = pushed.accepted(&cluster.nodes[1]).await;
     let built = run_of(&cluster.nodes[0], &delivery).await;
     cluster.finished(0, &built).await;
-    let (second, third) = (left_on(&cluster, 1).await, left_on(&cluster, 2).await);
+    let second = left_on(&cluster, 1).await;
+    let third = left_on(&cluster, 2).await;
     let go = cluster.dir.path().join("go");
     let running =
         submit(&cluster.nodes[0], &format!("until test -f {}; do sleep 0.05; done", go.display()), "linux")

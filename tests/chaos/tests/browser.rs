@@ -28,7 +28,8 @@ struct Tour {
 #[tokio::test(flavor = "multi_thread")]
 async fn reader_follows_a_run_across_a_dead_node_finds_its_failure_and_reruns_it() {
     let audit = Audit::new(Path::new(env!("CARGO_TARGET_TMPDIR")).join("pages"));
-    let (site, gates) = (Site::start().await, tempfile::tempdir().unwrap());
+    let site = Site::start().await;
+    let gates = tempfile::tempdir().unwrap();
     let (watched, runner) = site.cluster.others(site.cluster.leader().await);
     let workflow = include_str!("../../browser/ci.yml")
         .replace("%HOSTILE%", HOSTILE)
@@ -250,8 +251,8 @@ impl Tour {
 
     /// Without HTTPS, browsers compute digests only on `localhost`.
     async fn choose_a_file(&self, node: usize) {
-        let (origin, empty) =
-            (self.site.origin(node).replace(".test", ".localhost"), tempfile::NamedTempFile::new().unwrap());
+        let origin = self.site.origin(node).replace(".test", ".localhost");
+        let empty = tempfile::NamedTempFile::new().unwrap();
         self.site.sign_in_at(&origin, "/find").await;
         self.site.browser.wait("document.readyState == 'complete'").await;
         self.site.browser.type_into("#file", text(empty.path())).await;

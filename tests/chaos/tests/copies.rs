@@ -187,7 +187,8 @@ async fn nodes_keep_the_copies_while_the_bucket_refuses_them() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn bucket_over_plain_http_needs_no_ca_certificates() {
-    let (server, empty) = (BucketServer::gcs().unwrap(), tempfile::tempdir().unwrap());
+    let server = BucketServer::gcs().unwrap();
+    let empty = tempfile::tempdir().unwrap();
     let environment = vec![("SSL_CERT_FILE", "/dev/null".into()), ("SSL_CERT_DIR", empty.path().into())];
     let cluster = start(&Plan { environment, ..Plan::fake(1) }.with_bucket(&server)).await;
     let run = uploaded(&cluster).await;

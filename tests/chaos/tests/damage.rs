@@ -17,8 +17,8 @@ async fn node_with_a_damaged_log_refuses_to_start_and_can_be_reseeded() {
     let accepted = submits.end().await.accepted;
     let old = cluster.nodes[2].id().unwrap();
     // The configuration of a running node, on a machine that does not have its data.
-    let (elsewhere, config) =
-        (cluster.dir.path().join("elsewhere"), cluster.nodes[2].dir.join("config.toml"));
+    let elsewhere = cluster.dir.path().join("elsewhere");
+    let config = cluster.nodes[2].dir.join("config.toml");
     fs::create_dir(&elsewhere).unwrap();
     let copy = fs::read_to_string(&config).unwrap().replace(text(&cluster.nodes[2].data()), text(&elsewhere));
     fs::write(elsewhere.join("config.toml"), copy).unwrap();

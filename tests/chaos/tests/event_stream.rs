@@ -12,7 +12,8 @@ async fn resume(node: &Node, after: &str) -> Response {
 
 /// The events up to the first one of this run.
 async fn read_until(mut stream: Response, run: &str) -> Vec<Value> {
-    let (mut unread, mut events) = (Vec::new(), Vec::<Value>::new());
+    let mut unread = Vec::new();
+    let mut events = Vec::<Value>::new();
     while events.last().is_none_or(|event| event["run"] != run) {
         let Some(end) = unread.iter().position(|byte| *byte == b'\n') else {
             unread.extend(stream.chunk().await.unwrap().unwrap());

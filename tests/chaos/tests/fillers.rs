@@ -118,7 +118,8 @@ async fn job_that_fills_dockers_disk_is_stopped() {
 #[tokio::test(flavor = "multi_thread")]
 async fn log_that_is_too_large_for_the_peer_holds_neither_its_job_nor_the_disk() {
     let cluster = Cluster::start_with(&with_small_disks(Plan { workers: 1, ..Plan::fake(1) })).await;
-    let (peer, worker) = (&cluster.nodes[0], &cluster.nodes[1]);
+    let peer = &cluster.nodes[0];
+    let worker = &cluster.nodes[1];
     cluster.disks[0].leave(MIN_FREE_MIB + 4);
     let script = "echo begun; until [ -e go ]; do sleep 0.05; done; head -c 6000000 /dev/urandom | base64; touch done; sleep 600";
     let run = peer.submit(&json!({ "script": script, "labels": [worker.name] })).await;

@@ -70,10 +70,8 @@ async fn output_of_the_first_release_gets_copies_and_survives_the_loss_of_its_no
 /// Compares everything that the released build showed with the first node, and the API responses also with
 /// the others.
 async fn shows_the_same(cluster: &Cluster, stored: &Golden) {
-    let (api, all): (Vec<_>, Vec<_>) = (
-        stored.seen.keys().filter(|request| request.starts_with("GET ")).cloned().collect(),
-        stored.seen.keys().cloned().collect(),
-    );
+    let api: Vec<_> = stored.seen.keys().filter(|request| request.starts_with("GET ")).cloned().collect();
+    let all: Vec<_> = stored.seen.keys().cloned().collect();
     let mut found = Vec::new();
     for (number, node) in cluster.nodes.iter().enumerate() {
         let mut before = stored.seen.clone();

@@ -51,7 +51,8 @@ async fn restart_with(cluster: &mut Cluster, number: usize, settings: &[(&'stati
 
 /// Checks that an unfit node says why, and that a job which prefers it runs elsewhere at the first try.
 async fn takes_no_work(cluster: &Cluster, number: usize, why: &str) {
-    let (node, other) = (&cluster.nodes[number], cluster.others(number).0);
+    let node = &cluster.nodes[number];
+    let other = cluster.others(number).0;
     health_names(&cluster.nodes[other], &format!("{} takes no work: {why}", node.name)).await;
     // If it has led, it hands over first, and gives another reason until it knows the new leader.
     until("/readyz says why", async || {
@@ -217,7 +218,8 @@ async fn settings_of_one_node_delete_and_demote_nothing() {
 #[tokio::test(flavor = "multi_thread")]
 async fn ca_that_expires_before_the_certificates_is_warned_of() {
     let (cluster, prometheus) = start(Plan::fake(3).patient()).await;
-    let (node, ca) = (&cluster.nodes[0], cluster.dir.path().join("ca"));
+    let node = &cluster.nodes[0];
+    let ca = cluster.dir.path().join("ca");
     let mut shorten = Command::new("openssl");
     shorten.args(["x509", "-days", "2", "-in", "ca.pem", "-signkey", "ca-key.pem", "-out"]);
     assert!(shorten.arg(node.dir.join("pki/ca.pem")).current_dir(ca).output().unwrap().status.success());

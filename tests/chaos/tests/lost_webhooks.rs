@@ -55,8 +55,8 @@ fn count_listed(forge: &MockForge, since: Instant) -> usize {
 }
 
 fn report(forge: &MockForge, since: Instant, jobs: usize) {
-    let (mut by_kind, hours) =
-        (BTreeMap::<String, [usize; 2]>::new(), since.elapsed().as_secs_f64() / 3600.0);
+    let mut by_kind = BTreeMap::<String, [usize; 2]>::new();
+    let hours = since.elapsed().as_secs_f64() / 3600.0;
     let calls = Vec::from_iter(forge.calls().into_iter().filter(|call| call.at >= since));
     for call in &calls {
         let words =
@@ -79,8 +79,8 @@ fn report(forge: &MockForge, since: Instant, jobs: usize) {
 async fn newest_commit_of_each_branch_is_built_once() {
     let repos = std::env::var("TROUPE_REPOS").map_or(10, |text| text.parse().unwrap());
     let mut cluster = Cluster::start_with(&Plan { labels: ", 'linux'", ..Plan::fake(3) }).await;
-    let (forge, git) =
-        (MockForge::github().unwrap(), PrivateGit::named("acme/app", WORKFLOW, "", "").unwrap());
+    let forge = MockForge::github().unwrap();
+    let git = PrivateGit::named("acme/app", WORKFLOW, "", "").unwrap();
     let commits = ["0", "1", "2"].map(|text| git.commit("change", text).unwrap());
     fixtures::git(&git.repo(), &["branch", "topic"]).unwrap();
     let ids = Vec::from_iter((0..repos).map(|number| {
@@ -89,7 +89,8 @@ async fn newest_commit_of_each_branch_is_built_once() {
         forge.set_head(id, "main", &commits[0]).unwrap();
         id
     }));
-    let (leader, start) = (cluster.leader().await, Instant::now());
+    let leader = cluster.leader().await;
+    let start = Instant::now();
     let receiver = cluster.others(leader).0;
     connect(&cluster, &forge, receiver).await;
     until_none_missing("first lists", repos, async || repos - count_listed(&forge, start)).await;
@@ -101,7 +102,8 @@ async fn newest_commit_of_each_branch_is_built_once() {
     for branch in ["topic", "main"] {
         pushes.extend(ids.iter().map(|&id| (id, branch, &commits[2])));
     }
-    let (first_push, mut death) = (Instant::now(), None);
+    let first_push = Instant::now();
+    let mut death = None;
     for (at, &(id, branch, commit)) in pushes.iter().enumerate() {
         if at == pushes.len() - repos.div_ceil(2) {
             cluster.nodes[leader].kill();

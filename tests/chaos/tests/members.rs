@@ -87,7 +87,8 @@ fn wipe(node: &Node) {
 #[tokio::test(flavor = "multi_thread")]
 async fn machines_with_a_join_token_get_a_certificate_and_vote() {
     let mut cluster = cluster(1).await;
-    let (second, third) = (cluster.machine(), cluster.machine());
+    let second = cluster.machine();
+    let third = cluster.machine();
     for joining in [second, third] {
         let token = token(&cluster.nodes[0], &cluster.nodes[joining].name);
         cluster.nodes[joining].join(&token);
@@ -145,8 +146,10 @@ fn upto_addresses(token: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn used_expired_revoked_foreign_and_invalid_join_tokens_are_refused() {
-    let (mut cluster, other) = (cluster(1).await, cluster(1).await);
-    let (first, late) = (cluster.machine(), cluster.machine());
+    let other = cluster(1).await;
+    let mut cluster = cluster(1).await;
+    let first = cluster.machine();
+    let late = cluster.machine();
     let used = token(&cluster.nodes[0], "first");
     cluster.nodes[first].join(&used);
     until_roles(&cluster.nodes[0], "the machine is a member", |roles| roles.len() == 2).await;
@@ -235,7 +238,8 @@ async fn wiped_node_is_told_what_to_do_and_rejoins_as_a_new_node() {
 async fn removed_node_exits_and_can_rejoin_only_as_a_new_node() {
     let mut cluster = cluster(3).await;
     let (gone, other) = two(&cluster).await;
-    let (name, old) = (cluster.nodes[gone].name.clone(), cluster.nodes[gone].id().unwrap());
+    let name = cluster.nodes[gone].name.clone();
+    let old = cluster.nodes[gone].id().unwrap();
     let removed = cluster.nodes[other].cli(&["cluster", "remove", &old, "--json"]).expect_success();
     assert_eq!(serde_json::from_str::<Value>(&removed).unwrap()["name"], json!(name));
     assert_eq!(cluster.nodes[gone].ended().await, 7);
@@ -261,7 +265,8 @@ async fn removed_node_deletes_its_containers_and_networks() {
     let leases = "leases = { leader_ms = 3000, node_ms = 2000, safe_job_ms = 0 }\n".to_owned();
     let mut cluster = Cluster::start_with(&Plan { more: leases, wires: true, ..Plan::docker(3) }).await;
     let (gone, other) = two(&cluster).await;
-    let (leader, id) = (3 - gone - other, cluster.nodes[gone].id().unwrap());
+    let leader = 3 - gone - other;
+    let id = cluster.nodes[gone].id().unwrap();
     let job = json!({ "script": "sleep 600", "labels": [cluster.nodes[gone].name] });
     drop(cluster.nodes[other].request(Method::POST, "/v1/runs").json(&job).send().await.unwrap());
     until("the job is running", async || {
@@ -343,7 +348,8 @@ async fn spare_node_replaces_a_dead_voter_so_that_another_loss_is_survived() {
     cluster.settled().await;
     let leader = cluster.leader().await;
     let mut others = (0..3).filter(|n| *n != leader);
-    let (dead, second) = (others.next().unwrap(), others.next().unwrap());
+    let dead = others.next().unwrap();
+    let second = others.next().unwrap();
     cluster.nodes[dead].kill();
     let dead_name = cluster.nodes[dead].name.clone();
     until_roles(&cluster.nodes[leader], "the spare node votes in place of the dead one", |roles| {

@@ -10,7 +10,8 @@ use serde_json::{Value, json};
 #[tokio::test(flavor = "multi_thread")]
 async fn paused_build_survives_a_change_of_leader_and_resumes_in_the_same_container() {
     let mut cluster = Cluster::start(3).await;
-    let (docker, watch) = (Docker::default(), Watch::start());
+    let docker = Docker::default();
+    let watch = Watch::start();
     let leader = cluster.leader().await;
     let (other, third) = cluster.others(leader);
     let script = "i=0; while [ $i -lt 300 ]; do echo $i; i=$((i + 1)); sleep 0.02; done";

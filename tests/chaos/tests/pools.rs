@@ -38,8 +38,8 @@ impl Machines {
 
     /// Returns this label of each machine that the engine has.
     fn labels(&self, name: &str) -> Vec<String> {
-        let (filter, format) =
-            (format!("label=troupe.pool={}", self.pool), format!("{{{{.Label \"{name}\"}}}}"));
+        let filter = format!("label=troupe.pool={}", self.pool);
+        let format = format!("{{{{.Label \"{name}\"}}}}");
         docker(&["volume", "ls", "--filter", &filter, "--format", &format])
     }
 }
@@ -73,7 +73,8 @@ struct Fleet {
 
 impl Fleet {
     async fn start() -> Self {
-        let (machines, dir) = (Machines::new(), tempfile::tempdir().unwrap());
+        let machines = Machines::new();
+        let dir = tempfile::tempdir().unwrap();
         let plan = Plan {
             // As after `troupe init` and `troupe join`, every peer can admit a machine.
             environment: vec![("TROUPE_CLUSTER__CA_KEY", dir.path().join("ca/ca-key.pem").into())],
@@ -84,7 +85,8 @@ impl Fleet {
             ),
             ..Plan::docker(3).patient()
         };
-        let (cluster, evidence) = (Cluster::start_in(&plan, dir).await, Evidence::start(&plan.docker));
+        let cluster = Cluster::start_in(&plan, dir).await;
+        let evidence = Evidence::start(&plan.docker);
         Self { cluster, machines, evidence, began: Instant::now() }
     }
 

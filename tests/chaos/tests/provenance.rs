@@ -59,7 +59,8 @@ async fn marked_jobs_are_reproduced_and_their_statements_survive_the_leader() {
         .await;
         let dir = tempfile::tempdir().unwrap();
         download(&cluster, other, run, dir.path());
-        let (file, key) = (dir.path().join("dist/note"), dir.path().join("troupe.pub"));
+        let file = dir.path().join("dist/note");
+        let key = dir.path().join("troupe.pub");
         let said = cluster.nodes[other]
             .cli(&["verify", text(&file), "--key", text(&key), "--reproduced"])
             .expect_success();
@@ -73,8 +74,8 @@ async fn marked_jobs_are_reproduced_and_their_statements_survive_the_leader() {
 #[tokio::test(flavor = "multi_thread")]
 async fn lz4_is_reproduced_and_cosign_accepts_it_offline() {
     const BUILD: &str = "make -C lib CFLAGS=-O1 && make -C programs lz4-release CFLAGS=-O1 && mkdir dist && cp programs/lz4 dist && tar --mtime=@0 -czf dist/lz4.tar.gz programs/lz4 LICENSE";
-    let (dir, scripts) =
-        (tempfile::tempdir().unwrap(), Path::new(env!("CARGO_MANIFEST_DIR")).join("../../scripts"));
+    let dir = tempfile::tempdir().unwrap();
+    let scripts = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../scripts");
     let dir = dir.path();
     package::said(dir, text(&scripts.join("base-image.sh")), &["debian"]);
     package::said(

@@ -74,7 +74,9 @@ async fn read(request: reqwest::RequestBuilder, stop: Arc<AtomicBool>, bytes: Ar
 
 /// Reads the file from these nodes for a while, and returns the number of bytes received.
 async fn load(cluster: &Cluster, at: &[usize], file: &str) -> u64 {
-    let (stop, bytes, mut readers) = (Arc::new(AtomicBool::new(false)), Arc::default(), JoinSet::new());
+    let stop = Arc::new(AtomicBool::new(false));
+    let bytes = Arc::default();
+    let mut readers = JoinSet::new();
     for number in at {
         for _ in 0..2 * READERS / at.len() {
             let request = cluster.nodes[*number].request(Method::GET, file);

@@ -15,7 +15,8 @@ struct Terminal(Tmux);
 
 impl Terminal {
     fn open(node: &Node, token: &str, job: &str) -> Self {
-        let (binary, addr) = (chaos::binary::troupe(), node.url());
+        let binary = chaos::binary::troupe();
+        let addr = node.url();
         let variables =
             [("TROUPE", text(&binary)), ("TROUPE_ADDR", &addr), ("TROUPE_TOKEN", token), ("JOB", job)];
         Self(Tmux::start(&variables, SHELL).unwrap())
@@ -38,7 +39,8 @@ impl Terminal {
 
 /// Lets a job fail on the last node, and reruns it for debugging. Returns the job once it is kept.
 async fn keep_job(cluster: &Cluster) -> String {
-    let (first, last) = (&cluster.nodes[0], &cluster.nodes[2]);
+    let first = &cluster.nodes[0];
+    let last = &cluster.nodes[2];
     let job =
         json!({ "script": "echo evidence >left; exit 3", "env": { "KIND": "own" }, "labels": [last.name] });
     let run = first.submit(&job).await;
@@ -54,7 +56,8 @@ async fn keep_job(cluster: &Cluster) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn terminal_in_a_kept_job_of_another_node_is_resized_and_interrupted() {
     let cluster = Cluster::start_with(&Plan::docker(3).patient()).await;
-    let (node, job) = (&cluster.nodes[0], keep_job(&cluster).await);
+    let node = &cluster.nodes[0];
+    let job = keep_job(&cluster).await;
     let viewer = node.request(Method::POST, "/v1/tokens").json(&json!({ "name": "viewer", "right": "read" }));
     let viewer: Value = viewer.send().await.unwrap().json().await.unwrap();
     let refused = Terminal::open(node, viewer["token"].as_str().unwrap(), &job);

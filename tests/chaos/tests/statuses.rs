@@ -73,7 +73,8 @@ fn holding(directory: &Path, needles: &[String], found: &mut Vec<String>) {
 #[tokio::test(flavor = "multi_thread")]
 async fn statuses_arrive_in_order_despite_a_dead_leader_and_tokens_never_leak() {
     let mut cluster = Cluster::start_with(&Plan::fake(3)).await;
-    let (leader, go) = (cluster.leader().await, tempfile::tempdir().unwrap());
+    let leader = cluster.leader().await;
+    let go = tempfile::tempdir().unwrap();
     let (runner, _) = cluster.others(leader);
     let go = go.path().join("go");
     let git =
@@ -113,7 +114,8 @@ async fn statuses_arrive_in_order_despite_a_dead_leader_and_tokens_never_leak() 
             .filter(Value::is_string)
     });
     assert_eq!(outcome.await, "succeeded");
-    let (mut found, needles) = (Vec::new(), ["right", "wrong", "status"].map(token));
+    let mut found = Vec::new();
+    let needles = ["right", "wrong", "status"].map(token);
     holding(cluster.dir.path(), &needles, &mut found);
     assert_eq!(found, Vec::<String>::new(), "these files contain a token");
     holding(cluster.dir.path(), &[git.url()], &mut found);

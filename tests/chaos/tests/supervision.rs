@@ -169,7 +169,8 @@ async fn repeated_panics_are_reported_by_readyz_and_then_end_the_process() {
     // One actor each under the root, the runner supervisor and the queue. A fourth one stops panicking before
     // the limit.
     let stories = ["sessions", "heart", "scheduler"].map(|actor| storm(actor, tools.path()));
-    let (over, [sessions, heart, scheduler]) = (calm(tools.path()), stories);
+    let over = calm(tools.path());
+    let [sessions, heart, scheduler] = stories;
     tokio::join!(over, sessions, heart, scheduler);
 }
 

@@ -38,7 +38,8 @@ impl Build {
     async fn start_with(peers: usize, plan: Plan) -> Self {
         let plan = Plan { workers: 1, wires: true, more: [NO_ACTIONS, LEASES].concat(), ..plan };
         let cluster = Cluster::start_with(&plan).await;
-        let (first, worker) = (&cluster.nodes[0], peers);
+        let first = &cluster.nodes[0];
+        let worker = peers;
         let for_peers = |command: &[&str]| {
             cluster.nodes[..peers]
                 .iter()

@@ -106,8 +106,10 @@ impl Workload {
 
     /// Waits for some appends at once. The others share syncs with the changes that follow.
     async fn append(&mut self, storage: &mut Storage) -> Result {
-        let (first, count) = (self.last_index() + 1, self.rng.random_range(1..10));
-        let (term, salt) = (self.term, self.rng.random::<u64>());
+        let first = self.last_index() + 1;
+        let count = self.rng.random_range(1..10);
+        let term = self.term;
+        let salt = self.rng.random::<u64>();
         let number = self.begin(Op::Append { term, first, count, salt });
         let (sender, synced) = TypeConfig::oneshot();
         let entries: Vec<_> = (first..first + count).map(|index| entry(term, index, salt)).collect();
@@ -125,7 +127,8 @@ impl Workload {
 
     async fn vote(&mut self, storage: &mut Storage) -> Result {
         self.term += 1;
-        let (term, node) = (self.term, self.rng.random_range(1..4));
+        let term = self.term;
+        let node = self.rng.random_range(1..4);
         let number = self.begin(Op::Vote { term, node });
         storage.log.save_vote(&VoteOf::<TypeConfig>::new(term, node)).await?;
         self.end(number);

@@ -81,7 +81,9 @@ async fn flipped_bit_in_the_log_is_refused_with_instructions() -> Result {
     let before = log_of_several_files(&good).await?;
     let files = files(&good)?;
     assert!(files.len() > 3, "{files:?}");
-    let (bad, mut refused, mut harmless) = (dir.path().join("bad"), 0, 0);
+    let bad = dir.path().join("bad");
+    let mut refused = 0;
+    let mut harmless = 0;
     for (number, file) in files.iter().enumerate() {
         let bytes = fs::read(file)?;
         let used = used(&bytes);
@@ -163,7 +165,8 @@ async fn doubt(dir: &Path) -> Result<Option<LogDoubt>> {
 #[tokio::test]
 async fn every_loss_of_an_acknowledged_end_is_noticed() -> Result {
     let dir = tempfile::tempdir()?;
-    let (good, bad) = (dir.path().join("good"), dir.path().join("bad"));
+    let good = dir.path().join("good");
+    let bad = dir.path().join("bad");
     log_of_several_files(&good).await?;
     let mut log = open(&good)?;
     log.blocking_append([entry(2, 291, 0)]).await?;
@@ -171,7 +174,8 @@ async fn every_loss_of_an_acknowledged_end_is_noticed() -> Result {
     close(log).await;
     assert_eq!(doubt(&good).await?, None);
     let last = files(&good)?.pop().ok_or("no file")?;
-    let (used, last) = (used(&fs::read(&last)?) as u64, bad.join(last.file_name().ok_or("no name")?));
+    let used = used(&fs::read(&last)?) as u64;
+    let last = bad.join(last.file_name().ok_or("no name")?);
     // The short cuts take only the vote, and one of them ends between two frames. None deletes the file.
     for length in (used.saturating_sub(50)..used).chain([used / 2, 0]).map(Some).chain([None]) {
         copy(&good, &bad)?;
@@ -190,7 +194,8 @@ async fn every_loss_of_an_acknowledged_end_is_noticed() -> Result {
 #[tokio::test]
 async fn older_copy_over_the_same_files_and_a_damaged_mark_are_noticed() -> Result {
     let dir = tempfile::tempdir()?;
-    let (log, moved) = (dir.path().join("log"), dir.path().join("moved"));
+    let log = dir.path().join("log");
+    let moved = dir.path().join("moved");
     log_of_several_files(&log).await?;
     let older = fs::read(log.join("mark"))?;
     fs::rename(&log, &moved)?;

@@ -105,7 +105,8 @@ async fn file_that_cannot_be_removed_also_keeps_later_files() -> Result {
     let faulty: SharedDisk = Arc::new(FaultyDisk::over(Arc::clone(&disk), Arc::clone(&fault) as _));
     let mut storage = seen::open(&faulty, dir.path())?;
     fault.0.store(true, Ordering::SeqCst);
-    let (mut last, term) = (0, 1);
+    let mut last = 0;
+    let term = 1;
     while files(dir.path())? < 9 {
         last += 1;
         storage.log.blocking_append([entry(term, last, 0)]).await?;
@@ -134,7 +135,8 @@ async fn acknowledged_entries_survive_any_disk_error_at_any_time() -> Result {
         // A snapshot would wait for ever on a disk that stays full.
         let fault = Failing::new(operation, io::ErrorKind::Other);
         let heard = Arc::new(Mutex::new((Model::default(), Salts::default())));
-        let (switch, record) = (Arc::clone(&fault), Arc::clone(&heard));
+        let switch = Arc::clone(&fault);
+        let record = Arc::clone(&heard);
         let begun = Mutex::new(0);
         let tell: Reporter = Arc::new(move |said| {
             let mut heard = record.lock().expect("nobody panicked");

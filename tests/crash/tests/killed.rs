@@ -28,17 +28,21 @@ fn number(variable: &str, otherwise: u64) -> Result<u64> {
 
 #[tokio::test]
 async fn acknowledged_entries_survive_a_kill_at_any_point() -> Result {
-    let (kills, seed) = (number("TROUPE_CRASH_KILLS", KILLS)?, number("TROUPE_CRASH_SEED", rand::random())?);
+    let kills = number("TROUPE_CRASH_KILLS", KILLS)?;
+    let seed = number("TROUPE_CRASH_SEED", rand::random())?;
     println!("TROUPE_CRASH_SEED={seed} TROUPE_CRASH_KILLS={kills}");
     let mut rng = StdRng::seed_from_u64(seed);
-    let (mut acknowledged, mut begun) = (0, 0);
+    let mut acknowledged = 0;
+    let mut begun = 0;
     for life in 0..kills.div_ceil(LIVES) {
         let dir = tempfile::tempdir()?;
-        let (mut model, mut salts) = (Model::default(), Salts::default());
+        let mut model = Model::default();
+        let mut salts = Salts::default();
         for kill in life * LIVES..kills.min((life + 1) * LIVES) {
             // Early kills hit the storage while it is being opened.
             let operations = rng.random_range(1..if kill % 3 == 0 { 12 } else { 400 });
-            let (seed, context) = (rng.random(), format!("kill {kill}, after {operations} operations"));
+            let seed = rng.random();
+            let context = format!("kill {kill}, after {operations} operations");
             run_until_killed(dir.path(), seed, operations, &mut model, &mut salts)
                 .map_err(|e| format!("{context}: {e}"))?;
             let progress = model.progress();

@@ -37,8 +37,9 @@ fn fails(name: &str, spec: JobSpec, written: impl Fn(u32) -> EnvironmentFiles, w
         loop {
             match course.next(&NoEnvironment) {
                 NextAction::Order(order) => {
-                    let (outcome, written, answer) =
-                        (Outcome::Succeeded, written(order.number), BuiltInResult::default());
+                    let outcome = Outcome::Succeeded;
+                    let written = written(order.number);
+                    let answer = BuiltInResult::default();
                     course.complete_order(
                         order.number,
                         OrderResult { exit_code: Some(0), signal: None, outcome, written, answer },
@@ -70,7 +71,8 @@ fn nothing(_: u32) -> EnvironmentFiles {
 fn evaluated_lists_and_maps_are_limited() {
     const WORDS: &str = "the values take more than";
     rounds(|random| {
-        let (many, one) = (long_variables(random.near(1000)), steps(1, &StepSpec::default()));
+        let many = long_variables(random.near(1000));
+        let one = steps(1, &StepSpec::default());
         fails("the job's env", JobSpec { env: many.clone(), ..one.clone() }, nothing, WORDS);
         fails("the job's outputs", JobSpec { outputs: many.clone(), ..one.clone() }, nothing, WORDS);
         fails("a step's env", steps(1, &StepSpec { env: many, ..StepSpec::default() }), nothing, WORDS);
@@ -88,8 +90,9 @@ fn evaluated_lists_and_maps_are_limited() {
 #[test]
 fn files_of_all_steps_are_limited() {
     rounds(|random| {
-        let (job, text, count) =
-            (steps(256, &StepSpec::default()), random.text(1000 * KIB), random.near(80_000));
+        let job = steps(256, &StepSpec::default());
+        let text = random.text(1000 * KIB);
+        let count = random.near(80_000);
         let long = |step| format!("a{step}={text}\n").into_bytes();
         let small = |step| each(count, |n| format!("{step}_{n}=\n")).into_bytes();
         fails(
@@ -112,7 +115,8 @@ fn files_of_all_steps_are_limited() {
 fn variables_of_all_steps_are_limited() {
     rounds(|random| {
         // The steps after the failed one are skipped, but each still gets its own copy of all variables.
-        let (job, text) = (steps(70, &StepSpec::default()), random.text(1000 * KIB));
+        let job = steps(70, &StepSpec::default());
+        let text = random.text(1000 * KIB);
         let written = |step| EnvironmentFiles { env: format!("a{step}={text}\n").into_bytes(), ..nothing(0) };
         fails("long variables", job, written, KEPT);
     });
@@ -121,8 +125,10 @@ fn variables_of_all_steps_are_limited() {
 #[test]
 fn what_actions_leave_is_limited() {
     rounds(|random| {
-        let (count, variables) = (random.near(100), long_variables(random.between(4, 8)));
-        let (path, inputs) = (String::new(), Variables::new());
+        let count = random.near(100);
+        let variables = long_variables(random.between(4, 8));
+        let path = String::new();
+        let inputs = Variables::new();
         let action = Action::Composite {
             path,
             inputs,

@@ -55,7 +55,8 @@ fn lists_are_shortened_while_they_are_read() {
 fn payload_that_cannot_be_shortened_keeps_the_common_fields() {
     rounds(|random| {
         let keys = each(random.near(100_000), |n| format!(r#""{n}":{{"a":0}},"#));
-        let (depth, key) = (random.near(120), random.text(40 * KIB));
+        let depth = random.near(120);
+        let key = random.text(40 * KIB);
         for (name, extra) in [
             ("many keys", format!(r#"{{{keys}"a":0}}"#)),
             ("deep lists", "[".repeat(depth * KIB) + &"]".repeat(depth * KIB)),

@@ -40,7 +40,8 @@ impl RunIdsAndEncoding for Json {
 fn run_of(name: &str, workflow: &str, used: &str) -> NewRun {
     let files = [("w.yml".to_owned(), format!("on: push\n{workflow}").into_bytes())];
     let event = Event { git_ref: "refs/heads/main".to_owned(), ..Event::new(EventKind::Push) };
-    let (facts, used_files) = (RunFacts::default(), Everywhere(used));
+    let facts = RunFacts::default();
+    let used_files = Everywhere(used);
     let occasion = ExpansionInput {
         event: &event,
         only_path: "",
@@ -68,7 +69,8 @@ fn aliases(random: &mut Random, anchored: &str) -> String {
 fn aliases_count_with_their_bytes() {
     const WORDS: &str = "more than 2 MiB of text";
     rounds(|random| {
-        let (text, jobs) = (random.text(900 * KIB), format!("jobs: {{a: {JOB}}}"));
+        let text = random.text(900 * KIB);
+        let jobs = format!("jobs: {{a: {JOB}}}");
         let env = aliases(random, &text);
         refused("a long text", &format!("{env}{jobs}"), "", WORDS);
         let key = aliases(random, &format!("{{? {text} : 1}}"));
@@ -111,7 +113,8 @@ fn many_small_values_stay_within_the_multiple() {
 fn copies_of_actions_and_defaults_are_limited() {
     const WORDS: &str = "the steps of the job take more than 8 MiB";
     rounds(|random| {
-        let (text, count) = (random.text(900 * KIB), random.near(256));
+        let text = random.text(900 * KIB);
+        let count = random.near(256);
         let job = |steps: String| format!("jobs: {{a: {{runs-on: x, steps: [{steps}]}}}}");
         let uses = job("{uses: ./a},".repeat(count));
         let script = format!("runs: {{using: composite, steps: [{{shell: sh, run: {text}}}]}}");
@@ -129,7 +132,8 @@ fn copies_of_actions_and_defaults_are_limited() {
 #[test]
 fn parsed_files_of_a_commit_are_limited() {
     rounds(|random| {
-        let (text, count) = (random.text(100 * KIB), random.between(200, 256));
+        let text = random.text(100 * KIB);
+        let count = random.between(200, 256);
         let inputs = each(18, |n| format!("  b{n}: {{description: *t}}\n"));
         let action = format!("name: &t {text}\ninputs:\n{inputs}runs: {{using: node20, main: a.js}}");
         let steps = each(count, |n| format!("{{uses: ./a{n}}},"));
@@ -141,14 +145,16 @@ fn parsed_files_of_a_commit_are_limited() {
 #[test]
 fn matrices_do_not_multiply_long_texts() {
     rounds(|random| {
-        let (text, long) = (random.text(900 * KIB), long_expression());
+        let text = random.text(900 * KIB);
+        let long = long_expression();
         let numbers = |count| each(count, |n| format!("{n},"));
         let job = |matrix: &str, rest: &str| {
             format!(
                 "jobs:\n  a:\n    strategy:\n      matrix:\n        {matrix}\n    {rest}\n    steps: [{{run: x}}]"
             )
         };
-        let (wide, plain) = (format!("n: [{}]", numbers(random.near(250))), "runs-on: x");
+        let wide = format!("n: [{}]", numbers(random.near(250)));
+        let plain = "runs-on: x";
         let too_large = "the combinations of the matrix take more than 8 MiB";
         refused("a long value", &job(&format!("{wide}\n        v: [{text}]"), plain), "", too_large);
         refused(
@@ -197,7 +203,8 @@ fn parsed_json_counts_in_an_expression() {
 #[test]
 fn triggers_of_many_files_are_limited() {
     rounds(|random| {
-        let (text, aliases) = (random.text(20 * KIB), "*t,".repeat(45));
+        let text = random.text(20 * KIB);
+        let aliases = "*t,".repeat(45);
         let on = format!(
             "{{workflow_run: {{workflows: [&t {text}, {aliases}]}}, \
              workflow_dispatch: {{inputs: {{a: {{type: choice, options: [{aliases}]}}}}}}}}"

@@ -58,7 +58,8 @@ impl Cluster {
     }
 
     fn add_node(&mut self, load: Load, number: u64) -> Result {
-        let (node, cpus) = (NodeId(number), [8, 16, 32][number as usize % 3]);
+        let node = NodeId(number);
+        let cpus = [8, 16, 32][number as usize % 3];
         let resources = Resources { cpu_millis: cpus * 1000, memory_mib: cpus * 4096 };
         let capacity = Capacity { resources, slots: cpus as u16 / 2 };
         self.apply(Command::RegisterNode(NodeRegistration {
@@ -135,17 +136,22 @@ fn measure(load: Load, jobs: u64, nodes: u64) -> Result {
     cluster.add_repos()?;
     let first_run = if load == Load::Plain { STUCK_RUNS } else { 0 };
     (first_run..STUCK_RUNS + jobs / JOBS_PER_RUN).try_for_each(|number| cluster.add_run(load, number))?;
-    let (candidates, mut planner) = ((1..=nodes).map(NodeId).collect(), Planner::default());
+    let candidates = (1..=nodes).map(NodeId).collect();
+    let mut planner = Planner::default();
 
     let since = Instant::now();
     drop(planner.plan(&cluster.state, &candidates, cluster.state.now));
     let first = since.elapsed();
-    let (mut plans, mut applying, mut placed, mut running) = (Vec::new(), Duration::ZERO, 0, VecDeque::new());
+    let mut plans = Vec::new();
+    let mut applying = Duration::ZERO;
+    let mut placed = 0;
+    let mut running = VecDeque::new();
     loop {
         let since = Instant::now();
         let plan = planner.plan(&cluster.state, &candidates, cluster.state.now);
         plans.push(since.elapsed());
-        let (placements, since) = (plan.placements.clone(), Instant::now());
+        let placements = plan.placements.clone();
+        let since = Instant::now();
         // As in a node, readers hold the last state, so everything that changes is copied first.
         let published = cluster.state.clone();
         plan.commands().try_for_each(|command| cluster.apply(command))?;

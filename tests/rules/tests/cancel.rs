@@ -216,7 +216,9 @@ fn rerun_keeps_the_event_and_records_who_asked() {
     let event = Event { sender: "ada".to_owned(), ..Event::new(EventKind::Push) };
     cluster.event(event, vec![run(1, vec![NewJob::named("a")])], None);
     cluster.finish(job(1, 0), Outcome::Failed);
-    let (id, of, sender) = (RunId(2), RunId(1), "token:bob".to_owned());
+    let id = RunId(2);
+    let of = RunId(1);
+    let sender = "token:bob".to_owned();
     let again = Command::from(state_machine::Rerun { id, of, sender, key: String::new() });
     assert!(matches!(cluster.apply(again), Reply::Run { .. }));
     let run = cluster.state.runs.get(&RunId(2)).cloned();

@@ -16,7 +16,8 @@ fn expand(cluster: &mut Cluster, delivery: DeliveryId) {
 #[test]
 fn a_delivery_without_runs_is_forgotten_with_its_keys() {
     let mut cluster = Cluster::new();
-    let (wanted_by_none, pending) = (accept_push(&mut cluster, 1), accept_push(&mut cluster, 2));
+    let wanted_by_none = accept_push(&mut cluster, 1);
+    let pending = accept_push(&mut cluster, 2);
     expand(&mut cluster, wanted_by_none);
     assert!(cluster.state.deliveries.contains(&wanted_by_none), "someone may look at it for a day");
     cluster.now += limits::KEY_WINDOW_MILLIS + 1;
@@ -37,8 +38,10 @@ fn runs_are_refused_if_their_computed_number_is_taken() {
         let runs = vec![NewRun::failed(RunId(run), "ci.yml".to_owned(), "x".to_owned())];
         cluster.apply(expanded(assigned, runs, None, numbers_from))
     };
-    let (first, second) = (accept_push(&mut cluster, 1), accept_push(&mut cluster, 2));
-    let (first, second) = (cluster.assign(first), cluster.assign(second));
+    let first = accept_push(&mut cluster, 1);
+    let second = accept_push(&mut cluster, 2);
+    let first = cluster.assign(first);
+    let second = cluster.assign(second);
     assert_eq!(made(&mut cluster, first, 1, Some(1)), Reply::Done);
     // Both were prepared with number 1. The second is refused, and must be prepared again with the next
     // number.
@@ -61,7 +64,8 @@ fn push(cluster: &mut Cluster, id: u128, body: u8, (before, commit): (&str, &str
 #[test]
 fn branch_pushed_back_and_forth_is_built_each_time_but_redeliveries_are_not() {
     let mut cluster = Cluster::new();
-    let (there, back) = ((1, ("a", "b")), (2, ("b", "a")));
+    let there = (1, ("a", "b"));
+    let back = (2, ("b", "a"));
     let known = |id| (DeliveryId(id), true);
     assert_eq!(push(&mut cluster, 1, there.0, there.1), (DeliveryId(1), false));
     assert_eq!(push(&mut cluster, 2, there.0, there.1), known(1), "it ends where the branch is");
@@ -91,8 +95,9 @@ fn branch_pushed_back_and_forth_is_built_each_time_but_redeliveries_are_not() {
 #[test]
 fn pending_deliveries_are_removed_with_their_repository() {
     let mut cluster = Cluster::new();
-    let (expanded, given, _waiting) =
-        (accept_push(&mut cluster, 1), accept_push(&mut cluster, 2), accept_push(&mut cluster, 3));
+    let expanded = accept_push(&mut cluster, 1);
+    let given = accept_push(&mut cluster, 2);
+    let _waiting = accept_push(&mut cluster, 3);
     expand(&mut cluster, expanded);
     cluster.done(state_machine::AssignExpansion { delivery: given, node: NODE });
     cluster.done(state_machine::RemoveRepo { id: REPO });

@@ -17,7 +17,8 @@ fn put_environment(cluster: &mut Cluster, approval: bool, alone: bool) {
 }
 
 fn put_secret(environment: &str, name: &str) -> Command {
-    let (environment, name) = (environment.to_owned(), name.to_owned());
+    let environment = environment.to_owned();
+    let name = name.to_owned();
     PutEnvironmentSecret { repo: REPO, environment, name, value: Sealed(Arc::from([1])) }.into()
 }
 
@@ -50,7 +51,8 @@ fn secrets_of_an_environment_are_for_its_jobs_once_they_are_approved() {
     assert_eq!(granted(&cluster, 1), None, "a job that is for no environment has none of its secrets");
     cluster.done(state_machine::ReviewJob::new(job(1, 0), true, "ada".to_owned()));
     assert_eq!(granted(&cluster, 0).as_deref(), Some("live"));
-    let (environment, name) = ("live".to_owned(), "OTHER".to_owned());
+    let environment = "live".to_owned();
+    let name = "OTHER".to_owned();
     cluster.done(RemoveEnvironmentSecret { repo: REPO, environment, name });
     assert_eq!(names(&cluster), ["KEY"]);
     cluster.done(state_machine::RemoveEnvironment { repo: REPO, name: "live".to_owned() });

@@ -31,7 +31,8 @@ fn limited_token_changes_only_its_own_repositories() {
     let check = |number: u8, command: &Command| {
         state_machine::authorise(state, &state.requester(None, Some([number; 32])), command)
     };
-    let (sender, key) = (String::new(), String::new());
+    let sender = String::new();
+    let key = String::new();
     for command in [
         state_machine::CancelRun { run: RunId(1), force: false }.into(),
         state_machine::Rerun { id: RunId(2), of: RunId(1), sender: sender.clone(), key }.into(),

@@ -11,7 +11,8 @@ fn key(number: u8) -> IdentityKey {
 
 /// Returns the signing key and the published ones, so many minutes from now.
 fn keys_in(cluster: &Cluster, minutes: u64) -> (u8, Vec<u8>) {
-    let (state, at) = (&cluster.state, cluster.state.now.plus_millis(minutes * 60_000));
+    let state = &cluster.state;
+    let at = cluster.state.now.plus_millis(minutes * 60_000);
     let published = state.published_identity_keys(at).map(|one| one.key.modulus[0]).collect();
     (state.signing_identity_key(at).expect("one signs").modulus[0], published)
 }

@@ -43,7 +43,8 @@ fn keys_of_removed_nodes_are_forgotten() {
     assert_eq!(announce(&mut cluster, 2, &[OLD]), Reply::Done);
     assert_eq!(announce(&mut cluster, 2, &[]), Reply::Done);
     assert_eq!(announce(&mut cluster, 1, &[OLD]), Reply::Done);
-    let (node, name) = (NodeId(1), "n1".parse().expect("a good name"));
+    let node = NodeId(1);
+    let name = "n1".parse().expect("a good name");
     cluster.done(state_machine::RemoveMember { node, name });
     assert_eq!((cluster.state.secret_keys.len(), cluster.state.secret_keys.content_hash()), (0, before));
     assert!(matches!(announce(&mut cluster, 1, &[OLD]), Reply::Refused(Refusal::NotFound { .. })));

@@ -217,7 +217,8 @@ fn schedules_that_come_at_the_same_time_each_have_their_delivery() {
     let triggers = Triggers { schedules: all.clone().into(), ..triggers() };
     cluster.event(Event::new(EventKind::Push), Vec::new(), Some(triggers));
     let mut tick = |id: u128, Schedule { path, cron, zone, .. }: Schedule, due: u64| {
-        let (id, due) = (DeliveryId(id), Timestamp(due));
+        let id = DeliveryId(id);
+        let due = Timestamp(due);
         cluster.apply(state_machine::Tick { id, repo: REPO, path, cron, zone, due })
     };
     for (id, schedule) in (901..).zip(all.clone()) {

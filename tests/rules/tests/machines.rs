@@ -102,8 +102,8 @@ fn workflow_job_fails_after_a_day_without_a_member_that_has_its_labels() {
     assert!(why.contains("[missing_labels]"), "{why}");
     // A lost node may come back.
     cluster.reply(state_machine::LoseNode { node: NODE, boot: domain::BootId(1) }.into());
-    let (due, all) =
-        (START + MISSING_LABELS_MILLIS, || ExpireJobs { jobs: vec![job(1, 0), job(1, 1), job(2, 0)] });
+    let due = START + MISSING_LABELS_MILLIS;
+    let all = || ExpireJobs { jobs: vec![job(1, 0), job(1, 1), job(2, 0)] };
     cluster.at(due - 1).done(all());
     assert_eq!(cluster.states(1), [Queued, Queued]);
     assert_eq!(cluster.state.expired_jobs(Timestamp(due)), [job(1, 0)]);
@@ -126,7 +126,8 @@ fn number_of_a_run_stays_in_its_reruns_and_names_the_latest() {
             cluster.reply(rerun(id.0, ids[0].0, RerunScope::Failed).into());
         }
         cluster.finish(job(id.0, 0), Outcome::Failed);
-        let (state, first) = (&cluster.state, cluster.state.first_runs.get(&id));
+        let state = &cluster.state;
+        let first = cluster.state.first_runs.get(&id);
         assert_eq!(state.runs.get(&id).map(|run| run.github_id(id, first)), Some(number.to_string()));
         assert_eq!(
             (first.map_or(0, |first| first.attempts), state.find_run(key)),

@@ -146,7 +146,8 @@ fn bad_workflow_file_is_a_failure_of_that_workflow_alone() {
 
 #[test]
 fn messages_and_results_are_bounded_and_leave_with_their_owners() {
-    let (mut cluster, count) = (cluster(), limits::MAX_SERIES as u128 + 1);
+    let mut cluster = cluster();
+    let count = limits::MAX_SERIES as u128 + 1;
     cluster.push((1..=count).map(|id| bad_file(id, &id.to_string())).collect());
     let dropped = count - limits::MAX_NOTIFICATIONS as u128;
     assert_eq!(cluster.told("all"), Vec::from_iter(dropped + 1..=count));
@@ -157,7 +158,8 @@ fn messages_and_results_are_bounded_and_leave_with_their_owners() {
     {
         cluster.done(ReportNotification { id: id.clone(), result });
     }
-    let (now, record) = (cluster.state.now, cluster.state.rules.get(&id.rule).expect("the rule").clone());
+    let now = cluster.state.now;
+    let record = cluster.state.rules.get(&id.rule).expect("the rule").clone();
     assert_eq!(
         (record.last_sent_at, record.last_error, record.dropped),
         (Some(now), Some((now, "503".into())), dropped as u64)

@@ -51,7 +51,8 @@ fn upload(cluster: &Cluster, id: JobId, name: &str, upload: u8) -> PutArtifact {
 #[test]
 fn name_belongs_to_the_first_upload_unless_it_is_overwritten() {
     let mut cluster = running(&["a"]);
-    let (first, second) = (upload(&cluster, job(1, 0), "dist", 1), upload(&cluster, job(1, 1), "dist", 2));
+    let first = upload(&cluster, job(1, 0), "dist", 1);
+    let second = upload(&cluster, job(1, 1), "dist", 2);
     cluster.done(first.clone());
     cluster.done(first.clone());
     assert_eq!(cluster.refused(second.clone()), "the artifact name \"dist\" belongs to job a");
@@ -168,7 +169,8 @@ fn reused_artifact_counts_once_and_outlives_its_first_run() {
 fn only_output_without_any_copy_is_forgotten() {
     let mut cluster = running(&["a", "b"]);
     cluster.state.release = domain::Release::THIRD;
-    let (lost, attempt) = (upload(&cluster, job(1, 0), "lost", 1), AttemptId { job: job(1, 0), number: 1 });
+    let lost = upload(&cluster, job(1, 0), "lost", 1);
+    let attempt = AttemptId { job: job(1, 0), number: 1 };
     cluster.done(lost);
     cluster.done(upload(&cluster, job(1, 0), "kept", 2));
     cluster.finish(job(1, 0), Outcome::Succeeded);

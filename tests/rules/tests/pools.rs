@@ -159,8 +159,8 @@ fn failing_pool_tries_one_machine_and_leaves_the_rest_to_others() {
 
 #[test]
 fn idle_machines_go_down_to_the_minimum() {
-    let (mut cluster, mut scaler) =
-        (Cluster::with_pools([PoolSettings { min: 1, ..pool("a", 1) }]), Scaler::default());
+    let mut cluster = Cluster::with_pools([PoolSettings { min: 1, ..pool("a", 1) }]);
+    let mut scaler = Scaler::default();
     cluster.add_machines("a", &[2, 3, 4]);
     (2..=4).for_each(|number| cluster.boot(number));
     let retired = [0, 299_999, 300_000].map(|millis| retirements(cluster.at(START + millis), &mut scaler));
@@ -169,7 +169,8 @@ fn idle_machines_go_down_to_the_minimum() {
 
 #[test]
 fn machine_that_never_gets_ready_is_a_failure_and_not_idle() {
-    let (mut cluster, mut scaler) = (Cluster::with_pools([pool("a", 1)]), Scaler::default());
+    let mut cluster = Cluster::with_pools([pool("a", 1)]);
+    let mut scaler = Scaler::default();
     cluster.add_machines("a", &[2]);
     cluster.done(join(2, 2));
     cluster.register(registration(2, &pool("a", 1)));
@@ -208,7 +209,8 @@ fn minimum_keeps_machines_for_one_job_ready() {
 
 #[test]
 fn retiring_a_busy_machine_keeps_its_drain_deadline() {
-    let (mut cluster, until) = (with_used_machine(), Some(Timestamp(START + 1000)));
+    let mut cluster = with_used_machine();
+    let until = Some(Timestamp(START + 1000));
     cluster.done(SetDrain { node: NodeId(2), drain: true, until, boot: None });
     cluster.done(RetireMachine { name: name(2), failure: None });
     cluster.refused(ForgetMachine { name: name(2) });

@@ -176,7 +176,8 @@ fn a_push_takes_the_open_jobs_of_unapproved_runs_and_of_the_run_that_it_cancels(
         let jobs = keys.iter().map(|key| NewJob::named(key)).collect();
         cluster.push(vec![domain::NewRun { concurrency: Some(newest.clone()), ..run(id, jobs) }]);
     }
-    let (cancelled, failed) = (Some(Outcome::Cancelled), Some(Outcome::Failed));
+    let cancelled = Some(Outcome::Cancelled);
+    let failed = Some(Outcome::Failed);
     assert_eq!(
         [1, 2, 3, 4, 5, 6].map(|run| cluster.outcome(run)),
         [cancelled, None, failed, cancelled, None, failed]
@@ -205,7 +206,8 @@ fn the_most_exact_pattern_chooses_the_group() {
 
 #[test]
 fn a_wrong_policy_is_refused_with_its_key() {
-    let (mut cluster, any) = (cluster(1, 1), group("o/*", Limits::default()));
+    let mut cluster = cluster(1, 1);
+    let any = group("o/*", Limits::default());
     for (policy, expected) in [
         (policy(|it| it.aging_seconds = 0), "aging_seconds is 0, expected 1 to 86400"),
         (policy(|it| it.ad_hoc.weight = Some(0)), "ad_hoc.weight is 0"),
@@ -258,7 +260,9 @@ fn warm_nodes_are_preferred_until_they_are_much_busier() {
     let mut cluster = cluster(3, 8);
     let contents = NodeContents { images: ["rust:1".into()].into(), sources: [REPO].into() };
     cluster.done(AnnounceContents { node: NodeId(3), contents: Arc::new(contents) });
-    let (scope, key, at) = (support::MAIN.to_owned(), "k".to_owned(), Timestamp(START));
+    let scope = support::MAIN.to_owned();
+    let key = "k".to_owned();
+    let at = Timestamp(START);
     let entry = CacheEntry {
         scope,
         key,
@@ -356,7 +360,9 @@ fn preemption_takes_only_willing_jobs_once_and_within_the_budget() {
 
 #[test]
 fn a_planner_that_has_forgotten_shapes_plans_like_a_new_one() {
-    let (mut cluster, mut planner, all) = (cluster(1, 9), Planner::default(), BTreeSet::from([NODE]));
+    let mut cluster = cluster(1, 9);
+    let mut planner = Planner::default();
+    let all = BTreeSet::from([NODE]);
     for id in 0..6 {
         let jobs = (0..200).map(|n| NewJob {
             resources: Resources { cpu_millis: 1000 * id + n, memory_mib: 1 },
@@ -370,8 +376,8 @@ fn a_planner_that_has_forgotten_shapes_plans_like_a_new_one() {
 
 #[test]
 fn requirements_wait_for_the_second_release() {
-    let (needy, hinted) =
-        (asking(|it| it.disk_mib = 1), NewJob { image: Some("a".into()).into(), ..plain(0, 1) });
+    let needy = asking(|it| it.disk_mib = 1);
+    let hinted = NewJob { image: Some("a".into()).into(), ..plain(0, 1) };
     assert_eq!(support::submit(run(1, vec![needy.clone()])).since(), Release::SECOND);
     assert!(run(1, vec![needy]).for_release(Release::FIRST).error.unwrap().contains("release 0.2"));
     assert_eq!(run(1, vec![hinted]).for_release(Release::FIRST), run(1, vec![plain(0, 1)]));

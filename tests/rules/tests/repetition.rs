@@ -118,7 +118,8 @@ fn leader_waits_for_a_silent_node_whose_jobs_nobody_else_could_take() {
 
 #[test]
 fn leader_that_regains_its_quorum_gives_nodes_a_whole_lease_to_report() {
-    let (cluster, mut table) = (with_running(Cluster::of_fourth_release(), deployment()), table());
+    let cluster = with_running(Cluster::of_fourth_release(), deployment());
+    let mut table = table();
     beat(&mut table, NODE, 0).unwrap();
     table.restart();
     assert_eq!(table.expire(&cluster.state, at(60)), []);

@@ -30,7 +30,8 @@ fn opens(
     link_until: Option<u64>,
     from: Option<usize>,
 ) -> bool {
-    let (link_until, from) = (link_until.map(Timestamp), from.map(key));
+    let link_until = link_until.map(Timestamp);
+    let from = from.map(key);
     cluster.apply_by(by, OpenSession { key: key(number), pad: vec![1], link_until, from }.into())
         == Reply::Done
 }

@@ -62,7 +62,8 @@ fn repeated_report_does_not_keep_a_job_longer() {
     cluster.reply(debug(2, 1));
     cluster.start(job(2, 0));
     assert!(cluster.refused(ReleaseJob { job: job(2, 0) }).contains("not kept"));
-    let (report, until) = (keep(&cluster, job(2, 0)), Timestamp(cluster.now + 60_000));
+    let report = keep(&cluster, job(2, 0));
+    let until = Timestamp(cluster.now + 60_000);
     cluster.done(report.clone());
     cluster.done(ReleaseJob { job: job(2, 0) });
     cluster.now += 1000;
@@ -95,7 +96,8 @@ fn shell_marks_its_run_and_a_rerun_that_reuses_its_job() {
     assert_eq!(cluster.apply_by(DEVELOPER, enter(job(1, 0), 1)), Reply::Done);
     cluster.finish(job(1, 0), Outcome::Succeeded);
     cluster.finish(job(1, 1), Outcome::Failed);
-    let (sender, key) = ("developer".to_owned(), String::new());
+    let sender = "developer".to_owned();
+    let key = String::new();
     cluster.apply_by(
         DEVELOPER,
         state_machine::RerunJobs {

@@ -48,8 +48,8 @@ fn cluster() -> Cluster {
 }
 
 fn profile(name: &str, groups: &[&str], right: Option<Right>) -> Arc<Profile> {
-    let (groups, roles) =
-        (groups.iter().map(ToString::to_string).collect(), Vec::from_iter(right.map(|it| (REPO, it))));
+    let groups = groups.iter().map(ToString::to_string).collect();
+    let roles = Vec::from_iter(right.map(|it| (REPO, it)));
     Arc::new(Profile { name: name.into(), groups, roles, mail: Default::default() })
 }
 
@@ -90,7 +90,8 @@ fn refusal(reply: Reply) -> String {
 }
 
 fn own_token(id: u128, right: Right, millis: u64, repos: Option<&[&str]>) -> Command {
-    let (expires_at, grant) = (Some(Timestamp(START + millis)), repos.map(grant).into());
+    let expires_at = Some(Timestamp(START + millis));
+    let grant = repos.map(grant).into();
     CreateOwnToken(CreateToken {
         id: TokenId(id),
         name: "t".to_owned(),
@@ -115,7 +116,8 @@ fn facts(name: &str) -> ForgeFacts {
 }
 
 fn enable(name: &str) -> Command {
-    let (webhook_secret, access) = (sealed(2), ForgeAccess::default());
+    let webhook_secret = sealed(2);
+    let access = ForgeAccess::default();
     state_machine::EnableRepo {
         disabled_workflows: Default::default(),
         shadow: Default::default(),
@@ -157,7 +159,8 @@ fn right_is_the_highest_of_the_forge_and_the_given_roles() {
 
 #[test]
 fn access_ends_with_the_membership_the_credentials_or_a_day_without_renewal() {
-    let (cluster, person) = (&mut cluster(), PersonId(ADA));
+    let cluster = &mut cluster();
+    let person = PersonId(ADA);
     let denial = |cluster: &Cluster, at| cluster.state.permissions(TokenId(ADA), Timestamp(at)).err();
     assert_eq!(denial(cluster, START + ROLE_MILLIS - 1), None);
     assert_eq!(denial(cluster, START + ROLE_MILLIS), Some(Denial::SignInExpired("forge".into())));
@@ -276,7 +279,9 @@ fn repository_that_is_moved_to_an_outsider_is_no_longer_built() {
 fn schedules_rest_while_the_forge_does_not_find_the_repository() {
     let cluster = &mut cluster();
     cluster.apply_by(ADA, enable("acme/app"));
-    let (path, cron, zone) = ("n.yml".to_owned(), "0 2 * * *".to_owned(), String::new());
+    let path = "n.yml".to_owned();
+    let cron = "0 2 * * *".to_owned();
+    let zone = String::new();
     let schedule =
         domain::Schedule { path: path.clone(), cron: cron.clone(), zone: zone.clone(), last: Timestamp(0) };
     cluster

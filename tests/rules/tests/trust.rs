@@ -67,7 +67,9 @@ fn level_follows_from_event_sender_ref_and_cause() {
 
 fn environment(approval: bool, refs: Option<&[&str]>, wait_seconds: Option<u32>) -> Command {
     let refs = refs.map(|refs| refs.iter().map(|one| (*one).to_owned()).collect()).into();
-    let (name, prevent_self_review, wait_seconds) = ("live".to_owned(), None.into(), wait_seconds.into());
+    let name = "live".to_owned();
+    let prevent_self_review = None.into();
+    let wait_seconds = wait_seconds.into();
     Command::from(state_machine::PutEnvironment {
         repo: REPO,
         name,
@@ -135,7 +137,8 @@ fn shorter_wait_timer_applies_to_waiting_jobs() {
 #[test]
 fn limits_outlast_a_new_value_but_not_their_secret() {
     let mut cluster = Cluster::of_third_release();
-    let (name, value) = ("KEY".to_owned(), Sealed(Arc::from(&b"sealed"[..])));
+    let name = "KEY".to_owned();
+    let value = Sealed(Arc::from(&b"sealed"[..]));
     let limits = SecretLimits { refs: vec!["main".to_owned()], ..SecretLimits::default() };
     let limit = PutLimitedSecret { repo: REPO, environment: None, name: name.clone(), value: None, limits };
     assert!(cluster.refused(limit.clone()).contains("KEY"));

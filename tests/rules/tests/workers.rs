@@ -149,7 +149,8 @@ fn recovery_removes_workers_and_machines_and_keeps_pools() {
 
 #[test]
 fn labels_of_an_empty_pool_are_not_missing() {
-    let (mut cluster, mut policy) = (Cluster::with_pools([pool("a", 1)]), Policy::default());
+    let mut cluster = Cluster::with_pools([pool("a", 1)]);
+    let mut policy = Policy::default();
     policy.missing_labels.fail = ["a", "b"].map(str::to_owned).into();
     cluster.done(PutPolicy { policy: policy.into() });
     cluster.push(vec![run(1, vec![job_for("a")]), run(2, vec![job_for("b")])]);
@@ -201,7 +202,8 @@ fn jobs_of_forks_run_only_in_their_pools() {
 
 #[test]
 fn reruns_and_rebuilds_of_an_older_fork_are_confined() {
-    let (id, key) = (RunId(2), String::new);
+    let id = RunId(2);
+    let key = String::new;
     let repeats: [Command; 3] = [
         Rerun { id, of: RunId(1), sender: "ada".to_owned(), key: key() }.into(),
         rerun(2, 1, RerunScope::Job(0)).into(),

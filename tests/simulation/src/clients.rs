@@ -169,7 +169,8 @@ impl Clients {
         else {
             return;
         };
-        let (number, called) = (self.next_number, self.records.place());
+        let number = self.next_number;
+        let called = self.records.place();
         self.next_number += 1;
         let ended = Arc::clone(&self.ended);
         nodes[node].spawn(async move {

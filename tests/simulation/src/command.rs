@@ -117,7 +117,8 @@ impl Args {
     /// Runs all seeds. With a planted bug, stops when a seed finds it.
     fn all(&self, bug: Option<&str>) -> anyhow::Result<Vec<Outcome>> {
         let jobs = self.jobs.unwrap_or_else(|| std::thread::available_parallelism().map_or(1, usize::from));
-        let (next, all) = (AtomicU64::new(self.from), Mutex::new(Vec::new()));
+        let next = AtomicU64::new(self.from);
+        let all = Mutex::new(Vec::new());
         let end = self.from + self.seeds;
         let work = || -> anyhow::Result<()> {
             loop {

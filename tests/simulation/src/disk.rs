@@ -225,7 +225,8 @@ impl State {
         let State { rng, counts, files, .. } = self;
         for data in files.values_mut() {
             // Either keep all changes up to some point, or a random selection of them.
-            let (in_order, mut alive) = (rng.random_bool(0.5), true);
+            let in_order = rng.random_bool(0.5);
+            let mut alive = true;
             let odds = rng.random_range(0.0..1.0);
             for (_, change) in std::mem::take(&mut data.unsynced) {
                 let whole = alive && rng.random_bool(odds);
@@ -281,7 +282,8 @@ fn apply(bytes: &mut Vec<u8>, change: &Change, mut arrives: impl FnMut(usize) ->
             }
         }
         Change::Write { at, bytes: new } => {
-            let (mut from, end) = (*at, at + new.len());
+            let mut from = *at;
+            let end = at + new.len();
             while from < end {
                 let to = ((from / SECTOR + 1) * SECTOR).min(end);
                 if arrives(from / SECTOR) {

@@ -297,7 +297,8 @@ impl State {
         let dead = conn.ends[to].dead;
         match parcel {
             Packet::Open => {
-                let (from, node) = (conn.nodes[0], conn.nodes[1]);
+                let from = conn.nodes[0];
+                let node = conn.nodes[1];
                 if self.ports[node].up {
                     let stream = SimStream::new(network.clone(), id, 1);
                     let peer = SimNetwork::name(from);

@@ -134,9 +134,11 @@ impl SimNode {
 
     pub fn start(&mut self, network: &SimNetwork, setting: &Setting, life: u64) -> std::io::Result<()> {
         let runtime = Builder::new_current_thread().enable_time().start_paused(true).build()?;
-        let (opened, fatal) = (Slot::default(), Slot::default());
+        let opened = Slot::default();
+        let fatal = Slot::default();
         let open = open(self.index, self.disk.clone(), self.clock.clone(), network.clone(), setting.clone());
-        let (result, failed) = (Arc::clone(&opened), Arc::clone(&fatal));
+        let result = Arc::clone(&opened);
+        let failed = Arc::clone(&fatal);
         runtime.spawn(async move {
             let store = open.await;
             let watched = store.as_ref().ok().map(|(store, _)| store.clone());

@@ -65,7 +65,8 @@ impl Records {
         answered: Option<u64>,
         committed: &Committed,
     ) -> Result<(), String> {
-        let (done, index) = (is_done(&committed.reply), committed.index);
+        let done = is_done(&committed.reply);
+        let index = committed.index;
         let wrong = || Err(format!("{request:?} was answered {:?}", committed.reply));
         let job = |op| Done { op, called, answered };
         match request {
@@ -158,7 +159,9 @@ impl Records {
     /// Checks all histories. `end` is the final state, which all nodes agree on. It is added to each history
     /// as a last read.
     pub fn judge(mut self, end: &ClusterState) -> Result<CheckedHistory, String> {
-        let (mut judged, last, answered) = (CheckedHistory::default(), self.place(), Some(self.place()));
+        let mut judged = CheckedHistory::default();
+        let last = self.place();
+        let answered = Some(self.place());
         for (key, mut done) in std::mem::take(&mut self.registers) {
             if let Some(Observation::Register(value)) = (Request::ReadRegister { key }).look(end) {
                 done.push(Done { op: RegisterOp::Read(value), called: last, answered });

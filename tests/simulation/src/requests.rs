@@ -146,7 +146,9 @@ impl Request {
                 report(run, number, fence, Progress::Started { at: Timestamp(1) })
             }
             Self::Finish { run, number, fence } => {
-                let (reason, steps, artifacts) = (String::new(), Vec::new(), Vec::new());
+                let reason = String::new();
+                let steps = Vec::new();
+                let artifacts = Vec::new();
                 let outcome = Outcome::Succeeded;
                 report(
                     run,

@@ -14,7 +14,8 @@ const MAX_LEAD_MILLIS: u64 = 60_000;
 
 /// `seen` is the index at which this process was checked last.
 fn check_workers(store: &Store, seen: LogIndex, counts: &Counts) -> Result<(), String> {
-    let (state, status) = (store.state(), store.status());
+    let state = store.state();
+    let status = store.status();
     if let Some(id) = status.voters.iter().chain(&status.learners).find(|id| state.was_worker(**id)) {
         return Err(format!("the worker {id} is a member of Raft"));
     }

@@ -89,7 +89,8 @@ impl World {
     fn new(seed: u64, verbose: bool, clock: Arc<AtomicU64>) -> Self {
         let mut rng = SmallRng::seed_from_u64(seed);
         raft_store::random::seed_thread(rng.next_u64());
-        let (counts, trace) = (Counts::default(), Trace::new(verbose));
+        let counts = Counts::default();
+        let trace = Trace::new(verbose);
         let count = if rng.random_bool(0.7) { 3 } else { 5 };
         let network = SimNetwork::new(rng.next_u64(), count, counts.clone(), trace.clone());
         let nodes =
@@ -124,7 +125,8 @@ impl World {
         }));
         trace.say(0, &format!("seed {seed}: {count} nodes, {setting:?}, faults {:?}", faults.classes()));
         let operator = Operator::new(rng.next_u64(), counts.clone());
-        let (watch, lives) = (InvariantChecker::default(), 0);
+        let watch = InvariantChecker::default();
+        let lives = 0;
         Self {
             now: 0,
             nodes,
@@ -305,7 +307,8 @@ impl World {
     /// Begins a fault. Returns false if that is not possible now.
     fn begin(&mut self, class: Class, target: &Target) -> bool {
         let Target { node: index, other, side, millis, strength } = target;
-        let (index, other) = (*index, *other);
+        let index = *index;
+        let other = *other;
         let runs = self.nodes[index].process.is_some();
         match class {
             Class::Partition => {
@@ -416,7 +419,8 @@ impl World {
         });
         let agrees = |node: &SimNode| {
             node.store().is_some_and(|store| {
-                let (mine, view) = (store.status(), store.view().current());
+                let mine = store.status();
+                let view = store.view().current();
                 mine.leadership.leader == status.leadership.leader
                     && mine.leadership.term == status.leadership.term
                     && view.index == status.last_log

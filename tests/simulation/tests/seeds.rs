@@ -31,13 +31,16 @@ fn seeds_find_no_violation() -> Result {
 #[test]
 fn a_seed_is_one_history() -> Result {
     for seed in ["7", "8", "9"] {
-        let (one, other) = (simulation(&["--seed", seed])?, simulation(&["--seed", seed, "--trace"])?);
-        let (one, other) = (String::from_utf8(one.stdout)?, String::from_utf8(other.stdout)?);
+        let one = simulation(&["--seed", seed])?;
+        let other = simulation(&["--seed", seed, "--trace"])?;
+        let one = String::from_utf8(one.stdout)?;
+        let other = String::from_utf8(other.stdout)?;
         assert!(one.contains("\nhash\t"), "{one}");
         // The second run also prints a trace, but must have the same result.
         assert!(other.ends_with(&one), "seed {seed} gave a different history the second time");
     }
-    let (one, other) = (simulation(&["--seed", "7"])?, simulation(&["--seed", "8"])?);
+    let one = simulation(&["--seed", "7"])?;
+    let other = simulation(&["--seed", "8"])?;
     assert_ne!(one.stdout, other.stdout, "two seeds gave the same history");
     Ok(())
 }

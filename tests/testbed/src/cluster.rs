@@ -155,7 +155,8 @@ impl Cluster {
     pub fn destroy(&mut self, number: usize) {
         let node = &mut self.nodes[number];
         node.kill();
-        let (id, gone) = (node.id(), tempfile::tempdir_in(&node.dir).unwrap());
+        let id = node.id();
+        let gone = tempfile::tempdir_in(&node.dir).unwrap();
         // Moved first, because jobs that are plain processes may still create files there.
         for name in ["data", "pki"] {
             fs::rename(node.dir.join(name), gone.path().join(name)).unwrap();
@@ -234,7 +235,8 @@ impl Cluster {
 
     /// The leader stores the statements about artifacts, so this decides which disk has them.
     pub async fn let_lead(&self, node: usize) {
-        let (to, name) = (&self.nodes[node], &self.nodes[node].name);
+        let to = &self.nodes[node];
+        let name = &self.nodes[node].name;
         until("the chosen node leads", async || {
             (self.leader().await == node || to.cli(&["cluster", "transfer-leader", name]).code == 0)
                 .then_some(())

@@ -30,7 +30,8 @@ impl Dialer {
     pub(crate) async fn number(&self, processes: &Processes) -> Option<usize> {
         let mut found = self.found.lock().await;
         if found.is_none() {
-            let (ends, processes) = (self.ends, Arc::clone(processes));
+            let ends = self.ends;
+            let processes = Arc::clone(processes);
             let find = move || processes.iter().find(|(process, _)| has(**process, ends)).map(|(_, at)| *at);
             *found = tokio::task::spawn_blocking(find).await.unwrap_or(None);
         }

@@ -78,7 +78,8 @@ mod tests {
 
     #[test]
     fn bad_connection_delays_chunks_and_keeps_their_order() {
-        let (now, mut rng) = (Instant::now(), SmallRng::seed_from_u64(1));
+        let now = Instant::now();
+        let mut rng = SmallRng::seed_from_u64(1);
         let mut line = Line::new(now);
         assert_eq!(line.fate(&LinkQuality::default(), now, 1 << 20, &mut rng), Fate::At(now));
         let slow = LinkQuality {

@@ -71,7 +71,8 @@ impl Wires {
     /// Starts one relay for each node.
     pub async fn start(network: Network, size: usize) -> Self {
         dialer::check_kernel().expect("cutting links needs pidfd_getfd (Linux 5.6)");
-        let (rules, mut relays) = (watch::channel(Rules::default()).0, JoinSet::new());
+        let rules = watch::channel(Rules::default()).0;
+        let mut relays = JoinSet::new();
         let counts = Arc::new(Counts::default());
         // Timing decides which chunk is affected anyway, so the random numbers need no seed from outside.
         let rng = Arc::new(Mutex::new(SmallRng::seed_from_u64(size as u64)));
@@ -134,7 +135,8 @@ async fn carry(near: TcpStream, from: SocketAddr, target: SocketAddr, to: usize,
         let _ = stream.set_nodelay(true);
     }
     let dialer = Arc::new(Dialer::new(from, here));
-    let ((near_read, near_write), (far_read, far_write)) = (near.into_split(), far.into_split());
+    let (near_read, near_write) = near.into_split();
+    let (far_read, far_write) = far.into_split();
     let there = Way { shared: shared.clone(), dialer: Arc::clone(&dialer), to, back: false };
     let back = Way { shared, dialer, to, back: true };
     // If one direction breaks, close the whole connection.
@@ -226,7 +228,8 @@ impl Way {
 
     async fn pump(self, mut read: OwnedReadHalf, mut write: OwnedWriteHalf) -> io::Result<()> {
         let (sender, receiver) = mpsc::channel(UNDER_WAY);
-        let (take, give) = (self.clone().take(&mut read, sender), self.give(&mut write, receiver));
+        let take = self.clone().take(&mut read, sender);
+        let give = self.give(&mut write, receiver);
         let done = tokio::try_join!(take, give);
         if done.is_err() {
             // Reset both ends at once. Buffered data is lost.

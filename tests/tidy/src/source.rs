@@ -85,7 +85,8 @@ fn continues_a_word(chars: &[char], at: usize) -> bool {
 }
 
 fn block_comment_end(chars: &[char], start: usize) -> usize {
-    let (mut at, mut depth) = (start, 0);
+    let mut at = start;
+    let mut depth = 0;
     while at < chars.len() {
         match (chars[at], chars.get(at + 1)) {
             ('/', Some('*')) => {

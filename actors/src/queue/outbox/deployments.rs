@@ -66,7 +66,8 @@ impl MessageKind for Deployments {
 
     fn send(&mut self, state: &ClusterState, queued: QueuedMessage<Self>) -> Option<Sending<Self::Receipt>> {
         let Queued { lane: repo, key: job, detail: fence, .. } = queued;
-        let (queue, client) = (self.queue.clone(), self.client.clone());
+        let queue = self.queue.clone();
+        let client = self.client.clone();
         let message = Message::build(state, job, &queue.notify_settings().base_url);
         Some(Box::pin(async move {
             let retry = |failure, why| SendOutcome { failure: Some(failure), receipt: Some(why) };
@@ -103,7 +104,8 @@ struct Message {
 impl Message {
     /// Returns None if the forge is not to hear of the job as it is now.
     fn build(state: &ClusterState, id: JobId, base_url: &str) -> Option<Self> {
-        let (run, job) = (state.runs.get(&id.run)?, state.jobs.get(&id)?);
+        let run = state.runs.get(&id.run)?;
+        let job = state.jobs.get(&id)?;
         let repo: &Repo = state.repos.get(&run.repo?)?;
         // Anybody can name any environment in a fork's workflow.
         let is_approved = state.approval_of(id).is_some();

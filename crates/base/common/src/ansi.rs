@@ -107,7 +107,8 @@ pub fn strip(bytes: &[u8]) -> Cow<'_, [u8]> {
     if !bytes.contains(&ESCAPE) {
         return bytes.into();
     }
-    let (mut scanner, mut text) = (Scanner::default(), Vec::with_capacity(bytes.len()));
+    let mut scanner = Scanner::default();
+    let mut text = Vec::with_capacity(bytes.len());
     let mut read = |character: char, encoded: &[u8]| {
         scanner.advance(character, |token| {
             if matches!(token, Token::Char(_)) {
@@ -149,7 +150,8 @@ mod tests {
 
     #[test]
     fn parameters_are_reported_as_written() {
-        let (mut scanner, mut sequences) = (Scanner::default(), Vec::new());
+        let mut scanner = Scanner::default();
+        let mut sequences = Vec::new();
         for character in "7\x1b[01;38:5:2m\x1b[?25l\x1b[G".chars() {
             scanner.advance(character, |token| {
                 if let Token::Csi { action, raw_params, .. } = token {

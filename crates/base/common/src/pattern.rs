@@ -114,7 +114,8 @@ fn parse_set(text: &str) -> Result<u128, Error> {
     }
     let mut set = u128::from(text.starts_with('-')) << b'-';
     for (index, part) in text.trim_start_matches('-').split("--").enumerate() {
-        let (mut rest, mut members) = (part.as_bytes(), 0_u128);
+        let mut rest = part.as_bytes();
+        let mut members = 0_u128;
         while let [first, b'-', last, tail @ ..] | [first @ last, tail @ ..] = rest {
             if first > last {
                 return Err(Error::ReversedRange);
@@ -228,7 +229,8 @@ mod tests {
 
     #[test]
     fn many_wildcards_do_not_backtrack() {
-        let (pattern, name) = ("**a".repeat(80) + "b", "a".repeat(4096));
+        let pattern = "**a".repeat(80) + "b";
+        let name = "a".repeat(4096);
         assert!(!Workflow.matches(&pattern, &name) && !Ref.matches(&pattern, &name));
     }
 }

@@ -123,7 +123,8 @@ pub fn walk<E: From<Error>>(
     root: BorrowedFd<'_>,
     mut visit: impl FnMut(&Entry<'_>) -> Result<bool, E>,
 ) -> Result<(), E> {
-    let (mut waiting, mut waiting_bytes) = (vec![PathBuf::new()], 0);
+    let mut waiting = vec![PathBuf::new()];
+    let mut waiting_bytes = 0;
     while let Some(mut path) = waiting.pop() {
         waiting_bytes -= path.as_os_str().len();
         let first = match path.as_os_str().is_empty() {

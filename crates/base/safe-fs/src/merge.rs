@@ -19,12 +19,14 @@ use super::{open_beneath, open_root, remove_at, remove_tree};
 /// the directories that both have, and replaces other entries of the same name. Copies and deletes what it cannot
 /// rename, because `target` is on another file system. Blocking.
 pub fn merge_tree(tree: &Path, target: BorrowedFd<'_>) -> io::Result<()> {
-    let (source, mut left) = (open_root(tree)?, vec![PathBuf::from(".")]);
+    let source = open_root(tree)?;
+    let mut left = vec![PathBuf::from(".")];
     let mut copier = Copier::new(source.as_fd(), target);
     let mut copied = Vec::new();
     while let Some(directory) = left.pop() {
         let open = |root| open_beneath(root, &directory, OFlags::DIRECTORY);
-        let (from, to) = (open(source.as_fd())?, open(target)?);
+        let from = open(source.as_fd())?;
+        let to = open(target)?;
         for entry in std::fs::read_dir(tree.join(&directory))?.collect::<io::Result<Vec<_>>>()? {
             let name = entry.file_name();
             let there = statat(&to, &name, AtFlags::SYMLINK_NOFOLLOW)

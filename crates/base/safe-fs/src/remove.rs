@@ -117,7 +117,8 @@ impl Removal<'_> {
     /// Moves a directory from the innermost level to the outermost.
     fn move_up(&mut self, name: &CStr) -> io::Result<()> {
         loop {
-            let (from, to) = (self.parent_fd(self.open.len())?, self.parent_fd(1)?);
+            let from = self.parent_fd(self.open.len())?;
+            let to = self.parent_fd(1)?;
             make_writable(from, name);
             let moved = renameat(from, name, to, format!(".removed-{}", self.moved));
             self.moved += 1;
@@ -202,7 +203,8 @@ mod tests {
     #[test]
     fn names_kinds_and_permissions_do_not_matter_and_links_lead_nowhere() -> io::Result<()> {
         let dir = tempfile::tempdir()?;
-        let (tree, outside) = (dir.path().join("tree"), dir.path().join("outside"));
+        let tree = dir.path().join("tree");
+        let outside = dir.path().join("outside");
         fs::create_dir_all(tree.join("a/b"))?;
         fs::create_dir(&outside)?;
         fs::write(outside.join("kept"), "")?;

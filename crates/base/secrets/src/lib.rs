@@ -312,7 +312,9 @@ mod tests {
 
     #[test]
     fn key_is_replaced_by_putting_the_new_one_first() -> Result {
-        let (old, both, new) = (vault(A)?, vault(&format!("# of today\n{B}\n\n{A}\n"))?, vault(B)?);
+        let old = vault(A)?;
+        let both = vault(&format!("# of today\n{B}\n\n{A}\n"))?;
+        let new = vault(B)?;
         let first = old.seal("r", Purpose::Statuses, "x")?;
         assert_eq!(both.open("r", Purpose::Statuses, &first)?, "x");
         assert_eq!(new.open("r", Purpose::Statuses, &first), Err(OpenError::UnknownKey));

@@ -99,11 +99,13 @@ mod tests {
 
     #[test]
     fn changed_key_file_is_used_by_all_clones_and_a_bad_one_is_refused() -> Result {
-        let (a, b) = ("a".repeat(64), "b".repeat(64));
+        let a = "a".repeat(64);
+        let b = "b".repeat(64);
         let file = tempfile::NamedTempFile::new()?;
         fs::write(file.path(), &a)?;
         let vault = Vault::read(file.path())?;
-        let (clone, old) = (vault.clone(), vault.seal("r", Purpose::Webhooks, "x")?);
+        let clone = vault.clone();
+        let old = vault.seal("r", Purpose::Webhooks, "x")?;
         let mut looks = ReloadHistory { last_applied: Ok(vault.key_ids()), last_read: Ok(vault.key_ids()) };
         let mut look = |text: &str, at_once| -> Result<usize> {
             fs::write(file.path(), text)?;

@@ -71,7 +71,8 @@ pub fn self_signed(host: &str) -> Result<(String, String), Error> {
 /// [`Error::Exists`] when one of the files exists. Nothing is written then, because a second CA would split
 /// the cluster.
 pub fn init(dir: &Path) -> Result<(), Error> {
-    let (certificate_path, key_path) = (dir.join("ca.pem"), dir.join("ca-key.pem"));
+    let certificate_path = dir.join("ca.pem");
+    let key_path = dir.join("ca-key.pem");
     check_absent([&certificate_path, &key_path])?;
     let (certificate, key) = generate()?;
     fs::create_dir_all(dir).map_err(|source| Error::File {

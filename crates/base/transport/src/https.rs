@@ -77,7 +77,8 @@ impl Renewable for HttpsCertificate {
     }
 
     fn renew(&self) -> Result<(), Error> {
-        let (loaded, now) = (load(&self.cert, &self.key)?, SystemTime::now());
+        let loaded = load(&self.cert, &self.key)?;
+        let now = SystemTime::now();
         if loaded.expires <= now {
             return Err(bad_file(&self.cert, "the certificate has expired"));
         }
@@ -127,7 +128,8 @@ mod tests {
 
     /// Certificates that expire after these days, each in a folder of its own.
     fn issue<const N: usize>(days: [i64; N]) -> (tempfile::TempDir, [Files; N]) {
-        let (dir, name) = (tempfile::tempdir().unwrap(), "ci".parse().unwrap());
+        let dir = tempfile::tempdir().unwrap();
+        let name = "ci".parse().unwrap();
         ca::init(dir.path()).unwrap();
         let files =
             days.map(|days| ca::issue(dir.path(), &dir.path().join(days.to_string()), &name, days).unwrap());
@@ -142,7 +144,9 @@ mod tests {
     fn bad_renewals_name_the_cause_and_keep_the_old_certificate() {
         let (_dir, [old, new, expired]) = issue([20, 90, -1]);
         let https = HttpsCertificate::load(&old.cert, &old.key).unwrap();
-        let (before, cert, key) = (https.server(), text(&new.cert), text(&new.key));
+        let before = https.server();
+        let cert = text(&new.cert);
+        let key = text(&new.key);
         for (cert, key, cause) in [
             (&cert[..], &text(&old.key)[..], "does not belong"),
             (&cert[..200], &key, "is incomplete"),
@@ -163,8 +167,8 @@ mod tests {
     #[test]
     fn pasted_and_joined_files_give_the_whole_chain() {
         let (dir, [files]) = issue([90]);
-        let (parts, path) =
-            ([&files.cert, &files.ca, &files.key].map(|path| text(path)), dir.path().join("all.pem"));
+        let parts = [&files.cert, &files.ca, &files.key].map(|path| text(path));
+        let path = dir.path().join("all.pem");
         for joined in [
             format!("\u{feff}{}", parts.concat().replace('\n', "\r\n")),
             parts.concat().replace('\n', " \n\t"),
@@ -188,7 +192,9 @@ mod tests {
         let https = HttpsCertificate::load(&live.join("ci.pem"), &live.join("ci-key.pem")).unwrap();
         assert!(https.expires() < SystemTime::now());
         link("90");
-        let (every, never, stop) = (Duration::from_millis(5), Notify::new(), CancellationToken::new());
+        let every = Duration::from_millis(5);
+        let never = Notify::new();
+        let stop = CancellationToken::new();
         let tasks = TaskBoard::default();
         tokio::join!(https.watch(every, &never, &stop, &tasks), async {
             while https.expires() < SystemTime::now() {

@@ -404,6 +404,7 @@ fn check_end(path: &Path, der: &[u8]) -> Result<SystemTime, Error> {
     if SystemTime::now() <= end {
         return Ok(end);
     }
-    let (from, to) = (validity.not_before.to_string(), validity.not_after.to_string());
+    let from = validity.not_before.to_string();
+    let to = validity.not_after.to_string();
     Err(Error::NotValidNow { path: path.to_owned(), from, to })
 }

@@ -70,7 +70,8 @@ async fn two_builds_take_the_newest_version_that_both_speak() -> Result {
 #[tokio::test]
 async fn builds_without_a_common_version_both_report_both_ranges() -> Result {
     let dir = tempfile::tempdir()?;
-    let (old, new) = (Versions { min: 1, max: 2 }, Versions { min: 3, max: 4 });
+    let old = Versions { min: 1, max: 2 };
+    let new = Versions { min: 3, max: 4 };
     for (n, (theirs, ours)) in [(old, new), (new, old)].into_iter().enumerate() {
         let server = Server::start(speaking(dir.path(), &format!("b{n}"), theirs)?).await?;
         let dialer = Dialer::new(speaking(dir.path(), &format!("a{n}"), ours)?);

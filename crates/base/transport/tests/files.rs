@@ -65,7 +65,8 @@ fn a_part_of_a_ca_or_of_a_pair_stops_everything_before_anything_is_written() -> 
 #[test]
 fn a_certificate_of_another_ca_is_refused_with_both_files_named() -> Result {
     let dir = tempfile::tempdir()?;
-    let (ours, other) = (dir.path().join("ca"), dir.path().join("other"));
+    let ours = dir.path().join("ca");
+    let other = dir.path().join("other");
     ca::init(&ours)?;
     ca::init(&other)?;
     let out = dir.path().join("node");
@@ -105,7 +106,8 @@ fn a_certificate_that_is_not_for_both_sides_of_a_link_is_refused() -> Result {
     ca::init(dir.path())?;
     let ca_key = KeyPair::from_pem(&fs::read_to_string(dir.path().join("ca-key.pem"))?)?;
     let issuer = Issuer::from_ca_cert_pem(&fs::read_to_string(dir.path().join("ca.pem"))?, ca_key)?;
-    let (client, server) = (ExtendedKeyUsagePurpose::ClientAuth, ExtendedKeyUsagePurpose::ServerAuth);
+    let client = ExtendedKeyUsagePurpose::ClientAuth;
+    let server = ExtendedKeyUsagePurpose::ServerAuth;
     let both = vec![client.clone(), server.clone()];
     let shared = "cluster.troupe";
     for (names, usages, good) in [

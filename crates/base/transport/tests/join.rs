@@ -141,7 +141,8 @@ fn nameless(dir: &Path) -> Result<Files> {
         rcgen::Issuer::from_ca_cert_pem(&read("ca.pem")?, rcgen::KeyPair::from_pem(&read("ca-key.pem")?)?)?;
     let key = rcgen::KeyPair::generate()?;
     let params = rcgen::CertificateParams::new(vec!["x.node.troupe".to_owned()])?;
-    let (cert, key_path) = (dir.join("nameless.pem"), dir.join("nameless-key.pem"));
+    let cert = dir.join("nameless.pem");
+    let key_path = dir.join("nameless-key.pem");
     std::fs::write(&cert, params.signed_by(&key, &issuer)?.pem())?;
     std::fs::write(&key_path, key.serialize_pem())?;
     Ok(Files { ca: dir.join("ca/ca.pem"), cert, key: key_path })
@@ -225,8 +226,10 @@ async fn strangers_have_a_small_limit_of_their_own() -> Result {
     let dir = tempfile::tempdir()?;
     let limits = Limits { strangers: 2, conversation: PATIENCE, links: 1, ..Limits::default() };
     let mut member = Member::start(dir.path(), limits).await?;
-    let (_first, _second) = (member.dial().await?, member.dial().await?);
-    let (held, _also) = (member.next().await?, member.next().await?);
+    let _first = member.dial().await?;
+    let _second = member.dial().await?;
+    let held = member.next().await?;
+    let _also = member.next().await?;
     assert!(is_over(member.dial().await).await);
     member.counted(|c| c.strangers == 2 && c.strangers_over_limit == 1).await?;
     // The only place for members is still free.

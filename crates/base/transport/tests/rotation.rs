@@ -38,8 +38,10 @@ impl Node {
     async fn start(files: Files, every: Duration) -> Result<Self> {
         let identity = Identity::load(files.clone())?;
         let port = Port::bind("127.0.0.1:0", identity.clone(), Limits::default()).await?;
-        let (addr, raft) = (port.local_addr()?.to_string(), Mutex::new(port.incoming(Protocol::Raft)?));
-        let (now, mut tasks) = (Arc::new(Notify::new()), JoinSet::new());
+        let addr = port.local_addr()?.to_string();
+        let raft = Mutex::new(port.incoming(Protocol::Raft)?);
+        let now = Arc::new(Notify::new());
+        let mut tasks = JoinSet::new();
         tasks.spawn(port.run(CancellationToken::new(), Default::default()));
         let watched = (identity.clone(), Arc::clone(&now));
         tasks.spawn(async move {
@@ -165,10 +167,12 @@ async fn ca_is_replaced_without_a_failed_link() -> Result {
     let dir = tempfile::tempdir()?;
     let a = Node::start(issue(dir.path(), "old", "a", 30)?, NEVER).await?;
     let b = Node::start(issue(dir.path(), "old", "b", 30)?, NEVER).await?;
-    let (new_a, new_b) = (issue(dir.path(), "new", "a", 60)?, issue(dir.path(), "new", "b", 60)?);
+    let new_a = issue(dir.path(), "new", "a", 60)?;
+    let new_b = issue(dir.path(), "new", "b", 60)?;
     let leaver = Dialer::new(Identity::load(issue(dir.path(), "old", "leaver", 30)?)?);
     let mut first = a.link_to(&b).await?;
-    let (old, new) = (fs::read(dir.path().join("old/ca.pem"))?, fs::read(dir.path().join("new/ca.pem"))?);
+    let old = fs::read(dir.path().join("old/ca.pem"))?;
+    let new = fs::read(dir.path().join("new/ca.pem"))?;
 
     for node in [&a, &b] {
         replace(&node.files.ca, &[&old[..], &new[..]].concat())?;

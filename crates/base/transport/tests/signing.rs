@@ -146,8 +146,10 @@ fn nothing_is_signed_for_longer_than_the_ca_lives() -> Result {
 #[test]
 fn signer_uses_the_ca_certificate_that_matches_its_key() -> Result {
     let dir = tempfile::tempdir()?;
-    let (old, new) = (dir.path().join("old"), dir.path().join("new"));
-    let (of_old, of_new) = (signer(&old)?, signer(&new)?);
+    let old = dir.path().join("old");
+    let new = dir.path().join("new");
+    let of_old = signer(&old)?;
+    let of_new = signer(&new)?;
     let both = format!("{}{}", of_old.bundle(), of_new.bundle());
     let bundle = dir.path().join("both.pem");
     fs::write(&bundle, &both)?;

@@ -65,7 +65,9 @@ impl Cluster {
             )
             .into(),
         );
-        let (repo, name, value) = (REPO, "V".to_owned(), "of the repository".to_owned());
+        let repo = REPO;
+        let name = "V".to_owned();
+        let value = "of the repository".to_owned();
         cluster.done(state_machine::PutVariable { repo, name, value }.into());
         let git_ref = "refs/heads/main".to_owned();
         let event = Event { git_ref: git_ref.clone(), ..Event::new(EventKind::Push) };
@@ -77,7 +79,9 @@ impl Cluster {
         let runs = workflow::expand(&[file], &occasion, &mut RunFactory { release: domain::Release::SECOND });
         assert_eq!(runs[0].error, None);
         cluster.run = runs[0].id;
-        let (delivery, key, only_path) = (DeliveryId(1), "k".to_owned(), String::new());
+        let delivery = DeliveryId(1);
+        let key = "k".to_owned();
+        let only_path = String::new();
         cluster.done(
             state_machine::AcceptDelivery { id: delivery, repo, key, digest: [1; 32], event, only_path }
                 .into(),

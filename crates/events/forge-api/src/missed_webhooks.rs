@@ -91,7 +91,8 @@ impl MissedWebhooks {
         let mut due: Vec<_> = self.open.iter_mut().filter(|(_, open)| open.due <= now).collect();
         due.sort_by_key(|(_, open)| open.attempt);
         let purpose = format!("resend a webhook of {}", log.owner);
-        let (mut resent, mut gone) = (0, Vec::new());
+        let mut resent = 0;
+        let mut gone = Vec::new();
         for (event, open) in due.into_iter().take(MAX_REQUESTS) {
             let path = format!("{}/{}/{}", log.path, open.attempt, log.endpoints.resend);
             match api.send_keeping_response(Call::post(&purpose, &path, &json!({}))).await {

@@ -54,7 +54,8 @@ pub(crate) struct Commit {
 impl ForgeApi<'_> {
     /// Returns the branches. Also returns the tags of a forge that can lose their pushes for good.
     pub async fn refs(&self, repo: &ForgeRepo) -> Result<Vec<ForgeRef>, Error> {
-        let (conventions, base) = (self.platform()?.conventions(), self.repo_path(&repo.full_name)?);
+        let conventions = self.platform()?.conventions();
+        let base = self.repo_path(&repo.full_name)?;
         let purpose = format!("list the branches and tags of {}", repo.full_name);
         let mut all = Vec::new();
         for (kind, list) in [("heads", Some(conventions.branches)), ("tags", conventions.tags)] {

@@ -45,8 +45,8 @@ impl ForgeApi<'_> {
 
     /// Returns whether the repository has a webhook with this URL.
     pub async fn has_webhook(&self, full_name: &str, url: &str) -> Result<bool, Error> {
-        let (purpose, list) =
-            (format!("list the webhooks of {full_name}"), format!("{}/hooks", self.repo_path(full_name)?));
+        let purpose = format!("list the webhooks of {full_name}");
+        let list = format!("{}/hooks", self.repo_path(full_name)?);
         Ok(self.pages(&purpose, &list).all::<Hook>().await?.iter().any(|hook| hook.url() == Some(url)))
     }
 

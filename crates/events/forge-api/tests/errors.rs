@@ -10,7 +10,8 @@ use super::client;
 
 #[tokio::test]
 async fn refusal_tells_a_dead_credential_from_an_outage_and_hides_the_token() -> Result {
-    let (server, client) = (CannedServer::start()?, client()?);
+    let server = CannedServer::start()?;
+    let client = client()?;
     let api = ForgeApi { client: &client, forge: Forge::Gitea, api_url: &server.url(), token: "s3cret" };
     for (code, message, kind) in [
         (401, "access token does not exist [sha: s3cret]", "Rejected"),
@@ -97,7 +98,8 @@ async fn status_token_is_checked_without_setting_a_status() -> Result {
 
 #[tokio::test]
 async fn bad_names_and_tokens_are_not_sent() -> Result {
-    let (server, client) = (CannedServer::start()?, client()?);
+    let server = CannedServer::start()?;
+    let client = client()?;
     let api = ForgeApi { client: &client, forge: Forge::Gitea, api_url: &server.url(), token: "t" };
     for name in ["app", "acme/app/hooks", "../user", "acme/", ""] {
         assert!(matches!(api.repo_by_name(name).await, Err(Error::Invalid(_))), "{name}");
@@ -110,7 +112,9 @@ async fn bad_names_and_tokens_are_not_sent() -> Result {
 
 #[tokio::test]
 async fn endless_list_is_an_error_and_its_links_lead_nowhere_else() -> Result {
-    let (server, other, client) = (CannedServer::start()?, CannedServer::start()?, client()?);
+    let server = CannedServer::start()?;
+    let other = CannedServer::start()?;
+    let client = client()?;
     let api = ForgeApi { client: &client, forge: Forge::GitLab, api_url: &server.url(), token: "t" };
     let link = format!("<{}/groups?page=2>; rel=\"next\"", other.url());
     server.set("GET /groups", 200, &[("link", &link)], &json!([{ "id": 1, "full_path": "a" }]));

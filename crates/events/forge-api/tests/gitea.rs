@@ -22,7 +22,8 @@ fn repo(name: &str, owner_visibility: &str, permissions: &Value) -> Value {
 
 #[tokio::test]
 async fn repository_is_public_only_if_its_owner_and_the_forge_are() -> Result {
-    let (server, client) = (CannedServer::start()?, client()?);
+    let server = CannedServer::start()?;
+    let client = client()?;
     let api = ForgeApi { client: &client, forge: Forge::Gitea, api_url: &server.url(), token: "t" };
     let repos = json!([
         repo("acme/open", "public", &json!({ "admin": false, "push": true, "pull": true })),
@@ -41,7 +42,8 @@ async fn repository_is_public_only_if_its_owner_and_the_forge_are() -> Result {
 
 #[tokio::test]
 async fn list_without_links_is_read_up_to_its_count() -> Result {
-    let (server, client) = (CannedServer::start()?, client()?);
+    let server = CannedServer::start()?;
+    let client = client()?;
     let api = ForgeApi { client: &client, forge: Forge::Forgejo, api_url: &server.url(), token: "t" };
     for (page, name) in [(1, "Acme"), (2, "b")] {
         let request = format!("GET /user/orgs?limit=100&page={page}");
@@ -59,7 +61,8 @@ async fn list_without_links_is_read_up_to_its_count() -> Result {
 
 #[tokio::test]
 async fn feed_gives_the_pushes_after_a_time_with_stable_keys() -> Result {
-    let (server, client) = (CannedServer::start()?, client()?);
+    let server = CannedServer::start()?;
+    let client = client()?;
     let api = ForgeApi { client: &client, forge: Forge::Gitea, api_url: &server.url(), token: "t" };
     let [zero, a, b, tag] = ["0", "a", "b", "c"].map(|digit| digit.repeat(40));
     let content = |before: &str, after: &str, head: &str| {

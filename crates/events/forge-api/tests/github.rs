@@ -15,7 +15,8 @@ use super::{COMMIT, browser, client, rights};
 
 #[tokio::test]
 async fn user_has_roles_and_teams_where_the_app_is_installed() -> Result {
-    let (mock, client) = (MockForge::github()?, client()?);
+    let mock = MockForge::github()?;
+    let client = client()?;
     mock.set_page_size(1);
     mock.add_user("ann");
     let [app, lib, _, _] =
@@ -43,7 +44,9 @@ async fn user_has_roles_and_teams_where_the_app_is_installed() -> Result {
 
 #[tokio::test]
 async fn app_from_a_manifest_gets_tokens_and_missed_webhooks() -> Result {
-    let (mock, receiver, client) = (MockForge::github()?, CannedServer::start()?, client()?);
+    let mock = MockForge::github()?;
+    let receiver = CannedServer::start()?;
+    let client = client()?;
     receiver.set("POST /hook", 202, &[], &json!({}));
     let hook_url = format!("{}/hook", receiver.url());
     let manifest = github::manifest("ci", "http://ci", &hook_url, "http://ci/created", "http://ci/back");
@@ -131,7 +134,8 @@ async fn job_token_is_for_one_repository_has_only_granted_permissions_and_can_be
 
 #[tokio::test]
 async fn check_run_is_updated_and_gets_each_annotation_once() -> Result {
-    let (mock, client) = (MockForge::github()?, client()?);
+    let mock = MockForge::github()?;
+    let client = client()?;
     let stored = mock.register_application("", "")?;
     mock.add_repo("acme/app", "http://git/x");
     mock.set_installed("acme", true);
@@ -157,7 +161,8 @@ async fn check_run_is_updated_and_gets_each_annotation_once() -> Result {
         title: "t".repeat(300),
         message: if line == 0 { "ä".repeat(40_000) } else { String::new() },
     };
-    let (annotations, summary): (Vec<_>, _) = ((0..120).map(annotation).collect(), "ä".repeat(70_000));
+    let annotations: Vec<_> = (0..120).map(annotation).collect();
+    let summary: _ = "ä".repeat(70_000);
     let failed = CheckRun { state: State::Failure, summary: &summary, annotations: &annotations, ..running };
     let halfway = CheckRun { annotations: &annotations[..50], ..failed };
     let other = CheckRun { external_id: "run-2", state: State::Cancelled, ..running };
@@ -180,7 +185,8 @@ async fn check_run_is_updated_and_gets_each_annotation_once() -> Result {
 
 #[test]
 fn webhooks_of_an_app_are_accepted_and_own_checks_start_no_run() -> Result {
-    let (repository, sender) = (json!({ "id": 7, "full_name": "acme/app" }), json!({ "login": "ann" }));
+    let repository = json!({ "id": 7, "full_name": "acme/app" });
+    let sender = json!({ "login": "ann" });
     let check = |action: &str| {
         let check_run = json!({ "name": "troupe / CI", "external_id": "run-1" });
         json!({ "action": action, "check_run": check_run, "repository": repository, "sender": sender })

@@ -10,7 +10,8 @@ use super::{COMMIT, client, rights};
 
 #[tokio::test]
 async fn roles_are_inherited_and_guests_get_none() -> Result {
-    let (mock, client) = (MockForge::gitlab()?, client()?);
+    let mock = MockForge::gitlab()?;
+    let client = client()?;
     mock.set_page_size(1);
     let id = mock.add_user("ann");
     let names = ["acme/wiki", "acme/Web/app", "acme/Web/deep/lib", "other/tool", "other/hidden"];
@@ -45,7 +46,8 @@ async fn roles_are_inherited_and_guests_get_none() -> Result {
 
 #[tokio::test]
 async fn webhook_replaces_only_those_of_this_cluster() -> Result {
-    let (mock, client) = (MockForge::gitlab()?, client()?);
+    let mock = MockForge::gitlab()?;
+    let client = client()?;
     mock.set_page_size(1);
     mock.add_administrator("root");
     let token = mock.personal_token("root");
@@ -67,7 +69,8 @@ async fn webhook_replaces_only_those_of_this_cluster() -> Result {
 
 #[tokio::test]
 async fn only_an_administrator_creates_the_application() -> Result {
-    let (mock, client) = (MockForge::gitlab()?, client()?);
+    let mock = MockForge::gitlab()?;
+    let client = client()?;
     mock.add_administrator("root");
     mock.add_user("ann");
     let api = ForgeApi {

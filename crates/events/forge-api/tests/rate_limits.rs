@@ -9,7 +9,8 @@ use super::client;
 
 #[tokio::test]
 async fn token_that_met_the_limit_sends_nothing_and_other_tokens_go_on() -> Result {
-    let (server, client) = (CannedServer::start()?, client()?);
+    let server = CannedServer::start()?;
+    let client = client()?;
     let api = ForgeApi { client: &client, forge: Forge::GitHub, api_url: &server.url(), token: "of-acme" };
     server.set("GET /user", 403, &[("retry-after", "3000")], &json!({}));
     assert!(matches!(api.account().await, Err(Error::RateLimited(_))));
@@ -23,7 +24,8 @@ async fn token_that_met_the_limit_sends_nothing_and_other_tokens_go_on() -> Resu
 
 #[tokio::test]
 async fn read_is_conditional_for_the_token_that_has_the_answer() -> Result {
-    let (server, client) = (CannedServer::start()?, client()?);
+    let server = CannedServer::start()?;
+    let client = client()?;
     let api = ForgeApi { client: &client, forge: Forge::GitHub, api_url: &server.url(), token: "first" };
     for name in ["ann", "renamed"] {
         server.set("GET /user", 200, &[("etag", name)], &json!({ "id": 1, "login": name }));
@@ -41,7 +43,8 @@ async fn read_is_conditional_for_the_token_that_has_the_answer() -> Result {
 #[tokio::test]
 async fn full_page_of_a_bare_list_is_read_again_because_it_may_have_got_a_next_page() -> Result {
     for (entries, expected) in [(99, "same"), (100, "")] {
-        let (server, client) = (CannedServer::start()?, client()?);
+        let server = CannedServer::start()?;
+        let client = client()?;
         let api = ForgeApi { client: &client, forge: Forge::GitHub, api_url: &server.url(), token: "t" };
         let page = vec![json!({ "organization": { "id": 1, "login": "acme" } }); entries];
         server.set("GET /user/memberships/orgs", 200, &[("etag", "same")], &json!(page));

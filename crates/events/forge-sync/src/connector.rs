@@ -100,7 +100,8 @@ impl Connector {
         settings: Arc<ConnectionSettings>,
         secrets: ConnectionSecrets,
     ) -> Result<Server, Error> {
-        let (client, callback_url) = (self.client().await?, self.callback_url(name));
+        let client = self.client().await?;
+        let callback_url = self.callback_url(name);
         Ok(Server { connector: self.clone(), name: name.into(), settings, secrets, client, callback_url })
     }
 

@@ -74,8 +74,10 @@ impl Connector {
             // Catch up before dropping an event: this node may not have applied the push that added its workflow.
             self.0.replica.current().await?;
         }
-        let (state, summary) = (self.state(), reported.no_run_summary());
-        let (mut kept, mut ignored) = (Vec::new(), Vec::new());
+        let state = self.state();
+        let summary = reported.no_run_summary();
+        let mut kept = Vec::new();
+        let mut ignored = Vec::new();
         for one in reported.all {
             match ignore_reason(&state, repo, &one) {
                 Some(why) => ignored.push(why),
@@ -86,7 +88,8 @@ impl Connector {
         // Keep an implied event only if a workflow is known to listen for it, except for `pull_request_target`.
         // Otherwise almost every push to a new repository would add a `create` delivery.
         let is_subscribed = |one: &Delivery| {
-            let (kind, action) = (one.event.kind, &one.action);
+            let kind = one.event.kind;
+            let action = &one.action;
             let has_known_listener = || state.has_listener(repo, kind, action) == Some(true);
             ignore_reason(&state, repo, one).is_none()
                 && (kind == EventKind::PullRequestTarget || has_known_listener())
@@ -159,9 +162,11 @@ impl Connector {
             return false;
         };
         let ask = async {
-            let (server, name) = (self.server(&link.connection).await?, repo.name.as_str());
+            let server = self.server(&link.connection).await?;
+            let name = repo.name.as_str();
             let token = server.token_for(name).await?;
-            let (api, sender) = (server.api(&token)?, &reported.sender.login);
+            let api = server.api(&token)?;
+            let sender = &reported.sender.login;
             Ok::<_, Error>(
                 api.may_push(name, owner).await? && (owner == sender || api.may_push(name, sender).await?),
             )
@@ -302,7 +307,8 @@ fn is_late_pull_request(state: &ClusterState, repo: RepoId, delivery: &Delivery)
 
 /// Returns why an event cannot start a run, or `None` if it might start one.
 fn ignore_reason(state: &ClusterState, repo: RepoId, delivery: &Delivery) -> Option<String> {
-    let (kind, action) = (delivery.event.kind, &*delivery.action);
+    let kind = delivery.event.kind;
+    let action = &*delivery.action;
     let name =
         if action.is_empty() { kind.as_str().to_owned() } else { format!("{} {action}", kind.as_str()) };
     let since = if kind.is_dispatch() { Capability::ForgeDispatches.release() } else { kind.since() };

@@ -77,7 +77,8 @@ impl Server {
     }
 
     async fn account_token(&self, id: RepoId, label: &str, wanted: &Permissions) -> Result<JobToken, Error> {
-        let (account, state) = (self.job_account(id)?, self.connector.state());
+        let account = self.job_account(id)?;
+        let state = self.connector.state();
         let repository =
             state.repos.get(&id).ok_or_else(|| Error::not_found("repository", id))?.name.as_str();
         let has_ended = |label: &str| has_ended(&state, label);

@@ -53,7 +53,8 @@ impl MissedChanges {
         patience: Duration,
     ) -> Result<Findings, Error> {
         let token = server.token_for(&repo.full_name).await?;
-        let (api, mut findings) = (server.api(&token)?, Findings::default());
+        let api = server.api(&token)?;
+        let mut findings = Findings::default();
         let before_list = server.connector.state();
         // The list goes first, so that a new branch's run knows whether it is protected.
         let lists = match before_list.release.has(Capability::RefComparison) {
@@ -66,7 +67,9 @@ impl MissedChanges {
             return Ok(findings);
         };
         findings.listed_refs = listed.len();
-        let (earlier, mut gone, mut failure) = (std::mem::take(&mut self.waiting), Vec::new(), Ok(()));
+        let earlier = std::mem::take(&mut self.waiting);
+        let mut gone = Vec::new();
+        let mut failure = Ok(());
         let changes = server.connector.compare(id, &listed, &before_list).await?;
         let holds_tags = has_many_tags(&before_list, id, &changes);
         let finder = Finder { server, api, id, repo, listed: &listed, holds_tags };
@@ -163,7 +166,8 @@ impl Server {
         id: RepoId,
         repo: &ForgeRepo,
     ) -> Result<(Refs, Vec<OpenPullRequest>), Error> {
-        let (refs, pull_requests) = (api.refs(repo).await?, api.open_pull_requests(repo).await?);
+        let refs = api.refs(repo).await?;
+        let pull_requests = api.open_pull_requests(repo).await?;
         let protected = refs
             .iter()
             .filter(|one| one.is_protected)
@@ -215,7 +219,8 @@ impl Finder<'_> {
         request: Option<&OpenPullRequest>,
         since: Instant,
     ) -> Result<Handled, Error> {
-        let (connector, commit) = (&self.server.connector, change.to.as_deref().unwrap_or_default());
+        let connector = &self.server.connector;
+        let commit = change.to.as_deref().unwrap_or_default();
         let event = match request {
             Some(request) => self.pull_request_event(&change, request).await?,
             None => match self.api.pusher(&self.repo.full_name, &change.git_ref, commit).await? {
@@ -362,7 +367,8 @@ async fn read_feed(
         return Ok(());
     };
     let mut pushes = api.recent_pushes(repo.id, since).await?;
-    let (all, limit) = (pushes.len(), (now().0 / 1000).saturating_sub(patience.as_secs()));
+    let all = pushes.len();
+    let limit = (now().0 / 1000).saturating_sub(patience.as_secs());
     pushes.retain(|push| push.at_seconds < limit);
     findings.has_recent_change = pushes.len() < all;
     let Some(until) = pushes.last().map(|push| Timestamp(push.at_seconds * 1000)) else { return Ok(()) };

@@ -42,7 +42,8 @@ impl Server {
             );
             return Err(forge_api::Error::Forbidden(why).into());
         }
-        let (facts, state) = (self.facts(repo)?, self.connector.state());
+        let facts = self.facts(repo)?;
+        let state = self.connector.state();
         let known = state.repo_to_enable(&self.name, &facts)?;
         let record = known.and_then(|id| state.repos.get(&id));
         let scope = record.map_or(facts.name.as_str(), Repo::sealing_name);

@@ -116,8 +116,8 @@ impl Server {
             return Ok(self.secrets.token.clone());
         }
         let owner = name.split('/').next().unwrap_or(name).to_lowercase();
-        let (tokens, key) =
-            (&self.connector.0.installation_tokens, (self.settings.secrets.clone(), owner, owner_id));
+        let tokens = &self.connector.0.installation_tokens;
+        let key = (self.settings.secrets.clone(), owner, owner_id);
         let is_fresh = |created: Timestamp| now().millis_since(created) < INSTALLATION_TOKEN_MILLIS;
         let known = tokens.lock().get(&key).filter(|(_, created)| is_fresh(*created)).cloned();
         if let Some((token, _)) = known {

@@ -250,7 +250,8 @@ impl Watcher {
     async fn check_connection(&mut self) -> Result<(Vec<String>, bool), Error> {
         let server = self.connector.server(&self.name).await?;
         server.check().await?;
-        let (state, mut problems) = (self.connector.state(), Vec::new());
+        let state = self.connector.state();
+        let mut problems = Vec::new();
         if let Err(error) = server.provider().check().await {
             problems.push(format!("nobody can sign in, and roles are not renewed: {error}"));
         }
@@ -269,13 +270,15 @@ impl Watcher {
     }
 
     async fn check_repo(&mut self, forge_id: u64, id: RepoId, patience: Duration) -> Result<Findings, Error> {
-        let (server, state) = (self.connector.server(&self.name).await?, self.connector.state());
+        let server = self.connector.server(&self.name).await?;
+        let state = self.connector.state();
         let Some((record, link)) = state.repos.get(&id).zip(state.repo_status(id).link) else {
             return Ok(Findings::default());
         };
         let repo = self.look_up(&server, id, record.name.as_str(), forge_id).await?;
         let facts = server.facts(&repo)?;
-        let (name, is_renamed) = (facts.name.clone(), facts.name != record.name);
+        let name = facts.name.clone();
+        let is_renamed = facts.name != record.name;
         let stored = (&record.name, &record.clone_url, record.trust.forge_owner_id, link.is_public);
         if link.is_missing
             || link.is_archived != facts.is_archived
@@ -381,7 +384,8 @@ impl Watcher {
     }
 
     async fn renew_idle_people(&self) {
-        let (state, time) = (self.connector.state(), now());
+        let state = self.connector.state();
+        let time = now();
         let has_token = |id| state.tokens_of(Some(id)).any(|(_, token)| token.expires_at > Some(time));
         let is_idle = |renewed_at| u128::from(time.millis_since(renewed_at)) >= IDLE_RENEWAL.as_millis();
         let people = state

@@ -40,7 +40,8 @@ pub enum BuildTarget {
 impl Activity {
     /// Creates an activity whose runs build the default branch.
     pub(crate) fn new(kind: EventKind, action: &str, title: &str) -> Self {
-        let (action, title) = (title_line(action), title_line(title));
+        let action = title_line(action);
+        let title = title_line(title);
         Self { kind, action, title, target: BuildTarget::DefaultBranch, details: Map::new() }
     }
 

@@ -264,9 +264,12 @@ fn parse_review_or_comment(
 
 fn parse_ref_change(change: Change) -> Result<ParsedEvent, WebhookError> {
     let zero = "0".repeat(40);
-    let (was_there, is_there) = (change.old.0.is_some(), change.new.0.is_some());
-    let (old, new) = (change.old.or_empty(), change.new.or_empty());
-    let (old_target, new_target) = (old.target.or_empty(), new.target.or_empty());
+    let was_there = change.old.0.is_some();
+    let is_there = change.new.0.is_some();
+    let old = change.old.or_empty();
+    let new = change.new.or_empty();
+    let old_target = old.target.or_empty();
+    let new_target = new.target.or_empty();
     let (named, kind) = if is_there { (new.name, new.kind) } else { (old.name, old.kind) };
     let kind = match &*kind {
         "branch" | "named_branch" => RefKind::Branch,
@@ -299,7 +302,8 @@ fn parse_pull_request(
 ) -> Result<ParsedEvent, WebhookError> {
     let Some(pr) = request.0 else { return Ok(no_pull_request(event)) };
     let Some(number) = pr.id.0 else { return Ok(no_pull_request(event)) };
-    let (head, base) = (parse_side(pr.source.or_empty())?, parse_side(pr.destination.or_empty())?);
+    let head = parse_side(pr.source.or_empty())?;
+    let base = parse_side(pr.destination.or_empty())?;
     Ok(ParsedEvent::Event(Event::PullRequest(Box::new(PullRequest {
         action,
         number,

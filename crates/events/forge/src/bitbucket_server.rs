@@ -250,7 +250,8 @@ impl Dialect for BitbucketDataCenter {
             "description": shorten(status.description, 255),
             "url": status.target_url,
         });
-        let (project, repository) = (status::encode_segment(project), status::encode_segment(repository));
+        let project = status::encode_segment(project);
+        let repository = status::encode_segment(repository);
         let path = format!("/projects/{project}/repos/{repository}/commits/{}/builds", status.commit);
         Ok(status::post(status, &path, "Bearer", "application/json", &body))
     }
@@ -305,7 +306,8 @@ fn parse_pull_request(
 ) -> Result<(ParsedEvent, TargetRepository), WebhookError> {
     let Some(pr) = request.0 else { return Ok((no_pull_request(event), None)) };
     let Some(number) = pr.id.0 else { return Ok((no_pull_request(event), None)) };
-    let (from, to) = (pr.from_ref.or_empty(), pr.to_ref.or_empty());
+    let from = pr.from_ref.or_empty();
+    let to = pr.to_ref.or_empty();
     let ids = [&from, &to].map(|one| one.repository.0.as_ref().and_then(|repository| repository.id.0));
     let parsed = ParsedEvent::Event(Event::PullRequest(Box::new(PullRequest {
         action,

@@ -83,7 +83,9 @@ impl Webhook {
     /// Converts the webhook to deliveries. Keys and digests are deterministic, so if the forge resends a
     /// partly accepted webhook, no delivery is accepted twice.
     pub fn deliveries(&self) -> Deliveries {
-        let (mut all, mut implied, mut no_runs) = (Vec::new(), Vec::new(), Vec::new());
+        let mut all = Vec::new();
+        let mut implied = Vec::new();
+        let mut no_runs = Vec::new();
         let mut bytes = 0;
         for (index, what) in self.events.iter().enumerate() {
             if bytes > MAX_TOTAL_PAYLOAD_BYTES {
@@ -147,7 +149,8 @@ impl Webhook {
             ParsedEvent::Event(Event::Activity(activity)) => &activity.action,
             _ => "",
         };
-        let (key, digest) = (self.delivery_key(number), self.delivery_digest(number));
+        let key = self.delivery_key(number);
+        let digest = self.delivery_digest(number);
         // Two dispatches can have the same body.
         let digest =
             if event.kind.is_dispatch() && !key.is_empty() { Sha256::digest(&key).into() } else { digest };

@@ -146,7 +146,8 @@ pub(crate) fn parse_pull_request(
     // On Gitea and Forgejo, anyone with read access can open a pull request by pushing to `refs/for/...`.
     // Such a pull request appears to come from the same repository, but must be treated as a fork's.
     let is_agit = head.label.is_empty() && head.branch.starts_with("refs/pull/");
-    let (head, base) = (parse_side(head)?, parse_side(pr.base.or_empty())?);
+    let head = parse_side(head)?;
+    let base = parse_side(pr.base.or_empty())?;
     Ok(ParsedEvent::Event(Event::PullRequest(Box::new(PullRequest {
         action,
         number,

@@ -152,11 +152,13 @@ fn label_names(list: &List<Object<Label>>) -> Vec<String> {
 impl LabelChange {
     /// Returns the label that was added or removed, if there is exactly one.
     fn single_label(&self) -> Option<String> {
-        let (previous, current) = (label_names(&self.previous), label_names(&self.current));
+        let previous = label_names(&self.previous);
+        let current = label_names(&self.current);
         let only = |of: &[String], others: &[String]| {
             of.iter().filter(|name| !others.contains(name)).cloned().collect()
         };
-        let (gone, come): (Vec<_>, Vec<_>) = (only(&previous, &current), only(&current, &previous));
+        let gone: Vec<_> = only(&previous, &current);
+        let come: Vec<_> = only(&current, &previous);
         match (&gone[..], &come[..]) {
             ([one], []) | ([], [one]) => Some(one.clone()),
             _ => None,
@@ -317,7 +319,8 @@ fn parse_merge_request(body: Body, sender: &Person) -> Result<ParsedEvent, Webho
     // the author: on `open`, or when the two ids match.
     let by_author =
         &*attributes.action == "open" || user.id.0.is_some() && user.id.0 == attributes.author_id.0;
-    let (source, target) = (attributes.source_project_id.0, attributes.target_project_id.0);
+    let source = attributes.source_project_id.0;
+    let target = attributes.target_project_id.0;
     let commit = attributes.last_commit.or_empty().id;
     let head = parse_side(attributes.source_branch, attributes.source, &commit)?;
     let base = parse_side(attributes.target_branch, attributes.target, "")?;

@@ -47,7 +47,8 @@ pub(crate) fn parse_ref_update(
     if let Some(elsewhere) = check_ref(git_ref)? {
         return Ok(Err(elsewhere));
     }
-    let (from, to) = (CommitId::parse(before), CommitId::parse(after));
+    let from = CommitId::parse(before);
+    let to = CommitId::parse(after);
     match to {
         CommitId::Unknown => {
             Err(malformed(format!("after is {:?}, expected 40 or 64 hexadecimal digits", excerpt(after))))

@@ -125,7 +125,8 @@ impl<'de> Visitor<'de> for &mut TruncatingReader {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<Value, A::Error> {
         self.charge(2 * VALUE_OVERHEAD_BYTES, "")?;
-        let (mut items, around) = (Vec::new(), self.path.len());
+        let mut items = Vec::new();
+        let around = self.path.len();
         self.path.push_str("[]");
         while items.len() < self.max_elements {
             let Some(item) = seq.next_element_seed(&mut *self)? else { break };
@@ -144,7 +145,8 @@ impl<'de> Visitor<'de> for &mut TruncatingReader {
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Value, A::Error> {
         self.charge(VALUE_OVERHEAD_BYTES, "")?;
-        let (mut fields, around) = (Map::new(), self.path.len());
+        let mut fields = Map::new();
+        let around = self.path.len();
         while let Some(name) = map.next_key::<String>()? {
             self.charge(if fields.is_empty() { OBJECT_OVERHEAD_BYTES } else { VALUE_OVERHEAD_BYTES }, &name)?;
             if around > 0 {

@@ -224,7 +224,8 @@ fn other_forges_events_have_githubs_names_and_keys() -> Result<(), WebhookError>
 
 #[test]
 fn reviews_and_line_comments_build_the_pull_request_and_stay_those_of_a_fork() -> Result<(), WebhookError> {
-    let (review, comment) = (EventKind::PullRequestReview, EventKind::PullRequestReviewComment);
+    let review = EventKind::PullRequestReview;
+    let comment = EventKind::PullRequestReviewComment;
     for (forge, event, more, kind, action) in [
         (Forge::GitHub, "pull_request_review", json!({ "action": "submitted" }), review, "submitted"),
         (Forge::GitHub, "pull_request_review_comment", json!({ "action": "edited" }), comment, "edited"),

@@ -81,7 +81,8 @@ fn payloads(corpora: &Path) -> Result<Vec<(String, Webhook, Option<Value>)>> {
 #[test]
 fn every_github_payload_is_normalised_or_answered() -> Result {
     let corpora = corpora();
-    let (mut events, mut no_runs) = (0, 0);
+    let mut events = 0;
+    let mut no_runs = 0;
     for folder in fs::read_dir(corpora.join("github-payloads"))? {
         let folder = folder?;
         let event = folder.file_name().to_string_lossy().into_owned();
@@ -294,7 +295,8 @@ fn push(name: &str, push: &Push, golden: &Value) -> &'static str {
     }
     assert_eq!(push.git_ref, text(&golden["Ref"]), "{name}");
     assert_eq!(push.commit, text(&golden["Commit"]["Sha"]), "{name}");
-    let (before, after) = (text(&golden["Before"]), text(&golden["After"]));
+    let before = text(&golden["Before"]);
+    let after = text(&golden["After"]);
     assert!(after.is_empty() || push.after == after, "{name}: {push:?}");
     let zeros = before.bytes().all(|b| b == b'0');
     // The golden files of Gogs have no "before", although the payloads do.

@@ -162,7 +162,8 @@ fn pull_requests_of_every_forge_are_parsed() -> Result<(), WebhookError> {
             ("eve", true, false),
             "{forge:?}"
         );
-        let (head, base) = (&told.head, &told.base);
+        let head = &told.head;
+        let base = &told.base;
         assert_eq!((&*head.branch, &*head.repository), ("topic", "eve/r"), "{forge:?}");
         assert_eq!((&*base.branch, &*base.repository), ("main", "o/r"), "{forge:?}");
         let commit = match forge {
@@ -235,7 +236,8 @@ fn unneeded_fields_may_contain_anything() {
 /// Changes every byte of every body in turn. The result must be an answer or an error, never a panic.
 #[test]
 fn a_byte_that_was_changed_is_an_answer_or_an_error() {
-    let (mut answers, mut errors) = (0, 0);
+    let mut answers = 0;
+    let mut errors = 0;
     for forge in Forge::ALL {
         let bodies = [Some(push(forge)), pull_request(forge)];
         for (event, body) in bodies.into_iter().flatten() {

@@ -158,7 +158,8 @@ fn signed_id_alone_identifies_a_delivery() -> Result<(), WebhookError> {
         Ok::<_, WebhookError>((received.key, received.digest))
     };
     let body = |message: &str| format!(r#"{{"ref":"refs/heads/x","after":"{SHA}","message":"{message}"}}"#);
-    let (first, again) = (sent("a", &body("m"))?, sent("a", &body("other"))?);
+    let first = sent("a", &body("m"))?;
+    let again = sent("a", &body("other"))?;
     assert_eq!((&*first.0, &first), ("generic:a", &again));
     assert_ne!(first.1, sent("b", &body("m"))?.1, "the same push, made again, is another");
     Ok(())

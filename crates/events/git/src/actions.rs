@@ -219,7 +219,8 @@ impl Mirrors {
         // Ref names cannot contain `~`, so the temporary name cannot clash with another version's directory.
         let mut name = to.file_name().map(OsString::from).unwrap_or_default();
         name.push("~");
-        let (tree, to) = (to.with_file_name(name), to.to_owned());
+        let tree = to.with_file_name(name);
+        let to = to.to_owned();
         let new = tree.clone();
         blocking("make the action's directory", move || {
             safe_fs::remove_tree(&new)?;
@@ -264,7 +265,9 @@ impl Mirrors {
         owner: Option<(u32, u32)>,
     ) -> Result<(), Error> {
         self.extract_action(repository, commit, staging, owner).await?;
-        let (tree, actions, parts) = (staging.to_owned(), actions.to_owned(), components(path)?);
+        let tree = staging.to_owned();
+        let actions = actions.to_owned();
+        let parts = components(path)?;
         blocking("move the action's files", move || {
             move_into_workspace(&tree, &safe_fs::Folder::new(&actions), &parts, owner, None).map(drop)
         })

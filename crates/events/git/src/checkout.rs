@@ -79,7 +79,8 @@ pub async fn checkout(wanted: Checkout) -> Result<Vec<String>, Error> {
         move |source| Error::Io { action, source }
     };
     let tree = wanted.staging.join("tree");
-    let (staging, inner) = (wanted.staging.clone(), tree.clone());
+    let staging = wanted.staging.clone();
+    let inner = tree.clone();
     let made = tokio::task::spawn_blocking(move || {
         safe_fs::remove_tree(&staging)?;
         fs::create_dir_all(inner)
@@ -92,7 +93,9 @@ pub async fn checkout(wanted: Checkout) -> Result<Vec<String>, Error> {
         Some(commit) => Some(overlay::tracked_paths(&wanted.mirror, commit, wanted.timeout).await?),
         None => None,
     };
-    let (workspace, staging, owner) = (wanted.workspace.clone(), wanted.staging.clone(), wanted.owner);
+    let workspace = wanted.workspace.clone();
+    let staging = wanted.staging.clone();
+    let owner = wanted.owner;
     let format = ObjectFormat::from_id(&wanted.commit);
     let writing = wanted.writing.clone();
     let moved = tokio::task::spawn_blocking(move || {
@@ -179,7 +182,8 @@ fn is_symlink_error(error: &io::Error) -> bool {
 /// Changes the owner of everything in `directory`, without following symbolic links. No container sees the
 /// directory yet, but its content and depth come from the repository and are not trusted.
 pub(super) fn change_owner(directory: &Path, (user, group): (u32, u32)) -> io::Result<()> {
-    let (user, group) = (Some(Uid::from_raw(user)), Some(Gid::from_raw(group)));
+    let user = Some(Uid::from_raw(user));
+    let group = Some(Gid::from_raw(group));
     let root = safe_fs::open_root(directory)?;
     let given = safe_fs::walk(root.as_fd(), |entry| {
         chownat(entry.directory, entry.name, user, group, AtFlags::SYMLINK_NOFOLLOW)
@@ -246,7 +250,8 @@ mod tests {
         use std::os::unix::fs::MetadataExt;
         assert!(rustix::process::geteuid().is_root(), "this test needs root to change the owner of files");
         let dir = tempfile::tempdir()?;
-        let (tree, outside) = (dir.path().join("tree"), dir.path().join("outside"));
+        let tree = dir.path().join("tree");
+        let outside = dir.path().join("outside");
         let deep = tree.join("d/".repeat(100));
         fs::create_dir_all(&deep)?;
         fs::write(deep.join("file"), "")?;
@@ -264,8 +269,9 @@ mod tests {
     #[test]
     fn a_symbolic_link_in_the_workspace_is_not_followed() -> io::Result<()> {
         let dir = tempfile::tempdir()?;
-        let (tree, workspace, outside) =
-            (dir.path().join("tree"), dir.path().join("workspace"), dir.path().join("outside"));
+        let tree = dir.path().join("tree");
+        let workspace = dir.path().join("workspace");
+        let outside = dir.path().join("outside");
         for d in [&tree, &workspace, &outside] {
             fs::create_dir(d)?;
         }

@@ -156,8 +156,10 @@ fn workflow_files(listing: &[&str]) -> Vec<(String, String, u64)> {
         .filter_map(|record| {
             let (meta, path) = record.split_once('\t')?;
             let mut fields = meta.split_ascii_whitespace();
-            let (mode, _kind, object, size) =
-                (fields.next()?, fields.next()?, fields.next()?, fields.next()?);
+            let mode = fields.next()?;
+            let _kind = fields.next()?;
+            let object = fields.next()?;
+            let size = fields.next()?;
             let yaml = path.ends_with(".yml") || path.ends_with(".yaml");
             (yaml && mode.starts_with("100")).then_some((
                 path.to_owned(),

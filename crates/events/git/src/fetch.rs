@@ -108,7 +108,8 @@ impl Mirrors {
             ["refs", kind, number, _] if number.parse::<u64>().is_ok() => format!("refs/{kind}/{number}/*"),
             _ => git_ref.to_owned(),
         };
-        let (begun, key) = (Instant::now(), dir.join(&refs));
+        let begun = Instant::now();
+        let key = dir.join(&refs);
         if !self.has_fetched(&key, since)
             && self.fetch_refspec(dir, url, trust, &format!("+{refs}:{refs}")).await?
         {

@@ -331,7 +331,8 @@ impl Drop for ProcessGroup {
 async fn run_to_end(command: &mut Command, action: &str) -> Result<(ExitStatus, Vec<u8>, Vec<u8>), Error> {
     let io = |source| Error::Io { action: action.to_owned(), source };
     let mut group = spawn(command).await.map_err(io)?;
-    let (stdout, stderr) = (group.0.stdout.take(), group.0.stderr.take());
+    let stdout = group.0.stdout.take();
+    let stderr = group.0.stderr.take();
     // Read both outputs to their ends before waiting for git. A child that keeps them open is in the process
     // group and is killed with it.
     let (stdout, stderr) = tokio::try_join!(read_all(stdout, action), read_tail(stderr, action))?;
@@ -347,7 +348,8 @@ async fn run_until_limit(
 ) -> Result<(Option<ExitStatus>, Vec<u8>, Vec<u8>), Error> {
     let io = |source| Error::Io { action: action.to_owned(), source };
     let mut group = spawn(command).await.map_err(io)?;
-    let (stdout, stderr) = (group.0.stdout.take(), group.0.stderr.take());
+    let stdout = group.0.stdout.take();
+    let stderr = group.0.stderr.take();
     let mut bytes = Vec::new();
     if let Some(stdout) = stdout {
         stdout.take(max_bytes).read_to_end(&mut bytes).await.map_err(io)?;
@@ -372,7 +374,8 @@ async fn read_all(from: Option<impl AsyncRead + Unpin>, action: &str) -> Result<
 }
 
 async fn read_tail(from: Option<impl AsyncRead + Unpin>, action: &str) -> Result<Vec<u8>, Error> {
-    let (mut kept, mut buffer) = (Vec::new(), vec![0; KEPT_ERROR_BYTES]);
+    let mut kept = Vec::new();
+    let mut buffer = vec![0; KEPT_ERROR_BYTES];
     let Some(mut from) = from else { return Ok(kept) };
     loop {
         let read = from.read(&mut buffer).await;
@@ -437,7 +440,8 @@ mod tests {
     async fn git_and_its_children_are_killed_when_the_future_is_dropped() -> Result {
         let dir = tempfile::tempdir()?;
         let (url, listener) = silent().await?;
-        let (path, mut waiting) = (dir.path().to_owned(), tokio::task::JoinSet::new());
+        let path = dir.path().to_owned();
+        let mut waiting = tokio::task::JoinSet::new();
         let asked = url.clone();
         waiting.spawn(async move {
             Git::new(&path, PATIENCE).run(&["ls-remote", "--end-of-options", &asked]).await.is_ok()
@@ -469,7 +473,8 @@ mod tests {
     #[tokio::test]
     async fn git_itself_refuses_urls_that_run_commands_or_read_local_files() -> Result {
         let dir = tempfile::tempdir()?;
-        let (git, marker) = (Git::new(dir.path(), Duration::from_secs(60)), dir.path().join("touched"));
+        let git = Git::new(dir.path(), Duration::from_secs(60));
+        let marker = dir.path().join("touched");
         git.run(&["init", "-q", "--bare", "there"]).await?;
         let there = dir.path().join("there").display().to_string();
         for (url, words) in [

@@ -76,7 +76,9 @@ pub(super) struct Index {
 impl Index {
     /// Opens the index of a checkout, and those of its submodules. Blocking.
     pub(super) fn open_all(tree: &Path, format: ObjectFormat) -> io::Result<Vec<Self>> {
-        let (root, mut left, mut all) = (safe_fs::open_root(tree)?, vec![PathBuf::new()], Vec::new());
+        let root = safe_fs::open_root(tree)?;
+        let mut left = vec![PathBuf::new()];
+        let mut all = Vec::new();
         while let Some(repository) = left.pop() {
             let mut index = match Self::open(root.as_fd(), &repository, format) {
                 // The submodule is not checked out.
@@ -104,7 +106,8 @@ impl Index {
     /// Records the owners, inodes and change times that the files have in the checkout at `root`. Without that, `git diff-index`
     /// reports each file as changed that was moved or given to another user. Blocking.
     pub(super) fn record_move(mut self, root: BorrowedFd<'_>) -> io::Result<()> {
-        let (repository, mut directory) = (self.repository.clone(), None::<(PathBuf, Option<OwnedFd>)>);
+        let repository = self.repository.clone();
+        let mut directory = None::<(PathBuf, Option<OwnedFd>)>;
         self.for_each_entry(|path, entry| {
             let (parent, name) = path.parent().zip(path.file_name()).ok_or_else(invalid)?;
             if directory.as_ref().is_none_or(|(known, _)| known != parent) {
@@ -143,7 +146,8 @@ impl Index {
         mut visit: impl FnMut(&Path, &mut [u8]) -> io::Result<()>,
     ) -> io::Result<()> {
         let count = HEADERS.iter().find_map(|header| self.bytes.strip_prefix(*header)?.first_chunk());
-        let (count, mut at) = (u32::from_be_bytes(*count.ok_or_else(invalid)?), HEADERS[0].len() + 4);
+        let count = u32::from_be_bytes(*count.ok_or_else(invalid)?);
+        let mut at = HEADERS[0].len() + 4;
         let flags_offset = OBJECT_ID + self.format.hash_bytes();
         for _ in 0..count {
             let flags = self.bytes.get(at + flags_offset).ok_or_else(invalid)?;

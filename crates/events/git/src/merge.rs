@@ -61,7 +61,8 @@ impl Mirrors {
         since: Instant,
     ) -> Result<MergeResult, Error> {
         check_ref(git_ref)?;
-        let (dir, tip) = (self.dir(base.repo), self.resolve_ref(base, since).await?.commit);
+        let dir = self.dir(base.repo);
+        let tip = self.resolve_ref(base, since).await?.commit;
         if tip == head {
             return Ok(MergeResult::Same);
         }
@@ -169,7 +170,8 @@ impl Mirrors {
 
     /// Writes a raw commit object into the mirror and returns its id.
     async fn write_commit(&self, dir: &Path, object: &str) -> Result<String, Error> {
-        let (lock, file) = (self.lock(dir), "TROUPE_MERGE");
+        let lock = self.lock(dir);
+        let file = "TROUPE_MERGE";
         let _guard = lock.lock().await;
         let written = tokio::fs::write(dir.join(file), object).await;
         written.map_err(|source| Error::Io { action: "write a merge commit".to_owned(), source })?;

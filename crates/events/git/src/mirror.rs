@@ -268,7 +268,8 @@ impl Mirrors {
         };
         let mut forgotten = Vec::new();
         while let Some(entry) = entries.next_entry().await? {
-            let (name, dir) = (entry.file_name(), entry.path());
+            let name = entry.file_name();
+            let dir = entry.path();
             let Some(name) = name.to_str() else { continue };
             let (name, is_own) = name.strip_suffix(SUBMODULES).map_or((name, true), |name| (name, false));
             let Ok(repo) = name.parse() else { continue };

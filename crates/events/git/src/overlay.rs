@@ -45,6 +45,7 @@ pub(super) fn overlay_tree(tree: &Path, target: BorrowedFd<'_>, earlier: &[PathB
 
 /// Opens the parent directory of `path` below `root`, and returns it with the file name.
 fn parent_of<'a>(root: BorrowedFd<'_>, path: &'a Path) -> Option<(std::os::fd::OwnedFd, &'a OsStr)> {
-    let (parent, name) = (Path::new(".").join(path.parent()?), path.file_name()?);
+    let parent = Path::new(".").join(path.parent()?);
+    let name = path.file_name()?;
     Some((safe_fs::open_beneath(root, &parent, OFlags::DIRECTORY).ok()?, name))
 }

@@ -19,7 +19,8 @@ impl Mirrors {
     /// reachable from the ref.
     pub async fn ensure_on_ref(&self, source: &Source) -> Result<ResolvedRef, Error> {
         let point = self.ensure_commit(source).await?;
-        let (dir, since) = (self.dir(source.repo), Instant::now());
+        let dir = self.dir(source.repo);
+        let since = Instant::now();
         if self.is_on_ref(&dir, &source.git_ref, &point.commit).await {
             return Ok(point);
         }
@@ -41,7 +42,8 @@ impl Mirrors {
     /// Whether a branch or tag includes a commit that the mirror has. If so, everyone who may read the
     /// repository may see the commit.
     pub async fn is_on_branch_or_tag(&self, source: &Source, commit: &str) -> Result<bool, Error> {
-        let (dir, since) = (self.dir(source.repo), Instant::now());
+        let dir = self.dir(source.repo);
+        let since = Instant::now();
         if self.is_reachable(&dir, commit).await? {
             return Ok(true);
         }

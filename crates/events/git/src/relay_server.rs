@@ -84,7 +84,8 @@ impl Mirrors {
     async fn relay_ssh(&self, url: &CloneUrl, worker: &mut impl RelayStream) -> io::Result<()> {
         let remote =
             Remote::open(url, Trust::Registered, &self.root, &self.root).await.map_err(io::Error::other)?;
-        let (path, user) = (percent_decode(url.url().path()), percent_decode(url.url().username()));
+        let path = percent_decode(url.url().path());
+        let user = percent_decode(url.url().username());
         // As in git, `/~name` means a home directory.
         let path = if path.starts_with("/~") { &path[1..] } else { &path };
         let mut ssh = tokio::process::Command::new("sh")
@@ -136,8 +137,10 @@ async fn relay_http(
     url: &CloneUrl,
     request: Request<Incoming>,
 ) -> Result<Response<Body>, RelayError> {
-    let (client, base) = (server.client(url.url()).await?, url.redacted());
-    let ((head, body), base) = (request.into_parts(), base.trim_end_matches('/'));
+    let client = server.client(url.url()).await?;
+    let base = url.redacted();
+    let (head, body) = request.into_parts();
+    let base = base.trim_end_matches('/');
     let mut request = match head.method {
         Method::GET if head.uri.query() == Some("service=git-upload-pack") => {
             client.get(format!("{base}/info/refs?service=git-upload-pack"))

@@ -220,7 +220,8 @@ mod tests {
             ("ssh://git@[::1]:2222/x", Trust::Registered, "[::1]:2222", "/mirrors/known_hosts"),
             ("ssh://git@8.8.8.8/x", Trust::Others, "8.8.8.8", "/mirrors/1.submodules/a/known_hosts"),
         ] {
-            let (root, mirror) = (Path::new("/mirrors"), Path::new("/mirrors/1.submodules/a"));
+            let root = Path::new("/mirrors");
+            let mirror = Path::new("/mirrors/1.submodules/a");
             let remote = Remote::open(&CloneUrl::parse(url)?, trust, root, mirror).await?;
             let command = remote.env.iter().find(|(name, _)| name == "GIT_SSH_COMMAND");
             let command = command.map(|(_, command)| command.as_str()).unwrap_or_default();

@@ -21,7 +21,9 @@ pub struct Spare {
 impl Mirrors {
     /// Checks out a commit that the mirror has, in the spare's empty directory.
     pub async fn prepare_spare(&self, repo: RepoId, spare: &Spare) -> Result<(), Error> {
-        let (mirror, id, timeout) = (&self.dir(repo), &spare.commit, self.fetch_timeout);
+        let mirror = &self.dir(repo);
+        let id = &spare.commit;
+        let timeout = self.fetch_timeout;
         let commit =
             Commit { mirror, origin: "none", git_ref: "", id, depth: 1, tags: false, sparse: None, timeout };
         let _operation = self.begin_operation();
@@ -44,7 +46,8 @@ impl Spare {
         if wanted.sparse.is_some() || !matches!(same_attributes, Ok((true, _))) {
             return Ok(false);
         }
-        let (from, to) = (self.directory.clone(), tree.to_owned());
+        let from = self.directory.clone();
+        let to = tree.to_owned();
         let update = async {
             blocking(move || fs::rename(from, &to).and_then(|()| keep_only_index(&to))).await?;
             staging::build(wanted, tree).await?;

@@ -135,7 +135,8 @@ fn names_conflict(one: &str, other: &str) -> bool {
 /// their parents. The result is empty if the history is shorter than that.
 async fn shallow_boundary(git: &Git<'_>, commit: &str, depth: u32) -> Result<String, Error> {
     let mut parents = HashMap::<String, Vec<String>>::new();
-    let (mut level, mut seen) = (vec![commit.to_owned()], HashSet::from([commit.to_owned()]));
+    let mut level = vec![commit.to_owned()];
+    let mut seen = HashSet::from([commit.to_owned()]);
     for _ in 1..depth {
         loop {
             let unknown = level.iter().filter(|commit| !parents.contains_key(*commit));

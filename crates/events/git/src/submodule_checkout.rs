@@ -99,7 +99,8 @@ impl Submodules {
                 superproject.register(&submodule.name, &origin, parent.timeout).await?;
                 output.push(format!("submodule {place}: {commit} of {origin}"));
                 if self.recursive {
-                    let (prefix, depth) = (format!("{place}/"), superproject.depth + 1);
+                    let prefix = format!("{place}/");
+                    let depth = superproject.depth + 1;
                     left.push(Superproject { tree, mirror, commit, url: Some(url), prefix, depth });
                 }
             }

@@ -167,7 +167,8 @@ mod tests {
     -> Result<(), Box<dyn std::error::Error>> {
         let parse = CloneUrl::parse;
         let root = parse("https://h/o/r.git")?.with_token("t0k")?;
-        let (all, listed) = (["*".to_owned()], ["o/lib", "team/*"].map(str::to_owned));
+        let all = ["*".to_owned()];
+        let listed = ["o/lib", "team/*"].map(str::to_owned);
         for (url, gets_token) in [
             ("../lib.git", true),
             ("git@h:O/Lib", true),

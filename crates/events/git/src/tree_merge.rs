@@ -62,7 +62,8 @@ async fn merge_in_temporary_repository(
     head: &str,
     timeout: Duration,
 ) -> Result<TreeMerge, Error> {
-    let (owned_mirror, owned_base) = (mirror.to_owned(), base.to_owned());
+    let owned_mirror = mirror.to_owned();
+    let owned_base = base.to_owned();
     let created = tokio::task::spawn_blocking(move || create_repository(&owned_mirror, &owned_base)).await;
     let repository = created
         .unwrap_or_else(|error| Err(error.into()))

@@ -39,7 +39,8 @@ impl Mirrors {
 
     async fn unpack_trial(&self, pack: Option<&[u8]>, event: &Event, repo: Source) -> Result<(), Error> {
         let Some(trial) = &*event.trial else { return Ok(()) };
-        let (dir, marker) = (self.dir(repo.repo), self.trial_marker(repo.repo, &event.commit));
+        let dir = self.dir(repo.repo);
+        let marker = self.trial_marker(repo.repo, &event.commit);
         let own = Source { git_ref: String::new(), commit: event.commit.clone(), ..repo.clone() };
         // A marker outlasts the eviction and the repair of its mirror, so it does not prove that the commit is there.
         if tokio::fs::read(&marker).await.is_ok_and(|text| text == COMPLETE)
@@ -88,7 +89,8 @@ impl Mirrors {
         pack: &[u8],
         commit: &str,
     ) -> Result<PathBuf, Error> {
-        let (thin, whole) = (temporary.join("thin"), temporary.join("whole.pack"));
+        let thin = temporary.join("thin");
+        let whole = temporary.join("whole.pack");
         tokio::fs::write(&thin, pack).await.map_err(io_error)?;
         // Git runs in the mirror, whose own path may be relative.
         let name = whole.strip_prefix(temporary.parent().unwrap_or(dir)).unwrap_or(&whole).to_string_lossy();

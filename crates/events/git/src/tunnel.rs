@@ -38,11 +38,13 @@ impl Tunnel {
         let url = format!("{}://{}/{secret}", if is_http { "http" } else { "git" }, listener.local_addr()?);
         let target =
             Arc::new(Target { access, request, is_http, secret, has_broken: AtomicBool::new(false) });
-        let (mut task, shared) = (JoinSet::new(), Arc::clone(&target));
+        let mut task = JoinSet::new();
+        let shared = Arc::clone(&target);
         task.spawn(async move {
             let mut connections = JoinSet::new();
             while let Ok((git, _)) = listener.accept().await {
-                let (target, mut git) = (Arc::clone(&shared), BufReader::new(git));
+                let target = Arc::clone(&shared);
+                let mut git = BufReader::new(git);
                 connections.spawn(async move {
                     if target.forward(&mut git).await.is_err() {
                         target.has_broken.store(true, Ordering::SeqCst);
@@ -64,7 +66,8 @@ impl Tunnel {
 impl Target {
     async fn forward(&self, git: &mut BufReader<TcpStream>) -> io::Result<()> {
         git.get_ref().set_nodelay(true)?;
-        let (mut first, mut start) = (Vec::new(), (&mut *git).take(MAX_FIRST_BYTES));
+        let mut first = Vec::new();
+        let mut start = (&mut *git).take(MAX_FIRST_BYTES);
         if self.is_http {
             start.read_until(b'\n', &mut first).await?;
         } else {

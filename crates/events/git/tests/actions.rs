@@ -45,8 +45,10 @@ fn annotate(repo: &Path, tag: &str, commit: &str) -> Result {
 
 #[tokio::test]
 async fn a_ref_leads_to_the_commit_that_it_names_now() -> Result {
-    let (mut server, node) = (GitServer::start("on: push\n")?, Node::new()?);
-    let (action, repo) = (action(&server.url())?, server.repo());
+    let mut server = GitServer::start("on: push\n")?;
+    let node = Node::new()?;
+    let action = action(&server.url())?;
+    let repo = server.repo();
     let first = server.head()?;
     let second = server.commit("action.yml", "name: two\n")?;
     let third = server.commit("action.yml", "name: three\n")?;
@@ -91,7 +93,8 @@ async fn a_ref_leads_to_the_commit_that_it_names_now() -> Result {
 
 #[tokio::test]
 async fn what_is_missing_is_named() -> Result {
-    let (server, node) = (GitServer::start("on: push\n")?, Node::new()?);
+    let server = GitServer::start("on: push\n")?;
+    let node = Node::new()?;
     let private = PrivateGit::start("on: push\n", "x-access-token", "r1ght-t0ken")?;
     let public = PrivateGit::start("on: push\n", "", "")?;
     let no_commit = "1".repeat(40);
@@ -162,7 +165,8 @@ fn grow(repo: &Path, seed: u64) -> Result {
 
 /// All files below a directory except git's: type and whether it is a program, and content or target.
 fn files(root: &Path) -> Result<BTreeMap<PathBuf, (u32, Vec<u8>)>> {
-    let (mut found, mut waiting) = (BTreeMap::new(), vec![root.to_owned()]);
+    let mut found = BTreeMap::new();
+    let mut waiting = vec![root.to_owned()];
     while let Some(directory) = waiting.pop() {
         for entry in fs::read_dir(directory)? {
             let path = entry?.path();
@@ -215,7 +219,8 @@ async fn a_node_that_knows_only_the_commit_writes_all_its_files() -> Result {
 #[tokio::test]
 async fn one_file_is_read_on_any_node() -> Result {
     let server = GitServer::start("on: push\n")?;
-    let (action, repo) = (action(&server.url())?, server.repo());
+    let action = action(&server.url())?;
+    let repo = server.repo();
     fs::create_dir_all(repo.join("sub/deep"))?;
     for (link, target) in [
         ("sub/action.yml", "../action.yml"),
@@ -257,7 +262,8 @@ async fn one_file_is_read_on_any_node() -> Result {
 /// Such a server gives the newest commit alone, but an older one only with all others.
 #[tokio::test]
 async fn an_old_server_gives_every_commit_too() -> Result {
-    let (server, node) = (PrivateGit::start("on: push\n", "", "")?, Node::new()?);
+    let server = PrivateGit::start("on: push\n", "", "")?;
+    let node = Node::new()?;
     server.speak_old_protocol();
     let action = action(&server.url())?;
     let older = server.commit("action.yml", "older")?;
@@ -278,7 +284,8 @@ async fn an_old_server_gives_every_commit_too() -> Result {
 
 #[tokio::test]
 async fn what_was_fetched_is_given_only_to_those_who_could_fetch_it() -> Result {
-    let (server, node) = (PrivateGit::start("on: push\n", "x-access-token", "r1ght-t0ken")?, Node::new()?);
+    let server = PrivateGit::start("on: push\n", "x-access-token", "r1ght-t0ken")?;
+    let node = Node::new()?;
     let url = CloneUrl::parse(&server.url())?;
     let as_given = |token: &str| -> Result<ActionRepository> {
         Ok(ActionRepository::new(url.clone().with_token(token)?, Trust::Registered))
@@ -301,7 +308,8 @@ async fn what_was_fetched_is_given_only_to_those_who_could_fetch_it() -> Result 
 
 #[tokio::test]
 async fn mirrors_of_unused_actions_are_removed() -> Result {
-    let (server, node) = (GitServer::start("on: push\n")?, Node::new()?);
+    let server = GitServer::start("on: push\n")?;
+    let node = Node::new()?;
     let action = action(&server.url())?;
     let source = Source {
         repo: RepoId(7),

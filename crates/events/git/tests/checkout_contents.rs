@@ -11,7 +11,8 @@ use crate::support::Node;
 
 #[tokio::test]
 async fn tags_and_branches_are_included_as_requested() -> Result {
-    let (server, node) = (GitServer::start("on: push\n")?, Node::new()?);
+    let server = GitServer::start("on: push\n")?;
+    let node = Node::new()?;
     let repo = server.repo();
     git(&repo, &["tag", "v1"])?;
     let second = server.commit("file", "two")?;
@@ -47,8 +48,10 @@ async fn tags_and_branches_are_included_as_requested() -> Result {
 
 #[tokio::test]
 async fn pushed_tag_keeps_its_kind() -> Result {
-    let (server, node) = (GitServer::start("on: push\n")?, Node::new()?);
-    let (repo, commit) = (server.repo(), server.head()?);
+    let server = GitServer::start("on: push\n")?;
+    let node = Node::new()?;
+    let repo = server.repo();
+    let commit = server.head()?;
     git(&repo, &["tag", "light"])?;
     git(&repo, &["-c", "user.name=t", "-c", "user.email=t@example.com", "tag", "-a", "-m", "x", "v1"])?;
     let url = CloneUrl::parse(&server.url())?;
@@ -68,11 +71,13 @@ async fn pushed_tag_keeps_its_kind() -> Result {
 
 #[tokio::test]
 async fn sparse_checkout_contains_only_the_requested_files() -> Result {
-    let (server, node) = (GitServer::start("on: push\n")?, Node::new()?);
+    let server = GitServer::start("on: push\n")?;
+    let node = Node::new()?;
     for path in ["src/a.rs", "src/deep/b.rs", "docs/c.md"] {
         server.commit(path, path)?;
     }
-    let (wanted, url) = (server.commit("top", "top")?, CloneUrl::parse(&server.url())?);
+    let wanted = server.commit("top", "top")?;
+    let url = CloneUrl::parse(&server.url())?;
     for (patterns, cone, there) in [
         (&["src"][..], true, [true, true, false, true]),
         (&["/src/*.rs", "/docs/*"], false, [true, false, true, false]),
@@ -99,7 +104,8 @@ fn object(repo: &Path, kind: &str, bytes: &[u8]) -> Result<String> {
 
 #[tokio::test]
 async fn old_malformed_commits_are_checked_out_and_dangerous_paths_are_refused() -> Result {
-    let (server, node) = (GitServer::start("on: push\n")?, Node::new()?);
+    let server = GitServer::start("on: push\n")?;
+    let node = Node::new()?;
     let repo = server.repo();
     let blob = object(&repo, "blob", b"text")?;
     let id = (0..20)

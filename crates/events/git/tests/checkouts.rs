@@ -61,7 +61,8 @@ fn submodule(repo: &Path, (name, path): (&str, &str), said: &str, link: &str) ->
 
 #[tokio::test]
 async fn submodules_are_checked_out_as_requested_and_git_status_is_clean() -> Result {
-    let (server, node) = (GitServer::start("on: push\n")?, Node::new()?);
+    let server = GitServer::start("on: push\n")?;
+    let node = Node::new()?;
     let root = server.repo().parent().ok_or("no parent")?.to_owned();
     let inner = repository(&root, "inner")?;
     let lib = repository(&root, "lib")?;
@@ -95,11 +96,13 @@ async fn submodules_are_checked_out_as_requested_and_git_status_is_clean() -> Re
 /// to check the second barrier, which is our own.
 #[tokio::test]
 async fn hostile_gitmodules_are_refused_or_have_no_effect() -> Result {
-    let (server, node) = (GitServer::start("on: push\n")?, Node::new()?);
+    let server = GitServer::start("on: push\n")?;
+    let node = Node::new()?;
     let root = server.repo().parent().ok_or("no parent")?.to_owned();
     let lib = head(&repository(&root, "lib")?)?;
     let other = PrivateGit::start("on: push\n", "", "")?;
-    let (url, first) = (CloneUrl::parse(&server.url())?, server.head()?);
+    let url = CloneUrl::parse(&server.url())?;
+    let first = server.head()?;
     node.checkout(&url, &first, |_| {}).await?;
     let marker = node.dir.path().join("touched");
     // Messages show only the start of an unchecked path, and escape its control characters.
@@ -167,7 +170,8 @@ async fn hostile_gitmodules_are_refused_or_have_no_effect() -> Result {
 
 #[tokio::test]
 async fn submodules_nested_deeper_than_the_limit_are_refused() -> Result {
-    let (server, node) = (GitServer::start("on: push\n")?, Node::new()?);
+    let server = GitServer::start("on: push\n")?;
+    let node = Node::new()?;
     let mut link = server.head()?;
     // Each commit has the previous one as its submodule. These twelve levels exceed the limit of ten.
     for _ in 0..12 {
@@ -207,7 +211,8 @@ async fn private_submodule_uses_its_superprojects_token_but_not_for_forks() -> R
 
 #[tokio::test]
 async fn submodule_mirrors_are_removed_when_unused_or_with_their_superproject() -> Result {
-    let (server, node) = (GitServer::start("on: push\n")?, Node::new()?);
+    let server = GitServer::start("on: push\n")?;
+    let node = Node::new()?;
     let lib = head(&repository(server.repo().parent().ok_or("no parent")?, "lib")?)?;
     let wanted = submodule(&server.repo(), ("lib", "lib"), "url = ../lib", &lib)?;
     let url = CloneUrl::parse(&server.url())?;
@@ -253,7 +258,8 @@ async fn large_files_are_fetched_with_the_repositorys_token_and_verified() -> Re
     assert!(refused.contains("does not match the pointer"), "{refused}");
     server.spoil_large_files();
     // A temporary file of a killed process is removed when the mirrors are cleaned up.
-    let (left, store) = (Duration::from_secs(25 * 3600), node.mirrors.dir(REPO).join("lfs/objects"));
+    let left = Duration::from_secs(25 * 3600);
+    let store = node.mirrors.dir(REPO).join("lfs/objects");
     let left_over = fs::File::create(store.join(".tmp-left"))?;
     left_over.set_modified(std::time::SystemTime::now() - left)?;
     for fetched in [2, 0] {
@@ -313,7 +319,8 @@ async fn fork_runs_fetch_large_files_without_credentials() -> Result {
     let open = PrivateGit::start("on: push\n", "", "")?;
     fs::write(open.repo().join(".gitattributes"), "*.bin filter=lfs\n")?;
     let wanted = commit(&open.repo(), "one.bin", &open.large_file(b"the first one"))?;
-    let (url, node) = (CloneUrl::parse(&open.url())?, Node::new()?);
+    let url = CloneUrl::parse(&open.url())?;
+    let node = Node::new()?;
     let strangers = LargeFiles { credential_scope: Vec::new(), ..had_from(&url) };
     node.checkout(&url, &wanted, |wanted| wanted.large_files = Some(strangers)).await?;
     assert_eq!(node.read("one.bin").as_deref(), Some("the first one"));
@@ -323,7 +330,8 @@ async fn fork_runs_fetch_large_files_without_credentials() -> Result {
 
 #[tokio::test]
 async fn stored_large_files_are_verified_before_use() -> Result {
-    let (server, node) = (PrivateGit::start("on: push\n", "", "")?, Node::new()?);
+    let server = PrivateGit::start("on: push\n", "", "")?;
+    let node = Node::new()?;
     let repo = server.repo();
     fs::write(repo.join(".gitattributes"), "*.bin filter=lfs\n")?;
     let pointer = server.large_file(b"the first one");
@@ -354,7 +362,8 @@ async fn stored_large_files_are_verified_before_use() -> Result {
 
 #[tokio::test]
 async fn unused_large_files_are_removed() -> Result {
-    let (server, node) = (PrivateGit::start("on: push\n", "", "")?, Node::new()?);
+    let server = PrivateGit::start("on: push\n", "", "")?;
+    let node = Node::new()?;
     fs::write(server.repo().join(".gitattributes"), "*.bin filter=lfs\n")?;
     let pointer = server.large_file(b"the first one");
     let first = commit(&server.repo(), "one.bin", &pointer)?;

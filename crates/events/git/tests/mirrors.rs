@@ -81,7 +81,8 @@ async fn mirrors_of_removed_repositories_are_removed() -> Result {
 async fn changed_paths_of_a_push_are_found_for_any_previous_commit() -> Result {
     let server = GitServer::start("on: push\n")?;
     let dir = tempfile::tempdir()?;
-    let (mirrors, repo) = (mirrors(dir.path()), RepoId(7));
+    let mirrors = mirrors(dir.path());
+    let repo = RepoId(7);
     let first = server.head()?;
     let second = server.commit("docs/a b.md", "one")?;
     git(&server.repo(), &["checkout", "-q", "-b", "topic", &first])?;
@@ -189,12 +190,14 @@ async fn burst_of_requests_gets_no_stale_commit() -> Result {
     let server = GitServer::start("on: push\n")?;
     let dir = tempfile::tempdir()?;
     let mirrors = mirrors(dir.path());
-    let (mut commits, mut requests) = (Vec::new(), tokio::task::JoinSet::new());
+    let mut commits = Vec::new();
+    let mut requests = tokio::task::JoinSet::new();
     for number in 0..12 {
         commits.push(server.commit("file", &number.to_string())?);
         git(&server.repo(), &["update-ref", "refs/pull/1/head", "HEAD"])?;
         for git_ref in ["refs/heads/main", "refs/pull/1/head"] {
-            let (mirrors, source) = (mirrors.clone(), source(&server, git_ref, "")?);
+            let mirrors = mirrors.clone();
+            let source = source(&server, git_ref, "")?;
             requests.spawn(async move { (number, mirrors.ensure_commit(&source).await) });
         }
     }

@@ -95,7 +95,8 @@ async fn checkout_of_merged_history_has_the_commits_of_a_shallow_clone() -> Resu
     };
     for depth in 1..10 {
         let clone = dir.path().join(format!("clone-{depth}"));
-        let (from, to) = (format!("file://{}", repo.display()), clone.display().to_string());
+        let from = format!("file://{}", repo.display());
+        let to = clone.display().to_string();
         git(dir.path(), &["clone", "-q", "--depth", &depth.to_string(), "--branch", "main", &from, &to])?;
         checkout(wanted(&mirrors, dir.path(), &last, "", depth)).await?;
         assert_eq!(seen(&dir.path().join("workspace"))?, seen(&clone)?, "depth {depth}");
@@ -107,7 +108,8 @@ async fn checkout_of_merged_history_has_the_commits_of_a_shallow_clone() -> Resu
 async fn checkout_has_only_its_own_commits() -> Result {
     let server = GitServer::start("on: push\n")?;
     let dir = tempfile::tempdir()?;
-    let (mirrors, root) = (mirrors(dir.path()), dir.path());
+    let mirrors = mirrors(dir.path());
+    let root = dir.path();
     let commit = server.head()?;
     git(&server.repo(), &["checkout", "-q", "-b", "private"])?;
     let private = server.commit("secret", "of others")?;
@@ -169,7 +171,8 @@ fn describe(workspace: &Path) -> Result<String> {
 #[tokio::test]
 async fn checkout_from_a_spare_equals_a_fresh_one() -> Result {
     use std::os::unix::fs::MetadataExt;
-    let (server, dir) = (GitServer::start("on: push\n")?, tempfile::tempdir()?);
+    let server = GitServer::start("on: push\n")?;
+    let dir = tempfile::tempdir()?;
     let mirrors = mirrors(dir.path());
     for path in ["deep/er/kept", "deep/changed", "gone/file", "becomes-directory"] {
         server.commit(path, "old\n")?;
@@ -185,10 +188,11 @@ async fn checkout_from_a_spare_equals_a_fresh_one() -> Result {
         let spare = git::Spare { directory: tempfile::tempdir_in(dir.path())?.keep(), commit: old.clone() };
         mirrors.prepare_spare(RepoId(7), &spare).await?;
         let before = spare.directory.join("deep/er/kept").metadata()?;
-        let (began, mut described) = (tempfile::tempfile_in(dir.path())?.metadata()?.modified()?, Vec::new());
+        let began = tempfile::tempfile_in(dir.path())?.metadata()?.modified()?;
+        let mut described = Vec::new();
         for spare in [None, Some(spare)] {
-            let (root, is_from_spare) =
-                (tempfile::tempdir_in(dir.path())?.keep(), spare.is_some() && uses_spare);
+            let root = tempfile::tempdir_in(dir.path())?.keep();
+            let is_from_spare = spare.is_some() && uses_spare;
             fs::create_dir(root.join("workspace"))?;
             checkout(Checkout { spare, ..wanted(&mirrors, &root, &commit, "", 1) }).await?;
             let kept = root.join("workspace/deep/er/kept");
@@ -207,8 +211,10 @@ async fn checkout_from_a_spare_equals_a_fresh_one() -> Result {
 /// Workflows use `git diff-index` to ask whether a step has changed a file.
 #[tokio::test]
 async fn files_of_another_owner_are_unchanged_for_git() -> Result {
-    let (server, dir) = (GitServer::start("on: push\n")?, tempfile::tempdir()?);
-    let (mirrors, workspace) = (mirrors(dir.path()), dir.path().join("workspace"));
+    let server = GitServer::start("on: push\n")?;
+    let dir = tempfile::tempdir()?;
+    let mirrors = mirrors(dir.path());
+    let workspace = dir.path().join("workspace");
     server.commit("top", "old\n")?;
     server.commit("left-out/file", "old\n")?;
     let commit = server.commit("kept/file", "old\n")?;

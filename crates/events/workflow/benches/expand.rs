@@ -121,7 +121,9 @@ fn main() -> Result {
     // Cargo adds arguments of its own.
     let rounds = std::env::args().skip(1).find(|word| !word.starts_with('-'));
     let rounds = rounds.map_or(Ok(500), |word| word.parse())?;
-    let (matrix, written_out, contexts) = (matrix(), written_out(), contexts());
+    let matrix = matrix();
+    let written_out = written_out();
+    let contexts = contexts();
     let event = Event { git_ref: "refs/heads/main".to_owned(), ..Event::new(EventKind::Push) };
     let whole = |text: &str| -> Result<usize> {
         let (workflow, found) = read(text.as_bytes());

@@ -146,7 +146,8 @@ impl Dice {
 
     /// Two positions in a text, in order.
     fn range(&mut self, length: usize) -> (usize, usize) {
-        let (a, b) = (self.roll(length + 1), self.roll(length + 1));
+        let a = self.roll(length + 1);
+        let b = self.roll(length + 1);
         (a.min(b), a.max(b))
     }
 
@@ -360,10 +361,13 @@ impl World {
         let before = UpstreamJobs { jobs, cancelled: false };
         let needs =
             Value::object(ids.iter().map(|id| (*id, Value::object([("result", Value::text("success"))]))));
-        let (made, facts) = (Kept::default(), RunFacts::default());
+        let made = Kept::default();
+        let facts = RunFacts::default();
         for undecided in kept.undecided.borrow().iter().take(MAX_LATER) {
             for key in ids.iter().take(MAX_LATER) {
-                let (event, before, needs) = (&self.event, &before, &needs);
+                let event = &self.event;
+                let before = &before;
+                let needs = &needs;
                 let asked =
                     DecisionInput { undecided, key, contexts: "", event, facts: &facts, before, needs };
                 drop(decide(&asked, &made));
@@ -436,8 +440,8 @@ impl World {
             let expression = Expression::parse(expression, &scope).ok()?;
             evaluate(&expression, &contexts, &NoEnvironment, Options::default()).ok()
         };
-        let (once, twice) =
-            (again("toJSON(fromJSON(text))"), again("toJSON(fromJSON(toJSON(fromJSON(text))))"));
+        let once = again("toJSON(fromJSON(text))");
+        let twice = again("toJSON(fromJSON(toJSON(fromJSON(text))))");
         assert!(once.zip(twice).is_none_or(|(once, twice)| once.equals(&twice)), "JSON that changes");
     }
 
@@ -471,9 +475,11 @@ fn main() -> Result {
     let numbers: std::result::Result<Vec<u64>, _> =
         std::env::args().skip(1).filter(|word| !word.starts_with('-')).map(|word| word.parse()).collect();
     let numbers = numbers?;
-    let (executions, seed) =
-        (numbers.first().copied().unwrap_or(100_000), numbers.get(1).copied().unwrap_or(1));
-    let (seeds, world, mut dice) = (Seeds::gather()?, World::new(), Dice(seed));
+    let executions = numbers.first().copied().unwrap_or(100_000);
+    let seed = numbers.get(1).copied().unwrap_or(1);
+    let seeds = Seeds::gather()?;
+    let world = World::new();
+    let mut dice = Dice(seed);
     println!("{} workflows, {} expressions to change", seeds.workflows.len(), seeds.expressions.len());
 
     // A thread watches for inputs that hang. It finds the current one here.

@@ -64,7 +64,8 @@ pub(crate) fn unsupported_feature(
     let find = |name: &str| with.iter().find(|(known, _)| known.eq_ignore_ascii_case(name));
     let input = |name: &str| find(name).map_or("", |(_, value)| value.trim());
     let is_other = |name: &str, own: &str| {
-        let (given, own) = (input(name).trim_end_matches('/'), contexts::text_at(github, &[own]));
+        let given = input(name).trim_end_matches('/');
+        let own = contexts::text_at(github, &[own]);
         !given.is_empty() && !given.eq_ignore_ascii_case(own.trim_end_matches('/'))
     };
     let is_on = |name: &str| ["true", "recursive"].iter().any(|word| input(name).eq_ignore_ascii_case(word));

@@ -279,7 +279,8 @@ mod tests {
             from_fork,
             ..Event::new(kind)
         };
-        let (push, request) = (EventKind::Push, EventKind::PullRequest);
+        let push = EventKind::Push;
+        let request = EventKind::PullRequest;
         let of_file = |at: &str| format!("team/app/.github/workflows/ci.yml@{at}");
         for (event, kind, name, workflow, sha) in [
             (event(push, "refs/heads/a/b", false), "branch", "a/b", "refs/heads/a/b", commit.as_str()),

@@ -61,7 +61,8 @@ pub fn skip_reason(trigger: &Trigger, incoming: &TriggerEvent<'_>) -> Result<Opt
             incoming.workflow
         )));
     }
-    let (branches, tags) = (FilterPair::parse(&trigger.branches)?, FilterPair::parse(&trigger.tags)?);
+    let branches = FilterPair::parse(&trigger.branches)?;
+    let tags = FilterPair::parse(&trigger.tags)?;
     if let Some(tag) = incoming.git_ref.strip_prefix("refs/tags/") {
         // A trigger with branch filters but no tag filters matches no tag. Path filters do not apply to tags.
         return Ok(match (&tags, &branches) {
@@ -151,7 +152,8 @@ impl FilterPair {
             };
             patterns.as_ref().map(read).transpose()
         };
-        let (only, ignored) = (read(&patterns.only)?, read(&patterns.ignored)?);
+        let only = read(&patterns.only)?;
+        let ignored = read(&patterns.ignored)?;
         Ok((only.is_some() || ignored.is_some()).then_some(Self { only, ignored }))
     }
 

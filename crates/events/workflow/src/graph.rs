@@ -131,8 +131,8 @@ struct StepEnvironment<'a> {
 
 impl Environment for StepEnvironment<'_> {
     fn status(&self, asked: Status, _: &[Value]) -> Result<bool, EnvironmentError> {
-        let (StepStatus { failed, cancelled, .. }, is_interrupted) =
-            (self.steps, self.steps.is_interrupted());
+        let StepStatus { failed, cancelled, .. } = self.steps;
+        let is_interrupted = self.steps.is_interrupted();
         Ok(match asked {
             Status::Always => true,
             Status::Cancelled => cancelled,

@@ -52,7 +52,8 @@ impl Lock {
 
     /// Returns what a workflow may use, directly or through other actions. None if the lock does not cover it.
     pub(crate) fn actions_of(&self, workflow: &str) -> Option<LockedActions> {
-        let (mut open, mut found) = (Vec::from_iter(self.workflows.get(workflow)?), LockedActions::new());
+        let mut open = Vec::from_iter(self.workflows.get(workflow)?);
+        let mut found = LockedActions::new();
         while let Some(name) = open.pop() {
             if let Some(dependency) = self.dependencies.get(name)
                 && found.insert(name.clone(), dependency.commit.clone()).is_none()

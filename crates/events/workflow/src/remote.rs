@@ -27,7 +27,8 @@ impl Remote {
             Some(_) => return None,
         };
         let mut parts = name.split('/').filter(|part| !part.is_empty());
-        let (owner, name) = (parts.next()?, parts.next()?);
+        let owner = parts.next()?;
+        let name = parts.next()?;
         let path: Vec<_> = parts.collect();
         let plain = |part: &&str| !matches!(*part, "." | "..") && !part.contains(char::is_control);
         let fine = !git_ref.is_empty() && [owner, name].iter().chain(&path).all(plain);

@@ -91,7 +91,8 @@ impl EvaluatedStrategy {
             return Err(at.invalid("the expression for strategy must give a map"));
         };
         if let Some((name, _)) = map.iter().find(|(name, _)| !KEYS.contains(name)) {
-            let (name, allowed) = (excerpt(name), KEYS.join(", "));
+            let name = excerpt(name);
+            let allowed = KEYS.join(", ");
             return Err(at.invalid(format!(
                 "the expression for strategy gives the unknown key {name:?}. Allowed: {allowed}"
             )));

@@ -41,7 +41,8 @@ fn workflows(below: &Path, found: &mut Vec<PathBuf>) -> Result {
 #[test]
 fn workflow_files_of_well_known_projects_are_accepted() -> Result {
     let corpora = corpora();
-    let (mut all, mut accepted) = (0, 0);
+    let mut all = 0;
+    let mut accepted = 0;
     for project in fs::read_dir(corpora.join("workflows"))? {
         let project = project?.path();
         let mut files = Vec::new();

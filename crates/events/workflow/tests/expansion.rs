@@ -42,7 +42,8 @@ fn a_matrix_is_a_group_with_a_member_for_each_combination() {
     assert_eq!(keys(&run.jobs), ["t", "after", "t (a)", "t (b)"]);
     assert_eq!(job(&run, "t").form, JobForm::Group { fail_fast: false, max_parallel: 1 });
     assert_eq!(job(&run, "after").needs, [0]);
-    let (a, b) = (job(&run, "t (a)"), job(&run, "t (b)"));
+    let a = job(&run, "t (a)");
+    let b = job(&run, "t (b)");
     assert_eq!((a.group, b.group), (Some(0), Some(0)));
     assert_eq!((a.may_fail, b.may_fail), (false, true));
     assert_eq!(b.labels.iter().collect::<Vec<_>>(), ["b"]);
@@ -63,7 +64,8 @@ fn a_condition_is_decided_as_soon_as_it_can_be() {
         &Tree::default(),
     );
     let all: Vec<_> = run.jobs.iter().map(|job| (job.form, job.condition)).collect();
-    let (plain, open) = (JobForm::Job, JobForm::Undecided);
+    let plain = JobForm::Job;
+    let open = JobForm::Undecided;
     assert_eq!(
         all,
         [
@@ -342,7 +344,8 @@ fn run_number_and_id_are_known_during_expansion() {
         .map(|(path, text)| (path.to_owned(), text.as_bytes().to_vec()))
         .into();
     let facts = RunFacts { run_number: 7, ..RunFacts::default() };
-    let (tree, push) = (Tree::default(), event(EventKind::Push, "refs/heads/main"));
+    let tree = Tree::default();
+    let push = event(EventKind::Push, "refs/heads/main");
     let occasion =
         ExpansionInput { event: &push, only_path: "", facts: &facts, files: &tree, changed: &|_| None };
     let runs = workflow::expand(&files, &occasion, &mut Ids::default());

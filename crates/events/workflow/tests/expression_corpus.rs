@@ -108,7 +108,8 @@ fn disagrees(case: &Case) -> Result<Option<String>> {
 #[test]
 fn every_recorded_expression_agrees() -> Result {
     let corpora = corpora();
-    let (mut agreed, mut wrong) = (0, Vec::new());
+    let mut agreed = 0;
+    let mut wrong = Vec::new();
     for file in fs::read_dir(corpora.join("actions-expressions"))? {
         let path = file?.path();
         if path.extension().is_none_or(|e| e != "json") {

@@ -185,7 +185,8 @@ fn workflow_that_the_event_does_not_start_asks_no_other_repository() {
         ("release.yml", format!("on: {{push: {{tags: [v*]}}}}\n{jobs}")),
         ("invalid.yml", format!("on: issues\nnme: x\n{jobs}")),
     ];
-    let (facts, push) = (RunFacts::default(), event(EventKind::Push, "refs/heads/main"));
+    let facts = RunFacts::default();
+    let push = event(EventKind::Push, "refs/heads/main");
     let input = ExpansionInput {
         event: &push,
         only_path: "",
@@ -284,7 +285,9 @@ fn node_action(name: &str, conditions: [&str; 2]) -> StepSpec {
 }
 
 fn script(script: &str, condition: &str) -> StepSpec {
-    let (script, shell, working_directory) = (script.to_owned(), "sh".to_owned(), String::new());
+    let script = script.to_owned();
+    let shell = "sh".to_owned();
+    let working_directory = String::new();
     let action = Action::Run { script, shell, working_directory };
     StepSpec { action, condition: condition.to_owned(), ..StepSpec::default() }
 }
@@ -487,7 +490,8 @@ fn number_of_refs_that_are_looked_up_is_limited() {
         let steps: String = (0..200).map(|step| format!("{{uses: a/b@v{job}.{step}}},")).collect();
         format!("j{job}: {{runs-on: x, steps: [{steps}]}},")
     };
-    let (jobs, files): (String, _) = ((0..8).map(job).collect(), Refusing(0.into()));
+    let jobs: String = (0..8).map(job).collect();
+    let files: _ = Refusing(0.into());
     assert!(run_of(&format!("on: push\njobs: {{{jobs}}}\n"), &files).error.is_some());
     assert_eq!(files.0.get(), 512);
 }

@@ -180,7 +180,10 @@ fn every_file_is_read_as_recorded() -> Result {
     let folder = corpora.join("actions-workflow-reader");
     let skipped = fs::read_to_string(folder.join("skipped-tests.txt"))?;
     let skipped: Vec<_> = skipped.lines().map(str::trim).collect();
-    let (mut agreed, mut also, mut wrong, mut differing) = (0, 0, Vec::new(), Vec::new());
+    let mut agreed = 0;
+    let mut also = 0;
+    let mut wrong = Vec::new();
+    let mut differing = Vec::new();
     for file in fs::read_dir(&folder)? {
         let path = file?.path();
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
@@ -210,7 +213,8 @@ fn every_file_is_read_as_recorded() -> Result {
 #[test]
 fn valid_workflows_are_read() -> Result {
     let corpora = corpora();
-    let (mut runnable, mut unsupported) = (0, 0);
+    let mut runnable = 0;
+    let mut unsupported = 0;
     for file in fs::read_dir(corpora.join("workflow-schema-valid"))? {
         let path = file?.path();
         if path.extension().is_none_or(|e| e != "yml" && e != "yaml") {

@@ -6,7 +6,8 @@ use crate::support::{Tree, event, run_of};
 
 /// A workflow with one job and one step, which have these additional lines.
 fn workflow(job: &str, step: &str) -> String {
-    let (job, step) = (job.replace('\n', "\n    "), step.replace('\n', "\n        "));
+    let job = job.replace('\n', "\n    ");
+    let step = step.replace('\n', "\n        ");
     format!(
         "on: push\njobs:\n  a:\n    runs-on: linux\n    {job}\n    steps:\n      - run: 'true'\n        {step}\n"
     )

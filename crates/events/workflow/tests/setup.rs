@@ -84,8 +84,8 @@ fn set_up_ends_with_the_last_install_before_any_other_work() {
 
 #[test]
 fn token_may_be_in_a_variable_that_the_set_up_does_not_name() {
-    let (token, install) =
-        ("env: {GITHUB_TOKEN: '${{ secrets.GITHUB_TOKEN }}'},", "{run: npm ci}, {run: make}");
+    let token = "env: {GITHUB_TOKEN: '${{ secrets.GITHUB_TOKEN }}'},";
+    let install = "{run: npm ci}, {run: make}";
     assert_described(&[
         (token, install, "after step 2"),
         ("", "{uses: ./own, with: {token: '${{ github.token }}'}}, {run: make}", "after step 2"),
@@ -114,7 +114,8 @@ fn token_may_be_in_a_variable_that_the_set_up_does_not_name() {
 
 #[test]
 fn job_without_a_set_up_to_reuse_says_why() {
-    let (install, stated) = ("{run: npm ci}, {run: make}", "x-troupe: {setup: own},");
+    let install = "{run: npm ci}, {run: make}";
+    let stated = "x-troupe: {setup: own},";
     assert_described(&[
         ("x-troupe: {setup: false},", install, "x-troupe.setup is false"),
         ("", "{run: npm ci}", "all steps of the job are set-up"),

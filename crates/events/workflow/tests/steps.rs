@@ -500,7 +500,8 @@ fn action_timeout_covers_all_its_steps() {
     let inner = limited("5", vec![run("b"), may_fail("c"), when("always()", "never")]);
     let action = limited("3", vec![run("a"), short, inner, when("always()", "never")]);
     let steps = vec![action, run("skipped"), when("always()", "after")];
-    let (mut told, mut now) = (course(spec(steps)), 1_700_000_000_000);
+    let mut told = course(spec(steps));
+    let mut now = 1_700_000_000_000;
     assert_eq!(takes(&mut told, &mut now, minute, Succeeded), ("a".to_owned(), 3 * minute));
     // The step's own timeout ends only the step.
     assert_eq!(takes(&mut told, &mut now, minute / 2, TimedOut), ("own".to_owned(), minute / 2));
@@ -515,7 +516,8 @@ fn action_timeout_covers_all_its_steps() {
     // The last step may end just before the action's timeout, or because of it.
     let steps = vec![limited("1", vec![run("a"), may_fail("b")])];
     for (second, wanted) in [(Succeeded, Succeeded), (TimedOut, TimedOut)] {
-        let (mut told, mut now) = (course(spec(steps.clone())), 5);
+        let mut told = course(spec(steps.clone()));
+        let mut now = 5;
         takes(&mut told, &mut now, minute - 1, Succeeded);
         assert_eq!(takes(&mut told, &mut now, 1, second), ("b".to_owned(), 1));
         let NextAction::Done(end) = told.next() else { panic!("it goes on") };

@@ -27,7 +27,8 @@ impl<T> Page<T> {
 
     /// Builds a page from the first `limit` entries. `entries` must start just after the cursor.
     pub fn take<K: std::fmt::Display>(limit: usize, mut entries: impl Iterator<Item = (K, T)>) -> Self {
-        let (mut items, mut last) = (Vec::with_capacity(entries.size_hint().0.min(limit)), None);
+        let mut items = Vec::with_capacity(entries.size_hint().0.min(limit));
+        let mut last = None;
         for (key, item) in entries.by_ref().take(limit) {
             last = Some(key);
             items.push(item);

@@ -254,12 +254,14 @@ impl<'a, W: Write> Packer<'a, W> {
 
 /// Lists the logs and the complete blobs in a backup. Blocking.
 pub fn list_output(backup: &Backup) -> io::Result<AvailableOutput> {
-    let (mut found, mut piece) = (AvailableOutput::default(), vec![0; BUFFER_BYTES]);
+    let mut found = AvailableOutput::default();
+    let mut piece = vec![0; BUFFER_BYTES];
     for part in &backup.contents().parts {
         if let Some(attempt) = part.name.strip_prefix(LOG_PREFIX).and_then(parse_attempt_id) {
             found.logs.insert(attempt);
         } else if let Some(digest) = expected_digest(backup.state(), &part.name) {
-            let (mut bytes, mut sum) = (backup.bytes(part), Sha256::new());
+            let mut bytes = backup.bytes(part);
+            let mut sum = Sha256::new();
             while let count @ 1.. = bytes.read(&mut piece)? {
                 sum.update(&piece[..count]);
             }

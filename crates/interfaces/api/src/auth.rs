@@ -151,8 +151,9 @@ impl Api {
     /// Resolves when the caller may see less than at the start: the token was revoked or has expired, the person's
     /// roles have changed, or a repository is no longer public.
     pub(crate) fn access_changed(&self, caller: &Caller) -> impl Future<Output = ()> + Send + use<> {
-        let (store, connector, max_age) =
-            (self.store.clone(), self.connector.clone(), self.http.role_renewal());
+        let store = self.store.clone();
+        let connector = self.connector.clone();
+        let max_age = self.http.role_renewal();
         let caller = caller.clone();
         let public = store.state_without_old_runs().public_repos.clone();
         let has_changed = {

@@ -82,7 +82,8 @@ pub(crate) fn node_view(
     node: &Node,
     condition: Option<&Condition>,
 ) -> NodeView {
-    let (traits, used) = (state.node_properties(id), state.tally.used(id));
+    let traits = state.node_properties(id);
+    let used = state.tally.used(id);
     NodeView {
         id: id.to_string(),
         name: node.name.to_string(),
@@ -264,12 +265,14 @@ pub(crate) fn schedule_view(schedule: &Schedule, now: Timestamp) -> ScheduleView
 }
 
 pub(crate) fn artifact_view(artifact: &ListedArtifact, file: Entry) -> ArtifactView {
-    let (sha256, mode) = (hex::encode(file.digest), artifact.entry.map(|_| file.mode));
+    let sha256 = hex::encode(file.digest);
+    let mode = artifact.entry.map(|_| file.mode);
     ArtifactView { name: artifact.name.clone(), path: file.path, size: file.size, sha256, mode }
 }
 
 pub(crate) fn run_artifact_view(state: &ClusterState, artifact: ListedArtifact) -> RunArtifactView {
-    let ((files, size), id) = (artifact.contents.totals(), artifact.id());
+    let (files, size) = artifact.contents.totals();
+    let id = artifact.id();
     let ListedArtifact { attempt, name, entry, .. } = artifact;
     RunArtifactView {
         id,

@@ -70,7 +70,8 @@ impl HookMemory {
         let stop = CancellationToken::new();
         self.readers().insert(listed.1, Arriving { bytes: 0, stop: stop.clone() });
         let read = async {
-            let (mut whole, mut permit) = (Vec::new(), None::<OwnedSemaphorePermit>);
+            let mut whole = Vec::new();
+            let mut permit = None::<OwnedSemaphorePermit>;
             while let Some(part) = request.next_part(whole.len(), limit).await? {
                 let more = self.take(part.len()).await?;
                 match &mut permit {

@@ -308,7 +308,9 @@ fn check_value_count(json: &[u8]) -> Result<(), Problem> {
     if json.len() <= MAX_OBJECTS {
         return Ok(());
     }
-    let (mut values, mut objects, mut in_text) = (0, 0, false);
+    let mut values = 0;
+    let mut objects = 0;
+    let mut in_text = false;
     let mut bytes = json.iter();
     while let Some(byte) = bytes.next() {
         match byte {
@@ -343,7 +345,8 @@ mod tests {
     fn request_with_body(parts: &[&'static [u8]]) -> Request {
         let parts: Vec<Result<Bytes, warp::Error>> =
             parts.iter().map(|part| Ok(Bytes::from_static(part))).collect();
-        let (body, headers) = (boxed(futures::stream::iter(parts)), HeaderMap::new());
+        let body = boxed(futures::stream::iter(parts));
+        let headers = HeaderMap::new();
         Request {
             method: Method::POST,
             segments: Vec::new(),
@@ -370,11 +373,10 @@ mod tests {
 
     #[tokio::test]
     async fn body_keeps_its_room_until_its_request_is_dropped() {
-        let (budget, timeout) = (Arc::new(Semaphore::new(4)), Duration::from_secs(60));
-        let (mut first, mut second) = (
-            request_with_body(&[b"abc"]).with_memory_budget(&budget),
-            request_with_body(&[b"de"]).with_memory_budget(&budget),
-        );
+        let budget = Arc::new(Semaphore::new(4));
+        let timeout = Duration::from_secs(60);
+        let mut first = request_with_body(&[b"abc"]).with_memory_budget(&budget);
+        let mut second = request_with_body(&[b"de"]).with_memory_budget(&budget);
         assert!(first.bytes(8, timeout).await.is_ok());
         assert_eq!(second.bytes(8, timeout).await.map_err(|why| why.code), Err(Code::Unavailable));
         drop(first);
@@ -383,7 +385,8 @@ mod tests {
 
     #[tokio::test]
     async fn bodies_over_the_shared_limit_are_refused_until_space_is_free() {
-        let (budget, timeout) = (Arc::new(Semaphore::new(10)), Duration::from_secs(60));
+        let budget = Arc::new(Semaphore::new(10));
+        let timeout = Duration::from_secs(60);
         let read = async |parts: &[&'static [u8]]| {
             request_with_body(parts).bytes_within(8, timeout, &budget).await.map_err(|refused| refused.code)
         };

@@ -86,7 +86,9 @@ fn match_path(parts: &[&'static str], segments: &[String]) -> Option<(usize, Pat
     if parts.len() > segments.len() {
         return None;
     }
-    let (mut fixed, mut path_values, mut at) = (0, Vec::new(), 0);
+    let mut fixed = 0;
+    let mut path_values = Vec::new();
+    let mut at = 0;
     for (index, part) in parts.iter().enumerate() {
         let Some(name) = part.strip_prefix('{').and_then(|part| part.strip_suffix('}')) else {
             if segments.get(at)? != part {

@@ -96,8 +96,10 @@ impl Api {
     /// Resolves when the caller's stream must end: the node stops, the caller's access changes, or the
     /// node has had no leader for so long that it may have missed a revocation.
     pub(crate) fn stream_interrupted(&self, caller: &Caller) -> impl Future<Output = ()> + Send + use<> {
-        let (shutdown, access_changed) = (self.shutdown.clone(), self.access_changed(caller));
-        let (health, leaderless_limit) = (self.health.clone(), self.http.leaderless_reads());
+        let shutdown = self.shutdown.clone();
+        let access_changed = self.access_changed(caller);
+        let health = self.health.clone();
+        let leaderless_limit = self.http.leaderless_reads();
         async move {
             tokio::select! {
                 () = shutdown.cancelled() => {}

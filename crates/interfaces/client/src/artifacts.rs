@@ -259,9 +259,10 @@ pub async fn fetch_list(
     attempt: AttemptId,
     name: Option<&str>,
 ) -> Result<Vec<ArtifactView>, Failure> {
-    let (job, name) = (attempt.job.to_string(), name.map(str::to_owned));
-    let (mut request, mut all) =
-        (ListArtifacts { job, number: attempt.number, name, cursor: None }, Vec::new());
+    let job = attempt.job.to_string();
+    let name = name.map(str::to_owned);
+    let mut request = ListArtifacts { job, number: attempt.number, name, cursor: None };
+    let mut all = Vec::new();
     loop {
         let page = client.get(&request).await?;
         all.extend(page.items);

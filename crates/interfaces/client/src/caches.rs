@@ -137,7 +137,9 @@ fn describe(cache: &CacheView) -> Value {
 
 fn row(cache: CacheView) -> Vec<String> {
     let away = if cache.available { "" } else { " (lost)" };
-    let (age, used) = (times::age(Some(cache.created_at)), times::age(Some(cache.used_at)));
-    let (node, trust) = (format!("{}{away}", cache.node_name), table::or_dash(cache.trust.as_deref()));
+    let age = times::age(Some(cache.created_at));
+    let used = times::age(Some(cache.used_at));
+    let node = format!("{}{away}", cache.node_name);
+    let trust = table::or_dash(cache.trust.as_deref());
     vec![cache.scope, cache.key, cache.size.to_string(), node, age, used, trust]
 }

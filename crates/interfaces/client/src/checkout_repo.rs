@@ -49,7 +49,8 @@ pub async fn find_all(client: &Client, git: &Git) -> Result<Vec<CheckoutRepo>, F
         Some((name.to_owned(), git_url::parse(rest).ok()?))
     };
     let remotes = Vec::from_iter(listed.lines().filter_map(parse));
-    let (mut same_source, mut same_name) = (Vec::new(), Vec::new());
+    let mut same_source = Vec::new();
+    let mut same_name = Vec::new();
     let mut request =
         Some(ListRepos { limit: Some(page::MAX_LIMIT), cursor: None }).filter(|_| !remotes.is_empty());
     while let Some(asked) = request {

@@ -62,7 +62,8 @@ impl Comparison {
             view.files.iter().enumerate().filter_map(|(at, file)| Some((at, file.changed_versions()?)));
         let mut places = Vec::new();
         for (at, [before, after]) in changed.take(if is_brief { 0 } else { MAX_INSPECTED }) {
-            let (before, after) = (download(client, before).await?, download(client, after).await?);
+            let before = download(client, before).await?;
+            let after = download(client, after).await?;
             let found = tokio::task::spawn_blocking(move || differences::find(before, after));
             places.push((at, found.await.map_err(std::io::Error::from)??));
         }
@@ -86,8 +87,8 @@ impl Comparison {
             table::print(&["job", "kind", "name", "before", "after"], view.changes.iter().map(change_row))?;
         }
         output::print("")?;
-        let (total, shown) =
-            ((view.same_files + view.different_files) as usize, view.files.len().min(MAX_ROWS));
+        let total = (view.same_files + view.different_files) as usize;
+        let shown = view.files.len().min(MAX_ROWS);
         if shown > 0 {
             let row =
                 |file: &ComparedFile| vec![file.job.clone(), file.full_path(), file.describe().to_owned()];
@@ -132,7 +133,8 @@ fn print_places(file: &ComparedFile, places: &[Difference]) -> Result<(), Failur
 }
 
 async fn download(client: &Client, FileVersion { attempt, file }: &FileVersion) -> Result<File, Failure> {
-    let (dir, files) = (tempfile::tempdir()?, vec![("file".to_owned(), file.clone())]);
+    let dir = tempfile::tempdir()?;
+    let files = vec![("file".to_owned(), file.clone())];
     let request = DownloadRequest { attempt: client.parse_id(attempt)?, files, are_whole_artifacts: false };
     download_files(client, dir.path(), false, request, |_, _| Ok(())).await?;
     Ok(File::open(dir.path().join("file"))?)

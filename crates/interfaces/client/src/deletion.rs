@@ -36,7 +36,8 @@ pub struct ArtifactArgs {
 pub async fn run(client: &Client, args: &RunArgs, json: bool) -> Result<u8, Failure> {
     let target = args.target.resolve(client).await?.0;
     let view = run_view::fetch(client, target.run()).await?;
-    let (run, label) = (view.id.clone(), run_view::label(&view));
+    let run = view.id.clone();
+    let label = run_view::label(&view);
     let (job, loss) = match (target, args.logs) {
         (Target::Job(_), false) => {
             return Err(Problem::invalid(

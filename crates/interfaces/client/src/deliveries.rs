@@ -50,7 +50,8 @@ pub async fn run(client: &Client, args: Args, json: bool) -> Result<u8, Failure>
         (Some(id), None) | (None, Some(Command::Show { id })) => show(client, id, json).await?,
         (None, None) => list(client, ListDeliveries::default(), Limit::default(), json).await?,
         (None, Some(Command::List { repo, waiting, limit })) => {
-            let (repo, waiting) = (repo.map(|repo| repo.to_string()), waiting.then_some(true));
+            let repo = repo.map(|repo| repo.to_string());
+            let waiting = waiting.then_some(true);
             list(client, ListDeliveries { repo, waiting, ..ListDeliveries::default() }, limit, json).await?;
         }
         (None, Some(Command::Cancel { id })) => {

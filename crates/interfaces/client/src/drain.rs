@@ -63,7 +63,8 @@ pub async fn run(client: &Client, args: &Args, json: bool) -> Result<u8, Failure
 
 /// Waits until the node runs no jobs and its blobs have been copied to other nodes. Prints the progress.
 async fn wait_until_idle(client: &Client, node: &str) -> Result<(), Failure> {
-    let (mut last_message, mut last_progress) = (String::new(), Instant::now());
+    let mut last_message = String::new();
+    let mut last_progress = Instant::now();
     loop {
         let view = client.get(&GetNode { node: node.to_owned() }).await?;
         let left = match view.busy {

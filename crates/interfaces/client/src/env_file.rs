@@ -74,7 +74,8 @@ fn unquoted_value(text: &str) -> String {
 /// quoted. Double quotes allow the escapes `\n`, `\r`, `\"` and `\\`.
 fn quoted_value(text: &str) -> Option<(String, &str)> {
     let quote = text.chars().next().filter(|first| matches!(first, '"' | '\''))?;
-    let (mut value, mut chars) = (String::new(), text[1..].chars());
+    let mut value = String::new();
+    let mut chars = text[1..].chars();
     while let Some(next) = chars.next() {
         let behind = chars.as_str();
         if next == quote {

@@ -97,7 +97,8 @@ mod tests {
         let forge =
             r#"{"ref": "refs/heads/x", "before": "aa", "after": "bb", "sender": {"login": "me"}, "more": 1}"#;
         let fields = r#"{"event": "push", "ref": "refs/heads/x", "before": "aa", "sha": "bb", "actor": "me", "changed": ["y"]}"#;
-        let (forge, fields) = (parse(forge.as_bytes()).unwrap(), parse(fields.as_bytes()).unwrap());
+        let forge = parse(forge.as_bytes()).unwrap();
+        let fields = parse(fields.as_bytes()).unwrap();
         assert_eq!(fields.event.payload, "{}", "only a forge's payload is the event's own");
         assert_eq!(Event { payload: "{}".to_owned(), ..forge.event.clone() }, fields.event);
         assert!(forge.event.payload.contains("more"));

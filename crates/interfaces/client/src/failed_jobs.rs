@@ -95,7 +95,8 @@ impl<'a> FailedJob<'a> {
                 answer => failure = answer?,
             }
         }
-        let (outcome, reason) = (job.outcome.as_deref(), job.reason.as_deref());
+        let outcome = job.outcome.as_deref();
+        let reason = job.reason.as_deref();
         if outcome == Some("lost") {
             failure.kind.get_or_insert_with(FailureKindView::for_lost_attempt);
         } else if job.attempts == 0 {
@@ -135,7 +136,8 @@ impl<'a> FailedJob<'a> {
     }
 
     fn test_lines(&self, label: &str, with_output: usize) -> Vec<String> {
-        let (FailureView { tests, has_more_tests, .. }, mut lines) = (&self.failure, Vec::new());
+        let FailureView { tests, has_more_tests, .. } = &self.failure;
+        let mut lines = Vec::new();
         for (at, test) in tests.iter().take(LISTED_TESTS).enumerate() {
             let location = test.location().map(|location| format!(" at {location}"));
             lines.extend([String::new(), format!("{label}: {}{}", test.name, location.unwrap_or_default())]);

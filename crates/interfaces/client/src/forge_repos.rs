@@ -35,8 +35,8 @@ impl ConnectionArg {
 pub async fn list(client: &Client, connection: ConnectionArg, json: bool) -> Result<(), Failure> {
     let list = client.call(&ListForgeRepos { connection: connection.resolve(client).await? }).await?;
     let row = |repo: ForgeRepoView| {
-        let (enabled, visibility) =
-            (if repo.enabled { "yes" } else { "no" }, if repo.public { "public" } else { "private" });
+        let enabled = if repo.enabled { "yes" } else { "no" };
+        let visibility = if repo.public { "public" } else { "private" };
         vec![repo.name, enabled.to_owned(), visibility.to_owned()]
     };
     let columns = ["name", "enabled", "in the forge"];
@@ -61,7 +61,8 @@ pub async fn enable(
         );
     }
     let connection = if by_hand.contains(&false) { connection.resolve(client).await? } else { String::new() };
-    let (mut answers, mut exit_code) = (Vec::new(), None);
+    let mut answers = Vec::new();
+    let mut exit_code = None;
     for (name, is_by_hand) in names.iter().zip(by_hand) {
         let repo = name.to_string();
         let enabled = if is_by_hand {

@@ -112,7 +112,8 @@ pub(super) trait Guessable {
 impl Guessable for Command {
     fn guessable(self) -> Self {
         let styles = self.get_styles();
-        let (heading, name) = (styles.get_header(), styles.get_literal());
+        let heading = styles.get_header();
+        let name = styles.get_literal();
         let mut template = "{about-with-newline}\n{usage-heading} {usage}\n".to_owned();
         for (title, commands) in GROUPS {
             let _ = writeln!(template, "\n{heading}{title}:{heading:#}");

@@ -56,7 +56,8 @@ impl WhyHint {
 
 #[must_use]
 pub fn for_kept_job(job: &JobView) -> String {
-    let (JobView { id, key, .. }, end) = (job, times::relative(job.kept_until));
+    let JobView { id, key, .. } = job;
+    let end = times::relative(job.kept_until);
     format!(
         "{key} has failed and is kept; it finishes {end}. To enter it: troupe shell {id}; to let it finish now: troupe job release {id}"
     )

@@ -57,8 +57,9 @@ pub fn invalid_file(path: &Path, why: impl Into<Box<dyn std::error::Error + Send
 /// Returns the SHA-256 of a file in hexadecimal.
 pub fn hash_file(path: &Path) -> Result<String, Failure> {
     let hash = || {
-        let (mut file, mut digest, mut block) =
-            (std::fs::File::open(path)?, Sha256::new(), vec![0; 64 * 1024]);
+        let mut file = std::fs::File::open(path)?;
+        let mut digest = Sha256::new();
+        let mut block = vec![0; 64 * 1024];
         while let read @ 1.. = file.read(&mut block)? {
             digest.update(&block[..read]);
         }

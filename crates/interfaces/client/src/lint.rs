@@ -114,7 +114,8 @@ fn check(files: &[PathBuf]) -> Result<Report, Failure> {
     let mut known: BTreeSet<_> = files.iter().map(|path| real(path)).collect();
     let mut left = VecDeque::from(files.to_vec());
     while let Some(path) = left.pop_front() {
-        let (bytes, checkout) = (input::read_bytes(&path)?, Checkout::around(&path));
+        let bytes = input::read_bytes(&path)?;
+        let checkout = Checkout::around(&path);
         let dialect = dialect_of(&path);
         let mut findings = dialect.lint(&bytes, &checkout).err().unwrap_or_default();
         findings.extend(dialect.warnings(&bytes, &checkout));

@@ -106,7 +106,8 @@ fn job_line(job: &JobView, width: usize, now: u64, paint: fn(&str) -> String) ->
     let elapsed = since.map_or_else(|| "-".to_owned(), |since| duration::format(until.saturating_sub(since)));
     let again = if job.attempts > 1 { format!("  attempt {}", job.attempts) } else { String::new() };
     let why = jobs::reason(job).map(|why| format!("  {}", table::sanitize(&why))).unwrap_or_default();
-    let (key, node) = (table::sanitize(&job.key), table::sanitize(jobs::current_node(job).unwrap_or("-")));
+    let key = table::sanitize(&job.key);
+    let node = table::sanitize(jobs::current_node(job).unwrap_or("-"));
     let state = paint(&format!("{:<9}", table::sanitize(job_status(job))));
     format!("{key:width$}  {state}  {node:<12}  {elapsed:<6}{again}{why}")
 }

@@ -42,7 +42,8 @@ pub async fn login<H: Host>(options: ClusterOptions<'_>, args: &Args, json: bool
         if args.urls.is_empty() { options } else { ClusterOptions { addrs: &args.urls, ..options } };
     // Fail before the person confirms a token that cannot be stored.
     saved_logins::folder()?;
-    let (mut addrs, mut ca_cert) = (options.base_urls()?, options.ca.map(std::path::absolute).transpose()?);
+    let mut addrs = options.base_urls()?;
+    let mut ca_cert = options.ca.map(std::path::absolute).transpose()?;
     if args.peer.local {
         // TROUPE_ADDR may name another cluster, which must not get the token.
         let addrs = if args.urls.is_empty() { Vec::new() } else { addrs };

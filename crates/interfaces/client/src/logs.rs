@@ -70,7 +70,9 @@ struct Printer {
 
 impl Printer {
     fn new(client: &Client, json: bool, raw: bool, selection: LogSelection, pattern: Option<Regex>) -> Self {
-        let (label, found_line, is_search) = (Rc::default(), Rc::default(), pattern.is_some());
+        let label = Rc::default();
+        let found_line = Rc::default();
+        let is_search = pattern.is_some();
         let mut sink = sink::for_stdout(json, raw, Rc::clone(&label));
         if let Some(pattern) = pattern {
             sink = Box::new(Grep::new(pattern, sink, Rc::clone(&found_line)));
@@ -158,7 +160,8 @@ pub async fn print_whole(
 }
 
 pub async fn print_failed(client: &Client, target: Target, run: &RunView, json: bool) -> Result<u8, Failure> {
-    let (failed, mut items) = (failed_jobs::select(target.jobs(run)?), Vec::new());
+    let failed = failed_jobs::select(target.jobs(run)?);
+    let mut items = Vec::new();
     for (id, job) in &failed {
         let job = FailedJob::fetch(client, *id, job).await?;
         match json {
@@ -191,7 +194,8 @@ async fn print_jobs(
     attempt: Option<u16>,
     from: u64,
 ) -> Result<u8, Failure> {
-    let (several, mut code) = (jobs.len() > 1, None);
+    let several = jobs.len() > 1;
+    let mut code = None;
     for (id, job) in jobs {
         if several {
             printer.print_job_header(job, Some(job_status(job)));
@@ -238,7 +242,9 @@ async fn follow_jobs(
     run: &RunView,
     from: u64,
 ) -> Result<u8, Failure> {
-    let (id, mut run, mut followed) = (target.run(), run.clone(), BTreeSet::new());
+    let id = target.run();
+    let mut run = run.clone();
+    let mut followed = BTreeSet::new();
     // Repeat until no more jobs appear. A job can expand into several once its dependencies have finished.
     loop {
         let mut has_new_jobs = false;
@@ -303,7 +309,8 @@ enum JobProgress {
 /// Waits until the job starts an attempt numbered above `seen`, or finishes. Meanwhile prints why it waits.
 async fn wait_for_progress(client: &Client, job: JobId, seen: u16) -> Result<JobProgress, Failure> {
     let mut events = RunStream::new(client, job.run, ReconnectPolicy::default(), to_stderr());
-    let (mut last_reason, mut hint) = (None, WhyHint::default());
+    let mut last_reason = None;
+    let mut hint = WhyHint::default();
     loop {
         let run = events.next().await?;
         let view = target::find_job(job, &run)?;
@@ -344,7 +351,8 @@ async fn follow_job(
         reader.end()?;
         return Ok(FinalOutcome::from(ended).report(format!("attempt {attempt}")));
     }
-    let (mut seen, mut from) = (0, from);
+    let mut seen = 0;
+    let mut from = from;
     loop {
         match wait_for_progress(client, job, seen).await? {
             JobProgress::Finished(ended) => return Ok(ended.report(format!("job {job}"))),

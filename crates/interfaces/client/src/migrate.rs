@@ -31,9 +31,11 @@ pub async fn run(client: &Client, args: Args, json: bool) -> Result<u8, Failure>
     let connection = args.connection.resolve(client).await?;
     let body = (args.shadow || args.apply)
         .then_some(dto::PutMigration { shadow: args.shadow, secrets: args.with_secrets });
-    let (mut answers, mut exit_code) = (Vec::new(), None);
+    let mut answers = Vec::new();
+    let mut exit_code = None;
     for repo in find_repos(client, &connection, &args.target).await? {
-        let (connection, name) = (connection.clone(), repo.clone());
+        let connection = connection.clone();
+        let name = repo.clone();
         let answer = match &body {
             Some(body) => client.call_with(&PutMigration { connection, repo }, body).await,
             None => client.call(&GetMigration { connection, repo }).await,

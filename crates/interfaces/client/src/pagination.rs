@@ -44,7 +44,9 @@ pub async fn fetch<T, O: Operation<Body = (), Answer = Page<T>>>(
     Limit { limit }: Limit,
     page_request: impl Fn(Option<usize>, Option<String>) -> O,
 ) -> Result<Reply<Page<T>>, Failure> {
-    let (limit, mut items, mut next) = (limit as usize, Vec::new(), None);
+    let limit = limit as usize;
+    let mut items = Vec::new();
+    let mut next = None;
     loop {
         let size = (limit - items.len()).min(page::MAX_LIMIT);
         let page = client.call(&page_request(Some(size), next)).await?.raw_page()?;

@@ -204,8 +204,8 @@ fn show(pool: PoolView) -> Result<(), Failure> {
     let mut fields = Vec::from_iter(PoolView::COLUMNS.into_iter().zip(pool.clone().into_row()));
     fields.push(("trust level", pool.trust));
     if let Some(own) = pool.settings {
-        let (time, bytes) =
-            (|seconds| duration::format(u64::from(seconds) * 1000), |mib| size::format(u64::from(mib) << 20));
+        let time = |seconds| duration::format(u64::from(seconds) * 1000);
+        let bytes = |mib| size::format(u64::from(mib) << 20);
         fields.extend([
             ("labels", own.labels.join(",")),
             ("slots", own.slots.to_string()),

@@ -69,8 +69,8 @@ pub async fn run(client: &Client, args: &Args, json: bool) -> Result<u8, Failure
 async fn select_job(client: &Client, target: &TargetArgs) -> Result<JobId, Failure> {
     let (target, attempt) = target.resolve(client).await?;
     let run = run_view::fetch(client, target.run()).await?;
-    let (mut jobs, artifacts) =
-        (target.jobs(&run)?, client.get(&ListRunArtifacts { run: run.id.clone() }).await?.items);
+    let mut jobs = target.jobs(&run)?;
+    let artifacts = client.get(&ListRunArtifacts { run: run.id.clone() }).await?.items;
     jobs.retain(|(_, job)| artifacts.iter().any(|one| one.job == job.id));
     let (id, job) = if let [(only, _)] = jobs[..] { Target::Job(only) } else { target }.job(&run)?;
     if attempt.is_some_and(|number| number != job.attempts) {
@@ -81,8 +81,8 @@ async fn select_job(client: &Client, target: &TargetArgs) -> Result<JobId, Failu
 
 /// Says what the job waits for, which may be somebody's approval.
 async fn follow(client: &Client, id: RunId) -> Result<RunView, Failure> {
-    let (mut events, mut shown) =
-        (RunStream::for_new_run(client, id, ReconnectPolicy::default(), to_stderr()), String::new());
+    let mut events = RunStream::for_new_run(client, id, ReconnectPolicy::default(), to_stderr());
+    let mut shown = String::new();
     loop {
         let run = events.next().await?;
         if let Some(job) = run.jobs.first().filter(|job| job.state != shown) {

@@ -212,7 +212,8 @@ mod tests {
 
     #[test]
     fn references_are_parsed_in_every_form() {
-        let (index, text) = (|n| Some(JobName::Index(n)), |name: &str| Some(JobName::Text(name.to_owned())));
+        let index = |n| Some(JobName::Index(n));
+        let text = |name: &str| Some(JobName::Text(name.to_owned()));
         for (given, run, job, attempt) in [
             (" 01j9zc3v5w6x7y8z9a0b1c2d3e\r\n", ID, None, None),
             ("01j9z", "01J9Z", None, None),

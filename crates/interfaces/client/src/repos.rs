@@ -285,7 +285,8 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
 }
 
 async fn add(client: &Client, mut args: AddArgs, json: bool) -> Result<u8, Failure> {
-    let (name, no_check) = (args.name.clone(), args.no_check);
+    let name = args.name.clone();
+    let no_check = args.no_check;
     let (clone_url, hooks) = match &args.clone_url {
         Some(url) if args.poll.is_some_and(|seconds| seconds > 0) => {
             (url.clone(), "; what is pushed from now on is built".to_owned())

@@ -171,7 +171,8 @@ pub async fn target(client: &Client, reference: &Reference) -> Result<(Target, O
 
 /// Finds a job by `NAME`. If no job matches, tries to read the text as `NAME/ATTEMPT`.
 fn find_job<'a>(run: &'a RunView, name: &str) -> Result<(&'a JobView, Option<u16>), Failure> {
-    let (mut found, mut attempt) = (matching_jobs(run, name), None);
+    let mut found = matching_jobs(run, name);
+    let mut attempt = None;
     if found.is_empty()
         && let Some((job, number)) = name.rsplit_once('/')
         && let Ok(number) = reference::attempt(number)

@@ -67,6 +67,7 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
 
 /// Formats a role as `operator` or `viewer for acme/*`.
 pub fn describe(role: &RoleView) -> String {
-    let (name, grant) = (role.role.as_str(), tokens::describe_grant(&role.repos, role.ad_hoc));
+    let name = role.role.as_str();
+    let grant = tokens::describe_grant(&role.repos, role.ad_hoc);
     if grant.is_empty() { name.to_owned() } else { format!("{name} for {grant}") }
 }

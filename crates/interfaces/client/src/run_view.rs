@@ -28,7 +28,8 @@ pub fn suggest_next(id: RunId, run: &RunView, is_explained: bool) {
         && std::io::stdout().is_terminal()
     {
         // Refer to the job by index, because its key could contain shell metacharacters.
-        let (can_rerun, run) = (!is_side_run(run), label(run));
+        let can_rerun = !is_side_run(run);
+        let run = label(run);
         output::notice(&match is_explained {
             true => format!("to see the whole log: troupe logs {run}.{}", job.index),
             false => format!("to see why it failed: troupe logs {run} --failed"),

@@ -244,12 +244,15 @@ async fn rerun(
         (Target::Job(job), false) => Some(job.to_string()),
         (Target::Job(_), true) => return Err(Problem::invalid("--failed", "needs a run, not a job").into()),
     };
-    let (jobs, setup) = (failed.then(|| "failed".to_owned()), fresh.then(|| "fresh".to_owned()));
-    let (run, debug) = (target.run().to_string(), keep_seconds.map(|_| true));
+    let jobs = failed.then(|| "failed".to_owned());
+    let setup = fresh.then(|| "fresh".to_owned());
+    let run = target.run().to_string();
+    let debug = keep_seconds.map(|_| true);
     let answer = client.call(&RerunRun { run, jobs, job, setup, debug, keep_seconds }).await?;
     print_new_run(&answer, json)?;
     if let Some(seconds) = keep_seconds.filter(|_| !json) {
-        let (time, id) = (duration::format(u64::from(seconds) * 1000), answer.parse()?.id);
+        let time = duration::format(u64::from(seconds) * 1000);
+        let id = answer.parse()?.id;
         output::notice(&format!("a job that fails is kept for {time}; to see when: troupe run watch {id}"));
         output::notice(&format!("to enter it: troupe shell {id}"));
     }

@@ -113,7 +113,8 @@ impl Limits {
             .await?;
         let known = all.limits.remove(name).filter(|_| !self.unlimited).unwrap_or_default();
         let or = |new: Vec<String>, known| if new.is_empty() { known } else { new };
-        let (refs, events) = (or(self.refs, known.refs), or(self.event, known.events));
+        let refs = or(self.refs, known.refs);
+        let events = or(self.event, known.events);
         let workflows = or(self.workflow, known.workflows);
         if refs.is_empty() && !workflows.is_empty() {
             output::notice(
@@ -211,7 +212,8 @@ pub async fn run(client: &Client, command: Command, json: bool) -> Result<u8, Fa
 fn show(all: &SecretNames, name: &str, json: bool) -> Result<(), Failure> {
     let name = name.to_uppercase();
     let is_own = all.names.contains(&name);
-    let (limits, from) = (all.limits.get(&name), all.inherited.get(&name).filter(|_| !is_own));
+    let limits = all.limits.get(&name);
+    let from = all.inherited.get(&name).filter(|_| !is_own);
     if !is_own && from.is_none() {
         return Err(api_model::Problem::not_found("secret", &name).into());
     }

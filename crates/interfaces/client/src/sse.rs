@@ -101,7 +101,8 @@ mod tests {
         let expected =
             [event(Some("1"), "output", "YQ=="), event(None, "end", ""), event(None, "", "x\n\ny")];
         for size in 1..=STREAM.len() {
-            let (mut parser, mut found) = (Parser::default(), Vec::new());
+            let mut parser = Parser::default();
+            let mut found = Vec::new();
             for part in STREAM.as_bytes().chunks(size) {
                 parser.push(part);
                 while let Some(event) = parser.next().unwrap() {

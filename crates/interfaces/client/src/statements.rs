@@ -139,8 +139,8 @@ async fn select_artifact(
             "for a run that is gone, give the attempt and --name as `troupe provenance find` prints them",
         );
     })?;
-    let (jobs, mut all) =
-        (target.jobs(&run)?, client.get(&ListRunArtifacts { run: run.id.clone() }).await?.items);
+    let jobs = target.jobs(&run)?;
+    let mut all = client.get(&ListRunArtifacts { run: run.id.clone() }).await?.items;
     all.retain(|one| jobs.iter().any(|(_, job)| job.id == one.job));
     let candidates = list_candidates(all.iter().map(|one| format!("{} --name {:?}", one.job, one.name)));
     all.retain(|one| name.as_ref().is_none_or(|name| *name == one.name));

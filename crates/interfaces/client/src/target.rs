@@ -63,7 +63,8 @@ fn is_member(job: &JobView, group: &JobView, run: &RunView) -> bool {
 pub fn select_attempt(job: JobId, view: &JobView, number: Option<u16>) -> Result<AttemptId, Failure> {
     match number.unwrap_or(view.attempts) {
         0 => {
-            let (state, finished) = (job_status(view).to_owned(), view.outcome.is_some());
+            let state = job_status(view).to_owned();
+            let finished = view.outcome.is_some();
             Err(Failure::NoAttempt { job, state, finished })
         }
         number => Ok(AttemptId { job, number }),

@@ -118,12 +118,14 @@ fn read_envelopes(args: &Args) -> Result<Vec<Envelope>, Failure> {
 
 /// An artifact has only plain files, so anything else gets a digest that matches none.
 fn hash_folder(root: &Path) -> Result<BTreeMap<String, String>, Failure> {
-    let (mut files, mut folders) = (BTreeMap::new(), vec![PathBuf::new()]);
+    let mut files = BTreeMap::new();
+    let mut folders = vec![PathBuf::new()];
     while let Some(folder) = folders.pop() {
         let unread = |source| Failure::ReadInput { path: root.join(&folder), source };
         for entry in std::fs::read_dir(root.join(&folder)).map_err(unread)? {
             let entry = entry.map_err(unread)?;
-            let (kind, path) = (entry.file_type().map_err(unread)?, folder.join(entry.file_name()));
+            let kind = entry.file_type().map_err(unread)?;
+            let path = folder.join(entry.file_name());
             if kind.is_dir() {
                 folders.push(path);
             } else {
@@ -248,7 +250,8 @@ fn print(
     output::warn(build.doubt());
     let others = build.own_sources().filter(|source| *source != build.external_parameters.commit);
     let checked_out = Vec::from_iter(others).join(", ");
-    let (claims, facts) = (build.external_parameters, build.internal_parameters);
+    let claims = build.external_parameters;
+    let facts = build.internal_parameters;
     table::print_fields(&[
         ("verified", subject),
         ("artifact", facts.artifact),

@@ -59,7 +59,9 @@ pub async fn follow(client: &Client, id: RunId, options: WatchOptions) -> Result
 
 async fn print_events(client: &Client, id: RunId, options: WatchOptions) -> Result<RunView, Failure> {
     let mut events = RunStream::new(client, id, ReconnectPolicy::default(), to_stderr());
-    let (mut shown, mut last, mut hint) = (BTreeMap::new(), None, WhyHint::default());
+    let mut shown = BTreeMap::new();
+    let mut last = None;
+    let mut hint = WhyHint::default();
     let mut slow_attempts = BTreeSet::new();
     loop {
         let run = events.next().await?;

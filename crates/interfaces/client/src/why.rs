@@ -37,7 +37,8 @@ async fn fetch(client: &Client, job: JobId) -> Result<Reply<WhyView>, Failure> {
 }
 
 async fn explain_run(client: &Client, target: Target, json: bool) -> Result<(), Failure> {
-    let (run, mut answers) = (run_view::fetch(client, target.run()).await?, Vec::new());
+    let run = run_view::fetch(client, target.run()).await?;
+    let mut answers = Vec::new();
     for (id, _) in target.jobs(&run)?.into_iter().filter(|(_, job)| job.outcome.is_none()) {
         answers.push(fetch(client, id).await?);
     }

@@ -37,7 +37,8 @@ pub(crate) async fn groups(
     };
     let origin =
         userinfo_url.and_then(|url| Url::parse(url).ok()).ok_or_else(refusal)?.origin().ascii_serialization();
-    let (mut url, mut all) = (format!("{origin}{PATH}"), Vec::new());
+    let mut url = format!("{origin}{PATH}");
+    let mut all = Vec::new();
     for _ in 0..MAX_PAGES {
         let response = http::send(client, &url, Some(format!("Bearer {access_token}")), None).await?;
         let page: Page = response.parse("groups").map_err(|_| refusal())?;

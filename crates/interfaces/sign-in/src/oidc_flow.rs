@@ -89,8 +89,8 @@ impl OidcFlow<'_> {
             .or_else(|| userinfo.verified_email())
             .or_else(|| clean_name(&subject))
             .ok_or_else(|| Error::Invalid("the provider names nobody".into()))?;
-        let (in_token, in_userinfo) =
-            (claims.groups(self.groups_claim)?, userinfo.groups(self.groups_claim)?);
+        let in_token = claims.groups(self.groups_claim)?;
+        let in_userinfo = userinfo.groups(self.groups_claim)?;
         let in_token = match in_token {
             None if in_userinfo.is_none() => self.left_out_groups(&claims, &credentials).await?,
             listed => listed,
@@ -221,8 +221,8 @@ impl OidcFlow<'_> {
     }
 
     fn token_endpoint(&self) -> Result<TokenEndpoint<'_>, Error> {
-        let (url, authentication) =
-            (self.discovery.token_endpoint.clone(), self.discovery.client_authentication()?);
+        let url = self.discovery.token_endpoint.clone();
+        let authentication = self.discovery.client_authentication()?;
         Ok(TokenEndpoint { provider: self.provider, url, authentication })
     }
 }

@@ -25,7 +25,8 @@ fn credentials() -> Credentials {
 
 #[tokio::test]
 async fn only_a_dead_grant_is_rejected() -> Result {
-    let (server, client) = (IdentityProvider::start()?, ForgeClient::new(TIMEOUT)?);
+    let server = IdentityProvider::start()?;
+    let client = ForgeClient::new(TIMEOUT)?;
     let refusals = [
         (Forge::GitHub, 200, "bad_refresh_token", "", true),
         (Forge::GitHub, 200, "bad_verification_code", "", true),
@@ -57,7 +58,8 @@ async fn only_a_dead_grant_is_rejected() -> Result {
 
 #[tokio::test]
 async fn refresh_keeps_the_old_token_and_never_shows_it() -> Result {
-    let (server, client) = (IdentityProvider::start()?, ForgeClient::new(TIMEOUT)?);
+    let server = IdentityProvider::start()?;
+    let client = ForgeClient::new(TIMEOUT)?;
     let provider = forge_provider(&client, &server.url, Forge::GitHub);
     answer_token_requests(
         &server,
@@ -99,8 +101,10 @@ async fn browser_is_sent_to_the_forge_with_pkce_and_reading_scopes() -> Result {
 
 #[tokio::test]
 async fn code_of_another_issuer_is_not_sent_to_the_forge() -> Result {
-    let (server, client) = (IdentityProvider::start()?, ForgeClient::new(TIMEOUT)?);
-    let (provider, challenge) = (forge_provider(&client, &server.url, Forge::GitHub), Challenge::random());
+    let server = IdentityProvider::start()?;
+    let client = ForgeClient::new(TIMEOUT)?;
+    let provider = forge_provider(&client, &server.url, Forge::GitHub);
+    let challenge = Challenge::random();
     answer_token_requests(&server, Forge::GitHub, 200, &json!({"error": "bad_verification_code"}));
     for (suffix, cause) in [("/login/oauth", "bad_verification_code"), (".example", "another issuer")] {
         let issuer = format!("{}{suffix}", server.url);

@@ -41,7 +41,8 @@ fn ada(groups: &[&str]) -> Identity {
 /// Follows the provider's redirects, chooses Ada on its page if it has one, and returns the callback's query.
 async fn browse(provider: &Provider<'_>, challenge: &Challenge) -> Result<Query> {
     let mut url = Url::parse(&provider.authorize_url(challenge).await?)?;
-    let (browser, mut cookies) = (http_client()?, BTreeMap::new());
+    let browser = http_client()?;
+    let mut cookies = BTreeMap::new();
     for _ in 0..10 {
         if url.as_str().starts_with(REDIRECT_URL) {
             return Ok(url.query_pairs().into_owned().collect());

@@ -143,7 +143,8 @@ async fn forged_answers_are_refused_with_their_cause() -> Result {
 #[tokio::test]
 async fn code_needs_its_verifier() -> Result {
     let (server, client) = start(Settings::default())?;
-    let (provider, challenge) = (provider(&client, &server.url), Challenge::random());
+    let provider = provider(&client, &server.url);
+    let challenge = Challenge::random();
     let query = browse(&provider, &challenge).await?;
     let other = Challenge { verifier: Challenge::random().verifier, ..challenge };
     assert_fails(provider.finish(&other, &query).await, Error::Rejected, "invalid_grant");

@@ -72,7 +72,8 @@ async fn person_is_renewed_until_removed() -> Result {
 #[tokio::test]
 async fn wrong_state_nonce_audience_issuer_and_algorithm_are_refused() -> Result {
     let server = Server::start()?;
-    let (provider, challenge) = (server.provider("troupe"), Challenge::random());
+    let provider = server.provider("troupe");
+    let challenge = Challenge::random();
     let query = browse(&provider, &challenge).await?;
 
     let other_state = Challenge { state: "other".into(), ..challenge.clone() };

@@ -37,7 +37,8 @@ impl Cookie {
         let is_https = api.http.is_tls()
             || request.header("x-forwarded-proto") == Some("https")
             || public_host.is_some_and(|host| request.header("host") == Some(host));
-        let (name, secure) = (self.name(api), if is_https { "; Secure" } else { "" });
+        let name = self.name(api);
+        let secure = if is_https { "; Secure" } else { "" };
         // The other programs on a shared host must not get the cookie.
         let path = if self.path == "/" && !prefix.is_empty() {
             prefix.to_owned()

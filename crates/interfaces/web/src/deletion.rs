@@ -113,7 +113,8 @@ pub(super) async fn dialog(visit: &Visit, id: RunId) -> Result<Page, Problem> {
 pub(super) async fn submit(visit: &Visit, id: &str, form: &Form) -> Answer {
     let id: RunId = parse("run", id)?;
     let queries = visit.runs().find(id.into()).await?;
-    let (run, mut next) = (id.to_string(), format!("/runs/{id}"));
+    let run = id.to_string();
+    let mut next = format!("/runs/{id}");
     match Part::from_query(visit)? {
         // In release 0.4, the form that deletes a run has a box for only its logs. It may still be open in a browser.
         Part::Whole if form.is_checked("only_logs") => {

@@ -20,7 +20,8 @@ fn find_workflow<'a>(
     queries: &'a Queries,
     repo: &RepoName,
 ) -> Result<(RepoId, &'a Triggers, &'a WorkflowSummary), Problem> {
-    let (id, path) = (queries.resolve_repo(repo)?, visit.query("workflow"));
+    let id = queries.resolve_repo(repo)?;
+    let path = visit.query("workflow");
     let found = queries.triggers(id).and_then(|triggers| {
         let workflow = triggers.workflows.iter().find(|one| one.path == path && one.has_dispatch())?;
         Some((id, triggers, workflow))
@@ -57,7 +58,8 @@ pub(super) fn form(visit: &Visit, repo: &RepoName) -> Result<Page, Problem> {
 }
 
 fn field(input: &DispatchInput) -> Markup {
-    let (name, default) = (field_name(input), input.default.as_deref().unwrap_or_default());
+    let name = field_name(input);
+    let default = input.default.as_deref().unwrap_or_default();
     let label = html! { span { (input.name) @if input.required { " (required)" } br; span.muted { (input.description) } } };
     html! {
         @match input.kind.as_str() {

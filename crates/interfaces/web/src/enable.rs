@@ -101,14 +101,16 @@ fn list(visit: &Visit, connection: &str, all: &[ForgeRepoView]) -> Markup {
 }
 
 pub(super) async fn submit(visit: &Visit, form: &Form) -> Answer {
-    let (connection, repo) = (form.get("connection"), form.get("repo"));
+    let connection = form.get("connection");
+    let repo = form.get("repo");
     if connection.is_empty() || repo.is_empty() {
         return Err(Problem::invalid("repo", "choose a repository of a connection"));
     }
     match visit.post(EnableRepo { connection: connection.to_owned(), repo: repo.to_owned() }, form, &()).await
     {
         Ok(enabled) => {
-            let (title, next) = (format!("{} is enabled", enabled.name), format!("/repos/{}", enabled.name));
+            let title = format!("{} is enabled", enabled.name);
+            let next = format!("/repos/{}", enabled.name);
             Ok(warn_or_redirect(visit, Section::Repos, &title, &enabled.warnings, &next))
         }
         Err(problem) => {

@@ -52,10 +52,8 @@ async fn results(visit: &Visit, sha256: &str) -> Result<Markup, Problem> {
 }
 
 fn row(visit: &Visit, queries: &RunQueries, one: &FileOriginView) -> Markup {
-    let (label, is_kept) = (
-        format!("{}#{}", one.repo, one.run_number),
-        one.run.parse().is_ok_and(|id| queries.run(id).is_some()),
-    );
+    let label = format!("{}#{}", one.repo, one.run_number);
+    let is_kept = one.run.parse().is_ok_and(|id| queries.run(id).is_some());
     html! {
         tr {
             td { @if is_kept { a href={ "/runs/" (one.run) } { (label) } } @else { (label) span.muted { " (removed)" } } }

@@ -30,7 +30,8 @@ struct Selection {
 }
 
 async fn select(visit: &Visit) -> Result<Selection, Problem> {
-    let (queries, target) = (visit.queries(), visit.query("target").trim());
+    let queries = visit.queries();
+    let target = visit.query("target").trim();
     let forges = queries.own_forges();
     let connection = forges.iter().find(|name| **name == visit.query("connection")).or(forges.first());
     let Some(connection) = connection.filter(|_| !target.is_empty()).map(|name| (*name).to_owned()) else {
@@ -65,8 +66,8 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
 pub(super) async fn submit(visit: &Visit, form: &Form) -> Answer {
     let selection = Selection { repos: form.list("repos"), ..select(visit).await? };
     let shadow = form.get("mode") != "move";
-    let (body, mut reports) =
-        (dto::PutMigration { shadow, secrets: shadow && form.is_checked("secrets") }, Vec::new());
+    let body = dto::PutMigration { shadow, secrets: shadow && form.is_checked("secrets") };
+    let mut reports = Vec::new();
     for repo in selection.repos.iter().take(REPOS_PER_PAGE) {
         let put = PutMigration { connection: selection.connection.clone(), repo: repo.clone() };
         reports.push((repo.clone(), visit.post(put, form, &body).await));
@@ -75,7 +76,8 @@ pub(super) async fn submit(visit: &Visit, form: &Form) -> Answer {
 }
 
 fn render(visit: &Visit, selection: &Selection, reports: &[Report], is_done: bool) -> Page {
-    let (queries, target) = (visit.queries(), visit.query("target"));
+    let queries = visit.queries();
+    let target = visit.query("target");
     let forges = queries.own_forges();
     let planned =
         Vec::from_iter(reports.iter().filter(|(_, report)| report.is_ok()).map(|(name, _)| name.as_str()));

@@ -41,8 +41,10 @@ pub(super) fn pills(visit: &Visit, id: NodeId, node: &Node, condition: Option<&C
 
 /// Formats the slots, CPUs and memory that jobs have reserved on a node.
 fn reservations(queries: &Queries, id: NodeId, node: &Node) -> (Markup, String, String) {
-    let ((used, busy), all) = (queries.node_usage(id), node.capacity.resources);
-    let (cpus, memory) = (|millis| f64::from(millis) / 1000.0, |mib| size::format(u64::from(mib) << 20));
+    let (used, busy) = queries.node_usage(id);
+    let all = node.capacity.resources;
+    let cpus = |millis| f64::from(millis) / 1000.0;
+    let memory = |mib| size::format(u64::from(mib) << 20);
     (
         slots(busy, node.capacity.slots),
         format!("{} of {}", cpus(used.cpu_millis), cpus(all.cpu_millis)),
@@ -71,7 +73,8 @@ async fn pools(visit: &Visit) -> Result<Markup, Problem> {
 
 pub(super) async fn list(visit: &Visit) -> Result<Page, Problem> {
     let pools = pools(visit).await?;
-    let (queries, conditions) = (visit.queries(), visit.api.health.conditions());
+    let queries = visit.queries();
+    let conditions = visit.api.health.conditions();
     let rows = html! {
         @for (id, node) in by_name(&queries) {
             @let (slots, cpus, memory) = reservations(&queries, id, node);

@@ -168,7 +168,8 @@ fn deliveries(visit: &Visit, queries: &RunQueries) -> Markup {
             }
         }
     };
-    let (title, columns) = ("Pushes and other events", ["Repository", "Event", "Received", "Last error"]);
+    let title = "Pushes and other events";
+    let columns = ["Repository", "Event", "Received", "Last error"];
     let list = table(title, &columns, "No event is waiting for its workflow files.", rows);
     card(title, html! { (list) (omitted_count(queries.pending_delivery_count(), MAX_ROWS)) })
 }

@@ -50,7 +50,8 @@ pub(super) fn local_path(path: &str) -> &str {
 
 pub(super) async fn page(api: &Api, request: &Request) -> Answer {
     // Somebody whose roles cannot be confirmed may want to sign in with a token.
-    let (is_signed_in, next) = (matches!(session(api, request).await, Ok(Some(_))), next_path(request));
+    let is_signed_in = matches!(session(api, request).await, Ok(Some(_)));
+    let next = next_path(request);
     Ok(if is_signed_in { reply::redirect(next) } else { form(api, request, next, None) })
 }
 

@@ -19,7 +19,9 @@ const MAX_MONTHS: usize = 3;
 const MAX_ROWS: usize = 200;
 
 pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
-    let (repo, month, queries) = (visit.query("repo"), visit.query("month"), visit.queries());
+    let repo = visit.query("repo");
+    let month = visit.query("month");
+    let queries = visit.queries();
     let wants_waste = visit.query("waste") == "true";
     let UsageView { items, sizes, waste } = visit
         .get(GetUsage { repo: non_empty(repo), month: non_empty(month), waste: wants_waste.then_some(true) })

@@ -159,7 +159,8 @@ impl Visit {
         }
         let queries = self.queries();
         let sees_cluster = queries.can_see(Subject::Cluster);
-        let (peers, health) = (self.peers(&queries), super::health::banner(&self.health, sees_cluster));
+        let peers = self.peers(&queries);
+        let health = super::health::banner(&self.health, sees_cluster);
         let is_administrator = queries.has_right(Right::Admin, Subject::Cluster);
         let name = match queries.viewer_name().unwrap_or_default() {
             // The cluster gives its first token this name.
@@ -227,7 +228,8 @@ impl Visit {
     where
         O: Operation<Body = (), Answer: DeserializeOwned>,
     {
-        let (method, target) = (O::DECLARATION.method.clone(), operation.path_and_query());
+        let method = O::DECLARATION.method.clone();
+        let target = operation.path_and_query();
         parse_answer(self.call(method, &target, HeaderMap::new(), Bytes::new()).await?).await
     }
 
@@ -248,7 +250,8 @@ impl Visit {
         if form.get(api::KEEP_HEADER) == api::KEEP_PROTECTIONS {
             headers.insert(api::KEEP_HEADER, HeaderValue::from_static(api::KEEP_PROTECTIONS));
         }
-        let (method, target) = (O::DECLARATION.method.clone(), operation.path_and_query());
+        let method = O::DECLARATION.method.clone();
+        let target = operation.path_and_query();
         let body = serde_json::to_vec(body).map_err(Problem::internal)?;
         parse_answer(self.call(method, &target, headers, body.into()).await?).await
     }

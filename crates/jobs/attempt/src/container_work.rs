@@ -306,7 +306,8 @@ async fn contents(ContainerWork { node, executor }: &ContainerWork) -> Option<No
     };
     let names = names.inspect_err(|error| tracing::debug!(%error, "cannot list images")).ok()?;
     let images = names.iter().filter_map(|name| workflow::image_hint(name)).take(MAX_CONTENTS).collect();
-    let (repos, mirrors) = (node.peer.repositories().await.ok()?, node.mirrors.clone());
+    let repos = node.peer.repositories().await.ok()?;
+    let mirrors = node.mirrors.clone();
     let sources = spawn_blocking(move || {
         repos.into_iter().filter(|id| mirrors.has_mirror(*id)).take(MAX_CONTENTS).collect()
     });

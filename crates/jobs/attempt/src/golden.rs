@@ -53,7 +53,8 @@ async fn take_up(root: &Path, directories: &AttemptDirectory) -> std::result::Re
         fixed_env: Vec::new(),
         secrets: [].into(),
     };
-    let (driver, listening) = (StepDriver::new(given), Some(FilterSettings::default()));
+    let driver = StepDriver::new(given);
+    let listening = Some(FilterSettings::default());
     let logs = LogStore::new(root.to_owned(), 1 << 20);
     LogPump::open(
         &logs,

@@ -46,7 +46,8 @@ pub async fn propose(replica: &SharedReplica, attempt: AttemptId, command: Comma
             Ok(_) => return ReportOutcome::Applied,
             // This node was removed from the cluster, so its attempts are lost.
             Err(ProposeError::Denied { why }) => {
-                let (what, wanted) = (format!("attempt {attempt}"), "its report".to_owned());
+                let what = format!("attempt {attempt}");
+                let wanted = "its report".to_owned();
                 let state = format!("lost to this node ({why})");
                 return ReportOutcome::Refused(Refusal::WrongState { what, state, wanted });
             }
@@ -95,7 +96,8 @@ pub fn remove_stored(root: &Path, attempt: AttemptId) {
 /// Returns all stored results and the number of unreadable ones. Unreadable results are logged and left in
 /// place. Blocking.
 pub fn read_stored(root: &Path) -> io::Result<(Vec<AttemptReport>, usize)> {
-    let (mut found, mut unread) = (Vec::new(), 0);
+    let mut found = Vec::new();
+    let mut unread = 0;
     let entries = match std::fs::read_dir(root) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok((found, unread)),
         entries => entries?,

@@ -31,7 +31,8 @@ impl Setup {
     fn new() -> Result<Self> {
         let dir = tempfile::tempdir()?;
         let listener = TcpListener::bind("127.0.0.1:0")?;
-        let (url, root) = (format!("http://{}", listener.local_addr()?), dir.path().join("served"));
+        let url = format!("http://{}", listener.local_addr()?);
+        let root = dir.path().join("served");
         let asked = Arc::<Mutex<Vec<String>>>::default();
         let log = Arc::clone(&asked);
         std::thread::spawn(move || {
@@ -193,7 +194,8 @@ async fn a_restarted_node_uses_only_complete_downloads() -> Result {
 async fn a_damaged_download_is_refused_and_tried_again() -> Result {
     let setup = Setup::new()?;
     let path = setup.official()?;
-    let (runtimes, whole) = (setup.runtimes(), fs::read(setup.path(&path))?);
+    let runtimes = setup.runtimes();
+    let whole = fs::read(setup.path(&path))?;
     let expect = async |words: &str| -> Result {
         let error = runtimes.node(24, Build::Glibc).await.unwrap_err().to_string();
         let url = format!("cannot download Node.js 24 from {}/official/latest-v24.x/node-v24.1.0", setup.url);
@@ -240,7 +242,8 @@ async fn an_error_says_what_is_missing() -> Result {
 #[tokio::test]
 async fn images_with_musl_get_the_official_version_or_else_the_newest_that_was_built() -> Result {
     let setup = Setup::new()?;
-    let (platform, runtimes) = (format!("linux-{PROCESSOR}-musl"), setup.runtimes());
+    let platform = format!("linux-{PROCESSOR}-musl");
+    let runtimes = setup.runtimes();
     setup.official()?;
     setup.release("musl/v24.1.0", "v24.1.0", &platform)?;
     let same = runtimes.node(24, Build::Musl).await?;

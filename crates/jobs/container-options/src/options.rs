@@ -80,7 +80,9 @@ pub fn split(text: &str) -> Result<Vec<String>, NotAllowed> {
     if text.contains('\0') {
         return Err(refused("the options contain a NUL".to_owned()));
     }
-    let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
+    let mut words = Vec::new();
+    let mut word = None::<String>;
+    let mut quote = None;
     let mut characters = text.chars();
     while let Some(character) = characters.next() {
         match (quote, character) {

@@ -77,7 +77,9 @@ impl Volume {
             NotAllowed { action: "mount a volume", why: format!("{shown:?}: {why}") }
         };
         let mut parts = text.split(':');
-        let (first, second, mode) = (parts.next().unwrap_or_default(), parts.next(), parts.next());
+        let first = parts.next().unwrap_or_default();
+        let second = parts.next();
+        let mode = parts.next();
         if parts.next().is_some() {
             return Err(refused("it has more parts than NAME:/PATH:ro"));
         }

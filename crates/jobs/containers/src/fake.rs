@@ -144,7 +144,8 @@ impl ContainerEngine for FakeEngine {
     }
 
     fn wait(&self, id: &ContainerId) -> BoxFuture<'_, Result<Exit, Error>> {
-        let (exit, id) = (self.exit(id), id.clone());
+        let exit = self.exit(id);
+        let id = id.clone();
         async move {
             let mut exit = exit.ok_or_else(|| Error::Gone(id.0.clone()))?;
             let ended = exit.wait_for(Option::is_some).await.map_err(|_| Error::Gone(id.0.clone()))?;

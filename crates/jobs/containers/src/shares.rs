@@ -57,7 +57,8 @@ mod tests {
 
     #[test]
     fn memory_shares_add_up_to_the_jobs_memory() -> Result<(), Error> {
-        let (m64, m100) = (Some(64 * MIB), Some(100 * MIB - 1));
+        let m64 = Some(64 * MIB);
+        let m100 = Some(100 * MIB - 1);
         assert_eq!(memory(1000, &[])?, (1000, vec![]));
         assert_eq!(memory(1000, &[None])?, (500, vec![500]));
         assert_eq!(memory(1000, &[None, None])?, (334, vec![333, 333]));

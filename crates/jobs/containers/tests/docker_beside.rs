@@ -174,7 +174,8 @@ async fn service_options_apply_and_cannot_exceed_the_limits() -> Result {
     assert!(said.starts_with("db\n99\n98\n/tmp\n77\n1 2\n") && said.ends_with("read-only\n"), "{said}");
     let seen = container::said(&["inspect", &id.0])?;
     let seen: serde_json::Value = serde_json::from_str(&seen)?;
-    let (host, labels) = (&seen[0]["HostConfig"], &seen[0]["Config"]["Labels"]);
+    let host = &seen[0]["HostConfig"];
+    let labels = &seen[0]["Config"]["Labels"];
     let expected = serde_json::json!({
         "Privileged": false, "SecurityOpt": ["no-new-privileges"], "PidsLimit": 64,
         "Memory": 32 << 20, "MemorySwap": 32 << 20, "NanoCpus": 250_000_000, "IpcMode": "private", "PidMode": "",

@@ -77,7 +77,8 @@ impl Bench {
 
     /// Puts a new image into the registry, and leaves it in the engine. Returns its name.
     pub fn push(&mut self, registry: &str, repository: &str) -> Result<String> {
-        let (name, tar) = (format!("{registry}/{repository}:1"), self.dir.path().join("image.tar"));
+        let name = format!("{registry}/{repository}:1");
+        let tar = self.dir.path().join("image.tar");
         fs::write(self.dir.path().join("file"), vec![0; usize::try_from(SIZE)?])?;
         assert!(
             Command::new("tar").arg("-cf").arg(&tar).arg("file").current_dir(&self.dir).status()?.success()
@@ -108,8 +109,9 @@ fn names(removed: Vec<Eviction>) -> Vec<String> {
 async fn least_recently_used_images_go_until_the_rest_fit_also_after_a_restart() -> Result {
     let mut bench = Bench::new(41, DockerOptions::default())?;
     let registry = bench.registry()?;
-    let (a, b, c) =
-        (bench.publish(&registry, "a")?, bench.publish(&registry, "b")?, bench.publish(&registry, "c")?);
+    let a = bench.publish(&registry, "a")?;
+    let b = bench.publish(&registry, "b")?;
+    let c = bench.publish(&registry, "c")?;
     bench.restart(room_for(3))?;
     for image in [&a, &b, &c, &a] {
         bench.executor.ensure_image(image).await?;
@@ -137,12 +139,15 @@ async fn low_disk_spares_images_that_are_in_use_or_somebody_elses() -> Result {
     let registry = bench.registry()?;
     let there_before = bench.push(&registry, "before")?;
     // The same image was here under another name, which its owner removes later.
-    let (renamed, old_name) = (bench.push(&registry, "renamed")?, format!("{registry}/old:1"));
-    let (tagged, their_tag) = (bench.publish(&registry, "tagged")?, format!("{registry}/theirs:1"));
+    let renamed = bench.push(&registry, "renamed")?;
+    let old_name = format!("{registry}/old:1");
+    let tagged = bench.publish(&registry, "tagged")?;
+    let their_tag = format!("{registry}/theirs:1");
     bench.images.extend([old_name.clone(), their_tag.clone()]);
     said(&["tag", &renamed, &old_name])?;
     said(&["rmi", &renamed])?;
-    let (used, needed) = (bench.publish(&registry, "used")?, bench.publish(&registry, "needed")?);
+    let used = bench.publish(&registry, "used")?;
+    let needed = bench.publish(&registry, "needed")?;
     let idle = bench.publish(&registry, "idle")?;
     bench.restart(LOW_DISK)?;
     let login = ("me".to_owned(), "secret".to_owned());
@@ -187,7 +192,9 @@ async fn volumes_count_with_their_content_and_stay_while_a_container_has_them() 
     neighbour.restart(LOW_DISK)?;
     assert_eq!(neighbour.evict(&[]).await?, []);
     let name = |name: &str| format!("troupe-{}-{}-{name}", bench.node, RepoId(1));
-    let (old, new, kept) = (name("old"), name("new"), name("kept"));
+    let old = name("old");
+    let new = name("new");
+    let kept = name("kept");
     let removed = bench.evict(&[]).await?;
     assert_eq!(
         removed,
@@ -262,7 +269,8 @@ async fn steps_of_a_build_go_and_a_base_that_has_lost_its_tag_stays() -> Result 
 async fn image_that_somebody_else_pulls_by_digest_stays() -> Result {
     let mut bench = Bench::new(48, DockerOptions::default())?;
     let registry = bench.registry()?;
-    let (ours, theirs) = (bench.push(&registry, "ours")?, format!("{registry}/theirs"));
+    let ours = bench.push(&registry, "ours")?;
+    let theirs = format!("{registry}/theirs");
     said(&["tag", &ours, &theirs])?;
     let pushed = said(&["push", &theirs])?;
     let digest = pushed.split_whitespace().skip_while(|word| *word != "digest:").nth(1).ok_or("no digest")?;

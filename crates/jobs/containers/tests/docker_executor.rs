@@ -21,7 +21,8 @@ impl Bench {
     fn log(&self) -> Result<(String, Vec<FrameKind>)> {
         let logs = LogStore::new(self.dir.path().join("attempts"), 1_000_000);
         fs::create_dir_all(logs.attempt_dir(self.attempt))?;
-        let (spool, mut events) = (self.dir.path().join("control/spool"), Vec::new());
+        let spool = self.dir.path().join("control/spool");
+        let mut events = Vec::new();
         let mut copier = logs.copier(self.attempt, &spool, 9, None, &mut |event| events.push(event))?;
         loop {
             let pumped = copier.pump()?;
@@ -31,7 +32,8 @@ impl Bench {
             }
         }
         let bytes = fs::read(logs.attempt_dir(self.attempt).join("log"))?;
-        let (mut at, mut text) = (0, String::new());
+        let mut at = 0;
+        let mut text = String::new();
         while let Some((frame, len)) = Frame::decode(&bytes[at..]) {
             at += len;
             if let Content::Output(_, output) = frame.content {

@@ -37,7 +37,8 @@ impl Bench {
 async fn same_content_is_built_once() -> Result {
     let bench = Bench::new(31, DockerOptions::default())?;
     let steps = "COPY say /\nRUN cat /say /say > /twice && echo in a step\nLABEL troupe.node=other";
-    let (one, two) = (bench.action("one", steps)?, bench.action("two", steps)?);
+    let one = bench.action("one", steps)?;
+    let two = bench.action("two", steps)?;
     let (first, second) = tokio::join!(bench.build(&one, "Dockerfile"), bench.build(&two, "Dockerfile"));
     let name = first.0?;
     assert_eq!(second.0?, name);

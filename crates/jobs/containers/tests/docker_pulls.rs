@@ -41,7 +41,8 @@ async fn moved_tag_is_pulled_again_and_the_copy_serves_while_the_registry_is_dow
 #[tokio::test]
 async fn image_comes_from_the_mirror_under_its_own_name() -> Result {
     let mut bench = Bench::new(91, always())?;
-    let (mirror, origin) = (bench.registry()?, "127.0.0.1:1");
+    let mirror = bench.registry()?;
+    let origin = "127.0.0.1:1";
     let there = bench.publish(&mirror, "far/tool")?;
     let registry = Registry { mirror: format!("{mirror}/far"), ..Registry::default() };
     let options = DockerOptions { registries: [(origin.to_owned(), registry)].into(), ..always() };
@@ -74,7 +75,8 @@ async fn registry_gets_the_password_that_its_file_has_now() -> Result {
         "--env=REGISTRY_AUTH_HTPASSWD_REALM=test",
         "--env=REGISTRY_AUTH_HTPASSWD_PATH=/users",
     ])?;
-    let (name, password_file) = (format!("{host}/private:1"), bench.dir.path().join("password"));
+    let name = format!("{host}/private:1");
+    let password_file = bench.dir.path().join("password");
     let registry =
         Registry { user: "me".to_owned(), password_file: password_file.clone(), ..Registry::default() };
     let options = DockerOptions { registries: [(host, registry)].into(), ..always() };

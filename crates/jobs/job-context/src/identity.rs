@@ -95,7 +95,8 @@ impl Issuer {
         if replica.state().identity_keys.is_empty() {
             self.create_first_key(replica).await.map_err(IssueError::FirstKey)?;
         }
-        let (state, now) = (replica.state(), clock::now());
+        let state = replica.state();
+        let now = clock::now();
         if !state.attempts.get(&attempt).is_some_and(|one| one.fence == fence && one.outcome.is_none()) {
             return Err(IssueError::AttemptEnded);
         }

@@ -246,7 +246,8 @@ mod tests {
 
     #[test]
     fn jobs_get_their_repositorys_secrets_and_fork_jobs_get_none() -> Result {
-        let (vault, mut state) = (vault("a")?, ClusterState::default());
+        let vault = vault("a")?;
+        let mut state = ClusterState::default();
         let mut index = 0;
         let mut apply = |command| {
             index += 1;

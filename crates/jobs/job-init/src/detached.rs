@@ -41,7 +41,8 @@ impl DetachedProcess {
         job.spool.hold(number, OpenOptions::new().read(true).write(true).create_new(true).open(&path)?);
         fs::remove_file(path)?;
         job.shared.change(|s| s.detached.extend([number]));
-        let (job, began_ms) = (Arc::clone(job), now_ms());
+        let job = Arc::clone(job);
+        let began_ms = now_ms();
         let thread = thread::Builder::new().spawn(move || {
             let shared = &job.shared;
             let is_cancelled = |s: &State| cancellable && s.cancelled || s.to_cancel.contains(&number);

@@ -82,7 +82,8 @@ fn serve(listener: TcpListener, to: Target) -> io::Result<()> {
 /// Connects to one of the node's sockets in `directory`, and waits for a node that does not listen yet.
 pub fn connect_to_node(directory: &File, name: &str) -> io::Result<UnixStream> {
     // Connect through `/proc/self/fd`, because a socket path is limited to 107 bytes.
-    let (path, began) = (format!("/proc/self/fd/{}/{name}", directory.as_raw_fd()), Instant::now());
+    let path = format!("/proc/self/fd/{}/{name}", directory.as_raw_fd());
+    let began = Instant::now();
     loop {
         match UnixStream::connect(&path) {
             Err(error)

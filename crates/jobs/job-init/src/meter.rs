@@ -37,7 +37,9 @@ impl Meter {
 }
 
 fn measure(mut file: File, processor_before: u64, stopped: &mpsc::Receiver<()>) -> Option<()> {
-    let (began, mut written_at, mut peak) = (Instant::now(), 0, 0);
+    let began = Instant::now();
+    let mut written_at = 0;
+    let mut peak = 0;
     loop {
         let is_last = stopped.recv_timeout(INTERVAL) != Err(RecvTimeoutError::Timeout);
         let millis = began.elapsed().as_millis() as u64;

@@ -86,8 +86,8 @@ impl Job {
     fn next(&self, number: u32, run_state: &mut RunState) -> io::Result<Order> {
         loop {
             self.check_stopping(run_state)?;
-            let (until, cancellable) =
-                (run_state.deadline.filter(|_| !run_state.stopping), !run_state.stopping);
+            let until = run_state.deadline.filter(|_| !run_state.stopping);
+            let cancellable = !run_state.stopping;
             let announced = |s: &State| s.announced >= number;
             self.shared.wait(until, |s| announced(s) || (cancellable && s.cancelled));
             if announced(&self.shared.lock()) {

@@ -119,7 +119,8 @@ impl Job {
     }
 
     fn pump(&self, id: OrderId, pipe: impl io::Read + Send + 'static, kind: fn(Vec<u8>) -> FrameKind) {
-        let (spool, shared) = (Arc::clone(&self.spool), Arc::clone(&self.shared));
+        let spool = Arc::clone(&self.spool);
+        let shared = Arc::clone(&self.shared);
         thread::spawn(move || {
             if let Err(error) = spool.pump(id, pipe, kind) {
                 // Nobody reads an agent's errors, and `eprintln` would then panic.

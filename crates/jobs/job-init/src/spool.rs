@@ -91,7 +91,8 @@ impl Spool {
         let mut inner = self.lock();
         let frame = |kind| Frame { at_ms: now_ms(), step, kind }.encode();
         if let Some((file, bytes)) = inner.held.get_mut(&order) {
-            let (mut frames, was_full) = (frame(kind), *bytes >= MAX_HELD_BYTES);
+            let mut frames = frame(kind);
+            let was_full = *bytes >= MAX_HELD_BYTES;
             // Keep `add-mask` commands even over the limit, because the step's outputs may contain those secrets.
             if was_full && !frames.windows(ADD_MASK_COMMAND.len()).any(|part| part == ADD_MASK_COMMAND) {
                 return Ok(());

@@ -121,7 +121,8 @@ fn copy_unchanged(from: &Path, to: &Path) -> io::Result<()> {
         fs::create_dir_all(&to)?;
         for entry in fs::read_dir(from)? {
             let entry = entry?;
-            let (found, to) = (entry.metadata()?, to.join(entry.file_name()));
+            let found = entry.metadata()?;
+            let to = to.join(entry.file_name());
             if found.is_dir() {
                 left.push((entry.path(), to));
             } else if changed_at(&found) > installed_at && to.extension().is_none_or(|end| end != "pyc") {

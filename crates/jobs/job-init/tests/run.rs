@@ -77,7 +77,8 @@ impl Bench {
 
     fn frames(&self) -> Vec<Frame> {
         let bytes = std::fs::read(self.dir.path().join("spool")).unwrap_or_default();
-        let (mut frames, mut used) = (Vec::new(), 0);
+        let mut frames = Vec::new();
+        let mut used = 0;
         while let Some((frame, len)) = Frame::decode(&bytes[used..]).unwrap() {
             frames.push(frame);
             used += len;

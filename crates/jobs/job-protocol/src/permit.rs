@@ -52,8 +52,8 @@ mod tests {
 
     #[test]
     fn partially_written_permit_is_ignored() {
-        let (old, new) =
-            (Permit { until_ms: 1 << 40, paused_ms: 7 }, Permit { until_ms: 9, paused_ms: u64::MAX });
+        let old = Permit { until_ms: 1 << 40, paused_ms: 7 };
+        let new = Permit { until_ms: 9, paused_ms: u64::MAX };
         assert_eq!(Permit::decode(&new.encode()), Some(new));
         for written in 1..BYTES {
             let mut half = old.encode();

@@ -147,7 +147,8 @@ mod tests {
 
     #[test]
     fn messages_are_decoded_and_their_bytes_stay() {
-        let (size, run) = (Size { rows: 300, columns: 2 }, Run { cwd: "a".into(), ..Run::default() });
+        let size = Size { rows: 300, columns: 2 };
+        let run = Run { cwd: "a".into(), ..Run::default() };
         let start = |terminal| Request::Start { run: run.clone(), terminal };
         for request in [start(None), start(Some(size)), Request::Input(vec![0, 255]), Request::EndInput] {
             let (kind, body) = split(&request.clone().encode());

@@ -40,7 +40,9 @@ fn plans_permits_and_orders_match_the_first_release() -> Result {
 
 #[test]
 fn spool_format_matches_the_first_release() -> Result {
-    let (spool, mut at, mut said) = (golden("spool")?, 0, Vec::new());
+    let spool = golden("spool")?;
+    let mut at = 0;
+    let mut said = Vec::new();
     while let Some((frame, len)) = Frame::decode(&spool[at..])? {
         assert_eq!(frame.encode(), spool[at..at + len]);
         at += len;

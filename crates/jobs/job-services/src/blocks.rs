@@ -45,8 +45,9 @@ pub(crate) async fn put(
         }
         Some("blocklist") => {
             let _guard = upload.exclusive().await.ok_or_else(|| Error::NotFound("the upload".to_owned()))?;
-            let (list, job, upload) =
-                (request.bytes(BLOCK_LIST).await?, Arc::clone(job), Arc::clone(&upload));
+            let list = request.bytes(BLOCK_LIST).await?;
+            let job = Arc::clone(job);
+            let upload = Arc::clone(&upload);
             blocking(move || Ok(join(&job, &upload, &String::from_utf8_lossy(&list), limit))).await??;
         }
         Some(_) => return Err(Error::NoRoute),
@@ -66,7 +67,8 @@ fn block_ids(list: &str) -> impl Iterator<Item = &str> {
 
 /// Concatenates the blocks named in `list` into one file, and deletes the blocks. Blocking.
 fn join(job: &Job, upload: &Upload, list: &str, limit: Limit) -> Result<(), Error> {
-    let (blocks, mut size) = (upload.parts()?, 0);
+    let blocks = upload.parts()?;
+    let mut size = 0;
     // The blocks are already joined: the client missed the response and is retrying.
     if blocks.contains_key(COMPLETE_PART) {
         return Ok(());

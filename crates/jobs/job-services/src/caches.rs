@@ -83,7 +83,8 @@ async fn find_best_match(
 }
 
 pub(crate) async fn find(job: &Job, request: &Request) -> Result<Response, Error> {
-    let (keys, version) = (request.required_query("keys")?, request.required_query("version")?);
+    let keys = request.required_query("keys")?;
+    let version = request.required_query("version")?;
     let (first, others) = keys.split_once(',').unwrap_or((&keys, ""));
     let found = find_best_match(job, first, &others.replace(',', "\n"), &version).await?;
     let Some(entry) = found else { return Ok(response::empty(StatusCode::NO_CONTENT)) };
@@ -111,7 +112,8 @@ pub(crate) async fn download(job: &Job, digest: &str, request: &Request) -> Resu
 pub(crate) async fn reserve(job: &Job, uploads: &Uploads, request: &mut Request) -> Result<Response, Error> {
     job.check_may_save()?;
     let ReserveRequest { key, version, cache_size } = request.json().await?;
-    let (version, size) = (hash_version(&version), cache_size.unwrap_or(0));
+    let version = hash_version(&version);
+    let size = cache_size.unwrap_or(0);
     key::check(&key)?;
     if exists(job, &key, version) {
         return Err(Error::Exists(format!("the cache {key:?}")));
@@ -178,7 +180,8 @@ pub(crate) async fn commit(
     let Purpose::Cache { key, version } = &upload.purpose else { return Err(Error::NoRoute) };
     let Commit { size } = request.json().await?;
     let store = async {
-        let (upload, blobs) = (Arc::clone(&upload), job.blobs());
+        let upload = Arc::clone(&upload);
+        let blobs = job.blobs();
         let blob = blocking(move || Ok(join(&upload, size, &blobs))).await??;
         job.add_cache(key.clone(), *version, blob).await
     };
@@ -191,7 +194,8 @@ pub(crate) async fn commit(
 
 /// Stores the chunks as one blob. Blocking.
 fn join(upload: &Upload, size: u64, blobs: &Blobs) -> Result<Blob, Error> {
-    let (chunks, mut end) = (upload.parts()?, 0);
+    let chunks = upload.parts()?;
+    let mut end = 0;
     for (name, length) in &chunks {
         if *name != chunk_name(end) {
             return Err(Error::Invalid(format!("the chunks overlap or leave a gap at byte {end}")));

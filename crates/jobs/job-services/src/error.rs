@@ -105,7 +105,8 @@ impl Error {
     /// Builds the JSON error response. The text appears twice: Twirp clients read `msg`, and other clients
     /// read `message`.
     pub(crate) fn response(&self) -> Response {
-        let ((status, code), text) = (self.status(), self.to_string());
+        let (status, code) = self.status();
+        let text = self.to_string();
         let mut response = response::json(&json!({ "code": code, "msg": text, "message": text }));
         *response.status_mut() = status;
         response

@@ -78,13 +78,16 @@ impl Request {
 
     /// Writes the body to a temporary file, and returns the file and its size.
     pub(crate) async fn save_body(&mut self, job: &Job, limit: Limit) -> Result<(NamedTempFile, u64), Error> {
-        let (announced, directory, blobs) = (self.remaining_bytes(), job.directory.clone(), job.blobs());
+        let announced = self.remaining_bytes();
+        let directory = job.directory.clone();
+        let blobs = job.blobs();
         limit.check(announced)?;
         let mut file = blocking(move || {
             blobs.check_free_space(announced).and_then(|()| NamedTempFile::new_in(directory))
         })
         .await?;
-        let (mut size, mut pending) = (0, Vec::new());
+        let mut size = 0;
+        let mut pending = Vec::new();
         while let Some(piece) = self.next_chunk().await? {
             size += piece.len() as u64;
             limit.check(size)?;
@@ -99,7 +102,8 @@ impl Request {
     /// Drains the rest of the body. Otherwise a client that is still sending would get a connection reset
     /// instead of the response.
     pub(crate) async fn discard(mut self) {
-        let (waits, mut size) = (self.header(EXPECT).is_some(), 0_u64);
+        let waits = self.header(EXPECT).is_some();
+        let mut size = 0_u64;
         while !waits
             && size.saturating_add(self.remaining_bytes()) <= DISCARD_BYTES
             && let Ok(Some(piece)) = self.next_chunk().await

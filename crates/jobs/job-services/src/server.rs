@@ -48,8 +48,10 @@ impl Server {
     /// uploads of an earlier server. The job must not be able to write to the socket's directory. Blocking,
     /// and needs a Tokio runtime.
     pub fn start(job: Job, socket: &Path) -> io::Result<Self> {
-        let (listener, job) = (listen(socket)?, Arc::new(job));
-        let (uploads, build) = (Uploads::open(&job.directory)?, Arc::new(BuildCache::new(Arc::clone(&job))));
+        let listener = listen(socket)?;
+        let job = Arc::new(job);
+        let uploads = Uploads::open(&job.directory)?;
+        let build = Arc::new(BuildCache::new(Arc::clone(&job)));
         let mut tasks = JoinSet::new();
         tasks.spawn(Arc::clone(&build).store_full_segments());
         let services = Arc::new(Services { job, uploads, build });
@@ -109,7 +111,8 @@ async fn accept(listener: UnixListener, services: Arc<Services>) {
 
 async fn serve(stream: UnixStream, services: Arc<Services>) {
     let answer = service_fn(|request| {
-        let (services, mut request) = (Arc::clone(&services), Request(request));
+        let services = Arc::clone(&services);
+        let mut request = Request(request);
         async move {
             if let Some(relay) = services.job.forge.as_ref().filter(|_| !is_own_path(request.0.uri().path()))
             {
@@ -138,7 +141,8 @@ async fn serve(stream: UnixStream, services: Arc<Services>) {
 impl Services {
     async fn route(&self, request: &mut Request) -> Result<Response, Error> {
         let Self { job, uploads, build } = self;
-        let (method, uri) = (request.0.method().clone(), request.0.uri().clone());
+        let method = request.0.method().clone();
+        let uri = request.0.uri().clone();
         let path: Vec<_> = uri.path().split('/').filter(|part| !part.is_empty()).collect();
         let is_for_identity = path == ["identity"];
         if !extract_secret(request, &path)

@@ -57,7 +57,8 @@ struct Usage {
 impl Uploads {
     /// Finds the uploads that an earlier server left in the job's directory. Blocking.
     pub(crate) fn open(directory: &Path) -> io::Result<Self> {
-        let (root, mut open) = (directory.join("uploads"), BTreeMap::new());
+        let root = directory.join("uploads");
+        let mut open = BTreeMap::new();
         if root.exists() {
             for entry in fs::read_dir(&root)? {
                 open.extend(Upload::read(entry?.path()).map(|upload| (upload.id, Arc::new(upload))));

@@ -10,7 +10,10 @@ fn main() -> io::Result<()> {
     let lists = std::env::args().any(|argument| argument == "--list");
     for path in std::env::args().skip(1).filter(|argument| argument != "--list") {
         let start = Instant::now();
-        let (mut passed, mut failed, mut skipped, mut flaky) = (0, 0, 0, 0);
+        let mut passed = 0;
+        let mut failed = 0;
+        let mut skipped = 0;
+        let mut flaky = 0;
         let result = read_junit(BufReader::new(File::open(&path)?), &str::to_owned, |case| {
             match case.status {
                 TestStatus::Passed => passed += 1,

@@ -87,7 +87,8 @@ impl Ranking {
         text: &str,
         own: Option<Evidence>,
     ) -> Option<(Evidence, u64)> {
-        let ((first, rest), before) = (first_word(text), number.saturating_sub(1));
+        let (first, rest) = first_word(text);
+        let before = number.saturating_sub(1);
         // A panic outside a test's own goroutine leaves no verdict. Only the package's result shows that it was fatal.
         match first {
             "panic:" | "fatal" => self.last_go_crash = Some(number),

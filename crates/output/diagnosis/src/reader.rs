@@ -62,7 +62,8 @@ struct Found {
 impl Found {
     /// Returns whether this says all that `other` does.
     fn covers(&self, other: &Self) -> bool {
-        let (name, other_name) = (&self.test.name, &other.test.name);
+        let name = &self.test.name;
+        let other_name = &other.test.name;
         match (self.runner, other.runner) {
             _ if !self.is_report => false,
             // A test fails with its subtests.
@@ -286,7 +287,9 @@ impl TestReader {
     /// With `-v`, each switch between tests has a line such as `=== RUN   TestSum`. Without it, only the report of a
     /// data race comes before the verdict.
     fn go_output(&self, name: &str) -> Vec<Line> {
-        let (mut lines, mut is_own, mut is_verbose) = (Vec::new(), false, false);
+        let mut lines = Vec::new();
+        let mut is_own = false;
+        let mut is_verbose = false;
         for line in &self.recent {
             let (first, rest) = first_word(&line.text);
             match first {

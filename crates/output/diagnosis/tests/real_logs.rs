@@ -77,7 +77,8 @@ fn label_of(log: &Path) -> Value {
 fn score_with_green_logs(folder: &str) -> [usize; 2] {
     let paths = logs_in(folder);
     [true, false].map(|uses_green| {
-        let (mut right, mut unmarked) = (0, 0);
+        let mut right = 0;
+        let mut unmarked = 0;
         for path in &paths {
             let [log, green] = ["log", "green"]
                 .map(|kind| fs::read(path.with_extension(kind)).expect("both logs are readable"));

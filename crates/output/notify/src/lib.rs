@@ -102,7 +102,8 @@ impl Settings {
         secret: &str,
         format: WebhookFormat,
     ) -> Result<NotificationTarget, Error> {
-        let (url, secret) = (webhook::parse_url(url)?, secret.trim());
+        let url = webhook::parse_url(url)?;
+        let secret = secret.trim();
         if format == WebhookFormat::Matrix {
             webhook::split_matrix_url(url.clone())?;
         }

@@ -161,7 +161,8 @@ impl Mailer {
         let failed = |why: String| {
             Failure::temporary(format!("failed to send mail through {}:{}: {why}", self.host, self.port))
         };
-        let (mut refusals, mut are_permanent) = (Vec::new(), true);
+        let mut refusals = Vec::new();
+        let mut are_permanent = true;
         for address in to {
             if reached.contains(address) {
                 continue;

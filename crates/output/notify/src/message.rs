@@ -178,7 +178,8 @@ impl Message {
     }
 
     pub(crate) fn test(rule: &str, at: DateTime<Utc>, random: u128, base_url: &str) -> Self {
-        let (url, name) = (format!("{base_url}/runs"), domain::split_rule_name(rule).1);
+        let url = format!("{base_url}/runs");
+        let name = domain::split_rule_name(rule).1;
         Self {
             id: format!("msg_{random:032x}"),
             rule: rule.to_owned(),
@@ -199,8 +200,8 @@ impl Message {
 
     /// Builds the JSON body for a standard webhook.
     pub(crate) fn payload(&self) -> String {
-        let (timestamp, text) =
-            (self.at.to_rfc3339_opts(SecondsFormat::Millis, true), escape_for_chat(&self.text()));
+        let timestamp = self.at.to_rfc3339_opts(SecondsFormat::Millis, true);
+        let text = escape_for_chat(&self.text());
         json!({ "type": self.kind, "timestamp": timestamp, "text": text, "data": self.data }).to_string()
     }
 }

@@ -69,8 +69,9 @@ fn signature_matches_the_published_vector() -> Result {
 
 #[tokio::test]
 async fn webhook_is_signed_and_the_same_for_each_try() -> Result {
-    let (server, settings, secret) =
-        (WebhookServer::start(&[404, 307, 429, 410].map(Some))?, settings(None)?, new_secret());
+    let server = WebhookServer::start(&[404, 307, 429, 410].map(Some))?;
+    let settings = settings(None)?;
+    let secret = new_secret();
     let target = settings.webhook_target(
         "a.b",
         &format!(" {}\n", server.url()),
@@ -128,8 +129,10 @@ async fn silent_receivers_time_out() -> Result {
 
 #[tokio::test]
 async fn mail_reaches_each_good_address_once() -> Result {
-    let (server, password) = (MailServer::start()?, file("\u{feff}pass word\r\n")?);
-    let (user, password_file) = ("ci".to_owned(), password.path().to_owned());
+    let server = MailServer::start()?;
+    let password = file("\u{feff}pass word\r\n")?;
+    let user = "ci".to_owned();
+    let password_file = password.path().to_owned();
     let settings = settings(Some(MailSettings { user, password_file, ..mail_at(&server.url()) }))?;
     let all = ["busy@example.com", "unknown@example.com", " Zoë <zoe@example.com>"].map(str::to_owned);
     let mut reached = DeliveredAddresses::new();
@@ -163,7 +166,8 @@ async fn mail_is_not_sent_unencrypted_unless_the_url_says_so() -> Result {
 
 #[test]
 fn wrong_settings_and_targets_name_their_cause() -> Result {
-    let (plain, password) = (settings(None)?, file("hunter2")?);
+    let plain = settings(None)?;
+    let password = file("hunter2")?;
     let mailer = |settings| Mailer::new(&settings).err();
     let login =
         |url, password_file| mailer(MailSettings { user: "u".to_owned(), password_file, ..mail_at(url) });
@@ -201,7 +205,8 @@ fn wrong_settings_and_targets_name_their_cause() -> Result {
 #[tokio::test]
 async fn chat_services_get_their_own_formats_and_users_text_stays_text() -> Result {
     use domain::WebhookFormat::{Matrix, Mattermost, Slack, Teams};
-    let (server, settings) = (WebhookServer::start(&[])?, settings(None)?);
+    let server = WebhookServer::start(&[])?;
+    let settings = settings(None)?;
     let room = format!("{}/rooms/!r:h/send/m.room.message", server.url());
     assert!(settings.webhook_target("a.b", &room, &new_secret(), Matrix).is_err(), "it has no token");
     let cases = [

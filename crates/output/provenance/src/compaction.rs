@@ -25,7 +25,8 @@ const PERIOD_MILLIS: u64 = 30 * 24 * 3600 * 1000;
 fn choose(segments: &[StatementSegment], now: Timestamp) -> Option<Range<usize>> {
     let period = |at: Timestamp| at.0 / PERIOD_MILLIS;
     segments.iter().enumerate().find_map(|(start, first)| {
-        let (mut bytes, mut count) = (0, 0);
+        let mut bytes = 0;
+        let mut count = 0;
         for next in segments[start..].iter().take(MAX_REPLACED) {
             if period(next.signed_at) != period(first.signed_at) || bytes + next.blob.size > MAX_MERGED_BYTES
             {
@@ -94,10 +95,13 @@ async fn merge(
     all: &[StatementSegment],
     now: Timestamp,
 ) -> io::Result<Option<(Range<usize>, NewSegment)>> {
-    let (mut skipped, mut result) = (0, Ok(None));
+    let mut skipped = 0;
+    let mut result = Ok(None);
     'choose: while let Some(range) = choose(&all[skipped..], now) {
         let range = skipped + range.start..skipped + range.end;
-        let (mut contents, mut statements, mut signed_at) = (Vec::new(), 0, Timestamp(0));
+        let mut contents = Vec::new();
+        let mut statements = 0;
+        let mut signed_at = Timestamp(0);
         for one in &all[range.clone()] {
             match storage.read_to_vec(one.blob, 0..one.blob.size).await {
                 Ok(bytes) => contents.push(bytes),
@@ -127,12 +131,15 @@ mod tests {
             statements: 1,
             signed_at,
         };
-        let (mut all, mut written, mut most) = (Vec::new(), 0, 0);
+        let mut all = Vec::new();
+        let mut written = 0;
+        let mut most = 0;
         for number in 0..30_000 {
             let now = Timestamp(number * PERIOD_MILLIS / 10_000);
             all.push(new(4000, now));
             while let Some(range) = choose(&all, now) {
-                let (old, last) = (&all[range.clone()], all[range.end - 1].signed_at);
+                let old = &all[range.clone()];
+                let last = all[range.end - 1].signed_at;
                 assert_eq!(old[0].signed_at.0 / PERIOD_MILLIS, last.0 / PERIOD_MILLIS);
                 let size = old.iter().map(|one| one.blob.size).sum();
                 assert!(size <= MAX_MERGED_BYTES);

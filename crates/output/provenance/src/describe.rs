@@ -25,13 +25,14 @@ pub fn doubt(state: &ClusterState, id: AttemptId) -> Option<String> {
 }
 
 fn describe(state: &ClusterState, id: AttemptId, materials: &Materials) -> Option<Predicate> {
-    let (run, job) = (state.runs.get(&id.job.run)?, state.jobs.get(&id.job)?);
+    let run = state.runs.get(&id.job.run)?;
+    let job = state.jobs.get(&id.job)?;
     let attempt = state.attempts.get(&id)?;
     let influences = state.influences_on(id);
     let contexts: Value =
         state.contexts.get(&id.job).and_then(|own| serde_json::from_str(own).ok()).unwrap_or_default();
-    let (repo, (git_ref, commit)) =
-        (run.repo.and_then(|repo| state.repos.get(&repo)), run.event.ref_and_commit());
+    let repo = run.repo.and_then(|repo| state.repos.get(&repo));
+    let (git_ref, commit) = run.event.ref_and_commit();
     let rebuilt = state.purpose(id.job.run).rebuild_origin();
     let first_run = rebuilt.map_or(id.job.run, |origin| origin.job.run);
     let external_parameters = ExternalParameters {

@@ -78,8 +78,8 @@ impl<'a> Index<'a> {
         let (mut found, read) = found.await;
         let Some((blob, entry)) = found.pop() else { return read.map(|()| None) };
         let [_, range] = entry.ranges();
-        let (summary, stored) =
-            (self.summary(blob, &entry).await?, self.source.read_to_vec(blob, range).await?);
+        let summary = self.summary(blob, &entry).await?;
+        let stored = self.source.read_to_vec(blob, range).await?;
         blocking(move || Ok(Some(Envelope::new(&zstd::decode_all(&stored[..])?, &summary.signature)))).await
     }
 
@@ -91,7 +91,9 @@ impl<'a> Index<'a> {
         is_wanted: impl Fn(&IndexEntry) -> bool,
     ) -> (Vec<(Blob, IndexEntry)>, io::Result<()>) {
         let each = stream::iter(self.segments.clone()).map(|blob| self.entries(blob, key));
-        let (mut each, mut found, mut read) = (each.buffered(MAX_CONCURRENT_READS), Vec::new(), Ok(()));
+        let mut each = each.buffered(MAX_CONCURRENT_READS);
+        let mut found = Vec::new();
+        let mut read = Ok(());
         while let Some(next) = each.next().await {
             let Ok((blob, entries)) = next.map_err(|error| read = Err(error)) else { continue };
             found.extend(entries.into_iter().filter(&is_wanted).map(|entry| (blob, entry)));
@@ -176,10 +178,8 @@ mod tests {
     #[tokio::test]
     async fn merged_segments_answer_like_their_parts() -> io::Result<()> {
         let dir = tempfile::tempdir()?;
-        let (blobs, parts) = (
-            Blobs::new(dir.path().to_owned()),
-            vec![segment(0..30, false), segment(38..39, true), segment(30..40, false)],
-        );
+        let blobs = Blobs::new(dir.path().to_owned());
+        let parts = vec![segment(0..30, false), segment(38..39, true), segment(30..40, false)];
         for segments in [vec![segment::merge(&parts)?], parts] {
             let mut index = Index {
                 source: &blobs,

@@ -64,7 +64,8 @@ impl IndexEntry {
         repo: Option<RepoId>,
         is_reproduced: bool,
     ) -> Self {
-        let (key, artifact) = (artifact_key(attempt, name), name.to_owned());
+        let key = artifact_key(attempt, name);
+        let artifact = name.to_owned();
         Self { key, path: String::new(), attempt, artifact, repo, is_reproduced, record: [0; 3] }
     }
 
@@ -131,7 +132,8 @@ fn assemble(
     records: &[&[u8]],
     buckets: impl Iterator<Item = io::Result<Vec<IndexEntry>>>,
 ) -> io::Result<Vec<u8>> {
-    let (mut header, mut bytes) = (MAGIC.to_vec(), vec![0; HEADER_BYTES]);
+    let mut header = MAGIC.to_vec();
+    let mut bytes = vec![0; HEADER_BYTES];
     records.iter().for_each(|part| bytes.extend_from_slice(part));
     let mut compressor = zstd::bulk::Compressor::new(ZSTD_LEVEL)?;
     for entries in buckets {
@@ -207,7 +209,8 @@ pub(crate) fn merge(segments: &[Vec<u8>]) -> io::Result<Vec<u8>> {
         segments.iter().map(|one| one.get(HEADER_BYTES..bucket_range(one, 0)?.start).ok_or_else(unreadable));
     let records = records.collect::<io::Result<Vec<_>>>()?;
     let bucket = |first_byte| {
-        let (mut all, mut shift) = (Vec::new(), 0);
+        let mut all = Vec::new();
+        let mut shift = 0;
         for (segment, records) in segments.iter().zip(&records) {
             let entries =
                 decode_bucket(segment.get(bucket_range(segment, first_byte)?).ok_or_else(unreadable)?)?;

@@ -56,8 +56,8 @@ impl<'a> Signer<'a> {
 
     /// Signs the attempt's artifacts. For a rebuild, also signs those of the original that it has reproduced.
     pub async fn add(&mut self, attempt: AttemptId) -> io::Result<()> {
-        let (predicate, artifacts) =
-            (describe::predicate(self.state, attempt), files::artifacts_of(self.state, attempt));
+        let predicate = describe::predicate(self.state, attempt);
+        let artifacts = files::artifacts_of(self.state, attempt);
         let predicate = predicate.ok_or_else(|| io::Error::other("the attempt has not ended"))?;
         // Read everything before anything is signed. Otherwise each try would store some statements again.
         for artifact in &artifacts {
@@ -81,8 +81,9 @@ impl<'a> Signer<'a> {
         let state = self.state;
         let succeeded = state.attempts.get(&id).filter(|one| one.outcome == Some(Outcome::Succeeded));
         let Some(origin) = succeeded.and(state.purpose(id.job.run).rebuild_origin()) else { return Ok(None) };
-        let (originals, mut counts, mut reproduced) =
-            (files::artifacts_of(state, origin), FileCounts::default(), Vec::new());
+        let originals = files::artifacts_of(state, origin);
+        let mut counts = FileCounts::default();
+        let mut reproduced = Vec::new();
         for name in files::base_names(&originals) {
             let pairs = files::pair(self.storage, [&originals, artifacts], name).await?;
             let different = pairs.values().filter(|pair| !pair.is_same()).count();
@@ -118,7 +119,8 @@ impl<'a> Signer<'a> {
         if self.segment.record_bytes() >= MAX_BATCH_BYTES {
             self.commit().await?;
         }
-        let (id, files) = (artifact.attempt, files::list(self.storage, artifact).await?);
+        let id = artifact.attempt;
+        let files = files::list(self.storage, artifact).await?;
         let facts = &mut predicate.build_definition.internal_parameters;
         facts.artifact.clone_from(&artifact.name);
         let entry = IndexEntry::of_artifact(
@@ -129,8 +131,9 @@ impl<'a> Signer<'a> {
         );
         let summary = summarize(&predicate, self.state.attempts.get(&id).map_or(0, |one| one.finished_at.0));
         // If this fails, the earlier statements are gone too, and their attempts must not count as signed.
-        let (key, mut segment, finished) =
-            (self.key.clone(), std::mem::take(&mut self.segment), std::mem::take(&mut self.finished));
+        let key = self.key.clone();
+        let mut segment = std::mem::take(&mut self.segment);
+        let finished = std::mem::take(&mut self.finished);
         self.segment = blocking(move || {
             let payload = serde_json::to_vec(&statement(&files, predicate))?;
             let summary = Summary { signature: envelope::sign(&key, &payload)?, ..summary };
@@ -144,7 +147,8 @@ impl<'a> Signer<'a> {
 
     /// Stores what was added since the last call.
     pub async fn commit(&mut self) -> io::Result<()> {
-        let (writer, attempts) = (std::mem::take(&mut self.segment), std::mem::take(&mut self.finished));
+        let writer = std::mem::take(&mut self.segment);
+        let attempts = std::mem::take(&mut self.finished);
         let segment = match writer.statements {
             0 if attempts.is_empty() => return Ok(()),
             0 => None,
@@ -162,7 +166,8 @@ fn statement(files: &[Entry], predicate: Predicate) -> Statement {
         name: file.path.clone(),
         digest: FileDigest { sha256: hex::encode(file.digest) },
     };
-    let (kind, predicate_type) = (STATEMENT_TYPE.to_owned(), PREDICATE_TYPE.to_owned());
+    let kind = STATEMENT_TYPE.to_owned();
+    let predicate_type = PREDICATE_TYPE.to_owned();
     Statement { kind, subject: files.iter().map(subject).collect(), predicate_type, predicate }
 }
 

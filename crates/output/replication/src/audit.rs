@@ -36,7 +36,8 @@ type StoredKey = (String, String, Option<String>, Option<String>);
 
 impl<'a> From<&'a AuditRecord> for AuditKey<'a> {
     fn from(record: &'a AuditRecord) -> Self {
-        let (repo, prefix) = (record.repo.as_ref().map(|name| name.as_str()), record.prefix.as_deref());
+        let repo = record.repo.as_ref().map(|name| name.as_str());
+        let prefix = record.prefix.as_deref();
         Self { actor: &record.actor.name, action: &record.action, repo, prefix }
     }
 }
@@ -95,7 +96,9 @@ impl ClusterStorage {
         }
         let oldest = audit.iter().take(AUDIT_ARCHIVE_RECORDS);
         let records: AuditRecords = oldest.map(|(index, record)| (*index, Arc::clone(record))).collect();
-        let (first, last, blobs) = (records[0].0, records[records.len() - 1].0, self.parts.blobs.clone());
+        let first = records[0].0;
+        let last = records[records.len() - 1].0;
+        let blobs = self.parts.blobs.clone();
         let blob = blocking(move || blobs.put(encode(&records)?.as_slice())).await?;
         // The records leave the replicated state, so copy the blob first.
         let places = self.copy_unlisted(blob).await?;
@@ -121,9 +124,11 @@ fn encode(records: &AuditRecords) -> io::Result<Vec<u8>> {
 }
 
 fn decode(archive: impl Read) -> io::Result<AuditRecords> {
-    let (mut archive, mut records) = (BufReader::new(zstd::Decoder::new(archive)?), Vec::new());
+    let mut archive = BufReader::new(zstd::Decoder::new(archive)?);
+    let mut records = Vec::new();
     while !archive.fill_buf()?.is_empty() {
-        let (mut length, mut bytes) = ([0; 4], Vec::new());
+        let mut length = [0; 4];
+        let mut bytes = Vec::new();
         archive.read_exact(&mut length)?;
         archive.by_ref().take(u32::from_le_bytes(length).into()).read_to_end(&mut bytes)?;
         records.push(codec::decode(&bytes, codec::MAX_BYTES).map_err(io::Error::other)?);

@@ -47,7 +47,8 @@ impl ClusterStorage {
     /// Fetches and stores a copy of a blob from the node `from`. Fails immediately if the disk is too full.
     /// Otherwise returns a stream that yields the result once the transfer has ended.
     async fn accept_blob_copy(&self, blob: Blob, from: NodeId) -> io::Result<ByteStream> {
-        let (blobs, storage) = (self.parts.blobs.clone(), self.clone());
+        let blobs = self.parts.blobs.clone();
+        let storage = self.clone();
         blocking(move || {
             blobs.check_free_space(blobs.reserve().saturating_mul(HEADROOM_FACTOR).saturating_add(blob.size))
         })

@@ -114,7 +114,8 @@ impl ClusterStorage {
 
     /// Copies a blob from this node to the bucket.
     pub(crate) async fn upload(&self, blob: Blob) -> io::Result<()> {
-        let (bucket, blobs) = (self.claim_bucket().await?, self.parts.blobs.clone());
+        let bucket = self.claim_bucket().await?;
+        let blobs = self.parts.blobs.clone();
         let bytes = self.read_local(blob, 0..blob.size).await?;
         bucket.put_stream(&object_name(blob), blob.size, bytes).await?;
         if Checksums::for_single_block(blob).is_none() {

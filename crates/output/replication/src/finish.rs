@@ -66,7 +66,8 @@ impl ClusterStorage {
         &self,
         blobs: BTreeSet<Blob>,
     ) -> (Vec<(Digest, CopyLocation)>, BTreeSet<String>) {
-        let (mut copies, mut failures) = (Vec::new(), BTreeSet::new());
+        let mut copies = Vec::new();
+        let mut failures = BTreeSet::new();
         for (blob, spread) in self.replicate_until_timeout(blobs).await {
             copies.extend(spread.created.into_iter().chain([(blob.digest, self.local_place())]));
             failures.extend(spread.failures);

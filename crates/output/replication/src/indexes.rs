@@ -156,7 +156,8 @@ impl ClusterStorage {
 
     /// Keeps an index up to date, and makes it again if it is damaged or gone, until the future is dropped.
     pub async fn keep_index(&self, kind: IndexKind, read_entries: ReadEntries) -> Infallible {
-        let (index, mut tried_at) = (self.index(kind), None::<Instant>);
+        let index = self.index(kind);
+        let mut tried_at = None::<Instant>;
         loop {
             let progress = index.progress.borrow().clone();
             let may_retry = tried_at.is_none_or(|at| at.elapsed() >= RETRY_DELAY);
@@ -213,8 +214,8 @@ impl ClusterStorage {
             let _maybe_behind = timeout(FAILOVER_TIMEOUT, self.parts.replica.current()).await;
         }
         let state = self.parts.replica.state();
-        let (wanted, mut done) =
-            (kind.sources(&state), Progress { version: Some(kind.version(&state)), ..Progress::default() });
+        let wanted = kind.sources(&state);
+        let mut done = Progress { version: Some(kind.version(&state)), ..Progress::default() };
         drop(state);
         if wanted.is_empty() && !has_file {
             return Ok(done);
@@ -265,7 +266,8 @@ impl ClusterStorage {
         if !self.has_live_copy(blob) {
             return Err(SourceError::NoLiveCopy);
         }
-        let (bytes, blobs) = (self.read_to_vec(blob, 0..blob.size).await?, self.parts.blobs.clone());
+        let bytes = self.read_to_vec(blob, 0..blob.size).await?;
+        let blobs = self.parts.blobs.clone();
         let add = move |file: &Index| {
             // The rows and the write-ahead log each take about as much as the blob.
             blobs.check_free_space(2 * blob.size)?;

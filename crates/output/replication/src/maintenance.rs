@@ -88,7 +88,8 @@ impl ClusterStorage {
         self.activity.refused.lock().clear();
         let storage = self.clone();
         let (health, duties) = blocking(move || {
-            let (state, blobs) = (storage.parts.replica.state(), &storage.parts.blobs);
+            let state = storage.parts.replica.state();
+            let blobs = &storage.parts.blobs;
             let mut duties = storage.duties(&state);
             storage.recreate_segments(&state, &duties.unavailable);
             duties.unavailable.retain(|blob| storage.has_unlisted_copy(*blob));
@@ -121,7 +122,8 @@ impl ClusterStorage {
     /// Returns whether this node's disk has a good copy of a blob that the state does not list here.
     /// Blocking.
     pub(crate) fn has_unlisted_copy(&self, blob: Blob) -> bool {
-        let (blobs, beyond_repair) = (&self.parts.blobs, &self.activity.beyond_repair);
+        let blobs = &self.parts.blobs;
+        let beyond_repair = &self.activity.beyond_repair;
         if beyond_repair.lock().contains(&blob) || !blobs.path(&blob.digest).exists() {
             return false;
         }
@@ -189,7 +191,8 @@ impl ClusterStorage {
         if place == CopyLocation::Bucket {
             self.activity.bucket_doubted.notify_one();
         }
-        let (name, at) = (hex::encode(blob.digest), self.name(place));
+        let name = hex::encode(blob.digest);
+        let at = self.name(place);
         let repaired = match self.fetch(blob, None).await {
             Ok(()) if place == CopyLocation::Bucket => self.upload(blob).await,
             fetched => fetched,

@@ -141,7 +141,8 @@ impl ClusterStorage {
                 .await?);
         }
         // Nodes of release 0.1 serve only whole blobs.
-        let (whole, mut offset) = (self.ask(node, BulkRequest::Whole { digest: blob.digest }).await?, 0);
+        let whole = self.ask(node, BulkRequest::Whole { digest: blob.digest }).await?;
+        let mut offset = 0;
         let cut = whole.map_ok(move |piece| {
             let part = storage::blobs::slice_to_range(&piece, offset, &range);
             offset += piece.len() as u64;

@@ -54,7 +54,8 @@ fn blobs(state: &ClusterState) -> impl Iterator<Item = (Blob, &[CopyLocation])> 
 impl ClusterStorage {
     #[must_use]
     pub fn health(&self, state: &ClusterState) -> Health {
-        let (replicas, mut health) = (ReplicaPolicy::new(state, self.replicas(state)), Health::default());
+        let replicas = ReplicaPolicy::new(state, self.replicas(state));
+        let mut health = Health::default();
         let uses_bucket = self.uses_bucket(state);
         for (_, Copies { size, places, .. }) in state.copies.iter().filter(|(_, copies)| !*copies.forgotten) {
             let is_available = places.iter().any(|place| state.is_live(*place));
@@ -73,7 +74,8 @@ impl ClusterStorage {
 
     #[must_use]
     pub fn at_risk(&self, state: &ClusterState, node: NodeId) -> AtRisk {
-        let (replicas, own) = (ReplicaPolicy::new(state, self.replicas(state)), CopyLocation::Node(node));
+        let replicas = ReplicaPolicy::new(state, self.replicas(state));
+        let own = CopyLocation::Node(node);
         let is_other = |place: &CopyLocation| *place != own && state.is_live(*place);
         let only_there = |blob: Blob, made_on: Option<NodeId>| match state.copies.get(&blob.digest) {
             Some(copies) => copies.places.contains(&own) && !copies.places.iter().any(is_other),
@@ -130,8 +132,8 @@ impl ClusterStorage {
     }
 
     pub(crate) fn duties(&self, state: &ClusterState) -> SurveyTasks {
-        let (replicas, mut duties) =
-            (ReplicaPolicy::new(state, self.replicas(state)), SurveyTasks::default());
+        let replicas = ReplicaPolicy::new(state, self.replicas(state));
+        let mut duties = SurveyTasks::default();
         let uses_bucket = self.uses_bucket(state);
         let kept = self
             .replicas_to_keep(state)

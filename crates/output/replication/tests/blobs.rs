@@ -20,8 +20,10 @@ fn content() -> Vec<u8> {
 
 /// Runs a job on node 1 that keeps one file.
 async fn produce(cluster: &Cluster) -> (Blob, RunId) {
-    let (node, mut end) = (cluster.node(1), cluster.end_of(cluster.place(1).0));
-    let (blob, run) = (node.parts().blobs.put(&content()[..]).unwrap(), end.attempt.job.run);
+    let node = cluster.node(1);
+    let mut end = cluster.end_of(cluster.place(1).0);
+    let blob = node.parts().blobs.put(&content()[..]).unwrap();
+    let run = end.attempt.job.run;
     let Progress::Finished { artifacts, .. } = &mut end.what else { unreachable!() };
     artifacts.push(Artifact {
         name: String::new(),
@@ -107,7 +109,8 @@ async fn read_continues_at_the_next_copy_when_a_node_dies() {
 #[tokio::test]
 async fn damaged_copy_is_passed_over_and_mended() {
     let cluster = Cluster::new(2);
-    let ((blob, _), node) = (produce(&cluster).await, cluster.node(1));
+    let (blob, _) = produce(&cluster).await;
+    let node = cluster.node(1);
     let path = node.parts().blobs.path(&blob.digest);
     fs::write(&path, flipped()).unwrap();
     reads_right(&cluster, 1, blob).await;
@@ -179,7 +182,8 @@ async fn files_of_the_first_release_are_read_and_then_copied() {
 #[tokio::test]
 async fn disk_of_a_removed_node_is_found_under_its_new_id() {
     let cluster = Cluster::with(2, |parts| parts.replicas = 1);
-    let ((blob, _), disk) = (produce(&cluster).await, cluster.node(1).parts().blobs.clone());
+    let (blob, _) = produce(&cluster).await;
+    let disk = cluster.node(1).parts().blobs.clone();
     cluster.remove(1);
     cluster.start(3, |parts| (parts.blobs, parts.replicas) = (disk.clone(), 1));
     assert!(!is_garbage(&cluster, 3, blob));

@@ -41,7 +41,8 @@ async fn read(bucket: &Bucket, name: &str, range: Range<usize>) -> io::Result<Ve
 
 async fn check_methods(server: &BucketServer) {
     // Servers round their times to seconds.
-    let (bucket, began) = (connect(server), SystemTime::now() - Duration::from_secs(1));
+    let bucket = connect(server);
+    let began = SystemTime::now() - Duration::from_secs(1);
     for text in ["first", "second"] {
         bucket.put("blobs-beside", text.into()).await.unwrap();
         assert_eq!(bucket.get("blobs-beside").await.unwrap(), text);

@@ -99,7 +99,8 @@ async fn read(cluster: &Cluster, id: AttemptId) -> io::Result<String> {
 #[tokio::test]
 async fn follower_gets_each_frame_once_from_first_node_copy_restarted_node_and_sealed_log() {
     let cluster = Cluster::new(3);
-    let (_second, id) = (keep(&cluster, &[2]), cluster.place(1).0);
+    let _second = keep(&cluster, &[2]);
+    let id = cluster.place(1).0;
     let mut log = cluster.node(3).log(id, 0, true).await.unwrap();
     let mut job = Job::adopt(&cluster, id);
     job.write(0, "a");
@@ -129,7 +130,8 @@ async fn follower_gets_each_frame_once_from_first_node_copy_restarted_node_and_s
 #[tokio::test]
 async fn lost_attempt_is_sealed_from_its_copy_and_again_when_its_node_returns_with_more() {
     let cluster = Cluster::new(3);
-    let (_others, mut job) = (keep(&cluster, &[2, 3]), Job::start(&cluster));
+    let _others = keep(&cluster, &[2, 3]);
+    let mut job = Job::start(&cluster);
     job.write(0, "a");
     copied(&cluster, 2, job.id).await;
     let log = cluster.node(3).log(job.id, 0, true).await.unwrap();
@@ -164,7 +166,8 @@ async fn copy_resumes_after_a_torn_write_and_moves_when_its_node_is_lost() {
 #[tokio::test]
 async fn copy_replaces_an_original_that_has_less() {
     let cluster = Cluster::new(3);
-    let (_all, mut job) = (keep(&cluster, &[1, 2, 3]), Job::start(&cluster));
+    let _all = keep(&cluster, &[1, 2, 3]);
+    let mut job = Job::start(&cluster);
     job.write(0, "a");
     job.write(0, "b");
     copied(&cluster, 2, job.id).await;
@@ -181,7 +184,8 @@ async fn copy_brings_back_a_sealed_log_whose_only_node_is_lost() {
     let cluster = Cluster::of_first_release(3, |_| {});
     cluster.apply(state_machine::RaiseRelease { to: domain::Release::THIRD });
     cluster.start(1, |parts| parts.replicas = 1);
-    let (_others, mut job) = (keep(&cluster, &[2, 3]), Job::start(&cluster));
+    let _others = keep(&cluster, &[2, 3]);
+    let mut job = Job::start(&cluster);
     job.write(0, "a");
     copied(&cluster, 2, job.id).await;
     let id = job.clean();
@@ -210,7 +214,8 @@ impl Peers for Frozen {
 async fn copy_answers_while_the_first_node_is_frozen() {
     let cluster = Cluster::new(3);
     cluster.start(3, |parts| parts.peers = Arc::new(Frozen(Arc::clone(&parts.peers))));
-    let (_second, mut job) = (keep(&cluster, &[2]), Job::start(&cluster));
+    let _second = keep(&cluster, &[2]);
+    let mut job = Job::start(&cluster);
     job.write(0, "a\nb\n");
     copied(&cluster, 2, job.id).await;
     let third = cluster.node(3);
@@ -221,10 +226,12 @@ async fn copy_answers_while_the_first_node_is_frozen() {
 #[tokio::test]
 async fn logs_of_the_first_release_are_read_as_before_and_sealed_after_the_upgrade() {
     let cluster = Cluster::of_first_release(3, |_| {});
-    let (_all, mut job) = (keep(&cluster, &[1, 2, 3]), Job::start(&cluster));
+    let _all = keep(&cluster, &[1, 2, 3]);
+    let mut job = Job::start(&cluster);
     job.write(0, "a");
     job.write(1, "b");
-    let (id, without_log) = (job.clean(), cluster.place(1).0);
+    let id = job.clean();
+    let without_log = cluster.place(1).0;
     cluster.finish(id).await;
     cluster.finish(without_log).await;
     let step = Selection { step: Some(1), ..Selection::default() };

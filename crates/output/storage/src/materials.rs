@@ -24,7 +24,8 @@ impl MaterialLog {
     /// Call before the job gets the material.
     pub async fn add(&self, material: Material) -> io::Result<()> {
         // The line break comes first, to end a line that a full disk has cut off.
-        let (path, line) = (self.0.clone(), format!("\n{}", serde_json::to_string(&material)?));
+        let path = self.0.clone();
+        let line = format!("\n{}", serde_json::to_string(&material)?);
         let written = blocking(move || {
             File::options().create(true).append(true).open(path)?.write_all(line.as_bytes())
         })

@@ -38,7 +38,8 @@ async fn unzip(zip: ByteStream) -> Vec<Item> {
     let mut zip = zip::ZipArchive::new(Cursor::new(all(zip).await)).unwrap();
     zip.validate_header_consistency().unwrap();
     let files = (0..zip.len()).map(|at| {
-        let (mut file, mut bytes) = (zip.by_index(at).unwrap(), Vec::new());
+        let mut file = zip.by_index(at).unwrap();
+        let mut bytes = Vec::new();
         file.read_to_end(&mut bytes).unwrap();
         (file.name().unwrap().into_owned(), file.unix_mode().unwrap() & 0o7777, bytes)
     });

@@ -139,7 +139,8 @@ fn killed_at_any_byte(frames: &[FrameKind], listening: Option<&FilterSettings>) 
     let copier = |bench: &Bench, events: &mut Vec<Event>| -> Result<SpoolCopier> {
         Ok(bench.store().copier(ATTEMPT, &bench.spool(), EVENTS, listening, &mut |e| events.push(e))?)
     };
-    let (bench, mut whole) = (Bench::new(1000)?, Vec::new());
+    let bench = Bench::new(1000)?;
+    let mut whole = Vec::new();
     let mut states = vec![[Vec::new(), Vec::new()]];
     let mut copying = copier(&bench, &mut whole)?;
     for frame in frames {
@@ -171,7 +172,8 @@ fn killed_at_any_byte(frames: &[FrameKind], listening: Option<&FilterSettings>) 
                 events.extend(pumped.events);
                 pumped.progressed
             } {}
-            let (log, journal) = (log.len(), journal.len());
+            let log = log.len();
+            let journal = journal.len();
             assert_eq!(events, whole, "{log} bytes of log, {journal} of journal");
             let found = left(&bench)?;
             assert_eq!(decoded(&found[0]), decoded(&wanted[0]), "{log} bytes of log, {journal} of journal");
@@ -182,7 +184,8 @@ fn killed_at_any_byte(frames: &[FrameKind], listening: Option<&FilterSettings>) 
 }
 
 fn decoded(log: &[u8]) -> Vec<Frame> {
-    let (mut at, mut frames) = (0, Vec::new());
+    let mut at = 0;
+    let mut frames = Vec::new();
     while let Some((frame, len)) = Frame::decode(&log[at..]) {
         frames.push(frame);
         at += len;
@@ -199,7 +202,8 @@ fn copy_resumes_after_a_kill_at_any_byte_without_loss_or_duplicates() -> Result 
 
 #[test]
 fn problem_matcher_outlives_its_file_and_a_kill() -> Result {
-    let (bench, workspace) = (Bench::new(1000)?, tempfile::tempdir()?);
+    let bench = Bench::new(1000)?;
+    let workspace = tempfile::tempdir()?;
     let matcher = r#"{"problemMatcher":[{"owner":"o","pattern":[{"regexp":"^E (.*)","message":1}]}]}"#;
     fs::write(workspace.path().join("m.json"), matcher)?;
     let shared = storage::artifacts::SharedDirectory {
@@ -410,7 +414,8 @@ async fn tiny_output_frames_do_not_make_a_log_exceed_twice_its_limit() -> Result
 #[tokio::test]
 async fn dropped_output_is_counted_in_few_frames() -> Result {
     let bench = Bench::new(10)?;
-    let (store, mut total) = (bench.store(), 0);
+    let store = bench.store();
+    let mut total = 0;
     let mut copier = store.copier(ATTEMPT, &bench.spool(), EVENTS, None, &mut |_| {})?;
     let chunk = FrameKind::Stdout(vec![b'x'; 30_000]);
     for _ in 0..100 {

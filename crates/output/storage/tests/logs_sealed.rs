@@ -28,7 +28,8 @@ impl Source for Counted {
 
 /// Encodes two notes and some output for each step. The time is the position in `steps`.
 fn frames(steps: &[u16], hashes: u64) -> Vec<u8> {
-    let (mut out, mut offset) = (Vec::new(), 0);
+    let mut out = Vec::new();
+    let mut offset = 0;
     for (at, step) in (0..).zip(steps) {
         // Hashes do not compress, and one byte in 256 is a newline.
         let bytes: Vec<[u8; 32]> =
@@ -46,8 +47,8 @@ fn frames(steps: &[u16], hashes: u64) -> Vec<u8> {
 
 fn stored(frames: &[u8]) -> (tempfile::TempDir, LogStore, Counted, Blob) {
     let dir = tempfile::tempdir().unwrap();
-    let (store, blobs) =
-        (LogStore::new(dir.path().join("logs"), 1 << 30), Blobs::new(dir.path().join("blobs")));
+    let store = LogStore::new(dir.path().join("logs"), 1 << 30);
+    let blobs = Blobs::new(dir.path().join("blobs"));
     store.copy_writer(ATTEMPT).unwrap().0.append(frames).unwrap().sync().unwrap();
     let blob = store.seal(ATTEMPT, &blobs).unwrap().unwrap().blob;
     (dir, store, Counted(blobs, Arc::default()), blob)
@@ -159,7 +160,8 @@ async fn outline_finds_steps_errors_and_lines_however_the_output_is_cut_into_fra
         };
         let parts =
             [text("set up"), vec![Content::StepStarted], text(&step), vec![end.clone()], text("fatal: x")];
-        let (mut frames, mut offset) = (Vec::new(), 0);
+        let mut frames = Vec::new();
+        let mut offset = 0;
         for content in parts.concat() {
             let frame = Frame { at: Timestamp(1), step: 3, spool_end: 0, offset, content };
             frame.encode(&mut frames);
@@ -174,7 +176,8 @@ async fn outline_finds_steps_errors_and_lines_however_the_output_is_cut_into_fra
         for (number, expected) in [(4, "€".repeat(538)), (6500, format!("{:<99}", 6500))] {
             let start = outline.start_for(number);
             assert!(number - start.number < 3000);
-            let (mut lines, mut found) = (LineSplitter::new(start), Vec::new());
+            let mut lines = LineSplitter::new(start);
+            let mut found = Vec::new();
             let rest = all(store.frames(ATTEMPT, Selection::from_offset(start.offset)).await.unwrap()).await;
             FrameRef::all(&rest).for_each(|frame| lines.push(&frame, |line| found.push(line.bytes.to_vec())));
             assert_eq!(found[(number - start.number) as usize], expected.as_bytes());

@@ -29,8 +29,9 @@ impl ClusterState {
         // Idempotency keys, snapshots and the charts of the last day need their runs that long.
         let least = memory_millis.min(DAY_MILLIS);
         let is_older = |at: Timestamp, millis| self.has_passed(at.plus_millis(millis), now);
-        let (busy, mut newer_runs, mut may_leave) =
-            (self.runs_with_pending_work(), HashMap::new(), BTreeSet::new());
+        let busy = self.runs_with_pending_work();
+        let mut newer_runs = HashMap::new();
+        let mut may_leave = BTreeSet::new();
         for (id, run) in self.runs.iter().rev() {
             let newer: &mut usize = newer_runs.entry(run.repo).or_default();
             if run.outcome.is_some()

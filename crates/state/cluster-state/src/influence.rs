@@ -52,10 +52,11 @@ impl JobView {
         let Some((own, other)) = self.runs().get(&reader).zip(self.runs().get(&writer.job.run)) else {
             return all;
         };
-        let (own, other) = (&own.event, &other.event);
+        let own = &own.event;
+        let other = &other.event;
         let level = other.trust();
-        let ((own_ref, own_commit), (other_ref, other_commit)) =
-            (own.ref_and_commit(), other.ref_and_commit());
+        let (own_ref, own_commit) = own.ref_and_commit();
+        let (other_ref, other_commit) = other.ref_and_commit();
         // Such a run has the ref of the default branch, and the level of a merged pull request.
         let holds_files_of_branch = other.follows_unprotected_branch() && !own.follows_unprotected_branch();
         if other.is_trial() && !own.is_trial() {

@@ -71,7 +71,8 @@ impl ClusterState {
     /// Returns the resources and the number of slots that a node's jobs occupy.
     #[must_use]
     pub fn used(&self, node: NodeId) -> (Resources, u16) {
-        let (used, least) = (self.tally.used(node), Resources::DEFAULT.memory_mib);
+        let used = self.tally.used(node);
+        let least = Resources::DEFAULT.memory_mib;
         let fair = self.nodes.get(&node).map_or(least, |node| node.capacity.fair_memory_mib());
         let memory_mib = used.memory_mib + used.fair_parts * i64::from(fair - least);
         (Resources { cpu_millis: used.cpu_millis as u32, memory_mib: memory_mib as u32 }, used.slots as u16)

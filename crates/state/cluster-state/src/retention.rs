@@ -72,8 +72,8 @@ impl Retention {
     /// Returns the longest time that this node or any other asks for.
     #[must_use]
     pub fn longest_in(self, state: &ClusterState) -> Self {
-        let (own, others) =
-            (self.with_defaults(state), Self::read(|setting| Some(state.largest_setting(setting))));
+        let own = self.with_defaults(state);
+        let others = Self::read(|setting| Some(state.largest_setting(setting)));
         Self {
             run_hours: own.run_hours.max(others.run_hours),
             log_days: own.log_days.max(others.log_days),

@@ -68,7 +68,8 @@ impl RunGroup {
     /// Returns the stored size of the artifacts. One that reruns share counts once.
     #[must_use]
     pub fn quota_bytes(&self) -> BTreeMap<OutputKind, u64> {
-        let (mut sums, mut counted) = (BTreeMap::new(), BTreeSet::new());
+        let mut sums = BTreeMap::new();
+        let mut counted = BTreeSet::new();
         for record in &self.records {
             if let Record::Upload(_, entry) = record
                 && counted.insert(entry.id)
@@ -153,7 +154,8 @@ impl ClusterState {
     /// Sorts all runs into groups. Cost: O(runs).
     pub(crate) fn run_groups(&self) -> Vec<Vec<RunId>> {
         // A forest in which each tree is a group: `parents` has the position of each run's parent.
-        let (mut parents, mut first_holders) = (Vec::from_iter(0..self.runs.len()), HashMap::new());
+        let mut parents = Vec::from_iter(0..self.runs.len());
+        let mut first_holders = HashMap::new();
         for (position, (id, run)) in self.runs.iter().enumerate() {
             for link in self.links_of(*id, run) {
                 let other = find_root(&mut parents, *first_holders.entry(link).or_insert(position));

@@ -127,7 +127,8 @@ mod tests {
     #[test]
     fn equal_values_are_kept_once_and_nothing_else_changes() {
         let mut first: Arc<str> = "a job".into();
-        let (second, third): (Arc<str>, Arc<str>) = ("a job".into(), "another".into());
+        let second: Arc<str> = "a job".into();
+        let third: Arc<str> = "another".into();
         assert!(!share(&mut first, &third) && !Arc::ptr_eq(&first, &third));
         assert!(share(&mut first, &second) && Arc::ptr_eq(&first, &second));
     }
@@ -157,7 +158,8 @@ mod tests {
     #[test]
     fn key_ages_share_the_text_of_keys() {
         let mut state = ClusterState::default();
-        let (key, copy): (Arc<str>, Arc<str>) = ("a key".into(), "a key".into());
+        let key: Arc<str> = "a key".into();
+        let copy: Arc<str> = "a key".into();
         let record = KeyRecord { target: KeyTarget::Run(RunId(1)), digest: [0; 32], at: Timestamp(1) };
         state.keys.insert(Arc::clone(&key), record);
         state.put_key_age((Timestamp(1), copy), ());

@@ -114,7 +114,8 @@ struct Task<'a> {
 
 /// Returns for each job the longest time from its start to the end of its run, if no job has to wait for a node.
 fn longest_paths(tasks: &[Task<'_>]) -> Vec<u64> {
-    let (start, end) = (|job: usize| 2 * job, |job: usize| 2 * job + 1);
+    let start = |job: usize| 2 * job;
+    let end = |job: usize| 2 * job + 1;
     // For each point in time, the points that lead to it, and how long that takes.
     let mut before = vec![Vec::new(); 2 * tasks.len()];
     let known = |index: &u16| Some(usize::from(*index)).filter(|index| *index < tasks.len());
@@ -126,7 +127,8 @@ fn longest_paths(tasks: &[Task<'_>]) -> Vec<u64> {
             before[end(group)].push((end(job), 0));
         }
     }
-    let (mut open_after, mut longest) = (vec![0_usize; before.len()], vec![0_u64; before.len()]);
+    let mut open_after = vec![0_usize; before.len()];
+    let mut longest = vec![0_u64; before.len()];
     before.iter().flatten().for_each(|(point, _)| open_after[*point] += 1);
     let mut ready = Vec::from_iter((0..before.len()).filter(|point| open_after[*point] == 0));
     while let Some(point) = ready.pop() {
@@ -182,7 +184,9 @@ impl ClusterState {
             return None;
         }
         let earlier = EarlierJobs::before(self, id, run.repo, &run.path);
-        let (mut tasks, mut started, mut has_waiting_job) = (Vec::new(), 0, false);
+        let mut tasks = Vec::new();
+        let mut started = 0;
+        let mut has_waiting_job = false;
         for (job_id, job) in self.jobs_of(id) {
             let usual = || earlier.own_millis(&job.key, job.form);
             let millis = match job.state {

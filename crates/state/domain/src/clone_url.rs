@@ -2,7 +2,8 @@
 
 /// Returns whether two clone URLs lead to the same repository, regardless of protocol and user.
 pub fn is_same_source(one: &str, other: &str) -> bool {
-    let (one, other) = (RepoLocation::from_url(one), RepoLocation::from_url(other));
+    let one = RepoLocation::from_url(one);
+    let other = RepoLocation::from_url(other);
     let is_same = |web: &RepoLocation, ssh: &RepoLocation| {
         web.is_web && !ssh.is_web && web.path_after_scm() == Some(&ssh.path)
     };

@@ -51,7 +51,8 @@ fn sources_with(connection: &Connection, wanted: &KeyMatch) -> rusqlite::Result<
         KeyMatch::Passing(passes) => passes,
     };
     let mut select = connection.prepare_cached("SELECT key, source FROM keys ORDER BY key")?;
-    let (mut rows, mut holders) = (select.query([])?, BTreeSet::new());
+    let mut rows = select.query([])?;
+    let mut holders = BTreeSet::new();
     let mut last: Option<(Vec<u8>, bool)> = None;
     while let Some(row) = rows.next()? {
         let key = row.get_ref(0)?.as_blob()?;

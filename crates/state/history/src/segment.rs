@@ -74,7 +74,8 @@ pub fn join(frames: impl IntoIterator<Item = impl AsRef<[u8]>>) -> Vec<u8> {
 }
 
 pub fn split(segment: &[u8]) -> Result<Vec<&[u8]>, Error> {
-    let (mut rest, mut frames) = (segment.strip_prefix(MAGIC).ok_or(Error::UnknownSegment)?, Vec::new());
+    let mut rest = segment.strip_prefix(MAGIC).ok_or(Error::UnknownSegment)?;
+    let mut frames = Vec::new();
     while !rest.is_empty() {
         let (size, after) = rest.split_first_chunk().ok_or(Error::UnknownSegment)?;
         let (frame, after) =

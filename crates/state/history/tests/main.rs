@@ -56,11 +56,15 @@ fn state_with_runs() -> ClusterState {
         apply(PutRepo::new(RepoId(id), name.parse().unwrap(), url, Sealed([1].into())).into());
     }
     for id in 1..=RUNS {
-        let (delivery, git_ref) = (DeliveryId(id), pick(&REFS, id / 2).to_owned());
-        let (sender, title) = (pick(&SENDERS, id).to_owned(), pick(&TITLES, id).to_owned());
+        let delivery = DeliveryId(id);
+        let git_ref = pick(&REFS, id / 2).to_owned();
+        let sender = pick(&SENDERS, id).to_owned();
+        let title = pick(&TITLES, id).to_owned();
         let event =
             Event { sender, title, ..Event::new(pick(&[EventKind::Push, EventKind::Schedule], id / 7)) };
-        let (repo, key, only_path) = (RepoId(1 + id % 2), id.to_string(), String::new());
+        let repo = RepoId(1 + id % 2);
+        let key = id.to_string();
+        let only_path = String::new();
         apply(
             AcceptDelivery {
                 id: delivery,
@@ -150,8 +154,11 @@ fn filters() -> Vec<Change> {
 
 #[test]
 fn search_finds_the_newest_runs_that_pass_its_filter() {
-    let (dir, state, all) = (tempfile::tempdir().unwrap(), state_with_runs(), filters());
-    let (index, mut with_results) = (filled(&dir, &state), 0);
+    let dir = tempfile::tempdir().unwrap();
+    let state = state_with_runs();
+    let all = filters();
+    let index = filled(&dir, &state);
+    let mut with_results = 0;
     for (first, second) in
         all.iter().enumerate().flat_map(|(at, one)| all[..=at].iter().map(move |other| (one, other)))
     {
@@ -255,7 +262,8 @@ fn search_scans_no_more_runs_than_it_may() {
 
 #[test]
 fn removed_segment_leaves_no_text_in_the_files() {
-    let (dir, state) = (tempfile::tempdir().unwrap(), state_with_runs());
+    let dir = tempfile::tempdir().unwrap();
+    let state = state_with_runs();
     let index = filled(&dir, &state);
     let has_text = || {
         let mut files = fs::read_dir(dir.path()).unwrap().map(|file| fs::read(file.unwrap().path()).unwrap());
@@ -299,7 +307,8 @@ fn signatures_of_removed_runs_are_erased_and_their_places_used_again() {
 
 #[test]
 fn segment_is_made_again_from_the_index() {
-    let (dir, state) = (tempfile::tempdir().unwrap(), state_with_runs());
+    let dir = tempfile::tempdir().unwrap();
+    let state = state_with_runs();
     let index = filled(&dir, &state);
     assert_eq!(index.export_segment(&[2; 32]).unwrap(), Some(segment_of(&state, (2..=RUNS).step_by(3))));
     assert_eq!(index.export_segment(&[9; 32]).unwrap(), None);
@@ -307,9 +316,10 @@ fn segment_is_made_again_from_the_index() {
 
 #[test]
 fn truncated_segment_adds_nothing() {
-    let (dir, state) = (tempfile::tempdir().unwrap(), state_with_runs());
-    let (index, mut bytes) =
-        (Index::new(dir.path().join("runs.db"), Contents::Runs), segment_of(&state, 1..=2));
+    let dir = tempfile::tempdir().unwrap();
+    let state = state_with_runs();
+    let index = Index::new(dir.path().join("runs.db"), Contents::Runs);
+    let mut bytes = segment_of(&state, 1..=2);
     index.open().unwrap();
     *bytes.last_mut().unwrap() ^= 1;
     assert!(index.add(source(1), &Entries::Runs(bytes)).is_err());
@@ -318,8 +328,10 @@ fn truncated_segment_adds_nothing() {
 
 #[test]
 fn damaged_or_deleted_file_is_replaced_by_an_empty_one() {
-    let (dir, state) = (tempfile::tempdir().unwrap(), state_with_runs());
-    let (path, everything) = (dir.path().join("runs.db"), [RunSearch::new(Repos::All, 500).into()]);
+    let dir = tempfile::tempdir().unwrap();
+    let state = state_with_runs();
+    let path = dir.path().join("runs.db");
+    let everything = [RunSearch::new(Repos::All, 500).into()];
     let reopened = || Index::new(path.clone(), Contents::Runs);
     drop(filled(&dir, &state));
     assert_eq!(reopened().open().unwrap().len(), 3);

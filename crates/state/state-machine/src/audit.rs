@@ -55,7 +55,9 @@ pub(crate) fn audit_record(state: &ClusterState, entry: &Entry) -> Option<AuditD
         (_, Some(Subject::Repo(id))) => state.repos.get(&id).map(|repo| repo.name.clone()),
         _ => None,
     };
-    let (action, target, refusal) = (shorten(action), shorten(&target), refusal.map(shorten));
+    let action = shorten(action);
+    let target = shorten(&target);
+    let refusal = refusal.map(shorten);
     let prefix = match command {
         Command::StoreSecret(store) => store.scope.prefix(),
         Command::DeleteSecret(delete) => delete.scope.prefix(),

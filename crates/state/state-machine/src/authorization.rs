@@ -99,7 +99,9 @@ mod tests {
     }
 
     fn accept(kind: EventKind) -> Command {
-        let (id, repo, event) = (DeliveryId(1), RepoId(1), Event::new(kind));
+        let id = DeliveryId(1);
+        let repo = RepoId(1);
+        let event = Event::new(kind);
         let (key, only_path) = Default::default();
         Command::from(crate::AcceptDelivery { id, repo, key, digest: [0; 32], event, only_path })
     }
@@ -121,7 +123,8 @@ mod tests {
             })
         };
         let cancel = || Command::from(crate::CancelRun { run: RunId(1), force: false });
-        let (node, stranger) = (Some(ME), None);
+        let node = Some(ME);
+        let stranger = None;
         let by = |token| Ok(Some(TokenId(token)));
         for (number, (member, secret, command, expected)) in [
             // A node with nothing but its certificate.

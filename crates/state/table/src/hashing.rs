@@ -56,8 +56,8 @@ mod tests {
     #[test]
     fn the_buffer_does_not_change_the_hash() {
         for length in 0..600 {
-            let (key, value) =
-                ((1_u128, 2_u16, true), ("x".repeat(length), Some(-3_i8), 4_u32, vec![5_u64; 3]));
+            let key = (1_u128, 2_u16, true);
+            let value = ("x".repeat(length), Some(-3_i8), 4_u32, vec![5_u64; 3]);
             let mut plain = SipHasher13::new();
             key.hash(&mut plain);
             value.hash(&mut plain);

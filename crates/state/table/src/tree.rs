@@ -138,7 +138,8 @@ impl<K: Ord + Clone, V: Clone> Tree<K, V> {
         if self.len == 0 {
             return Entries { root, front: &[], back: &[] };
         }
-        let (front, back) = (root.starting_at(range.start_bound()), root.ending_at(range.end_bound()));
+        let front = root.starting_at(range.start_bound());
+        let back = root.ending_at(range.end_bound());
         match (front.first(), back.last()) {
             (Some((first, _)), Some((last, _))) if first <= last => Entries { root, front, back },
             _ => Entries { root, front: &[], back: &[] },
@@ -215,7 +216,8 @@ mod tests {
 
     #[test]
     fn keys_in_order_fill_the_nodes() {
-        let (mut one, mut two) = (Tree::default(), Tree::default());
+        let mut one = Tree::default();
+        let mut two = Tree::default();
         for key in 0..3200_u16 {
             one.insert(key, 0_u32);
             // Like keys from two proposers whose clocks differ slightly.
@@ -230,7 +232,8 @@ mod tests {
     fn keys_that_are_shuffled_within_groups_fill_most_of_the_nodes() {
         let mut random = rand::rngs::StdRng::seed_from_u64(1);
         for group in [16, 64, 1000] {
-            let (mut keys, mut tree) = (Vec::from_iter(0..32_000_u16), Tree::default());
+            let mut keys = Vec::from_iter(0..32_000_u16);
+            let mut tree = Tree::default();
             keys.chunks_mut(group).for_each(|keys| keys.shuffle(&mut random));
             for key in keys {
                 tree.insert(key, 0_u32);
@@ -284,49 +287,53 @@ mod tests {
     }
 
     proptest! {
-        #[test]
-        fn tree_behaves_like_btree_map(
-            steps in prop::collection::vec(step(), 1..80),
-            questions in prop::collection::vec((0..2200_u16, 0..2200_u16), 20),
-        ) {
-            let (mut tree, mut model, mut clones) = (Tree::default(), BTreeMap::new(), Vec::new());
-            for (number, step) in (0_u32..).zip(steps) {
-                match step {
-                    Step::Insert(first, count) => for key in first..first + count {
-                        prop_assert_eq!(tree.insert(key, number), model.insert(key, number));
-                    },
-                    Step::Remove(first, count) => for key in first..first + count {
-                        prop_assert_eq!(tree.remove(&key), model.remove(&key));
-                    },
-                    Step::Update(key) => {
-                        prop_assert_eq!(tree.get_mut(&key).map(|value| *value += 1), model.get_mut(&key).map(|value| *value += 1));
+            #[test]
+            fn tree_behaves_like_btree_map(
+                steps in prop::collection::vec(step(), 1..80),
+                questions in prop::collection::vec((0..2200_u16, 0..2200_u16), 20),
+            ) {
+                let mut tree = Tree::default();
+                let mut model = BTreeMap::new();
+                let mut clones = Vec::new();
+                for (number, step) in (0_u32..).zip(steps) {
+                    match step {
+                        Step::Insert(first, count) => for key in first..first + count {
+                            prop_assert_eq!(tree.insert(key, number), model.insert(key, number));
+                        },
+                        Step::Remove(first, count) => for key in first..first + count {
+                            prop_assert_eq!(tree.remove(&key), model.remove(&key));
+                        },
+                        Step::Update(key) => {
+                            prop_assert_eq!(tree.get_mut(&key).map(|value| *value += 1), model.get_mut(&key).map(|value| *value += 1));
+                        }
+                        Step::Clone => clones.push((tree.clone(), model.clone())),
                     }
-                    Step::Clone => clones.push((tree.clone(), model.clone())),
+                    prop_assert_eq!(leaves(&tree.root, None).1, model.len());
                 }
-                prop_assert_eq!(leaves(&tree.root, None).1, model.len());
-            }
-            clones.push((tree, model));
-            for (tree, model) in clones {
-                prop_assert_eq!(tree.len(), model.len());
-                prop_assert!(tree.iter().eq(model.iter()));
-                prop_assert!(tree.iter().rev().eq(model.iter().rev()));
-                for (low, high) in &questions {
-                    let (low, high) = (low.min(high), low.max(high));
-                    prop_assert_eq!(tree.get(low), model.get(low));
-                    prop_assert_eq!(tree.first(), model.first_key_value());
-                    prop_assert_eq!(tree.before(low), model.range(..=low).next_back());
-                    prop_assert!(tree.range(low..=high).eq(model.range(low..=high)));
-                    prop_assert!(tree.range(low..high).rev().eq(model.range(low..high).rev()));
-                    prop_assert!(tree.range(..low).rev().eq(model.range(..low).rev()));
-                    let (mut ours, mut theirs) = (tree.range(low..), model.range(low..));
-                    for _ in 0..=model.len() / 2 {
-                        prop_assert_eq!((ours.next(), ours.next_back()), (theirs.next(), theirs.next_back()));
+                clones.push((tree, model));
+                for (tree, model) in clones {
+                    prop_assert_eq!(tree.len(), model.len());
+                    prop_assert!(tree.iter().eq(model.iter()));
+                    prop_assert!(tree.iter().rev().eq(model.iter().rev()));
+                    for (one, other) in &questions {
+                        let low = one.min(other);
+                        let high = one.max(other);
+                        prop_assert_eq!(tree.get(low), model.get(low));
+                        prop_assert_eq!(tree.first(), model.first_key_value());
+                        prop_assert_eq!(tree.before(low), model.range(..=low).next_back());
+                        prop_assert!(tree.range(low..=high).eq(model.range(low..=high)));
+                        prop_assert!(tree.range(low..high).rev().eq(model.range(low..high).rev()));
+                        prop_assert!(tree.range(..low).rev().eq(model.range(..low).rev()));
+                        let mut ours = tree.range(low..);
+                        let mut theirs = model.range(low..);
+                        for _ in 0..=model.len() / 2 {
+                            prop_assert_eq!((ours.next(), ours.next_back()), (theirs.next(), theirs.next_back()));
+                        }
+                        prop_assert!(tree.range(high..).eq(model.range(high..)));
+                        let inside = (Bound::Excluded(*low), Bound::Unbounded);
+                        prop_assert!(tree.range(inside).eq(model.range(inside)));
                     }
-                    prop_assert!(tree.range(high..).eq(model.range(high..)));
-                    let inside = (Bound::Excluded(*low), Bound::Unbounded);
-                    prop_assert!(tree.range(inside).eq(model.range(inside)));
                 }
             }
         }
-    }
 }

@@ -43,7 +43,8 @@ pub async fn cancel_all(
         .map(CleanupItem::Run)
         .chain(outcome_unknown.into_iter().map(CleanupItem::Unsure))
         .collect();
-    let (next, gave_up) = (Arc::new(AtomicUsize::new(0)), CancellationToken::new());
+    let next = Arc::new(AtomicUsize::new(0));
+    let gave_up = CancellationToken::new();
     let mut workers = JoinSet::new();
     let at_once = if matches!(submitter, Submitter::Links(_)) {
         CONCURRENT_CANCELS_OVER_LINKS
@@ -51,7 +52,9 @@ pub async fn cancel_all(
         CONCURRENT_CANCELS
     };
     for index in 0..at_once.min(work.len()) {
-        let (submitter, work, next) = (submitter.pinned_to(index), work.clone(), next.clone());
+        let submitter = submitter.pinned_to(index);
+        let work = work.clone();
+        let next = next.clone();
         let gave_up = gave_up.clone();
         workers.spawn(async move {
             let mut left = 0;

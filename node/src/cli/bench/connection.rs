@@ -108,7 +108,8 @@ impl Target {
             base.path().trim_end_matches('/')
         };
         let uri = |path: &str| format!("{prefix}{path}").parse::<Uri>();
-        let (health, submit) = (uri(Health::DECLARATION.path)?, uri(SubmitRun::DECLARATION.path)?);
+        let health = uri(Health::DECLARATION.path)?;
+        let submit = uri(SubmitRun::DECLARATION.path)?;
         Ok(Self { host_and_port, version, health, submit, headers })
     }
 
@@ -123,7 +124,8 @@ impl Target {
     async fn connect(&self) -> io::Result<OpenConnection> {
         let stream = TcpStream::connect(&self.host_and_port).await?;
         stream.set_nodelay(true)?;
-        let (stream, mut task) = (TokioIo::new(stream), JoinSet::new());
+        let stream = TokioIo::new(stream);
+        let mut task = JoinSet::new();
         // The task's error is not needed, because the requests fail with it.
         let sender = if self.version == Version::HTTP_2 {
             let (sender, connection) =

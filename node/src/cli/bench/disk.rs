@@ -50,7 +50,8 @@ impl DiskProbe {
 fn append_records(dir: &Path, length: Duration) -> std::io::Result<DiskProbe> {
     let mut file: File = tempfile::tempfile_in(dir)?;
     let record = [0x5a; RECORD_BYTES];
-    let (mut latencies, begun) = (Latencies::default(), Instant::now());
+    let mut latencies = Latencies::default();
+    let begun = Instant::now();
     while begun.elapsed() < length {
         let since = Instant::now();
         file.write_all(&record)?;

@@ -74,11 +74,13 @@ struct SubmitLog {
 /// Runs the failover trials. Returns exit code 1 if interrupted or if some runs could not be cancelled.
 pub async fn run(http: &Client, args: Args, json: bool, stop: CancellationToken) -> Result<u8, Failure> {
     let client = args.links.open(http.token())?;
-    let (submitter, work) = (Submitter::Links(client.clone()), Workload::new()?);
+    let submitter = Submitter::Links(client.clone());
+    let work = Workload::new()?;
     submitter.connect().await?;
     let mut fdatasync = DiskProbe::default();
     fdatasync.measure(&args.disk, BASELINE_DURATION).await?;
-    let (mut trials, mut log) = (Vec::new(), SubmitLog::default());
+    let mut trials = Vec::new();
+    let mut log = SubmitLog::default();
     let mut failed = None;
     while (trials.len() as u64) < args.trials && !stop.is_cancelled() {
         let bench = FailoverBench { client: &client, submitter: &submitter, work: &work, args: &args };
@@ -163,9 +165,12 @@ impl FailoverBench<'_> {
         term: u64,
         log: &mut SubmitLog,
     ) -> Result<Trial, Failure> {
-        let (leaders, begun) = (self.client.leadership(), Instant::now());
-        let (mut last, mut longest) = (begun, Duration::ZERO);
-        let (mut accepted, outcome_unknown) = (0, log.outcome_unknown.len());
+        let leaders = self.client.leadership();
+        let begun = Instant::now();
+        let mut last = begun;
+        let mut longest = Duration::ZERO;
+        let mut accepted = 0;
+        let outcome_unknown = log.outcome_unknown.len();
         while begun.elapsed() < FAILOVER_TIMEOUT {
             if self.submit(log).await.is_err() {
                 continue;

@@ -155,8 +155,10 @@ async fn measure(
 ) -> Result<Stage, Failure> {
     let jobs = args.jobs.map_or_else(|| (3 * at_once).max(10), |jobs| jobs as usize);
     let sizes = split_into_rounds(jobs, args.rounds as usize);
-    let (mut docker_runs, mut troupe_jobs) = (Measurements::default(), Measurements::default());
-    let (mut turn, pause) = (0, Duration::from_millis(args.pause_ms.into()));
+    let mut docker_runs = Measurements::default();
+    let mut troupe_jobs = Measurements::default();
+    let mut turn = 0;
+    let pause = Duration::from_millis(args.pause_ms.into());
     for (round, size) in sizes.iter().enumerate() {
         for second in [false, true] {
             if stop.is_cancelled() {
@@ -223,7 +225,9 @@ async fn fetch_phases(client: &Client, timed: &[&TimedJob]) -> Result<Vec<Phase>
 
 impl JobStatistics {
     fn from_measurements(side: Measurements<Result<Duration, String>>) -> Self {
-        let (mut latencies, mut reasons, mut failed) = (Latencies::default(), Vec::new(), 0);
+        let mut latencies = Latencies::default();
+        let mut reasons = Vec::new();
+        let mut failed = 0;
         for result in side.results {
             match result {
                 Ok(latency) => latencies.push(latency),

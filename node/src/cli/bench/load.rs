@@ -63,7 +63,8 @@ pub async fn run(
     stop: &CancellationToken,
 ) -> Result<StageResult, Failure> {
     let connected = submitter.connect_clients(stage.clients).await?;
-    let (begun, next) = (Instant::now(), Arc::new(AtomicUsize::new(0)));
+    let begun = Instant::now();
+    let next = Arc::new(AtomicUsize::new(0));
     let mut clients = JoinSet::new();
     for submitter in connected {
         let one = LoadClient {

@@ -54,14 +54,16 @@ pub async fn run(client: &Client, work: &Submit) -> Result<TimedJob, String> {
 }
 
 async fn follow(client: &Client, work: &Submit) -> Result<TimedJob, Failure> {
-    let (sent_at, since) = (times::now(), Instant::now());
+    let sent_at = times::now();
+    let since = Instant::now();
     let created = client.call_with(&SubmitRun {}, work).await?.parse()?;
     let answered = since.elapsed();
     let run: RunId =
         created.id.parse().map_err(|_| client.bad_answer(format!("{:?} is not a run's id", created.id)))?;
     let mut events = RunStream::for_new_run(client, run, ReconnectPolicy::default(), Arc::new(|_| {}));
     let mut view = events.finished().await?;
-    let (latency, seen_at) = (since.elapsed(), times::now());
+    let latency = since.elapsed();
+    let seen_at = times::now();
     let job = view.jobs.pop().ok_or(Failure::NoJob { job: JobId { run, index: 0 } })?;
     Ok(TimedJob { latency, answered, run, job, sent_at, seen_at })
 }
@@ -153,7 +155,8 @@ mod tests {
             log_bytes: 0,
         };
         let run = "01J9ZC3V5W6X7Y8Z9A0B1C2D3E".parse().unwrap();
-        let (latency, answered) = (Duration::from_millis(110), Duration::from_millis(2));
+        let latency = Duration::from_millis(110);
+        let answered = Duration::from_millis(2);
         let timed = TimedJob { latency, answered, run, job, sent_at: 100, seen_at: 210 };
         let found = durations(&timed, &attempt);
         assert_eq!(

@@ -59,7 +59,8 @@ mod tests {
 
     #[tokio::test]
     async fn no_more_than_allowed_run_at_once() {
-        let (now, max) = (Cell::new(0_usize), Cell::new(0));
+        let now = Cell::new(0_usize);
+        let max = Cell::new(0);
         let mut side = Measurements::default();
         for count in split_into_rounds(7, 2) {
             let one = || async {

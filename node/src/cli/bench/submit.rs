@@ -152,7 +152,8 @@ async fn measure(
     let nodes = nodes
         .map(|((url, after), before)| NodeMetrics { metrics: url.clone(), changes: after.since(&before) })
         .collect();
-    let (rate, latency) = (per_second(count, elapsed), latencies.summary());
+    let rate = per_second(count, elapsed);
+    let latency = latencies.summary();
     let medians = latency.zip(fdatasync.latency);
     Ok(StageReport {
         clients: stage.clients,
@@ -203,7 +204,8 @@ impl StageReport {
 }
 
 fn print_report(report: &Report) -> Result<(), Failure> {
-    let (bytes, dir) = (report.record_bytes, report.disk.display());
+    let bytes = report.record_bytes;
+    let dir = report.disk.display();
     output::notice(&format!(
         "baseline: {bytes} bytes appended to a file in {dir} and synced (fdatasync), one by one"
     ));

@@ -49,7 +49,9 @@ pub struct Links {
 impl Links {
     /// Creates a client for the nodes' cluster ports. Fails if the certificates cannot be loaded.
     pub fn open(&self, token: &str) -> Result<raft_store::Client, Failure> {
-        let (ca, cert, key) = (self.ca.clone(), self.cert.clone(), self.key.clone());
+        let ca = self.ca.clone();
+        let cert = self.cert.clone();
+        let key = self.key.clone();
         let identity =
             transport::Identity::load(transport::Files { ca, cert, key }).map_err(NodeFailure::from)?;
         let dialer = transport::Dialer::new(identity);
@@ -245,7 +247,8 @@ async fn submit_over_http(client: &Client, keyed: &KeyedSubmit) -> Result<RunId,
     let request =
         ApiRequest::with_encoded_body(&SubmitRun {}, keyed.body.clone()).idempotency_key(keyed.key.clone());
     let response = client.send_unchecked(&request).await.map_err(|_| no_answer())?;
-    let (status, headers) = (response.status(), response.headers().clone());
+    let status = response.status();
+    let headers = response.headers().clone();
     read_answer(status, &headers, &response.bytes().await.map_err(|_| no_answer())?)
 }
 

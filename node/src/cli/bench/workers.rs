@@ -25,7 +25,8 @@ pub struct Args {
 }
 
 pub async fn run(client: &Client, Args { count }: Args, stop: CancellationToken) -> Result<u8, Failure> {
-    let (home, batch) = (tempfile::tempdir()?, rand::random::<u16>());
+    let home = tempfile::tempdir()?;
+    let batch = rand::random::<u16>();
     crate::logging::start(&Log { level: "warn".to_owned(), ..Log::default() })?;
     crate::open_files::fit_connection_limit(&mut Config::default());
     let token = NewToken::new("troupe bench workers".to_owned(), TokenRight::Worker);
@@ -50,7 +51,8 @@ pub async fn run(client: &Client, Args { count }: Args, stop: CancellationToken)
 }
 
 fn config(home: &Path, name: String) -> Config {
-    let (mut config, dir) = (Config::default(), home.join(&name));
+    let mut config = Config::default();
+    let dir = home.join(&name);
     let Config { node, cluster, runner, http, .. } = &mut config;
     [cluster.ca, cluster.cert, cluster.key] =
         ["ca.pem", "node.pem", "node-key.pem"].map(|file| dir.join(file));

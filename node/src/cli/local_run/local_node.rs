@@ -55,7 +55,8 @@ pub async fn check_engine(config: &mut Config) -> Result<(), Error> {
     let engine = DockerEngine::connect(NodeId(rand::random()), PathBuf::new()).map_err(unusable)?;
     let rootless = engine.is_rootless().await.map_err(unusable)?;
     engine.check_installation().await.map_err(Error::Installation)?;
-    let (user, group) = (rustix::process::geteuid(), rustix::process::getegid());
+    let user = rustix::process::geteuid();
+    let group = rustix::process::getegid();
     if config.runner.user.is_empty() && !user.is_root() && !rootless {
         config.runner.user = format!("{}:{}", user.as_raw(), group.as_raw());
         let user = &config.runner.user;
@@ -82,7 +83,8 @@ impl LocalNode {
             // Let jobs reach every address: this is the user's own machine, and jobs may need its services.
             config.runner.reachable.push("*".to_owned());
         }
-        let (known, more) = (config.runner.images.keys().cloned().collect::<Vec<_>>(), images);
+        let known = config.runner.images.keys().cloned().collect::<Vec<_>>();
+        let more = images;
         config.node.labels.extend(crate::config::labels::local_run_labels().chain(known));
         for (label, image) in more {
             config.node.labels.push(label.clone());

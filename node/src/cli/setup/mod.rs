@@ -139,7 +139,8 @@ impl Args {
         is_worker: bool,
         settings: Settings,
     ) -> Result<Config, Failure> {
-        let (mut file, dir) = (ConfigFile::read(&self.config_path())?, std::path::absolute(&self.dir)?);
+        let mut file = ConfigFile::read(&self.config_path())?;
+        let dir = std::path::absolute(&self.dir)?;
         let within = |name: &str| dir.join(name).display().to_string();
         if self.name.is_some() || settings == Settings::Copied || !file.is_changed("node.name") {
             let name = self.name.clone().or_else(machine::name);
@@ -204,9 +205,11 @@ pub(super) fn default_data_dir(dir: &Path) -> PathBuf {
 /// Keeps the ports and addresses that somebody has chosen. Replaces those that an earlier try has derived.
 /// `overridden` returns the value that takes the place of a setting in the file.
 fn set_addresses(file: &mut ConfigFile, host: &Host, overridden: impl Fn(&str) -> Option<String>) {
-    let (ip, earlier) = (machine::listen_address(host), file.host("cluster.advertise"));
+    let ip = machine::listen_address(host);
+    let earlier = file.host("cluster.advertise");
     for (section, usual_port) in [("http", 7070), ("cluster", 7071), ("metrics", 7072)] {
-        let (listen, advertise) = (format!("{section}.listen"), format!("{section}.advertise"));
+        let listen = format!("{section}.listen");
+        let advertise = format!("{section}.advertise");
         let chosen = overridden(&listen)
             .and_then(|text| text.parse::<SocketAddr>().ok())
             .filter(|addr| addr.port() != 0);

@@ -56,8 +56,11 @@ async fn invalid_join_requests_are_refused_with_the_reason() -> Result {
     let long = "x".repeat(MAX_ADDRESS_BYTES + 1);
     let large = "x".repeat(ca::MAX_REQUEST_BYTES + 1);
     let join_request = |name: &str, cluster_addr: &str, csr_pem: &str| {
-        let (secret, node) = (ticket.secret().to_owned(), NodeId(1));
-        let (name, cluster_addr, csr_pem) = (name.to_owned(), cluster_addr.to_owned(), csr_pem.to_owned());
+        let secret = ticket.secret().to_owned();
+        let node = NodeId(1);
+        let name = name.to_owned();
+        let cluster_addr = cluster_addr.to_owned();
+        let csr_pem = csr_pem.to_owned();
         codec::encode(&JoinRequest { secret, node, name, cluster_addr, csr_pem, wants_keys: false.into() })
     };
     for (frame, expected_text) in [
@@ -85,7 +88,8 @@ async fn invalid_join_requests_are_refused_with_the_reason() -> Result {
 async fn a_member_signs_for_whom_the_state_has_let_in_and_for_that_request_alone() -> Result {
     let dir = tempfile::tempdir()?;
     let alone = member(dir.path()).await?;
-    let (first, second) = (newcomer(1, "one")?, newcomer(2, "two")?);
+    let first = newcomer(1, "one")?;
+    let second = newcomer(2, "two")?;
     let ticket = ticket(&alone, 1).await?;
     ticket.join(&first).await?;
     // Repeat the join, as after a lost reply.
@@ -114,8 +118,10 @@ async fn a_member_signs_for_whom_the_state_has_let_in_and_for_that_request_alone
 
 #[tokio::test]
 async fn join_reports_a_foreign_ca_and_an_unreachable_member() -> Result {
-    let (here, there) = (tempfile::tempdir()?, tempfile::tempdir()?);
-    let (alone, other) = (member(here.path()).await?, member(there.path()).await?);
+    let here = tempfile::tempdir()?;
+    let there = tempfile::tempdir()?;
+    let alone = member(here.path()).await?;
+    let other = member(there.path()).await?;
     let foreign = JoinTicket::new([1; 32], other.mine.ca_fingerprint(), [alone.addr.clone()]);
     let nobody = JoinTicket::new([1; 32], alone.mine.ca_fingerprint(), ["127.0.0.1:1".to_owned()]);
     for ticket in [foreign, nobody] {

@@ -212,7 +212,8 @@ fn apply_change(observed: &mut LeaderView, change: Change) {
 fn every_small_cluster_comes_to_rest_and_is_never_without_a_quorum() {
     // The member is absent, or has one of 2 roles and 3 healths and is removed or not.
     const KINDS: u32 = 13;
-    let (rules, mut changes) = (rules(), 0_u32);
+    let rules = rules();
+    let mut changes = 0_u32;
     for number in 0..2 * KINDS.pow(4) {
         let mut now = observed(&well(&[ME]), &[]);
         if number % 2 == 1 {
@@ -225,7 +226,9 @@ fn every_small_cluster_comes_to_rest_and_is_never_without_a_quorum() {
             if kind == 0 {
                 continue;
             }
-            let (role, is, removed) = ((kind - 1) % 2, (kind - 1) / 2 % 3, (kind - 1) / 6);
+            let role = (kind - 1) % 2;
+            let is = (kind - 1) / 2 % 3;
+            let removed = (kind - 1) / 6;
             now.peers.insert(id, peer(id, [Is::Well, Is::Silent, Is::Dead][is as usize]));
             if role == 0 {
                 now.configs[0].insert(id);
@@ -255,7 +258,8 @@ fn every_small_cluster_comes_to_rest_and_is_never_without_a_quorum() {
 }
 
 fn check_step(before: &LeaderView, after: &LeaderView, rules: &VotingRules) {
-    let (old, new) = (&before.configs[0], &after.configs[0]);
+    let old = &before.configs[0];
+    let new = &after.configs[0];
     assert!(old.difference(new).count() <= 1, "{old:?} -> {new:?}");
     if old != new {
         assert!(new.contains(&after.me), "{old:?} -> {new:?}");

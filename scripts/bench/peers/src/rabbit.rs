@@ -113,13 +113,16 @@ pub async fn run(stage: &Stage<'_>) -> anyhow::Result<Row> {
 /// time. The clock stops when the last acknowledgement is sent, because AMQP does not confirm it.
 pub async fn cycles(stage: &Stage<'_>) -> anyhow::Result<Cycles> {
     // The broker throttles connections that publish, so the workers have their own.
-    let (publishing, consuming) = (connect(stage).await?, connect(stage).await?);
+    let publishing = connect(stage).await?;
+    let consuming = connect(stage).await?;
     let queue = Queue::declare(&publishing[0], stage).await?;
     let publishers = queue.publishers(&publishing, stage).await?;
-    let ((counter, mut finished), mut consumers) = (watch::channel(0), JoinSet::new());
+    let (counter, mut finished) = watch::channel(0);
+    let mut consumers = JoinSet::new();
     for (channel, workers) in open_channels(&consuming, stage).await? {
         channel.basic_qos(workers.try_into()?, BasicQosOptions::default()).await?;
-        let (name, options) = (queue.name.as_str().into(), BasicConsumeOptions::default());
+        let name = queue.name.as_str().into();
+        let options = BasicConsumeOptions::default();
         let consumer = channel.basic_consume(name, "".into(), options, FieldTable::default()).await?;
         consumers.spawn(consume(consumer, counter.clone()));
     }

@@ -37,7 +37,8 @@ pub async fn run<S: Sender>(seconds: u64, senders: Vec<S>) -> anyhow::Result<Row
     let mut tasks = JoinSet::new();
     for mut sender in senders {
         tasks.spawn(async move {
-            let (mut nanos, mut errors) = (Vec::new(), BTreeMap::new());
+            let mut nanos = Vec::new();
+            let mut errors = BTreeMap::new();
             let mut number = 0;
             while Instant::now() < until {
                 let since = Instant::now();
@@ -50,7 +51,8 @@ pub async fn run<S: Sender>(seconds: u64, senders: Vec<S>) -> anyhow::Result<Row
             (nanos, errors)
         });
     }
-    let (mut nanos, mut errors) = (Vec::new(), BTreeMap::<String, usize>::new());
+    let mut nanos = Vec::new();
+    let mut errors = BTreeMap::<String, usize>::new();
     while let Some(done) = tasks.join_next().await {
         let (of_one, failed) = done?;
         nanos.extend(of_one);

@@ -45,7 +45,8 @@ fn main() -> fixtures::Result<ExitCode> {
 }
 
 async fn run(count: u64, bucket: Option<BucketServer>) -> Vec<Loss> {
-    let (mut suite, mut losses) = (Losses::start("docker", bucket).await, Vec::new());
+    let mut suite = Losses::start("docker", bucket).await;
+    let mut losses = Vec::new();
     for number in 1..=count {
         let loss = suite.lose_a_node().await;
         println!("{number:2}. {loss}");

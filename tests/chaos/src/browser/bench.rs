@@ -64,7 +64,8 @@ async fn overview(site: &Site, runs: usize) {
 }
 
 async fn failing_line(site: &Site, lines: u64) {
-    let (Site { browser, cluster }, failing) = (site, lines - lines / 3);
+    let Site { browser, cluster } = site;
+    let failing = lines - lines / 3;
     // Far from both ends of the log, and on another node than the browser's.
     let script = format!(
         r#"seq {lines} | awk '$1 == {failing} {{ print "error: the sum is wrong"; next }}
@@ -99,7 +100,8 @@ async fn failing_line(site: &Site, lines: u64) {
     let measure = async {
         let times = clicks(browser, &format!("http://{OTHER_HOST}:7070/runs/{run}")).await;
         print_row("the same pages as static files", "ms", times);
-        let (start, url) = (Instant::now(), format!("http://{OTHER_HOST}:7070/log"));
+        let start = Instant::now();
+        let url = format!("http://{OTHER_HOST}:7070/log");
         let over = tokio::time::timeout(WHOLE_LOG_TIMEOUT, browser.open(&url)).await.map_or("over ", |()| "");
         println!(
             "| the whole log ({bytes} bytes) as a static file, ms | {over}{} | | |",
@@ -134,8 +136,8 @@ async fn serve(stream: TcpStream, files: &Files) -> std::io::Result<()> {
             continue;
         };
         let (kind, body) = files.get(path).map_or(("text/plain", ""), |(kind, body)| (kind, body));
-        let (keep, length) =
-            (if path.starts_with("/assets/") { "max-age=3600" } else { "no-store" }, body.len());
+        let keep = if path.starts_with("/assets/") { "max-age=3600" } else { "no-store" };
+        let length = body.len();
         let head = format!("content-type: {kind}\r\ncache-control: {keep}\r\ncontent-length: {length}");
         lines.get_mut().write_all(format!("HTTP/1.1 200 OK\r\n{head}\r\n\r\n{body}").as_bytes()).await?;
     }

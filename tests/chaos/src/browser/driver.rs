@@ -113,7 +113,8 @@ impl Browser {
 
     /// Waits for a visible element that contains the text, and returns its path in the protocol.
     async fn find(&self, css: &str, text: &str) -> String {
-        let (css, text) = (json!(css), json!(text));
+        let css = json!(css);
+        let text = json!(text);
         let found = self
             .wait(&format!("all({css}).find(e => e.checkVisibility() && e.textContent.includes({text}))"))
             .await;

@@ -28,11 +28,13 @@ pub struct Site {
 
 impl Site {
     pub async fn start() -> Self {
-        let (plan, network) = (Plan::fake(3).patient(), Network::unique());
+        let plan = Plan::fake(3).patient();
+        let network = Network::unique();
         let mut cluster = Cluster::create_stopped(&plan, tempfile::tempdir().unwrap(), network).await;
         let mut hosts = vec![(OTHER_HOST.to_owned(), network.other())];
         for node in &cluster.nodes {
-            let (file, host) = (node.dir.join("config.toml"), format!("{}.test", node.name));
+            let file = node.dir.join("config.toml");
+            let host = format!("{}.test", node.name);
             let advertised = format!("http = {{ advertise = '{host}:7070',");
             fs::write(&file, fs::read_to_string(&file).unwrap().replace("http = {", &advertised)).unwrap();
             hosts.extend([host, format!("{}.localhost", node.name)].map(|host| (host, node.address)));
@@ -71,7 +73,8 @@ impl Site {
 
     /// Pushes the last commit with this message, and returns its run.
     pub async fn push(&self, git: &GitServer, message: &str) -> String {
-        let (node, commit) = (&self.cluster.nodes[0], git.head().unwrap());
+        let node = &self.cluster.nodes[0];
+        let commit = git.head().unwrap();
         run_of(node, &Webhook::titled(&commit, "main", message, &commit).accepted(node).await).await
     }
 }

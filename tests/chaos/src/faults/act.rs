@@ -207,7 +207,8 @@ async fn engine(world: &World, fault: &Planned, began: Nanos) -> Done {
 fn pairs(world: &World, fault: &Planned) -> (Vec<usize>, Vec<Pair>) {
     let all = 0..world.clients.len();
     let between = |few: &[usize], there: bool, back: bool| {
-        let (mut pairs, few) = (Vec::new(), few.to_vec());
+        let mut pairs = Vec::new();
+        let few = few.to_vec();
         for other in all.clone().filter(|other| !few.contains(other)) {
             for one in &few {
                 pairs.extend(there.then_some((*one, other)));
@@ -274,7 +275,8 @@ async fn link_quality(world: &World, fault: &Planned) -> Done {
     let cluster = world.cluster.lock().await;
     cluster.wires().link_quality(&[], link_quality);
     let done = cluster.wires().done();
-    let (delayed, broken) = (done.delayed - before.delayed, done.broken - before.broken);
+    let delayed = done.delayed - before.delayed;
+    let broken = done.broken - before.broken;
     let effect = if fault.class == Class::SlowLinks { delayed } else { broken };
     Done {
         nodes,

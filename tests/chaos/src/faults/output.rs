@@ -15,7 +15,8 @@ use crate::{now_nanos, upload};
 
 /// Flips a byte in a blob of which another node has a good copy. It stays flipped until the node mends it.
 pub(super) async fn flipped_byte(world: &World, fault: &Planned) -> Done {
-    let (number, mut disks) = (some_peer(world, fault), world.disks().await);
+    let number = some_peer(world, fault);
+    let mut disks = world.disks().await;
     let mut own = stored::blobs(&disks.remove(number));
     let others: Vec<_> = disks.iter().flat_map(|data| stored::blobs(data)).collect();
     let twins = |blob: &BlobFile| Vec::from_iter(others.iter().filter(|other| other.digest == blob.digest));
@@ -40,7 +41,9 @@ pub(super) async fn full_during_upload(world: &World, fault: &Planned) -> Done {
 
 /// Kills the sender or the receiver of a copy that is under way, for longer than a lease.
 pub(super) async fn lost_during_copy(world: &World, fault: &Planned) -> Done {
-    let (sender, disks, began) = (some_node(world, fault), world.disks().await, Instant::now());
+    let sender = some_node(world, fault);
+    let disks = world.disks().await;
+    let began = Instant::now();
     let is_submitted = submit_upload(world, sender).await.is_some();
     // All other blobs of a chaos run are smaller.
     let is_halfway = |bytes| (100_000..upload::MIB << 19).contains(&bytes);

@@ -32,7 +32,8 @@ pub fn plan(seed: u64, lane: Lane, classes: &[Class], length: Duration) -> Vec<P
     let mut deck: Vec<Class> = classes.iter().copied().filter(|class| class.lane() == lane).collect();
     // Some seeds leave time to work between faults, others hardly any.
     let pace = [1, 2, 4][(seed % 3) as usize];
-    let (mut planned, mut at) = (Vec::new(), Duration::from_millis(rng.random_range(500..2_500)));
+    let mut planned = Vec::new();
+    let mut at = Duration::from_millis(rng.random_range(500..2_500));
     while !deck.is_empty() {
         deck.shuffle(&mut rng);
         for class in &deck {

@@ -168,7 +168,8 @@ mod tests {
     #[test]
     fn members_may_change_order_but_not_names() {
         let of = |members| seen("GET /v1/cluster/members", 200, json!({ "items": members }));
-        let (one, two) = (json!({ "id": "a", "name": "one" }), json!({ "id": "b", "name": "two" }));
+        let one = json!({ "id": "a", "name": "one" });
+        let two = json!({ "id": "b", "name": "two" });
         let was = of(json!([one, two]));
         assert_eq!(differences(&was, &of(json!([two, one])), 1000), Vec::<String>::new());
         assert_eq!(differences(&was, &of(json!([one, { "id": "b", "name": "three" }])), 1000).len(), 1);

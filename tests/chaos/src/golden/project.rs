@@ -63,7 +63,8 @@ impl Project {
     /// Restores a repository that was stored in a directory.
     #[must_use]
     pub fn kept(dir: &Path) -> Self {
-        let (server, bundle) = (serve(), dir.join(BUNDLE));
+        let server = serve();
+        let bundle = dir.join(BUNDLE);
         let run = |args: &[&str]| git(&server.repo(), args).unwrap();
         run(&["fetch", "-q", "--update-head-ok", bundle.to_str().unwrap(), "+refs/*:refs/*"]);
         run(&["reset", "-q", "--hard", "main"]);

@@ -136,7 +136,8 @@ pub async fn requests(node: &Node, deliveries: &[String]) -> Vec<String> {
             paths.push(format!("{attempt}/failure"));
             let kept = client.found(&format!("{attempt}/artifacts")).await.expect("a list");
             for artifact in kept["items"].as_array().expect("a list") {
-                let (name, path) = (text(&artifact["name"]), text(&artifact["path"]));
+                let name = text(&artifact["name"]);
+                let path = text(&artifact["path"]);
                 let of = if name.is_empty() { String::new() } else { format!("?name={name}") };
                 paths.push(format!("{attempt}/artifacts/{path}{of}"));
                 paths.push(format!("{attempt}/provenance{of}"));
@@ -153,7 +154,8 @@ pub async fn requests(node: &Node, deliveries: &[String]) -> Vec<String> {
 /// Returns the paths of the audit log's newest page, and of its oldest, which is archived. The first one starts at a
 /// cursor, because a cluster may add records when it starts.
 async fn audit_pages(client: &Client) -> [String; 2] {
-    let (mut path, mut pages) = ("/v1/audit?limit=1".to_owned(), Vec::new());
+    let mut path = "/v1/audit?limit=1".to_owned();
+    let mut pages = Vec::new();
     while let Some(next) = client.found(&path).await.expect("a page")["next"].as_str() {
         path = format!("/v1/audit?limit=500&cursor={next}");
         pages.push(path.clone());

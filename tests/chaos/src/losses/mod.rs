@@ -75,20 +75,23 @@ impl Losses {
         }
         let cluster = Cluster::start_in(&plan, dir).await;
         until_copied(&cluster).await;
-        let (products, victim) = (Products::new(&cluster).await, cluster.leader().await);
+        let products = Products::new(&cluster).await;
+        let victim = cluster.leader().await;
         Self { cluster, products, bucket, victim, count: 0 }
     }
 
     /// Destroys the next node just after jobs have ended on all nodes, while others write. Then replaces it.
     pub async fn lose_a_node(&mut self) -> Loss {
-        let (victim, (next, _)) = (self.victim, self.cluster.others(self.victim));
+        let victim = self.victim;
+        let (next, _) = self.cluster.others(self.victim);
         let writers = Writers::start(&self.cluster, victim).await;
         let was_leader = self.cluster.leader().await == victim;
         self.products.make(&self.cluster, (self.count == 0).then_some(victim)).await;
         if self.bucket.is_some() {
             self.delete_local_blobs();
         }
-        let (lost_at, uptime) = (Instant::now(), writers::uptime());
+        let lost_at = Instant::now();
+        let uptime = writers::uptime();
         self.cluster.destroy(victim);
 
         // The cluster does not know yet that the node is lost.
@@ -106,8 +109,8 @@ impl Losses {
         self.products.keep(writers.check_followers(&self.cluster, last_line_at).await);
         let downloads = self.products.check_downloads(&self.cluster).await;
         (self.victim, self.count) = (next, self.count + 1);
-        let (node, stored_bytes) =
-            (self.cluster.nodes[victim].name.clone(), storage["bytes"].as_u64().unwrap());
+        let node = self.cluster.nodes[victim].name.clone();
+        let stored_bytes = storage["bytes"].as_u64().unwrap();
         Loss { node, was_leader, last_line_age, copied_after, downloads, caches, stored_bytes }
     }
 
@@ -121,7 +124,8 @@ impl Losses {
     }
 
     async fn replace(&mut self, victim: usize, through: usize) {
-        let (name, node) = (self.cluster.nodes[victim].name.clone(), &self.cluster.nodes[through]);
+        let name = self.cluster.nodes[victim].name.clone();
+        let node = &self.cluster.nodes[through];
         let only_there = node.get(&format!("/v1/storage/nodes/{name}")).await;
         assert!(["logs", "artifacts", "caches"].iter().all(|kind| only_there[kind] == 0), "{only_there}");
         drop(node.cli(&["cluster", "remove", &name]).expect_success());

@@ -51,7 +51,8 @@ fn times(run: &str, log: &str) -> Vec<Duration> {
 impl Writers {
     /// The victim's log is followed through another node, and the other logs through the victim.
     pub(super) async fn start(cluster: &Cluster, victim: usize) -> Self {
-        let (mut runs, mut followers) = (Vec::new(), Vec::new());
+        let mut runs = Vec::new();
+        let mut followers = Vec::new();
         let both = [&cluster.nodes[victim], &cluster.nodes[cluster.others(victim).0]];
         for (number, node) in cluster.nodes.iter().enumerate() {
             let run =
@@ -72,7 +73,8 @@ impl Writers {
 
     /// The [`uptime`] of the victim's last line that all other nodes serve.
     pub(super) async fn last_line_at(&self, cluster: &Cluster) -> Duration {
-        let (run, mut last) = (&self.runs[self.victim], Duration::MAX);
+        let run = &self.runs[self.victim];
+        let mut last = Duration::MAX;
         for node in cluster.running() {
             let times = times(run, &node.log_of(&format!("{run}.0/1")).await);
             assert!(times.len() >= COPIED_LINES, "{} has only {} lines", node.name, times.len());
@@ -83,9 +85,11 @@ impl Writers {
 
     /// Cancels the jobs on the other nodes once their followers have gone on. Returns their attempts and logs.
     pub(super) async fn end_survivors(&self, cluster: &Cluster) -> Vec<(String, String)> {
-        let (now, mut logs) = (uptime(), Vec::new());
+        let now = uptime();
+        let mut logs = Vec::new();
         for number in <[usize; 2]>::from(cluster.others(self.victim)) {
-            let (run, node) = (&self.runs[number], &cluster.nodes[number]);
+            let run = &self.runs[number];
+            let node = &cluster.nodes[number];
             until(format!("the follower of {run} goes on"), async || {
                 let lines = self.followers[number].lines();
                 assert!(
@@ -115,7 +119,8 @@ impl Writers {
     ) -> Option<(String, String)> {
         let mut lost = None;
         for (number, (run, follower)) in self.runs.iter().zip(self.followers).enumerate() {
-            let (attempt, (status, mut followed)) = (format!("{run}.0/1"), follower.ended().await);
+            let attempt = format!("{run}.0/1");
+            let (status, mut followed) = follower.ended().await;
             let log = cluster.nodes[number].log_of(&attempt).await;
             let kept = times(run, &log);
             if number != self.victim {

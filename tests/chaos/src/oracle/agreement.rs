@@ -42,7 +42,8 @@ fn same(
 ) {
     let only = other.keys().filter(|id| !first.contains_key(*id));
     for id in first.keys().chain(only) {
-        let (here, there) = (first.get(id), other.get(id));
+        let here = first.get(id);
+        let there = other.get(id);
         verdict.check(Invariant::NodesAgree, here == there, || {
             let words = |value: Option<&Value>| value.map_or_else(|| "nothing".to_owned(), Value::to_string);
             format!("for {id}, node 1 shows {} but node {number} shows {}", words(here), words(there))

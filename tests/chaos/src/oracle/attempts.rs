@@ -80,7 +80,9 @@ fn over(facts: &Facts<'_>, attempt: &Attempt, slack: Nanos, verdict: &mut Verdic
     let last = containers.flat_map(|container| container.ran(facts.history.ended)).map(|(_, to)| to).max();
     if let Some(last) = last.filter(|_| attempt.outcome.is_some()) {
         verdict.check(Invariant::OverIsOver, last <= over, || {
-            let (id, outcome, reason) = (&attempt.id, &attempt.outcome, &attempt.reason);
+            let id = &attempt.id;
+            let outcome = &attempt.outcome;
+            let reason = &attempt.reason;
             let late = (last - over) / MILLI;
             format!("{id} still ran {late} ms after it was {outcome:?} ({reason})")
         });

@@ -28,7 +28,8 @@ pub(super) struct Facts<'a> {
 
 impl<'a> Facts<'a> {
     pub fn of(history: &'a History) -> Self {
-        let (mut kinds, mut by_key) = (BTreeMap::new(), BTreeMap::<_, Vec<_>>::new());
+        let mut kinds = BTreeMap::new();
+        let mut by_key = BTreeMap::<_, Vec<_>>::new();
         let mut cancelled = BTreeSet::new();
         for operation in &history.operations {
             match &operation.action {
@@ -48,7 +49,8 @@ impl<'a> Facts<'a> {
         for of_job in containers.values_mut() {
             of_job.sort_by_key(|container| container.started);
         }
-        let (mut runs, mut attempts) = (BTreeMap::new(), BTreeMap::new());
+        let mut runs = BTreeMap::new();
+        let mut attempts = BTreeMap::new();
         if let Some(view) = history.views.first() {
             let run = |value: &serde_json::Value| serde_json::from_value::<Run>(value.clone()).ok();
             runs = view.runs.iter().filter_map(|(id, value)| Some((id.clone(), run(value)?))).collect();

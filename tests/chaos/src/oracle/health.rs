@@ -51,7 +51,8 @@ mod tests {
     fn well_is_wrong_only_once_a_fault_has_lasted() {
         let with_answer = |class, second: u64, is_well| {
             let mut sample = Sample::new();
-            let (began, ended) = (10 * SECOND, 20 * SECOND);
+            let began = 10 * SECOND;
+            let ended = 20 * SECOND;
             let fault = Fault { class, nodes: vec![1], words: String::new(), effect: 1, began, ended };
             sample.history.faults.push(fault);
             let asked = second * SECOND;

@@ -93,7 +93,8 @@ fn within(facts: &Facts<'_>, attempt: &Attempt, text: &str) -> Result<(), String
     }
     let at = |seconds: f64| facts.history.booted + (seconds * 1e9) as Nanos;
     let known = container.ended.filter(|_| !container.cut_off);
-    let (from, to) = (container.started.unwrap_or_default(), known.unwrap_or(Nanos::MAX - SLACK));
+    let from = container.started.unwrap_or_default();
+    let to = known.unwrap_or(Nanos::MAX - SLACK);
     let (begin, end) = Job::times(text);
     let outside = [begin, end].into_iter().flatten().map(at).find(|at| *at + LATE < from || *at > to + SLACK);
     match outside {
@@ -143,13 +144,14 @@ mod tests {
     #[test]
     fn rerun_of_a_push_must_count_on() {
         let mut sample = Sample::new();
-        let (first, again) = (sample.accepted("k", Kind::Broken), sample.run("k", Kind::Broken));
+        let first = sample.accepted("k", Kind::Broken);
+        let again = sample.run("k", Kind::Broken);
         sample.repeats(&again, &first);
         assert!(found(&sample).contains(&Invariant::OutputExact));
 
         let mut sample = Sample::new();
-        let (first, again) =
-            (sample.accepted("k", Kind::Broken), sample.second_run_attempt("k", Kind::Broken));
+        let first = sample.accepted("k", Kind::Broken);
+        let again = sample.second_run_attempt("k", Kind::Broken);
         sample.repeats(&again, &first);
         assert_eq!(found(&sample), []);
     }

@@ -64,7 +64,8 @@ impl Sample {
     }
 
     fn operation(&mut self, action: Action, answer: Answer) {
-        let (asked, answered) = (self.now, self.now + SECOND / 10);
+        let asked = self.now;
+        let answered = self.now + SECOND / 10;
         self.now += SECOND / 5;
         self.history.operations.push(Operation { node: 0, action, asked, answered, answer });
     }
@@ -225,10 +226,13 @@ impl Sample {
         let job = self.job(run, index);
         job.attempts += 1;
         job.outcome = Some(outcome.to_owned());
-        let (number, job) = (job.attempts, job.id.clone());
+        let number = job.attempts;
+        let job = job.id.clone();
         let id = format!("{job}/{number}");
         let node = self.history.nodes[self.now as usize % 3].id.clone();
-        let (started, ended, fence) = (self.now, self.now + 2 * SECOND, self.now / SECOND);
+        let started = self.now;
+        let ended = self.now + 2 * SECOND;
+        let fence = self.now / SECOND;
         self.now += 3 * SECOND + 1;
 
         let run_attempt = self.attempts_before + number;
@@ -248,14 +252,17 @@ impl Sample {
         };
         let mut output = Output { log: Some(log), ..Output::default() };
         if planned.keeps {
-            let (path, bytes) = (ARTIFACT.to_owned(), planned.artifact(run, run_attempt));
-            let (size, sha256) = (bytes.len() as u64, format!("digest of {bytes}"));
+            let path = ARTIFACT.to_owned();
+            let bytes = planned.artifact(run, run_attempt);
+            let size = bytes.len() as u64;
+            let sha256 = format!("digest of {bytes}");
             output.artifacts.insert(path.clone(), (sha256.clone(), bytes));
             attempt.artifacts.push(Artifact { path, size, sha256 });
         }
         self.history.outputs.insert(id.clone(), output);
         self.attempts.entry(job).or_default().push(attempt);
-        let (started, ended) = (Some(started), Some(ended));
+        let started = Some(started);
+        let ended = Some(ended);
         self.history.containers.push(Container {
             id: format!("c-{id}"),
             node,

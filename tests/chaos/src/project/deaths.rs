@@ -42,7 +42,8 @@ fn places(world: &World, jobs: &[Value]) -> Vec<Option<usize>> {
 
 /// Kills the leader. Measures the time until a submit is accepted, and until its job has started.
 async fn kill(world: &mut World, leader: usize) {
-    let (at, begun) = (now_millis(), Instant::now());
+    let at = now_millis();
+    let begun = Instant::now();
     world.cluster.nodes[leader].kill();
     let next = json!({ "name": "next", "script": "true", "cpu_millis": 100, "memory_mib": 64 });
     let made = world.change(Method::POST, "/v1/runs", &next).await;
@@ -63,7 +64,8 @@ async fn kill(world: &mut World, leader: usize) {
 async fn again(world: &mut World, run: &Value) {
     for job in jobs(run) {
         let page = world.get(&format!("/v1/jobs/{}/attempts", id(job))).await;
-        let (lost, next) = (&page["items"][0], &page["items"][1]);
+        let lost = &page["items"][0];
+        let next = &page["items"][1];
         if let (Some(lost), Some(next)) = (lost["finished_at"].as_u64(), next["started_at"].as_u64()) {
             let took = next.saturating_sub(lost);
             let name = job["name"].as_str().unwrap_or_default();

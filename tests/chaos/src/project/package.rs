@@ -15,7 +15,8 @@ pub fn source(dir: &Path) -> PathBuf {
     let line = "deb-src $(SITE) $(RELEASE) $(COMPONENT)";
     let known = said(dir, "apt-get", &["indextargets", "--format", line, "Created-By: Packages"]);
     let first = known.lines().next().expect("a package source for apt is needed (see /etc/apt)");
-    let (list, lists) = (dir.join("sources.list"), dir.join("lists"));
+    let list = dir.join("sources.list");
+    let lists = dir.join("lists");
     fs::write(&list, format!("{first}\n")).unwrap();
     fs::create_dir_all(lists.join("partial")).unwrap();
     let list = format!("Dir::Etc::SourceList={}", text(&list));

@@ -41,7 +41,8 @@ impl Table {
         expected: U,
     ) {
         let ok = found == expected;
-        let (found, expected) = (format!("{found:?}"), format!("{expected:?}"));
+        let found = format!("{found:?}");
+        let expected = format!("{expected:?}");
         if !ok {
             eprintln!("  FAILED: {what}: found {found}, expected {expected}");
         }

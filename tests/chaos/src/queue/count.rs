@@ -210,7 +210,8 @@ fn most_at_once(periods: impl Iterator<Item = Range<Nanos>>) -> usize {
     let periods = periods.filter(|period| !period.is_empty());
     let mut changes: Vec<_> = periods.flat_map(|period| [(period.start, 1), (period.end, -1)]).collect();
     changes.sort_unstable();
-    let (mut now, mut most) = (0_usize, 0);
+    let mut now = 0_usize;
+    let mut most = 0;
     for (_, change) in changes {
         now = now.saturating_add_signed(change);
         most = most.max(now);

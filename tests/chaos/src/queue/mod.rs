@@ -41,7 +41,8 @@ struct Drill {
 /// Runs this many jobs, at least [`MIN_JOBS`].
 pub async fn run(total: usize) -> Report {
     let mut drill = Drill::start().await;
-    let (since, starts_per_minute) = (Instant::now(), (total / 100).clamp(2, 20));
+    let since = Instant::now();
+    let starts_per_minute = (total / 100).clamp(2, 20);
     drill.set_policy(Some(starts_per_minute)).await;
     let victim = drill.preempt().await;
     let metered = drill.submit_many(total / 10, Kind::Metered, SHORT).await;
@@ -75,7 +76,8 @@ pub async fn run(total: usize) -> Report {
     let metered_until = now_nanos();
     drill.set_policy(None).await;
     let containers = drill.finish().await;
-    let (drained_node, jobs) = (drill.cluster.nodes[2].id().unwrap(), drill.jobs);
+    let drained_node = drill.cluster.nodes[2].id().unwrap();
+    let jobs = drill.jobs;
     let seen =
         Seen { jobs, containers, victim, mixed, drained_node, drained, starts_per_minute, metered_until };
     seen.report(since.elapsed())
@@ -188,7 +190,8 @@ impl Drill {
 
     /// The containers of this cluster that have started.
     fn containers(&self) -> Vec<Container> {
-        let (nodes, mut all) = (self.cluster.ids(), self.evidence.containers(&[]));
+        let nodes = self.cluster.ids();
+        let mut all = self.evidence.containers(&[]);
         all.retain(|container| nodes.contains(&container.node) && !container.ran(Nanos::MAX).is_empty());
         all
     }
@@ -213,7 +216,8 @@ impl Drill {
 
     /// Waits for the end of all jobs, notes what the API says about them, and returns their containers.
     async fn finish(&mut self) -> Vec<Container> {
-        let (ids, client) = (Vec::from_iter(self.jobs.keys().cloned()), Client::of(&self.cluster.nodes[0]));
+        let ids = Vec::from_iter(self.jobs.keys().cloned());
+        let client = Client::of(&self.cluster.nodes[0]);
         // The victim starts twice.
         self.until_started(&ids, ids.len() + 1).await;
         let are_finished =

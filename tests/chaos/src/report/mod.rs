@@ -67,8 +67,10 @@ impl Round {
     /// Summarizes the results of a seed.
     #[must_use]
     pub fn of(seed: u64, ended: &Ended) -> Self {
-        let (history, verdict) = (&ended.history, ended.verdict.clone());
-        let (mut faults, mut operations) = (BTreeMap::<_, Hits>::new(), BTreeMap::new());
+        let history = &ended.history;
+        let verdict = ended.verdict.clone();
+        let mut faults = BTreeMap::<_, Hits>::new();
+        let mut operations = BTreeMap::new();
         for fault in &history.faults {
             let hits = faults.entry(fault.class).or_default();
             hits.begun += 1;
@@ -191,15 +193,18 @@ impl Report {
     fn violations(&self, text: &mut String) {
         for round in &self.rounds {
             for violation in &round.verdict.violations {
-                let (name, found) = (violation.invariant.name(), &violation.found);
+                let name = violation.invariant.name();
+                let found = &violation.found;
                 let _ = writeln!(text, "\n**{name}** (seed {}): {found}", round.seed);
             }
         }
     }
 
     fn tables(&self, text: &mut String) {
-        let (mut faults, mut operations) = (BTreeMap::<Class, Hits>::new(), BTreeMap::new());
-        let (mut figures, mut checked) = (BTreeMap::new(), BTreeMap::<Invariant, u64>::new());
+        let mut faults = BTreeMap::<Class, Hits>::new();
+        let mut operations = BTreeMap::new();
+        let mut figures = BTreeMap::new();
+        let mut checked = BTreeMap::<Invariant, u64>::new();
         let mut seconds = 0;
         for round in &self.rounds {
             for (class, hits) in &round.faults {

@@ -31,7 +31,8 @@ impl Scale {
         fill: &str,
         title: &str,
     ) {
-        let (x, width) = (self.x(from), (self.x(to) - self.x(from)).max(1.0));
+        let x = self.x(from);
+        let width = (self.x(to) - self.x(from)).max(1.0);
         let _ = writeln!(
             text,
             r#"<rect x="{x:.1}" y="{y:.1}" width="{width:.1}" height="{height:.1}" fill="{fill}"><title>{}</title></rect>"#,

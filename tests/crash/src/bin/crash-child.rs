@@ -20,7 +20,8 @@ async fn main() -> Result {
     let mut arguments = std::env::args().skip(1);
     let mut next = || arguments.next().ok_or("usage: crash-child DIR SEED OPERATIONS");
     let dir = PathBuf::from(next()?);
-    let (seed, operations) = (next()?.parse()?, next()?.parse()?);
+    let seed = next()?.parse()?;
+    let operations = next()?.parse()?;
     let fault = Arc::new(KillFault::at(operations, seed));
     let disk: SharedDisk = Arc::new(FaultyDisk::over(Arc::new(LocalDisk), fault));
     let tell: Reporter = Arc::new(|said| {

@@ -82,7 +82,8 @@ impl Setting {
 }
 
 fn for_settings(divisor: u64, play: fn(u64, Setting) -> [Error; 2], is_good: fn(Error) -> bool) {
-    let (mut worst_early, mut worst) = (Error::default(), Error::default());
+    let mut worst_early = Error::default();
+    let mut worst = Error::default();
     let histories = for_seeds(divisor, |seed| {
         let mut draw = Draw::new(seed);
         let weights = (0..draw.within(2..=4)).map(|_| draw.pick(&[1, 1, 2, 3, 5])).collect();
@@ -124,9 +125,11 @@ fn small_shares_with_large_and_long_jobs_are_within_one_job() {
 fn idle_share_is_lent_and_comes_back_within_the_time_of_one_job() {
     for_seeds(100, |seed| {
         let mut draw = Draw::new(seed);
-        let (slots, weight, away) =
-            (draw.pick(&[4, 8, 32]), draw.pick(&[1, 3]), draw.within(HOUR..=12 * HOUR));
-        let (all, longest) = (u64::from(slots), 20 * MINUTE);
+        let slots = draw.pick(&[4, 8, 32]);
+        let weight = draw.pick(&[1, 3]);
+        let away = draw.within(HOUR..=12 * HOUR);
+        let all = u64::from(slots);
+        let longest = 20 * MINUTE;
         let fair = all * u64::from(weight) / u64::from(weight + 1);
         let mut steady = cluster(draw, slots, &[1, weight]);
         let stream = Stream { cpus: vec![1], longest, backlog: 8, ..Stream::default() };

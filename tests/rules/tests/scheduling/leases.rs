@@ -25,7 +25,8 @@ fn heartbeat(seconds: u64) -> Heartbeat {
 
 /// One node with one job placed on it.
 fn placed() -> (Cluster, AttemptId, HeldAttempt) {
-    let (mut cluster, job) = (Cluster::new(), job(1, 0));
+    let mut cluster = Cluster::new();
+    let job = job(1, 0);
     cluster.reply(submit(run(1, vec![NewJob::named("a")])));
     cluster.place(job);
     let fence = Fence(cluster.index);
@@ -34,7 +35,8 @@ fn placed() -> (Cluster, AttemptId, HeldAttempt) {
 
 #[test]
 fn expired_lease_is_renewed_only_after_the_loss_is_in_the_state() {
-    let (mut table, state) = (LeaseTable::new(LEASE), Cluster::new().state);
+    let mut table = LeaseTable::new(LEASE);
+    let state = Cluster::new().state;
     assert_eq!(table.renew(heartbeat(0)), Ok(LEASE));
     assert_eq!(table.live(at(29)), BTreeSet::from([NODE]));
     assert_eq!(table.expire(&state, at(29)), []);
@@ -55,7 +57,8 @@ fn expired_lease_is_renewed_only_after_the_loss_is_in_the_state() {
 
 #[test]
 fn node_without_a_heartbeat_has_a_lease_and_is_not_live() {
-    let (mut table, mut cluster) = (LeaseTable::new(LEASE), Cluster::new());
+    let mut table = LeaseTable::new(LEASE);
+    let mut cluster = Cluster::new();
     assert_eq!(table.expire(&cluster.state, at(0)), []);
     assert!(table.live(at(0)).is_empty() && table.heartbeats().is_empty());
     assert_eq!(table.expire(&cluster.state, LEASE), [(NODE, BOOT)]);
@@ -83,7 +86,9 @@ fn candidates_have_a_recent_heartbeat_of_their_present_boot_and_offer_all_slots(
 
 #[test]
 fn rest_of_a_node_doubles_until_an_attempt_goes_well() {
-    let (mut table, state, mut now) = (LeaseTable::new(LEASE), placed().0.state, 0);
+    let mut table = LeaseTable::new(LEASE);
+    let state = placed().0.state;
+    let mut now = 0;
     for seconds in [1, 2, 4, 8] {
         table.renew(heartbeat(now)).unwrap();
         assert!(table.candidates(&state, at(now)).contains(&NODE));
@@ -105,7 +110,8 @@ fn rest_of_a_node_doubles_until_an_attempt_goes_well() {
 
 #[test]
 fn placement_is_taken_back_by_a_heartbeat_after_the_time_to_acknowledge() {
-    let ((cluster, attempt, holding), mut unheld) = (placed(), UnacknowledgedPlacements::default());
+    let (cluster, attempt, holding) = placed();
+    let mut unheld = UnacknowledgedPlacements::default();
     let mut look =
         |now, heartbeat| unheld.find_overdue(at(now), at(10), &cluster.state, &[Arc::new(heartbeat)]);
     let late = [(NODE, attempt, holding.fence)];

@@ -133,7 +133,8 @@ impl Log {
     pub fn reload(&mut self, planner: &mut Planner) {
         let bytes = serde_json::to_vec(&self.state).expect("it can be written");
         let loaded: ClusterState = serde_json::from_slice(&bytes).expect("it can be read");
-        let (all, now) = (loaded.nodes.iter().map(|(id, _)| *id).collect(), self.now());
+        let all = loaded.nodes.iter().map(|(id, _)| *id).collect();
+        let now = self.now();
         assert_eq!(loaded.hash(), self.state.hash());
         assert_eq!(Planner::default().plan(&loaded, &all, now), planner.plan(&self.state, &all, now));
         self.state = loaded;

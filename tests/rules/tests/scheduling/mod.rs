@@ -32,8 +32,8 @@ const HOUR: u64 = 60 * MINUTE;
 /// Plays one history for every `divisor` seeds. Returns their number.
 pub fn for_seeds(divisor: u64, mut play: impl FnMut(u64)) -> u64 {
     let number = |name, default| std::env::var(name).map_or(default, |text| text.parse().expect("a number"));
-    let (first, count) =
-        (number("TROUPE_SIM_FIRST", 0), number("TROUPE_SIM_SEEDS", DEFAULT_SEEDS).div_ceil(divisor));
+    let first = number("TROUPE_SIM_FIRST", 0);
+    let count = number("TROUPE_SIM_SEEDS", DEFAULT_SEEDS).div_ceil(divisor);
     for seed in first..first + count {
         let played = catch_unwind(AssertUnwindSafe(|| play(seed)));
         assert!(played.is_ok(), "repeat it with TROUPE_SIM_FIRST={seed} TROUPE_SIM_SEEDS=1");

@@ -40,7 +40,8 @@ fn reserve(node: u64, preempts: bool) -> Reserve {
 
 #[test]
 fn reservation_ends_only_after_its_node_was_no_candidate_for_a_minute() {
-    let (mut cluster, at) = (busy(&[false, false]), Duration::from_secs);
+    let mut cluster = busy(&[false, false]);
+    let at = Duration::from_secs;
     cluster.done(reserve(1, false));
     assert!(Planner::default().plan(&cluster.state, &[NodeId(2)].into(), cluster.state.now).is_empty());
     let mut table = LeaseTable::new(at(600));
@@ -60,7 +61,8 @@ fn reservation_ends_only_after_its_node_was_no_candidate_for_a_minute() {
 
 #[test]
 fn new_leader_preempts_only_after_nodes_had_time_to_report() {
-    let (mut cluster, at) = (busy(&[true, true]), Duration::from_secs);
+    let mut cluster = busy(&[true, true]);
+    let at = Duration::from_secs;
     cluster.done(budget(9));
     let is_premature = |nodes, seconds| {
         let candidates: BTreeSet<_> = (1..=nodes).map(NodeId).collect();

@@ -31,7 +31,8 @@ fn setting(seed: u64) -> (Steady, i8, u64) {
 /// Submits one job to a busy cluster. Returns how long it waited.
 fn wait_of(mut steady: Steady, victim: Stream, at_most: u64) -> u64 {
     steady.run_for(LONGEST);
-    let (victim, submitted) = (steady.add(Stream { backlog: 0, ..victim }), steady.log.clock);
+    let victim = steady.add(Stream { backlog: 0, ..victim });
+    let submitted = steady.log.clock;
     steady.submit(victim, 1);
     steady.run_for(at_most);
     steady.streams[victim].1.first_start.expect("the job starts in time") - submitted

@@ -56,8 +56,8 @@ impl Steady {
         nodes.iter().for_each(|facts| log.must_apply(Command::RegisterNode(facts.clone())));
         log.must_apply(RaiseRelease { to: Release::THIRD }.into());
         for (id, weight) in (0..).zip(weights) {
-            let (name, allowance) =
-                (format!("o/r{id}"), Allowance { weight: Some(*weight), ..Allowance::default() });
+            let name = format!("o/r{id}");
+            let allowance = Allowance { weight: Some(*weight), ..Allowance::default() };
             log.must_apply(put_named_repo(RepoId(id), &name));
             policy.repos.insert(name.parse().expect("a good name"), allowance);
         }
@@ -124,7 +124,8 @@ impl Steady {
                 return;
             }
             for id in plan.placements.iter().map(|placement| placement.job) {
-                let (cpus, now) = (self.cpus_of(id), self.log.clock);
+                let cpus = self.cpus_of(id);
+                let now = self.log.clock;
                 let (stream, served) = &mut self.streams[self.stream_of[&id.run]];
                 (served.queued, served.cpus) = (served.queued - 1, served.cpus + cpus);
                 served.first_start.get_or_insert(now);
@@ -140,8 +141,8 @@ impl Steady {
 
     fn finish(&mut self, id: JobId) {
         self.streams[self.stream_of[&id.run]].1.cpus -= self.cpus_of(id);
-        let (job, what) =
-            (self.log.state.jobs.get(&id).expect("a known job"), Progress::finished(Outcome::Succeeded, ""));
+        let job = self.log.state.jobs.get(&id).expect("a known job");
+        let what = Progress::finished(Outcome::Succeeded, "");
         let report = AttemptReport { attempt: job.attempt_id(id), fence: job.fence, node: job.node, what };
         self.log.must_apply(Command::Report(report));
         // This ignores a run that has not finished.

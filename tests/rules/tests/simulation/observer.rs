@@ -69,7 +69,8 @@ impl Observer {
             },
             ChangeSubject::Job { job, state, attempt, node, how } => {
                 self.open(job.run)?;
-                let (job, at) = (self.jobs.entry(job).or_default(), (plain(state), attempt, node));
+                let job = self.jobs.entry(job).or_default();
+                let at = (plain(state), attempt, node);
                 match how {
                     JobChange::State => {
                         job.at = at;

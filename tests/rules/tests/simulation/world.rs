@@ -85,7 +85,8 @@ impl World {
         self.index += 1;
         let entry = Entry::new(Timestamp(self.clock), command);
         let before = self.state.clone();
-        let (mut changes, mut other_changes) = (Vec::new(), Vec::new());
+        let mut changes = Vec::new();
+        let mut other_changes = Vec::new();
         let (reply, effects) = self.state.apply_with_changes(self.index, &entry, &mut changes);
         let (other_reply, other_effects) =
             self.replica.apply_with_changes(self.index, &entry, &mut other_changes);

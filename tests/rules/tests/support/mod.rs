@@ -251,7 +251,8 @@ pub fn put_named_repo(id: RepoId, wanted: &str) -> Command {
 
 /// Accepts a push to this repository. Its key and its body follow from its id.
 pub fn accept_for(repo: RepoId, id: DeliveryId) -> Command {
-    let (event, mut digest) = (Event::new(EventKind::Push), [0; 32]);
+    let event = Event::new(EventKind::Push);
+    let mut digest = [0; 32];
     digest[..16].copy_from_slice(&id.0.to_be_bytes());
     Command::from(state_machine::AcceptDelivery {
         id,
@@ -264,7 +265,8 @@ pub fn accept_for(repo: RepoId, id: DeliveryId) -> Command {
 }
 
 pub fn put_environment(name: &str, approval: bool, prevent_self_review: Option<bool>) -> Command {
-    let (name, prevent_self_review) = (name.to_owned(), prevent_self_review.into());
+    let name = name.to_owned();
+    let prevent_self_review = prevent_self_review.into();
     Command::from(state_machine::PutEnvironment {
         repo: REPO,
         name,
@@ -278,7 +280,8 @@ pub fn put_environment(name: &str, approval: bool, prevent_self_review: Option<b
 
 /// Creates an API token that may submit runs.
 pub fn create_token(id: u128, name: &str) -> Command {
-    let (name, hash) = (name.to_owned(), [id as u8; 32]);
+    let name = name.to_owned();
+    let hash = [id as u8; 32];
     Command::from(state_machine::CreateToken {
         id: TokenId(id),
         name,
@@ -291,7 +294,9 @@ pub fn create_token(id: u128, name: &str) -> Command {
 
 /// Accepts a delivery with this key and body.
 pub fn accept(id: u128, key: &str, body: u8, event: Event) -> Command {
-    let (id, key, only_path) = (DeliveryId(id), key.to_owned(), String::new());
+    let id = DeliveryId(id);
+    let key = key.to_owned();
+    let only_path = String::new();
     Command::from(state_machine::AcceptDelivery { id, repo: REPO, key, digest: [body; 32], event, only_path })
 }
 
@@ -321,7 +326,8 @@ pub fn expanded(
 
 /// Submits an ad hoc run.
 pub fn submit(run: NewRun) -> Command {
-    let (key, sender) = (String::new(), "t".to_owned());
+    let key = String::new();
+    let sender = "t".to_owned();
     Command::from(state_machine::SubmitRun { key, digest: [0; 32], sender, run, max_open_jobs: 100 })
 }
 

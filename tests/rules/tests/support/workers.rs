@@ -48,7 +48,8 @@ pub fn hash(number: u64) -> [u8; 32] {
 
 /// Expires an hour after [`START`].
 pub fn worker_token(number: u64, pool: &str, is_reusable: bool) -> CreateWorkerToken {
-    let (id, expires_at) = (TokenId(number.into()), Timestamp(START + 3_600_000));
+    let id = TokenId(number.into());
+    let expires_at = Timestamp(START + 3_600_000);
     CreateWorkerToken {
         token: CreateJoinToken { id, name: "workers".to_owned(), hash: hash(number), expires_at },
         grant: WorkerGrant { pool: pool.to_owned(), is_reusable },
@@ -56,7 +57,8 @@ pub fn worker_token(number: u64, pool: &str, is_reusable: bool) -> CreateWorkerT
 }
 
 pub fn join(node: u64, token: u64) -> Join {
-    let (token_hash, request) = (hash(token), hash(node));
+    let token_hash = hash(token);
+    let request = hash(node);
     Join { token_hash, node: NodeId(node), name: name(node), cluster_addr: String::new(), request }
 }
 

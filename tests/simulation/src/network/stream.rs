@@ -99,7 +99,8 @@ impl AsyncRead for SimStream {
             let Some(conn) = state.conns.get_mut(&self.conn) else {
                 return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
             };
-            let (me, other) = (self.end, 1 - self.end);
+            let me = self.end;
+            let other = 1 - self.end;
             let end = &mut conn.ends[me];
             if end.was_reset {
                 Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()))
@@ -123,7 +124,8 @@ impl AsyncRead for SimStream {
 impl AsyncWrite for SimStream {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let mut state = self.network.lock();
-        let (me, other) = (self.end, 1 - self.end);
+        let me = self.end;
+        let other = 1 - self.end;
         // Sometimes accept only a part of the data, as operating systems do.
         let whole = state.rng.random_bool(0.9);
         let part = if whole { bytes.len() } else { state.rng.random_range(1..=bytes.len().max(1)) };

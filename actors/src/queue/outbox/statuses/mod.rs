@@ -132,7 +132,9 @@ impl MessageKind for Statuses {
         let message = queued.detail.message(state)?;
         let fence = queued.detail.fence(state);
         let search = old_runs_of_commit(state, &queued.detail);
-        let (queue, client, checks) = (self.queue.clone(), self.client.clone(), Arc::clone(&self.checks));
+        let queue = self.queue.clone();
+        let client = self.client.clone();
+        let checks = Arc::clone(&self.checks);
         Some(Box::pin(async move {
             // The state has no results of runs that release 0.4 has archived, nor of commits that it has forgotten.
             let state = match queue.storage.overlay(Vec::from_iter(search.clone()), clock::now()).await {

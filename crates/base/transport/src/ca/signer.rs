@@ -84,7 +84,8 @@ impl Signer {
             let validity = parsed.validity();
             let until = validity.not_after.to_datetime();
             if until < OffsetDateTime::now_utc() {
-                let (from, to) = (validity.not_before.to_string(), validity.not_after.to_string());
+                let from = validity.not_before.to_string();
+                let to = validity.not_after.to_string();
                 refused = Error::NotValidNow { path: ca.to_owned(), from, to };
                 continue;
             }

@@ -106,8 +106,11 @@ pub(super) fn single_run_fallback(command: &Command) -> Option<impl FnOnce(NewRu
     else {
         return None;
     };
-    let (delivery, fence) = (*delivery, *fence);
-    let (commit, git_ref, payload) = (commit.clone(), git_ref.clone(), payload.clone());
+    let delivery = *delivery;
+    let fence = *fence;
+    let commit = commit.clone();
+    let git_ref = git_ref.clone();
+    let payload = payload.clone();
     let verified = verified.clone();
     let summary = summary.is_some().then(|| Arc::new(ExpansionSummary::new(Coverage::GivenUp)));
     Some(move |run| {

@@ -45,7 +45,8 @@ impl CommitFiles {
         event: Event,
         head: Option<Source>,
     ) -> Self {
-        let (read, changed) = (Mutex::default(), OnceLock::new());
+        let read = Mutex::default();
+        let changed = OnceLock::new();
         Self {
             mirrors,
             pins,

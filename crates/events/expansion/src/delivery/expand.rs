@@ -82,7 +82,8 @@ async fn propose_runs(
                 tracing::warn!(delivery = %id, %refusal, "the expansion of a delivery was refused")
             }
             Ok(_) => {
-                let (runs, run_ids) = (run_ids.len(), run_ids.join(","));
+                let runs = run_ids.len();
+                let run_ids = run_ids.join(",");
                 tracing::info!(delivery = %id, repo = name, runs, run_ids, "expanded a delivery");
             }
             // The command is too large, so retrying cannot help. Propose a single failed run instead.

@@ -180,7 +180,8 @@ mod tests {
 
     fn delivery(event: Event, tries: u16) -> Delivery {
         let state = DeliveryState::Pending { not_before: Timestamp(0), reason: Arc::from("") };
-        let (event, only_path) = (Arc::new(event), Arc::from(""));
+        let event = Arc::new(event);
+        let only_path = Arc::from("");
         Delivery {
             repo: RepoId(1),
             event,

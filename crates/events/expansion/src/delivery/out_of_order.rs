@@ -48,7 +48,8 @@ pub(super) fn possibly_newer_commits<'a>(
     let mut others: Vec<_> = others.filter(is_before).collect();
     others.sort_by_key(|other| Reverse(*other.accepted));
     // A push's `before` is the previous push's commit. Follow that chain back to rule out the older commits.
-    let (mut older, mut open) = (BTreeSet::from([commit, ""]), vec![event.before.as_str()]);
+    let mut older = BTreeSet::from([commit, ""]);
+    let mut open = vec![event.before.as_str()];
     while let Some(end) = open.pop() {
         if older.insert(end) {
             let that = others.iter().filter(|other| other.event.commit == end);
@@ -70,7 +71,8 @@ mod tests {
 
     #[test]
     fn late_push_is_found_by_deliveries_that_do_not_lead_to_it() -> Result<(), Box<dyn std::error::Error>> {
-        let (mut state, mut index) = (ClusterState::default(), 0);
+        let mut state = ClusterState::default();
+        let mut index = 0;
         state.release = Release::SECOND;
         let mut apply = |at, command| {
             index += 1;

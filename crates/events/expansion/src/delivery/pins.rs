@@ -34,7 +34,8 @@ pub struct ActionPins {
 impl ActionPins {
     /// Must be called inside a Tokio runtime.
     pub fn new(mirrors: Mirrors, rules: Arc<ActionRules>, shared: Vec<CloneUrl>) -> Self {
-        let (cache, transient_error) = (Mutex::default(), Mutex::default());
+        let cache = Mutex::default();
+        let transient_error = Mutex::default();
         Self {
             mirrors,
             rules,

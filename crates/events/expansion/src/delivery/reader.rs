@@ -170,7 +170,8 @@ impl DeliveryReader<'_> {
             event.clone(),
             head,
         );
-        let (settings, searched) = (repo.trust.clone(), Arc::clone(&task.files));
+        let settings = repo.trust.clone();
+        let searched = Arc::clone(&task.files);
         let unknown_ids =
             spawn_blocking(move || trust::unknown_id_warnings(&settings, &searched)).await.unwrap_or_else(
                 |error| vec![(None, format!("could not search the files for the forge's ids: {error}"))],
@@ -188,8 +189,8 @@ impl DeliveryReader<'_> {
         });
         let of_all = warning.into_iter().chain(of_chain).chain(of_tags).map(|text| (None, text));
         let warnings = of_all.chain(unknown_ids).collect();
-        let (commit_files, isolation) =
-            (Arc::new(commit_files.with_ranges(ranges)), sources.isolation.clone());
+        let commit_files = Arc::new(commit_files.with_ranges(ranges));
+        let isolation = sources.isolation.clone();
         let files =
             WorkflowSet { task, commit_files, isolation, conflict, warnings, _reservation: reservation };
         Ok(ExpansionInputs { event, workflows: Workflows::Files(files.into()), triggers, is_late })

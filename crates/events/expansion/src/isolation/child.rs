@@ -81,7 +81,8 @@ fn send<T: Serialize>(value: &T) -> io::Result<()> {
 }
 
 fn receive<T: DeserializeOwned>() -> io::Result<T> {
-    let (mut input, mut header) = (io::stdin().lock(), Header::default());
+    let mut input = io::stdin().lock();
+    let mut header = Header::default();
     input.read_exact(&mut header)?;
     let mut bytes = messages::allocate_buffer(header)?;
     input.read_exact(&mut bytes)?;

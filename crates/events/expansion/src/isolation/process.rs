@@ -118,7 +118,8 @@ impl TaskSession {
                 input.write_all(answer).await?;
                 continue;
             }
-            let (asked, repository) = (lookup.clone(), Arc::clone(&self.repository));
+            let asked = lookup.clone();
+            let repository = Arc::clone(&self.repository);
             let mut answer = spawn_blocking(move || asked.answer(&*repository));
             let began = Instant::now();
             let answered = timeout(LOOKUP_TIMEOUT.min(left), &mut answer).await;

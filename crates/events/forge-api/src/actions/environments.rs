@@ -74,7 +74,8 @@ impl ForgeApi<'_> {
     async fn environment(&self, base: &str, listed: Listed) -> Result<ForgeEnvironment, Error> {
         let purpose = format!("read the rules of the environment {:?}", listed.name);
         let rule = |kind: &str| listed.protection_rules.iter().find(|rule| rule["type"] == kind);
-        let (review, policy) = (rule("required_reviewers"), &listed.deployment_branch_policy);
+        let review = rule("required_reviewers");
+        let policy = &listed.deployment_branch_policy;
         let refs = if policy["protected_branches"] == true {
             RefRule::ProtectedBranches
         } else if policy["custom_branch_policies"] == true {

@@ -51,8 +51,8 @@ impl ForgeApi<'_> {
 
     /// Returns a repository's values, with those that its organization gives it.
     pub async fn actions_values(&self, repo: &ForgeRepo) -> Result<ActionsValues, Error> {
-        let (own, mut values) =
-            (format!("{}/actions/", self.repo_path(&repo.full_name)?), ActionsValues::default());
+        let own = format!("{}/actions/", self.repo_path(&repo.full_name)?);
+        let mut values = ActionsValues::default();
         let owner = encode_segment(repo.full_name.split('/').next().unwrap_or_default());
         let own_ci = self.own_ci()?;
         let of_organization = match own_ci {
@@ -88,15 +88,16 @@ impl ForgeApi<'_> {
         path_prefix: &str,
         name: &str,
     ) -> Result<Vec<T>, Error> {
-        let (purpose, path) = (format!("list the {name}"), format!("{path_prefix}{name}"));
+        let purpose = format!("list the {name}");
+        let path = format!("{path_prefix}{name}");
         let pages = self.pages(&purpose, &path);
         if self.own_ci()? == OwnCi::GitHubActions { pages.in_field(name) } else { pages }.all().await
     }
 
     /// Returns [`OwnActions::Off`] on GitHub and GitLab, where nothing waits for a runner that is not there.
     pub async fn own_actions(&self, repo: &ForgeRepo) -> Result<OwnActions, Error> {
-        let (purpose, path) =
-            ("find out whether the forge's own Actions are on", self.repo_path(&repo.full_name)?);
+        let purpose = "find out whether the forge's own Actions are on";
+        let path = self.repo_path(&repo.full_name)?;
         if self.own_ci()? != OwnCi::GiteaActions
             || self.json::<Value>(Call::get(purpose, &path)).await?["has_actions"] != true
         {
@@ -113,7 +114,8 @@ impl ForgeApi<'_> {
 
     /// Only for Gitea and Forgejo.
     pub async fn switch_off_own_actions(&self, repo: &ForgeRepo) -> Result<(), Error> {
-        let (path, body) = (self.repo_path(&repo.full_name)?, json!({ "has_actions": false }));
+        let path = self.repo_path(&repo.full_name)?;
+        let body = json!({ "has_actions": false });
         self.send(Call { method: "PATCH", ..Call::post("switch off the forge's own Actions", &path, &body) })
             .await
             .map(drop)

@@ -101,8 +101,8 @@ impl ForgeApi<'_> {
     /// Returns up to five pages of the newest runs, newest first.
     pub async fn recent_runs(&self, repo: &ForgeRepo) -> Result<Vec<ForgeRun>, Error> {
         let path = format!("{}/actions/runs", self.repo_path(&repo.full_name)?);
-        let (mut pages, mut all) =
-            (self.pages("list the forge's own runs", &path).in_field("workflow_runs"), Vec::new());
+        let mut pages = self.pages("list the forge's own runs", &path).in_field("workflow_runs");
+        let mut all = Vec::new();
         for _ in 0..MAX_PAGES {
             let Some(page) = if_found(pages.next::<AnyListed>().await)?.flatten() else { break };
             all.extend(page.into_iter().map(Listed::from).map(ForgeRun::from));
@@ -116,7 +116,8 @@ impl ForgeApi<'_> {
         repo: &ForgeRepo,
         paths: &[String],
     ) -> Result<Vec<(String, u64)>, Error> {
-        let (base, mut all) = (self.repo_path(&repo.full_name)?, Vec::new());
+        let base = self.repo_path(&repo.full_name)?;
+        let mut all = Vec::new();
         match self.own_ci()? {
             OwnCi::GitHubActions => {
                 for path in paths {
@@ -154,7 +155,8 @@ mod tests {
 
     #[test]
     fn each_forge_describes_the_same_run() -> Result<(), serde_json::Error> {
-        let (start, end) = ("2026-01-01T10:00:00Z", "2026-01-01T10:00:02Z");
+        let start = "2026-01-01T10:00:00Z";
+        let end = "2026-01-01T10:00:02Z";
         for mut fields in [
             json!({ "path": ".github/workflows/ci.yml", "workflow_id": 3, "head_sha": "c", "conclusion": "failure", "run_started_at": start, "updated_at": end }),
             json!({ "path": "ci.yml@refs/heads/main", "head_sha": "c", "conclusion": "failure", "started_at": start, "completed_at": end }),

@@ -31,7 +31,8 @@ fn tokens_path(account: &JobAccount) -> String {
 
 /// `write:repository` also pushes, so a job gets it only with `contents: write`.
 fn scopes(request: &JobTokenRequest<'_>) -> Vec<&'static str> {
-    let (reads, writes) = (|name| request.reads(name), |name| request.writes(name));
+    let reads = |name| request.reads(name);
+    let writes = |name| request.writes(name);
     let all = [
         ("write:repository", writes("contents")),
         ("read:repository", reads("contents") || reads("pull-requests") || reads("statuses")),
@@ -49,10 +50,8 @@ pub(super) async fn create_token(
 ) -> Result<JobToken, Error> {
     let JobTokenRequest { repository, account, label, has_ended, .. } = *request;
     let purpose = format!("get a token for the jobs of {repository}");
-    let (path, role) = (
-        format!("{}/collaborators/{}", api.repo_path(repository)?, account.name),
-        json!({ "permission": "write" }),
-    );
+    let path = format!("{}/collaborators/{}", api.repo_path(repository)?, account.name);
+    let role = json!({ "permission": "write" });
     let add_to_repo = Call { method: "PUT", ..Call::post(&purpose, &path, &role) };
     match api.exchange(add_to_repo).await? {
         reply if reply.head.code == 422 => {
@@ -70,7 +69,8 @@ pub(super) async fn create_token(
         removed => removed?,
     }
     let body = json!({ "name": format!("{label} {:08x}", rand::random::<u32>()), "scopes": scopes(request) });
-    let (login, path) = (login(account), tokens_path(account));
+    let login = login(account);
+    let path = tokens_path(account);
     let created: Value = api.json(Call { login: Some(&login), ..Call::post(&purpose, &path, &body) }).await?;
     let token = created["sha1"]
         .as_str()
@@ -98,7 +98,8 @@ async fn remove_tokens(
     account: &JobAccount,
     is_wanted: impl Fn(&Token) -> bool,
 ) -> Result<(), Error> {
-    let (login, list) = (login(account), tokens_path(account));
+    let login = login(account);
+    let list = tokens_path(account);
     let mut all: Vec<Token> = api.pages(purpose, &list).with_login(&login).all().await?;
     all.retain(is_wanted);
     for token in all {

@@ -92,7 +92,8 @@ impl App {
     }
 
     pub async fn settings(&self) -> Result<AppSettings, Error> {
-        let (jwt, purpose) = (self.jwt()?, "read the settings of the GitHub App");
+        let jwt = self.jwt()?;
+        let purpose = "read the settings of the GitHub App";
         let app: Value = self.api(&jwt).json(Call::get(purpose, "/app")).await?;
         // An App whose webhook is not active has no such settings.
         let hook: Option<Value> =

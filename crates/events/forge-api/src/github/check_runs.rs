@@ -88,7 +88,8 @@ impl ForgeApi<'_> {
         known: &mut KnownCheck,
     ) -> Result<(), FailedCall> {
         let purpose = format!("report a check on {}", check.repository);
-        let (repo, name) = (self.repo_path(check.repository)?, shorten_unique(check.name, MAX_TITLE_CHARS));
+        let repo = self.repo_path(check.repository)?;
+        let name = shorten_unique(check.name, MAX_TITLE_CHARS);
         let plain_body = check.body(&[]);
         if matches!(known, KnownCheck::Sent(sent) if sent.body == plain_body && sent.annotations >= check.annotations.len())
         {
@@ -122,8 +123,8 @@ impl ForgeApi<'_> {
         for batch in batches {
             self.update_check_run(&purpose, &repo, id, &check.body(batch)).await?;
         }
-        let (conclusion, annotations) =
-            (conclusion(check.state).map(str::to_owned), sent.max(check.annotations.len()));
+        let conclusion = conclusion(check.state).map(str::to_owned);
+        let annotations = sent.max(check.annotations.len());
         *known = KnownCheck::Sent(SentCheck { id, conclusion, annotations, body: plain_body });
         Ok(())
     }
@@ -135,7 +136,8 @@ impl ForgeApi<'_> {
         name: &str,
         check: &CheckRun<'_>,
     ) -> Result<Option<SentCheck>, FailedCall> {
-        let (commit, name) = (encode_segment(check.commit), encode_segment(name));
+        let commit = encode_segment(check.commit);
+        let name = encode_segment(name);
         let list = format!("{repo_path}/commits/{commit}/check-runs?check_name={name}&filter=all");
         let all: Vec<StoredCheck> =
             self.pages(purpose, &list).in_field("check_runs").all_keeping_response().await?;

@@ -56,7 +56,8 @@ impl App {
 
     /// Returns the newest try, if there is one.
     pub async fn latest_delivery(&self) -> Result<Option<AppDelivery>, Error> {
-        let (jwt, path) = (self.jwt()?, format!("{PATH}?per_page=1"));
+        let jwt = self.jwt()?;
+        let path = format!("{PATH}?per_page=1");
         let all: Vec<AppDelivery> =
             self.api(&jwt).json(Call::get("list the webhooks of the GitHub App", &path)).await?;
         Ok(all.into_iter().next())

@@ -168,8 +168,8 @@ fn login<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error>
 /// Exchanges the code from GitHub's redirect for the new App's credentials.
 pub async fn convert_manifest(client: &ForgeClient, api_url: &str, code: &str) -> Result<CreatedApp, Error> {
     let api = ForgeApi { client, forge: Forge::GitHub, api_url, token: "" };
-    let (purpose, path) =
-        ("finish creating the GitHub App", format!("/app-manifests/{}/conversions", encode_segment(code)));
+    let purpose = "finish creating the GitHub App";
+    let path = format!("/app-manifests/{}/conversions", encode_segment(code));
     api.json(Call::post(purpose, &path, &json!({}))).await.map_err(|error| match error {
         Error::NotFound(_) => Error::NotFound(format!(
             "cannot {purpose}: GitHub answered 404; the code was already used or is older than an hour"

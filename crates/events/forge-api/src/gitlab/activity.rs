@@ -40,7 +40,8 @@ pub(super) async fn merge_requests(
 
 impl MergeRequest {
     fn in_form_of_github(self, repo: &ForgeRepo) -> Option<OpenPullRequest> {
-        let (commit, own) = (self.sha?, json!({ "id": repo.id, "full_name": repo.full_name }));
+        let commit = self.sha?;
+        let own = json!({ "id": repo.id, "full_name": repo.full_name });
         // The list does not name a fork. A head without a repository counts as one.
         let source = (self.source_project_id == Some(repo.id)).then_some(&own);
         let description = json!({

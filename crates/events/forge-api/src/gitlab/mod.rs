@@ -252,7 +252,8 @@ async fn group_projects(api: &ForgeApi<'_>, purpose: &str, group: &str) -> Resul
 
 async fn project(api: &ForgeApi<'_>, purpose: &str, path: &str) -> Result<ForgeRepo, Error> {
     let project: Project = api.json(Call::get(purpose, path)).await?;
-    let (after, before) = (project.id.saturating_sub(1), project.id.saturating_add(1));
+    let after = project.id.saturating_sub(1);
+    let before = project.id.saturating_add(1);
     let list = format!("/projects?id_after={after}&id_before={before}");
     Ok(project.into_repo(&rights_in(api, purpose, &list, &ACCESS_LEVELS).await?))
 }

@@ -86,7 +86,8 @@ pub(crate) fn parse_event(event: &str, json: &[u8]) -> Result<ParsedEvent, Webho
     let Some((kind, field)) = EVENTS.iter().find(|(kind, _)| kind.as_str() == event) else {
         return Ok(unsupported_event(event));
     };
-    let (texts, body): (TopLevelFields, Body) = (json::read(json)?, json::read(json)?);
+    let texts: TopLevelFields = json::read(json)?;
+    let body: Body = json::read(json)?;
     let action = normalize_action(*kind, &texts.action);
     let get = |name: &str| body.get(name).and_then(|one| one.0.as_ref());
     let Some(about) = get(field) else {

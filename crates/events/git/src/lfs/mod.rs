@@ -139,10 +139,14 @@ async fn download_and_write(
     // Dropping this future does not end the blocking thread, so the thread watches this token.
     let stop = CancellationToken::new();
     let _stopped = stop.clone().drop_guard();
-    let (mut fetched, objects) = (0, wanted.keys().cloned().collect::<Vec<_>>());
+    let mut fetched = 0;
+    let objects = wanted.keys().cloned().collect::<Vec<_>>();
     for _ in 0..2 {
         fetched += download_missing(server, store, &objects).await?;
-        let (root, store, wanted, stop) = (tree.to_owned(), store.clone(), wanted.clone(), stop.clone());
+        let root = tree.to_owned();
+        let store = store.clone();
+        let wanted = wanted.clone();
+        let stop = stop.clone();
         let placed = tokio::task::spawn_blocking(move || write_files(&root, &store, &wanted, &stop)).await;
         let placed = placed.unwrap_or_else(|join| Err(io::Error::other(join)));
         let failed = |source| Error::Io { action: "put large files into the tree".to_owned(), source };
@@ -189,7 +193,8 @@ fn entries(listed: &str) -> Vec<Entry> {
     let entry = |line: &str| {
         let (facts, path) = line.split_once('\t')?;
         let mut facts = facts.split(' ').map(str::to_owned);
-        let (mode, blob) = (facts.next()?, facts.next()?);
+        let mode = facts.next()?;
+        let blob = facts.next()?;
         mode.starts_with("100").then(|| Entry { mode, blob, path: path.to_owned() })
     };
     listed.split_terminator('\0').filter_map(entry).collect()
@@ -223,7 +228,8 @@ async fn download_missing(
     store: &ObjectCache,
     wanted: &[Object],
 ) -> Result<usize, LfsError> {
-    let (looking, objects) = (store.clone(), wanted.to_vec());
+    let looking = store.clone();
+    let objects = wanted.to_vec();
     let missing = tokio::task::spawn_blocking(move || looking.missing(&objects)).await;
     let missing = missing.unwrap_or_else(|join| Err(io::Error::other(join))).map_err(LfsError::Cache)?;
     for some in missing.chunks(MAX_BATCH_OBJECTS) {
@@ -280,7 +286,8 @@ mod tests {
     #[test]
     fn cancelled_checkout_writes_no_more_large_files() -> io::Result<()> {
         let dir = tempfile::tempdir()?;
-        let (store, stop) = (ObjectCache::new(dir.path().join("store")), CancellationToken::new());
+        let store = ObjectCache::new(dir.path().join("store"));
+        let stop = CancellationToken::new();
         let wanted = at(1, 0);
         for object in wanted.keys() {
             assert_eq!(store.missing(std::slice::from_ref(object))?.len(), 1);

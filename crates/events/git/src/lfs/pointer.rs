@@ -31,7 +31,8 @@ impl Object {
         else {
             return Ok(None);
         };
-        let (mut oid, mut size) = (None, None);
+        let mut oid = None;
+        let mut size = None;
         for line in String::from_utf8_lossy(rest).lines() {
             match line.split_once(' ') {
                 Some(("oid", value)) => {

@@ -268,7 +268,8 @@ impl Server {
         let mut chunks = std::pin::pin!(chunks);
         let unwritten = |error| ServerError::Write { url: url.into(), oid: object.oid.clone(), error };
         let mut file = tokio::fs::File::create(to).await.map_err(unwritten)?;
-        let (mut digest, mut size) = (Sha256::new(), 0);
+        let mut digest = Sha256::new();
+        let mut size = 0;
         while let Some(chunk) = chunks.try_next().await? {
             size += chunk.len() as u64;
             if size > object.size {
@@ -362,7 +363,8 @@ impl Server {
 }
 
 async fn read_body(answer: Response, url: &Url) -> Result<Vec<u8>, ServerError> {
-    let (mut bytes, mut chunks) = (Vec::new(), answer.bytes_stream());
+    let mut bytes = Vec::new();
+    let mut chunks = answer.bytes_stream();
     while let Some(chunk) = chunks.next().await {
         let chunk =
             chunk.map_err(|error| ServerError::Body { url: url.into(), error: error.without_url() })?;

@@ -57,7 +57,9 @@ impl ObjectCache {
     pub(super) fn write(&self, object: &Object, to: &Path, stop: &CancellationToken) -> io::Result<bool> {
         let Some(mut cached) = self.open(object)? else { return Ok(false) };
         let mut to = fs::OpenOptions::new().write(true).truncate(true).open(to)?;
-        let (mut digest, mut size, mut chunk) = (Sha256::new(), 0, vec![0; CHUNK]);
+        let mut digest = Sha256::new();
+        let mut size = 0;
+        let mut chunk = vec![0; CHUNK];
         while size <= object.size {
             if stop.is_cancelled() {
                 return Err(io::Error::other("the checkout was cancelled"));

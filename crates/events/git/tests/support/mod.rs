@@ -40,7 +40,8 @@ impl Node {
         commit: &str,
         change: impl FnOnce(&mut Checkout),
     ) -> std::result::Result<Vec<String>, String> {
-        let (git_ref, commit) = ("refs/heads/main".to_owned(), commit.to_owned());
+        let git_ref = "refs/heads/main".to_owned();
+        let commit = commit.to_owned();
         let source =
             Source { repo: REPO, url: url.clone(), git_ref: git_ref.clone(), commit: commit.clone() };
         self.mirrors.ensure_commit(&source).await.map_err(|error| error.to_string())?;

@@ -45,7 +45,8 @@ pub(crate) fn check(
         return;
     }
     super::network::check(workflow, diags);
-    let (mut inliner, source) = (ActionInliner::new(files, origin), origin.source);
+    let mut inliner = ActionInliner::new(files, origin);
+    let source = origin.source;
     for one in &workflow.jobs {
         match &one.work {
             Work::Steps(work) => job::check(workflow, one, work, &mut inliner, diags),
@@ -91,7 +92,8 @@ fn why_call_is_unavailable(
     source: Option<&ActionSource>,
     files: &FileTracker<'_>,
 ) -> Option<String> {
-    let (uses, name) = (&qualify_uses(&call.workflow.value, source), excerpt(&call.workflow.value));
+    let uses = &qualify_uses(&call.workflow.value, source);
+    let name = excerpt(&call.workflow.value);
     // Such a file could pass for the workflow of another repository, also in an identity token.
     if local_directory(uses).is_some_and(|path| !path.starts_with('.') && path.contains('@')) {
         return Some(format!("cannot call the workflow {name:?}: remove the @ from its path"));

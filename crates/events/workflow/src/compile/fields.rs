@@ -64,7 +64,8 @@ pub(super) fn report_unsupported_key(
 ) {
     let near = closest_match(allowed.iter().copied(), key);
     let hint = near.map(|near| format!(" Did you mean {near:?}?")).unwrap_or_default();
-    let (key, allowed) = (excerpt(key), allowed.join(", "));
+    let key = excerpt(key);
+    let allowed = allowed.join(", ");
     diags.unsupported(at, format!("{key:?} is not supported in {key_path}.{hint} Allowed: {allowed}"));
 }
 

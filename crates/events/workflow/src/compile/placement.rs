@@ -24,7 +24,8 @@ pub(crate) struct Placement(Vec<(Key, Template)>);
 impl Placement {
     pub(super) fn read(fields: &mut Fields<'_>, diags: &mut Diagnostics) -> Self {
         // Values without `${{ }}` are checked now, so that the linter reports them.
-        let (mut values, mut checked) = (Vec::new(), Requirements::default());
+        let mut values = Vec::new();
+        let mut checked = Requirements::default();
         for key in [Key::Require, Key::Prefer, Key::Tolerate] {
             let Some(node) = fields.take(key.name()) else { continue };
             let items = match &node.value {

@@ -38,7 +38,8 @@ pub fn compile_runtime_action(
 ) -> Result<Action, RuntimeActionError> {
     let cache = FileCache::new(files).with_own_source(own_source);
     let used = FileTracker::new(&cache);
-    let (mut inliner, mut diags) = (ActionInliner::new(&used, Origin::default()), Diagnostics::default());
+    let mut inliner = ActionInliner::new(&used, Origin::default());
+    let mut diags = Diagnostics::default();
     let located = |value: &String| Located { at: Position::START, value: value.clone() };
     let action = match late {
         DeferredAction::InWorkspace { path, with, locked, .. } => {

@@ -128,7 +128,8 @@ pub(super) fn compile_uses(
             || !Remote::parse(name)
                 .is_some_and(|at| inliner.files.prefers_javascript(&inliner.lock(at.clone()).unwrap_or(at))))
     {
-        let (git_ref, mut with) = (path.split_once('@').map_or("", |(_, git_ref)| git_ref), inputs(with));
+        let git_ref = path.split_once('@').map_or("", |(_, git_ref)| git_ref);
+        let mut with = inputs(with);
         let version = super::versions::behaviour_version(what, git_ref);
         let (used, ignored) = built_in::input_names(what);
         warn_about_unknown_input(
@@ -314,7 +315,10 @@ pub(super) fn inline_action(
                     "the action's `pre` does not run, as on GitHub, because the action is in the workspace",
                 );
             }
-            let (runtime, pre, main, post) = (runtime.clone(), pre.clone(), main.clone(), post.clone());
+            let runtime = runtime.clone();
+            let pre = pre.clone();
+            let main = main.clone();
+            let post = post.clone();
             let program = Program { source, path, inputs, runtime, pre, main, post };
             return Some(Action::Program(Box::new(program)));
         }

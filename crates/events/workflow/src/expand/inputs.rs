@@ -97,7 +97,8 @@ fn validate_inputs(declared: &[Input], provided: &Object, contexts: &Object) -> 
             });
         }
     }
-    let (mut validated, mut bytes) = (Object::default(), 0);
+    let mut validated = Object::default();
+    let mut bytes = 0;
     for input in declared {
         let name = input.name.value.as_str();
         let value = match (provided.get(name), &input.default) {

@@ -112,7 +112,8 @@ pub fn expand_with_hooks(
     mint: &mut dyn RunIdsAndEncoding,
 ) -> Vec<NewRun> {
     let only = input.only_path;
-    let (own_files, payload) = (OwnFiles(input.files), contexts::payload(input.event));
+    let own_files = OwnFiles(input.files);
+    let payload = contexts::payload(input.event);
     let own_source = contexts::own_source(input.event, &input.facts.repository);
     let shared = SharedByFiles {
         hooks,
@@ -164,7 +165,8 @@ pub fn why_run_is_too_large(
     let cache = FileCache::new(files);
     let files = FileTracker::new(&cache);
     let workflow = lint_with_warnings(bytes, Origin { path, source: None }, &files).0.ok()?;
-    let (event, facts) = (Event::new(EventKind::Push), RunFacts::default());
+    let event = Event::new(EventKind::Push);
+    let facts = RunFacts::default();
     let input = ExpansionInput {
         event: &event,
         only_path: "",

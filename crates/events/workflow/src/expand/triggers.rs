@@ -74,8 +74,11 @@ fn dispatch_input(input: &Input) -> DispatchInput {
 /// errors were already reported by the push that added it.
 #[must_use]
 pub fn triggers(files: &[(String, Vec<u8>)], git_ref: &str) -> Triggers {
-    let (mut schedules, mut follows, mut events) = (Vec::new(), Vec::new(), BTreeMap::new());
-    let (mut summaries, mut budget) = (Vec::new(), TEXT_BUDGET);
+    let mut schedules = Vec::new();
+    let mut follows = Vec::new();
+    let mut events = BTreeMap::new();
+    let mut summaries = Vec::new();
+    let mut budget = TEXT_BUDGET;
     for (path, bytes) in files {
         let (workflow, wrong) = Dialect::from_path(path).read(bytes);
         // Truncate each summary right away, so that long inputs from many files do not pile up in memory.
@@ -101,7 +104,8 @@ pub fn triggers(files: &[(String, Vec<u8>)], git_ref: &str) -> Triggers {
                 let workflows = names.chain(has_pattern.then(|| ANY_WORKFLOW.to_owned())).collect();
                 budget.add(size_of_texts(trigger.workflows.iter().map(|name| &name.value)));
                 let all = trigger.types.is_empty();
-                let (requested, completed) = (all || has("requested"), all || has("completed"));
+                let requested = all || has("requested");
+                let completed = all || has("completed");
                 follows.push(WorkflowRunTrigger { path: path.clone(), workflows, requested, completed });
             }
         }

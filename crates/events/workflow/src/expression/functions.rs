@@ -100,7 +100,8 @@ fn from_json(text: &str, memory: &mut Memory) -> Result<Value, Error> {
 fn format(pattern: &str, arguments: &[Value], memory: &Memory) -> Result<Value, Error> {
     let invalid =
         || Error::evaluation(format!("The following format string is invalid: {}", excerpt(pattern)));
-    let (mut out, mut rest) = (String::new(), pattern);
+    let mut out = String::new();
+    let mut rest = pattern;
     while let Some(brace) = rest.find(['{', '}']) {
         out.push_str(&rest[..brace]);
         let (kind, after) = rest[brace..].split_at(1);

@@ -123,7 +123,8 @@ impl<'a> Lexer<'a> {
 
     fn quoted(&mut self) -> Result<(), Error> {
         let rest = &self.text[self.at + 1..];
-        let (mut value, mut from) = (String::new(), 0);
+        let mut value = String::new();
+        let mut from = 0;
         while let Some(quote) = rest[from..].find('\'').map(|found| from + found) {
             value.push_str(&rest[from..quote]);
             if !rest[quote + 1..].starts_with('\'') {

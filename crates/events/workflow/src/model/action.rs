@@ -45,7 +45,9 @@ impl ActionFile {
     /// Describes an action whose directory has a Dockerfile but no `action.yml`.
     pub(crate) fn from_dockerfile(name: &str) -> Self {
         let runtime = Runtime::Container { image: name.to_owned(), args: None, env: Vec::new() };
-        let (pre, main, post) = (ActionHook::default(), String::new(), ActionHook::default());
+        let pre = ActionHook::default();
+        let main = String::new();
+        let post = ActionHook::default();
         Self { inputs: Vec::new(), runs: Runs::Program { runtime, pre, main, post } }
     }
 }
@@ -115,7 +117,8 @@ fn parse_composite_runs(runs: &Template, outputs: Option<&Template>, diags: &mut
 }
 
 fn parse_node_runs(runs: &Template, version: u16, diags: &mut Diagnostics) -> Runs {
-    let (pre, post) = (hook(runs, "pre", "pre-if", diags), hook(runs, "post", "post-if", diags));
+    let pre = hook(runs, "pre", "pre-if", diags);
+    let post = hook(runs, "post", "post-if", diags);
     Runs::Program { runtime: Runtime::Node { version }, pre, main: text_or_empty(runs, "main"), post }
 }
 

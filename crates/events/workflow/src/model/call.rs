@@ -187,7 +187,8 @@ fn check_permissions(
             let shown = beyond.iter().map(|one| format!("{}: {}", one.0, level(one).as_str()));
             shown.collect::<Vec<_>>().join(", ")
         };
-        let (asked, allowed) = (list(|one| one.1), list(|one| one.2));
+        let asked = list(|one| one.1);
+        let allowed = list(|one| one.2);
         let message = format!("Error calling workflow '{workflow}'. The {who} is requesting '{asked}'");
         diags.invalid(job.id.at, format!("{message}, but is only allowed '{allowed}'."));
     };

@@ -85,7 +85,8 @@ mod tests {
         assert_eq!(ids.generate("run"), "__run");
         assert_eq!(ids.generate("run"), "__run_2");
         assert_eq!(ids.generate("actions/check out"), "__actions_check_out");
-        let (first, second) = (ids.generate(&"é".repeat(200)), ids.generate(&"é".repeat(200)));
+        let first = ids.generate(&"é".repeat(200));
+        let second = ids.generate(&"é".repeat(200));
         assert_eq!((first.len(), second.len()), (100, 100));
         assert!(second.ends_with("_2"));
     }

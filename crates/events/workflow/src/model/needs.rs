@@ -29,7 +29,8 @@ pub(super) fn check(jobs: &[Job], at: Position, diags: &mut Diagnostics) {
             if done[*place] {
                 continue;
             }
-            let (name, need_name) = (excerpt(&job.id.value), excerpt(&need.value));
+            let name = excerpt(&job.id.value);
+            let need_name = excerpt(&need.value);
             diags.invalid(
                 need.at,
                 format!(
@@ -75,6 +76,8 @@ fn report_unknown_needs(jobs: &[Job], places: &HashMap<&str, usize>, diags: &mut
 /// Builds the error message for an unknown job in `needs`.
 pub(crate) fn unknown_need(job: &Job, need: &str, jobs: &[Job]) -> String {
     let known: Vec<_> = jobs.iter().take(MAX_SHOWN).map(|job| excerpt(&job.id.value)).collect();
-    let (name, need, known) = (excerpt(&job.id.value), excerpt(need), known.join(", "));
+    let name = excerpt(&job.id.value);
+    let need = excerpt(need);
+    let known = known.join(", ");
     format!("Job '{name}' depends on unknown job '{need}'. Jobs of this workflow: {known}")
 }

@@ -110,7 +110,8 @@ fn schedules(template: &Template, dialect: Dialect, diags: &mut Diagnostics) -> 
         if let Some(zone) = timezone.as_ref().filter(|zone| zone.value.parse::<Tz>().is_err()) {
             let names = chrono_tz::TZ_VARIANTS.iter().map(|zone| zone.name());
             let near = closest_match(names, &zone.value).map(|near| format!(" Did you mean {near:?}?"));
-            let (shown, near) = (excerpt(&zone.value), near.unwrap_or_default());
+            let shown = excerpt(&zone.value);
+            let near = near.unwrap_or_default();
             let expected = "expected an IANA name such as Europe/Berlin";
             diags.invalid(zone.at, format!("unknown timezone {shown:?}, {expected}.{near}"));
         }

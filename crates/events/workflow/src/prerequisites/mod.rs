@@ -102,7 +102,8 @@ pub(crate) fn warn_of_github_features(
     }
     for Usage { prerequisite, at, cause } in finder.finish() {
         if let Prerequisite::GitHub(feature) = prerequisite {
-            let (reason, remedy) = (feature.reason(), feature.remedy());
+            let reason = feature.reason();
+            let remedy = feature.remedy();
             diags.warn(at, format!("`{cause}` works only in runs on GitHub: {reason}; {remedy}"));
         }
     }

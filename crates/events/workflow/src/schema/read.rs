@@ -99,7 +99,9 @@ impl Reader<'_> {
         scope: Scope,
     ) -> Template {
         let others = maps.first().and_then(|map| map.others);
-        let (mut seen, mut has_dynamic_key, mut is_known) = (HashSet::new(), false, true);
+        let mut seen = HashSet::new();
+        let mut has_dynamic_key = false;
+        let mut is_known = true;
         let mut read = Vec::new();
         for (key, node) in entries {
             let name = scalar::read_text(&key.text, key.at, scope, self.diags);
@@ -162,7 +164,8 @@ impl Reader<'_> {
         known.sort_unstable();
         known.dedup();
         let hint = closest_match(known.iter().copied(), text).map(|near| format!(". Did you mean {near:?}?"));
-        let (hint, text) = (hint.unwrap_or_else(|| ".".to_owned()), scalar::excerpt(text));
+        let hint = hint.unwrap_or_else(|| ".".to_owned());
+        let text = scalar::excerpt(text);
         self.diags.invalid(at, format!("Unexpected value '{text}'{hint} Allowed: {}", known.join(", ")));
     }
 

@@ -46,7 +46,8 @@ pub(crate) fn read_text(text: &str, at: Position, scope: Scope, diags: &mut Diag
         diags.invalid(at, format!("Exceeded max expression length {MAX_LENGTH}"));
         return as_it_is();
     }
-    let (mut read, mut wrong) = (Vec::new(), false);
+    let mut read = Vec::new();
+    let mut wrong = false;
     for part in &parts {
         match part {
             Part::Text(text) => read.push(Part::Text(text)),
@@ -84,7 +85,8 @@ pub(crate) fn read_text(text: &str, at: Position, scope: Scope, diags: &mut Diag
 
 /// Returns a text's first line, truncated to about `max` characters. Never cuts inside an expression.
 pub(crate) fn first_line(text: &str, max: usize) -> String {
-    let (text, mut line) = (text.trim_start(), String::new());
+    let text = text.trim_start();
+    let mut line = String::new();
     for part in split(text).unwrap_or_else(|()| vec![Part::Text(text)]) {
         let left = max.saturating_sub(line.chars().count());
         match part {
@@ -110,7 +112,8 @@ enum Part<'a> {
 
 /// Splits a string into plain text and expressions. Fails if an expression is not closed.
 fn split(text: &str) -> Result<Vec<Part<'_>>, ()> {
-    let (mut parts, mut rest) = (Vec::new(), text);
+    let mut parts = Vec::new();
+    let mut rest = text;
     while let Some(open) = rest.find(OPEN) {
         if open > 0 {
             parts.push(Part::Text(&rest[..open]));
@@ -205,7 +208,9 @@ fn simplify_literal(expression: Expression) -> Content {
 
 /// Combines text and expressions into one expression: `a-${{ b }}` becomes `format('a-{0}', b)`.
 fn to_format_call(parts: &[Part<'_>]) -> String {
-    let (mut format, mut arguments, mut count) = (String::new(), String::new(), 0);
+    let mut format = String::new();
+    let mut arguments = String::new();
+    let mut count = 0;
     for part in parts {
         match part {
             Part::Text(text) => {

@@ -70,7 +70,8 @@ pub(super) struct TokenNames {
 impl TokenNames {
     /// Checks what all steps of the job share.
     pub(super) fn of_job(spec: &JobSpec) -> Result<Self, NoSetup> {
-        let (mut names, container) = (Self::default(), &spec.container);
+        let mut names = Self::default();
+        let container = &spec.container;
         for (name, value) in &spec.env {
             let checked = names.add_variable(name, value);
             checked.map_err(|obstacle| NoSetup::Variable { name: name.clone(), obstacle })?;

@@ -69,7 +69,9 @@ fn split(
     if script.contains("${_}") || script.split("$_").skip(1).any(|after| !after.starts_with(is_name_part)) {
         return None;
     }
-    let (mut rest, mut at, mut has_changed_shell) = (String::new(), 0, false);
+    let mut rest = String::new();
+    let mut at = 0;
+    let mut has_changed_shell = false;
     // Where the last install ends, in the script and in `rest`.
     let mut cut = None;
     for (statement, effects) in known {

@@ -172,11 +172,13 @@ impl<'a> Reader<'a> {
     }
 
     fn and_or(&mut self) -> Option<Vec<Link>> {
-        let (mut links, first) = (Vec::new(), self.commands.len());
+        let mut links = Vec::new();
+        let first = self.commands.len();
         // Each command is marked once, although it stands before several operators.
         let mut excused = first;
         loop {
-            let (start, first_command) = (self.at, self.commands.len());
+            let start = self.at;
+            let first_command = self.commands.len();
             let end = self.pipeline()?;
             let is_before_or = self.take("||");
             links.push(Link { range: start..end, first_command, is_before_or });
@@ -198,7 +200,8 @@ impl<'a> Reader<'a> {
 
     /// Returns where it ends, and skips the blanks after it.
     fn pipeline(&mut self) -> Option<usize> {
-        let (first, is_negated) = (self.commands.len(), self.take_keyword("!"));
+        let first = self.commands.len();
+        let is_negated = self.take_keyword("!");
         let mut is_piped = false;
         loop {
             self.skip_blanks();
@@ -333,7 +336,8 @@ impl<'a> Reader<'a> {
 
     /// Reads words and redirections. Also returns where the last one ends.
     fn words(&mut self) -> Option<(Command, usize)> {
-        let (mut command, mut end) = (Command::default(), self.at);
+        let mut command = Command::default();
+        let mut end = self.at;
         loop {
             self.skip_blanks();
             let descriptor = self.rest().bytes().next().filter(u8::is_ascii_digit);
@@ -364,7 +368,9 @@ impl<'a> Reader<'a> {
     }
 
     fn word(&mut self) -> Option<String> {
-        let (mut word, mut is_quoted, start) = (String::new(), false, self.at);
+        let mut word = String::new();
+        let mut is_quoted = false;
+        let start = self.at;
         while self.rest().chars().next().is_some_and(|next| is_quoted || !ends_word(next)) {
             match self.next_char()? {
                 '"' => is_quoted = !is_quoted,

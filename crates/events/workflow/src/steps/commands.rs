@@ -132,7 +132,8 @@ pub fn is_resume_token(line: &str, token: &str) -> bool {
 
 /// Decodes the percent-encoded forms of the `escaped` characters. Uses one pass, so nothing is decoded twice.
 fn unescape(text: &str, escaped: &str) -> String {
-    let (mut out, mut rest) = (String::with_capacity(text.len()), text);
+    let mut out = String::with_capacity(text.len());
+    let mut rest = text;
     while let Some(at) = rest.find('%') {
         out.push_str(&rest[..at]);
         rest = &rest[at..];

@@ -30,7 +30,8 @@ impl StepSequencer {
             }
             Vec::new()
         });
-        let (mut passed_on, mut bytes) = (Vec::new(), 0);
+        let mut passed_on = Vec::new();
+        let mut bytes = 0;
         for (name, value) in outputs {
             let secret = self.contains_secret(&value);
             bytes += name.len() + value.len();

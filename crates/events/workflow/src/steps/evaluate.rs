@@ -89,7 +89,8 @@ impl Evaluator<'_> {
 
     /// Evaluates a list of strings. An item that yields a list is replaced by that list's items.
     pub(super) fn texts(&self, field: &str, texts: &[String]) -> Result<Vec<String>, FieldError> {
-        let (mut found, mut budget) = (Vec::new(), COLLECTION_BUDGET);
+        let mut found = Vec::new();
+        let mut budget = COLLECTION_BUDGET;
         for text in texts {
             let items = match self.value(field, text)? {
                 Value::Array(list) => list.items.iter().map(|item| item.as_text().to_string()).collect(),
@@ -120,7 +121,8 @@ impl Evaluator<'_> {
     /// Evaluates name-value pairs. An entry with an empty name must yield a map, whose entries are inserted
     /// instead.
     pub(super) fn variables(&self, field: &str, variables: &Variables) -> Result<Variables, FieldError> {
-        let (mut found, mut budget) = (Variables::new(), COLLECTION_BUDGET);
+        let mut found = Variables::new();
+        let mut budget = COLLECTION_BUDGET;
         for (name, text) in variables {
             let entries = match name.as_str() {
                 "" => self.inserted_entries(field, text)?,

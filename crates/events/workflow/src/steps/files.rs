@@ -42,13 +42,15 @@ pub(super) fn parse_pairs(bytes: &[u8]) -> Result<Vec<(String, String)>, LineErr
             continue;
         }
         let bad = |problem| LineError { number: at + 1, start: line.chars().take(60).collect(), problem };
-        let (equals, heredoc) = (line.find('='), line.find("<<"));
+        let equals = line.find('=');
+        let heredoc = line.find("<<");
         let (name, value) = match (equals, heredoc) {
             (Some(equals), heredoc) if heredoc.is_none_or(|heredoc| equals < heredoc) => {
                 (&line[..equals], line[equals + 1..].to_owned())
             }
             (_, Some(heredoc)) => {
-                let (name, delimiter) = (&line[..heredoc], &line[heredoc + 2..]);
+                let name = &line[..heredoc];
+                let delimiter = &line[heredoc + 2..];
                 if delimiter.is_empty() {
                     return Err(bad(LineProblem::NoDelimiter));
                 }

@@ -213,7 +213,8 @@ impl Matcher {
         if owner.is_empty() || level(&severity).is_none() {
             return Err(DefinitionError::OwnerOrSeverity);
         }
-        let (count, loops) = (pattern.len(), pattern.last().is_some_and(|last| last.r#loop));
+        let count = pattern.len();
+        let loops = pattern.last().is_some_and(|last| last.r#loop);
         let mut patterns = Vec::new();
         for (at, one) in pattern.into_iter().enumerate() {
             if one.r#loop && (at == 0 || at + 1 < count) {
@@ -243,7 +244,8 @@ impl Matcher {
             None => file,
         };
         let level = level(&or(severity, &self.severity)).filter(|_| !message.trim().is_empty())?;
-        let (line, column) = (line.parse().unwrap_or(0), column.parse().unwrap_or(0));
+        let line = line.parse().unwrap_or(0);
+        let column = column.parse().unwrap_or(0);
         let message = truncate(&message, MAX_MESSAGE_CHARS);
         Some(Annotation { level, message, title: String::new(), file, line, column, step: 0 })
     }

@@ -78,7 +78,8 @@ impl StepSequencer {
             ActionResolution::Unknown(question) => return Ok(Some(NextAction::Read(question))),
             ActionResolution::Known(late) => late,
         };
-        let (mut used, mut shown) = (None, None);
+        let mut used = None;
+        let mut shown = None;
         let action = late.as_ref().unwrap_or(&step.action);
         let mut what = match action {
             Action::Wait { steps, cancel } => return Ok(self.wait(steps, *cancel, may_fail)),
@@ -124,10 +125,8 @@ impl StepSequencer {
                 }
             }
             Action::Native { what, with, version } => {
-                let (with, env) = (
-                    evaluate_built_in_inputs(*what, with, &e)?,
-                    self.with_runner_env(env, &self.current_step_name()),
-                );
+                let with = evaluate_built_in_inputs(*what, with, &e)?;
+                let env = self.with_runner_env(env, &self.current_step_name());
                 StepWork::Native { what: *what, version: **version, with, env, post: None }
             }
             Action::Docker { image, with } => {

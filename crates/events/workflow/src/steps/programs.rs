@@ -135,7 +135,8 @@ impl StepSequencer {
         files: &dyn Environment,
     ) -> Result<Option<(ActionInvocation, StepWork)>, FieldError> {
         let PreHook { path, program, spec: of, step_name: called, around, .. } = pre_hook;
-        let (mut contexts, mut env_around) = (self.contexts(&self.env), Variables::new());
+        let mut contexts = self.contexts(&self.env);
+        let mut env_around = Variables::new();
         for (inputs, env) in around.iter().map(Arc::as_ref) {
             (contexts, env_around) = self.with_env(&contexts, &env_around, env, files)?;
             let inputs =

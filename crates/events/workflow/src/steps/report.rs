@@ -74,7 +74,10 @@ impl Annotations {
 
     /// Adds one of Troupe's own messages as an annotation. Drops it if a limit is reached.
     pub(super) fn add_message(&mut self, step: u16, level: AnnotationLevel, message: String) {
-        let (title, file, line, column) = (String::new(), String::new(), 0, 0);
+        let title = String::new();
+        let file = String::new();
+        let line = 0;
+        let column = 0;
         self.add(step, Annotation { level, message, title, file, line, column, step });
     }
 

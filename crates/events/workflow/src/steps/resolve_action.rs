@@ -28,7 +28,8 @@ impl StepSequencer {
         e: &Evaluator<'_>,
     ) -> Result<ActionResolution, StepError> {
         let Some(late) = step.late.as_deref() else { return Ok(ActionResolution::Known(None)) };
-        let (mut lack, mut inputs) = ("", &Variables::new());
+        let mut lack = "";
+        let mut inputs = &Variables::new();
         if let Action::Native { what, with, .. } = &step.action {
             let github = e.contexts.get("github").unwrap_or(&Value::Null);
             let Some(found) =
@@ -38,7 +39,8 @@ impl StepSequencer {
             };
             (lack, inputs) = (found, with);
         }
-        let (path, index) = (self.path(), self.top_level_index());
+        let path = self.path();
+        let index = self.top_level_index();
         // Ignore a result for another step. The sequencer may have skipped that step because of a cancel.
         let Some((_, found)) = self.lookup_result.take().filter(|(of, _)| *of == path) else {
             return Ok(ActionResolution::Unknown(ActionRequest {

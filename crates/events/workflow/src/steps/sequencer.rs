@@ -194,7 +194,8 @@ impl StepSequencer {
         let open =
             self.active.as_mut().filter(|open| open.order.number == number && open.stage == Stage::Main);
         let Some(open) = open else { return };
-        let (step, mode) = (open.order.step, open.order.mode);
+        let step = open.order.step;
+        let mode = open.order.mode;
         let shown = open.logged_script.take_if(|_| mode != Mode::Detach);
         match mode {
             Mode::Foreground => {
@@ -263,7 +264,8 @@ impl StepSequencer {
         if !reason.is_empty() {
             self.log_message(step, &reason);
         }
-        let (mut outcome, mut exit_code) = (over.outcome, over.exit_code);
+        let mut outcome = over.outcome;
+        let mut exit_code = over.exit_code;
         for why in effects.errors {
             self.log_message(step, &why);
             if outcome == Outcome::Succeeded {
@@ -469,7 +471,8 @@ impl StepSequencer {
         reason: String,
     ) {
         let StepExit { exit_code, signal, outcome } = exit;
-        let (index, top) = (self.top_level_index(), self.levels.len() == 1);
+        let index = self.top_level_index();
+        let top = self.levels.len() == 1;
         if top && self.levels[0].step().is_some_and(|step| *step.background) {
             self.levels[0].at += 1;
             return self.finish_background(index, false, exit, may_fail, outputs, reason);
@@ -498,8 +501,10 @@ impl StepSequencer {
     /// Ends a composite action after its last step.
     fn leave_composite(&mut self, level: StepFrame, files: &dyn Environment) {
         let Some(action) = &level.action else { return };
-        let (mut outcome, may_fail) = (level.outcome.unwrap_or(Outcome::Succeeded), action.may_fail);
-        let (variables, env) = (action.outputs.clone(), [self.env.clone(), action.env.clone()].concat());
+        let mut outcome = level.outcome.unwrap_or(Outcome::Succeeded);
+        let may_fail = action.may_fail;
+        let variables = action.outputs.clone();
+        let env = [self.env.clone(), action.env.clone()].concat();
         // Push the action's frame back temporarily, because its outputs refer to its own `steps` and
         // `inputs`.
         self.levels.push(level);

@@ -61,7 +61,9 @@ pub(super) fn wrap_script(argv: &[String], script: String, system: System) -> St
 
 /// Splits at white space outside double quotes.
 fn split(command: &str) -> Result<Vec<String>, StepError> {
-    let (mut words, mut word, mut quoted) = (Vec::new(), None::<String>, false);
+    let mut words = Vec::new();
+    let mut word = None::<String>;
+    let mut quoted = false;
     for letter in command.chars() {
         match letter {
             '"' => {

@@ -33,7 +33,8 @@ pub(super) fn read(
     if lines.iter().any(|line| line.strip_suffix('\r').unwrap_or(line).contains('\r')) {
         return read;
     }
-    let (mut moved, mut left) = (BTreeMap::new(), MAX_REPARSED_BYTES);
+    let mut moved = BTreeMap::new();
+    let mut left = MAX_REPARSED_BYTES;
     while let Err(error) = &read {
         if !is_indentation_error(error) || !indent_lines(&mut lines, error, &mut moved) {
             break;

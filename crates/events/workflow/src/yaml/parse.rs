@@ -169,7 +169,8 @@ impl<'input> Reader<'input> {
             other => return Err(at.invalid(format!("unexpected {other:?}"))),
         };
         self.count(at, 1, depth)?;
-        let (values_before, text_before) = (self.values, self.text.used());
+        let values_before = self.values;
+        let text_before = self.text.used();
         let (value, height) = match event {
             Event::Scalar(text, style, _, tag) => {
                 self.count_text(at, text.len())?;
@@ -185,7 +186,8 @@ impl<'input> Reader<'input> {
             }
             other => return Err(at.invalid(format!("unexpected {other:?}"))),
         };
-        let (values, text) = (self.values - values_before + 1, self.text.used() - text_before);
+        let values = self.values - values_before + 1;
+        let text = self.text.used() - text_before;
         let measured = MeasuredNode { node: Node { at, value }, values, text, height };
         if anchor != 0 {
             self.anchors.take(measured.node.size()).map_err(|over| {
@@ -204,14 +206,17 @@ impl<'input> Reader<'input> {
         let Some(measured) = self.anchored.get(&anchor) else {
             return Err(at.invalid("the alias refers to a value that contains it"));
         };
-        let (values, text, height) = (measured.values, measured.text, measured.height);
+        let values = measured.values;
+        let text = measured.text;
+        let height = measured.height;
         self.count(at, values, depth + height)?;
         self.count_text(at, text)?;
         self.anchored.get(&anchor).cloned().ok_or_else(|| at.invalid("the alias refers to an unknown anchor"))
     }
 
     fn list(&mut self, depth: usize) -> Result<(Value, usize), Diagnostic> {
-        let (mut items, mut height) = (Vec::new(), 0);
+        let mut items = Vec::new();
+        let mut height = 0;
         loop {
             match self.next()? {
                 (Event::SequenceEnd, _) => return Ok((Value::List(items), height)),
@@ -225,7 +230,8 @@ impl<'input> Reader<'input> {
     }
 
     fn map(&mut self, depth: usize) -> Result<(Value, usize), Diagnostic> {
-        let (mut entries, mut height) = (Vec::new(), 0);
+        let mut entries = Vec::new();
+        let mut height = 0;
         loop {
             let key = match self.next()? {
                 (Event::MappingEnd, _) => return Ok((Value::Map(entries), height)),
@@ -264,7 +270,8 @@ fn scalar(text: &str, style: ScalarStyle, tag: Option<&Tag>, at: Position) -> Re
         Some(tag) => {
             let name = core_tag_name(tag).ok_or_else(|| unknown_tag(tag, at))?;
             ScalarType::from_tag(name, text).ok_or_else(|| {
-                let (text, Position { line, column }) = (excerpt(text), at);
+                let text = excerpt(text);
+                let Position { line, column } = at;
                 let of = format!("invalid for the type '{CORE_TAG_PREFIX}{name}'");
                 at.invalid(format!("The value '{text}' on line {line} and column {column} is {of}"))
             })?

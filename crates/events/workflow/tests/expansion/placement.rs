@@ -8,7 +8,8 @@ use crate::support::{Tree, event, lint, run_of};
 
 /// The job `b` has these keys in `x-troupe`, from line 5, column 7. `more` is another key of it.
 fn file(keys: &str, more: &str) -> String {
-    let (keys, rest) = (keys.replace('\n', "\n      "), "    runs-on: x\n    steps: [{run: x}]");
+    let keys = keys.replace('\n', "\n      ");
+    let rest = "    runs-on: x\n    steps: [{run: x}]";
     format!("on: push\njobs:\n  b:\n    x-troupe:\n      {keys}\n    {more}\n{rest}\n  a:\n{rest}\n")
 }
 

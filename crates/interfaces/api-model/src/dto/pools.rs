@@ -240,8 +240,8 @@ impl PoolView {
         let pool = state.pools.get(&name);
         let (failed_at, failure) =
             pool.and_then(|pool| pool.last_failure.as_ref()).map(|(at, why)| (at.0, why.to_string())).unzip();
-        let (settings, machines) =
-            (pool.map(|pool| PoolSettingsView::new(&pool.settings)), machines.collect());
+        let settings = pool.map(|pool| PoolSettingsView::new(&pool.settings));
+        let machines = machines.collect();
         let PoolDemand { nodes, unmet_jobs, wanted: wanted_nodes, .. } = demand;
         let paused_until = pool.filter(|pool| pool.is_failing()).map(|pool| pool.next_growth().0);
         let last_worker = pool.and_then(|pool| pool.samples.last()).map(|sample| WorkerSampleView {

@@ -112,7 +112,8 @@ impl TurnView {
         is_visible: impl Fn(RunId) -> bool,
         limit: usize,
     ) -> Vec<Self> {
-        let (waits, mut positions) = (WaitExplainer::with_absences(state, now, absences), BTreeMap::new());
+        let waits = WaitExplainer::with_absences(state, now, absences);
+        let mut positions = BTreeMap::new();
         let turns = state.turns().filter_map(|turn| {
             let share = state.share_of(state.repo_of(turn.job.run));
             let position = *positions.entry(share.clone()).and_modify(|last| *last += 1).or_insert(1);

@@ -50,8 +50,8 @@ pub(super) fn explain(
 fn hold_reason(state: &ClusterState, hold: HoldReason, id: JobId, job: &Job) -> String {
     match hold {
         HoldReason::WaitTimer => {
-            let (environment, until) =
-                (job.environment.as_deref().unwrap_or_default(), state.backoffs.get(&id));
+            let environment = job.environment.as_deref().unwrap_or_default();
+            let until = state.backoffs.get(&id);
             format!(
                 "{} {environment:?} until {}",
                 hold.as_str(),
@@ -97,7 +97,8 @@ fn skip_reason(state: &ClusterState, id: JobId, job: &Job) -> Option<String> {
     if job.condition == Condition::Failure {
         return Some("it runs only after a failure, and no job before it failed".to_owned());
     }
-    let (mut open, mut seen) = (VecDeque::from([job]), BTreeSet::new());
+    let mut open = VecDeque::from([job]);
+    let mut seen = BTreeSet::new();
     while let Some(after) = open.pop_front() {
         for index in after.needs.iter().filter(|index| seen.insert(**index)) {
             let Some(before) = state.jobs.get(&JobId { index: *index, ..id }) else { continue };

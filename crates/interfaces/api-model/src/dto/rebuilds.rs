@@ -51,8 +51,10 @@ impl RebuildView {
     }
 
     fn from_state(state: &ClusterState, run: RunId) -> Option<Self> {
-        let ((origin, rebuild), id) = (state.rebuild(run)?, JobId { run, index: 0 });
-        let (job, files) = (state.jobs.get(&id)?, rebuild.files.unwrap_or_default());
+        let (origin, rebuild) = state.rebuild(run)?;
+        let id = JobId { run, index: 0 };
+        let job = state.jobs.get(&id)?;
+        let files = rebuild.files.unwrap_or_default();
         let result = match job.outcome() {
             _ if files.is_reproduced() => RebuildResult::Reproduced,
             _ if files.different > 0 => RebuildResult::Differs,

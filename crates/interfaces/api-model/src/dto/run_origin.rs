@@ -24,7 +24,8 @@ pub struct PullRequestView {
 
 impl PullRequestView {
     pub(super) fn from_event(event: &Event) -> Option<Self> {
-        let (known, base) = (event.pull_request()?, event.base_ref.trim_start_matches("refs/heads/"));
+        let known = event.pull_request()?;
+        let base = event.base_ref.trim_start_matches("refs/heads/");
         Some(Self { number: known.number, branch: known.branch.clone(), base: base.to_owned() })
     }
 }

@@ -336,8 +336,8 @@ impl RunView {
     }
 
     fn with_jobs(state: &ClusterState, id: RunId, run: &Run, now: Timestamp) -> Self {
-        let (ids, waits) =
-            ((0..run.jobs).map(|index| JobId { run: id, index }), WaitExplainer::new(state, now));
+        let ids = (0..run.jobs).map(|index| JobId { run: id, index });
+        let waits = WaitExplainer::new(state, now);
         let jobs =
             ids.filter_map(|id| Some(JobView::from_state(state, &waits, id, state.jobs.get(&id)?))).collect();
         let expected_end_at = state.expected_end(id, now).map(|at| at.0);

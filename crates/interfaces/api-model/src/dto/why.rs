@@ -119,7 +119,8 @@ impl WhyView {
     #[must_use]
     pub fn from_state(state: &ClusterState, waits: &WaitExplainer<'_>, id: JobId) -> Option<Self> {
         let job = state.jobs.get(&id)?;
-        let (view, explanation) = (JobView::from_state(state, waits, id, job), waits.explain(id));
+        let view = JobView::from_state(state, waits, id, job);
+        let explanation = waits.explain(id);
         let job_reason = view.reason.clone().unwrap_or_default();
         let (code, reason) = match job.state {
             JobState::Queued if state.is_drill() => (WaitReason::NoNode.code(), job_reason),

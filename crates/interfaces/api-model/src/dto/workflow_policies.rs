@@ -61,8 +61,8 @@ impl WorkflowPolicyView {
         };
         let permissions =
             self.permissions.map(|all| all.iter().map(|(name, level)| format!("{name}={level}")).collect());
-        let (mode, pinned) =
-            (if self.report_only { "reports" } else { "enforced" }, if self.pinned { "yes" } else { "no" });
+        let mode = if self.report_only { "reports" } else { "enforced" };
+        let pinned = if self.pinned { "yes" } else { "no" };
         vec![
             self.repos,
             mode.to_owned(),

@@ -144,7 +144,8 @@ pub struct Monitor {
 
 impl Monitor {
     pub fn new(own: LocalNode, gateway: Gateway, storage: ClusterStorage) -> Self {
-        let (last, leader_seen_at) = (watch::Sender::new(None), watch::Sender::new(Instant::now()));
+        let last = watch::Sender::new(None);
+        let leader_seen_at = watch::Sender::new(Instant::now());
         Self { own, gateway, storage, history: Arc::default(), last, leader_seen_at }
     }
 
@@ -192,10 +193,12 @@ impl Monitor {
 
     /// Returns the condition of every registered node, based on the latest report. Sends no requests.
     pub fn conditions(&self) -> BTreeMap<NodeId, Condition> {
-        let (last, has_leader) = (self.last(), self.has_leader());
+        let last = self.last();
+        let has_leader = self.has_leader();
         let members = last.iter().flat_map(|last| &last.facts.members);
         let members: BTreeMap<_, _> = members.map(|member| (member.id, member)).collect();
-        let (state, linked) = (self.own.store.state(), BTreeSet::from_iter(self.gateway.peers_up()));
+        let state = self.own.store.state();
+        let linked = BTreeSet::from_iter(self.gateway.peers_up());
         let conditions = state.nodes.iter().map(|(id, node)| {
             if *id == self.own.node {
                 return (*id, Condition { is_unreachable: false, obstacles: self.obstacles() });
@@ -219,7 +222,8 @@ impl Monitor {
 
     /// Keeps the verdict up to date and logs its changes, until the future is dropped.
     pub async fn run(self) {
-        let (mut log, mut handed_over) = (ProblemLog::default(), None::<Instant>);
+        let mut log = ProblemLog::default();
+        let mut handed_over = None::<Instant>;
         loop {
             let report = self.fresh_report().await;
             log.update(&report.verdict);
@@ -262,7 +266,8 @@ impl Monitor {
         let silent: BTreeSet<_> = checkups.flat_map(|checkup| checkup.silent.clone()).collect();
         members.iter_mut().for_each(|member| member.answers &= !silent.contains(&member.id));
         let highest = members.iter().filter_map(MemberFacts::applied).max().unwrap_or(0);
-        let (now, blobs) = (clock::now(), self.storage.surveyed_health());
+        let now = clock::now();
+        let blobs = self.storage.surveyed_health();
         let since = history.copies_missing_since.or(Some(now));
         history.copies_missing_since = since.filter(|_| blobs.under_replicated > 0);
         Facts {
@@ -309,7 +314,8 @@ struct ProblemLog {
 
 impl ProblemLog {
     fn update(&mut self, verdict: &Verdict) {
-        let (mut seen, mut logged) = (BTreeSet::new(), BTreeSet::new());
+        let mut seen = BTreeSet::new();
+        let mut logged = BTreeSet::new();
         for (check, finding) in verdict.problems() {
             let key = (*check, finding.nodes.clone());
             if self.seen.contains(&key) {

@@ -150,8 +150,8 @@ pub(super) fn keys(facts: &Facts) -> Vec<Finding> {
     let state = &facts.state;
     let mut findings = obstacles(facts, |obstacle| matches!(obstacle, Obstacle::MissingKey(_)));
     let may_not_seal = |member: &MemberFacts| {
-        let (keys, is_named) =
-            (state.keys_of(member.id), findings.iter().any(|it| it.nodes.contains(&member.name)));
+        let keys = state.keys_of(member.id);
+        let is_named = findings.iter().any(|it| it.nodes.contains(&member.name));
         member.answers
             && !is_named
             && !keys.is_empty()

@@ -31,10 +31,15 @@ fn well(voters: u64) -> Facts {
     let mut facts =
         Facts { now: Timestamp(START), state: Arc::new(state), has_leader: true, ..Facts::default() };
     for number in 1..=voters {
-        let (id, name, far) = (NodeId(number), format!("n{number}"), Timestamp(2 * START));
+        let id = NodeId(number);
+        let name = format!("n{number}");
+        let far = Timestamp(2 * START);
         let capacity = Capacity { resources: Resources { cpu_millis: 1, memory_mib: 1 }, slots: 1 };
-        let (cluster_addr, http_addr, labels) = (String::new(), String::new(), Labels::default());
-        let (boot, version) = (BootId(1), "0.3.0".to_owned());
+        let cluster_addr = String::new();
+        let http_addr = String::new();
+        let labels = Labels::default();
+        let boot = BootId(1);
+        let version = "0.3.0".to_owned();
         let node = NodeRegistration {
             node: id,
             name: name.parse().unwrap(),
@@ -409,7 +414,9 @@ fn failed_delivery_is_named_at_once_and_stuck_after_five_minutes() {
 
 #[test]
 fn only_nodes_without_the_key_of_the_cluster_stop_working_or_sealing() {
-    let (right, wrong, none): (&[_], &[_], &[_]) = (&[RIGHT], &[WRONG], &[]);
+    let right: &[_] = &[RIGHT];
+    let wrong: &[_] = &[WRONG];
+    let none: &[_] = &[];
     // The keys of three nodes, the keys that seal secrets, and then who lacks a key and who may seal.
     let cases: [(_, &[_], _, _); 8] = [
         ([right, wrong, right], &[RIGHT], [false, true, false], [true, false, true]),

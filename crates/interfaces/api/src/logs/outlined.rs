@@ -61,7 +61,8 @@ impl<'a> LogWithOutline<'a> {
             }
             outline => outline?,
         };
-        let (is_kept, specs) = (queries.is_kept(id), queries.step_specs(id.job));
+        let is_kept = queries.is_kept(id);
+        let specs = queries.step_specs(id.job);
         Ok(Self { api, storage, queries, id, attempt, stored_as, is_kept, specs, outline })
     }
 

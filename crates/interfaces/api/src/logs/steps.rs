@@ -89,7 +89,8 @@ fn list_steps(steps: &[(usize, String)]) -> String {
 /// Fails if no step matches or the match is ambiguous.
 fn find(names: &[String], selector: &str) -> Result<usize, SelectorError> {
     let selector = selector.trim();
-    let (number, lower) = (selector.parse::<usize>().ok(), selector.to_lowercase());
+    let number = selector.parse::<usize>().ok();
+    let lower = selector.to_lowercase();
     let rules: [&dyn Fn(&usize) -> bool; 4] = [
         &|index| number == Some(index + 1),
         &|index| names[*index] == selector,
@@ -97,7 +98,8 @@ fn find(names: &[String], selector: &str) -> Result<usize, SelectorError> {
         &|index| number.is_none() && !lower.is_empty() && names[*index].to_lowercase().contains(&lower),
     ];
     let listed = |steps: &[usize]| steps.iter().map(|index| (index + 1, names[*index].clone())).collect();
-    let (all, shown) = (Vec::from_iter(0..names.len()), String::from_iter(selector.chars().take(100)));
+    let all = Vec::from_iter(0..names.len());
+    let shown = String::from_iter(selector.chars().take(100));
     for rule in rules {
         match &all.iter().copied().filter(rule).collect::<Vec<_>>()[..] {
             [] => {}

@@ -43,7 +43,8 @@ impl Text {
         let mut out = Vec::with_capacity(frames.len());
         for mut frame in FrameRef::all(frames) {
             frame.output = frame.output.get(..self.remaining_bytes as usize).unwrap_or(frame.output);
-            let (output, before) = (output(&frame, &mut self.has_sent_notice), out.len());
+            let output = output(&frame, &mut self.has_sent_notice);
+            let before = out.len();
             match &mut self.stamps {
                 Some(stamps) => stamps.push(frame.at.0, &output, &mut out),
                 None => out.extend_from_slice(&output),
@@ -79,7 +80,8 @@ mod tests {
     #[test]
     fn pages_of_any_size_add_up_to_the_text() {
         for limit in 1..100 {
-            let (mut all, mut from) = (Vec::new(), 0);
+            let mut all = Vec::new();
+            let mut from = 0;
             for _ in 0..9 {
                 let mut page = Text::new(from, Some(limit), false);
                 all.extend(page.push(&Cursor::new(Selection::from_offset(from)).push(&frames()).unwrap()));

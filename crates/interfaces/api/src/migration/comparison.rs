@@ -11,7 +11,8 @@ use crate::query::RunList;
 
 /// Takes the newest run of each side for a workflow, event and commit. A cancelled run has no verdict.
 pub(crate) fn compare(in_shadow: &RunList, of_forge: &[ForgeRun]) -> Vec<ComparedWorkflowView> {
-    let (mut paired, mut by_path) = (HashSet::new(), BTreeMap::<&str, Vec<Pair<'_>>>::new());
+    let mut paired = HashSet::new();
+    let mut by_path = BTreeMap::<&str, Vec<Pair<'_>>>::new();
     for (id, run) in in_shadow.iter() {
         let key = (
             run.path.rsplit('/').next().unwrap_or_default(),

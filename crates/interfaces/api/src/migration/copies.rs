@@ -70,7 +70,8 @@ impl Copier<'_> {
     }
 
     fn environment(&mut self, source: &ForgeEnvironment, protected_branches: &[String]) {
-        let (name, what) = (&source.name, format!("environment {}", source.name));
+        let name = &source.name;
+        let what = format!("environment {}", source.name);
         let reviewers = Vec::from_iter(source.reviewers.iter().flatten().map(|one| self.principal(one)));
         for login in reviewers.iter().filter_map(unknown_login) {
             self.warnings

@@ -50,7 +50,8 @@ impl Schemas {
     /// Returns the names of definitions that differ between requests and answers.
     #[cfg(test)]
     pub(super) fn differing(&self) -> Vec<&String> {
-        let (requests, answers) = (self.requests.definitions(), self.answers.definitions());
+        let requests = self.requests.definitions();
+        let answers = self.answers.definitions();
         requests
             .keys()
             .filter(|name| answers.get(*name).is_some_and(|other| *other != requests[*name]))

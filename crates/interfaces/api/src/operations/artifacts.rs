@@ -49,7 +49,8 @@ async fn list_run_artifacts(call: &Call<'_, ListRunArtifacts>) -> Result<Page<Ru
 endpoint!(ListArtifacts => list_artifacts);
 
 async fn list_artifacts(call: &Call<'_, ListArtifacts>) -> Result<Page<ArtifactView>, Problem> {
-    let (name, cursor) = (call.request.param::<String>("name")?, call.request.param::<String>("cursor")?);
+    let name = call.request.param::<String>("name")?;
+    let cursor = call.request.param::<String>("cursor")?;
     let invalid = || Problem::invalid("cursor", "expected the value of `next` in the previous page");
     let cursor = cursor.as_deref().map(|cursor| cursor.split_once('/').ok_or_else(invalid)).transpose()?;
     let (attempt, queries) = call.path_attempt().await?;
@@ -191,7 +192,8 @@ pub(crate) async fn serve_file(
     let reader = open(queries, api, artifact).await.map_err(Problem::unreadable_output)?;
     let file = reader.find(path).await.map_err(Problem::unreadable_output)?;
     let file = file.ok_or_else(|| Problem::not_found("artifact file", &path))?;
-    let (size, tag) = (file.size, format!("\"{}\"", hex::encode(file.digest)));
+    let size = file.size;
+    let tag = format!("\"{}\"", hex::encode(file.digest));
     let range = range.filter(|range| range.if_tag.is_none_or(|known| known == tag));
     let part = range.and_then(|range| parse_range(range.bytes, size));
     if part.as_ref().is_some_and(Range::is_empty) {
@@ -221,7 +223,8 @@ fn parse_range(header: &str, size: u64) -> Option<Range<u64>> {
         ("", length) => Some(size.saturating_sub(length.parse().ok()?)..size),
         (first, "") => Some(first.parse().ok()?..size),
         (first, last) => {
-            let (first, last): (u64, u64) = (first.parse().ok()?, last.parse().ok()?);
+            let first: u64 = first.parse().ok()?;
+            let last: u64 = last.parse().ok()?;
             (first <= last).then(|| first..size.min(last.saturating_add(1)))
         }
     }

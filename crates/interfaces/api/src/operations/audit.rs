@@ -67,7 +67,8 @@ async fn list_audit(call: &Call<'_, ListAudit>) -> Result<Page<AuditView>, Probl
         since: Timestamp(call.request.param("since")?.unwrap_or(0)),
     };
     call.api.store.linearizable().await.or_problem()?;
-    let (queries, before) = (call.queries(), cursor.unwrap_or(LogIndex::MAX));
+    let queries = call.queries();
+    let before = cursor.unwrap_or(LogIndex::MAX);
     let view = |(index, record): (LogIndex, &AuditRecord)| {
         (index < before && filter.passes(record)).then(|| {
             (index, AuditView::from_record(index, record, describe_audited_changes(&record.details.changes)))
@@ -75,7 +76,8 @@ async fn list_audit(call: &Call<'_, ListAudit>) -> Result<Page<AuditView>, Probl
     };
     // Collect one record beyond the limit to find out whether there is a next page.
     let mut found: Vec<_> = queries.audit_before(before).filter_map(view).take(limit + 1).collect();
-    let (own, mut skipped) = (filter.clone(), BTreeSet::new());
+    let own = filter.clone();
+    let mut skipped = BTreeSet::new();
     if found.len() <= limit && !filter.takes_every_key() {
         skipped = call.api.storage.audit_archives_without(move |key| own.passes_key(key)).await;
     }

@@ -32,8 +32,8 @@ impl CacheFilter {
 endpoint!(ListCaches => list_caches);
 
 async fn list_caches(call: &Call<'_, ListCaches>) -> Result<Page<CacheView>, Problem> {
-    let (page, selection) =
-        (PageRequest::<CacheCursor>::from_request(call.request)?, CacheFilter::from_request(call.request)?);
+    let page = PageRequest::<CacheCursor>::from_request(call.request)?;
+    let selection = CacheFilter::from_request(call.request)?;
     let repo = call.path_repo()?;
     let after = page.cursor.map(|cursor| cursor.id(repo));
     let queries = call.queries();

@@ -248,10 +248,11 @@ pub async fn manifest_form(
     (redirect_path, state): (&str, &str),
 ) -> Result<ManifestForm, Problem> {
     domain::check_connection_name(name)?;
-    let (settings, base) = (merge_settings(input, None)?, api.connector.base_url());
+    let settings = merge_settings(input, None)?;
+    let base = api.connector.base_url();
     let title = github::app_name(owner);
-    let (webhook, redirect) =
-        (format!("{base}/v1/connections/{name}/webhook"), format!("{base}{redirect_path}"));
+    let webhook = format!("{base}/v1/connections/{name}/webhook");
+    let redirect = format!("{base}{redirect_path}");
     let accepted = github::accepted_webhook_url(&settings.api_url, &webhook);
     let manifest = github::manifest(&title, &base, &accepted, &redirect, &api.connector.callback_url(name));
     let client = api.connector.client().await.or_problem()?;

@@ -21,7 +21,8 @@ endpoint!(CheckCredentials => check_credentials);
 
 async fn check_credentials(call: &Call<'_, CheckCredentials>) -> Result<CredentialCheck, Problem> {
     call.api.store.linearizable().await.or_problem()?;
-    let (id, queries) = (call.path_repo()?, call.queries());
+    let id = call.path_repo()?;
+    let queries = call.queries();
     let repo = queries.repo(id).ok_or_else(|| Problem::not_found("repository", &id))?;
     let fetch = async {
         let answer = tokio::time::timeout(FETCH_TIMEOUT, call.api.mirrors.try_credentials(repo)).await;

@@ -125,7 +125,9 @@ async fn start_trial(call: &mut Call<'_, StartTrial>) -> Result<DeliveryReceipt,
             (EventKind::Push, json!({ "ref": git_ref, "before": base, "after": commit, "head_commit": head }))
         }
     };
-    let (sender, payload, before) = (call.caller.sender(), payload.to_string(), base.clone());
+    let sender = call.caller.sender();
+    let payload = payload.to_string();
+    let before = base.clone();
     let event = Box::new(Event { git_ref, commit, before, sender, title, payload, ..Event::new(kind) });
     call.api.admit_new_jobs()?;
     let id = DeliveryId::from_parts(now(), rand::random());

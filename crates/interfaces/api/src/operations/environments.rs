@@ -45,7 +45,8 @@ async fn put_environment(call: &mut Call<'_, PutEnvironment>) -> Result<PutEnvir
     if has_reviewers && approval == Some(false) {
         return Err(Problem::invalid("reviewers", "an environment with reviewers needs approval"));
     }
-    let (approval, known) = (approval.or(has_reviewers.then_some(true)), stored.map(|known| known.approval));
+    let approval = approval.or(has_reviewers.then_some(true));
+    let known = stored.map(|known| known.approval);
     let existed = known.is_some();
     let command = Command::from(state_machine::PutEnvironment {
         repo,

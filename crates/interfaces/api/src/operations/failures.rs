@@ -21,7 +21,8 @@ async fn get_failure(call: &Call<'_, GetFailure>) -> Result<FailureView, Problem
 }
 
 async fn explain(log: &LogWithOutline<'_>) -> io::Result<FailureView> {
-    let (step, list) = (log.failed_step(), log.failed_tests().await?);
+    let step = log.failed_step();
+    let list = log.failed_tests().await?;
     let cause = log.cause_among(&list).await;
     let output = match cause {
         Some(cause) => log.collect(cause.lines(OUTPUT_LINES), Vec::new()).await?,

@@ -25,7 +25,8 @@ enum Asker {
 }
 
 async fn open(call: &Context<'_>) -> Result<(Server, Asker), Problem> {
-    let (name, queries) = (call.request.path_values.get("connection"), call.queries());
+    let name = call.request.path_values.get("connection");
+    let queries = call.queries();
     let asker = if queries.has_right(Right::Admin, Subject::Cluster) {
         Asker::Administrator
     } else {
@@ -80,7 +81,8 @@ fn may_enable(server: &Server, repo: &ForgeRepo) -> bool {
 async fn repos_of_organizations(server: &Server) -> Result<Vec<ForgeRepo>, Problem> {
     let organizations: BTreeSet<_> =
         server.settings.groups.iter().filter_map(|group| group.split('/').next()).collect();
-    let (mut repos, mut missing) = (Vec::new(), None);
+    let mut repos = Vec::new();
+    let mut missing = None;
     for organization in organizations {
         match server.organization_repos(organization).await {
             Err(error @ forge_sync::Error::Server(forge_api::Error::NotFound(_))) => missing = Some(error),
@@ -181,8 +183,10 @@ pub(crate) async fn enable(
 endpoint!(DisableRepo => disable_repo);
 
 async fn disable_repo(call: &Call<'_, DisableRepo>) -> Result<RepoDisabled, Problem> {
-    let (repo, values) = (call.path_repo()?, &call.request.path_values);
-    let (connection, name) = (values.get("connection"), values.get("repo"));
+    let repo = call.path_repo()?;
+    let values = &call.request.path_values;
+    let connection = values.get("connection");
+    let name = values.get("repo");
     if call.queries().repo_link(repo).is_none_or(|link| &*link.connection != connection) {
         return Err(Problem::new(Code::Conflict, format!("{name} was not enabled through this connection")));
     }

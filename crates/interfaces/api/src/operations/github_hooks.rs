@@ -27,7 +27,8 @@ async fn receive_app_webhook(api: &Api, request: &mut Request) -> Result<Deliver
     };
     let verified = hooks::verify_and_parse(api, request, body, secret, inspect).await?;
     let (received, reported, (forge_id, rerun)) = verified.map_err(hooks::rejection_problem)?;
-    let (name, forge) = (name.into(), Forge::GitHub.as_str());
+    let name = name.into();
+    let forge = Forge::GitHub.as_str();
     let find = || api.queries(None).linked_repo(&name, forge_id?);
     if forge_id.is_some() && find().is_none() {
         // The repository may have been enabled through another node a moment ago.
@@ -57,7 +58,8 @@ async fn run_again(api: &Api, repo: RepoId, request: RerunRequest, key: String) 
         Err(why) => return Ok(why.to_string()),
     };
     api.admit_new_jobs()?;
-    let (mut started, mut first_problem) = (Vec::new(), None);
+    let mut started = Vec::new();
+    let mut first_problem = None;
     // One refused run must not keep the others from starting.
     for command in commands {
         match start_rerun(api, command).await {

@@ -82,7 +82,8 @@ pub(super) async fn read_body(
     api: &Api,
     request: &mut Request,
 ) -> Result<(Vec<u8>, Option<OwnedSemaphorePermit>), Problem> {
-    let (limit, timeout) = (api.http.max_hook_bytes, api.http.body_timeout());
+    let limit = api.http.max_hook_bytes;
+    let timeout = api.http.body_timeout();
     api.hook_memory.read(request, limit, timeout).await.inspect_err(|refused| {
         if refused.code == Code::Unavailable {
             count_webhook("unknown", "no_room");
@@ -121,7 +122,8 @@ pub(super) async fn accept_all(
     reported: Deliveries,
 ) -> Result<DeliveryReceipt, Problem> {
     let admission = api.connector.admit(repo, reported).await.or_problem()?;
-    let (commands, reason) = (admission.commands(), admission.reason);
+    let commands = admission.commands();
+    let reason = admission.reason;
     if commands.is_empty() {
         count_webhook(forge, "no_run");
         report_in_background(api, repo, ContactKind::Webhook, None);
@@ -150,13 +152,15 @@ pub(super) async fn verify_and_parse<T: Send + 'static>(
 ) -> Result<Result<(Webhook, Deliveries, T), WebhookError>, Problem> {
     // Without a secret, check against a random one, so that the answer does not reveal which names exist.
     let secret = secret.unwrap_or_else(|| hex::encode(rand::random::<[u8; 32]>()));
-    let (headers, seconds) = (std::mem::take(&mut request.headers), now().0 / 1000);
+    let headers = std::mem::take(&mut request.headers);
+    let seconds = now().0 / 1000;
     let reader = Arc::clone(&api.hook_readers).acquire_owned().await;
     let read = storage::traced::spawn_blocking(move || {
         // The thread holds the permit, because it keeps running after the client disconnects.
         let _reader = reader;
         let mut received = forge::receive(&Headers(&headers), &body, &secret, seconds)?;
-        let (reported, found) = (received.deliveries(), inspect(&received));
+        let reported = received.deliveries();
+        let found = inspect(&received);
         received.json = Vec::new();
         Ok((received, reported, found))
     });

@@ -28,7 +28,8 @@ fn issuer(api: &Api) -> Result<String, Problem> {
 endpoint!(GetOpenIdConfiguration => get_configuration, without_token);
 
 async fn get_configuration(api: &Api, _: &mut Request) -> Result<OpenIdConfiguration, Problem> {
-    let (issuer, only) = (issuer(api)?, |value: &str| vec![value.to_owned()]);
+    let issuer = issuer(api)?;
+    let only = |value: &str| vec![value.to_owned()];
     Ok(OpenIdConfiguration {
         jwks_uri: format!("{issuer}{}", GetKeySet {}.path_and_query()),
         issuer,
@@ -57,7 +58,8 @@ async fn get_identity(call: &Call<'_, GetIdentity>) -> Result<IdentityView, Prob
 endpoint!(RotateIdentityKey => rotate_key);
 
 async fn rotate_key(call: &mut Call<'_, RotateIdentityKey>) -> Result<IdentityView, Problem> {
-    let (RotateKey { delay_seconds, revoke }, issuer) = (call.body().await?, issuer(call.api)?);
+    let RotateKey { delay_seconds, revoke } = call.body().await?;
+    let issuer = issuer(call.api)?;
     call.api.check_can_seal()?;
     let key =
         call.api.issuer.new_key().await.map_err(|error| Problem::new(Code::Conflict, error.to_string()))?;

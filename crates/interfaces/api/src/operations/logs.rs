@@ -37,7 +37,9 @@ impl Query {
         let resumed = request.header("last-event-id").map(str::parse::<u64>).transpose();
         let resumed = resumed.map_err(|error| Problem::invalid("Last-Event-ID", error))?;
         let from = resumed.or(request.param("from")?).unwrap_or(0);
-        let (follow, download, limit) = (flag("follow")?, flag("download")?, request.param("limit")?);
+        let follow = flag("follow")?;
+        let download = flag("download")?;
+        let limit = request.param("limit")?;
         if limit.is_some_and(|limit| !(1..=MAX_PAGE_BYTES).contains(&limit)) {
             return Err(Problem::invalid("limit", format!("must be 1 to {MAX_PAGE_BYTES} bytes")));
         }

@@ -94,7 +94,8 @@ impl<'a, 'b> Migration<'a, 'b> {
         if wanted.is_some() && shadow() != wanted {
             call.commit(SetShadow { repo: id, shadow: wanted }.into()).await?;
         }
-        let (mut copied, mut lacks_rules) = (Vec::new(), self.has_unknown_environments(id));
+        let mut copied = Vec::new();
+        let mut lacks_rules = self.has_unknown_environments(id);
         for Copy { what, command } in self.plan_copies() {
             let has_rules = matches!(command, state_machine::Command::PutEnvironment(_));
             match call.commit(command).await {

@@ -15,9 +15,10 @@ endpoint!(ReadNewestArtifact => read_newest_artifact);
 
 async fn read_newest_artifact(call: &Call<'_, ReadNewestArtifact>) -> Result<RawResponse, Problem> {
     let wants_statement = call.request.param("provenance")?.unwrap_or(false);
-    let (repo, workflow) = (call.path_repo()?, call.request.path_values.get("workflow").to_owned());
-    let (name, branch) =
-        (call.request.param::<String>("name")?.unwrap_or_default(), call.request.param::<String>("branch")?);
+    let repo = call.path_repo()?;
+    let workflow = call.request.path_values.get("workflow").to_owned();
+    let name = call.request.param::<String>("name")?.unwrap_or_default();
+    let branch = call.request.param::<String>("branch")?;
     let wanted = WantedArtifact {
         repo,
         workflow,

@@ -17,7 +17,8 @@ const MAX_DEADLINE_SECONDS: u32 = 604_800;
 endpoint!(ListNodes => list_nodes);
 
 async fn list_nodes(call: &Call<'_, ListNodes>) -> Result<Page<NodeView>, Problem> {
-    let (queries, conditions) = (call.queries(), call.api.health.conditions());
+    let queries = call.queries();
+    let conditions = call.api.health.conditions();
     let items: Vec<_> =
         queries.nodes().map(|(id, node)| queries.node_view(*id, node, conditions.get(id))).collect();
     Ok(Page::complete(items))
@@ -67,7 +68,8 @@ endpoint!(GetCluster => get_cluster);
 
 async fn get_cluster(call: &Call<'_, GetCluster>) -> Result<ClusterView, Problem> {
     let (queries, index) = call.api.store.queries_with_index(call.caller.token);
-    let (status, has_leader) = (call.api.store.status(), call.api.store.live_leader().is_some());
+    let status = call.api.store.status();
+    let has_leader = call.api.store.live_leader().is_some();
     Ok(queries.cluster_view(index, &status, has_leader))
 }
 

@@ -55,7 +55,8 @@ endpoint!(PutRole => put_role);
 
 async fn put_role(call: &mut Call<'_, PutRole>) -> Result<PutRoleReply, Problem> {
     let dto::PutRole { repos, ad_hoc } = call.body().await?;
-    let (role, (principal, who)) = (path_role(call)?.into(), path_principal(call).await?);
+    let role = path_role(call)?.into();
+    let (principal, who) = path_principal(call).await?;
     let mut warnings = call.queries().unmatched_patterns(&repos);
     if !call.queries().has_members(&principal) {
         warnings.push(format!("nobody who has signed in is in {who}"));
@@ -68,7 +69,8 @@ async fn put_role(call: &mut Call<'_, PutRole>) -> Result<PutRoleReply, Problem>
 endpoint!(RemoveRole => remove_role);
 
 async fn remove_role(call: &Call<'_, RemoveRole>) -> Result<RoleRemoved, Problem> {
-    let (role, (principal, who)) = (path_role(call)?, path_principal(call).await?);
+    let role = path_role(call)?;
+    let (principal, who) = path_principal(call).await?;
     call.commit(state_machine::RemoveRole { principal, role: role.into() }.into()).await?;
     Ok(RoleRemoved { who, role })
 }

@@ -36,7 +36,8 @@ async fn get_pool(call: &Call<'_, GetPool>) -> Result<PoolView, Problem> {
 endpoint!(PutPool => put_pool);
 
 async fn put_pool(call: &mut Call<'_, PutPool>) -> Result<PoolReply, Problem> {
-    let (name, settings): (String, PoolSettingsView) = (call.request.path_param("pool")?, call.body().await?);
+    let name: String = call.request.path_param("pool")?;
+    let settings: PoolSettingsView = call.body().await?;
     let command = put_command(call.api, name.clone(), settings).await?;
     call.commit(command.into()).await?;
     Ok(PoolReply { name })

@@ -33,7 +33,8 @@ endpoint!(OpenShell => open_shell);
 
 async fn open_shell(call: &mut Call<'_, OpenShell>) -> Result<RawResponse, Problem> {
     let (attempt, node) = find_attempt_to_enter(call).await?;
-    let (id, program) = (ShellId::from_parts(now(), rand::random()), call.body().await?.into());
+    let id = ShellId::from_parts(now(), rand::random());
+    let program = call.body().await?.into();
     let interrupted = call.api.stream_interrupted(call.caller);
     call.commit(EnterJob { id, attempt, program }.into()).await?;
     let cannot =

@@ -26,7 +26,8 @@ pub struct Redirect {
 }
 
 pub async fn begin(api: &Api, connection: &str) -> Result<Redirect, Problem> {
-    let (server, challenge) = (api.connector.server(connection).await.or_problem()?, Challenge::random());
+    let server = api.connector.server(connection).await.or_problem()?;
+    let challenge = Challenge::random();
     let url = server.provider().authorize_url(&challenge).await.or_problem()?;
     let json = serde_json::to_vec(&(connection, challenge)).map_err(Problem::internal)?;
     Ok(Redirect { url, challenge: URL_SAFE_NO_PAD.encode(json) })
@@ -54,8 +55,8 @@ pub async fn finish(
         .connection(connection)
         .is_some_and(|one| !one.settings.admits(&command.profile.groups))
     {
-        let (name, refusal) =
-            (command.profile.name.to_string(), Denial::NotAdmitted(connection.into()).to_string());
+        let name = command.profile.name.to_string();
+        let refusal = Denial::NotAdmitted(connection.into()).to_string();
         let problem = Problem::new(Code::Forbidden, &refusal);
         let groups = &command.profile.groups;
         tracing::warn!(

@@ -34,8 +34,8 @@ const SIGNING_TIMEOUT: Duration = Duration::from_secs(5);
 /// Waits until these attempts are signed, so that whoever has seen a job end finds its statements. Returns false if
 /// the time runs out.
 async fn wait_for_signing(api: &Api, is_awaited: impl Fn(AttemptId) -> bool) -> bool {
-    let (mut applied, pending) =
-        (api.store.applied(), || Vec::from_iter(api.queries(None).unsigned().filter(|id| is_awaited(*id))));
+    let mut applied = api.store.applied();
+    let pending = || Vec::from_iter(api.queries(None).unsigned().filter(|id| is_awaited(*id)));
     let awaited = pending();
     let signed = async {
         while pending().iter().any(|id| awaited.binary_search(id).is_ok()) && applied.changed().await.is_ok()
@@ -98,7 +98,8 @@ async fn find_file(call: &Call<'_, FindFile>) -> Result<Page<FileOriginView>, Pr
             async move { index.find_file(digest, limit + 1, is_wanted).await }.boxed()
         })
     };
-    let (unsigned, mut found) = (Vec::from_iter(call.queries().unsigned()), find().await?);
+    let unsigned = Vec::from_iter(call.queries().unsigned());
+    let mut found = find().await?;
     if found.is_empty() && !unsigned.is_empty() {
         wait_for_signing(call.api, |id| unsigned.binary_search(&id).is_ok()).await;
         found = find().await?;

@@ -58,7 +58,8 @@ async fn count<T: Send + 'static>(
     call: &Context<'_>,
     count: impl FnOnce(&Queries, &ClusterStorage) -> T + Send + 'static,
 ) -> Result<T, Problem> {
-    let (storage, queries) = (call.api.storage.clone(), call.queries());
+    let storage = call.api.storage.clone();
+    let queries = call.queries();
     let counted = storage::traced::spawn_blocking(move || count(&queries, &storage)).await;
     counted.map_err(Problem::internal)
 }

@@ -66,7 +66,8 @@ pub(super) fn new_api_token(
     let is_limited = input.repos.is_some() || input.ad_hoc;
     let repos = input.repos.unwrap_or_default();
     let warnings = call.queries().unmatched_patterns(&repos);
-    let (id, secret) = (TokenId::from_parts(now(), rand::random()), auth::new_secret());
+    let id = TokenId::from_parts(now(), rand::random());
+    let secret = auth::new_secret();
     let command = state_machine::CreateToken {
         id,
         name: input.name,
@@ -99,7 +100,8 @@ async fn create_join(call: &Context<'_>, input: NewToken) -> Result<CreatedToken
     let ticket = JoinTicket::new(rand::random(), call.api.identity.ca_fingerprint(), addrs);
     let id = TokenId::from_parts(now(), rand::random());
     let expires_at = now().plus_millis(seconds.saturating_mul(1000));
-    let (name, hash) = (input.name, ticket.hash());
+    let name = input.name;
+    let hash = ticket.hash();
     let token = state_machine::CreateJoinToken { id, name, hash, expires_at };
     let grant = WorkerGrant {
         pool: input.pool.unwrap_or_else(|| DEFAULT_POOL.to_owned()),

@@ -114,7 +114,8 @@ impl Queries {
         // Limit concurrent scans. Anyone can request badges, and their scans must not use up the blocking
         // threads that also read logs.
         static SCAN_PERMITS: Semaphore = Semaphore::const_new(2);
-        let (queries, permit) = (self.clone(), SCAN_PERMITS.acquire().await.map_err(Problem::internal)?);
+        let queries = self.clone();
+        let permit = SCAN_PERMITS.acquire().await.map_err(Problem::internal)?;
         let search = move || {
             let _permit = permit;
             Ok(search(&queries))

@@ -89,7 +89,8 @@ impl Queries {
     pub(crate) fn storage_view(&self, storage: &ClusterStorage) -> StorageView {
         let Health { blobs, bytes, under_replicated, unavailable, unsealed_logs } =
             storage.health(&self.state);
-        let (replicas, bucket) = (storage.replicas(&self.state), storage.uses_bucket(&self.state));
+        let replicas = storage.replicas(&self.state);
+        let bucket = storage.uses_bucket(&self.state);
         StorageView {
             replicas,
             bucket,

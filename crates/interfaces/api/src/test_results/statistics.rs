@@ -92,8 +92,9 @@ async fn flaky(
         on_commit.entry((one.key, TestedCode::from_run(one.run))).or_default().push(*one);
     }
     let groups = groups_that_may_show_flakes(on_commit.into_values());
-    let (mut found, mut reads, mut unread) =
-        (BTreeMap::<String, (JobAttempt<'_>, BTreeSet<&str>)>::new(), 0, 0);
+    let mut found = BTreeMap::<String, (JobAttempt<'_>, BTreeSet<&str>)>::new();
+    let mut reads = 0;
+    let mut unread = 0;
     for group in groups {
         let stored = group.iter().filter(|one| has_listed_tests(one)).count();
         reads += stored;
@@ -147,7 +148,8 @@ async fn slowest(
     let results =
         join_all(last.iter().take(MAX_READS).map(|one| timeout_at(deadline, read(storage, one.attempt))))
             .await;
-    let (mut all, mut unread) = (Vec::new(), last.len());
+    let mut all = Vec::new();
+    let mut unread = last.len();
     for (one, results) in last.iter().zip(results) {
         let Ok(Ok(results)) = results else { continue };
         unread -= 1;
@@ -175,7 +177,8 @@ fn times(newest_first: &[(RunId, &Run)]) -> Vec<WorkflowTimesView> {
     let view = |(path, all): (&str, Vec<u64>)| {
         let millis = all[all.len().saturating_sub(MAX_TIMES)..].to_vec();
         let (older, newer) = millis.split_at(if millis.len() < 4 { 0 } else { millis.len() / 2 });
-        let (median_millis, earlier_median_millis) = (median(newer).unwrap_or(0), median(older));
+        let median_millis = median(newer).unwrap_or(0);
+        let earlier_median_millis = median(older);
         WorkflowTimesView { path: path.to_owned(), millis, median_millis, earlier_median_millis }
     };
     by_path.into_iter().map(view).collect()

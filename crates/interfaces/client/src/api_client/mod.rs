@@ -209,7 +209,8 @@ impl Client {
     pub async fn send_unchecked(&self, request: &ApiRequest) -> Result<Response, Failure> {
         request.reject_dot_segments()?;
         let is_repeatable = request.is_repeatable();
-        let (mut tried, mut disk_full) = (Vec::new(), None);
+        let mut tried = Vec::new();
+        let mut disk_full = None;
         let mut tls_errors = Vec::new();
         loop {
             let addr = self.addr().to_owned();

@@ -254,7 +254,8 @@ mod tests {
     #[cfg(unix)]
     #[test]
     fn a_link_in_the_folder_is_not_followed() {
-        let (dir, outside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let dir = tempfile::tempdir().unwrap();
+        let outside = tempfile::tempdir().unwrap();
         std::os::unix::fs::symlink(outside.path(), dir.path().join("out")).unwrap();
         let folder = DownloadFolder { path: dir.path(), force: true };
         assert!(matches!(folder.safe_path("out/x"), Err(Failure::UnsafePath { .. })));

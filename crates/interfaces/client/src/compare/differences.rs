@@ -56,7 +56,8 @@ impl Search {
         if places.is_empty() {
             return Ok(());
         }
-        let (known, mut remark) = (self.found.len(), String::new());
+        let known = self.found.len();
+        let mut remark = String::new();
         if let Some(format) = Format::detect(a)?.filter(|_| self.members.len() < MAX_DEPTH)
             && Format::detect(b)? == Some(format)
         {
@@ -118,9 +119,11 @@ impl Search {
 
 /// Returns the first places where the bytes differ. If the sizes differ, everything after the first has moved.
 fn differing_ranges(a: &Slice, b: &Slice) -> io::Result<Vec<Range<u64>>> {
-    let (mut found, limit) = (Vec::<Range<u64>>::new(), if a.size == b.size { PLACES_PER_FILE } else { 1 });
+    let mut found = Vec::<Range<u64>>::new();
+    let limit = if a.size == b.size { PLACES_PER_FILE } else { 1 };
     for start in (0..a.size.max(b.size)).step_by(BLOCK_BYTES as usize) {
-        let (a, b) = (a.bytes(start, BLOCK_BYTES)?, b.bytes(start, BLOCK_BYTES)?);
+        let a = a.bytes(start, BLOCK_BYTES)?;
+        let b = b.bytes(start, BLOCK_BYTES)?;
         if a == b {
             continue;
         }
@@ -152,9 +155,10 @@ fn locate(file: &Slice, position: u64) -> io::Result<String> {
 
 /// Shows the start of a range with the text around it, or in hexadecimal if it is no text.
 fn excerpt(file: &Slice, range: &Range<u64>) -> io::Result<String> {
-    let (from, length) =
-        (range.start.saturating_sub(CONTEXT_BYTES), (range.end - range.start).min(2 * CONTEXT_BYTES));
-    let (before, middle) = (file.bytes(from, range.start - from)?, file.bytes(range.start, length)?);
+    let from = range.start.saturating_sub(CONTEXT_BYTES);
+    let length = (range.end - range.start).min(2 * CONTEXT_BYTES);
+    let before = file.bytes(from, range.start - from)?;
+    let middle = file.bytes(range.start, length)?;
     let after = file.bytes(range.start + length, CONTEXT_BYTES)?;
     let before = before.rsplit(u8::is_ascii_control).next().unwrap_or_default();
     let after = after.split(u8::is_ascii_control).next().unwrap_or_default();

@@ -88,10 +88,8 @@ impl Format {
 
     /// Takes the unpacked bytes from `budget`, and fails if it runs out.
     pub(crate) fn unpack(self, file: &Slice, budget: &mut u64) -> io::Result<Vec<Member>> {
-        let (mut to, from) = (
-            Unpacker { file: Rc::new(tempfile::tempfile()?), budget, members: Vec::new() },
-            BufReader::new(file.clone()),
-        );
+        let mut to = Unpacker { file: Rc::new(tempfile::tempfile()?), budget, members: Vec::new() };
+        let from = BufReader::new(file.clone());
         match self {
             Self::Tar => check_tar_names(file.clone()).and_then(|()| to.add_tar(from))?,
             Self::Zip => to.add_zip(from)?,

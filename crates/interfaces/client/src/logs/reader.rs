@@ -98,7 +98,8 @@ impl LogReader {
             addr: self.client.addr().to_owned(),
             source: why.into(),
         };
-        let (mut stream, mut parser) = (response.bytes_stream(), Parser::default());
+        let mut stream = response.bytes_stream();
+        let mut parser = Parser::default();
         while let Some(bytes) = self.client.next_bytes(&mut stream).await? {
             if is_text {
                 self.sink.put(attempt, *offset, &bytes)?;

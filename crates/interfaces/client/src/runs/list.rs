@@ -199,7 +199,8 @@ fn row_for_terminal(run: RunView) -> Vec<String> {
         Some((end, _)) => format!("{}…", &run.title[..end]),
         None => table::or_dash(Some(&run.title)),
     };
-    let (took, created) = (times::elapsed(run.created_at, run.finished_at), times::relative(run.created_at));
+    let took = times::elapsed(run.created_at, run.finished_at);
+    let created = times::relative(run.created_at);
     let branch = table::or_dash(Some(run.pull_request.as_ref().map_or(branch(&run), |pull| &pull.branch)));
     let event =
         run.pull_request.as_ref().map_or_else(|| event_or_trial(&run), |pull| format!("PR {}", pull.number));
@@ -214,9 +215,11 @@ fn event_or_trial(run: &RunView) -> String {
 
 /// Formats a run for piped output. Scripts select these columns by position, so do not change their order.
 fn row_for_pipe(run: RunView) -> Vec<String> {
-    let (age, took) = (times::age(run.created_at), times::elapsed(run.created_at, run.finished_at));
+    let age = times::age(run.created_at);
+    let took = times::elapsed(run.created_at, run.finished_at);
     let event = event_or_trial(&run);
     let outcome = super::show::outcome(&run).unwrap_or_else(|| "open".to_owned());
-    let (repo, title) = (table::or_dash(run.repo.as_deref()), table::or_dash(Some(&run.title)));
+    let repo = table::or_dash(run.repo.as_deref());
+    let title = table::or_dash(Some(&run.title));
     vec![run.id, repo, run.number.to_string(), run.name, event, outcome, age, took, title]
 }

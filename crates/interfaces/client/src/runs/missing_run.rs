@@ -88,7 +88,8 @@ fn delivery_finding(
     let last_push = pushes.find(|one| one.commit.is_empty() || one.commit.starts_with(commit));
     let delivery =
         last_push.filter(is_stuck).or_else(|| newest_first.iter().filter(is_stuck).find(|one| waits(one)))?;
-    let (arrived, reason) = (times::relative(Some(delivery.accepted_at)), table::one_line(&delivery.reason));
+    let arrived = times::relative(Some(delivery.accepted_at));
+    let reason = table::one_line(&delivery.reason);
     let result = if waits(delivery) { "waits" } else { "started no run" };
     let line = format!("the {} event of {repo} arrived {arrived}, but {result}: {reason}", delivery.event);
     Some(Finding { line, error: Some(delivery.reason.clone()), is_cause: true })

@@ -38,8 +38,8 @@ pub async fn forward(
     shell: &str,
     size: Option<WindowSize>,
 ) -> Result<(), Failure> {
-    let (escape, operation) =
-        (CancellationToken::new(), WriteToShell { job: job.to_string(), shell: shell.to_owned() });
+    let escape = CancellationToken::new();
+    let operation = WriteToShell { job: job.to_string(), shell: shell.to_owned() };
     let chunks = read_stdin(size.map(|_| escape.clone()));
     tokio::select! {
         () = escape.cancelled() => Ok(()),
@@ -51,7 +51,8 @@ pub async fn forward(
 fn read_stdin(escape: Option<CancellationToken>) -> mpsc::Receiver<io::Result<Vec<u8>>> {
     let (sender, chunks) = mpsc::channel(QUEUE_LENGTH);
     std::thread::spawn(move || {
-        let (mut buffer, mut last_keys) = (vec![0; MAX_SHELL_INPUT_BYTES], [0, 0, ESCAPE[0]]);
+        let mut buffer = vec![0; MAX_SHELL_INPUT_BYTES];
+        let mut last_keys = [0, 0, ESCAPE[0]];
         loop {
             let read =
                 if escape.is_some() { system::read_keys(&mut buffer) } else { io::stdin().read(&mut buffer) };
@@ -87,7 +88,8 @@ async fn send_all(
     mut chunks: mpsc::Receiver<io::Result<Vec<u8>>>,
     mut size: Option<WindowSize>,
 ) -> Result<(), Failure> {
-    let (mut resized, mut pending) = (system::window_changes()?, Vec::new());
+    let mut resized = system::window_changes()?;
+    let mut pending = Vec::new();
     let unreadable = |source| Failure::ReadInput { path: "standard input".into(), source };
     for sequence in 0.. {
         // A terminal that has closed has no size. Its end comes as a signal.
@@ -120,7 +122,8 @@ async fn send_all(
 /// Sends one input until it is taken. Returns false if the shell has ended.
 async fn send(client: &Client, operation: &WriteToShell, input: &ShellInput) -> Result<bool, Failure> {
     let request = ApiRequest::with_body(operation, input)?.repeatable();
-    let (mut delay, mut answered_at) = (None, Instant::now());
+    let mut delay = None;
+    let mut answered_at = Instant::now();
     loop {
         let answer = async { client.read::<ShellInputReply>(client.send(&request).await?).await?.parse() };
         match answer.await.map(|reply| reply.result) {

@@ -98,8 +98,8 @@ async fn select_jobs(client: &Client, target: &TargetArgs, takes_many: bool) -> 
     let (target, attempt) = target.resolve(client).await?;
     let run = run_view::fetch(client, target.run()).await?;
     let mut jobs = target.jobs(&run)?;
-    let (is_kept, is_running) =
-        (|job: &JobView| job.kept_until.is_some(), |job: &JobView| job.state == "running");
+    let is_kept = |job: &JobView| job.kept_until.is_some();
+    let is_running = |job: &JobView| job.state == "running";
     if jobs.iter().any(|(_, job)| is_kept(job)) {
         jobs.retain(|(_, job)| is_kept(job));
     } else if jobs.iter().any(|(_, job)| is_running(job)) {

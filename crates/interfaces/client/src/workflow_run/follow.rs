@@ -46,8 +46,12 @@ pub async fn follow(
     }));
     let Some(first) = events.next().await.transpose()? else { return Err(stream_ended_early()) };
     let (sender, runs) = watch::channel(first);
-    let (mut jobs, mut known, mut stuck) = (FuturesUnordered::new(), 0, BTreeMap::new());
-    let (mut cancelled, mut forced, mut hint) = (false, false, WhyHint::default());
+    let mut jobs = FuturesUnordered::new();
+    let mut known = 0;
+    let mut stuck = BTreeMap::new();
+    let mut cancelled = false;
+    let mut forced = false;
+    let mut hint = WhyHint::default();
     loop {
         let run = runs.borrow().clone();
         let width = run.jobs.iter().map(|job| job.key.chars().count()).max().unwrap_or_default();

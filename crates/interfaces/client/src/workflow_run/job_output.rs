@@ -62,8 +62,9 @@ impl JobOutput {
     /// to `width`, so that the output of all jobs lines up.
     #[must_use]
     pub fn new(stream: OutputStream, name: &str, nth: usize, width: usize, steps: StepLookup) -> Self {
-        let (name, width, terminal) =
-            (table::sanitize(name), width.min(MAX_NAME_WIDTH), stream.is_terminal());
+        let name = table::sanitize(name);
+        let width = width.min(MAX_NAME_WIDTH);
+        let terminal = stream.is_terminal();
         let prefix = match terminal && colour::is_allowed() {
             true => format!("\u{1b}[{}m{name:width$} |\u{1b}[0m ", COLOURS[nth % COLOURS.len()]),
             false => format!("{name:width$} | "),
@@ -191,7 +192,8 @@ mod tests {
         let long = "x".repeat(MAX_LINE_BYTES + 1);
         let text = format!("one\n\n{long}\nlast");
         for size in [4093, 4096, text.len()] {
-            let (mut rest, mut found) = (Vec::new(), Vec::new());
+            let mut rest = Vec::new();
+            let mut found = Vec::new();
             for part in text.as_bytes().chunks(size) {
                 rest.extend_from_slice(part);
                 take_lines(&mut rest, |line| {

@@ -19,7 +19,8 @@ pub fn reduce(text: &str, model: &Workflow, job: &str) -> Result<String, ReduceE
     if find(job).is_none() {
         return Err(ReduceError::NoSuchJob(model.jobs.iter().map(|job| job.id.value.clone()).collect()));
     }
-    let (mut kept, mut left) = (BTreeSet::new(), vec![job]);
+    let mut kept = BTreeSet::new();
+    let mut left = vec![job];
     while let Some(id) = left.pop() {
         if kept.insert(id) {
             left.extend(find(id).iter().flat_map(|job| &job.needs).map(|need| need.value.as_str()));

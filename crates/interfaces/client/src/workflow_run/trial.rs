@@ -38,8 +38,8 @@ pub async fn run(client: &Client, args: &Args, workflow: &[u8], json: bool) -> R
         let run =
             started.await?.pop().ok_or_else(|| Failure::RunNotCreated { source: "it has no run".into() })?;
         output::notice(&format!("trial {}: {}/runs/{}", run_view::label(&run), client.addr(), run.id));
-        let (id, to) =
-            (client.parse_id(&run.id)?, if json { OutputStream::Stderr } else { OutputStream::Stdout });
+        let id = client.parse_id(&run.id)?;
+        let to = if json { OutputStream::Stderr } else { OutputStream::Stdout };
         let ended = follow::follow(client, None, id, &interrupts, to).await?;
         if let Some(dir) = &args.artifacts {
             artifacts::copy_all(client, id, &ended.run, dir).await?;
@@ -88,7 +88,8 @@ async fn describe(
         tempfile::tempdir().map_err(|source| Failure::WriteFolder { path: std::env::temp_dir(), source })?;
     let (commit, pack) = working_tree::pack(checkout, dir.path(), &base, replacement).await?;
     if pack.len() > MAX_TRIAL_BYTES {
-        let (found, limit) = (size::format(pack.len() as u64), size::format(MAX_TRIAL_BYTES as u64));
+        let found = size::format(pack.len() as u64);
+        let limit = size::format(MAX_TRIAL_BYTES as u64);
         let why = format!(
             "the changes since {} take {found} when packed, the limit is {limit}; push the large files, or let git ignore them",
             run_view::short_commit(&base)

@@ -53,13 +53,15 @@ fn missing_capacity(job: &Job, node: &Node) -> Option<String> {
     }
     let missing: Vec<_> = node.labels.missing(&job.labels, Release::current()).collect();
     if let Some(first) = missing.first() {
-        let (all, one) = (missing.join(", "), first);
+        let all = missing.join(", ");
+        let one = first;
         return Some(format!(
             "this machine does not have the label {all}; use --label {one}=IMAGE to run such jobs here in \
              that image"
         ));
     }
-    let (wanted, has) = (job.resources, node.capacity.resources);
+    let wanted = job.resources;
+    let has = node.capacity.resources;
     if wanted.cpu_millis > has.cpu_millis || wanted.memory_mib > has.memory_mib {
         return Some(format!(
             "it asks for {} cpus and {} MiB of memory, but this machine has {} and {} for jobs (see \

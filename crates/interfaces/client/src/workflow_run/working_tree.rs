@@ -94,7 +94,8 @@ async fn write_tree(
         let own = own.clone();
         async move { own.run(&["rev-parse", "--path-format=absolute", "--git-path", what]).await }
     };
-    let (objects, index) = (path("objects").await?, path("index").await?);
+    let objects = path("objects").await?;
+    let index = path("index").await?;
     let format = own.run(&["rev-parse", "--show-object-format"]).await?;
     std::fs::create_dir_all(dir).map_err(io_error(dir))?;
     let format = format!("--object-format={format}");

@@ -18,7 +18,8 @@ pub(super) async fn page(visit: &Visit) -> Result<Page, Problem> {
     let me = visit.get(GetMe {}).await?;
     let details = match &me.person {
         Some(person) => {
-            let (tokens, mail) = (visit.get(ListOwnTokens {}).await?.items, mail::card(visit).await?);
+            let tokens = visit.get(ListOwnTokens {}).await?.items;
+            let mail = mail::card(visit).await?;
             html! { (person_cards(visit, person, &me.token, &tokens)) (mail) }
         }
         None => card(

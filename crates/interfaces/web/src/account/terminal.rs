@@ -71,7 +71,8 @@ pub(crate) fn dialog(visit: &Visit, fields: Fields<'_>) -> Result<Page, Problem>
             input name="code" autocomplete="off" autocapitalize="characters" spellcheck="false" required autofocus;
         }
     };
-    let (title, submit) = ("Sign in the command line".to_owned(), Submit::Primary("Confirm"));
+    let title = "Sign in the command line".to_owned();
+    let submit = Submit::Primary("Confirm");
     Ok(FormPage { section: None, title, body, submit, back: "/account" }.render(visit, fields))
 }
 

@@ -27,7 +27,8 @@ pub(crate) fn dialog(visit: &Visit, fields: Fields<'_>) -> Page {
         (fields.text("repos", "Only for these repositories", "Such as acme/web, acme/*. Empty for all of yours.", ""))
         (fields.choice("days", "Expires after", &DAYS, "90"))
     };
-    let (title, submit) = ("Create token".to_owned(), Submit::Primary("Create token"));
+    let title = "Create token".to_owned();
+    let submit = Submit::Primary("Create token");
     FormPage { section: None, title, body, submit, back: "/account" }.render(visit, fields)
 }
 

@@ -125,7 +125,8 @@ fn typed_settings(kind: Kind, form: &Form) -> dto::PutConnection {
 pub(crate) async fn add(visit: &Visit, form: &Form) -> Answer {
     let kind = selected_kind(visit)?;
     let added = async {
-        let (name, settings) = (unused_name(visit, form.get("name")).await?, typed_settings(kind, form));
+        let name = unused_name(visit, form.get("name")).await?;
+        let settings = typed_settings(kind, form);
         match kind {
             Kind::Github => github_app::begin(visit, name, &settings, form.optional("organization")).await,
             _ => put(visit, name, form, &settings).await,
@@ -165,7 +166,8 @@ fn edit_form(visit: &Visit, stored: &ConnectionView, fields: Fields<'_>) -> Page
         (fields.text("client_id", "Client id", "", &stored.client_id))
         (described(&["client_secret"]))
     };
-    let (title, submit) = (format!("Change {}", stored.name), Submit::Primary("Save"));
+    let title = format!("Change {}", stored.name);
+    let submit = Submit::Primary("Save");
     FormPage { section: Some(Section::Admin), title, body, submit, back: CONNECTIONS.path }
         .render(visit, fields)
 }

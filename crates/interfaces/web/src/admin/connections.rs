@@ -83,7 +83,8 @@ pub(crate) async fn remove_dialog(visit: &Visit, name: &str) -> Result<Page, Pro
             p.notice.held { "You are one of these people. You will need another way to sign in, such as an admin token." }
         }
     };
-    let (title, submit) = (format!("Remove {name}?"), Submit::Danger("Remove"));
+    let title = format!("Remove {name}?");
+    let submit = Submit::Danger("Remove");
     Ok(FormPage { section: Some(Section::Admin), title, body, submit, back: CONNECTIONS.path }
         .render(visit, Fields::STORED))
 }

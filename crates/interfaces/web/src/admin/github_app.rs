@@ -50,7 +50,8 @@ pub(super) async fn begin(
         .map_err(|error| Problem::invalid("url", error))?
         .origin()
         .ascii_serialization();
-    let (title, base) = ("Create the GitHub App", visit.api.connector.base_url());
+    let title = "Create the GitHub App";
+    let base = visit.api.connector.base_url();
     // This form goes to another site, so it must not contain the CSRF token.
     let body = html! {
         form.card.dialog method="post" action=(action) {

@@ -16,7 +16,8 @@ use crate::visit::{Form, Visit, non_empty, parse};
 const MAX_GROUPS: usize = 10;
 
 pub(crate) async fn page(visit: &Visit) -> Result<Page, Problem> {
-    let (search, cursor) = (visit.query("search"), non_empty(visit.query("cursor")));
+    let search = visit.query("search");
+    let cursor = non_empty(visit.query("cursor"));
     let found = visit.get(ListPeople { search: non_empty(search), cursor, limit: Some(50) }).await?;
     let rows = html! { @for person in &found.items { (row(visit, person)) } };
     let if_empty = if search.is_empty() { "Nobody has signed in yet." } else { "Nobody has such a name." };
@@ -56,7 +57,8 @@ pub(crate) fn remove_dialog(visit: &Visit, id: PersonId) -> Result<Page, Problem
         p { "Their tokens, sessions and the roles that were given to them are deleted." }
         p { "They can sign in again for as long as the forge or identity provider admits them. To lock them out, remove them there." }
     };
-    let (title, submit) = (format!("Remove {name}?"), Submit::Danger("Remove"));
+    let title = format!("Remove {name}?");
+    let submit = Submit::Danger("Remove");
     Ok(FormPage { section: Some(Section::Admin), title, body, submit, back: PEOPLE.path }
         .render(visit, Fields::STORED))
 }

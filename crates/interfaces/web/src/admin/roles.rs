@@ -35,7 +35,8 @@ pub(super) async fn list(visit: &Visit) -> Result<Markup, Problem> {
     let all = visit.get(ListRoles {}).await?.items;
     let rows = html! {
         @for one in &all {
-            @let (who, role) = (one.who.as_str(), one.role.as_str());
+            @let who = one.who.as_str();
+            @let role = one.role.as_str();
             li.row {
                 div.grow { strong { (who) } div.muted { (role) " " (granted_repos(&one.repos, one.ad_hoc)) } }
                 div.actions {
@@ -65,7 +66,8 @@ pub(crate) async fn give_dialog(visit: &Visit, fields: Fields<'_>) -> Result<Pag
         (fields.choice("role", "Role", &ROLES, visit.query("role")))
         (inputs(&catalog::ROLE, &["repos", "ad_hoc"], &json!(stored), fields))
     };
-    let (title, submit) = ("Give role".to_owned(), Submit::Primary("Give role"));
+    let title = "Give role".to_owned();
+    let submit = Submit::Primary("Give role");
     Ok(FormPage { section: Some(Section::Admin), title, body, submit, back: PEOPLE.path }
         .render(visit, fields))
 }

@@ -18,7 +18,8 @@ pub fn draw(name: &str, status: Option<Status>) -> String {
     // The reader's font is unknown, so the text is fitted into an estimated width.
     let width =
         |text: &str| text.chars().map(|letter| if letter < '\u{1100}' { 13 } else { 22 }).sum::<usize>() / 2;
-    let (left, right) = (width(&name) + 12, width(word) + 12);
+    let left = width(&name) + 12;
+    let right = width(word) + 12;
     html! {
         svg xmlns="http://www.w3.org/2000/svg" width=(left + right) height="20" role="img" {
             title { (name) ": " (word) }

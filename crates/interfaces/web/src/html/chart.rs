@@ -92,7 +92,8 @@ pub fn timeline(whole: &Range<u64>, phases: &[Phase]) -> Markup {
             svg.timeline role="img" {
                 title { (words) }
                 @for phase in phases() {
-                    @let (from, to) = (offset(phase.time.start), offset(phase.time.end));
+                    @let from = offset(phase.time.start);
+                    @let to = offset(phase.time.end);
                     rect.(phase.colour.class()) x=(percent(from, length)) width=(percent(to - from, length)) height="100%" {}
                 }
             }

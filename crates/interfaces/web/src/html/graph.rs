@@ -50,7 +50,8 @@ fn columns(nodes: &[Node]) -> Vec<usize> {
 }
 
 fn direct_needs(nodes: &[Node], node: &Node) -> Vec<usize> {
-    let (mut open, mut implied) = (node.needs.clone(), BTreeSet::new());
+    let mut open = node.needs.clone();
+    let mut implied = BTreeSet::new();
     while let Some(next) = open.pop() {
         open.extend(nodes[next].needs.iter().filter(|need| implied.insert(**need)));
     }
@@ -101,7 +102,8 @@ impl Layout {
             let across = if self.columns[node] == column { 0 } else { WIDTH };
             self.edge_start_ys(node, column).into_iter().map(move |from| {
                 let x = column_x(column);
-                let (start, bend) = (x - COLUMN_GAP, x - COLUMN_GAP / 2);
+                let start = x - COLUMN_GAP;
+                let bend = x - COLUMN_GAP / 2;
                 format!("M{start} {from}C{bend} {from} {bend} {y} {x} {y}h{across}")
             })
         });

@@ -49,9 +49,12 @@ const MAX_DEPTH: usize = 64;
 pub fn render(markdown: &str) -> Markup {
     let mut options = Options::ENABLE_STRIKETHROUGH | Options::ENABLE_TASKLISTS | Options::ENABLE_GFM;
     options.set(Options::ENABLE_TABLES, max_cells(markdown) <= markdown.len());
-    let (mut out, mut tags, mut block) = (String::new(), OpenTags::default(), String::new());
+    let mut out = String::new();
+    let mut tags = OpenTags::default();
+    let mut block = String::new();
     let parser = Parser::new_ext(markdown.trim_start_matches('\u{feff}'), options);
-    let (mut is_code, mut links) = (false, 0);
+    let mut is_code = false;
+    let mut links = 0;
     let events = TextMergeStream::new(parser).filter_map(|event| {
         match event {
             Event::Start(Tag::CodeBlock(_)) => is_code = true,
@@ -111,7 +114,8 @@ fn restrict(event: Event<'_>) -> Event<'_> {
 }
 
 fn prose(text: &str, makes_links: bool) -> String {
-    let (mut out, mut done) = (String::new(), 0);
+    let mut out = String::new();
+    let mut done = 0;
     let escaped = |text: &str| html! { (text) }.0;
     for url in if makes_links { urls(text) } else { Vec::new() } {
         out += &escaped(&with_emoji(&text[done..url.start]));

@@ -33,7 +33,8 @@ use search::Matches;
 const READ_TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(super) async fn page(visit: &Visit, id: JobId) -> Result<Page, Problem> {
-    let (request, number) = (&visit.request, visit.request.param::<u16>("attempt")?);
+    let request = &visit.request;
+    let number = visit.request.param::<u16>("attempt")?;
     let has = |queries: &RunQueries| queries.job(id).is_some_and(|job| number <= Some(job.attempts));
     let queries = &visit.runs().find_catching_up(id.run.into(), has).await?;
     let Some((run, job)) = queries.run(id.run).zip(queries.job(id)) else {
@@ -56,8 +57,8 @@ pub(super) async fn page(visit: &Visit, id: JobId) -> Result<Page, Problem> {
     }
     // log.js sends its attempt number as `of`. Ignore the requested position if a newer attempt is shown.
     let is_current = request.param::<u16>("of")?.is_none_or(|of| of == shown.number);
-    let (position, step) =
-        (Position::from_request(request)?.filter(|_| is_current), request.param::<usize>("step")?);
+    let position = Position::from_request(request)?.filter(|_| is_current);
+    let step = request.param::<usize>("step")?;
     let pattern =
         Some(visit.query("search")).filter(|words| !words.is_empty()).map(search::pattern).transpose()?;
     let search_start = request.param::<u64>("search_from")?.unwrap_or(1);
@@ -137,7 +138,9 @@ impl Log<'_> {
     }
 
     async fn draw(&self, requested: Option<Position>, cause: Option<Cause<'_>>) -> io::Result<Markup> {
-        let (lines, page, is_running) = (self.outline.lines(), self.url(), self.attempt.outcome.is_none());
+        let lines = self.outline.lines();
+        let page = self.url();
+        let is_running = self.attempt.outcome.is_none();
         let failure = cause.map(|cause| Position::Around(cause.anchor()));
         let chosen = requested.or(failure).or(is_running.then_some(Position::After(0)));
         let position = chosen.unwrap_or(Position::From(1));

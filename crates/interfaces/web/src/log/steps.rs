@@ -52,8 +52,8 @@ impl Log<'_> {
 
     fn step(&self, index: usize) -> Step {
         let unfinished = if self.has_begun(index) { Status::Running } else { Status::Waiting };
-        let (result, status) =
-            (self.attempt.steps.get(index), self.step_outcome(index).map_or(unfinished, outcome_status));
+        let result = self.attempt.steps.get(index);
+        let status = self.step_outcome(index).map_or(unfinished, outcome_status);
         let name = self.step_name(index);
         let duration = |result: &StepResult| {
             let end = if result.outcome.is_some() { result.finished_at } else { self.attempt.finished_at };

@@ -160,7 +160,8 @@ struct Route {
 
 /// Returns what the pattern's wildcard matched, or None if the path does not match.
 fn match_path(pattern: &str, segments: &[String]) -> Option<String> {
-    let (mut segments, mut matched) = (segments.iter(), "");
+    let mut segments = segments.iter();
+    let mut matched = "";
     for part in pattern.split('/') {
         match part {
             "**" => return (segments.len() > 0).then(|| segments.as_slice().join("/")),

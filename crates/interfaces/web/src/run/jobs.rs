@@ -31,7 +31,8 @@ impl RunPage<'_> {
 
     pub(super) fn progress(&self, id: JobId, group: &Job) -> String {
         let outcomes: Vec<_> = self.leaves(id, group).iter().map(|(_, job)| job.result()).collect();
-        let (all, done) = (count(outcomes.len(), "job"), outcomes.iter().flatten().count());
+        let all = count(outcomes.len(), "job");
+        let done = outcomes.iter().flatten().count();
         match outcomes.iter().flatten().filter(|outcome| outcome.is_failure()).count() {
             0 if done == outcomes.len() => all,
             0 => format!("{done} of {all} done"),

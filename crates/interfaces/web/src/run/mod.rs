@@ -145,7 +145,8 @@ impl<'a> RunPage<'a> {
     }
 
     fn review_notice(&self, id: JobId, job: &Job) -> Markup {
-        let (queries, name) = (self.queries, job.environment.as_deref().unwrap_or_default());
+        let queries = self.queries;
+        let name = job.environment.as_deref().unwrap_or_default();
         let repo = self.run.repo.filter(|repo| queries.has_right(Right::Read, Subject::Repo(*repo)));
         let environment = repo.and_then(|repo| queries.environment(repo, name));
         let reviewers = environment.map(|one| queries.environment_view(one).reviewers).unwrap_or_default();
@@ -214,7 +215,8 @@ impl<'a> RunPage<'a> {
     }
 
     fn notices(&self) -> Markup {
-        let (queries, view) = (self.queries, &self.view);
+        let queries = self.queries;
+        let view = &self.view;
         let reviews = queries
             .jobs_of(self.id)
             .filter(|(id, _)| queries.hold_reason(*id) == Some(cluster_state::HoldReason::Review));

@@ -82,7 +82,8 @@ impl RunPage<'_> {
     }
 
     pub(super) async fn summaries(&self) -> Markup {
-        let (mut all, mut total) = (Vec::new(), 0);
+        let mut all = Vec::new();
+        let mut total = 0;
         for (id, job) in self.queries.jobs_of(self.id) {
             let Some(attempt) = self.queries.attempt(job.attempt_id(id)) else { continue };
             let files: Vec<_> =

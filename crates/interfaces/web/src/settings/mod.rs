@@ -67,7 +67,8 @@ struct Repository {
 
 impl Repository {
     fn read(visit: &Visit, name: &str) -> Result<Self, Problem> {
-        let (name, queries) = (parse("repository", name)?, visit.queries());
+        let name = parse("repository", name)?;
+        let queries = visit.queries();
         let id = queries.resolve_repo(&name)?;
         visit.require(Right::Admin, Subject::Repo(id))?;
         Ok(Self { id, view: queries.repo_view(&name)?, name })
@@ -90,7 +91,8 @@ impl Settings {
         visit.api.store.linearizable().await.or_problem()?;
         // For a prefix, listing its secrets checks its spelling and the right.
         let repo = if owner.ends_with('*') { None } else { Some(Repository::read(visit, owner)?) };
-        let (owner, selected) = (owner.to_owned(), non_empty(exact_query(visit, "environment")));
+        let owner = owner.to_owned();
+        let selected = non_empty(exact_query(visit, "environment"));
         let secrets = visit.get(ListSecrets { repo: owner.clone(), environment: selected.clone() }).await?;
         let variables =
             visit.get(ListVariables { repo: owner.clone(), environment: selected.clone() }).await?.items;

@@ -90,7 +90,8 @@ fn describe(rule: &RuleView) -> String {
 }
 
 pub(super) async fn dialog(visit: &Visit, repo: &Repository, fields: Fields<'_>) -> Result<Page, Problem> {
-    let (name, all) = (visit.query("name"), rules(visit, repo).await?);
+    let name = visit.query("name");
+    let all = rules(visit, repo).await?;
     let stored = all.iter().find(|rule| rule.name == name);
     if stored.is_none() && !name.is_empty() {
         return Err(Problem::not_found("notification rule", &name));

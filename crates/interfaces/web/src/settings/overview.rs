@@ -20,7 +20,8 @@ use crate::visit::{Visit, url};
 const MAX_OVERRIDE_LINKS: usize = 3;
 
 pub(super) async fn page(visit: &Visit, settings: &Settings) -> Result<Page, Problem> {
-    let (title, queries) = (format!("Settings of {}", settings.title()), visit.queries());
+    let title = format!("Settings of {}", settings.title());
+    let queries = visit.queries();
     let whole_repo = settings.repo.as_ref().filter(|_| settings.environment.is_none());
     let body = html! {
         div.heading {
@@ -116,7 +117,8 @@ fn inherited_row(name: &str, detail: &str, prefix: &str, is_overridden: bool) ->
 /// Links to the prefixes of the repository's name that the caller may manage: the shortest one, those that end with
 /// a slash, and those that have settings.
 fn prefixes(queries: &Queries, settings: &Settings, repo: &Repository) -> Markup {
-    let (name, variables) = (repo.name.as_str(), queries.inherited_variables(&ValueScope::Repo(repo.id)));
+    let name = repo.name.as_str();
+    let variables = queries.inherited_variables(&ValueScope::Repo(repo.id));
     let used = variables.iter().map(|(_, prefix)| prefix).chain(settings.secrets.inherited.values());
     let used: BTreeSet<_> = used.map(|prefix| prefix.trim_end_matches('*')).collect();
     let all = (0..=name.len()).filter_map(|end| name.get(..end));

@@ -23,7 +23,8 @@ pub(super) const ENABLE_WORKFLOW: &str = "enable-workflow";
 pub(super) const DISABLE_WORKFLOW: &str = "disable-workflow";
 
 pub(super) fn cards(visit: &Visit, repo: &Repository) -> Markup {
-    let (connection, queries) = (repo.view.connection.as_deref(), visit.queries());
+    let connection = repo.view.connection.as_deref();
+    let queries = visit.queries();
     let is_disabled = queries.inactivity(repo.id) == Some(cluster_state::Inactivity::Disabled);
     let forge = html! {
         (contacts::facts(visit, &repo.view))
@@ -113,7 +114,8 @@ pub(super) fn disable_dialog(visit: &Visit, repo: &Repository) -> Result<Page, P
         p { "It then starts no runs, and its webhook in " (connection(repo)?) " is removed. Runs that have begun go on." }
         p { "It keeps its runs, secrets, environments and all other settings, for when you enable it again." }
     };
-    let (title, back) = (format!("Disable {}?", repo.name), &repo.settings_url());
+    let title = format!("Disable {}?", repo.name);
+    let back = &repo.settings_url();
     Ok(FormPage { section: Some(Section::Repos), title, body, submit: Submit::Danger("Disable"), back }
         .render(visit, Fields::STORED))
 }
@@ -166,6 +168,7 @@ pub(super) async fn repair_webhook(visit: &Visit, repo: &Repository, form: &Form
         (warnings(&enabled.warnings))
     };
     // The name changes if the repository was renamed in the forge.
-    let (title, next) = (format!("Webhook of {}", enabled.name), format!("/settings/{}", enabled.name));
+    let title = format!("Webhook of {}", enabled.name);
+    let next = format!("/settings/{}", enabled.name);
     Ok(forms::result(visit, Section::Repos, &title, body, &next))
 }

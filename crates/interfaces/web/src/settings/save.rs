@@ -19,7 +19,8 @@ pub(super) async fn apply(
     dialog: Dialog,
     form: &Form,
 ) -> Result<String, Problem> {
-    let (repo, environment) = (settings.owner.clone(), settings.environment_name().map(str::to_owned));
+    let repo = settings.owner.clone();
+    let environment = settings.environment_name().map(str::to_owned);
     let name = exact_query(visit, "name").to_owned();
     match dialog {
         Dialog::Secret => {

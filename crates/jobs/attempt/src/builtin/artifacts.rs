@@ -46,7 +46,8 @@ impl Upload {
         &self,
         select: impl FnOnce() -> Result<Selection, Error> + Send + 'static,
     ) -> Result<(Vec<String>, Option<Contents>), UploadError> {
-        let (upload, cancel) = (self.clone(), CancellationToken::new());
+        let upload = self.clone();
+        let cancel = CancellationToken::new();
         let _stop_with_the_step = cancel.clone().drop_guard();
         let stored = spawn_blocking(move || {
             let selection = select()?;

@@ -101,7 +101,8 @@ fn access(ctx: &StepContext) -> Result<CacheAccess, CacheError> {
 /// Restores the best matching cache, if any. The returned flag is true if the primary key matched exactly.
 async fn find_and_restore(ctx: &StepContext, with: &RawInputs) -> Result<(BuiltinOutput, bool), CacheError> {
     let inputs = check_inputs(ctx, BuiltinAction::Cache, with).await;
-    let (lookup_only, fail_on_miss) = (inputs.is_true("lookup-only"), inputs.is_true("fail-on-cache-miss"));
+    let lookup_only = inputs.is_true("lookup-only");
+    let fail_on_miss = inputs.is_true("fail-on-cache-miss");
     let keys = key::parse_keys(inputs.get("key"), inputs.get("restore-keys"))?;
     let paths = match parse_paths(&ctx.workspace, inputs.get("path"), with) {
         Ok(paths) => Some(paths),
@@ -185,7 +186,8 @@ async fn restore_files(
 async fn save_cache(ctx: &StepContext, key: &str, path: &str, with: &RawInputs) -> Result<(), CacheError> {
     key::check(key)?;
     let paths = Arc::new(parse_paths(&ctx.workspace, path, with)?);
-    let (access, version) = (access(ctx)?, paths.version());
+    let access = access(ctx)?;
+    let version = paths.version();
     if !may_save(ctx, &access).await {
         return Ok(());
     }

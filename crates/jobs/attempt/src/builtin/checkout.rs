@@ -167,7 +167,8 @@ pub(super) async fn run(ctx: &StepContext, with: &RawInputs) -> Result<BuiltinOu
     let web = if url.is_http() { None } else { web_url(repo) };
     let PushConfig { origin, config } =
         request.persisted_credentials().prepare(ctx, web.as_ref().unwrap_or(&url), &request.path).await?;
-    let (name, asked_ref) = (request.source_name(), request.git_ref.clone());
+    let name = request.source_name();
+    let asked_ref = request.git_ref.clone();
     let CheckoutRequest { path, git_ref, depth, tags, .. } = request;
     // Fetch a commit by its id, so that one that is no longer on a branch is found too.
     let commit = git_ref.to_ascii_lowercase();
@@ -185,7 +186,8 @@ pub(super) async fn run(ctx: &StepContext, with: &RawInputs) -> Result<BuiltinOu
             pinned_source(ctx, &name).map_or((git_ref, String::new()), |at| (at.git_ref, at.commit))
         }
     };
-    let (node, credential_scope) = (&ctx.node, repo.credential_scope(&ctx.event, &url.repository()));
+    let node = &ctx.node;
+    let credential_scope = repo.credential_scope(&ctx.event, &url.repository());
     let sparse =
         (!request.sparse.is_empty()).then_some(Sparse { patterns: request.sparse, cone: request.cone });
     let submodules = match request.submodules {

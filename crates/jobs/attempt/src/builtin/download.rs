@@ -48,7 +48,8 @@ pub(super) async fn run(
         // Extract in upload order, so that a later upload overwrites an earlier file with the same path.
         chosen.sort_by_key(|one| one.entry.map(|entry| entry.id));
     }
-    let (mut files, mut bytes) = (0, 0);
+    let mut files = 0;
+    let mut bytes = 0;
     for artifact in &chosen {
         let name = if has_parts { base_name(&artifact.name) } else { &artifact.name };
         let folder = if merge || is_single { to.clone() } else { to.join(name) };
@@ -94,7 +95,8 @@ async fn other_run(ctx: &StepContext, inputs: &ActionInputs) -> Result<Option<Ru
     if may_read_all {
         ctx.node.peer.include_run(ctx.attempt, inputs.get("run-id").to_owned()).await?;
     }
-    let (state, named) = (ctx.node.replica.view(), inputs.get("run-id"));
+    let state = ctx.node.replica.view();
+    let named = inputs.get("run-id");
     // The event payload identifies a rerun by the id of the original run.
     let is_cause = |cause: &RunId| {
         state

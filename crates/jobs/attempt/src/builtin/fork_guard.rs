@@ -35,7 +35,8 @@ impl PullRequest {
         let is_own = has_branch
             && !head_repository.is_empty()
             && head_repository == text(&["base", "repo", "full_name"]);
-        let (number, commits) = (text(&["number"]), [text(&["head", "sha"]), text(&["merge_commit_sha"])]);
+        let number = text(&["number"]);
+        let commits = [text(&["head", "sha"]), text(&["merge_commit_sha"])];
         (!number.is_empty()).then_some(Self { number, head_repository, is_own, commits })
     }
 

@@ -28,9 +28,11 @@ impl ActionInputs {
 /// Returns the inputs that the action supports. Logs known inputs that have no effect, and warns about
 /// unknown inputs.
 pub(super) async fn check_inputs(ctx: &StepContext, what: BuiltinAction, with: &RawInputs) -> ActionInputs {
-    let (action, (known, ignored)) = (what.as_str(), workflow::input_names(what));
+    let action = what.as_str();
+    let (known, ignored) = workflow::input_names(what);
     let [known, ignored] = [known, ignored].map(|names| Vec::from_iter(names.split(' ')));
-    let (mut found, mut ignored_names) = (Vec::new(), Vec::new());
+    let mut found = Vec::new();
+    let mut ignored_names = Vec::new();
     for (name, value) in with {
         let lowercase = name.to_ascii_lowercase();
         if known.contains(&lowercase.as_str()) {

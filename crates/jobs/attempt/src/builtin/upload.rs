@@ -36,7 +36,8 @@ pub(super) async fn run(
         earlier_files: ctx.uploaded.clone(),
     };
     let hidden = parse_bool("include-hidden-files", inputs.get("include-hidden-files"))?;
-    let (paths, if_none) = (inputs.get("path"), inputs.get("if-no-files-found"));
+    let paths = inputs.get("path");
+    let if_none = inputs.get("if-no-files-found");
     if !matches!(if_none, "" | "warn" | "error" | "ignore") {
         return Err(InvalidInput {
             input: "if-no-files-found",

@@ -72,7 +72,9 @@ async fn write_into_container(
     folder: PathBuf,
     cancel: CancellationToken,
 ) -> io::Result<()> {
-    let (container, files, top) = (container_files.clone(), reader.clone(), folder.clone());
+    let container = container_files.clone();
+    let files = reader.clone();
+    let top = folder.clone();
     let prepared = blocking(move || {
         let header = job_tar_header(&container)?;
         // The engine would create missing directories as root, so list them in the archive with the job's
@@ -106,7 +108,8 @@ async fn write_into_container(
 fn job_tar_header(container_files: &ContainerFiles) -> io::Result<Header> {
     let gone = || io::Error::other(format!("the job has removed {SPOOL}"));
     let mut tar = tar::Archive::new(container_files.download_tar(SPOOL.as_ref())?.ok_or_else(gone)?);
-    let (spool, mut header) = (tar.entries()?.next().ok_or_else(gone)??, Header::new_gnu());
+    let spool = tar.entries()?.next().ok_or_else(gone)??;
+    let mut header = Header::new_gnu();
     header.set_uid(spool.header().uid()?);
     header.set_gid(spool.header().gid()?);
     header.set_mtime(spool.header().mtime()?);
@@ -120,7 +123,8 @@ fn new_directories(
     reader: &Reader,
     folder: &Path,
 ) -> io::Result<Vec<PathBuf>> {
-    let (mut is_new, mut files) = (BTreeMap::from([(PathBuf::from("/"), false)]), reader.files(""));
+    let mut is_new = BTreeMap::from([(PathBuf::from("/"), false)]);
+    let mut files = reader.files("");
     while let Some(file) = Handle::current().block_on(files.try_next())? {
         let path = folder.join(file.path);
         let unknown: Vec<_> = path.ancestors().skip(1).take_while(|one| !is_new.contains_key(*one)).collect();

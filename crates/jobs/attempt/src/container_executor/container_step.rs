@@ -214,7 +214,9 @@ fn parse_command(entrypoint: &str, args: Args) -> CommandLine {
 /// Splits `args` as .NET does for GitHub's runner. Only double quotes group words, and a backslash is an
 /// escape only before a double quote.
 fn split_arguments(text: &str) -> Vec<String> {
-    let (mut words, mut word, mut is_quoted) = (Vec::new(), None::<String>, false);
+    let mut words = Vec::new();
+    let mut word = None::<String>;
+    let mut is_quoted = false;
     let mut chars = text.trim().chars().peekable();
     while let Some(next) = chars.next() {
         if matches!(next, ' ' | '\t') && !is_quoted {
@@ -253,10 +255,12 @@ async fn build_image(
     };
     // As on GitHub, the build context is the directory that holds the Dockerfile.
     let whole = Path::new(&repository).join(directory).join(file);
-    let (context, name) = (whole.parent().unwrap_or(Path::new("")), whole.file_name().unwrap_or_default());
+    let context = whole.parent().unwrap_or(Path::new(""));
+    let name = whole.file_name().unwrap_or_default();
     let (send, mut lines) = tokio::sync::mpsc::unbounded_channel();
     let say = move |line: Vec<u8>| drop(send.send(line));
-    let (context, name) = (context.to_owned(), name.to_string_lossy().into_owned());
+    let context = context.to_owned();
+    let name = name.to_string_lossy().into_owned();
     // The job can still change the files below `root`. Open the context safely, so that a symlink cannot
     // point the build at other files of this machine.
     let opened = blocking(move || {
@@ -323,7 +327,8 @@ fn create_command_files(directory: &Path) -> io::Result<()> {
 /// bit mask of the files that are too large or unreadable. Blocking.
 fn read_command_files(directory: &Path) -> io::Result<([Vec<u8>; 5], u8)> {
     let root = safe_fs::open_root(directory)?;
-    let (mut all, mut bad) = (<[Vec<u8>; 5]>::default(), 0);
+    let mut all = <[Vec<u8>; 5]>::default();
+    let mut bad = 0;
     for (at, ((file, _), bytes)) in COMMAND_FILES.into_iter().zip(&mut all).enumerate() {
         match read_file(root.as_fd(), file) {
             Some(found) => *bytes = found,

@@ -121,7 +121,8 @@ pub(crate) async fn keep_within_budget(
 }
 
 fn record_eviction(Eviction { kind, name, bytes, reason }: Eviction) {
-    let (kind, reason) = (kind.as_str(), reason.as_str());
+    let kind = kind.as_str();
+    let reason = reason.as_str();
     tracing::info!(kind, name, bytes, reason, "removed the least recently used image or volume");
     counter!(EVICTIONS, "kind" => kind, "reason" => reason).increment(1);
 }
@@ -133,7 +134,8 @@ mod tests {
     #[test]
     fn image_is_pinned_until_its_last_attempt_lets_go() {
         let pinned = PinnedImages::default();
-        let (first, second) = (pinned.pin("a:1"), pinned.pin("a:1"));
+        let first = pinned.pin("a:1");
+        let second = pinned.pin("a:1");
         drop(first);
         assert_eq!(pinned.names(), ["a:1"]);
         drop(second);

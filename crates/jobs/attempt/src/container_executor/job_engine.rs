@@ -95,7 +95,8 @@ pub(super) async fn start(
 }
 
 pub(super) fn workflow_job(running: &RunningAttempt) -> Option<WorkflowJob> {
-    let (state, job) = (running.node.replica.view(), running.task.attempt.job);
+    let state = running.node.replica.view();
+    let job = running.task.attempt.job;
     shortcuts::check(&state, job, Shortcut::PulledImages).ok()?;
     let run = state.runs().get(&job.run)?;
     Some((run.repo?, Arc::clone(&run.path), Arc::clone(&state.jobs().get(&job)?.key), run.event.trust()))

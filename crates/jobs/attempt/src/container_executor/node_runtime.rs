@@ -68,7 +68,9 @@ fn copy_tree(from: &Path, to: &Path) -> io::Result<()> {
     fs::create_dir_all(to)?;
     for entry in fs::read_dir(from)? {
         let entry = entry?;
-        let (kind, from, to) = (entry.file_type()?, entry.path(), to.join(entry.file_name()));
+        let kind = entry.file_type()?;
+        let from = entry.path();
+        let to = to.join(entry.file_name());
         if kind.is_dir() {
             copy_tree(&from, &to)?;
         } else if kind.is_symlink() {

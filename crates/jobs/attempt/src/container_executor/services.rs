@@ -47,7 +47,8 @@ pub(super) async fn start(
     let mut started = Vec::new();
     let mut first_addresses = Vec::new();
     for service in running.inputs.containers.services.clone() {
-        let (image, credentials) = (&service.container.image, credentials(&service.container));
+        let image = &service.container.image;
+        let credentials = credentials(&service.container);
         let doing = format!("pulling image {image} of service {}", service.name);
         let source = ImageSource { executor, name: image, credentials: credentials.as_ref() };
         let container = format!("service {}", service.name);

@@ -66,7 +66,8 @@ async fn build(
 ) -> Result<u64, BuildError> {
     let ContainerMachine { executor, folders, .. } = machine;
     let RunningAttempt { node, inputs, task, .. } = running;
-    let (state, job) = (node.replica.view(), task.attempt.job);
+    let state = node.replica.view();
+    let job = task.attempt.job;
     let access = contexts::cache_access(&state, job).ok_or(BuildError::RepositoryGone)?;
     let driver = running.log.driver().ok_or(BuildError::LogDamaged)?;
     let recording = complete_recording(running, &access, driver.recorder.clone().unwrap_or_default())?;
@@ -166,10 +167,8 @@ fn complete_recording(
     }
     let state = running.node.replica.view();
     for (index, with) in cache_inputs {
-        let (order, found) = (
-            &mut recording.orders[index],
-            cache::best_match(&state, access, &running.inputs.workspace, &with),
-        );
+        let order = &mut recording.orders[index];
+        let found = cache::best_match(&state, access, &running.inputs.workspace, &with);
         if found.map(|entry| entry.key.as_str()) != order.output("cache-matched-key") {
             return Err(BuildError::CacheChanged(order.step));
         }
@@ -195,7 +194,8 @@ async fn read_trace(
     recording: &Recording,
     listing: Arc<git::Listing>,
 ) -> Result<Option<TrackedInputs>, BuildError> {
-    let (directories, workspace) = (running.directories.clone(), running.inputs.workspace.clone());
+    let directories = running.directories.clone();
+    let workspace = running.inputs.workspace.clone();
     let token_variables = token_variables(running).to_vec();
     let translate =
         |patterns: &[String]| Vec::from_iter(patterns.iter().map(|one| workspace.translate_paths(one)));
@@ -203,7 +203,8 @@ async fn read_trace(
     // Without `x-troupe.setup`, the set-up has only known actions.
     let may_have_unknown_actions = running.inputs.spec.setup_steps.is_some();
     let read = move || {
-        let (file, mut bytes) = (directories.open_control_file(trace::FILE)?, Vec::new());
+        let file = directories.open_control_file(trace::FILE)?;
+        let mut bytes = Vec::new();
         if file.take(MAX_TRACE_BYTES).read_to_end(&mut bytes)? as u64 == MAX_TRACE_BYTES {
             return Err(Obstacle::TooManyPaths.into());
         }
@@ -242,7 +243,8 @@ async fn pack(
     mut index: FileIndex,
     changes: ContainerChanges,
 ) -> io::Result<(Blob, u64, Vec<PathBuf>)> {
-    let (node, directories) = (Arc::clone(&running.node), running.directories.clone());
+    let node = Arc::clone(&running.node);
+    let directories = running.directories.clone();
     let token = running.inputs.runtime_token().to_owned();
     let all_trees = folders.trees();
     let of_container = folders.of_container();

@@ -161,7 +161,8 @@ fn check_container(
 ) -> Result<(), Miss> {
     let executor = &*machine.executor;
     let containers = &running.inputs.containers;
-    let (options, key) = (&containers.extras.options, snapshot_key(state, running.task.attempt.job));
+    let options = &containers.extras.options;
+    let key = snapshot_key(state, running.task.attempt.job);
     let miss = match key {
         _ if executor.engine.preparing().is_none() => SnapshotError::PlainProcesses.into(),
         _ if !containers.extras.volumes.is_empty()
@@ -233,7 +234,8 @@ fn is_being_built(state: &JobView, job: JobId) -> bool {
 pub(super) fn container_facts(machine: &ContainerMachine, running: &RunningAttempt, image_id: &str) -> Facts {
     let inputs = &running.inputs;
     let executor = &*machine.executor;
-    let (mut facts, options) = (Facts::default(), &inputs.containers.extras.options);
+    let mut facts = Facts::default();
+    let options = &inputs.containers.extras.options;
     let default_user = executor.engine.preparing().and_then(|engine| engine.default_user());
     // Snapshots of release 0.3 lack hard links and the order of file times.
     facts.add("what a snapshot keeps", &"links and times");
@@ -271,7 +273,8 @@ async fn find(
     let executor = &*machine.executor;
     let job = running.task.attempt.job;
     let access = contexts::cache_access(state, job).ok_or(Denial::NoRepository)?;
-    let (mut entries, own) = (access.restorable(state), snapshot_key(state, job).map(SnapshotKey::job));
+    let mut entries = access.restorable(state);
+    let own = snapshot_key(state, job).map(SnapshotKey::job);
     entries.retain(|entry| entry.snapshot_key().map(SnapshotKey::job) == own);
     let image_id = image_id(executor, running).await?;
     let lookup =
@@ -375,10 +378,12 @@ impl Lookup<'_> {
         let executor = &*self.machine.executor;
         let node = &self.running.node;
         let trees = self.running.directories.snapshot_trees();
-        let (Manifest { files: blob, layer_offset, .. }, base_image) = (manifest, self.image_id.clone());
+        let Manifest { files: blob, layer_offset, .. } = manifest;
+        let base_image = self.image_id.clone();
         let image = snapshot_files::ensure_image(executor, *blob, *layer_offset, &base_image).await?;
         let _pinned = executor.pinned_images.pin(&image);
-        let (trash, earlier) = (Arc::clone(&node.trash), trees.clone());
+        let trash = Arc::clone(&node.trash);
+        let earlier = trees.clone();
         blocking(move || trash.discard([&earlier])).await?;
         let origin = node.replica.view().purpose(builder).snapshot_origin();
         let recipe = Recipe::Snapshot { repo, origin, blob: *blob, layer_offset: *layer_offset, base_image };
@@ -390,7 +395,8 @@ impl Lookup<'_> {
 }
 
 async fn read_manifest(node: &NodeServices, entry: &CacheEntry) -> std::io::Result<Manifest> {
-    let (file, mut bytes) = (node.storage.fetch_and_open(entry.blob()).await?, Vec::new());
+    let file = node.storage.fetch_and_open(entry.blob()).await?;
+    let mut bytes = Vec::new();
     blocking(move || {
         file.take(MAX_MANIFEST_BYTES as u64).read_to_end(&mut bytes)?;
         Ok(codec::decode(&bytes, MAX_MANIFEST_BYTES)?)

@@ -239,7 +239,8 @@ async fn record_volumes(
     }
     let is_recorded = !names.is_empty() && node.replica.view().release().has(Capability::Influences);
     let Some(set) = containers.volume_set.filter(|_| is_recorded) else { return Ok(()) };
-    let (attempt, fence) = (task.attempt, task.fence);
+    let attempt = task.attempt;
+    let fence = task.fence;
     let volumes = Arc::new(MountedVolumes { set, names: Vec::from_iter(names) });
     let mount = MountVolumes { attempt, fence, node: node.options.node, volumes };
     let mut recorded = node.storage.propose_and_apply(mount.into()).await;
@@ -301,8 +302,10 @@ async fn find_adopted_container(
     executor: &ContainerExecutor,
     running: &RunningAttempt,
 ) -> Option<ListedContainer> {
-    let (attempt, fence) = (running.task.attempt, running.task.fence);
-    let (mut cancelled, mut killed) = (false, false);
+    let attempt = running.task.attempt;
+    let fence = running.task.fence;
+    let mut cancelled = false;
+    let mut killed = false;
     loop {
         match executor.find_job_container(attempt, fence).await {
             Ok(found) => return found,
@@ -326,8 +329,9 @@ async fn find_adopted_container(
 }
 
 async fn prepare_directories(running: &mut RunningAttempt) -> Result<(), AttemptError> {
-    let (attempt, fence, directories) =
-        (running.task.attempt, running.task.fence, running.directories.clone());
+    let attempt = running.task.attempt;
+    let fence = running.task.fence;
+    let directories = running.directories.clone();
     let plan = plan::init_plan(
         &running.inputs.spec,
         running.inputs.workspace.path.clone(),
@@ -337,7 +341,8 @@ async fn prepare_directories(running: &mut RunningAttempt) -> Result<(), Attempt
     let permit = permit_since_boot(running.permits.current());
     let is_builder = running.inputs.is_builder;
     let network = running.inputs.network.clone();
-    let (event, folders) = (Arc::clone(&running.inputs.event), running.inputs.containers.service_folders());
+    let event = Arc::clone(&running.inputs.event);
+    let folders = running.inputs.containers.service_folders();
     let objects = running.inputs.visible_mirror().map(|repo| running.node.mirrors.dir(repo).join("objects"));
     let prepared = blocking(move || {
         if let Some(objects) = objects {

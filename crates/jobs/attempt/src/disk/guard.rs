@@ -192,7 +192,8 @@ impl DiskGuard {
 
     /// Returns each disk, and whether it is in trouble.
     async fn read(&self, attempts: &Attempts) -> Vec<(Reading, bool)> {
-        let (disks, attempts) = (Arc::clone(&self.disks), attempts.clone());
+        let disks = Arc::clone(&self.disks);
+        let attempts = attempts.clone();
         let read = move || disks.read().into_iter().map(|disk| (disk, disk.is_alarming(&attempts))).collect();
         spawn_blocking(read).await.unwrap_or_default()
     }

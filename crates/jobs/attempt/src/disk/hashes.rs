@@ -155,7 +155,8 @@ fn hash_within_limits(
     let is_wanted = |path: &Path| patterns.selects(path);
     // `files` holds each match's visible path and real path. `left` holds the directories still to search,
     // each with the symlinks followed to reach it.
-    let (mut files, mut left) = (Vec::new(), vec![(PathBuf::new(), PathBuf::new(), LinkChain::new())]);
+    let mut files = Vec::new();
+    let mut left = vec![(PathBuf::new(), PathBuf::new(), LinkChain::new())];
     while let Some((name, from, chain)) = left.pop() {
         let opened = match chain.is_empty() {
             true => None,
@@ -165,7 +166,8 @@ fn hash_within_limits(
             ),
         };
         safe_fs::walk(opened.as_ref().map_or(root.as_fd(), AsFd::as_fd), |entry| {
-            let (path, real_path) = (name.join(entry.path), from.join(entry.path));
+            let path = name.join(entry.path);
+            let real_path = from.join(entry.path);
             match entry.kind {
                 FileType::Directory => return Ok(true),
                 FileType::RegularFile if is_wanted(&path) => files.push((path, real_path)),
@@ -198,7 +200,9 @@ fn hash_within_limits(
         return Ok(String::new());
     }
     files.sort();
-    let (mut whole, mut left, mut chunk) = (Sha256::new(), limits.bytes, vec![0; CHUNK_BYTES]);
+    let mut whole = Sha256::new();
+    let mut left = limits.bytes;
+    let mut chunk = vec![0; CHUNK_BYTES];
     for (path, real_path) in files {
         let mut file = open_regular_file(root.as_fd(), &real_path).map_err(|e| failed("open", &path, e))?;
         let mut one = Sha256::new();
@@ -248,7 +252,8 @@ fn parse_patterns(
     path_in_job: &Path,
     system: System,
 ) -> Result<Vec<Pattern>, HashError> {
-    let (mut all, mut budget) = (Vec::new(), PatternBudget::default());
+    let mut all = Vec::new();
+    let mut budget = PatternBudget::default();
     for line in patterns.iter().flat_map(|text| text.lines()).map(str::trim) {
         if line.is_empty() || line.starts_with('#') {
             continue;

@@ -17,7 +17,9 @@ const MAX_LINKS: usize = 40;
 /// Resolves all symlinks in `path` and returns the result relative to `root`. Returns `None` if the path does
 /// not exist or leaves the workspace, which the job sees at `path_in_job`.
 pub(super) fn resolve(root: BorrowedFd<'_>, path: &Path, path_in_job: &Path) -> Option<PathBuf> {
-    let (mut remaining, mut at, mut links) = (components(path)?, PathBuf::new(), 0);
+    let mut remaining = components(path)?;
+    let mut at = PathBuf::new();
+    let mut links = 0;
     while let Some(part) = remaining.pop_front() {
         if part == ".." {
             if !at.pop() {

@@ -75,7 +75,8 @@ impl Trash {
         let stop = stop.child_token();
         let _stop_on_drop = stop.clone().drop_guard();
         let mut deletions = JoinSet::new();
-        let (mut running, mut failed) = (BTreeSet::new(), BTreeSet::new());
+        let mut running = BTreeSet::new();
+        let mut failed = BTreeSet::new();
         let mut retry = tokio::time::interval(RETRY_DELAY);
         retry.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         retry.reset();
@@ -144,7 +145,8 @@ mod tests {
     #[test]
     fn tree_is_moved_whole_into_a_private_trash() -> io::Result<()> {
         let dir = tempfile::tempdir()?;
-        let (trash, workspace) = (Trash::new(dir.path(), Budget::default()), workspace(dir.path())?);
+        let trash = Trash::new(dir.path(), Budget::default());
+        let workspace = workspace(dir.path())?;
         trash.discard([&workspace, &dir.path().join("missing")])?;
         let moved: Vec<_> = fs::read_dir(&trash.directory)?.collect::<io::Result<_>>()?;
         assert!(!workspace.exists() && moved.len() == 1 && moved[0].path().join("modules").exists());
@@ -170,7 +172,8 @@ mod tests {
     #[test]
     fn tree_that_cannot_be_moved_is_deleted_in_place() -> io::Result<()> {
         let dir = tempfile::tempdir()?;
-        let (trash, workspace) = (Trash::new(dir.path(), Budget::default()), workspace(dir.path())?);
+        let trash = Trash::new(dir.path(), Budget::default());
+        let workspace = workspace(dir.path())?;
         fs::write(&trash.directory, "in the way")?;
         trash.discard([&workspace])?;
         assert!(!workspace.exists());

@@ -102,7 +102,8 @@ impl JobContainers {
             true => divide_memory(whole, &mut all, engine.as_mut()).map_err(|e| named("services", e))?,
             false => whole,
         };
-        let (credentials, is_on_host) = (credentials(own), own.image.is_empty());
+        let credentials = credentials(own);
+        let is_on_host = own.image.is_empty();
         Ok(Self {
             extras,
             folders,

@@ -78,7 +78,8 @@ pub(crate) async fn request(
     patience: Duration,
 ) -> Result<(TokenAnswer, Option<String>), PeerError> {
     let give_up_at = Instant::now() + patience;
-    let (mut delay, mut waited_for) = (None, None);
+    let mut delay = None;
+    let mut waited_for = None;
     loop {
         match peer.forge_token(attempt).await? {
             TokenAnswer::Later { why, seconds }
@@ -106,7 +107,8 @@ impl ForgeTokens {
 
     /// Stores a token in the attempt's directory `root`, and then makes it the newest.
     pub(crate) async fn add(&mut self, root: &Path, issued: IssuedToken) -> io::Result<()> {
-        let (root, mut next) = (root.to_owned(), self.clone());
+        let root = root.to_owned();
+        let mut next = self.clone();
         let lifetime_millis = issued.lifetime_seconds.saturating_mul(1000);
         next.all.push(HeldToken { token: issued.token, issued_at: clock::now(), lifetime_millis });
         *self = blocking(move || stored::write(&root, stored::RENEWED_TOKENS, &next).map(|()| next)).await?;

@@ -92,7 +92,8 @@ async fn forge_token(
     if let (TokenAnswer::NotAllowed { why }, forge_tokens::MAX_WAIT) = (&answer, patience) {
         notices.push(format!("github.token is empty: {why}"));
     }
-    let (root, token) = (root.to_owned(), ForgeToken::from(answer));
+    let root = root.to_owned();
+    let token = ForgeToken::from(answer);
     blocking(move || stored::write(&root, stored::TOKEN, &token).map(|()| (token, notices))).await
 }
 

@@ -159,7 +159,8 @@ impl PeerServices for LocalPeer {
 
     fn read_runs(&self, attempt: AttemptId, request: RunRequest) -> PeerAnswer<'_, RunAnswer> {
         Box::pin(async move {
-            let (mut state, reader) = (self.state(), attempt.job.run);
+            let mut state = self.state();
+            let reader = attempt.job.run;
             if let Some(query) = run_api::old_runs_needed(&state, reader, &request) {
                 state = self.storage.overlay(vec![query], clock::now()).await?.complete()?.state;
             }

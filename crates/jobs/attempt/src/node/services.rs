@@ -81,7 +81,8 @@ impl NodeServices {
     }
 
     pub(crate) fn artifact_limits(&self) -> Limits {
-        let (state, own) = (self.replica.view(), self.options.artifacts);
+        let state = self.replica.view();
+        let own = self.options.artifacts;
         Limits {
             files: state.agreed_setting(&ARTIFACT_FILES).unwrap_or(own.files),
             bytes: state.agreed_setting(&ARTIFACT_MIB).map_or(own.bytes, |mib| mib << 20),

@@ -56,7 +56,8 @@ pub(crate) fn start(
         }
     };
     let limits = limits(node);
-    let (storage, directory) = (node.storage.clone(), directories.toolkit.clone());
+    let storage = node.storage.clone();
+    let directory = directories.toolkit.clone();
     let identity = identity_source(Arc::clone(node), attempt, fence);
     let materials = ServedMaterials::new(node.material_log(attempt));
     let forge = forge_api_url(&node.replica.view(), attempt.job.run)

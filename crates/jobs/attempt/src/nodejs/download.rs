@@ -81,7 +81,8 @@ impl<'a> Download<'a> {
         {
             return Ok(same);
         }
-        let (index, platform) = (format!("{server}/index.tab"), lists::platform(build));
+        let index = format!("{server}/index.tab");
+        let platform = lists::platform(build);
         let versions = self.fetch_list(&index).await?;
         let version = lists::newest_version(&versions, major, &platform)
             .ok_or_else(|| self.failed(&index, format!("it lists no v{major} for {platform}")))?;
@@ -90,7 +91,8 @@ impl<'a> Download<'a> {
 
     /// Finds this platform's archive in a release directory on the server.
     async fn archive_in(&self, directory: &str, build: Build) -> Result<Archive, Error> {
-        let (major, platform) = (self.runtime.major, lists::platform(build));
+        let major = self.runtime.major;
+        let platform = lists::platform(build);
         let url = format!("{directory}/SHASUMS256.txt");
         let list = self.fetch_list(&url).await?;
         if build == Build::WINDOWS {
@@ -119,7 +121,9 @@ impl<'a> Download<'a> {
     /// Downloads an archive and verifies its checksum. Uses an unnamed file, so a killed process leaves
     /// nothing behind.
     async fn download_archive(&self, archive: &Archive) -> Result<File, Error> {
-        let (url, listed, cache) = (&archive.url, &archive.sha256, &self.options.cache);
+        let url = &archive.url;
+        let listed = &archive.sha256;
+        let cache = &self.options.cache;
         let disk = |error| self.write_error(url, error);
         tokio::fs::create_dir_all(cache).await.map_err(disk)?;
         let mut file = tokio::fs::File::from_std(tempfile::tempfile_in(cache).map_err(disk)?);
@@ -139,7 +143,8 @@ impl<'a> Download<'a> {
         let answer = self.http.get(url).send().await.and_then(Response::error_for_status);
         let mut answer = answer.map_err(http)?;
         let announced = answer.content_length().unwrap_or_default();
-        let (mut digest, mut size) = (Sha256::new(), 0);
+        let mut digest = Sha256::new();
+        let mut size = 0;
         while let Some(chunk) = answer.chunk().await.map_err(http)? {
             size += chunk.len() as u64;
             if size.max(announced) > limit {

@@ -21,7 +21,8 @@ pub(super) fn platform(build: Build) -> String {
 /// Finds the archive for a platform in a `SHASUMS256.txt`, which lists the files of one release. Returns its
 /// version (with a leading `v`) and its SHA-256 in hexadecimal.
 pub(super) fn find_archive<'a>(list: &'a str, major: u16, platform: &str) -> Option<(&'a str, &'a str)> {
-    let (start, end) = (format!("v{major}."), format!("-{platform}.tar.gz"));
+    let start = format!("v{major}.");
+    let end = format!("-{platform}.tar.gz");
     list.lines().find_map(|line| {
         let (sha256, name) = line.split_once("  ")?;
         let version = name.strip_prefix("node-")?.strip_suffix(&end)?;
@@ -39,7 +40,9 @@ pub(super) fn newest_version<'a>(index: &'a str, major: u16, platform: &str) -> 
     let start = format!("v{major}.");
     index.lines().find_map(|line| {
         let mut columns = line.split('\t');
-        let (version, _date, files) = (columns.next()?, columns.next()?, columns.next()?);
+        let version = columns.next()?;
+        let _date = columns.next()?;
+        let files = columns.next()?;
         let fits = version.starts_with(&start) && files.split(',').any(|file| file == platform);
         fits.then_some(version)
     })

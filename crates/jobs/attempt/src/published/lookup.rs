@@ -98,7 +98,8 @@ async fn try_resolve_action(
         runtime: Handle::current(),
     });
     if let DeferredAction::InWorkspace { path, digest, .. } = &late {
-        let (path, files) = (path.clone(), Arc::clone(&files));
+        let path = path.clone();
+        let files = Arc::clone(&files);
         let found = blocking(move || Ok(workflow::digest_of_action(&path, &*files)));
         match found.await? {
             None => return Ok(ActionLookup::Absent),

@@ -271,8 +271,8 @@ async fn poll_spool(running: &mut RunningAttempt, state: &mut FollowState) {
         lookups::start(running, &mut state.lookups, question);
     }
     let driver = running.log.driver();
-    let (wanted, answered) =
-        (driver.and_then(StepDriver::node_order).cloned(), driver.and_then(StepDriver::node_exit_code));
+    let wanted = driver.and_then(StepDriver::node_order).cloned();
+    let answered = driver.and_then(StepDriver::node_exit_code);
     let number = wanted.as_ref().map(|order| order.number);
     if state.node_steps.running_step().is_some_and(|order| number != Some(order)) {
         state.node_steps.abort();

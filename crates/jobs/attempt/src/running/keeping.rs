@@ -34,10 +34,12 @@ impl Keeper {
             return None;
         }
         self.has_begun = true;
-        let (replica, attempt) = (running.node.replica.clone(), running.task.attempt);
+        let replica = running.node.replica.clone();
+        let attempt = running.task.attempt;
         // The log has these lines already if the node has restarted.
         if !replica.view().kept_attempts().contains(&attempt) {
-            let (job, time) = (attempt.job, duration::format(limit.as_millis() as u64));
+            let job = attempt.job;
+            let time = duration::format(limit.as_millis() as u64);
             for line in [
                 format!("the job is kept for {time}, because {reason}"),
                 format!("to enter it: troupe shell {job}"),

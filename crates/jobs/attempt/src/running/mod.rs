@@ -45,7 +45,9 @@ use timing::Stopwatch;
 
 /// Runs an attempt, and serves caches and artifacts to it meanwhile. Ad hoc jobs get neither service.
 pub(crate) async fn run(node: Arc<NodeServices>, machine: Arc<dyn Machine>, task: Task) -> AttemptResult {
-    let (attempt, fence, kill) = (task.attempt, task.fence, task.kill.clone());
+    let attempt = task.attempt;
+    let fence = task.fence;
+    let kill = task.kill.clone();
     let stopwatch = Stopwatch::start();
     if let Err(error) = machine.open(&task).await {
         if task.adopted {
@@ -154,7 +156,8 @@ async fn run_to_end(mut owned: RunningAttempt) -> AttemptResult {
 
 /// Returns the job that preempted this attempt, or `None` if the attempt was cancelled instead.
 async fn preempted_by(running: &RunningAttempt) -> Option<JobId> {
-    let (replica, id) = (&running.node.replica, running.task.attempt.job);
+    let replica = &running.node.replica;
+    let id = running.task.attempt.job;
     let is_preemptible = replica.view().jobs().get(&id)?.requirements().preemptible;
     if is_preemptible && !replica.view().must_stop(id) {
         // The leader's order to stop can arrive before the log entry that caused it.

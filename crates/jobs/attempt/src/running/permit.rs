@@ -36,12 +36,15 @@ impl PermitWriter {
         lease: Lease,
         paused: Duration,
     ) -> Self {
-        let (mut renewed, kill) = (lease.until.clone(), lease.kill.clone());
+        let mut renewed = lease.until.clone();
+        let kill = lease.kill.clone();
         let permit = Arc::new(CurrentPermit { machine, lease, paused: Mutex::new(paused) });
-        let (mut renewals, renewed_permit) = (JoinSet::new(), Arc::clone(&permit));
+        let mut renewals = JoinSet::new();
+        let renewed_permit = Arc::clone(&permit);
         let task = async move {
             loop {
-                let (permit, killed) = (Arc::clone(&renewed_permit), kill.is_cancelled());
+                let permit = Arc::clone(&renewed_permit);
+                let killed = kill.is_cancelled();
                 let written = spawn_blocking(move || permit.write()).await;
                 match written {
                     Ok(Ok(())) => {}

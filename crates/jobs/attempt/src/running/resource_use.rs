@@ -41,17 +41,17 @@ fn summarize(readings: &[Reading], limits: Resources) -> Option<ResourceUse> {
     let last = readings.last()?;
     let millis = last.millis.clamp(1, MAX_MILLIS);
     let count = (millis / MIN_SAMPLE_MILLIS).clamp(1, ResourceUse::MAX_SAMPLES as u64);
-    let (mut samples, mut rest, mut before) = (Vec::<Resources>::new(), readings, Reading::default());
+    let mut samples = Vec::<Resources>::new();
+    let mut rest = readings;
+    let mut before = Reading::default();
     for number in 1..=count {
         let end = millis * number / count;
         let length = rest.iter().take_while(|one| one.millis <= end || number == count).count();
         let (own, later) = rest.split_at(length);
         // A paused job has no readings.
         let now = own.last().copied().unwrap_or(before);
-        let (used, passed) = (
-            now.processor_millis.saturating_sub(before.processor_millis),
-            now.millis.saturating_sub(before.millis),
-        );
+        let used = now.processor_millis.saturating_sub(before.processor_millis);
+        let passed = now.millis.saturating_sub(before.millis);
         let memory = own.iter().map(|one| one.memory_bytes).max().unwrap_or(before.memory_bytes);
         samples.push(Resources {
             cpu_millis: (used.saturating_mul(1000) / passed.max(1)).min(MAX_CPUS * 1000) as u32,

@@ -30,7 +30,8 @@ pub(super) async fn store(mut running: RunningAttempt, mut conclusion: Conclusio
             Ok(artifacts) => stored = artifacts,
             Err(error) => {
                 has_other_trouble = true;
-                let (instead, why) = (error.outcome(), running.log.masked(&error.to_string()));
+                let instead = error.outcome();
+                let why = running.log.masked(&error.to_string());
                 running.log.write_message(0, &why).await;
                 if outcome == Outcome::Succeeded {
                     (outcome, reason) = (instead, why);
@@ -156,7 +157,8 @@ async fn store_artifacts(running: &mut RunningAttempt) -> Result<Vec<Artifact>, 
 
 /// Stores the step summaries as an artifact.
 async fn store_summaries(running: &mut RunningAttempt) -> Vec<Artifact> {
-    let (summaries, blobs) = (running.log.take_summaries(), running.node.blobs.clone());
+    let summaries = running.log.take_summaries();
+    let blobs = running.node.blobs.clone();
     if summaries.is_empty() {
         return Vec::new();
     }

@@ -70,7 +70,8 @@ async fn write_fence(running: &RunningAttempt) -> Result<(), AttemptError> {
 
 /// Puts the commit of a trial into this node's mirror, where checkouts find it like any other.
 async fn fetch_trial(running: &RunningAttempt) -> Result<(), AttemptError> {
-    let (node, inputs) = (&running.node, &running.inputs);
+    let node = &running.node;
+    let inputs = &running.inputs;
     let Some((id, repo)) = inputs.repo.as_ref().filter(|_| inputs.event.is_trial()) else { return Ok(()) };
     let source = git::Source {
         repo: *id,

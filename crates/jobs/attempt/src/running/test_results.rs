@@ -107,7 +107,8 @@ fn is_test_data(path: &str, tracked: &Listing) -> bool {
 }
 
 fn tally(reports: &Selection, is_named: bool, mask: Mask<'_>) -> (Tally, Vec<String>) {
-    let (mut tally, mut warnings) = (Tally::default(), reports.warnings.clone());
+    let mut tally = Tally::default();
+    let mut warnings = reports.warnings.clone();
     // A pattern may name a directory, in which runners leave other files, too.
     let is_report =
         |path: &str| Path::new(path).extension().is_some_and(|end| end.eq_ignore_ascii_case("xml"));

@@ -189,7 +189,8 @@ mod tests {
     use super::*;
 
     fn case(name: &str, status: TestStatus, millis: u32) -> TestCase {
-        let (message, details) = (format!("{name} is wrong"), "at a.js:1".to_owned());
+        let message = format!("{name} is wrong");
+        let details = "at a.js:1".to_owned();
         TestCase { name: name.to_owned(), status, millis, message, location: None, details }
     }
 

@@ -29,7 +29,8 @@ impl TokenRenewal {
         let Some(delay) = running.inputs.forge_tokens.as_ref().map(ForgeTokens::time_until_renewal) else {
             return renewal;
         };
-        let (node, attempt) = (Arc::clone(&running.node), running.task.attempt);
+        let node = Arc::clone(&running.node);
+        let attempt = running.task.attempt;
         let request = async move {
             tokio::time::sleep(delay).await;
             loop {
@@ -84,8 +85,9 @@ async fn adopt(running: &mut RunningAttempt, issued: IssuedToken) -> io::Result<
     running.log.add_secret(issued.token.clone()).await.map_err(io::Error::other)?;
     let Some(tokens) = &mut running.inputs.forge_tokens else { return Ok(()) };
     tokens.add(&running.directories.root, issued).await?;
-    let (tokens, root, machine) =
-        (tokens.clone(), running.directories.root.clone(), Arc::clone(&running.machine));
+    let tokens = tokens.clone();
+    let root = running.directories.root.clone();
+    let machine = Arc::clone(&running.machine);
     let workspace = running.inputs.workspace.clone();
     blocking(move || {
         for login in GitLogin::read_all(&root)? {

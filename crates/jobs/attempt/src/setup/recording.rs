@@ -200,7 +200,8 @@ impl Recorder {
         if patterns.iter().any(|pattern| pattern.split(['/', '\n']).any(|part| part == ".git")) {
             self.refuse(Obstacle::HashesGit);
         }
-        let (after, patterns) = (self.recording.orders.len() as u32, patterns.to_vec());
+        let after = self.recording.orders.len() as u32;
+        let patterns = patterns.to_vec();
         match result {
             Ok(value) => self.recording.hashes.push(RecordedHash { after, patterns, value: value.clone() }),
             Err(why) => self.refuse(Obstacle::HashFailed(why.clone())),

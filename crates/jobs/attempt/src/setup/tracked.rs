@@ -272,7 +272,8 @@ mod tests {
 
     #[test]
     fn hashed_files_are_inputs() {
-        let (mut by_name, mut through_link) = (inputs(), inputs());
+        let mut by_name = inputs();
+        let mut through_link = inputs();
         by_name.add_hash(&["**/lock".to_owned()], &listing(BEFORE));
         assert_eq!(compare(&by_name, "src/a=2 src/c=1"), "");
         assert_eq!(compare(&by_name, "lock=2"), "lock has changed");

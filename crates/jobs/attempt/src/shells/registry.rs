@@ -111,7 +111,8 @@ impl ShellRegistry {
 
 /// Waits for this node's own state, because that is what keeps the attempt from saving caches.
 async fn wait_for_record(replica: &JobReplica, attempt: AttemptId, id: ShellId) -> Option<Arc<Shell>> {
-    let (mut applied, find) = (replica.applied(), || replica.view().shells().get(&(attempt, id)).cloned());
+    let mut applied = replica.applied();
+    let find = || replica.view().shells().get(&(attempt, id)).cloned();
     let wait = async { while find().is_none() && applied.changed().await.is_ok() {} };
     let _elapsed = tokio::time::timeout(APPLY_TIMEOUT, wait).await;
     find()
@@ -123,12 +124,14 @@ mod tests {
 
     #[test]
     fn input_is_taken_once_and_waits_for_a_slow_program() {
-        let (registry, id) = (ShellRegistry::default(), ShellId(1));
+        let registry = ShellRegistry::default();
+        let id = ShellId(1);
         let write = |sequence| {
             registry.write(id, ShellInput { sequence, size: None, bytes: vec![1], is_last: false })
         };
         assert_eq!(write(0), InputResult::Ended);
-        let (mut inputs, full) = (registry.add_session(id), QUEUE_LENGTH as u64);
+        let mut inputs = registry.add_session(id);
+        let full = QUEUE_LENGTH as u64;
         for sequence in 0..full {
             assert_eq!([write(sequence), write(sequence)], [InputResult::Taken; 2]);
         }

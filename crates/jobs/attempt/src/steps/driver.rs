@@ -268,7 +268,8 @@ impl StepDriver {
     /// the job's inputs, such as a secret, changed during a node restart.
     fn check_expected_step(&mut self, reported: u16) {
         if let Some(open) = self.order.as_ref().filter(|open| open.step != reported) {
-            let (reported, ordered) = (reported + 1, open.step + 1);
+            let reported = reported + 1;
+            let ordered = open.step + 1;
             self.mismatch.get_or_insert(format!(
                 "step {reported} ran where step {ordered} was expected: the job's secrets or other inputs have changed since it started"
             ));

@@ -78,7 +78,8 @@ impl PumpState {
                 self.driver.clear_name(*step);
             }
         }
-        let (mut message, mut last_step) = (String::new(), 0);
+        let mut message = String::new();
+        let mut last_step = 0;
         for (at, note) in notes {
             // A job that ends without an order has no frame to take the time from.
             let at = if at.0 == 0 { clock::now() } else { at };
@@ -142,7 +143,9 @@ impl LogPump {
         listening: Option<FilterSettings>,
         progress: watch::Sender<AttemptProgress>,
     ) -> Result<Self, Error> {
-        let (store, spool, expressions) = (logs.clone(), spool.to_owned(), listening.is_some());
+        let store = logs.clone();
+        let spool = spool.to_owned();
+        let expressions = listening.is_some();
         let state = blocking(move || {
             let mut replayed = Vec::new();
             let copier = store

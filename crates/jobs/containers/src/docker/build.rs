@@ -40,7 +40,8 @@ type OutputSink<'a> = &'a (dyn Fn(Vec<u8>) + Send + Sync);
 
 /// Packs a directory and reads its Dockerfile.
 async fn prepare(from: &Path, dockerfile: &str) -> Result<(BuildContext, Dockerfile), Error> {
-    let (directory, path) = (from.to_owned(), PathBuf::from(dockerfile));
+    let directory = from.to_owned();
+    let path = PathBuf::from(dockerfile);
     let packed = tokio::task::spawn_blocking(move || build_context::pack(&directory, &path)).await;
     let failed = |why| Error::Machine { action: "pack the files for a build", why };
     let parcel = packed.map_err(|error| failed(error.into()))?.map_err(|error| match error {
@@ -75,7 +76,8 @@ impl Engine {
         }
         let number = self.builds.begin();
         let bases = self.bases(&read).await?;
-        let (text, bases) = (read.render(&bases), bases.into_values().collect());
+        let text = read.render(&bases);
+        let bases = bases.into_values().collect();
         let bridge = bridge_for(self.node, self.guard.as_ref(), attempt, BridgeUse::Build(number.number));
         let loan = self.guard.as_ref().and_then(|guard| guard.lend(attempt, bridge));
         let network = self.network(bridge).await?;

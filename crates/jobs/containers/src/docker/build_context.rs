@@ -50,7 +50,8 @@ pub(super) fn pack(directory: &Path, dockerfile: &Path) -> Result<BuildContext, 
     let failed = io_error(directory);
     let root = safe_fs::open_root(directory).map_err(&failed)?;
     let to = BufWriter::new(tempfile::tempfile().map_err(&failed)?);
-    let (mut tar, mut text) = (Builder::new(HashingWriter { to, digest: Sha256::new(), bytes: 0 }), None);
+    let mut tar = Builder::new(HashingWriter { to, digest: Sha256::new(), bytes: 0 });
+    let mut text = None;
     for (path, kind) in list(root.as_fd())? {
         match kind {
             EntryKind::File if path == dockerfile => text = Some(read_dockerfile(root.as_fd(), &path)?),
@@ -84,7 +85,8 @@ fn io_error(path: &Path) -> impl Fn(io::Error) -> Error {
 /// Lists everything below a directory, sorted by path. Skips sockets, pipes and devices, which git cannot
 /// store either.
 fn list(root: BorrowedFd<'_>) -> Result<BTreeMap<PathBuf, EntryKind>, Error> {
-    let (mut all, mut bytes) = (BTreeMap::new(), 0);
+    let mut all = BTreeMap::new();
+    let mut bytes = 0;
     safe_fs::walk(root, |entry| {
         let entry_kind = match entry.kind {
             FileType::Directory => EntryKind::Directory,
@@ -236,7 +238,8 @@ mod tests {
 
     #[test]
     fn other_programs_read_the_archive() -> Result {
-        let (from, to) = (tempfile::tempdir()?, tempfile::tempdir()?);
+        let from = tempfile::tempdir()?;
+        let to = tempfile::tempdir()?;
         fill(from.path())?;
         fs::write(from.path().join("Dockerfile"), "FROM x\n")?;
         let parcel = pack(from.path(), Path::new("Dockerfile"))?;
@@ -255,7 +258,8 @@ mod tests {
 
     #[test]
     fn digest_depends_on_names_modes_and_contents_alone() -> Result {
-        let (one, two) = (tempfile::tempdir()?, tempfile::tempdir()?);
+        let one = tempfile::tempdir()?;
+        let two = tempfile::tempdir()?;
         fill(one.path())?;
         fs::write(two.path().join("passing"), "")?;
         fill(two.path())?;

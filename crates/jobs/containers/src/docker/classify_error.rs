@@ -133,7 +133,8 @@ pub(super) fn request_error(action: &'static str, error: &Bollard) -> Error {
 
 /// Classifies an error from creating or starting a container.
 pub(super) fn start_error(action: &'static str, error: &Bollard) -> Error {
-    let (status, why) = (status(error), error_text(error));
+    let status = status(error);
+    let why = error_text(error);
     match status {
         None => request_error(action, error),
         Some(_) if contains_any(&MACHINE_ERRORS, &why) => Error::Machine { action, why: why.into() },

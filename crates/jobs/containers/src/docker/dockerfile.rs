@@ -71,7 +71,8 @@ pub(super) fn check_trigger(text: &str) -> Result<(), &'static str> {
 /// Splits a Dockerfile into instructions, each with its starting line number. Skips comments and empty lines,
 /// even inside a continued instruction.
 fn instructions(text: &str) -> Result<Vec<(usize, String)>, String> {
-    let (mut all, mut open) = (Vec::new(), None);
+    let mut all = Vec::new();
+    let mut open = None;
     for (at, line) in text.trim_start_matches('\u{feff}').lines().enumerate() {
         let line = line.trim_end();
         let start = line.trim_start();
@@ -208,7 +209,8 @@ impl Reader {
         let flags = || text.split_whitespace().filter(|word| word.starts_with("--"));
         let name = |flag: &str| unquoted(flag).strip_prefix("--from=").map(str::to_owned);
         let mut named = flags().filter_map(|flag| Some((flag, name(flag)?)));
-        let (first, second) = (named.next(), named.next());
+        let first = named.next();
+        let second = named.next();
         if flags().any(|flag| flag.contains('\\')) || second.is_some() {
             return Err(UNKNOWN_COPY_ERROR);
         }

@@ -162,7 +162,8 @@ impl Engine {
 
     /// Removes an image or volume and returns its name. Returns `None` if the item turns out to be in use.
     async fn remove_item(&self, item: &Item) -> Result<Option<String>, Error> {
-        let (mut names, mut steps) = (Vec::new(), Vec::new());
+        let mut names = Vec::new();
+        let mut steps = Vec::new();
         if item.kind == Kind::Image {
             let Some(image) = self.images.find(&item.id).await? else { return Ok(None) };
             (names, steps) = (image_names(&image), self.intermediate_images(&item.id).await?);

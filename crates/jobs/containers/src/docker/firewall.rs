@@ -32,7 +32,8 @@ const SETUP_TIMEOUT: Duration = Duration::from_secs(60);
 /// IPv6 firewall. The script avoids here-documents, because older shells write them to a file and the host's
 /// files are mounted read-only.
 pub(super) fn script(allowed: &[Reachable]) -> String {
-    let (v4, v6) = (rules_v4(allowed), rules_v6(allowed));
+    let v4 = rules_v4(allowed);
+    let v6 = rules_v6(allowed);
     format!(
         "set -eu\n\
          jump() {{ \"$1\" -w 10 -C \"$2\" -i {BRIDGE_PREFIX}+ -j \"$3\" 2>/dev/null || \"$1\" -w 10 -I \"$2\" -i {BRIDGE_PREFIX}+ -j \"$3\"; }}\n\

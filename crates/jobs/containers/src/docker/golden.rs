@@ -27,7 +27,8 @@ fn container_labels_match_the_first_release() {
         ("troupe.slot", "0"),
     ];
     let labels: HashMap<_, _> = labels.map(|(name, text)| (name.to_owned(), text.to_owned())).into();
-    let (attempt, fence) = (attempt(), Fence(9));
+    let attempt = attempt();
+    let fence = Fence(9);
     assert_eq!(container_labels(NODE, attempt, fence, 0, &ContainerRole::Job), labels);
     let container = ContainerSummary {
         id: Some("x".to_owned()),
@@ -35,8 +36,10 @@ fn container_labels_match_the_first_release() {
         state: Some(ContainerSummaryStateEnum::RUNNING),
         ..Default::default()
     };
-    let (id, part, slot, state) =
-        (ContainerId("x".to_owned()), ContainerRole::Job, Some(0), ListedState::Running);
+    let id = ContainerId("x".to_owned());
+    let part = ContainerRole::Job;
+    let slot = Some(0);
+    let state = ListedState::Running;
     assert_eq!(parse_container(container), Some(ListedContainer { id, attempt, fence, part, slot, state }));
 }
 

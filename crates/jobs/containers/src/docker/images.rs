@@ -83,12 +83,17 @@ pub(super) fn image_names(image: &ImageInspect) -> Vec<String> {
 
 impl Images {
     pub(super) fn new(docker: Docker, options: &DockerOptions, ledger: Arc<Ledger>) -> Self {
-        let (stall, pauses, own) = (options.pull_stall, options.pull_pauses, options.own_images.clone());
+        let stall = options.pull_stall;
+        let pauses = options.pull_pauses;
+        let own = options.own_images.clone();
         let long_timeout_client =
             with_url_safe_auth(docker.clone().with_timeout(stall + Duration::from_secs(60)));
         let private = PrivateImages::open(options.private_images.clone());
-        let (pull_after, registries) = (options.pull_after, Registries(options.registries.clone()));
-        let (fresh, accepted, locks) = (Mutex::default(), Mutex::default(), Mutex::default());
+        let pull_after = options.pull_after;
+        let registries = Registries(options.registries.clone());
+        let fresh = Mutex::default();
+        let accepted = Mutex::default();
+        let locks = Mutex::default();
         Self {
             docker,
             is_podman: tokio::sync::OnceCell::new(),
@@ -355,7 +360,8 @@ impl Images {
     /// name.
     pub(super) async fn claim(&self, image: &str, before: Option<&ForeignImages>) -> Result<(), Error> {
         let Some(found) = self.find(image).await? else { return Ok(()) };
-        let (names, id) = (image_names(&found), found.id.unwrap_or_default());
+        let names = image_names(&found);
+        let id = found.id.unwrap_or_default();
         if let Some(ForeignImages(foreign)) = before.filter(|ForeignImages(foreign)| !foreign.contains(&id)) {
             self.ledger.add(Kind::Image, &id, names.into_iter().filter(|name| !foreign.contains(name)));
         }

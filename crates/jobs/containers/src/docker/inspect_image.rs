@@ -94,7 +94,8 @@ impl Engine {
         &self,
         id: &str,
     ) -> Result<(Option<Vec<String>>, Option<Vec<String>>), Error> {
-        let (_one_look_at_a_time, name) = (self.paths.lock().await, format!("troupe-{}-look", self.node));
+        let _one_look_at_a_time = self.paths.lock().await;
+        let name = format!("troupe-{}-look", self.node);
         self.remove(&name).await?;
         let options = query::CreateContainerOptions { name: Some(name.clone()), ..Default::default() };
         let body = ContainerCreateBody { entrypoint: None, ..self.inspection_container_body(id) };

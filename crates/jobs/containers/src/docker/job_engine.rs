@@ -119,7 +119,8 @@ impl Engine {
         id: &ContainerId,
         directories: &[&str],
     ) -> Result<(), Error> {
-        let (user, group) = (rustix::process::geteuid(), rustix::process::getegid());
+        let user = rustix::process::geteuid();
+        let group = rustix::process::getegid();
         if user.is_root() {
             return Ok(());
         }

@@ -90,7 +90,8 @@ impl Ledger {
 
     /// Removes an item from the ledger, unless it was used after `item` was read.
     pub(super) fn forget(&self, item: &Item) {
-        let (mut entries, key) = (self.entries(), (item.kind, item.id.clone()));
+        let mut entries = self.entries();
+        let key = (item.kind, item.id.clone());
         if entries.get(&key).is_some_and(|entry| entry.used == item.used) {
             entries.remove(&key);
         }
@@ -151,9 +152,11 @@ impl Ledger {
 
 fn parse(line: &str) -> Option<((Kind, String), Entry)> {
     let mut words = line.split(' ');
-    let (kind, id) = (words.next()?, words.next()?);
+    let kind = words.next()?;
+    let id = words.next()?;
     let kind = Kind::ALL.into_iter().find(|known| known.as_str() == kind)?;
-    let (used, bytes) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
+    let used = words.next()?.parse().ok()?;
+    let bytes = words.next()?.parse().ok()?;
     let mut entry = Entry { used, bytes, ..Entry::default() };
     for word in words {
         match word.strip_prefix(BASE) {

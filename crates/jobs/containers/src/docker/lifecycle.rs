@@ -41,7 +41,9 @@ impl Engine {
             true => format!("troupe-{}", spec.attempt.job).replace('/', "-"),
             false => container_name(spec.attempt, &ContainerRole::Job),
         };
-        let (attempt, fence, lease) = (spec.attempt, spec.fence, spec.lease.clone());
+        let attempt = spec.attempt;
+        let fence = spec.fence;
+        let lease = spec.lease.clone();
         let body = body::job_container(spec, &self.init, network)?;
         let (id, was_started) =
             match self.create_or_adopt(&name, attempt, fence, ContainerRole::Job, slot, body).await {

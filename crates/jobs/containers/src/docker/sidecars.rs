@@ -101,7 +101,10 @@ impl Engine {
         self.create_volumes(&spec.extras).await?;
         let argv = self.argv(&spec).await?;
         let name = container_name(spec.attempt, &spec.part);
-        let (attempt, fence, part, lease) = (spec.attempt, spec.fence, spec.part.clone(), spec.lease.clone());
+        let attempt = spec.attempt;
+        let fence = spec.fence;
+        let part = spec.part.clone();
+        let lease = spec.lease.clone();
         let mut body = body::sidecar_container(spec, self.node, &self.init, network, argv)?;
         if part == ContainerRole::Engine {
             job_engine::grant_engine_rights(

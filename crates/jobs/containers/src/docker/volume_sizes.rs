@@ -33,7 +33,8 @@ impl Engine {
         if schedule.not_before.is_some_and(|at| Instant::now() < at) {
             return;
         }
-        let (start, started) = (ledger::now(), Instant::now());
+        let start = ledger::now();
+        let started = Instant::now();
         match self.volume_sizes().await {
             Ok(sizes) => {
                 for (name, size) in sizes {

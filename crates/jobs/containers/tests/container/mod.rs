@@ -73,7 +73,8 @@ impl Bench {
 
     /// Builds an image from the usual one with one more Dockerfile instruction.
     pub fn image(&mut self, instruction: &str) -> Result<String> {
-        let (name, from) = (format!("troupe/test-{}:local", self.node), said(&["create", IMAGE, "true"])?);
+        let name = format!("troupe/test-{}:local", self.node);
+        let from = said(&["create", IMAGE, "true"])?;
         let made = said(&["commit", "--change", instruction, &from, &name]);
         said(&["rm", &from])?;
         made?;

@@ -102,7 +102,8 @@ pub(crate) fn build(
     let job = state.jobs.get(&attempt.job)?;
     let run = state.runs.get(&attempt.job.run)?;
     let repo = state.repos.get(&run.repo?)?;
-    let (first, [node, workspace, event_path, temp]) = (state.first_runs.get(&attempt.job.run), [""; 4]);
+    let first = state.first_runs.get(&attempt.job.run);
+    let [node, workspace, event_path, temp] = [""; 4];
     let facts = JobFacts {
         state,
         run,
@@ -122,7 +123,8 @@ pub(crate) fn build(
     let field = |name: &str| contexts::text_at(&github, &[name]);
 
     // `github.repository` comes from the clone URL, which several forges can have in common. This name is unique.
-    let (name, git_ref) = (repo.name.as_str(), field("ref"));
+    let name = repo.name.as_str();
+    let git_ref = field("ref");
     let owner = name.rsplit_once('/').map_or("", |(owner, _)| owner);
     let stored =
         state.contexts.get(&attempt.job).map(|text| contexts::parse_stored(text)).unwrap_or_default();
@@ -183,7 +185,8 @@ fn with_ids(name: &str, owner_id: &str, id: &str) -> String {
 fn purpose(event: &Event, environment: Option<&str>, is_lowered: bool) -> String {
     let environment =
         environment.map(|name| format!("environment:{}", name.replace('%', "%25").replace(':', "%3A")));
-    let (kind, git_ref) = (event.kind.as_str(), event.ref_and_commit().0);
+    let kind = event.kind.as_str();
+    let git_ref = event.ref_and_commit().0;
     // GitHub gives these the subject of the default branch, although strangers or other branches cause them.
     let weaker = match event.trust() {
         TrustLevel::OutsideEvent => Some(format!("outside_event:{kind}")),

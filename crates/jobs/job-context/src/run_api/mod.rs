@@ -138,7 +138,8 @@ pub fn answer(state: &ClusterState, reader: RunId, request: &RunRequest, pages_u
 
 /// Returns the repository's name as the path has it, and what follows `actions/`. None for another repository.
 fn split_path<'a>(id: RepoId, repo: &Repo, path: &'a str) -> Option<(&'a str, &'a str)> {
-    let (facts, path) = (repository_facts(id, repo), path.strip_prefix("/repos/")?);
+    let facts = repository_facts(id, repo);
+    let path = path.strip_prefix("/repos/")?;
     facts.other_names.iter().chain([&facts.repository]).find_map(|known| {
         let (name, rest) = path.split_at_checked(known.len())?;
         Some((name, rest.strip_prefix("/actions/")?)).filter(|_| name.eq_ignore_ascii_case(known))
@@ -155,7 +156,8 @@ struct Reader<'a> {
 impl<'a> Reader<'a> {
     /// Returns None for what the forge must answer, such as a run from before the move.
     fn route(&self, path: &[&str]) -> Option<RunAnswer> {
-        let (objects, state) = (&self.objects, self.objects.state);
+        let objects = &self.objects;
+        let state = self.objects.state;
         Some(match (self.request.method.as_str(), path) {
             ("GET", ["runs"]) => self.list_runs(None),
             ("GET", ["workflows", key, "runs"]) => self.list_runs(Some(self.find_workflow(key)?)),
@@ -192,7 +194,8 @@ impl<'a> Reader<'a> {
     }
 
     fn about_run(&self, method: &str, key: &str, rest: &[&str]) -> Option<RunAnswer> {
-        let (objects, state) = (&self.objects, self.objects.state);
+        let objects = &self.objects;
+        let state = self.objects.state;
         let (attempt, rest) = match rest {
             ["attempts", number, rest @ ..] => (Some(number.parse::<u32>().ok()?), rest),
             rest => (None, rest),
@@ -227,7 +230,8 @@ impl<'a> Reader<'a> {
 
     /// Returns the runs that the job may read, newest first. A fork's job reads only its own run and the one it follows.
     fn all_runs(&self) -> impl Iterator<Item = (RunId, &'a Run)> {
-        let (state, event) = (self.objects.state, &self.own.event);
+        let state = self.objects.state;
+        let event = &self.own.event;
         let all = state.runs_of([self.objects.id], Bound::Unbounded).take(MAX_SEARCHED_RUNS);
         all.filter(move |(id, run)| {
             let is_near = *id == self.reader || event.cause == Some(*id);
@@ -243,7 +247,8 @@ impl<'a> Reader<'a> {
 
     /// Returns the path of a workflow that runs here. `key` is its id or its file's name.
     fn find_workflow(&self, key: &str) -> Option<&'a str> {
-        let (state, repo) = (self.objects.state, self.objects.id);
+        let state = self.objects.state;
+        let repo = self.objects.id;
         let key = percent_encoding::percent_decode_str(key).decode_utf8_lossy();
         let is_named = |path: &&str| {
             key.parse() == Ok(workflow_id(path)) || *path == key || path.rsplit('/').next() == Some(&key)
@@ -297,7 +302,8 @@ impl<'a> Reader<'a> {
     }
 
     fn list_artifacts(&self, runs: impl Iterator<Item = RunId>) -> RunAnswer {
-        let (state, wanted) = (self.objects.state, self.request.parameter("name"));
+        let state = self.objects.state;
+        let wanted = self.request.parameter("name");
         let all = runs.flat_map(|run| {
             state.artifacts_of_run(run).into_iter().map(move |(name, (_, entry))| (run, name, entry))
         });
@@ -308,7 +314,8 @@ impl<'a> Reader<'a> {
     }
 
     fn page<T>(&self, field: &str, all: Vec<T>, describe: impl Fn(T) -> Value) -> RunAnswer {
-        let ((page, size), total) = (self.request.page_and_size(), all.len());
+        let (page, size) = self.request.page_and_size();
+        let total = all.len();
         let entries =
             Vec::from_iter(all.into_iter().skip((page - 1).saturating_mul(size)).take(size).map(describe));
         let next = (page.saturating_mul(size) < total).then(|| self.request.page_url(page + 1));

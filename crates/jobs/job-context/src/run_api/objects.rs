@@ -203,7 +203,8 @@ impl Objects<'_> {
     /// Returns None for a matrix or a called workflow, of which GitHub lists only the members.
     pub(super) fn job(&self, id: JobId) -> Option<Value> {
         let job = self.state.jobs.get(&id).filter(|job| !matches!(job.form, JobForm::Group { .. }))?;
-        let (run, attempt) = (self.state.runs.get(&id.run)?, self.state.attempts.get(&job.attempt_id(id)));
+        let run = self.state.runs.get(&id.run)?;
+        let attempt = self.state.attempts.get(&job.attempt_id(id));
         let spec = attempt.and_then(|_| self.state.job_spec::<JobSpec>(id).ok()?);
         let step = |(index, step): (usize, &StepResult)| {
             let written =
@@ -248,7 +249,8 @@ impl Objects<'_> {
 
     /// Has no digest, because a download is a zip that was built again.
     pub(super) fn artifact(&self, id: RunId, name: &str, entry: &ArtifactEntry) -> Option<Value> {
-        let (run, url) = (self.state.runs.get(&id)?, format!("{}/artifacts/{}", self.actions_url, entry.id));
+        let run = self.state.runs.get(&id)?;
+        let url = format!("{}/artifacts/{}", self.actions_url, entry.id);
         Some(json!({
             "id": entry.id,
             "name": name,

@@ -22,7 +22,9 @@ pub(super) fn connect(step: &Step) -> io::Result<()> {
     let Some(of_user) = of_user.filter(|of_user| !has_own_settings(step, of_user, &options)) else {
         return fs::remove_file(options);
     };
-    let (url, toolchain, may_save) = (&step.url, step.toolchain_key(&SYSTEM_TOOLS), step.may_save());
+    let url = &step.url;
+    let toolchain = step.toolchain_key(&SYSTEM_TOOLS);
+    let may_save = step.may_save();
     // Bazel 7 skips the download of intermediate outputs, which later steps may need.
     let lines = format!(
         "build --remote_cache={url}/{COMPILED}/bazel/{toolchain} --remote_upload_local_results={may_save}\n\

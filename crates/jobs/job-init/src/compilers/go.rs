@@ -81,14 +81,16 @@ pub fn serve(temp: &Path) -> io::Result<()> {
 /// Returns the number of the request to close, if one came.
 fn read_requests(store: &Store, tasks: mpsc::Sender<Task>) -> io::Result<Option<u64>> {
     let may_save = may_save(std::env::var_os(MODE_VARIABLE).as_deref());
-    let (mut input, mut line) = (io::stdin().lock(), String::new());
+    let mut input = io::stdin().lock();
+    let mut line = String::new();
     loop {
         line.clear();
         if input.read_line(&mut line)? == 0 {
             return Ok(None);
         }
         let number = |name| field(&line, name).parse::<u64>().unwrap_or(0);
-        let (request, action) = (number("ID"), field(&line, "ActionID").to_owned());
+        let request = number("ID");
+        let action = field(&line, "ActionID").to_owned();
         let task = match field(&line, "Command") {
             "close" => return Ok(Some(request)),
             "get" => Task::Get { request, action },
@@ -168,7 +170,8 @@ impl Store {
                 return Ok(());
             }
             input.skip_until(b'"')?;
-            let (mut body, mut piece) = (input.by_ref().take(size.div_ceil(3) * 4), Vec::new());
+            let mut body = input.by_ref().take(size.div_ceil(3) * 4);
+            let mut piece = Vec::new();
             while body.by_ref().take(PIECE_BYTES).read_to_end(&mut piece)? > 0 {
                 let bytes = BASE64_STANDARD.decode(&piece).map_err(|_| io::ErrorKind::InvalidData)?;
                 is_test_log.get_or_insert(bytes.starts_with(TEST_LOG));
@@ -255,7 +258,9 @@ pub(super) fn may_include_project_headers(output: &File) -> bool {
 
 /// Returns the offset of a file in an archive of `ar`.
 fn find_member(archive: &File, name: &[u8]) -> Option<u64> {
-    let (mut magic, mut header, mut at) = ([0; 8], [0; 60], 8);
+    let mut magic = [0; 8];
+    let mut header = [0; 60];
+    let mut at = 8;
     archive.read_exact_at(&mut magic, 0).ok().filter(|()| magic == PACKAGE_START)?;
     loop {
         archive.read_exact_at(&mut header, at).ok()?;

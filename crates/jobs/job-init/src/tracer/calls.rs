@@ -179,7 +179,8 @@ fn read_text(pid: i32, mut address: u64) -> io::Result<Option<OsString>> {
     if address == 0 {
         return Ok(None);
     }
-    let (memory, mut text) = (File::open(format!("/proc/{pid}/mem"))?, Vec::new());
+    let memory = File::open(format!("/proc/{pid}/mem"))?;
+    let mut text = Vec::new();
     // Page by page, because the next one may not exist. Linux refuses paths that are longer than a page.
     for _ in 0..2 {
         let mut page = vec![0; (PAGE_BYTES - address % PAGE_BYTES) as usize];

@@ -11,7 +11,10 @@ const MAX_LINKS: usize = 40;
 
 /// Returns every file and directory that the process passes on its way to `path`, and what it learns about each.
 pub(super) fn resolve(pid: i32, path: &Path, access: Access, moves: bool) -> Vec<(Access, PathBuf)> {
-    let (mut left, mut at, mut found, mut links) = (Vec::new(), PathBuf::new(), Vec::new(), 0);
+    let mut left = Vec::new();
+    let mut at = PathBuf::new();
+    let mut found = Vec::new();
+    let mut links = 0;
     push_parts(&mut left, path);
     while let Some(part) = left.pop() {
         match part.to_str() {

@@ -134,8 +134,9 @@ async fn finalize(
     if let Some(upload) = find_upload(uploads, &name)
         && let Purpose::Artifact { retention_days, is_zip, .. } = upload.purpose
     {
-        let (task_job, task_upload, file_name) =
-            (Arc::clone(job), Arc::clone(&upload), (!is_zip).then(|| name.clone()));
+        let task_job = Arc::clone(job);
+        let task_upload = Arc::clone(&upload);
+        let file_name = (!is_zip).then(|| name.clone());
         let pack = move || {
             let file = blocks::open_verified(&task_upload, size.map(|size| size.0), hash.as_deref())?;
             content::pack(&task_job, file, file_name.as_deref())
@@ -170,7 +171,8 @@ async fn finalize(
 /// Lists the run's artifacts. Omits their digests: a download is a rebuilt zip, so the client's digest check
 /// would fail.
 fn list(job: &Job, ListRequest { name_filter, id_filter }: &ListRequest) -> Value {
-    let (state, mut artifacts) = (job.state(), Vec::new());
+    let state = job.state();
+    let mut artifacts = Vec::new();
     for (name, (attempt, entry)) in downloadable(&state, job) {
         if name_filter.as_ref().is_none_or(|wanted| wanted == name)
             && id_filter.is_none_or(|id| id.0 == entry.id)
@@ -193,7 +195,8 @@ fn download_url(job: &Job, NameRequest { name }: &NameRequest) -> Result<Value, 
 }
 
 async fn delete(job: &Job, NameRequest { name }: NameRequest) -> Result<Value, Error> {
-    let (id, node) = (find(job, &name)?.id, job.storage.parts().node);
+    let id = find(job, &name)?.id;
+    let node = job.storage.parts().node;
     let delete = DeleteArtifact { attempt: job.attempt, fence: job.fence, node, name: name.into() };
     match job.storage.propose_and_apply(delete.into()).await {
         // `NotFound` counts as success: a retried proposal finds the artifact already deleted.

@@ -92,7 +92,9 @@ impl BuildCache {
 
     /// Returns the segments that other jobs have stored in this job's scope.
     fn segments_of_other_jobs(&self) -> Vec<Blob> {
-        let (state, scope, own) = (self.job.state(), self.job.caches.own_scope(), self.key_prefix());
+        let state = self.job.state();
+        let scope = self.job.caches.own_scope();
+        let own = self.key_prefix();
         let counts = |entry: &&CacheEntry| {
             entry.version == CacheEntry::SEGMENT && entry.scope == scope && !entry.key.starts_with(&own)
         };
@@ -105,15 +107,16 @@ impl BuildCache {
     }
 
     async fn load(&self) -> Vec<Blob> {
-        let (others, deadline) = (self.segments_of_other_jobs(), Instant::now() + LOAD_TIMEOUT);
+        let others = self.segments_of_other_jobs();
+        let deadline = Instant::now() + LOAD_TIMEOUT;
         let segments = self.job.caches(|entry| entry.version == CacheEntry::SEGMENT);
         let read = |entry: CacheEntry| async move {
             let records =
                 tokio::time::timeout_at(deadline, segment::records(&self.job.storage, entry.blob())).await;
             (entry, records.unwrap_or_else(|elapsed| Err(elapsed.into())))
         };
-        let (mut segments, mut catalog) =
-            (stream::iter(segments).map(read).buffered(MAX_CONCURRENT_LOADS), Catalog::default());
+        let mut segments = stream::iter(segments).map(read).buffered(MAX_CONCURRENT_LOADS);
+        let mut catalog = Catalog::default();
         while catalog.count() < MAX_LOADED_OBJECTS
             && let Some((entry, records)) = segments.next().await
         {
@@ -154,7 +157,8 @@ impl BuildCache {
             Content::Stored(blob) => *blob,
         };
         self.job.materials.add(Material::hashed(MaterialKind::Cache, "build cache", &blob.digest)).await?;
-        let (cache, segment) = (Arc::clone(self), hit.segment);
+        let cache = Arc::clone(self);
+        let segment = hit.segment;
         let give_up = move |error: &io::Error| {
             tracing::warn!(%error, "cannot read a segment of the build cache");
             cache.catalog.lock().set_content(segment, None);
@@ -187,7 +191,8 @@ impl BuildCache {
         } else {
             0
         };
-        let ((file, size), cache) = (request.save_body(job, limit).await?, Arc::clone(self));
+        let (file, size) = request.save_body(job, limit).await?;
+        let cache = Arc::clone(self);
         let permit = Arc::clone(&self.writer).acquire_owned().await;
         let added = blocking(move || {
             let _permit = permit;
@@ -320,10 +325,8 @@ impl BuildCache {
         if now.iter().any(|blob| !before.contains(blob)) {
             return Vec::new();
         }
-        let (scope, max) = (
-            self.job.caches.own_scope(),
-            (self.segment_bytes() / SEGMENTS_PER_MERGE as u64).min(MAX_MERGEABLE_BYTES),
-        );
+        let scope = self.job.caches.own_scope();
+        let max = (self.segment_bytes() / SEGMENTS_PER_MERGE as u64).min(MAX_MERGEABLE_BYTES);
         let small = used
             .iter()
             .filter(|(_, entry)| entry.scope == scope && entry.size <= max && now.contains(&entry.blob()));
@@ -335,8 +338,8 @@ impl BuildCache {
     /// Copies a segment's objects into the open segment. Includes objects that had no hit, because Bazel
     /// expects outputs that it has not downloaded to remain available.
     async fn merge(self: &Arc<Self>, segment: SegmentId, blob: Blob) -> io::Result<()> {
-        let (bytes, cache) =
-            (Bytes::from(self.job.storage.read_to_vec(blob, 0..blob.size).await?), Arc::clone(self));
+        let bytes = Bytes::from(self.job.storage.read_to_vec(blob, 0..blob.size).await?);
+        let cache = Arc::clone(self);
         blocking(move || {
             cache.job.blobs().check_free_space(blob.size)?;
             let objects = cache.catalog.lock().segment_objects(segment);

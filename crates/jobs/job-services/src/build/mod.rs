@@ -28,8 +28,8 @@ pub(crate) async fn serve(
     request: &mut Request,
 ) -> Result<Response, Error> {
     let kind = ObjectKind::of(name);
-    let (key, miss) =
-        (kind.key(&cache.job, cache.stamp.get(), name), || response::empty(StatusCode::NOT_FOUND));
+    let key = kind.key(&cache.job, cache.stamp.get(), name);
+    let miss = || response::empty(StatusCode::NOT_FOUND);
     Ok(match method {
         "GET" if kind == ObjectKind::TurborepoTask && name.ends_with("/artifacts/status") => {
             response::json(&serde_json::json!({ "status": "enabled" }))

@@ -37,7 +37,8 @@ impl ObjectKind {
         if self == Self::Compiled {
             return segment::object_key(&name);
         }
-        let (state, id) = (job.state(), job.attempt.job);
+        let state = job.state();
+        let id = job.attempt.job;
         let workflow = state.runs().get(&id.run).map(|run| (&run.path, run.event.may_use(Resource::Secrets)));
         let own = state.jobs().get(&id).map(|job| (&job.key, &job.name));
         segment::object_key(&serde_json::json!([workflow, own, name]).to_string())

@@ -83,7 +83,8 @@ impl Draft {
 
     /// Writes the objects and their records to a new blob. Blocking.
     pub(super) fn store(&self, blobs: &Blobs) -> io::Result<Blob> {
-        let (mut put, mut tail) = (blobs.begin()?, Vec::new());
+        let mut put = blobs.begin()?;
+        let mut tail = Vec::new();
         files::pieces(&self.file, self.size).try_for_each(|piece| put.write_all(&piece?))?;
         let has_costs = self.records.iter().any(|(_, object)| object.cost_millis > 0);
         for (key, object) in &self.records {
@@ -113,8 +114,10 @@ pub(super) async fn records(source: &impl Source, blob: Blob) -> io::Result<Vec<
         .and_then(|count| end.checked_sub(count * record_bytes));
     let start = start.ok_or_else(|| damaged_blob_error(blob))?;
     let decode = |mut record: &[u8]| {
-        let (key, checksum) = (record.get_u128().to_be_bytes(), record.get_u128().to_be_bytes());
-        let (offset, size) = (record.get_u64_le(), record.get_u64_le());
+        let key = record.get_u128().to_be_bytes();
+        let checksum = record.get_u128().to_be_bytes();
+        let offset = record.get_u64_le();
+        let size = record.get_u64_le();
         let object =
             Object { checksum, offset, size, cost_millis: if has_costs { record.get_u32_le() } else { 0 } };
         if object.offset.saturating_add(object.size) <= start {

@@ -11,7 +11,8 @@ const MAX_RATIO: u64 = 200;
 /// would leave out what the task writes but does not declare. Blocking.
 pub(super) fn is_build_with_outputs(archive: impl Read, size: u64) -> io::Result<bool> {
     let mut archive = tar::Archive::new(zstd::Decoder::new(archive)?.take(size.saturating_mul(MAX_RATIO)));
-    let (mut is_build, mut has_outputs) = (false, false);
+    let mut is_build = false;
+    let mut has_outputs = false;
     for entry in archive.entries()? {
         let entry = entry?;
         let path = format!("/{}", entry.path()?.display());

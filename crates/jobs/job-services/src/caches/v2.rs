@@ -83,7 +83,8 @@ async fn finalize(
 ) -> Result<Value, Error> {
     let version = hash_version(&version);
     if let Some(upload) = find_upload(uploads, &key, version) {
-        let (task_upload, blobs) = (Arc::clone(&upload), job.blobs());
+        let task_upload = Arc::clone(&upload);
+        let blobs = job.blobs();
         let put = move || {
             let mut content = blocks::open_verified(&task_upload, size_bytes.map(|size| size.0), None)?;
             let mut put = blobs.begin()?;

@@ -46,7 +46,8 @@ fn zip(names: &[&str]) -> Vec<u8> {
 
 #[tokio::test]
 async fn blocks_across_a_restart_make_an_artifact_that_only_its_run_sees() {
-    let (cluster, content) = (cluster(), zip(&["a", "dir/b"]));
+    let cluster = cluster();
+    let content = zip(&["a", "dir/b"]);
     let mut job = Client::new(&cluster, 1, fork());
     let expires_at = (chrono::Utc::now() + chrono::Days::new(3)).to_rfc3339();
     let url = job
@@ -55,8 +56,8 @@ async fn blocks_across_a_restart_make_an_artifact_that_only_its_run_sees() {
         .text("signed_upload_url");
     job.put(&format!("{url}&comp=block&blockid=A%2F%2B%3D"), &content[50..]).await.is(201, "");
     job.restart(&cluster, |_| {});
-    let (commit, list) =
-        (format!("{url}&comp=blocklist"), "<BlockList><Latest>B</Latest><Latest>A/+=</Latest></BlockList>");
+    let commit = format!("{url}&comp=blocklist");
+    let list = "<BlockList><Latest>B</Latest><Latest>A/+=</Latest></BlockList>";
     job.put(&commit, list).await.is(400, "was not uploaded");
     job.put(&format!("{url}&comp=block&blockid=B"), &content[..50]).await.is(201, "");
     for _ in 0..2 {
@@ -88,7 +89,8 @@ async fn blocks_across_a_restart_make_an_artifact_that_only_its_run_sees() {
         );
     }
 
-    let (other, named) = (Client::new(&cluster, 1, push("main")), json!({ "name": "dist" }));
+    let other = Client::new(&cluster, 1, push("main"));
+    let named = json!({ "name": "dist" });
     other.get(&other.signed(&job.url_of("dist").await)).await.is(404, "in this run");
     other.call("DeleteArtifact", named.clone()).await.is(404, "in this run");
     job.call("CreateArtifact", named.clone()).await.is(409, "already exists");
@@ -99,7 +101,9 @@ async fn blocks_across_a_restart_make_an_artifact_that_only_its_run_sees() {
 
 #[tokio::test]
 async fn bad_artifacts_are_refused_with_their_cause() {
-    let (cluster, good, named) = (cluster(), zip(&["a"]), || json!({ "name": "a" }));
+    let cluster = cluster();
+    let good = zip(&["a"]);
+    let named = || json!({ "name": "a" });
     let mut job = Client::new(&cluster, 1, push("main"));
     job.call("CreateArtifact", json!({ "name": "a/b" })).await.is(400, "invalid artifact");
     job.call("CreateArtifact", json!({ "name": "a", "expires_at": "soon" })).await.is(400, "expires_at");
@@ -131,7 +135,8 @@ async fn new_forms_are_not_stored_during_an_upgrade() {
 
 /// Creates run 1, with two jobs.
 fn push_two_jobs(cluster: &Cluster) {
-    let (delivery, event) = (DeliveryId(1), push("main"));
+    let delivery = DeliveryId(1);
+    let event = push("main");
     let [key, only_path, commit, git_ref, payload, reason] = Default::default();
     cluster.apply(Command::from(state_machine::AcceptDelivery {
         id: delivery,
@@ -148,7 +153,8 @@ fn push_two_jobs(cluster: &Cluster) {
     };
     let runs =
         vec![NewRun::new(RunId(1), "ci", ["a", "b"].map(NewJob::named).into(), vec![SpecBytes([1].into())])];
-    let (triggers, numbers_from) = (None, None);
+    let triggers = None;
+    let numbers_from = None;
     cluster.apply(Command::from(state_machine::ExpandDelivery {
         delivery,
         fence,

@@ -61,7 +61,8 @@ async fn nearest_scope_and_last_upload_win_and_forks_only_read() {
 #[tokio::test]
 async fn full_segments_are_stored_while_the_job_runs() {
     let cluster = cluster();
-    let (job, content) = (Client::new(&cluster, 1, push("main")), |n: u8| vec![n; 70_000]);
+    let job = Client::new(&cluster, 1, push("main"));
+    let content = |n: u8| vec![n; 70_000];
     let put = async |n: u8| job.put(&job.object(&n.to_string()), content(n)).await.is(201, "");
     futures::future::join_all((0..9).map(put)).await;
     job.put(&job.object("huge"), vec![0; LIMITS.cache_bytes as usize + 1]).await.is(413, "caches.cache_mib");
@@ -112,7 +113,8 @@ async fn segment_that_cannot_be_stored_gives_a_warning() {
 
 #[tokio::test]
 async fn small_segments_are_merged_and_evict_only_each_other() {
-    let (cluster, names) = (cluster(), (0..16).map(|n| n.to_string()).collect::<Vec<_>>());
+    let cluster = cluster();
+    let names = (0..16).map(|n| n.to_string()).collect::<Vec<_>>();
     let job = Client::new(&cluster, 2, push("main"));
     job.save("oldest").await;
     let objects: Vec<_> = names.iter().map(|name| (name.as_str(), name.as_str())).collect();
@@ -139,7 +141,8 @@ async fn small_segments_are_merged_and_evict_only_each_other() {
 #[tokio::test]
 async fn merging_neither_hides_newer_objects_nor_brings_back_removed_ones() {
     for is_removed in [false, true] {
-        let (cluster, names) = (cluster(), (0..16).map(|n| n.to_string()));
+        let cluster = cluster();
+        let names = (0..16).map(|n| n.to_string());
         for name in names.clone() {
             build(&cluster, "main", &[(&name, "old")]).await;
         }

@@ -133,7 +133,8 @@ pub(crate) mod tests {
 
     #[test]
     fn name_is_found_in_the_hello_of_an_old_client_across_records() {
-        let [start, random] = [&[1, 0, 0, 58, 3, 1][..], &[0; 32]];
+        let start = &[1, 0, 0, 58, 3, 1][..];
+        let random = &[0; 32];
         let session_cipher_and_compression = [0, 0, 2, 0, 0x2f, 1, 0];
         let only_extension = b"\0\x0f\0\0\0\x0b\0\x09\0\0\x06a.test";
         let hello = [start, random, &session_cipher_and_compression, only_extension].concat();

@@ -30,7 +30,8 @@ pub(super) struct Batch {
 impl Batch {
     /// Returns the waiting heartbeats, split into requests.
     fn take(&self) -> Vec<Vec<(NodeId, Waiting)>> {
-        let (mut requests, mut bytes) = (BTreeMap::<_, Vec<_>>::new(), 0);
+        let mut requests = BTreeMap::<_, Vec<_>>::new();
+        let mut bytes = 0;
         for (worker, waiting) in std::mem::take(&mut *self.waiting.lock()) {
             bytes += codec::size_of(&(worker, &waiting.0));
             requests.entry(bytes / MAX_BATCH_BYTES).or_default().push((worker, waiting));

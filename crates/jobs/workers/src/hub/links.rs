@@ -28,7 +28,8 @@ pub(super) const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Hub {
     pub(super) async fn accept_links(self: &Arc<Self>, mut incoming: mpsc::Receiver<Link>) {
-        let (mut links, mut tick) = (JoinSet::new(), tokio::time::interval(RECHECK_INTERVAL));
+        let mut links = JoinSet::new();
+        let mut tick = tokio::time::interval(RECHECK_INTERVAL);
         // Also counts links that have not said their purpose, and those of removed workers.
         let mut by_certificate = BTreeMap::new();
         loop {

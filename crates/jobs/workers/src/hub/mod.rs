@@ -113,7 +113,8 @@ impl Hub {
 
     #[must_use]
     pub fn troubles(&self) -> WorkerTroubles {
-        let (state, mut troubles) = (self.parts.store.state(), WorkerTroubles::default());
+        let state = self.parts.store.state();
+        let mut troubles = WorkerTroubles::default();
         // Peers of an earlier release cannot read that part of a checkup.
         let own_ca =
             state.release.has(Capability::CaRotation).then(|| CaStatus::from_identity(&self.parts.identity));
@@ -174,13 +175,15 @@ impl Hub {
     /// reaches a worker with the answer to its next heartbeat.
     async fn wake_sessions(&self) {
         let store = &self.parts.store;
-        let (mut applied, mut seen) = (store.applied(), store.last_change());
+        let mut applied = store.applied();
+        let mut seen = store.last_change();
         while applied.changed().await.is_ok() {
             if self.workers.lock().is_empty() {
                 self.has_workers.notified().await;
                 seen = store.last_change();
             }
-            let (changes, state) = (store.changes_after(seen, usize::MAX), store.state());
+            let changes = store.changes_after(seen, usize::MAX);
+            let state = store.state();
             seen = changes.next;
             let wake = |node| drop(self.find(node).inspect(|worker| worker.changed.notify_one()));
             for change in changes.items {

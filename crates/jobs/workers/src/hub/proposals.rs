@@ -65,7 +65,8 @@ fn is_plain(registration: &NodeRegistration) -> bool {
 }
 
 fn may_save(state: &ClusterState, attempt: AttemptId, PutCache { repo, entry, .. }: &PutCache) -> bool {
-    let (access, run) = (cache_access(state, attempt.job), attempt.job.run);
+    let access = cache_access(state, attempt.job);
+    let run = attempt.job.run;
     access.is_some_and(|access| {
         access.repo() == *repo
             && access.own_scope() == entry.scope

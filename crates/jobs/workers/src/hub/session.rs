@@ -44,9 +44,12 @@ impl Hub {
         *worker.shell_calls.lock() = Some(sender);
         worker.tasks.lock().clear();
         let mut link = LengthDelimitedCodec::builder().max_frame_length(MAX_REQUEST_BYTES).new_read(stream);
-        let (mut view, mut message) = (View::default(), Some(self.welcome(worker)));
-        let (mut requests, budget) = (JoinSet::new(), Arc::new(Semaphore::new(MAX_PENDING_BYTES)));
-        let (mut shell_answers, mut shell_number) = (BTreeMap::new(), 0);
+        let mut view = View::default();
+        let mut message = Some(self.welcome(worker));
+        let mut requests = JoinSet::new();
+        let budget = Arc::new(Semaphore::new(MAX_PENDING_BYTES));
+        let mut shell_answers = BTreeMap::new();
+        let mut shell_number = 0;
         let mut leadership = self.parts.store.leadership();
         let mut unanswered_pings = Vec::new();
         let mut reloads = self.parts.identity.reloads();
@@ -96,7 +99,8 @@ impl Hub {
                         let Ok(permit) = Arc::clone(&budget).try_acquire_many_owned(cost as u32) else {
                             break Some(ToWorker::Answer(number, Err(ProposeError::Unavailable)));
                         };
-                        let (hub, worker) = (Arc::clone(self), Arc::clone(worker));
+                        let hub = Arc::clone(self);
+                        let worker = Arc::clone(worker);
                         requests.spawn(async move {
                             let _permit = permit;
                             worker.paces.requests.wait(units(cost)).await;
@@ -115,8 +119,8 @@ impl Hub {
 
     fn welcome(&self, worker: &LinkedWorker) -> ToWorker {
         let state = self.parts.store.state();
-        let (pool, offer) =
-            (state.node_properties(worker.id).pool.clone(), state.pool_settings_of(worker.id).cloned());
+        let pool = state.node_properties(worker.id).pool.clone();
+        let offer = state.pool_settings_of(worker.id).cloned();
         ToWorker::Welcome(Box::new(Welcome { settings: self.parts.settings.clone(), pool, offer }))
     }
 
@@ -129,7 +133,8 @@ impl Hub {
         view: &mut View,
         message: Option<&ToWorker>,
     ) -> io::Result<Vec<u8>> {
-        let (current, mut bytes) = (self.parts.store.view().current(), Vec::new());
+        let current = self.parts.store.view().current();
+        let mut bytes = Vec::new();
         let state = &current.state;
         // The others would look for the worker elsewhere. It links again, which corrects the record.
         if state.peer_of(worker.id) != Some(self.id()) {

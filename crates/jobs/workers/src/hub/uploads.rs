@@ -68,7 +68,8 @@ impl Hub {
         if bytes > limit {
             return Err(Failure::Output(format!("it has {bytes} bytes, the limit is {limit}")));
         }
-        let (linked, storage) = (self.find(worker).ok_or(ProposeError::Unavailable)?, &self.parts.storage);
+        let linked = self.find(worker).ok_or(ProposeError::Unavailable)?;
+        let storage = &self.parts.storage;
         for blob in &blobs {
             let _permits = (linked.uploads.acquire().await, self.uploads.permits.acquire().await);
             let mut taken = storage.take_from_worker(worker, *blob).await;

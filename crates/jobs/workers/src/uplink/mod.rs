@@ -160,9 +160,11 @@ impl Uplink {
     }
 
     async fn stay_linked(self: &Arc<Self>) {
-        let (mut failed_rounds, mut left_at) = (0_u32, BTreeMap::<String, Instant>::new());
+        let mut failed_rounds = 0_u32;
+        let mut left_at = BTreeMap::<String, Instant>::new();
         loop {
-            let (mut peers, mut failures) = (self.ranked_peers(), Vec::new());
+            let mut peers = self.ranked_peers();
+            let mut failures = Vec::new();
             peers.sort_by_key(|addr| left_at.get(addr).copied());
             // Overloaded peers get more time in each round.
             let timeout = self.patience.lock().at(Instant::now()).saturating_mul(1 + failed_rounds.min(5));
@@ -208,7 +210,8 @@ impl Uplink {
     /// Asks this worker's peer.
     pub async fn call<C: Call>(&self, call: C) -> Result<C::Answer, ProposeError> {
         let request: Request = call.into();
-        let ((sender, answer), mut calls) = (oneshot::channel(), self.calls.subscribe());
+        let (sender, answer) = oneshot::channel();
+        let mut calls = self.calls.subscribe();
         let sent =
             async { calls.wait_for(|calls| !calls.is_closed()).await.ok()?.send((request, sender)).ok() };
         tokio::time::timeout(LINK_TIMEOUT, sent).await.ok().flatten().ok_or(ProposeError::Unavailable)?;

@@ -70,7 +70,8 @@ mod tests {
 
     #[test]
     fn patience_grows_within_the_lease_and_is_back_after_two_leases() {
-        let (mut patience, now) = (Patience::default(), Instant::now());
+        let mut patience = Patience::default();
+        let now = Instant::now();
         patience.set_lease(Duration::from_secs(8));
         for seconds in [1, 2, 3, 3] {
             assert_eq!(patience.at(now).as_secs(), seconds);

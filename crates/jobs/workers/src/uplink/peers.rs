@@ -54,10 +54,9 @@ impl Uplink {
 
     /// Lets a restarted worker find the cluster even if the peers of its token are gone.
     pub(super) async fn save_peers(&self) {
-        let (path, text) = (
-            self.peers_file.clone(),
-            String::from_iter(self.state().peers().map(|(_, peer)| format!("{}\n", peer.cluster_addr))),
-        );
+        let path = self.peers_file.clone();
+        let text =
+            String::from_iter(self.state().peers().map(|(_, peer)| format!("{}\n", peer.cluster_addr)));
         let saved = storage::traced::blocking(move || match std::fs::read_to_string(&path) {
             Ok(old) if old == text || text.is_empty() => Ok(()),
             _ => atomic_file::write(&LocalDisk, &path, text.as_bytes()),
@@ -115,7 +114,9 @@ impl Uplink {
 
     /// Opens a link to this worker's own peer, or else to any other.
     pub async fn open(&self, purpose: &Purpose) -> io::Result<Link> {
-        let (state, mut peers, mut failures) = (self.state(), self.ranked_peers(), Vec::new());
+        let state = self.state();
+        let mut peers = self.ranked_peers();
+        let mut failures = Vec::new();
         let own = state.peer_of(self.id).and_then(|peer| state.nodes.get(&peer));
         peers.sort_by_key(|addr| own.is_none_or(|own| own.cluster_addr != *addr));
         for addr in peers {

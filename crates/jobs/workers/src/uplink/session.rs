@@ -58,8 +58,8 @@ impl Uplink {
         let mut reloads = self.identity.reloads();
         reloads.mark_changed();
         let (reader, mut writer) = tokio::io::split(control.stream);
-        let ((calls, mut requests), (answer_sender, mut answers)) =
-            (mpsc::unbounded_channel(), mpsc::unbounded_channel());
+        let (calls, mut requests) = mpsc::unbounded_channel();
+        let (answer_sender, mut answers) = mpsc::unbounded_channel();
         let session =
             Session { uplink: self, addr, calls, answers: answer_sender, pending: Mutex::default() };
         let write = async {
@@ -93,7 +93,9 @@ impl Uplink {
 
 impl Session<'_> {
     async fn read(&self, mut link: ReadHalf<LinkStream>, timeout: Duration) -> io::Result<Infallible> {
-        let (uplink, mut state, mut has_changed) = (self.uplink, ClusterState::default(), false);
+        let uplink = self.uplink;
+        let mut state = ClusterState::default();
+        let mut has_changed = false;
         let mut message = tokio::time::timeout(timeout, receive(&mut link, codec::MAX_BYTES)).await??;
         loop {
             match message {
@@ -142,8 +144,8 @@ impl Session<'_> {
     async fn until_leader_is_silent(&self) {
         self.until_linked().await;
         loop {
-            let (since, patience) =
-                (*self.uplink.unanswered_since.lock(), self.uplink.patience.lock().at(Instant::now()));
+            let since = *self.uplink.unanswered_since.lock();
+            let patience = self.uplink.patience.lock().at(Instant::now());
             let Some(left) = patience.checked_sub(since.map_or(Duration::ZERO, |since| since.elapsed()))
             else {
                 return self.uplink.patience.lock().run_out(Instant::now());

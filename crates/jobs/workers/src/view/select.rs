@@ -73,7 +73,8 @@ impl Selector<'_> {
     }
 
     fn own_attempt(&mut self, attempt: AttemptId) {
-        let (state, id) = (self.state, attempt.job);
+        let state = self.state;
+        let id = attempt.job;
         copy!(self, attempt => attempts, paused_attempts, kept_attempts, influences);
         copy!(self, id => devices, preempted);
         copy!(self, (self.worker, id) => held);
@@ -195,7 +196,8 @@ impl Selector<'_> {
     }
 
     fn artifact(&mut self, by: AttemptId, name: &str) {
-        let (state, key) = (self.state, (by, Arc::from(name)));
+        let state = self.state;
+        let key = (by, Arc::from(name));
         copy!(self, key => artifacts);
         copy!(self, by => influences);
         copy!(self, by.job => jobs);

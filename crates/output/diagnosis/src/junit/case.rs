@@ -118,7 +118,8 @@ impl OpenCase {
 
     pub(super) fn finish(self, mask: Mask<'_>) -> TestCase {
         let Self { name, status, millis, declared_at, failure, output, .. } = self;
-        let (message, details) = (String::new(), String::new());
+        let message = String::new();
+        let details = String::new();
         let mut case = TestCase { name, status, millis, message, location: declared_at, details };
         if matches!(status, TestStatus::Failed | TestStatus::Flaky) {
             explain(&mut case, failure.unwrap_or_default(), &output, mask);
@@ -211,7 +212,8 @@ fn join(outer: &str, inner: &str) -> String {
 
 /// Drops the middle of a long name. The tests of a suite differ at the end.
 pub(super) fn shorten_name(name: &str) -> String {
-    let (count, half) = (name.chars().count(), MAX_NAME_CHARS / 2);
+    let count = name.chars().count();
+    let half = MAX_NAME_CHARS / 2;
     if count <= MAX_NAME_CHARS {
         return name.to_owned();
     }

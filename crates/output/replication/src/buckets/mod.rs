@@ -125,6 +125,7 @@ fn failure(error: object_store::Error) -> io::Error {
 /// Formats an error with its root cause, such as a refused connection, which `object_store` omits.
 fn describe(error: &object_store::Error) -> String {
     let cause = std::iter::successors(error.source(), |cause| (*cause).source()).last();
-    let (message, cause) = (error.to_string(), cause.map(ToString::to_string).unwrap_or_default());
+    let message = error.to_string();
+    let cause = cause.map(ToString::to_string).unwrap_or_default();
     if message.contains(&cause) { message } else { format!("{message}: {cause}") }
 }

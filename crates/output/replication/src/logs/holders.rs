@@ -25,10 +25,13 @@ pub(super) struct Holders {
 impl Holders {
     pub(super) fn from_state(state: &ClusterState, id: AttemptId, reader: NodeId) -> Self {
         let Some(attempt) = state.attempt_with_log(id) else { return Self::default() };
-        let (sealed, open) = (state.logs.get(&id), state.open_logs.get(&id));
-        let (first, second) = (attempt.node, open.copied().flatten());
+        let sealed = state.logs.get(&id);
+        let open = state.open_logs.get(&id);
+        let first = attempt.node;
+        let second = open.copied().flatten();
         let is_live = |node: &NodeId| state.is_live(CopyLocation::Node(*node));
-        let (is_running, is_removed) = (attempt.outcome.is_none(), !state.nodes.contains(&first));
+        let is_running = attempt.outcome.is_none();
+        let is_removed = !state.nodes.contains(&first);
         let mut nodes: Vec<_> =
             [first].into_iter().chain(second).filter(|node| state.nodes.contains(node)).collect();
         // Try the other nodes too. The state does not record earlier replica nodes, or which node inherited a

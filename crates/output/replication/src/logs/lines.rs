@@ -31,12 +31,16 @@ impl ClusterStorage {
         if range.is_empty() {
             return Ok(collector);
         }
-        let (first, last, start) = (range.start, range.end - 1, outline.start_for(range.start));
+        let first = range.start;
+        let last = range.end - 1;
+        let start = outline.start_for(range.start);
         let mut pieces = self.log(attempt, start.offset, false).await?;
-        let (mut splitter, mut wants_more) = (LineSplitter::new(start), true);
+        let mut splitter = LineSplitter::new(start);
+        let mut wants_more = true;
         while wants_more && let Some(piece) = pieces.try_next().await? {
             let split = move || {
-                let (mut frames, mut wants_more) = (FrameRef::all(&piece), true);
+                let mut frames = FrameRef::all(&piece);
+                let mut wants_more = true;
                 while wants_more && let Some(frame) = frames.next() {
                     splitter.push(&frame, |line| {
                         if wants_more && line.start.number >= first {

@@ -30,7 +30,8 @@ pub(super) type ActivePulls = Mutex<BTreeSet<AttemptId>>;
 
 impl ClusterStorage {
     pub(super) async fn pull_logs(&self, pulling: &ActivePulls) -> Infallible {
-        let (mut pulls, mut seen) = (JoinSet::new(), None);
+        let mut pulls = JoinSet::new();
+        let mut seen = None;
         loop {
             while let Some(ended) = pulls.try_join_next() {
                 match ended.map_err(tokio::task::JoinError::try_into_panic) {
@@ -91,15 +92,16 @@ impl Pull {
     /// Appends the log's new frames to the local replica while the attempt runs and this node is its replica.
     /// Fails only on local disk errors.
     async fn copy(&self) -> io::Result<()> {
-        let (parts, attempt) = (self.storage.parts.clone(), self.attempt);
+        let parts = self.storage.parts.clone();
+        let attempt = self.attempt;
         let (mut writer, mut cursor) = blocking(move || {
             parts.blobs.check_free_space(MIN_FREE_BYTES)?;
             parts.log_copies.copy_writer(attempt)
         })
         .await?;
         let is_worker = self.storage.parts.replica.state().is_worker(self.first);
-        let (mut room, mut is_synced) =
-            (if is_worker { self.storage.max_log_bytes_of_worker() } else { u64::MAX }, false);
+        let mut room = if is_worker { self.storage.max_log_bytes_of_worker() } else { u64::MAX };
+        let mut is_synced = false;
         while self.is_wanted() {
             let request = LogRequest { attempt, selection: cursor.resume(), mode: Mode::Follow };
             if room > 0

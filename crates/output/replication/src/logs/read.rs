@@ -75,7 +75,8 @@ impl ClusterStorage {
             return self.ask_until_answered(request, Outline::decode).await;
         }
         // Nodes of release 0.1 cannot serve outlines, so build the outline from the frames.
-        let (mut pieces, mut outliner) = (self.log(attempt, 0, false).await?, OutlineBuilder::default());
+        let mut pieces = self.log(attempt, 0, false).await?;
+        let mut outliner = OutlineBuilder::default();
         while let Some(piece) = pieces.try_next().await? {
             FrameRef::all(&piece).for_each(|frame| outliner.push(&frame));
         }
@@ -149,7 +150,8 @@ struct LogReader {
 
 impl LogReader {
     fn new(storage: &ClusterStorage, LogRequest { attempt, selection, mode }: LogRequest) -> Self {
-        let (storage, cursor) = (storage.clone(), Cursor::new(selection));
+        let storage = storage.clone();
+        let cursor = Cursor::new(selection);
         let mut reader = Self {
             storage,
             attempt,
@@ -188,7 +190,8 @@ impl LogReader {
     }
 
     fn begin_round(&mut self) {
-        let (holders, local_place) = (self.holders(), self.storage.parts.node);
+        let holders = self.holders();
+        let local_place = self.storage.parts.node;
         let turn = |&holder| match holder {
             Holder::First(node) | Holder::Other(node) if node != local_place && holders.order.len() > 1 => {
                 HolderTurn { holder, limit: FAILOVER_TIMEOUT }
@@ -333,7 +336,8 @@ impl LogReader {
     }
 
     fn not_found_error(&self) -> io::Error {
-        let (attempt, why) = (self.attempt, self.round.failures.join("; "));
+        let attempt = self.attempt;
+        let why = self.round.failures.join("; ");
         let gone = |why: String| io::Error::new(ErrorKind::NotFound, why);
         let state = self.storage.parts.replica.state();
         match self.old_log(&state).map_or(state.deleted_logs.get(&attempt).copied(), |log| log.removal) {

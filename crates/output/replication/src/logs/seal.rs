@@ -65,7 +65,8 @@ impl ClusterStorage {
         // A worker gets no second chance. It has no Raft log to keep room for, and removing the workspace makes more.
         let deadline = Instant::now() + self.copy_timeout().min(ROOM_TIMEOUT);
         loop {
-            let (logs, blobs) = (self.parts.logs.clone(), self.parts.blobs.clone().with_reserve(0));
+            let logs = self.parts.logs.clone();
+            let blobs = self.parts.blobs.clone().with_reserve(0);
             match blocking(move || logs.seal(attempt, &blobs)).await {
                 Err(error) if error.kind() == io::ErrorKind::StorageFull && Instant::now() < deadline => {
                     sleep(SWEEP_INTERVAL).await
@@ -102,7 +103,8 @@ impl ClusterStorage {
         let (files, mut duties) = blocking(move || {
             // Read the state before listing the files, so that the list covers every attempt that has ended
             // in that state.
-            let (state, files) = (storage.parts.replica.state(), storage.log_files(&pulling)?);
+            let state = storage.parts.replica.state();
+            let files = storage.log_files(&pulling)?;
             let duties = storage.plan_log_tasks(&state, &files, &known);
             Ok((files, duties))
         })
@@ -127,12 +129,14 @@ impl ClusterStorage {
         files: &Files,
         history: &mut SweepHistory,
     ) -> io::Result<()> {
-        let (began, mut logs) = (Instant::now(), Vec::new());
+        let began = Instant::now();
+        let mut logs = Vec::new();
         while logs.len() < BATCH_SIZE
             && began.elapsed() < BATCH_TIME
             && let Some((key @ (attempt, kind), duty)) = duties.pop_last()
         {
-            let (file, store) = (files.get(&key), self.store(kind).clone());
+            let file = files.get(&key);
+            let store = self.store(kind).clone();
             if file
                 .is_some_and(|file| self.duty(&self.parts.replica.state(), kind, file, history) != Some(duty))
             {
@@ -164,7 +168,8 @@ impl ClusterStorage {
             .map_err(io::Error::other)?;
         // If another node sealed the same frames first, record this node's identical blob as an additional
         // copy.
-        let (state, local_place) = (self.parts.replica.state(), self.local_place());
+        let state = self.parts.replica.state();
+        let local_place = self.local_place();
         let mut copies: Vec<_> = blobs.iter().map(|blob| (blob.digest, local_place)).collect();
         copies.retain(|(digest, _)| {
             state.copies.get(digest).is_some_and(|known| !known.places.contains(&local_place))

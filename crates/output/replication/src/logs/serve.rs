@@ -39,7 +39,8 @@ pub(super) enum Mode {
 impl LogRequest {
     /// Returns the request's URL path. Release 0.1 understands only `/logs/JOB/NUMBER/FROM/0` and `.../1`.
     pub(crate) fn path(&self) -> String {
-        let (AttemptId { job, number }, Selection { from, step, since }) = (self.attempt, self.selection);
+        let AttemptId { job, number } = self.attempt;
+        let Selection { from, step, since } = self.selection;
         let mode = match self.mode {
             Mode::Present => "0".to_owned(),
             Mode::Follow => "1".to_owned(),
@@ -117,7 +118,8 @@ impl ClusterStorage {
     /// Waits for the attempt to start its log, then serves it. Waiting here saves the reader a new connection
     /// for each retry.
     fn serve_when_started(&self, request: LogRequest) -> ByteStream {
-        let (storage, runs_here) = (self.clone(), self.runs_here(request.attempt));
+        let storage = self.clone();
+        let runs_here = self.runs_here(request.attempt);
         let begun = async move {
             while runs_here() && !storage.parts.logs.is_growing(request.attempt) {
                 tokio::time::sleep(LOG_START_POLL).await;
@@ -133,7 +135,8 @@ impl ClusterStorage {
     /// Returns a closure that tells whether the attempt is still unfinished on this node. If it is, the log
     /// may grow even while it has no writer.
     fn runs_here(&self, attempt: AttemptId) -> impl Fn() -> bool + Send + Sync + use<> {
-        let (replica, node) = (Arc::clone(&self.parts.replica), self.parts.node);
+        let replica = Arc::clone(&self.parts.replica);
+        let node = self.parts.node;
         move || {
             replica
                 .state()

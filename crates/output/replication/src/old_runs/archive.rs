@@ -116,7 +116,8 @@ impl ClusterStorage {
     pub async fn archive_runs(&self, groups: Vec<Vec<RunId>>) -> io::Result<()> {
         let mut groups = VecDeque::from(groups);
         while !groups.is_empty() {
-            let (builder, store) = (self.build_segment(&mut groups).await?, self.parts.blobs.clone());
+            let builder = self.build_segment(&mut groups).await?;
+            let store = self.parts.blobs.clone();
             let Some(SegmentFiles { mut command, blobs }) = blocking(move || builder.store(&store)).await?
             else {
                 break;
@@ -147,7 +148,8 @@ impl ClusterStorage {
 
     /// Leaves out what cannot be read now. The state goes on listing such a blob, so it is repaired or reported as lost.
     async fn read_small_blobs(&self, group: &RunGroup) -> BTreeMap<Blob, Vec<u8>> {
-        let (mut contents, mut bytes) = (BTreeMap::new(), 0);
+        let mut contents = BTreeMap::new();
+        let mut bytes = 0;
         for (_, blob) in group.blobs() {
             if blob.size <= MAX_BUNDLED_BYTES
                 && bytes < FULL_BYTES
@@ -165,7 +167,8 @@ impl ClusterStorage {
     pub(super) async fn copy_new_blobs(&self, blobs: &[Blob]) -> io::Result<Vec<(Digest, CopyLocation)>> {
         let mut copies = Vec::new();
         for blob in blobs {
-            let (mut result, state) = (self.spread(*blob).await, self.parts.replica.state());
+            let mut result = self.spread(*blob).await;
+            let state = self.parts.replica.state();
             if !ReplicaPolicy::new(&state, self.replicas(&state)).survives_node_loss(&result.places) {
                 return Err(io::Error::other(format!(
                     "cannot make enough copies ({})",

@@ -110,8 +110,8 @@ impl Overlay {
             return Ok(self);
         }
         blocking(move || {
-            let (state, bundled) =
-                (Arc::make_mut(&mut self.state), Arc::make_mut(self.bundled.get_or_insert_default()));
+            let state = Arc::make_mut(&mut self.state);
+            let bundled = Arc::make_mut(self.bundled.get_or_insert_default());
             for FoundGroup { segment, archived, .. } in groups {
                 let runs = state.show_group(archived.group);
                 state.remove_expired_output(&runs, &segment, now);
@@ -159,8 +159,8 @@ impl ClusterStorage {
     pub fn reading(&self, Overlay { state, bundled, .. }: &Overlay, log_of: Option<AttemptId>) -> Self {
         let log = log_of.and_then(|attempt| {
             let log_bytes = state.attempts.get(&attempt).filter(|one| one.outcome.is_some())?.log_bytes;
-            let (sealed, removal) =
-                (state.logs.get(&attempt).map(|log| log.blob), state.deleted_logs.get(&attempt).copied());
+            let sealed = state.logs.get(&attempt).map(|log| log.blob);
+            let removal = state.deleted_logs.get(&attempt).copied();
             Some(EndedLog { attempt, sealed, removal, log_bytes })
         });
         Self { old_output: Some(Arc::new(OldOutput { bundled: bundled.clone(), log })), ..self.clone() }
@@ -177,8 +177,10 @@ impl ClusterStorage {
         limit: Duration,
         queries: Vec<RunQuery>,
     ) -> Result<Found, HistoryError> {
-        let (index, deadline) = (self.index(IndexKind::Runs), Instant::now() + limit);
-        let (mut changes, queries) = (index.progress.subscribe(), Arc::new(queries));
+        let index = self.index(IndexKind::Runs);
+        let deadline = Instant::now() + limit;
+        let mut changes = index.progress.subscribe();
+        let queries = Arc::new(queries);
         loop {
             let state = self.parts.replica.state();
             let newest = state.newest_archived_run();

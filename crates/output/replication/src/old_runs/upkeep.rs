@@ -35,7 +35,8 @@ impl ClusterStorage {
     /// Stores the records of those segments among `blobs` that this peer's index has. So old runs, like the state, are lost
     /// only with all peers. Blocking.
     pub(crate) fn recreate_segments(&self, state: &ClusterState, blobs: &[Blob]) {
-        let (wanted, store) = (BTreeSet::from_iter(blobs), &self.parts.blobs);
+        let wanted = BTreeSet::from_iter(blobs);
+        let store = &self.parts.blobs;
         for records in
             state.history.iter().map(|(_, segment)| segment.records).filter(|blob| wanted.contains(blob))
         {

@@ -199,7 +199,8 @@ impl Cluster {
 impl Shared {
     fn apply(&self, command: Command) -> Reply {
         let mut state = self.state.lock().unwrap();
-        let (index, mut next) = (*self.applied.borrow() + 1, (**state).clone());
+        let index = *self.applied.borrow() + 1;
+        let mut next = (**state).clone();
         state_machine::check_release(&next, &command).unwrap();
         let (reply, _) = next.apply(index, &Entry::new(Timestamp(index), command));
         invariants::check_state(&next).unwrap();

@@ -26,7 +26,8 @@ impl Reader {
     ) -> io::Result<()> {
         let runtime = Handle::current();
         let data = runtime.block_on(self.read_all())?.take_until(Box::pin(cancel.cancelled()));
-        let (mut data, mut files) = (SyncIoBridge::new(StreamReader::new(data)), self.files(""));
+        let mut data = SyncIoBridge::new(StreamReader::new(data));
+        let mut files = self.files("");
         while let Some(file) = runtime.block_on(files.try_next())? {
             let mut bytes = data.by_ref().take(file.size);
             write(&file, &mut bytes)
@@ -48,7 +49,8 @@ pub fn write_file(
     owner: Option<(u32, u32)>,
     from: &mut dyn BufRead,
 ) -> io::Result<()> {
-    let (parent, name) = (open_parent_directory(root, path, owner)?, path.file_name().ok_or(Errno::INVAL)?);
+    let parent = open_parent_directory(root, path, owner)?;
+    let name = path.file_name().ok_or(Errno::INVAL)?;
     let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     let create = || openat(&parent, name, flags, Mode::RUSR);
     let mut file = File::from(match create() {
@@ -76,7 +78,8 @@ mod tests {
     /// Row 26.
     #[test]
     fn files_are_replaced_and_symlinks_are_not_followed() -> io::Result<()> {
-        let (dir, outside) = (tempfile::tempdir()?, tempfile::tempdir()?);
+        let dir = tempfile::tempdir()?;
+        let outside = tempfile::tempdir()?;
         let root = safe_fs::open_root(dir.path())?;
         let write = |to: &str| write_file(root.as_fd(), Path::new(to), 0o444, None, &mut &b"kept"[..]);
         write("a/b/c")?;

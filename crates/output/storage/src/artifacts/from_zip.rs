@@ -43,7 +43,9 @@ fn list(zip: &mut BufReader<File>, limits: Limits) -> Result<BTreeMap<String, Zi
     let size = zip.get_ref().metadata().map_err(bad_zip)?.len();
     let limit = limits.files.saturating_mul(DIRECTORY_BYTES_PER_FILE).max(MIN_DIRECTORY_BYTES);
     let mut zip = ZipIterable::try_new(zip, Config::default()).map_err(bad_zip)?;
-    let (mut files, mut bytes, mut compressed) = (BTreeMap::new(), 0_u64, 0_u64);
+    let mut files = BTreeMap::new();
+    let mut bytes = 0_u64;
+    let mut compressed = 0_u64;
     for entry in zip.files().map_err(bad_zip)? {
         let entry = entry.map_err(bad_zip)?;
         if size.saturating_sub(entry.central_header_start()) > limit {
@@ -52,7 +54,8 @@ fn list(zip: &mut BufReader<File>, limits: Limits) -> Result<BTreeMap<String, Zi
         if entry.is_dir() {
             continue;
         }
-        let (path, content) = (entry.name().map_err(bad_zip)?.into_owned(), (entry.size(), entry.crc32()));
+        let path = entry.name().map_err(bad_zip)?.into_owned();
+        let content = (entry.size(), entry.crc32());
         named::check_path(&path)?;
         bytes = bytes.saturating_add(entry.size());
         compressed = compressed.saturating_add(entry.compressed_size());

@@ -95,7 +95,8 @@ impl Globs {
         system: System,
         patterns: impl IntoIterator<Item = (bool, &'a Path, &'a str)>,
     ) -> Result<Self, Error> {
-        let (mut budget, mut accepted) = (PatternBudget::default(), Vec::new());
+        let mut budget = PatternBudget::default();
+        let mut accepted = Vec::new();
         for (includes, base, pattern) in patterns {
             let too_large = |limit: PatternLimit| Error::BadPattern {
                 pattern: pattern.chars().take(200).collect(),

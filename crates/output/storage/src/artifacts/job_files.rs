@@ -76,8 +76,11 @@ impl JobFileSystem {
     /// Resolves the symlinks in an absolute path. A link inside a directory shared with the job must not lead
     /// out of the shared directories.
     pub(super) fn resolve(&self, path: &Path) -> io::Result<Target> {
-        let (mut at, mut rest, mut links) = (PathBuf::new(), path.to_owned(), 0);
-        let (mut found, mut may_leave) = (None, self.stage.is_some());
+        let mut at = PathBuf::new();
+        let mut rest = path.to_owned();
+        let mut links = 0;
+        let mut found = None;
+        let mut may_leave = self.stage.is_some();
         loop {
             let mut parts = rest.components();
             match parts.next() {

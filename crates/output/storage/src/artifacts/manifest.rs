@@ -106,12 +106,14 @@ impl Index {
 
     pub(super) fn decode(stored: &[u8]) -> io::Result<Self> {
         let mut bytes = &zstd::decode_all(stored)?[..];
-        let (mut blocks, mut end) = (vec![0], 0);
+        let mut blocks = vec![0];
+        let mut end = 0;
         for _ in 0..bytes.try_get_u32_le()? {
             end += u64::from(bytes.try_get_u32_le()?);
             blocks.push(end);
         }
-        let (mut pages, mut start) = (Vec::new(), HEADER_BYTES + stored.len() as u64);
+        let mut pages = Vec::new();
+        let mut start = HEADER_BYTES + stored.len() as u64;
         while !bytes.is_empty() {
             let end = start + u64::from(bytes.try_get_u32_le()?);
             pages.push((get_path(&mut bytes)?, start..end));
@@ -122,7 +124,8 @@ impl Index {
 }
 
 pub(super) fn decode_page(stored: &[u8]) -> io::Result<Vec<Entry>> {
-    let (mut bytes, mut files) = (&zstd::decode_all(stored)?[..], Vec::new());
+    let mut bytes = &zstd::decode_all(stored)?[..];
+    let mut files = Vec::new();
     while !bytes.is_empty() {
         let mut file = Entry {
             path: get_path(&mut bytes)?,

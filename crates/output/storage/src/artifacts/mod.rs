@@ -172,7 +172,8 @@ mod tests {
             on_node: safe_fs::Folder::new(dir.join(name)),
             in_job: in_job.into(),
         };
-        let (workspace, temp) = (shared("w", "/workspace"), shared("t", "/troupe/temp"));
+        let workspace = shared("w", "/workspace");
+        let temp = shared("t", "/troupe/temp");
         let event = "/troupe/event.json".into();
         let layout =
             Layout { workspace, temp, event, home: None, system: Default::default(), is_remote: false };

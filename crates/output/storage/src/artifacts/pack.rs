@@ -45,7 +45,9 @@ impl<'a> Packer<'a> {
         mut from: impl Read,
         unreadable: impl Fn(io::Error) -> Error,
     ) -> Result<(), Error> {
-        let (position, mut digest, mut crc) = (self.bytes, Sha256::new(), crc32fast::Hasher::new());
+        let position = self.bytes;
+        let mut digest = Sha256::new();
+        let mut crc = crc32fast::Hasher::new();
         loop {
             let read = from.read(&mut self.buffer).map_err(&unreadable)?;
             self.bytes += read as u64;
@@ -57,7 +59,9 @@ impl<'a> Packer<'a> {
             crc.update(&self.buffer[..read]);
             self.data.write_all(&self.buffer[..read]).map_err(store_error)?;
         }
-        let (size, digest, crc) = (self.bytes - position, digest.finalize().into(), crc.finalize());
+        let size = self.bytes - position;
+        let digest = digest.finalize().into();
+        let crc = crc.finalize();
         let file = Entry { path: path.to_owned(), size, mode: mode & 0o777, digest, crc, position };
         self.manifest.add(&file).map_err(store_error)
     }
@@ -66,7 +70,8 @@ impl<'a> Packer<'a> {
         let store = || {
             let blocks = self.data.finish()?;
             let data = blocks.put.finish()?;
-            let (files, mut manifest) = (self.manifest.files as u64, self.blobs.begin()?);
+            let files = self.manifest.files as u64;
+            let mut manifest = self.blobs.begin()?;
             self.manifest.finish(&blocks.lengths, &mut manifest)?;
             Ok(Pack { manifest: manifest.finish()?, data, files, bytes: self.bytes })
         };
@@ -91,7 +96,8 @@ struct BlockWriter {
 impl BlockWriter {
     fn new(blobs: &Blobs, watcher: ProgressCallback) -> io::Result<Self> {
         let compressed = Vec::with_capacity(zstd::zstd_safe::compress_bound(BLOCK_BYTES as usize));
-        let (put, compressor) = (blobs.begin()?, Compressor::new(ZSTD_LEVEL)?);
+        let put = blobs.begin()?;
+        let compressor = Compressor::new(ZSTD_LEVEL)?;
         Ok(Self { put, watcher, compressor, compressed, lengths: Vec::new(), stored: 0 })
     }
 

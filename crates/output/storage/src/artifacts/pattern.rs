@@ -37,7 +37,8 @@ impl NamePattern {
 fn glob_to_regex(glob: &str) -> Result<String, &'static str> {
     // A stack of open groups: each one's separator, closing character and regex quantifier.
     let mut groups: Vec<(char, char, &str)> = Vec::new();
-    let (mut regex, mut chars) = (String::new(), glob.chars().peekable());
+    let mut regex = String::new();
+    let mut chars = glob.chars().peekable();
     let literal = |c: char| regex::escape(c.encode_utf8(&mut [0; 4]));
     while let Some(next) = chars.next() {
         let opens = "@?*+!".contains(next) && chars.next_if_eq(&'(').is_some();

@@ -91,7 +91,8 @@ impl Reader {
     /// Streams the file entries, starting at the path `from`. An empty `from` lists all files.
     #[must_use]
     pub fn files(&self, from: &str) -> BoxStream<'static, io::Result<Entry>> {
-        let (Self { source, form }, from) = (self.clone(), from.to_owned());
+        let Self { source, form } = self.clone();
+        let from = from.to_owned();
         Box::pin(async_stream::try_stream! {
             match &*form {
                 StoredLayout::Loose(files) => {
@@ -147,7 +148,8 @@ impl Reader {
         let StoredLayout::Loose(files) = &*self.form else { return Ok(self) };
         let mut files = files.clone();
         for file in &mut files {
-            let (mut pieces, mut crc) = (self.read(file, 0..file.size).await?, crc32fast::Hasher::new());
+            let mut pieces = self.read(file, 0..file.size).await?;
+            let mut crc = crc32fast::Hasher::new();
             while let Some(piece) = pieces.try_next().await? {
                 crc.update(&piece);
             }
@@ -161,13 +163,15 @@ impl Reader {
         if wanted.is_empty() {
             return Ok(stream::empty().boxed());
         }
-        let (first, end) = (wanted.start / BLOCK_BYTES, wanted.end.div_ceil(BLOCK_BYTES));
+        let first = wanted.start / BLOCK_BYTES;
+        let end = wanted.end.div_ceil(BLOCK_BYTES);
         let bounds = index.blocks.get(first as usize..=end as usize).ok_or_else(malformed)?.to_vec();
         let mut stored =
             StreamSplitter::new(self.source.read(pack.data, bounds[0]..bounds[bounds.len() - 1]).await?);
         let pieces: BoxStream<'static, io::Result<Piece>> = Box::pin(async_stream::try_stream! {
             for (block, bounds) in (first..).zip(bounds.windows(2)) {
-                let (mut start, end) = (block * BLOCK_BYTES, pack.bytes.min((block + 1) * BLOCK_BYTES));
+                let mut start = block * BLOCK_BYTES;
+                let end = pack.bytes.min((block + 1) * BLOCK_BYTES);
                 let length = bounds[1] - bounds[0];
                 if start + length < end {
                     yield Piece { stored: stored.read_exact(length).await?, start, size: (end - start) as usize };

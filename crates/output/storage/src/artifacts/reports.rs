@@ -42,7 +42,8 @@ pub fn find_reports(view: &JobFileSystem, start: Timestamp) -> Result<Vec<String
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Vec::new()),
         opened => opened.map_err(|e| io_error(workspace, "open", e))?,
     };
-    let (mut paths, mut entries) = (Vec::new(), 0);
+    let mut paths = Vec::new();
+    let mut entries = 0;
     safe_fs::walk(root.as_fd(), |entry| {
         entries += 1;
         let is_xml = entry.kind == FileType::RegularFile && is_searched_for_reports(entry.path, false);
@@ -64,7 +65,8 @@ pub fn find_reports(view: &JobFileSystem, start: Timestamp) -> Result<Vec<String
 impl Selection {
     /// Selects files by their paths in the workspace, which must have no links.
     pub fn from_paths(view: JobFileSystem, paths: Vec<String>, limits: Limits) -> Result<Self, Error> {
-        let (mut files, mut bytes) = (Vec::new(), 0);
+        let mut files = Vec::new();
+        let mut bytes = 0;
         for name in paths {
             let path = view.layout.workspace.in_job.join(&name);
             let metadata = view

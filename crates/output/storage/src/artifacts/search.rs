@@ -128,7 +128,8 @@ pub(super) fn search(
     skip: Skip,
     limits: Limits,
 ) -> Result<(Vec<MatchedFile>, SkippedPaths), Error> {
-    let (rules, mut ways) = (Rules { globs, skip }, VecDeque::new());
+    let rules = Rules { globs, skip };
+    let mut ways = VecDeque::new();
     for path in globs.search_roots().into_iter().map(PathBuf::from_iter) {
         if let Some(stage) = view.stage.as_mut().filter(|_| view.layout.is_container_path(&path)) {
             stage.copy(&path, &|path, as_directory| rules.selects(path, as_directory))?;
@@ -230,7 +231,8 @@ impl Search<'_> {
         let root =
             self.view.open_path(real, OFlags::DIRECTORY).map_err(|e| io_error(&origin.path, "open", e))?;
         safe_fs::walk(root.as_fd(), |entry| {
-            let (path, is_link) = (origin.path.join(entry.path), entry.kind == FileType::Symlink);
+            let path = origin.path.join(entry.path);
+            let is_link = entry.kind == FileType::Symlink;
             let is_wanted = self.rules.selects(&path, is_link || entry.kind == FileType::Directory);
             self.link_budget =
                 self.link_budget.saturating_sub(u64::from(origin.parent.is_some() || is_link && is_wanted));

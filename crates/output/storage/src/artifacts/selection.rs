@@ -49,7 +49,8 @@ impl Selection {
             view.layout.system,
             patterns.iter().map(|pattern| (true, workspace.as_path(), pattern.as_str())),
         )?;
-        let ((found, mut left_out), mut files) = (search(&mut view, &globs, Skip::Git, limits)?, Vec::new());
+        let (found, mut left_out) = search(&mut view, &globs, Skip::Git, limits)?;
+        let mut files = Vec::new();
         for file in found {
             let Some(path) = file.path.strip_prefix(&workspace).ok().and_then(Path::to_str) else {
                 left_out.add(&view, &file.path, "the path is not UTF-8");

@@ -60,10 +60,12 @@ impl StagingDirectory {
         let Some(tar) = (self.fetch)(top, wanted).map_err(failed)? else { return Ok(Vec::new()) };
         // The container engine's entry names start with the last component of the requested path.
         let absolute = |name: &Path| top.iter().chain(name.iter().skip(1)).collect::<PathBuf>();
-        let (mut tar, mut missing) = (tar::Archive::new(tar), Vec::new());
+        let mut tar = tar::Archive::new(tar);
+        let mut missing = Vec::new();
         for entry in tar.entries().map_err(failed)? {
             let mut entry = entry.map_err(failed)?;
-            let (path, kind) = (absolute(&entry.path().map_err(failed)?), entry.header().entry_type());
+            let path = absolute(&entry.path().map_err(failed)?);
+            let kind = entry.header().entry_type();
             if !wanted(&path, kind.is_dir() || kind.is_symlink()) {
                 continue;
             }

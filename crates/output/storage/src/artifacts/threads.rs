@@ -24,7 +24,8 @@ struct Worker<W> {
 
 impl<W: Write + Send + 'static> WriteBehind<W> {
     pub(crate) fn new(mut to: W, chunk_bytes: usize) -> io::Result<Self> {
-        let ((chunks, waiting), (written, spare)) = (sync_channel::<Vec<u8>>(QUEUED_CHUNKS), channel());
+        let (chunks, waiting) = sync_channel::<Vec<u8>>(QUEUED_CHUNKS);
+        let (written, spare) = channel();
         let thread = Builder::new().name("write-behind".to_owned()).spawn(move || {
             for mut chunk in waiting {
                 to.write_all(&chunk)?;
@@ -95,7 +96,8 @@ impl ReadAhead {
         mut from: impl Read + Send + 'a,
         chunk_bytes: usize,
     ) -> io::Result<Self> {
-        let ((read, chunks), (used, spare)) = (sync_channel(QUEUED_CHUNKS), channel::<Vec<u8>>());
+        let (read, chunks) = sync_channel(QUEUED_CHUNKS);
+        let (used, spare) = channel::<Vec<u8>>();
         Builder::new().name("read-ahead".to_owned()).spawn_scoped(scope, move || {
             loop {
                 let mut chunk = spare.try_recv().unwrap_or_default();

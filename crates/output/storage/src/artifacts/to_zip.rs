@@ -43,7 +43,8 @@ impl Reader {
         let reader = self.with_crcs().await?;
         let mut data = StreamSplitter::new(reader.read_all().await?);
         Ok(Box::pin(async_stream::try_stream! {
-            let (mut out, mut files) = (BytesMut::new(), reader.files(""));
+            let mut out = BytesMut::new();
+            let mut files = reader.files("");
             while let Some(file) = files.try_next().await? {
                 out.put_slice(&file_header(&file));
                 let mut left = file.size;
@@ -63,7 +64,8 @@ impl Reader {
                     yield out.split().freeze();
                 }
             }
-            let (mut directory, mut files) = (Directory::default(), reader.files(""));
+            let mut directory = Directory::default();
+            let mut files = reader.files("");
             while let Some(file) = files.try_next().await? {
                 directory.put_entry(&mut out, &file);
                 if out.len() >= PIECE_BYTES {
@@ -77,7 +79,8 @@ impl Reader {
 }
 
 fn file_header(file: &Entry) -> Vec<u8> {
-    let (mut out, extra) = (FILE.to_vec(), zip64_field(&[file.size, file.size]));
+    let mut out = FILE.to_vec();
+    let extra = zip64_field(&[file.size, file.size]);
     put_common_fields(&mut out, file, &extra);
     out.put_slice(file.path.as_bytes());
     out.put_slice(&extra);
@@ -120,7 +123,8 @@ struct Directory {
 
 impl Directory {
     fn put_entry(&mut self, out: &mut BytesMut, file: &Entry) {
-        let (before, extra) = (out.len(), zip64_field(&[file.size, file.size, self.offset]));
+        let before = out.len();
+        let extra = zip64_field(&[file.size, file.size, self.offset]);
         out.put_slice(DIRECTORY_ENTRY);
         out.put_u16_le(MADE_ON_UNIX);
         put_common_fields(out, file, &extra);
@@ -170,8 +174,9 @@ mod tests {
 
     #[tokio::test]
     async fn sizes_and_offsets_over_4_gib_are_readable() -> io::Result<()> {
-        let (mut zip, mut directory, mut end) =
-            (tempfile::tempfile()?, Directory::default(), BytesMut::new());
+        let mut zip = tempfile::tempfile()?;
+        let mut directory = Directory::default();
+        let mut end = BytesMut::new();
         let files = [("a", 5 << 30), ("b", ZIP64_MARKER), ("c", 0)];
         for (path, size) in files {
             let file =

@@ -77,7 +77,9 @@ impl Blobs {
         if free >= self.reserve.saturating_add(size) {
             return Ok(());
         }
-        let (size, free, reserve) = (size.div_ceil(1 << 20).max(1), free >> 20, self.reserve >> 20);
+        let size = size.div_ceil(1 << 20).max(1);
+        let free = free >> 20;
+        let reserve = self.reserve >> 20;
         let why = format!(
             "the node's disk has no room for {size} MiB more: {free} MiB are free, and {reserve} MiB must stay free (raft.min_free_mib)"
         );

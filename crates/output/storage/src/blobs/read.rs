@@ -31,7 +31,8 @@ pub trait Source: Send + Sync + 'static {
     /// Reads a small range into memory.
     fn read_to_vec(&self, blob: Blob, range: Range<u64>) -> BoxFuture<'_, io::Result<Vec<u8>>> {
         async move {
-            let (mut pieces, mut all) = (self.read(blob, range).await?, Vec::new());
+            let mut pieces = self.read(blob, range).await?;
+            let mut all = Vec::new();
             while let Some(piece) = pieces.next().await {
                 all.extend_from_slice(&piece?);
             }
@@ -44,7 +45,8 @@ pub trait Source: Send + Sync + 'static {
 impl Source for Blobs {
     /// Streams a byte range of a local blob. Fails with `InvalidData` if the blob is damaged.
     fn read(&self, blob: Blob, range: Range<u64>) -> BoxFuture<'_, io::Result<ByteStream>> {
-        let (blobs, path) = (self.clone(), self.path(&blob.digest));
+        let blobs = self.clone();
+        let path = self.path(&blob.digest);
         async move {
             let file = blocking(move || File::open(path)).await?;
             let bytes = async_stream::try_stream! {
@@ -52,7 +54,8 @@ impl Source for Blobs {
                 // first.
                 let open = Arc::new(blocking(move || OpenBlob::new(file, blobs.checksums(blob)?)).await?);
                 let reads = open.sums.blocks_covering(&range).map(move |block| {
-                    let (open, range) = (Arc::clone(&open), range.clone());
+                    let open = Arc::clone(&open);
+                    let range = range.clone();
                     blocking(move || open.read(&block, &range))
                 });
                 for await part in futures::stream::iter(reads).buffered(READ_AHEAD_BLOCKS) {
@@ -79,7 +82,8 @@ impl Blobs {
         if let Some(sums) = Checksums::for_single_block(blob).or_else(stored) {
             return Ok(sums);
         }
-        let (file, mut checksum_writer) = (File::open(self.path(&blob.digest))?, ChecksumWriter::default());
+        let file = File::open(self.path(&blob.digest))?;
+        let mut checksum_writer = ChecksumWriter::default();
         io::copy(&mut BufReader::with_capacity(BLOCK_BYTES as usize, file), &mut checksum_writer)?;
         let sums = checksum_writer.finish();
         if sums.blob() != blob {
@@ -91,8 +95,8 @@ impl Blobs {
 
     /// Verifies all blocks. Blocking.
     pub(super) fn check(&self, blob: Blob) -> io::Result<()> {
-        let (open, all) =
-            (OpenBlob::new(File::open(self.path(&blob.digest))?, self.checksums(blob)?)?, 0..blob.size);
+        let open = OpenBlob::new(File::open(self.path(&blob.digest))?, self.checksums(blob)?)?;
+        let all = 0..blob.size;
         open.sums.blocks_covering(&all).try_for_each(|block| open.read(&block, &all).map(drop))
     }
 }
@@ -171,7 +175,8 @@ mod tests {
 
     #[tokio::test]
     async fn wrong_bytes_and_full_disks_leave_nothing_behind() -> io::Result<()> {
-        let (from, to) = (tempfile::tempdir()?, tempfile::tempdir()?);
+        let from = tempfile::tempdir()?;
+        let to = tempfile::tempdir()?;
         let blob = Blobs::new(from.path().to_owned()).put(&b"right"[..])?;
         let bytes = |text: &'static str| futures::stream::iter([Ok(text.into())]).boxed();
         let blobs = Blobs::new(to.path().to_owned());

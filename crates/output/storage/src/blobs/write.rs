@@ -70,7 +70,8 @@ impl Blobs {
 
     /// Stores a copy of a known blob. Stores nothing if the bytes have another size or digest.
     pub async fn receive(&self, blob: Blob, mut bytes: ByteStream) -> io::Result<()> {
-        let (blobs, (sender, mut pieces)) = (self.clone(), mpsc::channel::<io::Result<Bytes>>(QUEUED_PIECES));
+        let blobs = self.clone();
+        let (sender, mut pieces) = mpsc::channel::<io::Result<Bytes>>(QUEUED_PIECES);
         let write = blocking(move || {
             blobs.check_free_space(blob.size)?;
             let mut put = blobs.begin()?;

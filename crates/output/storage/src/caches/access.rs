@@ -205,7 +205,8 @@ impl CacheAccess {
         Blob { digest, size }: Blob,
         node: NodeId,
     ) -> CacheEntry {
-        let (scope, trust) = (self.own_scope.clone(), self.stored_level.into());
+        let scope = self.own_scope.clone();
+        let trust = self.stored_level.into();
         CacheEntry {
             scope,
             key,
@@ -326,8 +327,9 @@ mod tests {
 
     #[test]
     fn another_repositorys_and_another_versions_are_not_found() {
-        let (state, push, keys) =
-            (state(&[entry(MAIN, "a", 1)]), event(EventKind::Push, MAIN, ""), ["a".to_owned()]);
+        let state = state(&[entry(MAIN, "a", 1)]);
+        let push = event(EventKind::Push, MAIN, "");
+        let keys = ["a".to_owned()];
         let finds = |repo, version| {
             CacheAccess::new(&state, repo, &push, None).find(&state, version, &keys).is_some()
         };
@@ -340,7 +342,8 @@ mod tests {
     #[test]
     fn caches_on_lost_nodes_are_ignored() {
         let newest = CacheEntry { node: NodeId(2), ..entry(MAIN, "a-2", 2) };
-        let (mut state, push) = (state(&[entry(MAIN, "a-1", 1), newest]), event(EventKind::Push, MAIN, ""));
+        let mut state = state(&[entry(MAIN, "a-1", 1), newest]);
+        let push = event(EventKind::Push, MAIN, "");
         assert_eq!(find(&state, &push, &["a-2", "a-"]), found("a-2", true));
         apply(&mut state, 3, Command::from(state_machine::LoseNode { node: NodeId(2), boot: BootId(1) }));
         assert_eq!(find(&state, &push, &["a-2", "a-"]), found("a-1", false));
@@ -364,7 +367,8 @@ mod tests {
     /// Row 29.
     #[test]
     fn pull_request_sees_caches_of_its_base_but_saves_only_its_own() {
-        let (own, base) = ("refs/pull/7/head", "refs/heads/next");
+        let own = "refs/pull/7/head";
+        let base = "refs/heads/next";
         let request = event(EventKind::PullRequest, own, base);
         let state = state(&[entry(MAIN, "a", 1), entry(base, "b", 1), entry(own, "c", 1)]);
         assert!(["a", "b", "c"].iter().all(|key| find(&state, &request, &[key]).is_some()));

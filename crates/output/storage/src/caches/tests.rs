@@ -33,7 +33,8 @@ fn restore(
 
 #[test]
 fn cached_workspace_files_are_restored_unchanged() -> Result {
-    let (from, to) = (tempfile::tempdir()?, tempfile::tempdir()?);
+    let from = tempfile::tempdir()?;
+    let to = tempfile::tempdir()?;
     let long = "d".repeat(200);
     fs::create_dir_all(from.path().join("target/empty"))?;
     fs::create_dir_all(from.path().join("target").join(&long))?;
@@ -141,7 +142,8 @@ fn name_of_megabytes_is_refused_before_it_is_read() -> Result {
     header.set_size(8 << 20);
     header.set_cksum();
     tar.append(&header, io::Read::take(io::repeat(b'a'), 8 << 20))?;
-    let (archive, to) = (tar.into_inner()?.finish()?, tempfile::tempdir()?);
+    let archive = tar.into_inner()?.finish()?;
+    let to = tempfile::tempdir()?;
     let error = restore(&archive, LIMITS, "kept", to.path()).err().ok_or("it was restored")?;
     assert!(error.to_string().contains("more than 1048576 bytes of headers"), "{error}");
     Ok(())
@@ -197,7 +199,8 @@ fn unsafe_cache_entries_are_refused_by_name_and_nothing_is_written() -> Result {
 /// Row 26: a symbolic link that existed before, or was just restored.
 #[test]
 fn nothing_is_written_through_a_link() -> Result {
-    let (dir, outside) = (tempfile::tempdir()?, tempfile::tempdir()?);
+    let dir = tempfile::tempdir()?;
+    let outside = tempfile::tempdir()?;
     let link = created("workspace/kept", EntryType::Symlink, &outside.path().to_string_lossy(), 0o777)?;
     restore(&link, LIMITS, "kept", dir.path())?;
     assert_eq!(fs::read_link(dir.path().join("kept"))?, outside.path());
@@ -210,7 +213,8 @@ fn nothing_is_written_through_a_link() -> Result {
 /// Row 27.
 #[test]
 fn oversized_caches_bombs_and_extended_headers_are_refused() -> Result {
-    let (from, to) = (tempfile::tempdir()?, tempfile::tempdir()?);
+    let from = tempfile::tempdir()?;
+    let to = tempfile::tempdir()?;
     for n in 0..5 {
         fs::write(from.path().join(n.to_string()), [0; 100])?;
     }
@@ -257,7 +261,8 @@ fn oversized_caches_bombs_and_extended_headers_are_refused() -> Result {
 fn a_cache_of_the_first_release_is_found_and_restored() -> Result {
     let version = "17e5a776c199ca4403c49cfd3f18387a3c14483713ed7645daa7b6475c63b560";
     assert_eq!(hex::encode(paths("deps")?.version()), version);
-    let (archive, to) = (fixtures::golden::file("cache.tar.zst")?, tempfile::tempdir()?);
+    let archive = fixtures::golden::file("cache.tar.zst")?;
+    let to = tempfile::tempdir()?;
     let (done, _) = restore(&archive, LIMITS, "deps", to.path())?;
     assert_eq!((done.entries, done.bytes), (5, 14));
     assert_eq!(fs::read_to_string(to.path().join("deps/link"))?, "one\n");

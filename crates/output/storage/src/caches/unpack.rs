@@ -263,7 +263,8 @@ pub fn open_parent_directory(
 
 fn set_owner(directory: &OwnedFd, name: &CString, owner: Option<(u32, u32)>) -> io::Result<()> {
     let Some((user, group)) = owner else { return Ok(()) };
-    let (user, group) = (Some(Uid::from_raw(user)), Some(Gid::from_raw(group)));
+    let user = Some(Uid::from_raw(user));
+    let group = Some(Gid::from_raw(group));
     Ok(chownat(directory, &**name, user, group, AtFlags::SYMLINK_NOFOLLOW)?)
 }
 

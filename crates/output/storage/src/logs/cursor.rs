@@ -80,7 +80,8 @@ impl Cursor {
             joined.extend_from_slice(piece);
             bytes = &joined;
         }
-        let (mut out, mut used) = (Vec::with_capacity(bytes.len()), 0);
+        let mut out = Vec::with_capacity(bytes.len());
+        let mut used = 0;
         for frame in FrameRef::all(bytes) {
             used += frame.encoded.len();
             self.select(&frame, &mut out);

@@ -23,7 +23,8 @@ pub(super) fn read_frames(
     mut each: impl FnMut(&FrameRef<'_>) -> io::Result<()>,
 ) -> io::Result<u64> {
     let mut bytes = vec![0; range.end.saturating_sub(range.start).min(READ_BYTES) as usize];
-    let (filled, mut used) = (fill(file, &mut bytes, range.start)?, 0);
+    let filled = fill(file, &mut bytes, range.start)?;
+    let mut used = 0;
     for frame in FrameRef::all(&bytes[..filled]) {
         used += frame.encoded.len() as u64;
         each(&frame)?;

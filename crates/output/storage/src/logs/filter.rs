@@ -73,7 +73,8 @@ impl Filter {
     ) -> Self {
         let (mask, left_out) = Mask::from_secrets(secrets);
         let unmasked = (!left_out.is_empty()).then(|| {
-            let (names, limit) = (left_out.join(", "), mask::MAX_BYTES);
+            let names = left_out.join(", ");
+            let limit = mask::MAX_BYTES;
             format!("the secrets take more than {limit} bytes in all encodings that are masked: make {names} shorter")
         });
         let problems = ProblemScanner::new(directories.clone(), remote.clone());
@@ -98,14 +99,17 @@ impl Filter {
     /// Masks secrets in a message from the node. Also masks a partial secret at the end of a long message,
     /// which may have been truncated.
     pub(super) fn mask_text(&self, words: &str) -> String {
-        let (mut scan, mut state) = (StreamState::default(), State::default());
+        let mut scan = StreamState::default();
+        let mut state = State::default();
         for (at, byte) in words.bytes().enumerate() {
-            let (found, to) = (self.mask.next(&mut state, byte) as u64, at as u64 + 1);
+            let found = self.mask.next(&mut state, byte) as u64;
+            let to = at as u64 + 1;
             if found > 0 {
                 scan.hide(HiddenRange { from: to - found, to, is_removed: false });
             }
         }
-        let (held, end) = (self.mask.partial_match_len(state) as u64, words.len() as u64);
+        let held = self.mask.partial_match_len(state) as u64;
+        let end = words.len() as u64;
         if words.len() >= MIN_TRUNCATED_BYTES && held >= MIN_SECRET_PREFIX_BYTES {
             scan.hide(HiddenRange { from: end - held, to: end, is_removed: false });
         }
@@ -118,7 +122,8 @@ impl Filter {
 
     /// Adds a piece of output and finds the commands in it.
     pub(super) fn push(&mut self, piece: Piece, found_commands: &mut Vec<PositionedCommand>) {
-        let (stream_at, end) = (stream_index(piece.stream), piece.spool_end);
+        let stream_at = stream_index(piece.stream);
+        let end = piece.spool_end;
         let begin = self.streams[stream_at].pos;
         let mut rest = piece.bytes.as_slice();
         while let Some((byte, after)) = rest.split_first() {
@@ -222,10 +227,13 @@ impl Filter {
     pub(super) fn take_ready_groups(&mut self) -> Vec<Group> {
         let known = [self.streams[0].decided_until(&self.mask), self.streams[1].decided_until(&self.mask)];
         for scan in &mut self.streams {
-            let (surplus, held) = (scan.recent.len(), self.mask.partial_match_len(scan.state));
+            let surplus = scan.recent.len();
+            let held = self.mask.partial_match_len(scan.state);
             scan.recent.drain(..surplus - held.min(surplus));
         }
-        let (mut whole, mut groups, mut taken) = ([true; 2], Vec::new(), 0);
+        let mut whole = [true; 2];
+        let mut groups = Vec::new();
+        let mut taken = 0;
         for at in 0..self.held.len() {
             let (begin, piece) = &self.held[at - taken];
             let stream_at = stream_index(piece.stream);
@@ -301,7 +309,8 @@ mod tests {
 
     /// Filters pieces of both streams. Returns the output of each stream, the groups and the commands.
     fn through(filter: &mut Filter, pieces: &[(Stream, &[u8])]) -> ([Vec<u8>; 2], Vec<Group>, Vec<Command>) {
-        let (mut found_commands, mut groups) = (Vec::new(), Vec::new());
+        let mut found_commands = Vec::new();
+        let mut groups = Vec::new();
         for (at, (stream, bytes)) in pieces.iter().enumerate() {
             let spool_end = at as u64 + 1;
             let piece =
@@ -322,7 +331,8 @@ mod tests {
 
     #[test]
     fn long_text_that_ends_in_the_middle_of_a_secret_is_masked() {
-        let (filter, long) = (secret(&["hunter2"]), "x".repeat(MIN_TRUNCATED_BYTES));
+        let filter = secret(&["hunter2"]);
+        let long = "x".repeat(MIN_TRUNCATED_BYTES);
         assert_eq!(
             (filter.mask_text(&format!("{long}hunte")), filter.mask_text("hunt")),
             (long + "***", "hunt".to_owned())

@@ -63,7 +63,8 @@ impl Frame {
         out.extend_from_slice(&self.offset.to_le_bytes());
         self.content.encode(out);
         let payload = &out[start + HEADER_BYTES..];
-        let (len, crc) = (payload.len() as u32, crc32fast::hash(payload));
+        let len = payload.len() as u32;
+        let crc = crc32fast::hash(payload);
         out[start..start + 4].copy_from_slice(&len.to_le_bytes());
         out[start + 4..start + HEADER_BYTES].copy_from_slice(&crc.to_le_bytes());
     }

@@ -56,7 +56,8 @@ impl LineSplitter {
         if frame.note.is_some() && !self.partial.is_empty() {
             self.end_line(&[], frame.offset, &mut each);
         }
-        let (mut rest, end) = (frame.output, frame.end());
+        let mut rest = frame.output;
+        let end = frame.end();
         while !rest.is_empty() {
             if self.partial.is_empty() {
                 self.at = frame.at;

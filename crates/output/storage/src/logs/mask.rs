@@ -69,7 +69,8 @@ pub(super) struct CapacityExceeded;
 impl Mask {
     /// Builds a mask for these secrets. Also returns the names of those that did not fit.
     pub(super) fn from_secrets(secrets: &[(String, String)]) -> (Self, Vec<&str>) {
-        let (mut mask, mut left_out) = (Self::default(), Vec::new());
+        let mut mask = Self::default();
+        let mut left_out = Vec::new();
         // Add all plain secrets first, so that one secret's encoded forms cannot use up the room for another
         // secret.
         for forms in [plain_forms, encoded_forms] {
@@ -138,7 +139,8 @@ impl Mask {
     fn build(&mut self) {
         // Free the old automaton before building the new one, because it may take 100 MiB.
         self.nodes = Self::default().nodes;
-        let (mut nodes, mut first) = (Vec::with_capacity(self.bytes + 1), [NONE; 256]);
+        let mut nodes = Vec::with_capacity(self.bytes + 1);
+        let mut first = [NONE; 256];
         nodes.push(self.nodes[0]);
         for pattern in &self.patterns {
             let mut at = 0;
@@ -207,7 +209,8 @@ fn encoded_forms(secret: &str) -> Vec<Vec<u8>> {
             for shift in 0..3 {
                 let padded = [&[0; 2][..shift], text.as_bytes()].concat();
                 // Leave out characters that also encode neighbouring bytes.
-                let (from, to) = ((shift * 8).div_ceil(6), padded.len() * 8 / 6);
+                let from = (shift * 8).div_ceil(6);
+                let to = padded.len() * 8 / 6;
                 for encoded in [STANDARD_NO_PAD.encode(&padded), URL_SAFE_NO_PAD.encode(&padded)] {
                     forms.push(encoded.as_bytes()[from..to].to_vec());
                 }
@@ -335,7 +338,8 @@ mod tests {
 
     #[test]
     fn secrets_that_do_not_fit_are_named_and_the_others_are_masked() {
-        let (long, longer) = ("l".repeat(MAX_BYTES - 1000), "m".repeat(2000));
+        let long = "l".repeat(MAX_BYTES - 1000);
+        let longer = "m".repeat(2000);
         let secrets = named(&[&long, &longer, "short-one"]);
         let (mask, left_out) = Mask::from_secrets(&secrets);
         assert_eq!(left_out, ["S1", "S0"]);

@@ -147,8 +147,8 @@ impl LogStore {
         seen: &mut dyn FnMut(Event),
     ) -> Result<SpoolCopier, Error> {
         let (sender, _) = watch::channel(WriteProgress::default());
-        let (log, replay_log) =
-            (self.log_path(attempt), self.attempt_dir(attempt).join(Self::REPLAY_LOG_FILE));
+        let log = self.log_path(attempt);
+        let replay_log = self.attempt_dir(attempt).join(Self::REPLAY_LOG_FILE);
         let filter = settings.map(filter::Filter::new);
         let limits = Limits { output: self.cap_bytes, events };
         let copier =

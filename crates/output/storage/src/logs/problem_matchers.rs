@@ -63,7 +63,8 @@ pub(super) struct ProblemScanner {
 }
 
 pub(super) fn warning(message: String) -> Annotation {
-    let (title, file) = (String::new(), String::new());
+    let title = String::new();
+    let file = String::new();
     Annotation { level: AnnotationLevel::Warning, message, title, file, line: 0, column: 0, step: 0 }
 }
 
@@ -139,7 +140,8 @@ impl ProblemScanner {
             self.matchers = Default::default();
             return Some(warning(format!("the problem matchers are removed: they have taken {MAX_TIME:?}")));
         }
-        let (line, began) = (&self.lines[stream], Instant::now());
+        let line = &self.lines[stream];
+        let began = Instant::now();
         let found = self.matchers[stream].match_line(line.strip_suffix(b"\r").unwrap_or(line));
         self.spent += began.elapsed();
         self.skip_line(stream);

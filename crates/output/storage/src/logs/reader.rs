@@ -75,12 +75,14 @@ impl LogStore {
         selection: Selection,
         expects_writer: impl Fn() -> bool + Send + Sync + 'static,
     ) -> io::Result<ByteStream> {
-        let (store, mut reader) = (self.clone(), Reader::open(self, attempt, selection).await?);
+        let store = self.clone();
+        let mut reader = Reader::open(self, attempt, selection).await?;
         let frames = async_stream::try_stream! {
             loop {
                 // Check for a writer before reading, so that the final read includes everything that was
                 // written.
-                let (is_expected, progress) = (expects_writer(), store.progress(attempt));
+                let is_expected = expects_writer();
+                let progress = store.progress(attempt);
                 reader = reader.catch_up().await?;
                 while !reader.pending_ranges.is_empty() {
                     let frames;
@@ -148,7 +150,8 @@ struct Reader {
 
 impl Reader {
     async fn open(store: &LogStore, attempt: AttemptId, selection: Selection) -> io::Result<Self> {
-        let (path, cursor) = (store.log_path(attempt), Cursor::new(selection));
+        let path = store.log_path(attempt);
+        let cursor = Cursor::new(selection);
         let file = blocking(move || File::open(path)).await?;
         Ok(Self {
             store: store.clone(),
@@ -189,7 +192,8 @@ impl Reader {
     async fn catch_up(mut self) -> io::Result<Self> {
         self.committed_end = self.written().unwrap_or(0);
         blocking(move || {
-            let (selection, size) = (self.cursor.rest(), self.size()?);
+            let selection = self.cursor.rest();
+            let size = self.size()?;
             if self.end == 0 && size > BLOCK_BYTES && selection != Selection::default() {
                 for block in self.blocks()? {
                     self.end = block.stored.end;
@@ -207,8 +211,8 @@ impl Reader {
 
     async fn next(mut self) -> io::Result<(Self, Vec<u8>)> {
         blocking(move || {
-            let (part, mut frames) =
-                (self.pending_ranges.pop_front().unwrap_or(self.end..self.end), Vec::new());
+            let part = self.pending_ranges.pop_front().unwrap_or(self.end..self.end);
+            let mut frames = Vec::new();
             let used = read_frames(&self.file, part.clone(), |frame| {
                 self.cursor.select(frame, &mut frames);
                 Ok(())

@@ -61,7 +61,8 @@ impl ReplayLog {
         let mut file = OpenOptions::new().read(true).append(true).create(true).mode(0o600).open(path)?;
         let mut bytes = Vec::new();
         (&mut file).take(MAX_BYTES * 2).read_to_end(&mut bytes)?;
-        let (mut found, mut used) = (Vec::new(), 0);
+        let mut found = Vec::new();
+        let mut used = 0;
         while let Some((at, event, len)) = decode(&bytes[used..]) {
             used += len;
             if !matches!(event, Event::Command(_)) {
@@ -112,7 +113,8 @@ fn encode(spool_position: u64, event: &Event, out: &mut Vec<u8>) {
     out.push(kind);
     out.extend_from_slice(&content);
     let payload = &out[start + HEADER_BYTES..];
-    let (len, crc) = (payload.len() as u32, crc32fast::hash(payload));
+    let len = payload.len() as u32;
+    let crc = crc32fast::hash(payload);
     out[start..start + 4].copy_from_slice(&len.to_le_bytes());
     out[start + 4..start + HEADER_BYTES].copy_from_slice(&crc.to_le_bytes());
 }

@@ -29,7 +29,8 @@ impl LogStore {
     /// Opens a log replica for appending, and truncates it after its last valid frame. The returned cursor
     /// points to the replica's end. Blocking.
     pub fn copy_writer(&self, attempt: AttemptId) -> io::Result<(CopyWriter, Cursor)> {
-        let (path, mut cursor) = (self.log_path(attempt), Cursor::default());
+        let path = self.log_path(attempt);
+        let mut cursor = Cursor::default();
         let file = match File::options().read(true).append(true).open(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             file => Some(file?),

@@ -70,7 +70,8 @@ impl StreamState {
 /// fully applied ranges from `covers`.
 pub(super) fn redact(begin: u64, bytes: &[u8], covers: &mut VecDeque<HiddenRange>) -> Vec<u8> {
     let end = begin + bytes.len() as u64;
-    let (mut out, mut at) = (Vec::with_capacity(bytes.len()), begin);
+    let mut out = Vec::with_capacity(bytes.len());
+    let mut at = begin;
     while let Some(cover) = covers.front().copied().filter(|cover| cover.from < end) {
         let from = cover.from.max(begin);
         out.extend_from_slice(&bytes[(at - begin) as usize..(from.max(at) - begin) as usize]);

@@ -110,8 +110,8 @@ impl<S: Source> SealedReader<S> {
     pub async fn open(source: S, blob: Blob) -> io::Result<Self> {
         let suffix = source.read_to_vec(blob, blob.size.saturating_sub(SUFFIX_BYTES)..blob.size).await?;
         let &[.., outline, count, MAGIC] = suffix.as_rchunks().1 else { return Err(unknown_format()) };
-        let (size, footer) =
-            (u64::from_le_bytes(count).saturating_mul(ENTRY_BYTES), blob.size - FOOTER_BYTES);
+        let size = u64::from_le_bytes(count).saturating_mul(ENTRY_BYTES);
+        let footer = blob.size - FOOTER_BYTES;
         let end = footer.checked_sub(u64::from_le_bytes(outline)).ok_or_else(unknown_format)?;
         let start = end.checked_sub(size).ok_or_else(unknown_format)?;
         let mut log = Self { source, blob, suffix: suffix.into(), blocks: Vec::new(), outline: end..footer };
@@ -175,7 +175,8 @@ async fn decompress(from: &mut BlobReader, block: &Block) -> io::Result<Vec<u8>>
 
 /// Decodes a sealed log's block index. Returns None unless the block sizes add up to `total`.
 fn decode_index(index: &[u8], total: u64) -> Option<Vec<Block>> {
-    let (mut blocks, mut position) = (Vec::new(), 0);
+    let mut blocks = Vec::new();
+    let mut position = 0;
     for entry in index.as_chunks::<8>().0.as_chunks::<7>().0 {
         let [size, end, newlines, lowest, highest, earliest, latest] = entry.map(u64::from_le_bytes);
         let stored = (size <= 2 * BLOCK_BYTES).then(|| position..position + size)?;

@@ -25,14 +25,16 @@ pub(super) struct CheckoutEdits {
 }
 
 pub(super) fn read_config(workspace: BorrowedFd<'_>, path: &Path) -> io::Result<String> {
-    let (file, mut text) =
-        (safe_fs::open_beneath(workspace, path, OFlags::RDONLY | OFlags::NONBLOCK)?, String::new());
+    let file = safe_fs::open_beneath(workspace, path, OFlags::RDONLY | OFlags::NONBLOCK)?;
+    let mut text = String::new();
     File::from(file).take(MAX_CONFIG_BYTES).read_to_string(&mut text).map(|_| text)
 }
 
 /// Returns the settings that `after` has beyond `before`, each below its section. None if one was changed or removed.
 pub(super) fn added_settings(before: &str, after: &str) -> Option<String> {
-    let (mut known, mut section, mut added) = (before.lines().peekable(), "", String::new());
+    let mut known = before.lines().peekable();
+    let mut section = "";
+    let mut added = String::new();
     for line in after.lines() {
         let is_section = line.starts_with('[');
         section = if is_section { line } else { section };

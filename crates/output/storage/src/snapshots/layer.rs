@@ -28,7 +28,8 @@ pub fn pack_layer<W: Write>(
     let mut layer = Builder::new(CheckedEncoder::new(to, rules)?);
     let changed =
         HashSet::<&PathBuf>::from_iter(changed.iter().filter(|path| find_in(trees, path).is_none()));
-    let (mut export, mut missing) = (tar::Archive::new(export), changed.len());
+    let mut export = tar::Archive::new(export);
+    let mut missing = changed.len();
     let mut entries = export.entries()?;
     // Most of a large image is in `/usr`, which comes after the homes, `/opt` and `/tmp`.
     while missing > 0
@@ -64,7 +65,8 @@ fn copy_entry(
     entry: &mut Entry<'_, impl Read>,
     trees: &[(PathBuf, Folder)],
 ) -> io::Result<()> {
-    let (old, mut header) = (entry.header(), Header::new_gnu());
+    let old = entry.header();
+    let mut header = Header::new_gnu();
     let kind = old.entry_type();
     header.set_entry_type(kind);
     header.set_mode(old.mode()?);

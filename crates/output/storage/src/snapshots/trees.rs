@@ -105,7 +105,8 @@ impl<'a, W: Write> TreeWriter<'a, W> {
         let root = directory.open()?;
         let mut changed = Vec::new();
         walk(root.as_fd(), |entry| {
-            let (name, found) = (Path::new(tree.name()).join(entry.path), stat(entry)?);
+            let name = Path::new(tree.name()).join(entry.path);
+            let found = stat(entry)?;
             match (digests.remove(entry.path.as_os_str().as_bytes()), &git) {
                 (None, _) => self.append(&name, &found, root.as_fd(), entry)?,
                 (Some(known), _) if known == digest(root.as_fd(), entry)? => {
@@ -276,8 +277,8 @@ fn digest(root: BorrowedFd<'_>, entry: &Entry<'_>) -> io::Result<[u8; 32]> {
     if entry.kind == FileType::Symlink {
         digest.update(readlinkat(entry.directory, entry.name, Vec::new())?.to_bytes());
     } else if entry.kind == FileType::RegularFile {
-        let (mut file, mut chunk) =
-            (open(root, entry)?, vec![0; CHUNK_BYTES.min(found.st_size as usize + 1)]);
+        let mut file = open(root, entry)?;
+        let mut chunk = vec![0; CHUNK_BYTES.min(found.st_size as usize + 1)];
         while let count @ 1.. = file.read(&mut chunk)? {
             digest.update(&chunk[..count]);
         }

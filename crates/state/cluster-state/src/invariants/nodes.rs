@@ -27,7 +27,8 @@ pub(super) fn jobs_stay_on_their_machine(before: &ClusterState, after: &ClusterS
 /// may be over the limit until jobs end.)
 pub(super) fn capacity_is_never_exceeded(before: &ClusterState, after: &ClusterState) -> Check {
     for (id, node) in after.nodes.iter() {
-        let (was, is) = (before.tally.used(*id), after.tally.used(*id));
+        let was = before.tally.used(*id);
+        let is = after.tally.used(*id);
         if is.slots > was.slots {
             let total = NodeProfile::from_state(after, *id, node).total;
             if !total.minus(was).covers(&is.minus(was)) {

@@ -91,7 +91,8 @@ pub(super) fn limits_are_never_exceeded(before: &ClusterState, after: &ClusterSt
     }
     let exceeds = |was: u32, is: u32, limit: Option<u32>| limit.is_some_and(|limit| is > limit && is > was);
     for (scope, is) in after.tally.scopes.iter() {
-        let (was, limits) = (before.tally.count(scope), after.allowance(scope).limits);
+        let was = before.tally.count(scope);
+        let limits = after.allowance(scope).limits;
         if exceeds(was.active, is.active, limits.jobs_at_once) || exceeds(was.open, is.open, limits.open_jobs)
         {
             return violation("L-1", format!("{scope:?} has {is:?} with {limits:?}"));

@@ -37,7 +37,8 @@ pub(super) fn output_belongs_to_attempts(state: &ClusterState) -> Check {
     {
         return violation("O-2", format!("the log of attempt {id} was deleted, but is back"));
     }
-    let (mut sums, mut shares) = (BTreeMap::new(), BTreeMap::new());
+    let mut sums = BTreeMap::new();
+    let mut shares = BTreeMap::new();
     for ((id, _), entry) in state.artifacts.iter() {
         if *shares.entry(entry.id).and_modify(|others| *others += 1).or_insert(0_u32) == 0 {
             *sums.entry(state.repo_of(id.job.run)).or_insert(0_u64) += entry.pack.stored_bytes();

@@ -45,7 +45,8 @@ pub(super) fn tables_agree(state: &ClusterState) -> Check {
         .iter()
         .find(|(_, job)| job.losses + job.failures > job.retry.attempts.min(limits::MAX_ATTEMPTS))
     {
-        let (found, max) = (job.losses + job.failures, job.retry.attempts);
+        let found = job.losses + job.failures;
+        let max = job.retry.attempts;
         return violation("T-1", format!("job {id} did not succeed {found} times of {max}"));
     }
     Ok(())

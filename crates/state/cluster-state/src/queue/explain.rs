@@ -136,7 +136,8 @@ impl<'a> WaitExplainer<'a> {
     }
 
     fn explanation(&self, turn: Turn, job: &Job, repo: Option<RepoId>) -> Explanation {
-        let (state, wanted) = (self.state, Amount::required_by(job));
+        let state = self.state;
+        let wanted = Amount::required_by(job);
         let mut nodes = BTreeMap::<_, Vec<_>>::new();
         for room in self.capacities() {
             nodes.entry(room.mismatch(turn.job, job, &wanted)).or_default().push(room.id);

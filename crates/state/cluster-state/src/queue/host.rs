@@ -195,7 +195,8 @@ impl NodeProfile {
 
     /// Returns why the node could not take the job even if it were idle. `wanted` is the job's [`Amount`].
     pub fn mismatch<'a>(&'a self, job: &'a JobDefinition, wanted: &'a Amount) -> Option<Mismatch<'a>> {
-        let (more, pool) = (job.requirements(), &self.traits.pool);
+        let more = job.requirements();
+        let pool = &self.traits.pool;
         let taint = || self.traits.taints.difference(&more.tolerate).next().map(String::as_str);
         let shortage = || self.total.shortage(wanted).filter(|it| *it != Shortage::Slots);
         let machines =

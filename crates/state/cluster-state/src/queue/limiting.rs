@@ -67,7 +67,8 @@ pub struct ReachedLimit {
 
 impl fmt::Display for ReachedLimit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (limit, s) = (self.limit, if self.limit == 1 { "" } else { "s" });
+        let limit = self.limit;
+        let s = if self.limit == 1 { "" } else { "s" };
         match self.kind {
             LimitKind::JobsAtOnce => write!(f, "{limit} job{s} at once"),
             LimitKind::StartsPerMinute => write!(f, "{limit} start{s} per minute"),
@@ -151,7 +152,8 @@ impl ClusterState {
             return Ok(());
         }
         for (scope, limits) in &self.tenant(repo).scopes {
-            let (open, more) = (self.tally.count(scope).open, jobs as u32);
+            let open = self.tally.count(scope).open;
+            let more = jobs as u32;
             if let Some(limit) = limits.open_jobs.filter(|limit| open.saturating_add(more) > *limit) {
                 return Err(Refusal::TooManyOpen { scope: self.describe_scope(scope), open, more, limit });
             }

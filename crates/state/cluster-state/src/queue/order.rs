@@ -40,7 +40,8 @@ impl ClusterState {
         let start =
             |rank, back| QueueKey { rank, back, since: Timestamp(0), job: JobId { run: RunId(0), index: 0 } };
         // Within each priority, first attempts are already stored in order, so a k-way merge is enough.
-        let (mut heads, mut rests) = (BinaryHeap::new(), Vec::new());
+        let mut heads = BinaryHeap::new();
+        let mut rests = Vec::new();
         for rank in 0..u8::MAX {
             let tried = self.queue.range(start(rank, 0)..start(rank, 1));
             heads.extend(tried.map(|(key, ())| Reverse((self.turn(key), rank))));

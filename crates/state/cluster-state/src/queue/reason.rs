@@ -133,7 +133,8 @@ impl fmt::Display for WaitReason {
                 )
             }
             Self::TooLarge { wanted } => {
-                let (cpu, memory) = (wanted.cpu_millis, wanted.memory_mib);
+                let cpu = wanted.cpu_millis;
+                let memory = wanted.memory_mib;
                 write!(f, "no live node with the labels has {cpu} thousandths of a cpu and {memory} MiB")
             }
             Self::Lacking { what } => write!(f, "no matching node has enough {what}"),

@@ -82,7 +82,8 @@ impl Materials {
     /// Keeps each material once, and as many as fit into [`MAX_MATERIAL_BYTES`].
     #[must_use]
     pub fn new(mut list: Vec<Material>) -> Self {
-        let (mut seen, mut bytes) = (std::collections::BTreeSet::new(), 0);
+        let mut seen = std::collections::BTreeSet::new();
+        let mut bytes = 0;
         list.retain(|one| seen.insert(one.clone()));
         list.sort_by_key(|one| one.kind);
         list.retain(|one| {

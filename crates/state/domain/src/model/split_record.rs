@@ -122,7 +122,8 @@ mod tests {
 
     #[test]
     fn encoding_and_hash_of_jobs_and_runs_are_unchanged() -> Result<(), serde_json::Error> {
-        let (job, run): (Job, Run) = (serde_json::from_str(JOB)?, serde_json::from_str(RUN)?);
+        let job: Job = serde_json::from_str(JOB)?;
+        let run: Run = serde_json::from_str(RUN)?;
         assert_eq!(serde_json::to_string(&job)?, JOB);
         assert_eq!(serde_json::to_string(&run)?, RUN);
         assert_eq!((hash(&job), hash(&run)), (0x1c6b_4fac_dff3_9640, 0xb2c6_5320_1fd3_7a46));

@@ -34,7 +34,9 @@ pub fn to_fixed_point(size: u64) -> u64 {
 impl ShareHistory {
     /// Returns the average at `now`, assuming that the share's usage has been `size` since the last update.
     pub fn average_at(&self, now: Timestamp, size: u64) -> u64 {
-        let (mut left, mut factor, mut millis) = (1_u128 << 48, DECAY, now.millis_since(self.at));
+        let mut left = 1_u128 << 48;
+        let mut factor = DECAY;
+        let mut millis = now.millis_since(self.at);
         while millis > 0 {
             if millis & 1 == 1 {
                 left = (left * factor) >> 48;

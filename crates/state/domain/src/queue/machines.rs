@@ -44,7 +44,8 @@ impl Machine {
             cpu_millis: self.cpu_millis.unwrap_or(Resources::DEFAULT.cpu_millis),
             memory_mib: self.memory_mib.unwrap_or(Resources::DEFAULT.memory_mib),
         };
-        let (has_idle_cpus, has_fair_memory) = (self.cpu_millis.is_none(), self.memory_mib.is_none());
+        let has_idle_cpus = self.cpu_millis.is_none();
+        let has_fair_memory = self.memory_mib.is_none();
         (resources, Sizing { is_unsized: true, has_idle_cpus, has_fair_memory })
     }
 

@@ -170,7 +170,8 @@ impl Policy {
     /// Returns a policy that gives these repositories the same sizes and images, and names no others.
     #[must_use]
     pub fn only_machines_of<'a>(&self, repos: impl Iterator<Item = &'a RepoName>) -> Self {
-        let (mut own, all) = (Self::default(), &*self.machines);
+        let mut own = Self::default();
+        let all = &*self.machines;
         (own.machines.defaults, own.machines.labels) = (all.defaults.clone(), all.labels.clone());
         for repo in repos {
             own.machines.repos.extend(all.repos.get(repo).map(|machine| (repo.clone(), machine.clone())));

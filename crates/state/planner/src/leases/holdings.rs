@@ -39,7 +39,8 @@ impl Heartbeat {
     #[must_use]
     pub fn corrections(&self, state: &ClusterState) -> Vec<Correction> {
         let cancel = |holding: &HeldAttempt| Correction::Cancel(attempt_of(holding), holding.fence);
-        let (mut corrections, mut unwanted) = (Vec::new(), self.holdings.clone());
+        let mut corrections = Vec::new();
+        let mut unwanted = self.holdings.clone();
         for (holding, must_stop) in state.expected_attempts(self.node) {
             unwanted.retain(|held| *held != holding);
             if must_stop {
@@ -67,7 +68,8 @@ impl UnacknowledgedPlacements {
         state: &ClusterState,
         heartbeats: &[Arc<Heartbeat>],
     ) -> Vec<(NodeId, AttemptId, Fence)> {
-        let (mut still, mut late) = (BTreeMap::new(), Vec::new());
+        let mut still = BTreeMap::new();
+        let mut late = Vec::new();
         for Heartbeat { node, boot, received_at: heard, holdings, .. } in heartbeats.iter().map(Arc::as_ref) {
             for (id, job) in state.held_jobs(*node).filter(|(_, job)| job.state == JobState::Placed) {
                 if holdings.contains(&HeldAttempt { job: id, number: job.attempts, fence: job.fence }) {

@@ -60,7 +60,8 @@ impl<'a> NodeChooser<'a> {
         nodes: &NodeIndex,
     ) -> Option<(usize, &'a Job)> {
         shape.fitting.first_common(&nodes.offered)?;
-        let (job, mut among) = (self.state.jobs.get(&id)?, std::mem::take(&mut self.by_locality[0]));
+        let job = self.state.jobs.get(&id)?;
+        let mut among = std::mem::take(&mut self.by_locality[0]);
         among.clear();
         among.add_common(&shape.fitting, &nodes.offered);
         if job.losses + job.failures > 0 {

@@ -80,7 +80,8 @@ impl<'a> Round<'a> {
     fn serve_reservations(&mut self) {
         let state = self.state;
         let all = state.reservations.iter().filter_map(|(id, node)| {
-            let (repo, shape) = (state.repo_of(id.run), self.shapes.id_of(&state.jobs.get(id)?.kind));
+            let repo = state.repo_of(id.run);
+            let shape = self.shapes.id_of(&state.jobs.get(id)?.kind);
             let job = QueuedJob { turn: state.turn_of(*id)?, repo, shape, tenant: state.tenant(repo) };
             Some((job, self.nodes.position(*node)?))
         });
@@ -117,7 +118,8 @@ impl<'a> Round<'a> {
     /// Prevents starvation: once an hour, a share's long-waiting first job may go ahead of all shares.
     /// Otherwise a share that uses many ordinary nodes would never get a scarce node.
     fn serve_out_of_turn(&mut self) {
-        let (state, now) = (self.state, self.now);
+        let state = self.state;
+        let now = self.now;
         let is_long_ago = |at| now.millis_since(at) >= OUT_OF_TURN_MILLIS;
         let may_go =
             |share: &Scope| state.accounts.get(share).is_none_or(|it| is_long_ago(it.out_of_turn_at));
@@ -189,8 +191,11 @@ impl<'a> Round<'a> {
         if !self.may_preempt() {
             return None;
         }
-        let (shape, priority) = (self.shapes.get(job.shape), self.state.jobs.get(&job.turn.job)?.priority);
-        let (state, nodes, wanted) = (self.state, &*self.nodes, &shape.amount);
+        let shape = self.shapes.get(job.shape);
+        let priority = self.state.jobs.get(&job.turn.job)?.priority;
+        let state = self.state;
+        let nodes = &*self.nodes;
+        let wanted = &shape.amount;
         let is_usable =
             |at| shape.suitable.contains(at) && nodes.offered.contains(at) && !self.reserved.contains(at);
         let is_affordable = |jobs| state.may_preempt(self.victims + jobs, self.now);

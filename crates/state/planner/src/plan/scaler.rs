@@ -61,8 +61,8 @@ impl Demand {
             .iter()
             .filter(|(_, pool)| pool.settings.provider.is_some() && pool.next_growth() <= now);
         let all = ready.map(|(name, pool)| {
-            let (counted, missing) =
-                (state.machines_of(name).count() as u32, self.pools.get(name).map_or(0, |own| own.missing));
+            let counted = state.machines_of(name).count() as u32;
+            let missing = self.pools.get(name).map_or(0, |own| own.missing);
             let wanted = missing.max(pool.settings.min.saturating_sub(staying_machines(state, name)));
             let most = self.growth_after_failure(state, pool, now).unwrap_or(MAX_GROWTH);
             Growth {
@@ -131,7 +131,8 @@ impl Scaler {
             }
         }
         machines.sort();
-        let (count, idle) = (machines.len(), machines.iter().filter(|(_, is_recent, _)| !is_recent).count());
+        let count = machines.len();
+        let idle = machines.iter().filter(|(_, is_recent, _)| !is_recent).count();
         let kept = (count - idle).clamp(settings.min as usize, settings.max as usize);
         let surplus = machines.into_iter().take(count.saturating_sub(kept));
         commands.extend(

@@ -139,7 +139,8 @@ impl<'a> TurnOrder<'a> {
     pub(super) fn advance(&mut self, index: usize) {
         let line = &mut self.lines[index];
         let next = line.step(self.state);
-        let (share, size) = (line.share, line.size);
+        let share = line.share;
+        let size = line.size;
         self.change(share, |share| {
             share.take(index);
             share.usage.size += size;

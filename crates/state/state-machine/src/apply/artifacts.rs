@@ -42,7 +42,8 @@ impl ApplyCommand for PutArtifact {
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         context.check_open(self.attempt, self.fence, self.node)?;
-        let (state, key) = (&mut *context.state, (self.attempt, Arc::clone(&self.name)));
+        let state = &mut *context.state;
+        let key = (self.attempt, Arc::clone(&self.name));
         let replaced = state.artifacts.get(&key).copied();
         if replaced.is_some_and(|entry| entry.upload == self.upload) {
             return Ok(Reply::Done);
@@ -121,7 +122,8 @@ impl ApplyCommand for DeleteArtifact {
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         context.check_open(self.attempt, self.fence, self.node)?;
-        let (state, run) = (&mut *context.state, self.attempt.job.run);
+        let state = &mut *context.state;
+        let run = self.attempt.job.run;
         if !state.artifacts_of_run(run).contains_key(&*self.name) {
             return Err(not_found("artifact", &self.name));
         }

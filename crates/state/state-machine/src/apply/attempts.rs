@@ -21,7 +21,8 @@ impl ApplyContext<'_> {
     ///
     /// A deployment that has started ends here, because nobody knows how far it got.
     pub(super) fn lose_attempt(&mut self, id: JobId, reason: &str) {
-        let (fence, now) = (self.fence, self.state.now);
+        let fence = self.fence;
+        let now = self.state.now;
         let job = self.state.jobs.get(&id);
         let node = job.and_then(|job| self.state.nodes.get(&job.node));
         let is_endless =

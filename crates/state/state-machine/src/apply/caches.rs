@@ -143,7 +143,9 @@ impl ApplyContext<'_> {
             self.remove_cache(&id);
         }
         loop {
-            let (mut count, mut bytes, mut oldest) = (0, 0_u64, None);
+            let mut count = 0;
+            let mut bytes = 0_u64;
+            let mut oldest = None;
             for (id, entry) in self.state.caches_of(repo) {
                 count += 1;
                 bytes = bytes.saturating_add(entry.size);

@@ -93,7 +93,8 @@ impl ApplyContext<'_> {
             JobState::Finished(_) => {}
             JobState::Placed | JobState::Running => {
                 let attempt = job.attempt_id(id);
-                let (node, fence) = (job.node, job.fence);
+                let node = job.node;
+                let fence = job.fence;
                 self.state.jobs.update(&id, |job| job.cancel_requested = true);
                 self.effects.push(Effect::CancelAttempt { node, attempt, fence });
             }

@@ -25,7 +25,8 @@ impl ApplyContext<'_> {
             "" => "a run without a ref",
             name => name,
         };
-        let (name, refs) = (&environment.name, full_refs(&environment.refs));
+        let name = &environment.name;
+        let refs = full_refs(&environment.refs);
         let reason = format!("{user} may not use the environment {name:?}, which lists only {refs}");
         self.state.reasons.insert(id, truncate_reason(&reason));
         self.move_job(id, JobState::Finished(Outcome::Failed));

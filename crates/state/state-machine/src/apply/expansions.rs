@@ -49,7 +49,8 @@ impl ApplyCommand for AssignExpansion {
         if fit.is_none() {
             return Err(Refusal::NodeUnfit { node, why: "it is unknown or lost".to_owned() });
         }
-        let (fence, since) = (context.fence, context.state.now);
+        let fence = context.fence;
+        let since = context.state.now;
         context.state.deliveries.update(&id, |d| {
             d.tries = d.tries.saturating_add(1);
             d.state = DeliveryState::Expanding { node, fence, since };

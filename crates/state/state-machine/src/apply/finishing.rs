@@ -24,7 +24,8 @@ impl ApplyCommand for FreeSlot {
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         context.check_open(self.attempt, self.fence, self.node)?;
-        let (state, id) = (&mut *context.state, self.attempt.job);
+        let state = &mut *context.state;
+        let id = self.attempt.job;
         if state.copying.insert(id, ()).is_none()
             && let Some(job) = state.jobs.get(&id).cloned()
         {

@@ -41,7 +41,8 @@ impl ApplyCommand for RotateIdentityKey {
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
-        let (state, key) = (&mut *context.state, self.key.clone());
+        let state = &mut *context.state;
+        let key = self.key.clone();
         key.check()?;
         if self.delay_seconds > MAX_KEY_DELAY_SECONDS {
             return Err(invalid("delay_seconds", format!("expected at most {MAX_KEY_DELAY_SECONDS}")));

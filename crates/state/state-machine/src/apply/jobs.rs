@@ -61,7 +61,8 @@ impl ApplyContext<'_> {
             _ => {}
         }
         if !matches!((was.state, to), (JobState::Waiting(_), JobState::Waiting(_))) {
-            let (attempt, node) = (was.attempts, was.node);
+            let attempt = was.attempts;
+            let node = was.node;
             self.record_change(ChangeSubject::Job {
                 job: id,
                 state: to,

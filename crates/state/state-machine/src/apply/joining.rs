@@ -161,7 +161,8 @@ impl ApplyCommand for Join {
                 drop(context.admit_worker(self, pool, WorkerKind::Permanent)?)
             }
             None => {
-                let (name, cluster_addr) = (self.name.clone(), self.cluster_addr.clone());
+                let name = self.name.clone();
+                let cluster_addr = self.cluster_addr.clone();
                 context.state.admitted.insert(node, Admission { name, cluster_addr, request, at });
             }
         }
@@ -202,7 +203,8 @@ impl ApplyContext<'_> {
         self.state
             .traits
             .insert(joining.node, NodeProperties { pool: pool.clone(), ..Default::default() }.into());
-        let (name, request) = (joining.name.clone(), joining.request);
+        let name = joining.name.clone();
+        let request = joining.request;
         let worker = Worker { name, pool, kind, request, peer: None, attempts: 0, boot: None.into() };
         self.state.workers.insert(joining.node, worker);
         Ok(Reply::Done)
@@ -248,7 +250,8 @@ impl ApplyContext<'_> {
             return Some(wrong_state(format!("node {node}"), "a member", "joining again"));
         }
         let owner = self.state.find_member(name)?;
-        let (name, owner) = (name.to_string(), format!("node {owner}, which must be removed first"));
+        let name = name.to_string();
+        let owner = format!("node {owner}, which must be removed first");
         Some(Refusal::NameTaken { what: "node name".to_owned(), name, owner })
     }
 }

@@ -61,7 +61,8 @@ impl ApplyCommand for EnableRepo {
         // The name may have passed to a new repository in the forge, which must not get the old one's secrets.
         let is_by_administrator = context.token.is_some() && person.is_none();
         if record.is_some_and(|repo| repo.trust.forge_id.is_none()) && !is_by_administrator {
-            let (what, state) = (format!("repository {}", facts.name), "registered by hand");
+            let what = format!("repository {}", facts.name);
+            let state = "registered by hand";
             return Err(wrong_state(what, state, "enabling it unless you are an administrator"));
         }
         let key = (Arc::clone(connection), facts.id);
@@ -87,10 +88,12 @@ impl ApplyCommand for EnableRepo {
                 context.state.public_repos.insert(id, ());
             }
         }
-        let (now, fence) = (context.state.now, context.fence);
+        let now = context.state.now;
+        let fence = context.fence;
         let pushes_checked_until =
             context.state.repo_links.get(&id).map_or(now, |link| link.pushes_checked_until);
-        let (forge_id, is_public) = (facts.id, facts.is_public);
+        let forge_id = facts.id;
+        let is_public = facts.is_public;
         let link = RepoLink {
             connection: Arc::clone(connection),
             forge_id,
@@ -328,7 +331,8 @@ impl ApplyContext<'_> {
     /// A name decides which prefix secrets, pools and roles a repository gets.
     fn update_facts(&mut self, id: RepoId, facts: &ForgeFacts) {
         let Some(link) = self.state.repo_links.get(&id) else { return };
-        let (name, connection) = (&facts.name, Arc::clone(&link.connection));
+        let name = &facts.name;
+        let connection = Arc::clone(&link.connection);
         let obstacle = rename_obstacle(self.state, id, facts);
         let fence = self.fence;
         self.state.repo_links.update(&id, |link| link.is_missing = false);

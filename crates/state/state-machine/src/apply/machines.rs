@@ -28,7 +28,8 @@ impl ApplyCommand for AddMachines {
         let state = &mut *context.state;
         let pool = state.pools.get(&self.pool).filter(|pool| pool.settings.provider.is_some());
         let settings = Arc::clone(&pool.ok_or_else(|| not_found("elastic pool", &self.pool))?.settings);
-        let (present, added_at) = (state.machines_of(&self.pool).count(), state.now);
+        let present = state.machines_of(&self.pool).count();
+        let added_at = state.now;
         if present > self.counted as usize || present + self.machines.len() > settings.max as usize {
             return Err(wrong_state(
                 format!("pool {}", self.pool),

@@ -32,7 +32,8 @@ impl ApplyCommand for RemoveMember {
             return Ok(Reply::Done);
         }
         if let Some(known) = context.state.member_name(id).filter(|known| *known != name) {
-            let (name, owner) = (name.to_string(), format!("another node than {id}, which is {known}"));
+            let name = name.to_string();
+            let owner = format!("another node than {id}, which is {known}");
             return Err(Refusal::NameTaken { what: "node name".to_owned(), name, owner });
         }
         // The node may run its jobs until its lease expires. They must not run elsewhere before that.

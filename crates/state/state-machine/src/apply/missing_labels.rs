@@ -39,7 +39,8 @@ impl ApplyContext<'_> {
     /// Skips or fails a ready job if the policy lists one of its labels as missing and no member has its
     /// labels. Returns whether the job ended.
     pub(super) fn end_if_labels_missing(&mut self, id: JobId) -> bool {
-        let (state, missing) = (&*self.state, &self.state.policy().missing_labels);
+        let state = &*self.state;
+        let missing = &self.state.policy().missing_labels;
         if **missing == MissingLabels::default() || state.repo_of(id.run).is_none() {
             return false;
         }

@@ -236,7 +236,8 @@ impl Apply for ClusterState {
         changes: &mut Vec<Change>,
     ) -> (Reply, Vec<Effect>) {
         self.advance_time(index, entry.at);
-        let (fence, by) = (Fence(index), *entry.by);
+        let fence = Fence(index);
+        let by = *entry.by;
         let mut context = ApplyContext {
             state: self,
             fence,

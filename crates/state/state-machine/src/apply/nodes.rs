@@ -41,14 +41,17 @@ impl ApplyCommand for NodeRegistration {
             return Err(removed_node_refusal(self.node, "registering"));
         }
         if let Some(owner) = context.state.find_member(&self.name).filter(|id| *id != self.node) {
-            let (name, owner) = (self.name.to_string(), format!("node {owner}"));
+            let name = self.name.to_string();
+            let owner = format!("node {owner}");
             return Err(Refusal::NameTaken { what: "node name".to_owned(), name, owner });
         }
         if let Some(known) = context.state.member_name(self.node).filter(|known| **known != self.name) {
-            let (name, owner) = (self.node.to_string(), known.to_string());
+            let name = self.node.to_string();
+            let owner = known.to_string();
             return Err(Refusal::NameTaken { what: "node id".to_owned(), name, owner });
         }
-        let (release, agreed) = (Release::from_version(&self.version), context.state.release);
+        let release = Release::from_version(&self.version);
+        let agreed = context.state.release;
         if release < context.state.release_required_of(self.node) {
             let wanted = format!(
                 "joining a cluster that has agreed on release {agreed}; start a build of that release or a later one"

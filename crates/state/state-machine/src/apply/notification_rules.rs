@@ -61,7 +61,8 @@ impl ApplyCommand for PutRule {
 
 impl PutRule {
     fn check(&self, state: &ClusterState) -> Result<(), Refusal> {
-        let ((owner, name), rule) = (split_rule_name(&self.name), &self.rule);
+        let (owner, name) = split_rule_name(&self.name);
+        let rule = &self.rule;
         if let Some(id) = owner {
             let repo = state.repos.get(&id).ok_or_else(|| not_found("repository", id))?;
             if rule.repos != [repo.name.clone()] || self.name != repo_rule_name(id, name) {

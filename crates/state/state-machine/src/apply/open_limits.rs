@@ -22,7 +22,9 @@ impl ApplyContext<'_> {
         // The run may skip jobs or cancel an older run, so create it tentatively, count, and roll back if
         // needed.
         let before = self.state.clone();
-        let (effects, changes, touched) = (self.effects.len(), self.changes.len(), self.runs_to_settle.len());
+        let effects = self.effects.len();
+        let changes = self.changes.len();
+        let touched = self.runs_to_settle.len();
         self.create_run(run, origin);
         if !self.state.unapproved.contains(&run.id) {
             self.displace_unapproved(repo);

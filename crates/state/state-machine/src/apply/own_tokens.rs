@@ -25,7 +25,8 @@ impl ApplyCommand for CreateOwnToken {
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         let CreateToken { id, name, hash, right, expires_at, grant } = self.0.clone();
-        let ((person, asking), now) = (context.asking_person()?, context.state.now);
+        let (person, asking) = context.asking_person()?;
+        let now = context.state.now;
         let owner = Some(TokenOwner { person, is_sign_in: false }).into();
         let token = Token { name, hash, right, created_at: now, expires_at, grant, owner };
         context.check_new_token(id, &token)?;

@@ -42,7 +42,8 @@ impl ApplyCommand for SignIn {
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
-        let (state, now) = (&*context.state, context.state.now);
+        let state = &*context.state;
+        let now = context.state.now;
         let connection = state
             .connections
             .get(&self.connection)

@@ -44,7 +44,8 @@ impl ApplyCommand for Place {
                 format!("{}, the limit is {}", placements.len(), limits::MAX_BATCH),
             ));
         }
-        let (mut placed, mut refused) = (0, Vec::new());
+        let mut placed = 0;
+        let mut refused = Vec::new();
         // Each lookup misses the CPU cache. A separate loop lets the CPU overlap the misses.
         let repos: Vec<_> =
             placements.iter().map(|placement| context.state.repo_of(placement.job.run)).collect();
@@ -88,7 +89,8 @@ impl ApplyCommand for Unplace {
                 "taking its placement back",
             ));
         }
-        let (cancelled, fence) = (job.cancel_requested, context.fence);
+        let cancelled = job.cancel_requested;
+        let fence = context.fence;
         context.end_attempt(attempt.job, Outcome::Lost, reason);
         context.state.jobs.update(&attempt.job, |job| job.fence = fence);
         if cancelled {
@@ -113,8 +115,8 @@ impl ApplyContext<'_> {
         }
         let unfit = |why: String| Refusal::NodeUnfit { node: placement.node, why };
         let node = self.state.nodes.get(&placement.node).ok_or_else(|| unfit("it is unknown".to_owned()))?;
-        let (host, wanted) =
-            (NodeProfile::from_state(self.state, placement.node, node), Amount::required_by(job));
+        let host = NodeProfile::from_state(self.state, placement.node, node);
+        let wanted = Amount::required_by(job);
         let full =
             || host.total.minus(self.state.tally.used(placement.node)).shortage(&wanted).map(Mismatch::Full);
         if let Some(why) = host.mismatch(job, &wanted).or_else(full) {
@@ -127,7 +129,9 @@ impl ApplyContext<'_> {
     }
 
     fn place_one(&mut self, placement: &Placement, tenant: &Tenant) {
-        let (now, fence, node) = (self.state.now, self.fence, placement.node);
+        let now = self.state.now;
+        let fence = self.fence;
+        let node = placement.node;
         let Some((key, job)) = self.state.jobs.update(&placement.job, |job| {
             // The key depends on the fields that change below.
             let key = job.queue_key(placement.job);

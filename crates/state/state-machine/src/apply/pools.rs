@@ -32,7 +32,8 @@ impl ApplyCommand for PutPool {
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
-        let (state, name) = (&mut *context.state, self.0.name());
+        let state = &mut *context.state;
+        let name = self.0.name();
         self.0.check()?;
         match state.pools.get(name) {
             Some(old) if old.settings.provider != self.0.provider => {

@@ -130,7 +130,8 @@ impl ApplyContext<'_> {
         };
         let number = self.take_number(repo);
         let repeats = RerunSource { run: of, sender, declared: old.declared, jobs: &kept };
-        let (rerun_of, event) = (Some(repeats), Arc::clone(&old.event));
+        let rerun_of = Some(repeats);
+        let event = Arc::clone(&old.event);
         self.create_run(
             &run,
             RunOrigin { repo, number, delivery: old.delivery, rerun_of, event, by: self.token },
@@ -141,7 +142,8 @@ impl ApplyContext<'_> {
     /// Copies the jobs' definitions and specifications for a new run, and renumbers their `needs` and `group`
     /// indices.
     fn copy_job_definitions(&self, kept: &[(JobId, RerunAction)]) -> (Vec<NewJob>, Vec<SpecBytes>) {
-        let (mut jobs, mut specs) = (Vec::new(), Vec::<SpecBytes>::new());
+        let mut jobs = Vec::new();
+        let mut specs = Vec::<SpecBytes>::new();
         let place = |old: u16| kept.partition_point(|(id, _)| id.index < old) as u16;
         for &(id, action) in kept {
             let Some(job) = self.state.jobs.get(&id) else { continue };

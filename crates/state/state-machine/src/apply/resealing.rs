@@ -66,7 +66,9 @@ impl ApplyCommand for ResealShared {
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
-        let (Self { old, new }, before, state) = (self, context.state.clone(), &mut *context.state);
+        let Self { old, new } = self;
+        let before = context.state.clone();
+        let state = &mut *context.state;
         for (name, record) in before.rules.iter() {
             if matches!(&record.rule.target, NotificationTarget::Webhook { url, secret, .. } if url == old || secret == old)
             {

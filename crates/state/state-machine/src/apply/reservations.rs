@@ -34,7 +34,8 @@ impl ApplyCommand for Reserve {
         end_reservation_on(state, self.node);
         state.reservations.insert(self.job, self.node);
         if self.out_of_turn {
-            let (share, now) = (state.share_of(state.repo_of(self.job.run)), state.now);
+            let share = state.share_of(state.repo_of(self.job.run));
+            let now = state.now;
             state.update_account(&share);
             state.accounts.update(&share, |account| account.out_of_turn_at = now);
         }

@@ -33,7 +33,8 @@ impl ApplyContext<'_> {
     /// Ends the attempt and schedules a retry, if the job's retry settings allow it or only flaky tests have
     /// failed. Otherwise returns false and changes nothing.
     pub(super) fn schedule_retry(&mut self, id: JobId, outcome: Outcome, reason: &str) -> bool {
-        let (fence, now) = (self.fence, self.state.now);
+        let fence = self.fence;
+        let now = self.state.now;
         let wanted = |job: &&domain::Job| {
             let is_flaky = outcome == Outcome::Failed && self.state.is_due_flaky_retry(id, job);
             !job.cancel_requested

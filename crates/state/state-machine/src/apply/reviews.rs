@@ -139,7 +139,8 @@ impl ApplyContext<'_> {
     /// Fails the jobs that have not started in an environment that is about to be removed. They must not start without its
     /// rules.
     pub(super) fn fail_jobs_of_environment(&mut self, repo: RepoId, name: &str) {
-        let (state, key) = (self.state.clone(), environment_key(repo, name));
+        let state = self.state.clone();
+        let key = environment_key(repo, name);
         let Some(environment) = state.environments.get(&key) else { return };
         for (run_id, run) in state.runs_of([repo], Bound::Unbounded).filter(|(_, run)| run.open_jobs > 0) {
             if environment.has_rules() {

@@ -10,8 +10,8 @@ use super::environments::check_name as check_environment;
 impl ApplyContext<'_> {
     /// Checks a run against the limits. A run that fails these checks would break an invariant.
     pub(super) fn validate(&self, run: &NewRun) -> Result<(), Refusal> {
-        let (max_jobs, most_bytes) =
-            (limits::jobs_per_run(self.state.release), limits::spec_bytes(self.state.release));
+        let max_jobs = limits::jobs_per_run(self.state.release);
+        let most_bytes = limits::spec_bytes(self.state.release);
         if run.jobs.len() > max_jobs {
             return Err(invalid("jobs", format!("{} jobs, the limit is {max_jobs}", run.jobs.len())));
         }

@@ -34,7 +34,8 @@ impl ApplyCommand for OpenSession {
         if context.state.sessions.contains(&self.key) {
             return Ok(Reply::Done);
         }
-        let (mut family, mut expires_at) = (context.fence, context.state.now.plus_millis(SESSION_MILLIS));
+        let mut family = context.fence;
+        let mut expires_at = context.state.now.plus_millis(SESSION_MILLIS);
         if let Some(from) = &self.from {
             let parent = context.own_session(from).ok_or_else(|| not_found("session of token", token))?;
             (family, expires_at) = (parent.family, parent.expires_at);
@@ -43,7 +44,8 @@ impl ApplyCommand for OpenSession {
             }
         }
         context.evict_sessions(token);
-        let (pad, link_until) = (self.pad.as_slice().into(), self.link_until);
+        let pad = self.pad.as_slice().into();
+        let link_until = self.link_until;
         context.state.insert_session(self.key, Session { token, pad, family, expires_at, link_until });
         Ok(Reply::Done)
     }

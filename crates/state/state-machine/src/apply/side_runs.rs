@@ -41,7 +41,8 @@ pub(super) fn side_job(origin: &Job) -> JobDefinition {
 impl ApplyContext<'_> {
     /// Call after the state lists `id` as a snapshot's builder or a rebuild.
     pub(super) fn create_side_run(&mut self, id: RunId, origin: JobId, run: RunKind, job: JobDefinition) {
-        let (state, own) = (&mut *self.state, JobId { run: id, index: 0 });
+        let state = &mut *self.state;
+        let own = JobId { run: id, index: 0 };
         let number = state.runs.get(&origin.run).map_or(0, |run| run.number);
         add_open_jobs(state, run.repo, 1);
         state.put_run(id, Run { number, open_jobs: 1, created_at: state.now, ..Run::new(run) });

@@ -13,7 +13,8 @@ pub(super) const LOWEST_PRIORITY: i8 = -100;
 impl ApplyContext<'_> {
     /// Creates the side run that builds a snapshot, if the attempt has finished its set-up and asked for one.
     pub(super) fn queue_snapshot_builder(&mut self, attempt: AttemptId) {
-        let (state, origin) = (&*self.state, attempt.job);
+        let state = &*self.state;
+        let origin = attempt.job;
         let finished = state.attempts.get(&attempt).filter(|_| state.has_finished_setup(attempt));
         let reuse = finished.and_then(|one| Some(&one.details.as_ref()?.setup.as_ref()?.reuse));
         let Some(id) = reuse.and_then(Reuse::next_builder) else { return };

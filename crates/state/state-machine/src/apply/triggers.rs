@@ -38,7 +38,9 @@ impl ApplyCommand for Tick {
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         let Self { id, repo, due, .. } = *self;
-        let (path, cron, zone) = (&*self.path, &*self.cron, &*self.zone);
+        let path = &*self.path;
+        let cron = &*self.cron;
+        let zone = &*self.zone;
         let triggers = context.state.triggers.get(&repo).ok_or_else(|| not_found("schedule of", repo))?;
         let same = |one: &Schedule| (&*one.path, &*one.cron, &*one.zone) == (path, cron, zone);
         let known = triggers.schedules.iter().find(|one| same(one));
@@ -124,7 +126,8 @@ impl ApplyContext<'_> {
         {
             return;
         }
-        let (name, path) = (Arc::clone(&run.name), Arc::clone(&run.path));
+        let name = Arc::clone(&run.name);
+        let path = Arc::clone(&run.path);
         // A pattern matches every workflow here, except the triggered workflow itself. The expansion checks
         // the real pattern.
         let any =

@@ -102,7 +102,8 @@ impl ApplyContext<'_> {
     fn replace_with_jobs(&mut self, id: JobId, jobs: &[NewJob], specs: &[SpecBytes]) {
         let Some((first, others)) = jobs.split_first() else { return };
         let Some(run) = self.state.runs.get(&id.run) else { return };
-        let (base, repo) = (run.jobs, run.repo);
+        let base = run.jobs;
+        let repo = run.repo;
         let known: BTreeSet<_> =
             self.state.jobs_of(id.run).filter_map(|(id, _)| self.state.specs.get(&id)).collect();
         let specs: Vec<_> = specs.iter().map(|spec| (*known.get(spec).unwrap_or(&spec)).clone()).collect();

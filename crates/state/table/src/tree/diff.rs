@@ -11,7 +11,8 @@ impl<K: Ord + Clone, V: Clone + PartialEq> Tree<K, V> {
         if self.root.is_shared_with(&old.root) {
             return;
         }
-        let (mut old, mut new) = (Walk::new(old), Walk::new(self));
+        let mut old = Walk::new(old);
+        let mut new = Walk::new(self);
         loop {
             let meet =
                 || old.nodes.last().zip(new.nodes.last()).is_some_and(|(a, b)| a.0.is_shared_with(b.0));
@@ -96,7 +97,8 @@ mod tests {
 
     #[test]
     fn changes_are_those_of_a_full_comparison() {
-        let (mut tree, mut seed) = (Tree::<u64, u64>::default(), 1_u64);
+        let mut tree = Tree::<u64, u64>::default();
+        let mut seed = 1_u64;
         let mut draw = |below: u64| {
             seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
             (seed >> 33) % below
@@ -104,7 +106,9 @@ mod tests {
         for _ in 0..400 {
             let old = tree.clone();
             for _ in 0..draw(4) {
-                let (first, bits, value) = (draw(4000), draw(14), draw(4));
+                let first = draw(4000);
+                let bits = draw(14);
+                let value = draw(4);
                 for key in (0..draw(1 << bits)).map(|offset| (first + offset) % 4000) {
                     if value < 2 {
                         tree.insert(key, value)
@@ -132,7 +136,8 @@ mod tests {
 
     #[test]
     fn shared_leaves_are_not_compared() {
-        let (compared, mut tree) = (Cell::new(0), Tree::default());
+        let compared = Cell::new(0);
+        let mut tree = Tree::default();
         for key in 0..32 * 32 * 32 {
             tree.insert(key, Counting(&compared));
         }

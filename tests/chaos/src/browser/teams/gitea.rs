@@ -33,7 +33,8 @@ impl Gitea {
         let request = self.http.request(method, format!("{}/api/v1/{path}", self.url));
         let request = if body.is_null() { request } else { request.json(&body) };
         let answer = request.basic_auth(name, Some(password)).send().await.unwrap();
-        let (status, text) = (answer.status(), answer.text().await.unwrap());
+        let status = answer.status();
+        let text = answer.text().await.unwrap();
         assert!(status.is_success(), "Gitea answers {status} for {path}: {text}");
         serde_json::from_str(&text).unwrap_or_default()
     }
@@ -102,7 +103,8 @@ impl Gitea {
 
     /// Pushes a new commit to the default branch with git, and returns it. None stands for the connection's account.
     pub(super) fn push(&self, repo: &str, person: Option<&str>, message: &str) -> String {
-        let (dir, person) = (tempfile::tempdir().unwrap(), person.unwrap_or(BOT));
+        let dir = tempfile::tempdir().unwrap();
+        let person = person.unwrap_or(BOT);
         let mut url = Url::parse(&format!("{}/{repo}.git", self.url)).unwrap();
         url.set_username(person).and(url.set_password(Some(PASSWORD))).unwrap();
         let git = |args: &[&str]| git(dir.path(), args).unwrap();

@@ -45,7 +45,8 @@ pub async fn run(gitea: Gitea, pictures: PathBuf, renewal_seconds: Option<u64>) 
     let cluster = start_node(&gitea, renewal_seconds).await;
     let mut story = Story { gitea, cluster, audit: Audit::new(pictures).with_whole_pages() };
     let administrator = Visitor::start("the administrator", story.node()).await;
-    let (ada, bob) = (Visitor::start("ada", story.node()).await, Visitor::start("bob", story.node()).await);
+    let ada = Visitor::start("ada", story.node()).await;
+    let bob = Visitor::start("bob", story.node()).await;
 
     story.connect_gitea(&administrator, &bot_token).await;
     story.enable(&ada, ADAS_REPO).await;
@@ -80,7 +81,8 @@ async fn fill_gitea(gitea: &Gitea) -> String {
 }
 
 async fn start_node(gitea: &Gitea, renewal_seconds: Option<u64>) -> Cluster {
-    let (mut plan, network) = (Plan::fake(1), Network::unique());
+    let mut plan = Plan::fake(1);
+    let network = Network::unique();
     plan.more = format!("actions = {{ source = '{}' }}\n", gitea.url);
     plan.http = format!(", public_url = 'http://{}:7070'", network.node(1));
     plan.http.extend(renewal_seconds.map(|seconds| format!(", role_renewal_seconds = {seconds}")));
@@ -233,7 +235,8 @@ impl Story {
             assert!(output.status.success(), "{args:?}: {}", String::from_utf8_lossy(&output.stderr));
             String::from_utf8(output.stdout).unwrap()
         };
-        let (me, repos) = (output(&["whoami"]), output(&["repo", "list"]));
+        let me = output(&["whoami"]);
+        let repos = output(&["repo", "list"]);
         assert!(me.lines().next().is_some_and(|line| line.ends_with(person.name)), "{me}");
         assert!(repos.contains(ADAS_REPO) && !repos.contains(BOBS_REPO), "{repos}");
         println!("after `troupe login`, `troupe whoami` and `troupe repo list` print:\n{me}{repos}");
@@ -334,7 +337,8 @@ impl Story {
         person.submit(&[("name", "release script")], "Create token").await;
         self.check(person, "token-created").await;
         let token = person.browser.eval("one('#secret').textContent").await;
-        let (http, url) = (reqwest::Client::new(), format!("{}/v1/repos/{BOBS_REPO}", self.node().url()));
+        let http = reqwest::Client::new();
+        let url = format!("{}/v1/repos/{BOBS_REPO}", self.node().url());
         let status =
             async || http.get(&url).bearer_auth(token.as_str().unwrap()).send().await.unwrap().status();
 
@@ -347,7 +351,8 @@ impl Story {
         person.sees("h1", BOBS_REPO).await;
         assert_eq!(status().await, StatusCode::OK);
         self.gitea.remove_member("globex", person.name).await;
-        let (start, mut ticks) = (Instant::now(), tokio::time::interval(Duration::from_millis(250)));
+        let start = Instant::now();
+        let mut ticks = tokio::time::interval(Duration::from_millis(250));
         while status().await == StatusCode::OK {
             assert!(start.elapsed() < REMOVAL_TIMEOUT, "{} still has access", person.name);
             ticks.tick().await;

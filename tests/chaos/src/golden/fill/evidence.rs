@@ -10,7 +10,8 @@ use crate::until;
 impl Fill {
     pub(super) async fn evidence(&self, round: u32) {
         say("creating statements, test results and trials");
-        let (node, nothing) = (&self.cluster.nodes[0], json!({}));
+        let node = &self.cluster.nodes[0];
+        let nothing = json!({});
         let post = async |path: &str, body: &Value| self.change(Method::POST, path, body).await;
         let proved = self.dispatch("proved").await;
         self.ended(&proved, "succeeded").await;

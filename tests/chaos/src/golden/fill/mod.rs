@@ -100,7 +100,8 @@ fn say(what: &str) {
 impl Fill {
     async fn change(&self, method: Method, path: &str, body: &Value) -> Value {
         let answer = self.cluster.nodes[0].request(method, path).json(body).send().await.unwrap();
-        let (status, text) = (answer.status(), answer.text().await.unwrap());
+        let status = answer.status();
+        let text = answer.text().await.unwrap();
         assert!(status.is_success(), "{path}: {status} {text}");
         serde_json::from_str(&text).unwrap_or_default()
     }

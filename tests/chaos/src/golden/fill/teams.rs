@@ -9,8 +9,10 @@ use super::Fill;
 impl Fill {
     pub(super) async fn teams(&self, round: u32) {
         let put = async |path: &str, body: Value| self.change(Method::PUT, path, &body).await;
-        let (connection, group) = (format!("forge-{round}"), format!("team-{round}"));
-        let (person, repo) = (format!("ada-{round}"), format!("{group}/app"));
+        let connection = format!("forge-{round}");
+        let group = format!("team-{round}");
+        let person = format!("ada-{round}");
+        let repo = format!("{group}/app");
         let forge = MockForge::gitlab().unwrap();
         forge.add_administrator("bot");
         forge.set_member(&group, "bot", Some(Role::Admin));

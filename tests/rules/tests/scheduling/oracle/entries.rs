@@ -66,7 +66,8 @@ impl Oracle {
         for (id, job) in placed {
             assert!(suits(after, job.node, job), "{id} is on a node that does not suit it");
             assert!(census.has_room(after, job.node, job, true), "{id} exceeds the capacity of its node");
-            let (devices, offered) = (devices_of(id), &after.node_properties(job.node).devices);
+            let devices = devices_of(id);
+            let offered = &after.node_properties(job.node).devices;
             assert_eq!(devices.len() as u16, job.requirements().devices.get(GPU).copied().unwrap_or(0));
             assert!(devices.iter().all(|(kind, device)| offered[kind].contains(device)));
             seen.note(Fact::Placement);
@@ -90,8 +91,8 @@ impl Oracle {
             self.preemptions.push(after.now);
             seen.note(Fact::Preemption);
         }
-        let (count, budget) =
-            (count_within(&self.preemptions, HOUR, after.now), after.policy().preemptions_per_hour);
+        let count = count_within(&self.preemptions, HOUR, after.now);
+        let budget = after.policy().preemptions_per_hour;
         judge_count(count, Some(budget), Fact::AtPreemptionBudget, seen);
     }
 }

@@ -73,8 +73,8 @@ impl Census {
 
     /// Whether a node has room for a job, which may be among those that are counted there.
     fn has_room(&self, state: &ClusterState, node: NodeId, job: &Job, is_counted: bool) -> bool {
-        let (used, wanted) =
-            (self.used.get(&node).copied().unwrap_or_default(), Room::of_job(state, node, job));
+        let used = self.used.get(&node).copied().unwrap_or_default();
+        let wanted = Room::of_job(state, node, job);
         Room::of_node(state, node).holds(if is_counted { used } else { used.plus(wanted) }, wanted)
     }
 }

@@ -91,11 +91,13 @@ impl Oracle {
         now: Timestamp,
         plan: &Plan,
     ) -> Outlook<'a> {
-        let (mut census, mut claims) = (self.census(state, now), Vec::new());
+        let mut census = self.census(state, now);
+        let mut claims = Vec::new();
         let mut reserved: BTreeMap<_, _> = state.reservations.iter().map(|(id, node)| (*id, *node)).collect();
         let mut claim = |job, node, is_placement, is_privileged| {
             assert!(candidates.contains(&node), "{job} goes to a node that is no candidate");
-            let (share, turn) = (share_of(state, job), turn_of(state, job));
+            let share = share_of(state, job);
+            let turn = turn_of(state, job);
             claims.push(Claim { job, node, share, turn, is_placement, is_privileged });
         };
         for it in &plan.reservations {
@@ -133,11 +135,14 @@ impl Outlook<'_> {
     /// The bound: these are all cases in which a later job of the same share gets room that a job could use.
     fn judge_order(&self, id: JobId, seen: &mut Seen) {
         let state = self.state;
-        let (own, share, turn) = (job(state, id), share_of(state, id), turn_of(state, id));
+        let own = job(state, id);
+        let share = share_of(state, id);
+        let turn = turn_of(state, id);
         for later in
             self.claims.iter().filter(|it| it.turn > turn && it.share == share && suits(state, it.node, own))
         {
-            let (other, room_of) = (later.job, |job| Room::of_job(state, later.node, job));
+            let other = later.job;
+            let room_of = |job| Room::of_job(state, later.node, job);
             if self.is_limited(id) {
                 seen.note(Fact::OvertakenAtLimit);
             } else if later.is_privileged {
@@ -160,7 +165,9 @@ impl Outlook<'_> {
 
     /// The planner has nothing left to do, so the job must fit nowhere, and its explanation must say why.
     fn judge_wait(&self, id: JobId, why: Option<WaitReason>) -> Fact {
-        let (state, own, reserved) = (self.state, job(self.state, id), self.reserved.get(&id));
+        let state = self.state;
+        let own = job(self.state, id);
+        let reserved = self.reserved.get(&id);
         let mut suitable =
             state.nodes.iter().map(|(node, _)| node).filter(|node| suits(state, **node, own)).peekable();
         let found = if suitable.peek().is_none() {

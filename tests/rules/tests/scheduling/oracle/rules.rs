@@ -28,7 +28,8 @@ pub struct Room([u32; 5]);
 
 impl Room {
     pub fn of_job(state: &ClusterState, node: NodeId, job: &Job) -> Self {
-        let (mut size, more) = (job.resources, job.requirements());
+        let mut size = job.resources;
+        let more = job.requirements();
         if job.sizing.has_fair_memory {
             let [slots, cpu_millis, memory_mib, ..] = Self::of_node(state, node).0;
             size.memory_mib = (memory_mib / slots.min(cpu_millis / 1000).max(1)).max(1024);
@@ -37,9 +38,10 @@ impl Room {
     }
 
     pub fn of_node(state: &ClusterState, id: NodeId) -> Self {
-        let (capacity, traits) =
-            (state.nodes.get(&id).expect("a known node").capacity, state.node_properties(id));
-        let (size, gpus) = (capacity.resources, traits.devices.get(GPU).map_or(0, |ids| ids.len() as u32));
+        let capacity = state.nodes.get(&id).expect("a known node").capacity;
+        let traits = state.node_properties(id);
+        let size = capacity.resources;
+        let gpus = traits.devices.get(GPU).map_or(0, |ids| ids.len() as u32);
         Self([capacity.slots.into(), size.cpu_millis, size.memory_mib, traits.disk_mib, gpus])
     }
 
@@ -67,7 +69,8 @@ fn run(state: &ClusterState, id: JobId) -> &Run {
 
 /// Whether the node could take the job if it were idle.
 pub fn suits(state: &ClusterState, id: NodeId, job: &Job) -> bool {
-    let (node, traits) = (state.nodes.get(&id).expect("a known node"), state.node_properties(id));
+    let node = state.nodes.get(&id).expect("a known node");
+    let traits = state.node_properties(id);
     let is_true = |text: String| EXPRESSIONS.iter().any(|(known, meaning)| *known == text && meaning(traits));
     !node.lost
         && !node.drain
@@ -114,7 +117,8 @@ pub fn limits_of(state: &ClusterState, scope: &Scope) -> Limits {
         Scope::Repo(None) => Some(&policy.ad_hoc),
         Scope::Repo(Some(id)) => state.repos.get(id).and_then(|repo| policy.repos.get(&repo.name)),
     };
-    let (own, defaults) = (own.map(|it| it.limits).unwrap_or_default(), policy.defaults.limits);
+    let own = own.map(|it| it.limits).unwrap_or_default();
+    let defaults = policy.defaults.limits;
     Limits {
         jobs_at_once: own.jobs_at_once.or(defaults.jobs_at_once),
         starts_per_minute: own.starts_per_minute.or(defaults.starts_per_minute),

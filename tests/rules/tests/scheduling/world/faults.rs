@@ -32,7 +32,8 @@ impl World {
         if self.log.state.release.has(Capability::RunOrder) {
             return self.send_event();
         }
-        let (repo, count) = (self.draw.pick(&self.repos), (self.draw.within(1..=5) * self.scale) as usize);
+        let repo = self.draw.pick(&self.repos);
+        let count = (self.draw.within(1..=5) * self.scale) as usize;
         let most = domain::limits::jobs_per_run(domain::Release::THIRD);
         for first in (0..count).step_by(most) {
             let jobs = (0..most.min(count - first) as u16).map(|index| self.new_job(index)).collect();
@@ -146,7 +147,8 @@ impl World {
 
     fn disturb_node(&mut self) {
         let node = self.draw.pick(&self.runners.keys().copied().collect::<Vec<_>>());
-        let (until, repo) = (self.now + self.draw.within(SECOND..=2 * LEASE), self.draw.pick(&self.repos));
+        let until = self.now + self.draw.within(SECOND..=2 * LEASE);
+        let repo = self.draw.pick(&self.repos);
         match self.draw.within(0..=9) {
             0 => {
                 self.on_runner(node, |runner, world| runner.crash(world, until));
@@ -190,7 +192,8 @@ impl World {
     }
 
     fn save_cache(&mut self, node: NodeId, repo: RepoId) {
-        let (index, now) = (self.log.index, self.log.now());
+        let index = self.log.index;
+        let now = self.log.now();
         let entry = CacheEntry {
             scope: MAIN.to_owned(),
             key: index.to_string(),

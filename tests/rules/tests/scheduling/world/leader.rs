@@ -26,7 +26,8 @@ pub struct Leader {
 
 impl Leader {
     pub fn new(term: u64, began: u64, skew: u64) -> Self {
-        let (leases, (unheld, planner)) = (LeaseTable::new(Duration::from_millis(LEASE)), Default::default());
+        let leases = LeaseTable::new(Duration::from_millis(LEASE));
+        let (unheld, planner) = Default::default();
         Self { term, began, skew, leases, unheld, planner, is_planning: false }
     }
 
@@ -54,7 +55,8 @@ impl World {
         let now = self.leader.clock(self.now);
         let candidates = self.leader.leases.candidates(&self.log.state, now);
         let plan = self.log.plan(&mut self.leader.planner, &candidates);
-        let (term, known) = (Some(self.leader.term), self.log.index);
+        let term = Some(self.leader.term);
+        let known = self.log.index;
         self.leader.is_planning = false;
         if plan.is_empty() {
             return;
@@ -110,7 +112,8 @@ impl World {
     }
 
     pub(super) fn reconcile(&mut self) {
-        let (state, now) = (self.log.state.clone(), self.leader.clock(self.now));
+        let state = self.log.state.clone();
+        let now = self.leader.clock(self.now);
         self.leader.leases.confirm(now);
         for (node, boot) in self.leader.leases.expire(&state, now) {
             self.within(INTERVAL, Event::Lose { term: self.leader.term, node, boot });

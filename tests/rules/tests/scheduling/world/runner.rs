@@ -106,7 +106,8 @@ impl Runner {
     }
 
     fn renew(&mut self, world: &mut World) {
-        let (NodeRegistration { node, boot, capacity, .. }, now) = (&self.facts, world.now);
+        let NodeRegistration { node, boot, capacity, .. } = &self.facts;
+        let now = world.now;
         let (leader, state) = match &mut world.deposed {
             _ if self.is_connected(now) => (&mut world.leader, &world.log.state),
             Some((leader, state)) => (leader, &*state),
@@ -189,7 +190,8 @@ impl Runner {
     }
 
     pub fn exit(&mut self, world: &mut World, attempt: AttemptId) {
-        let (node, is_connected) = (self.facts.node, self.is_connected(world.now));
+        let node = self.facts.node;
+        let is_connected = self.is_connected(world.now);
         let Some(held) = self.held.get_mut(&attempt).filter(|held| held.is_running) else { return };
         if held.outcome != Outcome::Cancelled && world.log.state.paused_runs.contains(&attempt.job.run) {
             return world.after(INTERVAL, Event::Exit(node, attempt));

@@ -79,8 +79,8 @@ impl World {
     }
 
     fn submit(&mut self) {
-        let (id, label) =
-            (u128::from(self.new_number()), self.draw.pick(&["cloud", "cloud", POOLS[0], POOLS[1], OWN]));
+        let id = u128::from(self.new_number());
+        let label = self.draw.pick(&["cloud", "cloud", POOLS[0], POOLS[1], OWN]);
         let new = match self.draw.within(0..=11) {
             0 => job_requiring(label, "name == ''"),
             1 | 2 => job_requiring(label, &format!("arch != {}", self.draw.pick(&ARCHITECTURES))),
@@ -101,7 +101,8 @@ impl World {
     }
 
     fn set_pool(&mut self, name: &str) {
-        let (is_single_job, max) = (self.draw.one_in(3), self.draw.pick(&[0, 1, 2, 4, 6]));
+        let is_single_job = self.draw.one_in(3);
+        let max = self.draw.pick(&[0, 1, 2, 4, 6]);
         let settings = PoolSettings {
             min: self.draw.pick(&[0, 0, 1, 2]).min(max),
             max,
@@ -119,7 +120,8 @@ impl World {
     fn disturb_host(&mut self) {
         let at = self.draw.within(0..=self.hosts.len() as u64 - 1) as usize;
         let host = self.hosts.values_mut().nth(at).expect("it is there");
-        let (node, name) = (host.facts.node, host.facts.name.clone());
+        let node = host.facts.node;
+        let name = host.facts.name.clone();
         match self.draw.within(0..=if node.0 <= PEERS { 2 } else { 8 }) {
             0 | 1 => host.cut_until = self.now + self.draw.within(1..=3 * LEASE),
             2 => {

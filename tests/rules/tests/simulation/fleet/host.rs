@@ -121,7 +121,8 @@ impl Host {
     }
 
     fn needs_link(&self, world: &World) -> bool {
-        let (state, node) = (&world.log.state, self.facts.node);
+        let state = &world.log.state;
+        let node = self.facts.node;
         state.is_worker(node)
             && state.peer_of(node).and_then(|peer| state.nodes.get(&peer)).is_none_or(|peer| peer.lost)
     }
@@ -200,7 +201,8 @@ impl Host {
     }
 
     fn work(&mut self, world: &mut World) {
-        let (node, now) = (self.facts.node, world.now);
+        let node = self.facts.node;
+        let now = world.now;
         let report = |attempt, fence, what| Command::Report(AttemptReport { attempt, fence, node, what });
         for (attempt, held) in self.held.iter().filter(|(_, held)| held.until <= now) {
             let counts = world.log.apply(report(*attempt, held.fence, Progress::finished(held.outcome, "")));

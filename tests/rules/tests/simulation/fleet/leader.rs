@@ -70,7 +70,8 @@ impl World {
 
     fn propose(&mut self, command: impl Into<Command>) -> Result<(), Deposed> {
         let command: Command = command.into();
-        let (name, is_deposed) = (command.name(), self.fails(15));
+        let name = command.name();
+        let is_deposed = self.fails(15);
         if !is_deposed && !self.fails(15) {
             self.log.apply(command);
             return Ok(());
@@ -113,10 +114,13 @@ impl World {
             self.log.apply(ForgetRuns { runs });
         }
         // The scheduler and the scaler decide side by side, so either may act on an old state.
-        let (state, now, leader) = (&self.log.state, self.wall_clock(), &mut self.leader);
+        let state = &self.log.state;
+        let now = self.wall_clock();
+        let leader = &mut self.leader;
         let plan = leader.planner.plan(state, &leader.leases.candidates(state, clock), now);
         let demand = planner::demand(state, &leader.leases.unavailable_nodes(state, clock), now);
-        let (shrinking, growth) = (leader.scaler.shrink(state, &demand, now), demand.growth(state, now));
+        let shrinking = leader.scaler.shrink(state, &demand, now);
+        let growth = demand.growth(state, now);
         let has_refusals = !WaitExplainer::new(state, now).refused_jobs().is_empty();
         self.log.note_if(has_refusals, "job refused by a pool");
         let mut batches = [Vec::from_iter(plan.commands()), shrinking];

@@ -114,7 +114,9 @@ impl Log {
     /// Returns false if the command was refused.
     pub fn apply(&mut self, command: impl Into<Command>) -> bool {
         let command: Command = command.into();
-        let (name, entry, mut before) = (command.name(), Entry::new(self.clock, command), self.state.clone());
+        let name = command.name();
+        let entry = Entry::new(self.clock, command);
+        let mut before = self.state.clone();
         self.index += 1;
         self.note("entry");
         self.follower.apply(self.index, &entry);

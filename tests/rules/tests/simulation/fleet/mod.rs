@@ -71,7 +71,9 @@ impl World {
     /// Returns a world with its peers and pools, after `seconds` of jobs and faults.
     fn disturbed(seed: u64, seconds: u64) -> Self {
         let (log, provider, hosts, copies, answering, started, events) = Default::default();
-        let (draw, leader, calm) = (Draw::new(seed), Leader::new(0, 0, 0), 1 + seed % 3);
+        let draw = Draw::new(seed);
+        let leader = Leader::new(0, 0, 0);
+        let calm = 1 + seed % 3;
         let mut world = Self {
             now: 0,
             draw,

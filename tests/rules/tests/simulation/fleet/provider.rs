@@ -57,7 +57,8 @@ impl World {
     }
 
     fn call(&mut self, what: &str, effect: Event, answer: impl FnOnce(bool) -> Answer) {
-        let (delay, is_ok) = (self.latency(), !self.fails(5));
+        let delay = self.latency();
+        let is_ok = !self.fails(5);
         self.log.note(what);
         if is_ok {
             self.provider.bought += usize::from(matches!(effect, Event::Create(_)));
@@ -91,18 +92,21 @@ impl World {
     pub(super) fn call_list(&mut self, pool: &'static str) {
         let mut names = BTreeSet::from([format!("{pool}-db").parse().expect("a good name")]);
         for (name, shown) in &self.provider.listed {
-            let (is_shown, exists) = (shown.contains(&self.now), shown.end == u64::MAX);
+            let is_shown = shown.contains(&self.now);
+            let exists = shown.end == u64::MAX;
             self.log.note_if(exists && !is_shown, "list lacks a machine");
             self.log.note_if(is_shown && !exists, "list has a deleted machine");
             names.extend(is_shown.then(|| name.clone()));
         }
-        let (delay, is_ok) = (self.latency(), !self.fails(8));
+        let delay = self.latency();
+        let is_ok = !self.fails(8);
         self.log.note_if(!is_ok, "list failed");
         self.answer(delay, Answer::List { pool, asked: self.wall_clock(), names: is_ok.then_some(names) });
     }
 
     pub(super) fn create_now(&mut self, mut host: Host) {
-        let (name, shown) = (host.facts.name.clone(), self.now + self.listing_lag());
+        let name = host.facts.name.clone();
+        let shown = self.now + self.listing_lag();
         self.log.note_if(self.provider.deleted.contains(&name), "created after its delete");
         self.provider.listed.insert(name.clone(), shown..u64::MAX);
         host.cut_until = self.now + self.draw.within(0..=8);

@@ -21,7 +21,8 @@ impl World {
             return Ok(());
         }
         // Contradictory drains are refused.
-        let (until, earlier) = (Some(Timestamp(1)), domain::BootId(u64::MAX));
+        let until = Some(Timestamp(1));
+        let earlier = domain::BootId(u64::MAX);
         let never = self.apply(state_machine::SetDrain { node, drain, until, boot: None })?;
         let late =
             self.apply(state_machine::SetDrain { node, drain: true, until: None, boot: Some(earlier) })?;

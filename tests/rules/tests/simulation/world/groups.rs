@@ -9,7 +9,8 @@ use super::{Move, Reply, World, new_job, pick};
 /// Sometimes a concurrency group. There are only two, so that runs and jobs meet in them.
 fn concurrency(bits: u64) -> Option<Concurrency> {
     let group = format!("G{}", bits % 2);
-    let (cancel_in_progress, queue_all) = (bits & 4 == 0, bits & 8 == 0);
+    let cancel_in_progress = bits & 4 == 0;
+    let queue_all = bits & 8 == 0;
     bits.is_multiple_of(5).then_some(Concurrency { group, cancel_in_progress, queue_all })
 }
 

@@ -7,7 +7,8 @@ use super::{Command, Move, REPO, Reply, Timestamp, World, pick};
 /// Random settings for retries.
 pub(super) fn retry(bits: u64) -> Retry {
     let backoff_seconds = (bits >> 9 & 3) as u32;
-    let (failed, timed_out) = (bits & 16 == 0, bits & 32 == 0);
+    let failed = bits & 16 == 0;
+    let timed_out = bits & 32 == 0;
     Retry {
         backoff_seconds,
         failed,
@@ -44,7 +45,8 @@ impl World {
 
     /// Changes whether an environment requires reviews, or removes it.
     pub(super) fn change_environment(&mut self, one: Move) -> Result<(), String> {
-        let (name, approval) = (format!("env{}", one.a % 2), one.b & 12 != 0);
+        let name = format!("env{}", one.a % 2);
+        let approval = one.b & 12 != 0;
         let command = match one.b & 3 {
             0 => Command::from(state_machine::RemoveEnvironment { repo: REPO, name }),
             _ => Command::from(state_machine::PutEnvironment {

@@ -19,9 +19,10 @@ impl World {
         let Some((attempt, (node, fence))) = pick(&running, one.a).copied() else { return Ok(()) };
         let [kind, a, b, other, name, flag, ..] = one.b.to_le_bytes();
         let [blob @ Blob { digest, size }, data] = [a, b].map(|n| Blob { digest: [n % 4; 32], size: 10 });
-        let (other, name) = (NodeId(1 + u64::from(other) % NODES), (name % 3).to_string());
-        let (log, copies) =
-            (Some(SealedLog { blob, frame_bytes: a.into() }), vec![(digest, CopyLocation::Node(other))]);
+        let other = NodeId(1 + u64::from(other) % NODES);
+        let name = (name % 3).to_string();
+        let log = Some(SealedLog { blob, frame_bytes: a.into() });
+        let copies = vec![(digest, CopyLocation::Node(other))];
         let command = match kind % 9 {
             0 | 1 => Command::from(PutArtifact {
                 attempt,
@@ -40,7 +41,9 @@ impl World {
             5 => AddCopies { copies }.into(),
             6 => DropCopies { node: other, digests: vec![digest], keep: (flag < 128).then_some(2) }.into(),
             7 => {
-                let (scope, created_at, used_at) = ("main".to_owned(), Timestamp(0), Timestamp(0));
+                let scope = "main".to_owned();
+                let created_at = Timestamp(0);
+                let used_at = Timestamp(0);
                 let entry = CacheEntry {
                     scope,
                     key: name,

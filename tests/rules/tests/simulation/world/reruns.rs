@@ -31,7 +31,8 @@ impl World {
         }
         let index = (bits / 2 % (1 + self.state.jobs_of(of).count() as u64)) as u16;
         let scope = if bits.is_multiple_of(2) { RerunScope::Failed } else { RerunScope::Job(index) };
-        let (id, announced) = (RunId(self.mint()), self.state.jobs_to_rerun(of, scope));
+        let id = RunId(self.mint());
+        let announced = self.state.jobs_to_rerun(of, scope);
         let rerun = RerunJobs { id, of, scope, sender: "someone".to_owned(), key: String::new() };
         let again = match (self.apply(rerun)?, announced) {
             (Reply::Run { .. }, Ok(again)) => again,

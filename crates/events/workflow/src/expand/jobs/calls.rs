@@ -137,7 +137,8 @@ impl RunBuilder<'_> {
         let spec = self.intern_spec(Spec::Group(&GroupSpec::default()))?;
         let outer = &mut self.jobs[index];
         (outer.form, outer.spec) = (JobForm::Group { fail_fast: false, max_parallel: 0 }, spec);
-        let (key, name) = (format!("{} (called)", outer.key), outer.name.clone());
+        let key = format!("{} (called)", outer.key);
+        let name = outer.name.clone();
         self.push(NewJob { name, group: Some(index as u16), ..NewJob::named(&key) })
     }
 }

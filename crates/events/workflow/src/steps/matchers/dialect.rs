@@ -36,7 +36,9 @@ pub(super) fn compile(pattern: &str) -> Result<Regex, RegexError> {
 
 /// Translates a .NET pattern. Escapes characters that are literal in .NET but special in the `regex` crate.
 fn to_rust_syntax(pattern: &str) -> String {
-    let (mut out, mut in_class, mut chars) = (String::new(), false, pattern.chars());
+    let mut out = String::new();
+    let mut in_class = false;
+    let mut chars = pattern.chars();
     let is_set = |text: &str| [r"\w", r"\d", r"\s", r"\W", r"\D", r"\S"].contains(&text);
     while let Some(next) = chars.next() {
         let rest = chars.as_str();

@@ -106,7 +106,8 @@ impl RunQueries {
     }
 
     fn compare_materials(&self, view: &mut ComparisonView, key: &str, attempts: [Option<AttemptId>; 2]) {
-        let (mut sides, materials) = (<[Facts; 2]>::default(), attempts.map(|id| self.state.materials(id?)));
+        let mut sides = <[Facts; 2]>::default();
+        let materials = attempts.map(|id| self.state.materials(id?));
         let are_both_known = materials.iter().all(Option::is_some);
         for (side, facts) in sides.iter_mut().enumerate() {
             let Some((id, job)) = attempts[side].and_then(|id| Some((id, self.job(id.job)?))) else {

@@ -86,7 +86,8 @@ fn extended_hue(mut values: impl Iterator<Item = u16>) -> Option<usize> {
 /// Returns the index in `HUES` that is closest to a colour. Bits 0, 1 and 2 of the index mean red, green and
 /// blue.
 fn nearest_hue([red, green, blue]: [u16; 3]) -> usize {
-    let (low, high) = (red.min(green).min(blue), red.max(green).max(blue));
+    let low = red.min(green).min(blue);
+    let high = red.max(green).max(blue);
     if high - low < 40 {
         return if high < 180 { 0 } else { 7 };
     }
@@ -105,7 +106,8 @@ struct Screen {
 
 impl Screen {
     fn from_line(line: &[u8]) -> Self {
-        let (mut screen, mut scanner) = (Self::default(), Scanner::default());
+        let mut screen = Self::default();
+        let mut scanner = Scanner::default();
         String::from_utf8_lossy(line).chars().for_each(|c| scanner.advance(c, |token| screen.apply(token)));
         screen
     }
@@ -168,7 +170,8 @@ pub(super) fn coloured(line: &[u8]) -> Markup {
 /// Like [`coloured`], and makes links of URLs.
 pub(super) fn linked(line: &[u8]) -> Markup {
     let screen = Screen::from_line(line);
-    let (text, mut done) = (screen.text(), 0);
+    let text = screen.text();
+    let mut done = 0;
     html! {
         @for url in urls(&text) {
             (screen.draw(std::mem::replace(&mut done, url.end)..url.start))

@@ -64,7 +64,8 @@ impl Line {
     /// Renders one line. `is_tab_stop` is false for most lines; otherwise keyboard users would need hundreds
     /// of key presses to get past a step.
     fn draw(&self, page: &str, focus: Option<u64>, is_tab_stop: bool) -> Markup {
-        let (id, has_focus) = (format!("L{}", self.number), focus == Some(self.number));
+        let id = format!("L{}", self.number);
+        let has_focus = focus == Some(self.number);
         let time = DateTime::from_timestamp_millis(self.at as i64).unwrap_or_default();
         let text = html! {
             time { (time.format("%H:%M:%S%.3f").to_string()) }

@@ -38,7 +38,8 @@ impl Step {
     pub fn draw(&self, page: &str, window: &[Line], focus: Option<u64>) -> Markup {
         let at = |number| window.partition_point(|line| line.number < number);
         let shown = &window[at(self.lines.start)..at(self.lines.end)];
-        let (first, last) = (self.lines.start, self.lines.end.saturating_sub(1));
+        let first = self.lines.start;
+        let last = self.lines.end.saturating_sub(1);
         let start = shown.first().map_or(first, |line| line.number);
         let end = start + shown.len() as u64;
         html! {

@@ -131,7 +131,8 @@ impl Spares {
         count_request(key.0, ready.is_some());
         let Spare { directory, recipe } = ready?;
         self.publish();
-        let (trash, target) = (Arc::clone(&self.trash), to.clone());
+        let trash = Arc::clone(&self.trash);
+        let target = to.clone();
         let moved = blocking(move || {
             let moved = target
                 .parent()
@@ -254,7 +255,8 @@ impl Spares {
 fn plan(demands: &mut HashMap<Key, Demand>, mut bytes_left: u64) -> (Option<Recipe>, Vec<PathBuf>) {
     let mut ranked = Vec::from_iter(demands.drain().map(|(key, demand)| (demand.score(), key, demand)));
     ranked.sort_by(|one, other| other.0.total_cmp(&one.0));
-    let (mut next, mut unwanted) = (None, Vec::new());
+    let mut next = None;
+    let mut unwanted = Vec::new();
     for (rank, (score, key, mut demand)) in ranked.into_iter().enumerate() {
         let is_remembered = rank < MAX_DEMANDS && score >= MIN_SCORE;
         if is_remembered && demand.bytes < bytes_left {

@@ -79,7 +79,8 @@ impl WarmContainers {
     ) -> Option<Template> {
         let image_id =
             self.engine.sidecars().filter(|_| self.limit() > 0)?.image_id(&spec.image).await.ok()?;
-        let (spec, root) = (spec.clone(), attempt.root.clone());
+        let spec = spec.clone();
+        let root = attempt.root.clone();
         blocking(move || Ok(Template::new(spec, image_id, &root))).await.ok()?
     }
 
@@ -101,7 +102,9 @@ impl WarmContainers {
         else {
             return Ok(None);
         };
-        let (warm, attempt, own) = (directory.clone(), attempt.clone(), spec.clone());
+        let warm = directory.clone();
+        let attempt = attempt.clone();
+        let own = spec.clone();
         let moved =
             blocking(move || warm.is_waiting().then(|| warm.move_into(&attempt, own)).transpose()).await;
         if matches!(moved, Ok(Some(()))) {
@@ -128,7 +131,8 @@ impl WarmContainers {
     /// Asks for the containers of the jobs that may follow a starting one. A job that has not run here probably needs
     /// one like `own`.
     pub(crate) fn expect_next(&self, job: JobId, own: Option<&Template>) {
-        let (state, slots) = (self.node.replica.view(), self.node.options.preparation.slots);
+        let state = self.node.replica.view();
+        let slots = self.node.options.preparation.slots;
         let next = Vec::from_iter(RecurringJob::after(&state, job).take(slots));
         self.update(|expected| {
             let unknown = next.iter().rev().filter(|job| !expected.ask_again(job)).count();
@@ -249,7 +253,8 @@ impl WarmContainers {
     async fn start(&self, engine: &dyn PreparingEngine, template: &Template) -> Result<(), Error> {
         let failed =
             |error: std::io::Error| Error::Machine { action: "start a warm container", why: error.into() };
-        let (directory, spec) = (WarmDirectory::new_in(&self.directory), template.spec.clone());
+        let directory = WarmDirectory::new_in(&self.directory);
+        let spec = template.spec.clone();
         let own = directory.clone();
         let created = blocking(move || Ok((own.create(spec)?, own.lock_permit()?))).await;
         let (spec, permit_lock) = created.map_err(failed)?;

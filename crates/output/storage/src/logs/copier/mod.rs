@@ -118,8 +118,10 @@ impl SpoolCopier {
     pub fn pump(&mut self) -> Result<PumpResult, Error> {
         self.check_masking()?;
         let bytes = self.spool.read(self.progress.read)?;
-        let (mut used, mut out, mut pumped, mut progress) =
-            (0, Vec::new(), PumpResult::default(), self.progress);
+        let mut used = 0;
+        let mut out = Vec::new();
+        let mut pumped = PumpResult::default();
+        let mut progress = self.progress;
         let mut found_commands = Vec::new();
         loop {
             let (mut frame, len) = match self.decode_frame(&bytes[used..], &progress) {
@@ -131,7 +133,8 @@ impl SpoolCopier {
             used += len;
             progress.read += len as u64;
             frame.at_ms = (self.correct_time)(Timestamp(frame.at_ms)).0;
-            let (at, step) = (Timestamp(frame.at_ms), frame.step);
+            let at = Timestamp(frame.at_ms);
+            let step = frame.step;
             match into_output(frame) {
                 Ok((stream, bytes)) => {
                     let piece = Piece { at, step, stream, spool_end: progress.read, bytes };
@@ -272,7 +275,8 @@ impl SpoolCopier {
         words: &str,
         note: Option<Content>,
     ) -> Result<(), Error> {
-        let (mut out, mut progress) = (Vec::new(), self.progress);
+        let mut out = Vec::new();
+        let mut progress = self.progress;
         self.last = (at, step);
         self.encode_drop_marker(&mut progress, &mut out);
         for piece in self.masked(words).as_bytes().chunks(MAX_FRAME_BYTES) {
@@ -303,7 +307,9 @@ impl SpoolCopier {
         stream: Stream,
         bytes: Vec<u8>,
     ) -> Result<Vec<Event>, Error> {
-        let (mut out, mut progress, mut found_commands) = (Vec::new(), self.progress, Vec::new());
+        let mut out = Vec::new();
+        let mut progress = self.progress;
+        let mut found_commands = Vec::new();
         for bytes in bytes.chunks(MAX_FRAME_BYTES / 2).map(<[u8]>::to_vec) {
             let piece = Piece { at, step, stream, spool_end: progress.read, bytes };
             let groups = self.filter_piece(piece, &mut found_commands)?;
@@ -320,7 +326,8 @@ impl SpoolCopier {
     /// # Errors
     /// [`Error::Io`] if the log cannot be written or synced.
     pub fn sync(&mut self) -> Result<(), Error> {
-        let (mut out, mut progress) = (Vec::new(), self.progress);
+        let mut out = Vec::new();
+        let mut progress = self.progress;
         self.encode_drop_marker(&mut progress, &mut out);
         self.commit(&out, progress)?;
         self.log.sync_data().map_err(|source| self.log_error("sync", source))
@@ -368,7 +375,8 @@ impl SpoolCopier {
     }
 
     fn encode_frame(&self, content: Content, progress: &mut CopyProgress, out: &mut Vec<u8>) {
-        let ((at, step), before) = (self.last, out.len());
+        let (at, step) = self.last;
+        let before = out.len();
         let frame = Frame { at, step, spool_end: progress.spool, offset: progress.output, content };
         frame.encode(out);
         progress.output += frame.output_len();

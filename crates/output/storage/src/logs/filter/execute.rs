@@ -43,7 +43,8 @@ impl Filter {
         let scan = &mut self.streams[stream_at];
         let text = std::mem::take(&mut scan.text);
         scan.line = LineKind::Head;
-        let (to, from) = (scan.pos - ending, scan.pos - ending - text.len() as u64);
+        let to = scan.pos - ending;
+        let from = scan.pos - ending - text.len() as u64;
         let line = String::from_utf8_lossy(&text);
         let line = line.trim_end_matches('\r');
         if let Some(token) = &self.stop_token {
