@@ -4,6 +4,7 @@ use crate::source::{code_only, line_of};
 use crate::tree::File;
 use crate::violation::Violation;
 use regex::Regex;
+use std::sync::LazyLock;
 
 const BANNED: &[(&str, &str)] = &[
     (
@@ -15,6 +16,9 @@ const BANNED: &[(&str, &str)] = &[
         "give this error its own variant, so that callers can recognize it",
     ),
 ];
+
+static TUPLE_BINDING: LazyLock<Regex> =
+    LazyLock::new(|| Regex::new(r"\blet\s+\([^=;]+\)\s*=\s*\(").expect("a constant pattern"));
 
 /// The files that may read `from_fork`: those that define, fill in or pass on the field, and the one that judges it.
 const KNOW_FORKS: [&str; 4] = [
@@ -59,6 +63,34 @@ pub fn habits(file: &File) -> Vec<Violation> {
     found
 }
 
+/// Reports `let (a, b) = (x, y);`. A pattern that can fail, as in `let ... else`, tests its values together, and may stay.
+pub fn tuple_bindings(file: &File) -> Vec<Violation> {
+    if !file.is_rust() {
+        return Vec::new();
+    }
+
+    let code = code_only(&file.text);
+    let starts = TUPLE_BINDING.find_iter(&code);
+    let bindings = starts.filter(|start| is_whole_value(&code[start.end()..]));
+
+    let why = "binds several values at once: give each its own `let`";
+    bindings.map(|start| Violation::new(&file.path, line_of(&code, start.start()), why)).collect()
+}
+
+/// Returns whether the statement ends with the parenthesis that was opened just before `rest`.
+fn is_whole_value(rest: &str) -> bool {
+    let mut depth = 1;
+    for (at, c) in rest.char_indices() {
+        match c {
+            '(' => depth += 1,
+            ')' if depth == 1 => return rest[at..].starts_with(");"),
+            ')' => depth -= 1,
+            _ => {}
+        }
+    }
+    false
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -74,6 +106,18 @@ mod tests {
         ] {
             assert_eq!(habits(&File::sample("actors/src/a.rs", code)).len(), 1, "{code}");
         }
+    }
+
+    #[test]
+    fn only_tuples_that_pack_bindings_are_reported() {
+        let count = |code| tuple_bindings(&File::sample("actors/src/a.rs", code)).len();
+
+        assert_eq!(count("let (a, mut b) = (f(1), [0; 2]);"), 1);
+        assert_eq!(count("let (a, b): (u8, u8) =\n    (1, 2);"), 1);
+        assert_eq!(count("let (a, b) = channel();"), 0);
+        assert_eq!(count("let (a, b) = (self.split)(text);"), 0);
+        assert_eq!(count("let (Some(a), Some(b)) = (x, y) else { return };"), 0);
+        assert_eq!(count("if let (Some(a), true) = (x, y) { f(a); }"), 0);
     }
 
     #[test]

@@ -55,6 +55,11 @@ fn code_has_no_forbidden_patterns() {
 }
 
 #[test]
+fn each_let_binds_one_value() {
+    check_each(conventions::tuple_bindings);
+}
+
+#[test]
 fn background_loops_report_to_health() {
     check_each(loops::unreported);
 }
