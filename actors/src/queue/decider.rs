@@ -1,5 +1,5 @@
-//! Evaluates jobs that depend on the results of the jobs they need, and commits each verdict to the Raft log.
-//! A new leader either finds the verdict committed or computes the same one again.
+//! Evaluates jobs that depend on the results of the jobs they need, and commits each decision to the Raft log.
+//! A new leader either finds the decision committed or computes the same one again.
 //!
 //! A repository's jobs are evaluated one at a time, and different repositories concurrently. Slow expressions
 //! therefore delay only their own repository.
@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use cluster_state::ClusterState;
 use common::tasks::Task;
-use domain::{JobId, Reply, RepoId, Verdict};
+use domain::{JobDecision, JobId, Reply, RepoId};
 use expansion::isolation;
 use expansion::isolation::tasks::Decide;
 use faults::Point;
@@ -84,26 +84,27 @@ fn batches(state: &ClusterState, busy: &HashSet<Option<RepoId>>) -> BTreeMap<Opt
     batches
 }
 
-/// Evaluates a job and proposes the verdict. Returns whether the cluster accepted the verdict.
+/// Evaluates a job and proposes the decision. Returns whether the cluster accepted the decision.
 async fn decide(queue: &QueueContext, job: JobId) -> bool {
-    let verdict = match build_decide_task(&queue.replica.state(), job) {
+    let decision = match build_decide_task(&queue.replica.state(), job) {
         Ok(task) => queue.options.isolation.run(task, Arc::new(NoFiles)).await,
-        Err(error) => Ok(Verdict::Fail { reason: error.to_string() }),
+        Err(error) => Ok(JobDecision::Fail { reason: error.to_string() }),
     };
-    let verdict = match verdict {
-        Ok(verdict) => verdict,
+    let decision = match decision {
+        Ok(decision) => decision,
         Err(error @ isolation::Error::Start(_)) => {
             queue.tasks().record_failure(Task::Decisions, "", &format!("{job}: {error}"));
             return false;
         }
         // Fail the job. Otherwise its evaluation would crash again and again without anybody noticing.
-        Err(error) => Verdict::Fail { reason: format!("failed to decide the job: {error}") },
+        Err(error) => JobDecision::Fail { reason: format!("failed to decide the job: {error}") },
     };
-    let mut proposed = queue.propose(Task::Decisions, state_machine::DecideJob { job, verdict }.into()).await;
+    let mut proposed =
+        queue.propose(Task::Decisions, state_machine::DecideJob { job, decision }.into()).await;
     if let Err(error @ ProposeError::TooLarge { .. }) = &proposed {
-        // Retrying cannot shrink the verdict, so fail the job with a reason that users can see.
-        let verdict = Verdict::Fail { reason: format!("the decided job is too large: {error}") };
-        proposed = queue.propose(Task::Decisions, state_machine::DecideJob { job, verdict }.into()).await;
+        // Retrying cannot shrink the decision, so fail the job with a reason that users can see.
+        let decision = JobDecision::Fail { reason: format!("the decided job is too large: {error}") };
+        proposed = queue.propose(Task::Decisions, state_machine::DecideJob { job, decision }.into()).await;
     }
     match proposed {
         Ok(Reply::Refused(refusal)) => tracing::debug!(%job, %refusal, "job was already decided"),

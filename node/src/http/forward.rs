@@ -55,7 +55,7 @@ impl Forwarder {
             .await??;
         let path = start.split(|byte| b" ?".contains(byte)).nth(1).unwrap_or_default();
         let mut reader = start.as_slice().chain(reader);
-        let verdict = match path {
+        let decision = match path {
             b"/healthz" => Ok(()),
             b"/readyz" => (self.readiness)(),
             _ => match self.uplink.open(&Purpose::Http).await {
@@ -77,7 +77,7 @@ impl Forwarder {
             },
         };
         let answer = hyper::service::service_fn(|_| {
-            std::future::ready(Ok::<_, Infallible>(match &verdict {
+            std::future::ready(Ok::<_, Infallible>(match &decision {
                 Ok(()) if path == b"/healthz" => "ok\n".into_response(),
                 Ok(()) => warp::reply::json(&api::dto::Ready { ready: true }).into_response(),
                 Err(why @ (NotReady::NotRegistered | NotReady::Unfit(_))) => {

@@ -3,8 +3,8 @@
 use std::fmt::Debug;
 
 use domain::{
-    Action, Concurrency, Condition, Container, Event, EventKind, JobForm, JobSpec, NewJob, NewRun, RunId,
-    SpecBytes, StepSpec, Verdict,
+    Action, Concurrency, Condition, Container, Event, EventKind, JobDecision, JobForm, JobSpec, NewJob,
+    NewRun, RunId, SpecBytes, StepSpec,
 };
 use serde_json::json;
 use workflow::contexts::RunFacts;
@@ -91,15 +91,15 @@ fn of_run(event: &Event, run: &NewRun, text: &mut String) {
     for job in run.jobs.iter().filter(|job| job.form == JobForm::Undecided) {
         let at = format!("{kind} job {:?} once decided", job.key);
         match decided(event, run, job) {
-            Verdict::Skip | Verdict::SkipBecause { .. } => *text += &format!("{at} is skipped\n"),
-            Verdict::Fail { reason } => *text += &format!("{at} fails: {reason}\n"),
-            Verdict::Become { jobs, specs } => of_jobs(&at, &jobs, &specs, text),
+            JobDecision::Skip | JobDecision::SkipBecause { .. } => *text += &format!("{at} is skipped\n"),
+            JobDecision::Fail { reason } => *text += &format!("{at} fails: {reason}\n"),
+            JobDecision::Become { jobs, specs } => of_jobs(&at, &jobs, &specs, text),
         }
     }
 }
 
 /// What a job is when all that it needs has succeeded, with an output.
-fn decided(event: &Event, run: &NewRun, job: &NewJob) -> Verdict {
+fn decided(event: &Event, run: &NewRun, job: &NewJob) -> JobDecision {
     let needs = || job.needs.iter().map(|index| run.jobs[usize::from(*index)].key.as_str());
     let outputs = Value::object([("version", Value::text("1"))]);
     let need = Value::object([("result", Value::text("success")), ("outputs", outputs)]);

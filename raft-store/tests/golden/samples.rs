@@ -305,7 +305,7 @@ fn first_commands() -> Result<Vec<Command>> {
         report(Progress::Resumed),
         Command::from(state_machine::DecideJob {
             job: JOB,
-            verdict: Verdict::Become { jobs: new_run().jobs, specs: vec![SpecBytes(Arc::from([7]))] },
+            decision: JobDecision::Become { jobs: new_run().jobs, specs: vec![SpecBytes(Arc::from([7]))] },
         }),
         Command::from(state_machine::ApproveRun { run: RunId(1), sender: "s".to_owned() }),
         Command::from(state_machine::PutSecret { repo: RepoId(1), name: "N".to_owned(), value: sealed() }),

@@ -12,9 +12,9 @@ use domain::limits::DAY_MILLIS;
 use domain::settings::MEMORY_SECONDS;
 use domain::{
     AttemptDetails, AttemptId, CopyLocation, Coverage, DeliveryId, Event, EventKind, ExpansionSummary,
-    FailureExcerpt, Fence, JobId, JobSpec, JobState, LogIndex, Material, MaterialKind, Materials,
-    MoveFinding, NewRun, NodeId, Outcome, Phase, Reply, RepoId, ResourceUse, Resources, RunId, SkipCause,
-    SkippedWorkflow, StepResult, TestFingerprints, TestSummary, Timestamp, Triggers, Verdict,
+    FailureExcerpt, Fence, JobDecision, JobId, JobSpec, JobState, LogIndex, Material, MaterialKind,
+    Materials, MoveFinding, NewRun, NodeId, Outcome, Phase, Reply, RepoId, ResourceUse, Resources, RunId,
+    SkipCause, SkippedWorkflow, StepResult, TestFingerprints, TestSummary, Timestamp, Triggers,
 };
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
@@ -238,7 +238,7 @@ impl Past {
                 self.state.jobs_of(run).find(|(_, job)| is_ready(job.state)).map(|(id, job)| (id, job.state));
             match next {
                 Some((job, JobState::Queued)) => self.attempt(job, failing)?,
-                Some((job, _)) => drop(self.apply(DecideJob { job, verdict: Verdict::Skip })?),
+                Some((job, _)) => drop(self.apply(DecideJob { job, decision: JobDecision::Skip })?),
                 None => break,
             }
         }

@@ -70,9 +70,9 @@ impl Client {
         answer.bytes().await.ok().filter(|_| is_ok).map(Vec::from)
     }
 
-    /// Returns the node's verdict on the cluster's health, or `None` if there is no answer.
+    /// Returns the node's assessment of the cluster's health, or `None` if there is no answer.
     pub async fn health(&self) -> Option<Value> {
-        self.get("/v1/health").await.map(|(_, verdict)| verdict)
+        self.get("/v1/health").await.map(|(_, health)| health)
     }
 
     pub async fn metrics(&self) -> Option<String> {

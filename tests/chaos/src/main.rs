@@ -89,7 +89,7 @@ async fn all(args: &Args) -> std::io::Result<Conclusion> {
         write_round(&ended, &out)?;
         let round = Round::of(seed, &ended);
         println!("{}", round.line());
-        for violation in &round.verdict.violations {
+        for violation in &round.judgement.violations {
             println!("  {}: {}", violation.invariant.name(), violation.found);
         }
         report.rounds.push(round);

@@ -18,7 +18,7 @@ use crate::faults::{self, Class, Lane, MIN_FREE_MIB};
 use crate::gather::gather;
 use crate::history::{History, Nanos, Node};
 use crate::now_nanos;
-use crate::oracle::{Invariant, Verdict, Violation, judge};
+use crate::oracle::{Invariant, Judgement, Violation, judge};
 use crate::push::register;
 use crate::work::Kind;
 use crate::workload::Workload;
@@ -61,7 +61,7 @@ pub struct Settings {
 /// The results of a chaos run.
 pub struct Ended {
     pub history: History,
-    pub verdict: Verdict,
+    pub judgement: Judgement,
 }
 
 /// Runs a seed. A panic counts as a violation, and the history until then is still checked.
@@ -71,19 +71,19 @@ pub async fn run(settings: &Settings) -> Ended {
     let world = shared.lock().unwrap().take();
     let mut history = world.as_ref().map_or_else(History::default, |world| world.history().clone());
     history.ended = now_nanos();
-    let mut verdict = judge(&history);
+    let mut judgement = judge(&history);
     if let Err(panic) = ended {
-        verdict.violations.push(Violation {
+        judgement.violations.push(Violation {
             invariant: Invariant::EverythingEnds,
             found: format!("the run panicked: {}", words(&*panic)),
         });
     }
     if let (Some(world), Some(keep)) = (world, &settings.keep)
-        && !verdict.violations.is_empty()
+        && !judgement.violations.is_empty()
     {
         keep_logs(&*world.cluster.lock().await, keep);
     }
-    Ended { history, verdict }
+    Ended { history, judgement }
 }
 
 fn words(panic: &(dyn std::any::Any + Send)) -> String {

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use cluster_state::HoldReason;
 use domain::JobState::{Deciding, Finished, Held, Open, Placed, Queued, Running, Waiting};
 use domain::{
-    Concurrency, Condition, Event, EventKind, JobForm, JobId, NewJob, NewRun, Outcome, Reply, RunId,
-    SpecBytes, Verdict, limits,
+    Concurrency, Condition, Event, EventKind, JobDecision, JobForm, JobId, NewJob, NewRun, Outcome, Reply,
+    RunId, SpecBytes, limits,
 };
 use state_machine::Command;
 
@@ -31,12 +31,12 @@ fn after(key: &str, needs: &[u16]) -> NewJob {
     NewJob { needs: needs.to_vec(), ..NewJob::named(key) }
 }
 
-fn decide(cluster: &mut Cluster, job: JobId, verdict: Verdict) {
-    cluster.done(state_machine::DecideJob { job, verdict });
+fn decide(cluster: &mut Cluster, job: JobId, decision: JobDecision) {
+    cluster.done(state_machine::DecideJob { job, decision });
 }
 
-fn becomes(jobs: Vec<NewJob>) -> Verdict {
-    Verdict::Become { jobs, specs: vec![SpecBytes(Arc::from([9u8]))] }
+fn becomes(jobs: Vec<NewJob>) -> JobDecision {
+    JobDecision::Become { jobs, specs: vec![SpecBytes(Arc::from([9u8]))] }
 }
 
 #[test]
@@ -89,14 +89,14 @@ fn what_is_undecided_is_decided_when_what_it_needs_has_ended() {
     assert_eq!(cluster.states(1)[1..], [Deciding, Deciding, Deciding]);
     assert!(
         cluster.state.runs.get(&RunId(1)).is_some_and(|run| run.cancel_requested),
-        "which its verdicts ask"
+        "which its decisions ask"
     );
     decide(
         &mut cluster,
         job(1, 1),
         becomes(vec![NewJob { survives_cancel: true, ..NewJob::named("notify") }]),
     );
-    decide(&mut cluster, job(1, 2), Verdict::Skip);
+    decide(&mut cluster, job(1, 2), JobDecision::Skip);
     // This was decided before the leader knew of the cancellation.
     decide(&mut cluster, job(1, 3), becomes(vec![NewJob::named("late")]));
     assert_eq!(cluster.states(1)[1..], [Queued, Finished(Outcome::Cancelled), Finished(Outcome::Cancelled)]);
@@ -192,14 +192,14 @@ fn a_job_that_lasts_keeps_its_place() {
 }
 
 #[test]
-fn jobs_from_verdicts_count_towards_the_limits_of_the_run() {
+fn jobs_from_decisions_count_towards_the_limits_of_the_run() {
     let mut cluster = Cluster::new();
     let undecided = |key: &str| NewJob { form: JobForm::Undecided, ..after(key, &[0]) };
     cluster.push(vec![run(1, vec![NewJob::named("a"), undecided("b"), undecided("c"), undecided("d")])]);
     cluster.finish(job(1, 0), Outcome::Succeeded);
     let large =
         |byte: u8| vec![SpecBytes(vec![byte; limits::spec_bytes(domain::Release::FIRST) * 2 / 3].into())];
-    let one = |specs| Verdict::Become { jobs: vec![NewJob::named("x")], specs };
+    let one = |specs| JobDecision::Become { jobs: vec![NewJob::named("x")], specs };
     decide(&mut cluster, job(1, 1), one(large(1)));
     decide(&mut cluster, job(1, 2), one(large(1)));
     decide(&mut cluster, job(1, 3), one(large(2)));

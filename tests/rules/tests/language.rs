@@ -1,11 +1,11 @@
-//! Features of workflows beyond plain graphs of jobs: groups, verdicts, concurrency, approval, schedules, and
+//! Features of workflows beyond plain graphs of jobs: groups, decisions, concurrency, approval, schedules, and
 //! workflows that follow others.
 
 use std::sync::Arc;
 
 use domain::{
-    Concurrency, DeliveryId, DeliveryState, Event, EventKind, JobForm, JobState, NewJob, NewRun, Outcome,
-    Refusal, Reply, RunId, Schedule, SpecBytes, Timestamp, Triggers, Verdict, WorkflowRunTrigger,
+    Concurrency, DeliveryId, DeliveryState, Event, EventKind, JobDecision, JobForm, JobState, NewJob, NewRun,
+    Outcome, Refusal, Reply, RunId, Schedule, SpecBytes, Timestamp, Triggers, WorkflowRunTrigger,
 };
 use state_machine::Command;
 
@@ -65,7 +65,7 @@ fn matrix_runs_at_most_max_parallel_jobs() {
 }
 
 #[test]
-fn an_undecided_job_becomes_what_the_verdict_says_and_is_undecided_again_in_a_rerun() {
+fn an_undecided_job_becomes_what_the_decision_says_and_is_undecided_again_in_a_rerun() {
     let mut cluster = Cluster::new();
     let undecided = NewJob { needs: vec![0], form: JobForm::Undecided, ..NewJob::named("b") };
     let after = NewJob { needs: vec![1], ..NewJob::named("c") };
@@ -75,7 +75,7 @@ fn an_undecided_job_becomes_what_the_verdict_says_and_is_undecided_again_in_a_re
     assert_eq!(cluster.states(1)[1], Deciding);
     let specs = vec![SpecBytes(Arc::from([9u8]))];
     let jobs = matrix(false, 0).into_iter().filter(|job| job.key != "after").collect();
-    cluster.done(state_machine::DecideJob { job: job(1, 1), verdict: Verdict::Become { jobs, specs } });
+    cluster.done(state_machine::DecideJob { job: job(1, 1), decision: JobDecision::Become { jobs, specs } });
     assert_eq!(cluster.states(1)[1..], [Open, Waiting(1), Queued, Queued, Queued]);
     (3..6).for_each(|index| cluster.finish(job(1, index), Outcome::Succeeded));
     cluster.finish(job(1, 2), Outcome::Succeeded);
@@ -87,8 +87,10 @@ fn an_undecided_job_becomes_what_the_verdict_says_and_is_undecided_again_in_a_re
     assert_eq!(cluster.states(2), [Queued, Waiting(1), Waiting(1)]);
     cluster.finish(job(2, 0), Outcome::Succeeded);
     let reason = "ci.yml:3:1: no".to_owned();
-    cluster
-        .done(state_machine::DecideJob { job: job(2, 1), verdict: Verdict::Fail { reason: reason.clone() } });
+    cluster.done(state_machine::DecideJob {
+        job: job(2, 1),
+        decision: JobDecision::Fail { reason: reason.clone() },
+    });
     assert_eq!(cluster.state.reasons.get(&job(2, 1)).map(|why| why.to_string()), Some(reason));
     assert_eq!(cluster.outcome(2), Some(Outcome::Failed));
 }

@@ -7,10 +7,10 @@ use cluster_state::{RerunScope, WaitReason, lifted_protections};
 use domain::ListedJobs::{All, Outsiders};
 use domain::StoredMode::{Block, Inherit, Off, Warn};
 use domain::{
-    AttemptDetails, BootId, Edition, Event, EventKind, HostList, HostRule, JobForm, JobId, ListChange,
-    ListMode, ListTarget, ListedJobs, MAX_HOST_RULES, NETWORK_GUARD_ATTRIBUTE, NetworkRule,
+    AttemptDetails, BootId, Edition, Event, EventKind, HostList, HostRule, JobDecision, JobForm, JobId,
+    ListChange, ListMode, ListTarget, ListedJobs, MAX_HOST_RULES, NETWORK_GUARD_ATTRIBUTE, NetworkRule,
     NetworkRuleSource, NetworkRules, NewJob, NodeId, NodeProperties, Outcome, Release, RepoId, Reuse, RunId,
-    SetupReport, StoredMode, Timestamp, Verdict,
+    SetupReport, StoredMode, Timestamp,
 };
 use planner::Planner;
 use state_machine::{
@@ -155,9 +155,9 @@ fn list_of_a_caller_holds_for_decided_jobs_and_reruns() {
     let undecided = NewJob { group: Some(0), form: JobForm::Undecided, ..NewJob::named("call/late") };
     let new = run(1, vec![call_with_list("a.test"), undecided]);
     assert!(new.clone().for_release(Release::FOURTH).error.expect("it fails").contains("release 0.5"));
-    let verdict = Verdict::Become { jobs: vec![NewJob::named("call/late")], specs: new.specs.clone() };
+    let decision = JobDecision::Become { jobs: vec![NewJob::named("call/late")], specs: new.specs.clone() };
     cluster.push(vec![new]);
-    cluster.done(DecideJob { job: job(1, 1), verdict });
+    cluster.done(DecideJob { job: job(1, 1), decision });
     assert!(!cluster.try_place(job(1, 1)));
     cluster.done(with_guard(NODE, NodeProperties::default()));
     cluster.finish(job(1, 1), Outcome::Failed);
@@ -183,7 +183,7 @@ fn lists_of_decided_jobs_count_towards_the_size_of_their_run() {
         let jobs = [call_with_list("")].into_iter().chain((0..10).map(member)).collect();
         cluster.done(DecideJob {
             job: job(1, index),
-            verdict: Verdict::Become { jobs, specs: new.specs.clone() },
+            decision: JobDecision::Become { jobs, specs: new.specs.clone() },
         });
     }
     let is_too_large =

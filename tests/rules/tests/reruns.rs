@@ -4,7 +4,7 @@ use cluster_state::{HoldReason, RerunScope};
 use domain::JobState::{Deciding, Finished, Held, Open, Queued, Waiting};
 use domain::Outcome::{Cancelled, Failed, Succeeded, TimedOut};
 use domain::{
-    Concurrency, Condition, Event, JobForm, JobId, JobState, NewJob, NewRun, Reply, RunId, Verdict,
+    Concurrency, Condition, Event, JobDecision, JobForm, JobId, JobState, NewJob, NewRun, Reply, RunId,
 };
 use state_machine::RerunJobs;
 
@@ -26,7 +26,7 @@ fn matrix(members: &[&str]) -> Vec<NewJob> {
 
 fn become_matrix(cluster: &mut Cluster, job: JobId, members: &[&str]) {
     let NewRun { jobs, specs, .. } = run(0, matrix(members));
-    cluster.done(state_machine::DecideJob { job, verdict: Verdict::Become { jobs, specs } });
+    cluster.done(state_machine::DecideJob { job, decision: JobDecision::Become { jobs, specs } });
 }
 
 fn pushed(jobs: Vec<NewJob>) -> Cluster {

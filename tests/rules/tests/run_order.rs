@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use cluster_state::{ClusterState, RerunScope};
 use domain::{
-    Action, Concurrency, Condition, DeliveryId, Edition, Event, EventKind, Fence, JobForm, JobId, JobSpec,
-    MoveFinding, NewJob, NewRun, Outcome, Release, RepoId, Resources, RunId, SpecBytes, StepSpec, Timestamp,
-    TrustLevel, Verdict, VerifiedFacts,
+    Action, Concurrency, Condition, DeliveryId, Edition, Event, EventKind, Fence, JobDecision, JobForm,
+    JobId, JobSpec, MoveFinding, NewJob, NewRun, Outcome, Release, RepoId, Resources, RunId, SpecBytes,
+    StepSpec, Timestamp, TrustLevel, VerifiedFacts,
 };
 use state_machine::{
     AcceptDelivery, AssignExpansion, Command, DecideJob, ExpandDelivery, MoveRefs, PrioritizeRun,
@@ -230,7 +230,7 @@ fn dynamic_matrix_counts_with_its_real_size() {
     let NewRun { mut jobs, specs, .. } = checks(0, 21);
     jobs[0].form = JobForm::Group { fail_fast: false, max_parallel: 0 };
     jobs[1..].iter_mut().for_each(|job| job.group = Some(0));
-    cluster.done(DecideJob { job: job(1, 0), verdict: Verdict::Become { jobs, specs } });
+    cluster.done(DecideJob { job: job(1, 0), decision: JobDecision::Become { jobs, specs } });
     send(cluster, pull(2, "b"), checks(2, 3));
     assert_eq!(queue(cluster), [2, 1]);
     assert_eq!(reasons(cluster, job(1, 1)), ["awaited", "takes_turns"]);

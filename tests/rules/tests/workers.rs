@@ -4,9 +4,9 @@ use cluster_state::invariants::check_state;
 use cluster_state::{ReplicaPolicy, RerunScope, WaitReason};
 use domain::limits::MISSING_LABELS_MILLIS;
 use domain::{
-    AttemptDetails, Blob, BootId, ClusterId, CopyLocation, Event, EventKind, FORKS_LABEL, JobForm, JobId,
-    JobState, KeyId, Labels, NewJob, NodeId, Outcome, Pack, Policy, PoolSettings, RunId, Timestamp, TokenId,
-    Verdict, WorkerKind,
+    AttemptDetails, Blob, BootId, ClusterId, CopyLocation, Event, EventKind, FORKS_LABEL, JobDecision,
+    JobForm, JobId, JobState, KeyId, Labels, NewJob, NodeId, Outcome, Pack, Policy, PoolSettings, RunId,
+    Timestamp, TokenId, WorkerKind,
 };
 use state_machine::{
     AddCopies, AnnounceKeys, Command, DecideJob, Join, LinkWorker, LoseNode, Progress, PutArtifact,
@@ -192,8 +192,8 @@ fn jobs_of_forks_run_only_in_their_pools() {
     let group =
         NewJob { form: JobForm::Group { fail_fast: false, max_parallel: 0 }, ..NewJob::named("matrix") };
     for (index, jobs) in [(1, vec![NewJob::named("one")]), (2, vec![group, NewJob::named("member")])] {
-        let verdict = Verdict::Become { jobs, specs: run(1, Vec::new()).specs };
-        cluster.done(DecideJob { job: job(1, index), verdict });
+        let decision = JobDecision::Become { jobs, specs: run(1, Vec::new()).specs };
+        cluster.done(DecideJob { job: job(1, index), decision });
     }
     cluster.push(vec![run(2, vec![job_for("linux")])]);
     cluster.place(job(2, 0));

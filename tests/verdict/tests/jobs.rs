@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use domain::{
-    AttemptDetails, AttemptId, Influence, InfluenceCause, Job, JobForm, JobId, JobState, MountedVolumes,
-    NodeId, Outcome, Pack, RunId, SealedLog, ShellId, ShellProgram, TrustLevel, Verdict, VolumeScope,
+    AttemptDetails, AttemptId, Influence, InfluenceCause, Job, JobDecision, JobForm, JobId, JobState,
+    MountedVolumes, NodeId, Outcome, Pack, RunId, SealedLog, ShellId, ShellProgram, TrustLevel, VolumeScope,
 };
 use state_machine::{
     AddInfluences, ApproveRun, AttemptReport, CancelRun, DecideJob, DeleteArtifact, EndBackoff,
@@ -74,17 +74,17 @@ impl World {
     /// Does what the leader does with a deployment whose definition needs the result of the build.
     fn decide(&mut self, id: JobId, job: &Job) {
         let build = self.state.jobs.get(&JobId { index: 0, ..id }).unwrap();
-        let verdict = if build.outcome() != Some(Outcome::Succeeded) || self.one_in(6) {
-            Verdict::Skip
+        let decision = if build.outcome() != Some(Outcome::Succeeded) || self.one_in(6) {
+            JobDecision::Skip
         } else if self.has_bad_luck(6) {
             self.note("  it is invalid");
             self.model.set_result(id.run, &job.key, JobResult::Failed);
-            Verdict::Fail { reason: "invalid".to_owned() }
+            JobDecision::Fail { reason: "invalid".to_owned() }
         } else {
             self.deploying.insert(id.run);
-            Verdict::Become { jobs: vec![self.job(&job.key)], specs: specs() }
+            JobDecision::Become { jobs: vec![self.job(&job.key)], specs: specs() }
         };
-        self.must(DecideJob { job: id, verdict });
+        self.must(DecideJob { job: id, decision });
     }
 
     fn release(&mut self, id: JobId, job: &Job) {

@@ -5,7 +5,7 @@ mod network;
 mod placement;
 
 use domain::{
-    Action, Condition, Event, EventKind, GroupSpec, JobForm, NewJob, NewRun, UndecidedSpec, Verdict,
+    Action, Condition, Event, EventKind, GroupSpec, JobDecision, JobForm, NewJob, NewRun, UndecidedSpec,
 };
 use workflow::contexts::{RunFacts, parse_stored};
 use workflow::expression::Value;
@@ -87,9 +87,11 @@ fn jobs_know_whether_they_run_after_a_cancel() {
     assert_eq!(survives_cancel, ["b", "d"]);
     let made = |key: &str, cancelled: bool| match decided_after(&run, key, &[], (Outcome::Success, cancelled))
     {
-        Verdict::Become { jobs, .. } => Some(jobs.iter().map(|job| job.survives_cancel).collect::<Vec<_>>()),
-        Verdict::Skip | Verdict::SkipBecause { .. } => None,
-        Verdict::Fail { reason } => panic!("{reason}"),
+        JobDecision::Become { jobs, .. } => {
+            Some(jobs.iter().map(|job| job.survives_cancel).collect::<Vec<_>>())
+        }
+        JobDecision::Skip | JobDecision::SkipBecause { .. } => None,
+        JobDecision::Fail { reason } => panic!("{reason}"),
     };
     assert_eq!((made("f", false), made("f", true)), (None, Some(vec![true])));
     assert_eq!((made("g", false), made("g", true)), (Some(vec![false]), None));
@@ -100,7 +102,7 @@ fn jobs_know_whether_they_run_after_a_cancel() {
     );
 }
 
-fn decided(run: &NewRun, key: &str, outputs: &[(&str, &str)], result: Outcome) -> Verdict {
+fn decided(run: &NewRun, key: &str, outputs: &[(&str, &str)], result: Outcome) -> JobDecision {
     decided_after(run, key, outputs, (result, false))
 }
 
@@ -109,7 +111,7 @@ fn decided_after(
     key: &str,
     outputs: &[(&str, &str)],
     (result, cancelled): (Outcome, bool),
-) -> Verdict {
+) -> JobDecision {
     let of = job(run, key);
     let undecided: UndecidedSpec =
         serde_json::from_slice(&run.specs[usize::from(of.spec)].0).expect("encoded here");
@@ -135,19 +137,19 @@ fn job_can_be_built_from_outputs_of_earlier_jobs() {
     let text = "on: push\njobs:\n  a: {runs-on: x, outputs: {list: '${{ steps.s.outputs.l }}'}, steps: [{run: x}]}\n  b:\n    needs: a\n    if: ${{ needs.a.outputs.go != 'no' }}\n    runs-on: x\n    strategy: {matrix: {v: '${{ fromJSON(needs.a.outputs.list) }}'}}\n    steps: [{run: x}]\n";
     let run = pushed(text, &Tree::default());
     let list = ("list", "[\"one\", \"two\"]");
-    let Verdict::Become { jobs, .. } = decided(&run, "b", &[list], Outcome::Success) else {
+    let JobDecision::Become { jobs, .. } = decided(&run, "b", &[list], Outcome::Success) else {
         panic!("not made")
     };
     assert_eq!(keys(&jobs), ["b", "b (one)", "b (two)"]);
     assert_eq!(jobs[1].group, Some(0));
-    let skipped = Verdict::SkipBecause { reason: "needs.a.outputs.go != 'no' is false".to_owned() };
+    let skipped = JobDecision::SkipBecause { reason: "needs.a.outputs.go != 'no' is false".to_owned() };
     assert_eq!(decided(&run, "b", &[list, ("go", "no")], Outcome::Success), skipped);
     assert_eq!(
         decided(&run, "b", &[list], Outcome::Failure),
-        Verdict::Skip,
+        JobDecision::Skip,
         "success() is added to the condition"
     );
-    let Verdict::Fail { reason } = decided(&run, "b", &[("list", "{")], Outcome::Success) else {
+    let JobDecision::Fail { reason } = decided(&run, "b", &[("list", "{")], Outcome::Success) else {
         panic!("made")
     };
     assert!(reason.starts_with("ci.yml:8:"), "{reason}");
@@ -194,7 +196,9 @@ fn undecided_call_keeps_the_called_file() {
         "on: {workflow_call: {inputs: {v: {type: string}}}}\njobs: {x: {runs-on: x, steps: [{run: y}]}}\n";
     let text = "on: push\njobs:\n  a: {runs-on: x, steps: [{run: x}]}\n  b: {needs: a, uses: ./w/called.yml, with: {v: '${{ needs.a.result }}'}}\n";
     let run = pushed(text, &Tree::of(&[("w/called.yml", called)]));
-    let Verdict::Become { jobs, .. } = decided(&run, "b", &[], Outcome::Success) else { panic!("not made") };
+    let JobDecision::Become { jobs, .. } = decided(&run, "b", &[], Outcome::Success) else {
+        panic!("not made")
+    };
     assert_eq!(keys(&jobs), ["b", "b/x"]);
     assert!(jobs[1].contexts.contains("success"), "{}", jobs[1].contexts);
 }
@@ -366,9 +370,9 @@ fn a_strategy_may_be_computed_as_a_whole() {
     assert_eq!(job(&run, "a").form, JobForm::Group { fail_fast: false, max_parallel: 1 });
     assert_eq!(job(&run, "b").form, JobForm::Undecided);
     let of = |strategy: &str| decided(&run, "b", &[("s", strategy)], Outcome::Success);
-    let Verdict::Become { jobs, .. } = of("{\"matrix\":{\"v\":[\"x\"]}}") else { panic!("not made") };
+    let JobDecision::Become { jobs, .. } = of("{\"matrix\":{\"v\":[\"x\"]}}") else { panic!("not made") };
     assert_eq!(keys(&jobs), ["b", "b (x)"]);
-    let Verdict::Become { jobs, .. } = of("{\"fail-fast\":true}") else { panic!("not made") };
+    let JobDecision::Become { jobs, .. } = of("{\"fail-fast\":true}") else { panic!("not made") };
     assert_eq!((keys(&jobs), jobs[0].form), (vec!["b"], JobForm::Job), "without a matrix, it is a plain job");
 }
 
@@ -404,7 +408,7 @@ fn call_secrets_keep_the_caller_contexts_they_use() {
     // A job that uses `needs` is created when the needed jobs have ended.
     let needs = "on: push\njobs: {a: {runs-on: x, steps: [{run: x}]}, b: {needs: a, uses: ./w/inner.yml, secrets: {IN: '${{ secrets[needs.a.outputs.k] }}'}}}\n";
     let run = pushed(needs, &tree);
-    let Verdict::Become { jobs, .. } = decided(&run, "b", &[("k", "MINE")], Outcome::Success) else {
+    let JobDecision::Become { jobs, .. } = decided(&run, "b", &[("k", "MINE")], Outcome::Success) else {
         panic!("not made")
     };
     assert_eq!(keys(&jobs), ["b", "b/z"]);

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use domain::{
-    Action, ActionHook, ActionSource, Event, EventKind, JobSpec, NewRun, Outcome, Program, Runtime, StepSpec,
-    UndecidedSpec, Verdict,
+    Action, ActionHook, ActionSource, Event, EventKind, JobDecision, JobSpec, NewRun, Outcome, Program,
+    Runtime, StepSpec, UndecidedSpec,
 };
 use workflow::contexts::RunFacts;
 use workflow::expression::{NoEnvironment, Value};
@@ -213,7 +213,7 @@ fn workflow_of_another_repository_is_called_with_its_own_neighbours() {
 }
 
 /// Decides a job that needs only the job `a`, which succeeded.
-fn decided(run: &NewRun, key: &str) -> Verdict {
+fn decided(run: &NewRun, key: &str) -> JobDecision {
     let job = run.jobs.iter().find(|job| job.key == key).unwrap();
     let undecided: UndecidedSpec = serde_json::from_slice(&run.specs[usize::from(job.spec)].0).unwrap();
     let need = Value::object([("result", Value::text("success")), ("outputs", Value::object::<&str>([]))]);
@@ -233,7 +233,7 @@ fn decided(run: &NewRun, key: &str) -> Verdict {
 fn job_that_is_decided_later_keeps_the_commits_of_the_run() {
     let text = "on: push\njobs:\n  a: {runs-on: x, steps: [{run: x}]}\n  b: {needs: a, if: needs.a.result == 'success', runs-on: x, steps: [{uses: acme/setup@v2}]}\n";
     let run = run_of(text, &world(&[]));
-    let Verdict::Become { specs, .. } = decided(&run, "b") else { panic!() };
+    let JobDecision::Become { specs, .. } = decided(&run, "b") else { panic!() };
     let spec: JobSpec = serde_json::from_slice(&specs[0].0).unwrap();
     assert_eq!(program(&spec.steps[0]).source.as_ref().unwrap().commit, COMMIT);
 }
@@ -252,7 +252,7 @@ fn javascript_replaces_built_in_actions_on_request_also_in_jobs_that_are_decided
     for prefers_javascript in [false, true] {
         let others = files.map(|name| (name, "runs: {using: node20, main: index.js}")).into();
         let run = run_of(&text, &World { own: Tree::of(&[]), others, prefers_javascript });
-        let Verdict::Become { specs, .. } = decided(&run, "b") else { panic!() };
+        let JobDecision::Become { specs, .. } = decided(&run, "b") else { panic!() };
         for spec in [job_spec(&run, &run.jobs[0]), serde_json::from_slice(&specs[0].0).unwrap()] {
             let programs: Vec<_> =
                 spec.steps.iter().map(|step| matches!(step.action, Action::Program(_))).collect();
@@ -433,7 +433,7 @@ fn workflow_that_is_called_later_keeps_the_actions_of_its_jobs() {
     let text = "on: push\njobs:\n  a: {runs-on: x, steps: [{run: x}]}\n  b: {needs: a, if: needs.a.result == 'success', uses: ./w/called.yml}\n";
     let run = run_of(text, &world(&own));
     assert_eq!(run.actions.len(), 2, "{:?}", run.actions);
-    let Verdict::Become { jobs, specs } = decided(&run, "b") else { panic!() };
+    let JobDecision::Become { jobs, specs } = decided(&run, "b") else { panic!() };
     let spec: JobSpec = serde_json::from_slice(&specs[usize::from(jobs[1].spec)].0).unwrap();
     let Action::Composite { steps, .. } = &spec.steps[0].action else { panic!("{spec:?}") };
     assert_eq!(steps.len(), 3);

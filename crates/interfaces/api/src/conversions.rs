@@ -21,8 +21,8 @@ use crate::dto::{
 };
 use crate::health::{Condition, Report, last_backup_at, task_reports};
 
-pub(crate) fn health_view(Report { facts, verdict, .. }: &Report) -> HealthView {
-    let findings = verdict.findings.iter().map(|(check, finding)| FindingView {
+pub(crate) fn health_view(Report { facts, assessment, .. }: &Report) -> HealthView {
+    let findings = assessment.findings.iter().map(|(check, finding)| FindingView {
         check: (*check).to_owned(),
         severity: finding.severity.as_str().to_owned(),
         problem: finding.problem.clone(),
@@ -38,9 +38,9 @@ pub(crate) fn health_view(Report { facts, verdict, .. }: &Report) -> HealthView 
         last_error_at: report.error.as_ref().map(|(at, _)| at.0),
     });
     HealthView {
-        well: verdict.is_well(),
-        summary: verdict.summary(facts.has_leader),
-        tolerated_failures: verdict.tolerated_failures,
+        well: assessment.is_well(),
+        summary: assessment.summary(facts.has_leader),
+        tolerated_failures: assessment.tolerated_failures,
         last_backup_at: last_backup_at(facts).map(|at| at.0),
         findings: findings.collect(),
         tasks: tasks.collect(),

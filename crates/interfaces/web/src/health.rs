@@ -15,11 +15,11 @@ fn status(severity: Severity) -> Status {
 }
 
 /// Findings may name any repository, so a viewer who does not see the whole cluster gets only the summary.
-pub(super) fn banner(Report { facts, verdict, .. }: &Report, sees_cluster: bool) -> Banner {
-    let worst = verdict.problems().next().map(|(_, finding)| finding);
+pub(super) fn banner(Report { facts, assessment, .. }: &Report, sees_cluster: bool) -> Banner {
+    let worst = assessment.problems().next().map(|(_, finding)| finding);
     Banner {
         status: worst.map_or(Status::Succeeded, |finding| status(finding.severity)),
-        summary: verdict.summary(facts.has_leader),
+        summary: assessment.summary(facts.has_leader),
         problem: worst
             .filter(|_| sees_cluster)
             .map(|finding| (finding.problem.clone(), finding.advice.clone())),
@@ -28,7 +28,7 @@ pub(super) fn banner(Report { facts, verdict, .. }: &Report, sees_cluster: bool)
 
 pub(super) fn findings(report: &Report) -> Markup {
     let rows = html! {
-        @for (check, finding) in &report.verdict.findings {
+        @for (check, finding) in &report.assessment.findings {
             tr {
                 td { (status(finding.severity).pill_with(finding.severity.as_str())) } td { (check) }
                 td { (message(&finding.problem)) } td { (message(&finding.advice)) }

@@ -6,7 +6,7 @@ use regex::Regex;
 
 use crate::keywords::{self, Level, first_word};
 use crate::reader::{FailedTest, Line};
-use crate::verdict::{GO_TIMEOUT, Runner, Verdict};
+use crate::result_line::{GO_TIMEOUT, ResultLine, Runner};
 
 const MESSAGE_LINES: usize = 3;
 const OUTPUT_LINES: usize = 30;
@@ -54,11 +54,11 @@ const HOST_ENDINGS: [&str; 7] = [".com", ".org", ".net", ".io", ".dev", ".local"
 static LOCATION: LazyLock<Option<Regex>> =
     LazyLock::new(|| Regex::new(r#"([\w@+./-]*\w\.[a-z][a-z+]{0,5})(?::|", line )([0-9]{1,9})\b"#).ok());
 
-/// `lines` has the test's verdict, and what belongs to it.
+/// `lines` has the test's result line, and what belongs to it.
 pub(crate) fn extract(runner: Runner, name: &str, lines: &[Line]) -> FailedTest {
     let start = message_start(runner, lines);
-    let verdict = || lines.iter().rposition(|line| Verdict::parse(&line.text).is_some());
-    let focus = start.or_else(verdict).unwrap_or(0);
+    let result_line = || lines.iter().rposition(|line| ResultLine::parse(&line.text).is_some());
+    let focus = start.or_else(result_line).unwrap_or(0);
     let message = start.map(|start| message(runner, &lines[start..])).unwrap_or_default();
     let end = lines.iter().rposition(|line| !is_blank(line)).map_or(0, |last| last + 1);
     // Python and Rust print the error after what led to it. The others begin with it.
@@ -113,7 +113,8 @@ fn message_start(runner: Runner, lines: &[Line]) -> Option<usize> {
         (from..lines.len()).find(|at| is_it(lines[*at].text.trim_ascii_start()))
     };
     let last = |is_it: &dyn Fn(&str) -> bool| lines.iter().rposition(|line| is_it(&line.text));
-    let is_error = |text: &str| keywords::level(text) == Some(Level::Error) && Verdict::parse(text).is_none();
+    let is_error =
+        |text: &str| keywords::level(text) == Some(Level::Error) && ResultLine::parse(text).is_none();
     let doctest = || last(&|text| text == "Expected:" || text == "Expected nothing");
     let exception = || {
         let frame = last(&|text| text.trim_ascii_start().starts_with("File \"") && text.starts_with(' '))?;
@@ -125,7 +126,7 @@ fn message_start(runner: Runner, lines: &[Line]) -> Option<usize> {
             let marked = last(&is_marked).map(|end| {
                 lines[..end].iter().rposition(|line| !is_marked(&line.text)).map_or(0, |before| before + 1)
             });
-            let is_summary = |text: &str| text.contains(" - ") && Verdict::parse(text).is_some();
+            let is_summary = |text: &str| text.contains(" - ") && ResultLine::parse(text).is_some();
             marked
                 .or_else(doctest)
                 .or_else(exception)
@@ -167,14 +168,14 @@ fn message_start(runner: Runner, lines: &[Line]) -> Option<usize> {
         Runner::Ctest | Runner::GoogleTest => {
             let signs =
                 [": Failure", "Assertion", ": FAILED:", ": ERROR: ", "Sanitizer: ", "terminate called"];
-            first(0, &|text| signs.iter().any(|sign| text.contains(sign)) && Verdict::parse(text).is_none())
-                // Whatever a test that hangs or crashes has printed last is not the reason.
-                .or_else(|| {
-                    last(&|text| text.contains("***Timeout") || text.contains("***Exception: SegFault"))
-                })
-                .or_else(|| last(&is_error))
-                .or_else(|| last(&|text| !text.is_empty() && Verdict::parse(text).is_none()))
-                .or_else(|| last(&|text| text.contains("***")))
+            first(0, &|text| {
+                signs.iter().any(|sign| text.contains(sign)) && ResultLine::parse(text).is_none()
+            })
+            // Whatever a test that hangs or crashes has printed last is not the reason.
+            .or_else(|| last(&|text| text.contains("***Timeout") || text.contains("***Exception: SegFault")))
+            .or_else(|| last(&is_error))
+            .or_else(|| last(&|text| !text.is_empty() && ResultLine::parse(text).is_none()))
+            .or_else(|| last(&|text| text.contains("***")))
         }
         // Aggregated failures begin with their count.
         Runner::Rspec => {
@@ -189,14 +190,16 @@ fn message_start(runner: Runner, lines: &[Line]) -> Option<usize> {
 pub(crate) fn message(runner: Runner, lines: &[Line]) -> String {
     let texts = lines.iter().map(|line| line.text.trim_ascii_start());
     let heading = lines.first().map_or("", |line| line.text.as_str());
-    let is_verdict = Verdict::parse(heading).is_some();
+    let is_result_line = ResultLine::parse(heading).is_some();
     let texts: Box<dyn Iterator<Item = &str>> = match runner {
         Runner::Pytest if heading.starts_with("E ") => {
             Box::new(texts.map_while(|text| text.strip_prefix('E')).map(str::trim_ascii_start))
         }
-        Runner::Pytest if is_verdict => Box::new(heading.split_once(" - ").map(|(_, text)| text).into_iter()),
+        Runner::Pytest if is_result_line => {
+            Box::new(heading.split_once(" - ").map(|(_, text)| text).into_iter())
+        }
         Runner::Faulthandler => Box::new(heading.find("Fatal ").map(|at| &heading[at..]).into_iter()),
-        Runner::Ctest if is_verdict => {
+        Runner::Ctest if is_result_line => {
             let status =
                 heading.split_once(" .").map_or(heading, |(_, status)| status.trim_start_matches(['.', '*']));
             Box::new(status.split("  ").take(1))
@@ -214,7 +217,7 @@ pub(crate) fn message(runner: Runner, lines: &[Line]) -> String {
             || first == "---" && rest.starts_with("FAIL")
             || first.starts_with("-----")
             || (first == ">" || rest.starts_with('|')) && text.contains('|')
-            || Verdict::parse(text).is_some()
+            || ResultLine::parse(text).is_some()
     };
     let mut texts = texts.filter(|text| !text.is_empty());
     let all = texts.next().into_iter().chain(texts.take_while(|text| !is_beyond(text)));

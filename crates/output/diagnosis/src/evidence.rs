@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use regex::Regex;
 
 use crate::keywords::{self, Level, first_word};
-use crate::verdict::{Verdict, is_number};
+use crate::result_line::{ResultLine, is_number};
 
 /// Words are searched only in this much of a line, because every line of every log passes here.
 const SEARCHED_BYTES: usize = 200;
@@ -24,7 +24,7 @@ pub(crate) enum Evidence {
     LooksLikeError,
     /// Also a linter's error, or a crash.
     BuildError,
-    Verdict,
+    ResultLine,
 }
 
 struct Patterns {
@@ -71,8 +71,8 @@ static PATTERNS: LazyLock<Option<Patterns>> = LazyLock::new(|| {
 
 /// `text` has no escape sequences, and no white space at its end.
 pub(crate) fn weigh(text: &str) -> Option<Evidence> {
-    if Verdict::parse(text).is_some() {
-        return Some(Evidence::Verdict);
+    if ResultLine::parse(text).is_some() {
+        return Some(Evidence::ResultLine);
     }
     let (first, rest) = first_word(text);
     let head = text[..text.floor_char_boundary(SEARCHED_BYTES)].trim_ascii_start();
@@ -242,7 +242,7 @@ fn is_epilogue(first: &str, rest: &str) -> bool {
         "collect2:" => true,
         "npm" => matches!(first_word(rest).0, "ERR!" | "error"),
         "error:" => SUMMARIES.iter().any(|summary| rest.starts_with(summary)),
-        // Go, without a verdict
+        // Go, without a result line
         "FAIL" => rest.is_empty() || rest.contains('\t') || rest.ends_with(" failed]"),
         _ => first.ends_with(':') && rest.starts_with("*** "),
     }

@@ -18,7 +18,7 @@ mod prefix;
 mod ranking;
 mod reader;
 mod refusals;
-mod verdict;
+mod result_line;
 
 pub use comparison::{Comparison, UsualOutput};
 pub use differences::Difference;

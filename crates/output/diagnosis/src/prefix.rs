@@ -1,7 +1,7 @@
 //! Splits off what a wrapper puts before each line of another program, such as `[web] `, `api-1  | ` or a time.
 
 use crate::keywords::{self, first_word};
-use crate::verdict::is_number;
+use crate::result_line::is_number;
 
 const MAX_BYTES: usize = 64;
 /// A prefix with this many digits is a time.

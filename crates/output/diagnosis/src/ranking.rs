@@ -89,7 +89,7 @@ impl Ranking {
     ) -> Option<(Evidence, u64)> {
         let (first, rest) = first_word(text);
         let before = number.saturating_sub(1);
-        // A panic outside a test's own goroutine leaves no verdict. Only the package's result shows that it was fatal.
+        // A panic outside a test's own goroutine leaves no result line. Only the package's result shows that it was fatal.
         match first {
             "panic:" | "fatal" => self.last_go_crash = Some(number),
             "ok" | "PASS" | "FAIL" => {
@@ -102,7 +102,7 @@ impl Ranking {
         let is_diff_line = text.is_empty()
             || text.starts_with([' ', '+', '-', '@', '\\'])
             || matches!(first, "diff" | "index");
-        self.is_in_diff &= is_diff_line && own != Some(Evidence::Verdict);
+        self.is_in_diff &= is_diff_line && own != Some(Evidence::ResultLine);
         if self.is_in_diff {
             // The lines of a file say nothing about the step.
             self.best.iter_mut().for_each(|best| best.last = number);

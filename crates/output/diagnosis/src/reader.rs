@@ -7,7 +7,7 @@ use common::text::shorten;
 use crate::details;
 use crate::keywords::first_word;
 use crate::prefix;
-use crate::verdict::{JEST_SUITE, Runner, Verdict, is_number, passed_retry};
+use crate::result_line::{JEST_SUITE, ResultLine, Runner, is_number, passed_retry};
 
 const MAX_TESTS: usize = 100;
 const MAX_LINE_CHARS: usize = 400;
@@ -40,7 +40,7 @@ pub struct FailedTest {
     pub message: String,
     /// The source file and line at which it failed.
     pub location: Option<(String, u32)>,
-    /// The number of the line with the message, or else with the verdict.
+    /// The number of the line with the message, or else with the result line.
     pub log_line: u64,
     /// About a screen of its report.
     pub output: Vec<Line>,
@@ -96,7 +96,7 @@ struct OpenReport {
 pub struct TestReader {
     found: Vec<Found>,
     has_more: bool,
-    has_verdict: bool,
+    has_result_line: bool,
     prefix: Option<String>,
     list: Option<Runner>,
     /// Whether Surefire is listing the tests that have passed on a retry.
@@ -104,42 +104,43 @@ pub struct TestReader {
     /// The file that Jest has last reported as failed.
     jest_file: String,
     open: Option<OpenReport>,
-    /// Some runners print a test's output before its verdict.
+    /// Some runners print a test's output before its result line.
     recent: VecDeque<Line>,
 }
 
 impl TestReader {
-    /// How many lines before a verdict the reader should get.
+    /// How many lines before a result line the reader should get.
     pub const LINES_BEFORE: u64 = 300;
 
     pub fn push(&mut self, number: u64, bytes: &[u8]) {
         let Some(line) = self.without_prefix(Line::new(number, bytes)) else { return };
-        let in_list = self.list.and_then(|runner| Verdict::parse_in_list(runner, &line.text));
-        let verdict =
-            in_list.or_else(|| Verdict::parse(&line.text)).or_else(|| self.name_in_failure_list(&line.text));
+        let in_list = self.list.and_then(|runner| ResultLine::parse_in_list(runner, &line.text));
+        let result_line = in_list
+            .or_else(|| ResultLine::parse(&line.text))
+            .or_else(|| self.name_in_failure_list(&line.text));
         // These runners start other programs, and show their output as part of a report.
         let is_quoted = self.open.as_ref().is_some_and(|open| {
             matches!(open.runner, Runner::Nextest | Runner::Ctest)
-                && !matches!(verdict, Some(Verdict::Report(runner, _)) if runner == open.runner)
+                && !matches!(result_line, Some(ResultLine::Report(runner, _)) if runner == open.runner)
         });
-        match verdict.filter(|_| !is_quoted) {
-            Some(verdict) => self.take_verdict(verdict, &line),
+        match result_line.filter(|_| !is_quoted) {
+            Some(result_line) => self.take_result_line(result_line, &line),
             None => self.take_output(&line),
         }
         self.forget_if_flaky(&line.text);
         push_bounded(&mut self.recent, line, Self::LINES_BEFORE as usize);
     }
 
-    /// If the first verdict has a wrapper's prefix, only the lines with that prefix are read.
+    /// If the first result line has a wrapper's prefix, only the lines with that prefix are read.
     fn without_prefix(&mut self, line: Line) -> Option<Line> {
         let strip = |prefix: &str, line: &Line| {
             let text = prefix::split(&line.text).filter(|split| split.has_prefix(prefix))?.rest.to_owned();
             Some(Line { text, ..*line })
         };
-        if !self.has_verdict
-            && Verdict::parse(&line.text).is_none()
+        if !self.has_result_line
+            && ResultLine::parse(&line.text).is_none()
             && let Some(split) =
-                prefix::split(&line.text).filter(|split| Verdict::parse(split.rest).is_some())
+                prefix::split(&line.text).filter(|split| ResultLine::parse(split.rest).is_some())
         {
             let earlier =
                 VecDeque::from_iter(self.recent.iter().filter_map(|line| strip(split.prefix, line)));
@@ -155,8 +156,8 @@ impl TestReader {
 
     /// Returns whether any line so far says that a test has failed.
     #[must_use]
-    pub fn has_verdict(&self) -> bool {
-        self.has_verdict
+    pub fn has_result_line(&self) -> bool {
+        self.has_result_line
     }
 
     #[must_use]
@@ -172,22 +173,22 @@ impl TestReader {
     }
 
     /// `cargo test` ends with the names of the failed tests. With `--nocapture`, nothing else may name them.
-    fn name_in_failure_list<'a>(&self, text: &'a str) -> Option<Verdict<'a>> {
+    fn name_in_failure_list<'a>(&self, text: &'a str) -> Option<ResultLine<'a>> {
         let name =
             text.strip_prefix("    ").filter(|_| self.list == Some(Runner::Libtest) && self.open.is_none());
-        name.map(|name| Verdict::Mention(Runner::Libtest, name))
+        name.map(|name| ResultLine::Mention(Runner::Libtest, name))
     }
 
-    fn take_verdict(&mut self, verdict: Verdict<'_>, line: &Line) {
-        self.has_verdict = true;
+    fn take_result_line(&mut self, result_line: ResultLine<'_>, line: &Line) {
+        self.has_result_line = true;
         self.close_report();
-        match verdict {
-            Verdict::List(runner) => self.list = Some(runner),
-            Verdict::Mention(runner, name) => {
+        match result_line {
+            ResultLine::List(runner) => self.list = Some(runner),
+            ResultLine::Mention(runner, name) => {
                 let lines = self.lines_up_to(runner, name, line);
                 self.add(runner, name, false, &lines);
             }
-            Verdict::Report(runner, name) => {
+            ResultLine::Report(runner, name) => {
                 let start = self.lines_up_to(runner, name, line);
                 let name = match (runner, name) {
                     (Runner::Jest, JEST_SUITE) if !self.jest_file.is_empty() => self.jest_file.clone(),
@@ -239,7 +240,7 @@ impl TestReader {
         }
     }
 
-    /// A summary repeats verdicts. One that is repeated counts only if the first had no message.
+    /// A summary repeats result lines. One that is repeated counts only if the first had no message.
     fn add(&mut self, runner: Runner, name: &str, is_report: bool, lines: &[Line]) {
         let is_alike = |one: &Found| one.is_report == is_report;
         let is_full = self.found.iter().filter(|one| is_alike(one)).count() >= MAX_TESTS;
@@ -257,8 +258,8 @@ impl TestReader {
         }
     }
 
-    /// Returns what a test printed before its verdict, and the verdict.
-    fn lines_up_to(&self, runner: Runner, name: &str, verdict: &Line) -> Vec<Line> {
+    /// Returns what a test printed before its result line, and the result line.
+    fn lines_up_to(&self, runner: Runner, name: &str, result_line: &Line) -> Vec<Line> {
         let since = |begins: &dyn Fn(&str) -> bool| {
             let start = self.recent.iter().rposition(|line| begins(&line.text));
             self.recent.range(start.unwrap_or(self.recent.len())..)
@@ -277,15 +278,15 @@ impl TestReader {
             Runner::GoogleTest => {
                 since(&|text| text.strip_prefix("[ RUN      ] ") == Some(name)).cloned().collect()
             }
-            Runner::Ctest => self.ctest_output(&verdict.text),
+            Runner::Ctest => self.ctest_output(&result_line.text),
             _ => Vec::new(),
         };
-        lines.push(verdict.clone());
+        lines.push(result_line.clone());
         lines
     }
 
     /// With `-v`, each switch between tests has a line such as `=== RUN   TestSum`. Without it, only the report of a
-    /// data race comes before the verdict.
+    /// data race comes before the result line.
     fn go_output(&self, name: &str) -> Vec<Line> {
         let mut lines = Vec::new();
         let mut is_own = false;
@@ -317,8 +318,8 @@ impl TestReader {
     }
 
     /// With `-V`, each line of a test's output begins with its number.
-    fn ctest_output(&self, verdict: &str) -> Vec<Line> {
-        let Some((_, rest)) = verdict.split_once('#') else { return Vec::new() };
+    fn ctest_output(&self, result_line: &str) -> Vec<Line> {
+        let Some((_, rest)) = result_line.split_once('#') else { return Vec::new() };
         let prefix = format!("{} ", first_word(rest).0);
         let own = self.recent.iter().rev().filter_map(|line| {
             Some(Line { number: line.number, text: line.text.strip_prefix(&prefix)?.to_owned() })

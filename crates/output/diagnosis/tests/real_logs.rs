@@ -19,7 +19,7 @@ fn diagnose(log: &[u8]) -> (u64, Vec<FailedTest>) {
     let mut reader = TestReader::default();
     for (number, line) in lines().filter(|(number, _)| number + TestReader::LINES_BEFORE >= best) {
         reader.push(number, line);
-        if number >= best && !reader.has_verdict() {
+        if number >= best && !reader.has_result_line() {
             break;
         }
     }

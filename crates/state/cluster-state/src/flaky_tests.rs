@@ -3,7 +3,7 @@
 use domain::{AttemptId, Flake, Job, JobId, Outcome, RepoId, RunId, RunPurpose, TestFingerprint, TrustLevel};
 
 use crate::ClusterState;
-use crate::test_verdicts::hash_text;
+use crate::test_outcomes::hash_text;
 
 impl ClusterState {
     /// Returns whether an attempt's results say something about the repository's own tests. Otherwise an outsider

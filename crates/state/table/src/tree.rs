@@ -287,53 +287,53 @@ mod tests {
     }
 
     proptest! {
-            #[test]
-            fn tree_behaves_like_btree_map(
-                steps in prop::collection::vec(step(), 1..80),
-                questions in prop::collection::vec((0..2200_u16, 0..2200_u16), 20),
-            ) {
-                let mut tree = Tree::default();
-                let mut model = BTreeMap::new();
-                let mut clones = Vec::new();
-                for (number, step) in (0_u32..).zip(steps) {
-                    match step {
-                        Step::Insert(first, count) => for key in first..first + count {
-                            prop_assert_eq!(tree.insert(key, number), model.insert(key, number));
-                        },
-                        Step::Remove(first, count) => for key in first..first + count {
-                            prop_assert_eq!(tree.remove(&key), model.remove(&key));
-                        },
-                        Step::Update(key) => {
-                            prop_assert_eq!(tree.get_mut(&key).map(|value| *value += 1), model.get_mut(&key).map(|value| *value += 1));
-                        }
-                        Step::Clone => clones.push((tree.clone(), model.clone())),
+        #[test]
+        fn tree_behaves_like_btree_map(
+            steps in prop::collection::vec(step(), 1..80),
+            questions in prop::collection::vec((0..2200_u16, 0..2200_u16), 20),
+        ) {
+            let mut tree = Tree::default();
+            let mut model = BTreeMap::new();
+            let mut clones = Vec::new();
+            for (number, step) in (0_u32..).zip(steps) {
+                match step {
+                    Step::Insert(first, count) => for key in first..first + count {
+                        prop_assert_eq!(tree.insert(key, number), model.insert(key, number));
+                    },
+                    Step::Remove(first, count) => for key in first..first + count {
+                        prop_assert_eq!(tree.remove(&key), model.remove(&key));
+                    },
+                    Step::Update(key) => {
+                        prop_assert_eq!(tree.get_mut(&key).map(|value| *value += 1), model.get_mut(&key).map(|value| *value += 1));
                     }
-                    prop_assert_eq!(leaves(&tree.root, None).1, model.len());
+                    Step::Clone => clones.push((tree.clone(), model.clone())),
                 }
-                clones.push((tree, model));
-                for (tree, model) in clones {
-                    prop_assert_eq!(tree.len(), model.len());
-                    prop_assert!(tree.iter().eq(model.iter()));
-                    prop_assert!(tree.iter().rev().eq(model.iter().rev()));
-                    for (one, other) in &questions {
-                        let low = one.min(other);
-                        let high = one.max(other);
-                        prop_assert_eq!(tree.get(low), model.get(low));
-                        prop_assert_eq!(tree.first(), model.first_key_value());
-                        prop_assert_eq!(tree.before(low), model.range(..=low).next_back());
-                        prop_assert!(tree.range(low..=high).eq(model.range(low..=high)));
-                        prop_assert!(tree.range(low..high).rev().eq(model.range(low..high).rev()));
-                        prop_assert!(tree.range(..low).rev().eq(model.range(..low).rev()));
-                        let mut ours = tree.range(low..);
-                        let mut theirs = model.range(low..);
-                        for _ in 0..=model.len() / 2 {
-                            prop_assert_eq!((ours.next(), ours.next_back()), (theirs.next(), theirs.next_back()));
-                        }
-                        prop_assert!(tree.range(high..).eq(model.range(high..)));
-                        let inside = (Bound::Excluded(*low), Bound::Unbounded);
-                        prop_assert!(tree.range(inside).eq(model.range(inside)));
+                prop_assert_eq!(leaves(&tree.root, None).1, model.len());
+            }
+            clones.push((tree, model));
+            for (tree, model) in clones {
+                prop_assert_eq!(tree.len(), model.len());
+                prop_assert!(tree.iter().eq(model.iter()));
+                prop_assert!(tree.iter().rev().eq(model.iter().rev()));
+                for (one, other) in &questions {
+                    let low = one.min(other);
+                    let high = one.max(other);
+                    prop_assert_eq!(tree.get(low), model.get(low));
+                    prop_assert_eq!(tree.first(), model.first_key_value());
+                    prop_assert_eq!(tree.before(low), model.range(..=low).next_back());
+                    prop_assert!(tree.range(low..=high).eq(model.range(low..=high)));
+                    prop_assert!(tree.range(low..high).rev().eq(model.range(low..high).rev()));
+                    prop_assert!(tree.range(..low).rev().eq(model.range(..low).rev()));
+                    let mut ours = tree.range(low..);
+                    let mut theirs = model.range(low..);
+                    for _ in 0..=model.len() / 2 {
+                        prop_assert_eq!((ours.next(), ours.next_back()), (theirs.next(), theirs.next_back()));
                     }
+                    prop_assert!(tree.range(high..).eq(model.range(high..)));
+                    let inside = (Bound::Excluded(*low), Bound::Unbounded);
+                    prop_assert!(tree.range(inside).eq(model.range(inside)));
                 }
             }
         }
+    }
 }

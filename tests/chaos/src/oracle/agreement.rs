@@ -6,55 +6,55 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use super::facts::Facts;
-use super::{Invariant, Verdict};
+use super::{Invariant, Judgement};
 
 /// The states of unfinished jobs.
 const OPEN: [&str; 5] = ["waiting", "queued", "held", "placed", "running"];
 
-pub(super) fn judge(facts: &Facts<'_>, verdict: &mut Verdict) {
+pub(super) fn judge(facts: &Facts<'_>, judgement: &mut Judgement) {
     let mut leaders = BTreeMap::new();
     for claim in &facts.history.claims {
         let leader = *leaders.entry(claim.term).or_insert(claim.node);
-        verdict.check(Invariant::OneLeader, leader == claim.node, || {
+        judgement.check(Invariant::OneLeader, leader == claim.node, || {
             format!("in term {}, both node {} and node {} lead", claim.term, leader + 1, claim.node + 1)
         });
     }
     let Some((first, others)) = facts.history.views.split_first() else { return };
     for (number, other) in (2..).zip(others) {
-        same(&first.runs, &other.runs, number, verdict);
-        same(&first.attempts, &other.attempts, number, verdict);
+        same(&first.runs, &other.runs, number, judgement);
+        same(&first.attempts, &other.attempts, number, judgement);
         // Compare hashes only if both nodes are at the same entry. One may have applied another entry between
         // the two reads.
         if first.state.0 == other.state.0 {
-            verdict.check(Invariant::NodesAgree, first.state == other.state, || {
+            judgement.check(Invariant::NodesAgree, first.state == other.state, || {
                 format!("node 1 is at {:?}, and node {number} at {:?}", first.state, other.state)
             });
         }
     }
-    metrics(facts, verdict);
+    metrics(facts, judgement);
 }
 
 fn same(
     first: &BTreeMap<String, Value>,
     other: &BTreeMap<String, Value>,
     number: usize,
-    verdict: &mut Verdict,
+    judgement: &mut Judgement,
 ) {
     let only = other.keys().filter(|id| !first.contains_key(*id));
     for id in first.keys().chain(only) {
         let here = first.get(id);
         let there = other.get(id);
-        verdict.check(Invariant::NodesAgree, here == there, || {
+        judgement.check(Invariant::NodesAgree, here == there, || {
             let words = |value: Option<&Value>| value.map_or_else(|| "nothing".to_owned(), Value::to_string);
             format!("for {id}, node 1 shows {} but node {number} shows {}", words(here), words(there))
         });
     }
 }
 
-fn metrics(facts: &Facts<'_>, verdict: &mut Verdict) {
+fn metrics(facts: &Facts<'_>, judgement: &mut Judgement) {
     let gauges = &facts.history.gauges;
     let leaders: Vec<_> = gauges.iter().filter(|gauges| gauges.leads).collect();
-    verdict.check(Invariant::MetricsAgree, leaders.len() == 1, || {
+    judgement.check(Invariant::MetricsAgree, leaders.len() == 1, || {
         format!("{} nodes report themselves as leader instead of one", leaders.len())
     });
     for leader in leaders {
@@ -62,14 +62,14 @@ fn metrics(facts: &Facts<'_>, verdict: &mut Verdict) {
             let jobs = facts.runs.values().flat_map(|run| &run.jobs);
             let there = jobs.filter(|job| job.state == state).count() as u64;
             let counted = leader.queue.get(state).copied().unwrap_or_default();
-            verdict.check(Invariant::MetricsAgree, counted == there, || {
+            judgement.check(Invariant::MetricsAgree, counted == there, || {
                 format!("{there} jobs are {state}, but the leader's metric is {counted}")
             });
         }
     }
     for (node, gauges) in facts.history.nodes.iter().zip(gauges) {
         let idle = gauges.slots.get("idle").copied().unwrap_or_default();
-        verdict.check(Invariant::MetricsAgree, idle == node.slots as u64, || {
+        judgement.check(Invariant::MetricsAgree, idle == node.slots as u64, || {
             format!("{} has {} slots and no job, but its metric is {:?}", node.name, node.slots, gauges.slots)
         });
     }

@@ -4,21 +4,21 @@ use crate::faults::{Class, NEAR_CLOCK_MILLIS};
 use crate::history::{Attempt, Container, MILLI, Nanos};
 
 use super::facts::Facts;
-use super::{Invariant, Verdict};
+use super::{Invariant, Judgement};
 
 /// The allowed difference between the cluster's time and Docker's.
 const SLACK: Nanos = 100 * MILLI;
 
-pub(super) fn judge(facts: &Facts<'_>, verdict: &mut Verdict) {
+pub(super) fn judge(facts: &Facts<'_>, judgement: &mut Judgement) {
     for (job, containers) in &facts.containers {
         let started: Vec<_> = facts.started(job).collect();
         for (at, later) in started.iter().enumerate() {
             for earlier in &started[..at] {
-                overlap(facts, earlier, later, verdict);
+                overlap(facts, earlier, later, judgement);
             }
         }
         if !facts.history.views.is_empty() {
-            one_each(facts, job, containers, verdict);
+            one_each(facts, job, containers, judgement);
         }
     }
     // The cluster's time may come from a clock that is a little wrong, or from a measurement over a slow link.
@@ -28,15 +28,15 @@ pub(super) fn judge(facts: &Facts<'_>, verdict: &mut Verdict) {
     for job in facts.runs.values().flat_map(|run| &run.jobs) {
         if job.outcome.as_deref() == Some("cancelled") && job.attempts == 0 {
             let started = facts.started(&job.id).count();
-            verdict.check(Invariant::CancelledNeverStarts, started == 0, || {
+            judgement.check(Invariant::CancelledNeverStarts, started == 0, || {
                 format!("{} was cancelled before it was placed, but {started} containers started", job.id)
             });
         }
         for attempt in facts.attempts_of(&job.id) {
-            over(facts, attempt, slack, verdict);
+            over(facts, attempt, slack, judgement);
             if has_wrong_clock && attempt.outcome.is_some() {
                 let true_times = facts.history.began.saturating_sub(slack)..=facts.history.ended + slack;
-                verdict.check(
+                judgement.check(
                     Invariant::TrueTime,
                     true_times.contains(&(attempt.finished_at * MILLI)),
                     || format!("{} ended at {} ms, outside of this run", attempt.id, attempt.finished_at),
@@ -44,20 +44,20 @@ pub(super) fn judge(facts: &Facts<'_>, verdict: &mut Verdict) {
             }
             if matches!(attempt.outcome.as_deref(), Some("succeeded" | "failed")) {
                 let started = facts.started(&job.id).any(|container| container.attempt == attempt.id);
-                verdict.check(Invariant::OneContainer, started, || {
+                judgement.check(Invariant::OneContainer, started, || {
                     format!("{} is {:?}, but none of its containers started", attempt.id, attempt.outcome)
                 });
             }
         }
     }
-    slots(facts, verdict);
+    slots(facts, judgement);
 }
 
-fn overlap(facts: &Facts<'_>, earlier: &Container, later: &Container, verdict: &mut Verdict) {
+fn overlap(facts: &Facts<'_>, earlier: &Container, later: &Container, judgement: &mut Judgement) {
     let [one, other] = [earlier, later].map(|container| container.ran(facts.history.ended));
     let both = one.iter().flat_map(|a| other.iter().map(|b| a.1.min(b.1).saturating_sub(a.0.max(b.0))));
     let both = both.max().unwrap_or_default();
-    verdict.check(Invariant::NoOverlap, both <= facts.time_without_lease(earlier), || {
+    judgement.check(Invariant::NoOverlap, both <= facts.time_without_lease(earlier), || {
         format!(
             "{} on {} and {} on {} ran at the same time for {} ms",
             earlier.attempt,
@@ -71,7 +71,7 @@ fn overlap(facts: &Facts<'_>, earlier: &Container, later: &Container, verdict: &
 
 /// Checks that the containers of a finished attempt have ended. This applies to every outcome, so that it
 /// also detects an attempt that was finished by a report meant for another one.
-fn over(facts: &Facts<'_>, attempt: &Attempt, slack: Nanos, verdict: &mut Verdict) {
+fn over(facts: &Facts<'_>, attempt: &Attempt, slack: Nanos, judgement: &mut Judgement) {
     let containers = facts.history.containers.iter().filter(|container| container.attempt == attempt.id);
     let is_lost = attempt.outcome.as_deref() == Some("lost");
     let alone =
@@ -79,7 +79,7 @@ fn over(facts: &Facts<'_>, attempt: &Attempt, slack: Nanos, verdict: &mut Verdic
     let over = attempt.finished_at * MILLI + slack + alone;
     let last = containers.flat_map(|container| container.ran(facts.history.ended)).map(|(_, to)| to).max();
     if let Some(last) = last.filter(|_| attempt.outcome.is_some()) {
-        verdict.check(Invariant::OverIsOver, last <= over, || {
+        judgement.check(Invariant::OverIsOver, last <= over, || {
             let id = &attempt.id;
             let outcome = &attempt.outcome;
             let reason = &attempt.reason;
@@ -96,7 +96,7 @@ fn name(facts: &Facts<'_>, container: &Container) -> String {
 
 /// Checks that each container matches an attempt by id, fence and node, and that each attempt started at most
 /// one container.
-fn one_each(facts: &Facts<'_>, job: &str, containers: &[&Container], verdict: &mut Verdict) {
+fn one_each(facts: &Facts<'_>, job: &str, containers: &[&Container], judgement: &mut Judgement) {
     for container in containers {
         let attempts = facts.attempts_of(job);
         let holds = attempts.iter().any(|attempt| {
@@ -104,7 +104,7 @@ fn one_each(facts: &Facts<'_>, job: &str, containers: &[&Container], verdict: &m
                 && attempt.fence == container.fence
                 && attempt.node == container.node
         });
-        verdict.check(Invariant::OneContainer, holds, || {
+        judgement.check(Invariant::OneContainer, holds, || {
             let Container { attempt, fence, .. } = container;
             format!(
                 "a container of {attempt} with fence {fence} on {} matches no attempt: {:?}",
@@ -115,13 +115,13 @@ fn one_each(facts: &Facts<'_>, job: &str, containers: &[&Container], verdict: &m
     }
     for attempt in facts.attempts_of(job) {
         let started = facts.started(job).filter(|container| container.attempt == attempt.id).count();
-        verdict.check(Invariant::OneContainer, started <= 1, || {
+        judgement.check(Invariant::OneContainer, started <= 1, || {
             format!("{started} containers started for {}", attempt.id)
         });
     }
 }
 
-fn slots(facts: &Facts<'_>, verdict: &mut Verdict) {
+fn slots(facts: &Facts<'_>, judgement: &mut Judgement) {
     for node in &facts.history.nodes {
         let mut changes = Vec::new();
         for container in facts.history.containers.iter().filter(|container| container.node == node.id) {
@@ -135,7 +135,7 @@ fn slots(facts: &Facts<'_>, verdict: &mut Verdict) {
         for (at, change) in changes {
             running += change;
             if change > 0 {
-                verdict.check(Invariant::Slots, running <= node.slots as i64, || {
+                judgement.check(Invariant::Slots, running <= node.slots as i64, || {
                     let after = at.saturating_sub(facts.history.began) / MILLI;
                     format!("{} ran {running} containers in {} slots after {after} ms", node.name, node.slots)
                 });

@@ -4,13 +4,13 @@ use crate::history::{Container, Job, MILLI, Run};
 use crate::work::{self, After};
 
 use super::facts::Facts;
-use super::{Invariant, Verdict};
+use super::{Invariant, Judgement};
 
-pub(super) fn judge(facts: &Facts<'_>, verdict: &mut Verdict) {
+pub(super) fn judge(facts: &Facts<'_>, judgement: &mut Judgement) {
     for (run, job, planned) in facts.jobs() {
         for started in facts.started(&job.id) {
             for need in planned.needs {
-                verdict.expect(Invariant::ParentsFirst, after(facts, run, started, need, planned));
+                judgement.expect(Invariant::ParentsFirst, after(facts, run, started, need, planned));
             }
         }
     }

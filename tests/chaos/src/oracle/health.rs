@@ -4,12 +4,12 @@ use crate::faults::Class;
 use crate::history::{Fault, HealthAnswer, MILLI, Nanos};
 
 use super::facts::Facts;
-use super::{Invariant, Verdict};
+use super::{Invariant, Judgement};
 
 /// How long the nodes may take to notice a fault.
 const TO_NOTICE: Nanos = 4_000 * MILLI;
 
-pub(super) fn judge(facts: &Facts<'_>, verdict: &mut Verdict) {
+pub(super) fn judge(facts: &Facts<'_>, judgement: &mut Judgement) {
     let history = facts.history;
     let peers = history.nodes.len() - history.workers;
     for fault in history.faults.iter().filter(|fault| disables_a_peer(fault, peers)) {
@@ -17,7 +17,7 @@ pub(super) fn judge(facts: &Facts<'_>, verdict: &mut Verdict) {
             answer.asked >= fault.began + TO_NOTICE && answer.answered + MILLI * 100 <= fault.ended
         };
         for answer in history.health.iter().filter(is_during) {
-            verdict.check(Invariant::HealthTells, !answer.is_well, || {
+            judgement.check(Invariant::HealthTells, !answer.is_well, || {
                 let after = (answer.asked - fault.began) / MILLI;
                 let Fault { class, nodes, words, .. } = fault;
                 format!(

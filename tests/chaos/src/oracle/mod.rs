@@ -96,13 +96,13 @@ pub struct Violation {
 
 /// The result of all checks.
 #[derive(Debug, Clone, Default, Serialize)]
-pub struct Verdict {
+pub struct Judgement {
     /// How often each guarantee was checked.
     pub checked: BTreeMap<Invariant, u64>,
     pub violations: Vec<Violation>,
 }
 
-impl Verdict {
+impl Judgement {
     /// Counts one check, and records a violation if it failed.
     fn check(&mut self, invariant: Invariant, holds: bool, found: impl FnOnce() -> String) {
         *self.checked.entry(invariant).or_default() += 1;
@@ -120,18 +120,18 @@ impl Verdict {
 
 /// Runs all checks.
 #[must_use]
-pub fn judge(history: &History) -> Verdict {
+pub fn judge(history: &History) -> Judgement {
     let facts = Facts::of(history);
-    let mut verdict = Verdict::default();
-    submits::judge(&facts, &mut verdict);
-    outcomes::judge(&facts, &mut verdict);
-    attempts::judge(&facts, &mut verdict);
-    pauses::judge(&facts, &mut verdict);
-    graphs::judge(&facts, &mut verdict);
-    outputs::judge(&facts, &mut verdict);
-    uploads::judge(&facts, &mut verdict);
-    agreement::judge(&facts, &mut verdict);
-    health::judge(&facts, &mut verdict);
-    promises::judge(&facts, &mut verdict);
-    verdict
+    let mut judgement = Judgement::default();
+    submits::judge(&facts, &mut judgement);
+    outcomes::judge(&facts, &mut judgement);
+    attempts::judge(&facts, &mut judgement);
+    pauses::judge(&facts, &mut judgement);
+    graphs::judge(&facts, &mut judgement);
+    outputs::judge(&facts, &mut judgement);
+    uploads::judge(&facts, &mut judgement);
+    agreement::judge(&facts, &mut judgement);
+    health::judge(&facts, &mut judgement);
+    promises::judge(&facts, &mut judgement);
+    judgement
 }

@@ -7,24 +7,24 @@ use crate::history::{Attempt, Job, Run};
 use crate::work::{self, After};
 
 use super::facts::Facts;
-use super::{Invariant, Verdict};
+use super::{Invariant, Judgement};
 
 /// The number of lost attempts after which a job ends. All jobs of the workload use this setting.
 const MOST_ATTEMPTS: usize = 5;
 
-pub(super) fn judge(facts: &Facts<'_>, verdict: &mut Verdict) {
-    never_change(facts, verdict);
+pub(super) fn judge(facts: &Facts<'_>, judgement: &mut Judgement) {
+    never_change(facts, judgement);
     for (run, job, planned) in facts.jobs() {
         let attempts = facts.attempts_of(&job.id);
-        verdict.expect(Invariant::OneOutcome, is_of_last_attempt(job, attempts));
+        judgement.expect(Invariant::OneOutcome, is_of_last_attempt(job, attempts));
         if job.outcome.is_some() {
-            verdict.expect(Invariant::ExpectedOutcome, is_as_it_must(facts, run, job, planned));
+            judgement.expect(Invariant::ExpectedOutcome, is_as_it_must(facts, run, job, planned));
         }
     }
 }
 
 /// Compares everything that clients saw, in order of time, with the final state.
-fn never_change(facts: &Facts<'_>, verdict: &mut Verdict) {
+fn never_change(facts: &Facts<'_>, judgement: &mut Judgement) {
     let mut outcomes = BTreeMap::<String, String>::new();
     let mut attempts = BTreeMap::<String, u64>::new();
     let sightings = facts.history.sightings.iter().filter_map(|sighting| sighting.seen.as_ref());
@@ -33,7 +33,7 @@ fn never_change(facts: &Facts<'_>, verdict: &mut Verdict) {
         for (id, outcome) in of_jobs.chain([(&run.id, &run.outcome)]) {
             let Some(outcome) = outcome else { continue };
             let first = outcomes.entry(id.clone()).or_insert_with(|| outcome.clone());
-            verdict.check(Invariant::OneOutcome, first == outcome, || {
+            judgement.check(Invariant::OneOutcome, first == outcome, || {
                 format!("the outcome of {id} changed from {first} to {outcome}")
             });
         }
@@ -44,7 +44,7 @@ fn never_change(facts: &Facts<'_>, verdict: &mut Verdict) {
     }
     for job in facts.runs.values().flat_map(|run| &run.jobs) {
         let most = attempts.get(&job.id).copied().unwrap_or_default();
-        verdict.check(Invariant::OneOutcome, most <= job.attempts, || {
+        judgement.check(Invariant::OneOutcome, most <= job.attempts, || {
             format!("{} had {most} attempts and later only {}", job.id, job.attempts)
         });
     }

@@ -6,14 +6,14 @@ use crate::history::{Attempt, MILLI, Nanos, Output, Run, TOO_LATE};
 use crate::work::{ARTIFACT, Job, Kind};
 
 use super::facts::Facts;
-use super::{Invariant, Verdict};
+use super::{Invariant, Judgement};
 
 /// The allowed difference, because scripts print times in hundredths of a second.
 const SLACK: Nanos = 100 * MILLI;
 /// How late Docker may report a start. On a busy machine that is long after the script has begun.
 const LATE: Nanos = 2_000 * MILLI;
 
-pub(super) fn judge(facts: &Facts<'_>, verdict: &mut Verdict) {
+pub(super) fn judge(facts: &Facts<'_>, judgement: &mut Judgement) {
     for (run, job, planned) in facts.jobs() {
         for (number, attempt) in (attempts_before(facts, run) + 1..).zip(facts.attempts_of(&job.id)) {
             let whole = matches!(attempt.outcome.as_deref(), Some("succeeded" | "failed"));
@@ -21,14 +21,14 @@ pub(super) fn judge(facts: &Facts<'_>, verdict: &mut Verdict) {
             let output = facts.history.outputs.get(&attempt.id).unwrap_or(&nothing);
             // Only an attempt that never got to its container may have no log.
             if whole || output.log.is_some() || facts.started(&job.id).any(|one| one.attempt == attempt.id) {
-                verdict.expect(Invariant::OutputExact, log(run, planned, attempt, number, output, whole));
+                judgement.expect(Invariant::OutputExact, log(run, planned, attempt, number, output, whole));
             }
             if let Some(text) = &output.log {
-                verdict.expect(Invariant::OneContainer, within(facts, attempt, without_header(text)));
+                judgement.expect(Invariant::OneContainer, within(facts, attempt, without_header(text)));
             }
             if whole {
                 let found = artifacts(run, planned, attempt, number, output);
-                verdict.expect(Invariant::ArtifactsExact, found);
+                judgement.expect(Invariant::ArtifactsExact, found);
             }
         }
     }

@@ -3,13 +3,13 @@
 use crate::history::{Action, Answer, MILLI, Nanos};
 
 use super::facts::Facts;
-use super::{Invariant, Verdict};
+use super::{Invariant, Judgement};
 
 /// How long a node may take to pause its containers, in addition to the lease. By then it has learned of the
 /// pause, or its containers have ended with the lease.
 const SLACK: Nanos = 2_000 * MILLI;
 
-pub(super) fn judge(facts: &Facts<'_>, verdict: &mut Verdict) {
+pub(super) fn judge(facts: &Facts<'_>, judgement: &mut Judgement) {
     for (run, from, to) in pauses(facts) {
         let of_run = format!("{run}.");
         let containers = &facts.history.containers;
@@ -24,7 +24,7 @@ pub(super) fn judge(facts: &Facts<'_>, verdict: &mut Verdict) {
                 })
             },
         );
-        verdict.expect(Invariant::PausedStandsStill, went_on.map_or(Ok(()), Err));
+        judgement.expect(Invariant::PausedStandsStill, went_on.map_or(Ok(()), Err));
     }
 }
 

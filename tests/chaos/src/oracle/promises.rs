@@ -3,9 +3,9 @@
 use crate::history::History;
 
 use super::facts::Facts;
-use super::{Invariant, Verdict};
+use super::{Invariant, Judgement};
 
-pub(super) fn judge(facts: &Facts<'_>, verdict: &mut Verdict) {
+pub(super) fn judge(facts: &Facts<'_>, judgement: &mut Judgement) {
     let History { unfinished, left, deaths, bad_copies, waits, .. } = facts.history;
     // Successful waits are counted under these names.
     let promises = [
@@ -17,10 +17,10 @@ pub(super) fn judge(facts: &Facts<'_>, verdict: &mut Verdict) {
     for (invariant, name, broken) in promises {
         let kept = waits.get(name).copied().unwrap_or_default();
         if kept > 0 {
-            *verdict.checked.entry(invariant).or_default() += kept;
+            *judgement.checked.entry(invariant).or_default() += kept;
         }
         for found in broken {
-            verdict.check(invariant, false, || found.clone());
+            judgement.check(invariant, false, || found.clone());
         }
     }
 }

@@ -6,16 +6,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::history::{Action, Answer, Nanos};
 
 use super::facts::Facts;
-use super::{Invariant, Verdict};
+use super::{Invariant, Judgement};
 
-pub(super) fn judge(facts: &Facts<'_>, verdict: &mut Verdict) {
-    seen(facts, verdict);
+pub(super) fn judge(facts: &Facts<'_>, judgement: &mut Judgement) {
+    seen(facts, judgement);
     if facts.history.views.is_empty() {
         return;
     }
-    accepted(facts, verdict);
-    refused(facts, verdict);
-    reruns(facts, verdict);
+    accepted(facts, judgement);
+    refused(facts, judgement);
+    reruns(facts, judgement);
 }
 
 /// Returns the runs of each key, without reruns.
@@ -29,7 +29,7 @@ fn runs_of_keys<'a>(facts: &'a Facts<'_>) -> BTreeMap<&'a str, Vec<&'a str>> {
     found
 }
 
-fn accepted(facts: &Facts<'_>, verdict: &mut Verdict) {
+fn accepted(facts: &Facts<'_>, judgement: &mut Judgement) {
     let runs = runs_of_keys(facts);
     for (key, tries) in &facts.by_key {
         let answers: BTreeSet<&str> = tries
@@ -50,23 +50,23 @@ fn accepted(facts: &Facts<'_>, verdict: &mut Verdict) {
                 .iter()
                 .filter(|operation| matches!(operation.answer, Answer::Done(_)))
                 .all(|operation| facts.made(operation).is_some_and(|run| run.id == there[0]));
-        verdict.check(Invariant::AcceptedOnce, right, || {
+        judgement.check(Invariant::AcceptedOnce, right, || {
             format!("{key} was accepted as {answers:?}, but its runs are {there:?}")
         });
     }
 }
 
-fn refused(facts: &Facts<'_>, verdict: &mut Verdict) {
+fn refused(facts: &Facts<'_>, judgement: &mut Judgement) {
     let runs = runs_of_keys(facts);
     for (key, tries) in &facts.by_key {
         if tries.iter().all(|operation| matches!(operation.answer, Answer::Refused(_))) {
-            verdict.check(Invariant::RefusedIsAbsent, !runs.contains_key(key), || {
+            judgement.check(Invariant::RefusedIsAbsent, !runs.contains_key(key), || {
                 format!("{key} was always refused, but run {:?} exists", runs[key])
             });
         }
     }
     for (key, there) in &runs {
-        verdict.check(Invariant::RefusedIsAbsent, facts.by_key.contains_key(key), || {
+        judgement.check(Invariant::RefusedIsAbsent, facts.by_key.contains_key(key), || {
             format!("run {there:?} exists, but no client requested {key}")
         });
     }
@@ -74,7 +74,7 @@ fn refused(facts: &Facts<'_>, verdict: &mut Verdict) {
 
 /// Reruns have no key. So each accepted rerun must exist, and there may not be more reruns than accepted and
 /// unknown requests.
-fn reruns(facts: &Facts<'_>, verdict: &mut Verdict) {
+fn reruns(facts: &Facts<'_>, judgement: &mut Judgement) {
     let mut unknown = BTreeMap::<&str, usize>::new();
     let mut done = BTreeMap::<&str, BTreeSet<&str>>::new();
     for operation in &facts.history.operations {
@@ -83,7 +83,7 @@ fn reruns(facts: &Facts<'_>, verdict: &mut Verdict) {
             Answer::Done(id) => {
                 let fresh = done.entry(of).or_default().insert(id);
                 let there = facts.runs.get(id).is_some_and(|run| run.rerun_of.as_ref() == Some(of));
-                verdict.check(Invariant::AcceptedOnce, fresh && there, || {
+                judgement.check(Invariant::AcceptedOnce, fresh && there, || {
                     format!(
                         "a rerun of {of} was accepted as {id}, which does not exist or was returned twice"
                     )
@@ -101,13 +101,13 @@ fn reruns(facts: &Facts<'_>, verdict: &mut Verdict) {
     }
     for (of, there) in there {
         let most = done.get(of).map_or(0, BTreeSet::len) + unknown.get(of).copied().unwrap_or_default();
-        verdict.check(Invariant::RefusedIsAbsent, there <= most, || {
+        judgement.check(Invariant::RefusedIsAbsent, there <= most, || {
             format!("{of} has {there} reruns, but at most {most} were requested")
         });
     }
 }
 
-fn seen(facts: &Facts<'_>, verdict: &mut Verdict) {
+fn seen(facts: &Facts<'_>, judgement: &mut Judgement) {
     let mut known = BTreeMap::<&str, Nanos>::new();
     for operation in &facts.history.operations {
         if let (Answer::Done(id), Action::Submit { .. } | Action::Rerun { .. }) =
@@ -119,7 +119,7 @@ fn seen(facts: &Facts<'_>, verdict: &mut Verdict) {
     }
     for sighting in &facts.history.sightings {
         if known.get(sighting.run.as_str()).is_some_and(|at| *at < sighting.asked) {
-            verdict.check(Invariant::AcknowledgedIsSeen, sighting.seen.is_some(), || {
+            judgement.check(Invariant::AcknowledgedIsSeen, sighting.seen.is_some(), || {
                 format!(
                     "run {} was acknowledged, but node {} did not know it later",
                     sighting.run,

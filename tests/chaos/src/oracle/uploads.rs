@@ -4,13 +4,13 @@ use crate::history::{Attempt, Output};
 use crate::upload::{self, FILE};
 
 use super::facts::Facts;
-use super::{Invariant, Verdict};
+use super::{Invariant, Judgement};
 
-pub(super) fn judge(facts: &Facts<'_>, verdict: &mut Verdict) {
+pub(super) fn judge(facts: &Facts<'_>, judgement: &mut Judgement) {
     let jobs = facts.runs.values().filter(|run| run.name == upload::NAME).flat_map(|run| &run.jobs);
     for attempt in jobs.flat_map(|job| facts.attempts_of(&job.id)) {
         let output = facts.history.outputs.get(&attempt.id).cloned().unwrap_or_default();
-        verdict.check(Invariant::UploadWholeOrAbsent, holds(attempt, &output), || {
+        judgement.check(Invariant::UploadWholeOrAbsent, holds(attempt, &output), || {
             format!("{attempt:?} left {output:?}")
         });
     }

@@ -13,7 +13,7 @@ use serde::Serialize;
 
 use crate::faults::Class;
 use crate::history::{Attempt, History, MILLI, TOO_LATE};
-use crate::oracle::{Invariant, Verdict};
+use crate::oracle::{Invariant, Judgement};
 use crate::round::Ended;
 
 pub use timeline::timeline;
@@ -52,7 +52,7 @@ pub struct Round {
     /// Number of requests by action and answer.
     pub operations: BTreeMap<String, u64>,
     pub figures: BTreeMap<&'static str, u64>,
-    pub verdict: Verdict,
+    pub judgement: Judgement,
 }
 
 /// The results of all seeds.
@@ -68,7 +68,7 @@ impl Round {
     #[must_use]
     pub fn of(seed: u64, ended: &Ended) -> Self {
         let history = &ended.history;
-        let verdict = ended.verdict.clone();
+        let judgement = ended.judgement.clone();
         let mut faults = BTreeMap::<_, Hits>::new();
         let mut operations = BTreeMap::new();
         for fault in &history.faults {
@@ -84,7 +84,7 @@ impl Round {
         // If the run failed before the first fault, there is no start time.
         let began = if history.began == 0 { history.ended } else { history.began };
         let seconds = (history.ended - began) / (1000 * MILLI);
-        Self { seed, seconds, faults, operations, figures: figures(history), verdict }
+        Self { seed, seconds, faults, operations, figures: figures(history), judgement }
     }
 
     /// Returns a summary in one line.
@@ -100,8 +100,8 @@ impl Round {
             figure("runs"),
             figure("attempts"),
             figure("attempts lost"),
-            self.verdict.checked.values().sum::<u64>(),
-            self.verdict.violations.len(),
+            self.judgement.checked.values().sum::<u64>(),
+            self.judgement.violations.len(),
         )
     }
 }
@@ -162,7 +162,7 @@ impl Report {
     /// Returns the overall result. Without any seed it is inconclusive.
     #[must_use]
     pub fn conclusion(&self) -> Conclusion {
-        if self.rounds.iter().any(|round| !round.verdict.violations.is_empty()) {
+        if self.rounds.iter().any(|round| !round.judgement.violations.is_empty()) {
             Conclusion::Violated
         } else if self.rounds.is_empty() || !self.quiet().is_empty() {
             Conclusion::Inconclusive
@@ -192,7 +192,7 @@ impl Report {
 
     fn violations(&self, text: &mut String) {
         for round in &self.rounds {
-            for violation in &round.verdict.violations {
+            for violation in &round.judgement.violations {
                 let name = violation.invariant.name();
                 let found = &violation.found;
                 let _ = writeln!(text, "\n**{name}** (seed {}): {found}", round.seed);
@@ -215,7 +215,7 @@ impl Report {
             }
             add(&mut operations, &round.operations);
             add(&mut figures, &round.figures);
-            add(&mut checked, &round.verdict.checked);
+            add(&mut checked, &round.judgement.checked);
             seconds += round.seconds;
         }
         text.push_str("\n| fault | begun | hit | effect |\n|---|---|---|---|\n");
@@ -277,7 +277,7 @@ mod tests {
         let mut report = Report::new(&[Class::Kill, Class::Clock]);
         let mut bad = round(Class::Kill, 1);
         let found = "a run is gone".to_owned();
-        bad.verdict.violations.push(Violation { invariant: Invariant::AcceptedOnce, found });
+        bad.judgement.violations.push(Violation { invariant: Invariant::AcceptedOnce, found });
         report.rounds.push(bad);
         assert_eq!(report.conclusion(), Conclusion::Violated);
         let text = report.markdown();

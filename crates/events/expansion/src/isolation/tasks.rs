@@ -5,7 +5,9 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use domain::{Action, DeferredAction, Event, NewRun, Release, Triggers, UndecidedSpec, Variables, Verdict};
+use domain::{
+    Action, DeferredAction, Event, JobDecision, NewRun, Release, Triggers, UndecidedSpec, Variables,
+};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use workflow::contexts::RunFacts;
@@ -181,14 +183,14 @@ pub struct Decide {
 }
 
 impl Task for Decide {
-    type Output = Verdict;
+    type Output = JobDecision;
 
-    fn perform(self, _: &dyn Repository) -> Verdict {
+    fn perform(self, _: &dyn Repository) -> JobDecision {
         faults::overflow_stack();
         let Self { undecided, key, contexts, event, facts, before, cancelled, needs, release } = &self;
         let needs = match needs.evaluate(event, facts).map_err(|error| error.to_string()) {
             Ok(needs) => needs,
-            Err(reason) => return Verdict::Fail { reason },
+            Err(reason) => return JobDecision::Fail { reason },
         };
         let jobs = before.iter().map(|(name, outcome)| (name.as_str(), *outcome)).collect();
         let before = &UpstreamJobs { jobs, cancelled: *cancelled };

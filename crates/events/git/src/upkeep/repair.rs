@@ -43,15 +43,15 @@ impl Mirrors {
     /// Reads every object and ref. It does not ask the server, so an outage cannot count as damage.
     async fn passes_check(&self, mirror: &Path) -> Result<bool, Error> {
         let git = Git::new(mirror, self.fetch_timeout);
-        let mut verdict = git.succeeds(&["fsck", "--no-dangling", "--no-progress"]).await;
-        if matches!(verdict, Err(Error::TimedOut { .. })) {
+        let mut check = git.succeeds(&["fsck", "--no-dangling", "--no-progress"]).await;
+        if matches!(check, Err(Error::TimedOut { .. })) {
             // A large mirror on a busy node need not be damaged.
-            verdict = git.succeeds(&["fsck", "--connectivity-only", "--no-dangling", "--no-progress"]).await;
+            check = git.succeeds(&["fsck", "--connectivity-only", "--no-dangling", "--no-progress"]).await;
         }
-        match verdict {
+        match check {
             // Such a check would hold up every later use in the same way.
             Err(Error::TooMuchOutput { .. } | Error::TimedOut { .. }) => Ok(false),
-            verdict => verdict,
+            check => check,
         }
     }
 

@@ -1,6 +1,6 @@
 //! Expands, skips or fails a deferred (undecided) job once the jobs that it needs have ended.
 
-use domain::{ActionSource, Event, UndecidedSpec, Verdict};
+use domain::{ActionSource, Event, JobDecision, UndecidedSpec};
 
 use super::RunIdsAndEncoding;
 use super::error::ExpandError;
@@ -64,13 +64,13 @@ impl Files for StoredFiles<'_> {
     }
 }
 
-/// Decides a deferred job. An error becomes a `Fail` verdict, so that it is shown with the run.
+/// Decides a deferred job. An error becomes a `Fail` decision, so that it is shown with the run.
 #[must_use]
-pub fn decide(input: &DecisionInput<'_>, mint: &dyn RunIdsAndEncoding) -> Verdict {
-    verdict(input, mint).unwrap_or_else(|error| Verdict::Fail { reason: error.to_string() })
+pub fn decide(input: &DecisionInput<'_>, mint: &dyn RunIdsAndEncoding) -> JobDecision {
+    try_decide(input, mint).unwrap_or_else(|error| JobDecision::Fail { reason: error.to_string() })
 }
 
-fn verdict(input: &DecisionInput<'_>, mint: &dyn RunIdsAndEncoding) -> Result<Verdict, ExpandError> {
+fn try_decide(input: &DecisionInput<'_>, mint: &dyn RunIdsAndEncoding) -> Result<JobDecision, ExpandError> {
     let UndecidedSpec { path, files } = input.undecided;
     let files = StoredFiles(files);
     let bytes =
@@ -105,8 +105,8 @@ fn verdict(input: &DecisionInput<'_>, mint: &dyn RunIdsAndEncoding) -> Result<Ve
                 || input.before.jobs.iter().all(|(_, ended)| *ended == Outcome::Success)
         };
         return Ok(match condition.filter(is_own) {
-            Some(found) => Verdict::SkipBecause { reason: false_condition_reason(&found.written) },
-            None => Verdict::Skip,
+            Some(found) => JobDecision::SkipBecause { reason: false_condition_reason(&found.written) },
+            None => JobDecision::Skip,
         });
     }
     let survives_cancel = runs(&UpstreamJobs { cancelled: true, ..input.before.clone() })?;
@@ -128,5 +128,5 @@ fn verdict(input: &DecisionInput<'_>, mint: &dyn RunIdsAndEncoding) -> Result<Ve
     };
     builder.add_decided_job(job, &scope, survives_cancel)?;
     let (jobs, specs, _) = builder.finish();
-    Ok(Verdict::Become { jobs, specs })
+    Ok(JobDecision::Become { jobs, specs })
 }

@@ -1,6 +1,6 @@
 //! What jobs ask of their nodes, and the hints for their images.
 
-use domain::{EventKind, Requirements, Verdict};
+use domain::{EventKind, JobDecision, Requirements};
 use workflow::graph::Outcome;
 
 use super::{decided, job, pushed};
@@ -49,8 +49,8 @@ fn requirements_use_the_matrix_and_outputs_of_earlier_jobs() {
     assert_eq!(run.jobs[3].requirements, requiring("arch == amd64", &[]).stored());
 
     let run = pushed(&file("require: name == ${{ needs.a.outputs.node }}", "needs: a"), &Tree::default());
-    let verdict = decided(&run, "b", &[("node", "n2")], Outcome::Success);
-    let Verdict::Become { jobs, .. } = &verdict else { panic!("{verdict:?}") };
+    let decision = decided(&run, "b", &[("node", "n2")], Outcome::Success);
+    let JobDecision::Become { jobs, .. } = &decision else { panic!("{decision:?}") };
     assert_eq!(jobs[0].requirements, requiring("name == n2", &[]).stored());
 }
 

@@ -49,7 +49,7 @@ pub struct FailedTestView {
     pub path: Option<String>,
     /// Line in that file.
     pub line: Option<u32>,
-    /// Number of the log line with the message, or else with the verdict; null for a test from a report.
+    /// Number of the log line with the message, or else with the result line; null for a test from a report.
     pub log_line: Option<u64>,
     /// Up to 30 lines of what the runner printed about it; empty for a test from a report.
     pub output: Vec<LineView>,

@@ -3,12 +3,12 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// The answering node's verdict on the cluster.
+/// The answering node's assessment of the cluster.
 #[derive(Debug, Clone, Serialize, Deserialize, JsonSchema)]
 pub struct HealthView {
     /// True if there are no findings other than notices.
     pub well: bool,
-    /// The verdict in one sentence.
+    /// The assessment in one sentence.
     pub summary: String,
     /// Number of voters that may still fail before the cluster stops accepting changes.
     pub tolerated_failures: usize,

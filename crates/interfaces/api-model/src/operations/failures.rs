@@ -6,7 +6,7 @@ use crate::dto::{FailureView, RepoTestsView};
 operation! {
     /// Find out why an attempt has failed
     ///
-    /// Reads its test reports, and the log of the step that failed. A test runner's verdict ranks above a compiler's error, and that above
+    /// Reads its test reports, and the log of the step that failed. A test runner's result line ranks above a compiler's error, and that above
     /// a line that only looks like one. What the step also printed when it last succeeded does not count.
     GetFailure: GET "/v1/attempts/{job}/{number}/failure" { job: String, number: u16 },
     access: Read,

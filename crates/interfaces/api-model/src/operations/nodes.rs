@@ -69,5 +69,5 @@ operation! {
     access: Read,
     tag: "cluster",
     about_health: true,
-    answer: HealthView { 200 => "The verdict, also if the cluster is unwell." },
+    answer: HealthView { 200 => "The assessment, also if the cluster is unwell." },
 }

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use domain::NewDefault;
 
-use super::verdict::Severity::Notice;
-use super::verdict::{Facts, Finding, join_names};
+use super::assessment::Severity::Notice;
+use super::assessment::{Facts, Finding, join_names};
 
 pub(super) fn access(Facts { state, .. }: &Facts) -> Vec<Finding> {
     let mut findings = Vec::new();

@@ -4,8 +4,8 @@ use common::text::{count, relative};
 use domain::settings::{BACKUP_INTERVAL_SECONDS, SettingType as _};
 use domain::{BackupFailure, Capability, CopyLocation, Edition, Timestamp};
 
-use super::verdict::Severity::{Notice, Warning};
-use super::verdict::{Facts, Finding};
+use super::assessment::Severity::{Notice, Warning};
+use super::assessment::{Facts, Finding};
 
 /// Without a schedule, a backup that somebody has fetched counts as recent for this long.
 const MAX_AGE_MILLIS: u64 = 7 * 24 * 3600 * 1000;

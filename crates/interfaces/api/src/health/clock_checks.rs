@@ -4,8 +4,8 @@ use common::duration;
 use common::text::relative;
 use domain::TimeJump;
 
-use super::verdict::Severity::{Notice, Warning};
-use super::verdict::{Facts, Finding, join_names};
+use super::assessment::Severity::{Notice, Warning};
+use super::assessment::{Facts, Finding, join_names};
 
 const DAY_MILLIS: u64 = 24 * 3600 * 1000;
 /// Few clusters are switched off for longer, so a wrong clock is the likelier cause of such a jump.

@@ -8,9 +8,9 @@ use common::text::relative;
 use domain::NodeId;
 use raft_store::RefusedCopy;
 
+use super::assessment::Severity::{Notice, Warning};
+use super::assessment::{Facts, Finding, join_names};
 use super::node_checks::finding_for;
-use super::verdict::Severity::{Notice, Warning};
-use super::verdict::{Facts, Finding, join_names};
 
 /// A refused copy ends. If it has not called again for this long, nothing is starting it again.
 const COPY_WARNING_TIME: Duration = Duration::from_secs(30);

@@ -3,8 +3,8 @@
 use common::text::relative;
 use domain::{Edition, ImageKey, MissingKind, MissingTool, NewDefault};
 
-use super::verdict::Severity::{Notice, Warning};
-use super::verdict::{Facts, Finding};
+use super::assessment::Severity::{Notice, Warning};
+use super::assessment::{Facts, Finding};
 use crate::dto::ImageView;
 
 /// Nodes try again much sooner, unless no job wants the image any more.

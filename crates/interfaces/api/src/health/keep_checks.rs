@@ -3,8 +3,8 @@
 use common::text::{count, relative};
 use domain::limits::DAY_MILLIS;
 
-use super::verdict::Severity::{Notice, Warning};
-use super::verdict::{Facts, Finding};
+use super::assessment::Severity::{Notice, Warning};
+use super::assessment::{Facts, Finding};
 
 /// Long enough for somebody to notice after a weekend.
 const SHORTENED_WARNING_MILLIS: u64 = 7 * DAY_MILLIS;

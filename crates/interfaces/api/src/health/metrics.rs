@@ -1,9 +1,9 @@
-//! Exports the health verdict as metrics.
+//! Exports the health assessment as metrics.
 
 use metrics::{describe_gauge, gauge};
 
 use super::CHECKS;
-use super::verdict::Verdict;
+use super::assessment::Assessment;
 
 const WELL_METRIC: &str = "troupe_health_well";
 const TOLERATED_FAILURES_METRIC: &str = "troupe_health_tolerated_failures";
@@ -22,12 +22,12 @@ pub fn describe() {
     describe_gauge!(BACKUP_METRIC, "When the latest backup was taken, in seconds since 1970; 0 without one");
 }
 
-pub(super) fn record(verdict: &Verdict, is_fit: bool) {
-    gauge!(WELL_METRIC).set(f64::from(u8::from(verdict.is_well())));
-    gauge!(TOLERATED_FAILURES_METRIC).set(verdict.tolerated_failures as f64);
+pub(super) fn record(assessment: &Assessment, is_fit: bool) {
+    gauge!(WELL_METRIC).set(f64::from(u8::from(assessment.is_well())));
+    gauge!(TOLERATED_FAILURES_METRIC).set(assessment.tolerated_failures as f64);
     gauge!(FIT_METRIC).set(f64::from(u8::from(is_fit)));
     for (check, _) in CHECKS {
-        let problems = verdict.problems().filter(|(name, _)| *name == check).count();
+        let problems = assessment.problems().filter(|(name, _)| *name == check).count();
         gauge!(PROBLEMS_METRIC, "check" => check).set(problems as f64);
     }
 }

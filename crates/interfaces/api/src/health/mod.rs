@@ -1,9 +1,10 @@
 //! Checks the health of the cluster (docs/adr/0030).
 //!
-//! Every node asks all other nodes for their status (a checkup), and computes its own verdict. The verdict
+//! Every node asks all other nodes for their status (a checkup), and computes its own assessment. The assessment
 //! therefore needs neither a leader nor free disk space.
 
 mod access_checks;
+mod assessment;
 mod backup_checks;
 mod clock_checks;
 mod identity_checks;
@@ -18,17 +19,16 @@ mod task_checks;
 #[cfg(test)]
 mod tests;
 mod trace_checks;
-mod verdict;
 mod work_checks;
 mod worker_checks;
 
+pub use assessment::Severity;
+use assessment::{Facts, Finding};
 pub(crate) use backup_checks::last_backup_at;
 pub use metrics::describe as describe_metrics;
 pub use monitor::Monitor;
 pub use monitor::{Condition, LocalNode, Report};
 pub(crate) use task_checks::task_reports;
-pub use verdict::Severity;
-use verdict::{Facts, Finding};
 
 type Check = fn(&Facts) -> Vec<Finding>;
 

@@ -15,8 +15,8 @@ use replication::ClusterStorage;
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, timeout};
 
+use super::assessment::{Assessment, Facts, MemberFacts};
 use super::metrics;
-use super::verdict::{Facts, MemberFacts, Verdict};
 
 /// Minimum delay between two rounds of health checks. In a large cluster, `INTERVAL_PER_MEMBER` lengthens the
 /// delay, so that a node sends at most about ten checkup requests per second.
@@ -84,7 +84,7 @@ fn timestamp(time: SystemTime) -> Timestamp {
 #[derive(Debug)]
 pub struct Report {
     pub facts: Facts,
-    pub verdict: Verdict,
+    pub assessment: Assessment,
     started_at: Instant,
 }
 
@@ -176,8 +176,8 @@ impl Monitor {
         }
         let started_at = Instant::now();
         let facts = self.gather_facts(&mut history).await;
-        let report = Arc::new(Report { verdict: Verdict::from_facts(&facts), facts, started_at });
-        metrics::record(&report.verdict, self.obstacles().is_empty());
+        let report = Arc::new(Report { assessment: Assessment::from_facts(&facts), facts, started_at });
+        metrics::record(&report.assessment, self.obstacles().is_empty());
         metrics::record_backup(super::last_backup_at(&report.facts));
         self.last.send_replace(Some(Arc::clone(&report)));
         report
@@ -220,13 +220,13 @@ impl Monitor {
         conditions.collect()
     }
 
-    /// Keeps the verdict up to date and logs its changes, until the future is dropped.
+    /// Keeps the assessment up to date and logs its changes, until the future is dropped.
     pub async fn run(self) {
         let mut log = ProblemLog::default();
         let mut handed_over = None::<Instant>;
         loop {
             let report = self.fresh_report().await;
-            log.update(&report.verdict);
+            log.update(&report.assessment);
             if report.facts.has_leader {
                 self.leader_seen_at.send_replace(Instant::now());
             }
@@ -313,10 +313,10 @@ struct ProblemLog {
 }
 
 impl ProblemLog {
-    fn update(&mut self, verdict: &Verdict) {
+    fn update(&mut self, assessment: &Assessment) {
         let mut seen = BTreeSet::new();
         let mut logged = BTreeSet::new();
-        for (check, finding) in verdict.problems() {
+        for (check, finding) in assessment.problems() {
             let key = (*check, finding.nodes.clone());
             if self.seen.contains(&key) {
                 if !self.logged.contains(&key) {

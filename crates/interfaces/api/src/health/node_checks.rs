@@ -9,8 +9,8 @@ use containers::kernel::{KernelObstacle, OBSTACLE_ATTRIBUTE};
 use domain::settings::Difference;
 use domain::{Capability, LogIndex, NodeId, Release, Timestamp};
 
-use super::verdict::Severity::{Critical, Notice, Warning};
-use super::verdict::{Facts, Finding, MemberFacts, join_names};
+use super::assessment::Severity::{Critical, Notice, Warning};
+use super::assessment::{Facts, Finding, MemberFacts, join_names};
 use crate::config::is_per_node_setting;
 
 const EXPIRES_SOON_MILLIS: u64 = 14 * 24 * 3600 * 1000;

@@ -4,8 +4,8 @@ use cluster_state::{RefusedJobs, WaitExplainer};
 use common::text::{count, relative};
 use domain::Pool;
 
-use super::verdict::Severity::Warning;
-use super::verdict::{Facts, Finding};
+use super::assessment::Severity::Warning;
+use super::assessment::{Facts, Finding};
 
 pub(super) fn pools(facts: &Facts) -> Vec<Finding> {
     let failing = facts.state.pools.iter().filter_map(|(name, pool)| failure(facts, name, pool));

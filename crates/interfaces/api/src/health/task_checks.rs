@@ -6,8 +6,8 @@ use actors::checkup::TaskReport;
 use common::tasks::{Task, Visibility};
 use common::text::{count, relative};
 
-use super::verdict::Severity::{Notice, Warning};
-use super::verdict::{Facts, Finding, join_names};
+use super::assessment::Severity::{Notice, Warning};
+use super::assessment::{Facts, Finding, join_names};
 
 /// Returns each report with the name of its node, ordered by node and task.
 pub(crate) fn task_reports(facts: &Facts) -> Vec<(&str, &TaskReport)> {

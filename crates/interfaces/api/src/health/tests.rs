@@ -12,7 +12,7 @@ use domain::{
 };
 use state_machine::{Apply, Command, Entry, NodeRegistration, ReportStatus};
 
-use super::verdict::{Facts, MemberFacts, Verdict};
+use super::assessment::{Assessment, Facts, MemberFacts};
 
 const MINUTE: u64 = 60_000;
 const DAY: u64 = 1440 * MINUTE;
@@ -109,7 +109,7 @@ fn repositories_of_earlier_releases_get_a_notice_for_each_open_right() {
 }
 
 fn found(facts: &Facts) -> Vec<String> {
-    let findings = Verdict::from_facts(facts).findings.into_iter();
+    let findings = Assessment::from_facts(facts).findings.into_iter();
     findings.map(|(check, it)| format!("{} {check}: {}", it.severity.as_str(), it.problem)).collect()
 }
 
@@ -147,7 +147,7 @@ fn routine_and_unknown_tasks_are_named_only_when_their_failure_lasts() {
         checkup(&mut facts, 0).tasks.push(failing_task(name, false));
         assert!(found(&facts).is_empty(), "{name}");
         checkup(&mut facts, 0).tasks[0].is_lasting = true;
-        assert_eq!(Verdict::from_facts(&facts).problems().count(), findings_when_lasting, "{name}");
+        assert_eq!(Assessment::from_facts(&facts).problems().count(), findings_when_lasting, "{name}");
     }
 }
 
@@ -209,7 +209,7 @@ fn wrong_clocks_and_jumps_of_the_time_are_named() {
 
 #[test]
 fn tolerated_failures_count_the_voters_that_answer_and_keep_up() {
-    let tolerated = |facts: &Facts| Verdict::from_facts(facts).tolerated_failures;
+    let tolerated = |facts: &Facts| Assessment::from_facts(facts).tolerated_failures;
     assert_eq!([1, 3, 5].map(|voters| tolerated(&well(voters))), [0, 1, 2]);
     let mut facts = well(5);
     assert!(found(&facts).is_empty());
@@ -336,9 +336,9 @@ fn old_backup_and_fresh_lack_of_copies_are_only_notices() {
         "notice backup: the last backup was taken 8 days ago",
     ];
     assert_eq!(found(&facts), expected);
-    assert!(Verdict::from_facts(&facts).is_well());
+    assert!(Assessment::from_facts(&facts).is_well());
     facts.now = facts.now.plus_millis(10 * MINUTE);
-    assert!(!Verdict::from_facts(&facts).is_well());
+    assert!(!Assessment::from_facts(&facts).is_well());
 }
 
 #[test]
@@ -469,7 +469,7 @@ fn node_that_refuses_this_one_is_not_called_silent_or_lost() {
     facts.has_leader = false;
     facts.members[1..].iter_mut().for_each(|member| (member.answers, member.checkup) = (false, None));
     facts.members[1].refusal = Some("you belong to another cluster".to_owned());
-    let findings = Verdict::from_facts(&facts).findings;
+    let findings = Assessment::from_facts(&facts).findings;
     let said = Vec::from_iter(findings.iter().map(|(_, it)| (it.problem.as_str(), it.advice.as_str())));
     assert!(!said[0].1.contains("recover") && said[2].0 == "no answer from n3", "{said:?}");
     assert_eq!(said[1], ("n2 runs, but refuses this node", "n2 says: you belong to another cluster"));

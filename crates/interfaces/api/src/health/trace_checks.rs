@@ -4,9 +4,9 @@ use actors::checkup::TraceFailure;
 use common::text::relative;
 use domain::Capability;
 
+use super::assessment::Severity::{Notice, Warning};
+use super::assessment::{Facts, Finding};
 use super::node_checks::{checkups, finding_for};
-use super::verdict::Severity::{Notice, Warning};
-use super::verdict::{Facts, Finding};
 
 /// A shorter outage, such as a restart of the collector, is only a notice.
 const MAX_OUTAGE_MILLIS: u64 = 60_000;

@@ -8,9 +8,9 @@ use domain::settings::{BUCKET, Value};
 use domain::{Capability, CloneCredential, DeliveryState, Repo, RepoId, Timestamp};
 use forge::Forge;
 
+use super::assessment::Severity::{Critical, Notice, Warning};
+use super::assessment::{Facts, Finding, join_names};
 use super::node_checks::running_without_lease;
-use super::verdict::Severity::{Critical, Notice, Warning};
-use super::verdict::{Facts, Finding, join_names};
 
 const MINUTE: u64 = 60_000;
 const DAY: u64 = 24 * 60 * MINUTE;

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use domain::WorkerKind;
 
+use super::assessment::Severity::Warning;
+use super::assessment::{Facts, Finding};
 use super::node_checks::finding_for;
-use super::verdict::Severity::Warning;
-use super::verdict::{Facts, Finding};
 
 /// Other workers that are gone are removed without an operator.
 pub(super) fn workers(facts: &Facts) -> Vec<Finding> {

@@ -20,7 +20,7 @@ impl History<'_> {
         let flakes =
             Vec::from_iter(all.filter(|flake| flake.test.name == test.name && flake.counts_at(own.at)));
         let alike = Vec::from_iter(flakes.iter().filter(|flake| flake.explains(&own)));
-        let same_code = Vec::from_iter(self.same_code.iter().filter_map(|one| self.verdicts.get(&one.id)));
+        let same_code = Vec::from_iter(self.same_code.iter().filter_map(|one| self.outcomes.get(&one.id)));
         let repeats =
             same_code.iter().filter_map(|other| other.failure_of(test)).filter(|it| it.matches(test));
         let on_commit = |base: &BaseCommit<'_>| self.test_on_commit(base, test, is_from_reports, &flakes);
@@ -126,16 +126,16 @@ impl History<'_> {
         flakes: &[&Flake],
     ) -> Option<BaseOutcome> {
         let other = base.attempts.iter().find(|other| other.has_test_result())?;
-        let Some(verdicts) = self.verdicts.get(&other.id) else {
+        let Some(outcomes) = self.outcomes.get(&other.id) else {
             return Some(BaseOutcome::Missing(MissingEvidence::StoredResults));
         };
-        Some(match verdicts.failure_of(test) {
+        Some(match outcomes.failure_of(test) {
             Some(failure) => BaseOutcome::Failed(BaseFailure {
                 has_same_message: failure.matches(test),
                 is_like_flake: flakes.iter().any(|flake| flake.test.matches(failure)),
                 ..failure_in(other)
             }),
-            None if verdicts.is_complete(is_from_reports) => BaseOutcome::Passed,
+            None if outcomes.is_complete(is_from_reports) => BaseOutcome::Passed,
             None => BaseOutcome::Missing(MissingEvidence::BaseResult),
         })
     }

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use cluster_state::{RUNS_IN_MEMORY, TestVerdicts, TestedCode, WorkResult};
+use cluster_state::{RUNS_IN_MEMORY, TestOutcomes, TestedCode, WorkResult};
 use domain::{Attempt, AttemptId, ContactResult, Flake, JobId, Outcome, Run, StatusResult};
 use futures::future::join_all;
 use replication::ClusterStorage;
@@ -106,7 +106,7 @@ pub(super) struct History<'a> {
     pub(super) before_run: Vec<BaseCommit<'a>>,
     /// Groups of attempts on the same code that may show a flake.
     repeated: Vec<Vec<JobAttempt<'a>>>,
-    pub(super) verdicts: BTreeMap<AttemptId, TestVerdicts<'a>>,
+    pub(super) outcomes: BTreeMap<AttemptId, TestOutcomes<'a>>,
     /// What `repeated` shows. The state has no record of the flakes that release 0.4 has run.
     pub(super) flakes: Vec<Flake>,
 }
@@ -183,18 +183,18 @@ impl<'a> History<'a> {
             from_base_commit,
             before_run,
             repeated: groups_that_may_show_flakes(by_code.into_values()),
-            verdicts: BTreeMap::new(),
+            outcomes: BTreeMap::new(),
             flakes: Vec::new(),
         }
     }
 
-    /// Fills in `verdicts` and `flakes`, as far as the results can be read in time.
-    pub(super) async fn read_verdicts(&mut self, storage: &ClusterStorage) {
+    /// Fills in `outcomes` and `flakes`, as far as the results can be read in time.
+    pub(super) async fn read_outcomes(&mut self, storage: &ClusterStorage) {
         let mut in_blobs = Vec::new();
         let mut reads = Vec::new();
         for one in self.attempts_by_importance() {
-            if let Some(verdicts) = TestVerdicts::from_record(one.attempt) {
-                self.verdicts.insert(one.id, verdicts);
+            if let Some(outcomes) = TestOutcomes::from_record(one.attempt) {
+                self.outcomes.insert(one.id, outcomes);
             } else if reads.len() < MAX_COMPARED {
                 in_blobs.push(one);
                 reads.push(timeout(TIMEOUT, read(storage, one.attempt)));
@@ -203,7 +203,7 @@ impl<'a> History<'a> {
         let results = join_all(reads).await;
         for (one, results) in in_blobs.into_iter().zip(results) {
             if let Ok(Ok(results)) = results {
-                self.verdicts.insert(one.id, TestVerdicts::from_results(one.attempt, &results));
+                self.outcomes.insert(one.id, TestOutcomes::from_results(one.attempt, &results));
             }
         }
         self.flakes = self.find_flakes();
@@ -231,9 +231,9 @@ impl<'a> History<'a> {
     fn find_flakes(&self) -> Vec<Flake> {
         let mut flakes = Vec::new();
         for group in &self.repeated {
-            let all = Vec::from_iter(group.iter().filter_map(|one| self.verdicts.get(&one.id)));
+            let all = Vec::from_iter(group.iter().filter_map(|one| self.outcomes.get(&one.id)));
             for one in group {
-                let tests = self.verdicts.get(&one.id).map(|own| own.flaky_among(&all)).unwrap_or_default();
+                let tests = self.outcomes.get(&one.id).map(|own| own.flaky_among(&all)).unwrap_or_default();
                 flakes.extend(tests.into_iter().filter_map(|test| self.queries.flake_record(one.id, test)));
             }
         }

@@ -98,7 +98,7 @@ async fn classify(
     let others = queries.runs(api).runs_to_compare(id.job.run, run).await;
     let mut history = History::select(own, &base, &others);
     if !tests.is_empty() {
-        history.read_verdicts(&others.queries.storage(api)).await;
+        history.read_outcomes(&others.queries.storage(api)).await;
     }
     for test in tests {
         history.classify_test(test, is_from_reports);

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cluster_state::{TestVerdicts, TestedCode, test_fingerprint};
+use cluster_state::{TestOutcomes, TestedCode, test_fingerprint};
 use domain::{AttemptId, Outcome, RepoId, Run, RunId, TestFingerprint, TestResults};
 use futures::future::join_all;
 use replication::ClusterStorage;
@@ -134,22 +134,22 @@ impl<'a> TestSearch<'a> {
             .extend(wanted.iter().zip(results).filter_map(|(one, read)| Some((one.id, read.ok()?.ok()?))));
     }
 
-    fn verdicts(&self, one: &JobAttempt<'a>) -> Option<TestVerdicts<'a>> {
+    fn outcomes(&self, one: &JobAttempt<'a>) -> Option<TestOutcomes<'a>> {
         let from_blob =
-            self.blobs.get(&one.id).map(|results| TestVerdicts::from_results(one.attempt, results));
-        from_blob.or_else(|| TestVerdicts::from_record(one.attempt))
+            self.blobs.get(&one.id).map(|results| TestOutcomes::from_results(one.attempt, results));
+        from_blob.or_else(|| TestOutcomes::from_record(one.attempt))
     }
 
     /// Returns the attempts whose failed tests are only in a blob that was not read.
     fn unlisted(&self, attempts: &[JobAttempt<'a>]) -> Vec<JobAttempt<'a>> {
-        attempts.iter().copied().filter(|one| self.verdicts(one).is_none()).collect()
+        attempts.iter().copied().filter(|one| self.outcomes(one).is_none()).collect()
     }
 
     /// Leaves out the attempts that say nothing about the test, as after a compiler's error.
     fn outcomes(&self, attempts: &[JobAttempt<'a>]) -> Vec<(JobAttempt<'a>, TestOutcome)> {
         let was_retried =
-            |own: &TestVerdicts<'_>| own.flaky_among(&[]).iter().any(|it| it.name == self.test.name);
-        let mut all = Vec::from_iter(attempts.iter().filter_map(|one| Some((*one, self.verdicts(one)?))));
+            |own: &TestOutcomes<'_>| own.flaky_among(&[]).iter().any(|it| it.name == self.test.name);
+        let mut all = Vec::from_iter(attempts.iter().filter_map(|one| Some((*one, self.outcomes(one)?))));
         // For each job, whether it has the test's name from reports.
         let mut jobs = BTreeMap::new();
         for (one, own) in &all {

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use cluster_state::{TestVerdicts, TestedCode, test_fingerprint};
+use cluster_state::{TestOutcomes, TestedCode, test_fingerprint};
 use domain::{Outcome, RepoId, Run, RunId, TestResults, TestSummary, TrustLevel};
 use futures::future::join_all;
 use replication::ClusterStorage;
@@ -105,10 +105,10 @@ async fn flaky(
         let all = join_all(group.iter().map(|one| timeout_at(deadline, read_lists(storage, one)))).await;
         let all = Vec::from_iter(group.iter().zip(all).filter_map(|(one, read)| Some((one, read.ok()??))));
         unread += group.len() - all.len();
-        let verdicts =
-            Vec::from_iter(all.iter().map(|(one, results)| TestVerdicts::from_results(one.attempt, results)));
-        let others = Vec::from_iter(&verdicts);
-        for ((one, results), own) in all.iter().zip(&verdicts) {
+        let outcomes =
+            Vec::from_iter(all.iter().map(|(one, results)| TestOutcomes::from_results(one.attempt, results)));
+        let others = Vec::from_iter(&outcomes);
+        for ((one, results), own) in all.iter().zip(&outcomes) {
             let hashes = BTreeSet::from_iter(own.flaky_among(&others).into_iter().map(|test| test.name));
             let names = results.failed.iter().map(|test| &test.name).chain(&results.flaky);
             for name in names.filter(|name| hashes.contains(&test_fingerprint(name, None).name)) {

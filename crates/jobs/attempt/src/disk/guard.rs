@@ -20,7 +20,7 @@ use storage::traced::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::blame::{Consumer, Room, find_suspects};
-use super::watched::{Verdict, WatchedAttempt};
+use super::watched::{Blame, WatchedAttempt};
 use crate::node::services::EXECUTOR_RETRY_DELAY;
 
 /// A fast disk takes about 100 MB in this time.
@@ -260,7 +260,7 @@ impl DiskGuard {
                 tracing::warn!(attempt = %attempts[index].attempt, why, "stopping an attempt that fills a disk");
                 attempts[index].stop(why);
             } else {
-                attempts[index].set_verdict(Verdict::Suspect(why));
+                attempts[index].set_blame(Blame::Suspect(why));
             }
         }
     }
@@ -290,7 +290,7 @@ impl DiskGuard {
         }
         for (disk, _) in self.read(attempts).await.into_iter().filter(|(disk, _)| disk.room.is_exhausted()) {
             let why = format!("another job has filled {} of node {}", disk.name(), self.node);
-            attempts.iter().for_each(|one| one.set_verdict(Verdict::Bystander(why.clone())));
+            attempts.iter().for_each(|one| one.set_blame(Blame::Bystander(why.clone())));
         }
     }
 

@@ -15,13 +15,13 @@ use tokio_util::sync::CancellationToken;
 use super::directories::AttemptDirectory;
 
 /// For this long, a full disk explains why an attempt has failed. Its last steps still run after the failed one.
-const VERDICT_LIFETIME: Duration = Duration::from_secs(120);
+const BLAME_LIFETIME: Duration = Duration::from_secs(120);
 /// How long the guard waits for the space of a stopped attempt. An engine that hangs may never free it.
 const FREEING_TIME: Duration = Duration::from_secs(30);
 
 /// What a disk that ran full means for an attempt that was not stopped, if it then fails. Holds the reason.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum Blame {
     /// It has filled the disk together with the attempt that was stopped.
     Suspect(String),
     /// Another attempt has filled the disk.
@@ -44,7 +44,7 @@ pub(crate) struct WatchedAttempt {
 
 #[derive(Debug, Default)]
 struct Findings {
-    verdict: Option<(Instant, Verdict)>,
+    blame: Option<(Instant, Blame)>,
     /// By device, what it took when that disk last had enough room.
     baselines: BTreeMap<u64, Usage>,
 }
@@ -88,15 +88,15 @@ impl WatchedAttempt {
         self.stop.cancel();
     }
 
-    pub(crate) fn verdict(&self) -> Option<Verdict> {
-        let (at, verdict) = self.findings().verdict.clone()?;
-        (at.elapsed() < VERDICT_LIFETIME).then_some(verdict)
+    pub(crate) fn blame(&self) -> Option<Blame> {
+        let (at, blame) = self.findings().blame.clone()?;
+        (at.elapsed() < BLAME_LIFETIME).then_some(blame)
     }
 
     /// A suspect stays one.
-    pub(super) fn set_verdict(&self, verdict: Verdict) {
-        if matches!(verdict, Verdict::Suspect(_)) || !matches!(self.verdict(), Some(Verdict::Suspect(_))) {
-            self.findings().verdict = Some((Instant::now(), verdict));
+    pub(super) fn set_blame(&self, blame: Blame) {
+        if matches!(blame, Blame::Suspect(_)) || !matches!(self.blame(), Some(Blame::Suspect(_))) {
+            self.findings().blame = Some((Instant::now(), blame));
         }
     }
 

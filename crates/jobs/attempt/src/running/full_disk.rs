@@ -4,7 +4,7 @@ use domain::Outcome;
 use storage::traced::blocking;
 
 use super::attempt::RunningAttempt;
-use crate::disk::watched::Verdict;
+use crate::disk::watched::Blame;
 use crate::steps::outcome::Conclusion;
 
 /// Corrects the conclusion of an attempt whose machine has ended. One that has filled a disk
@@ -12,9 +12,9 @@ use crate::steps::outcome::Conclusion;
 pub(super) async fn conclude(running: &mut RunningAttempt, conclusion: Conclusion) -> Conclusion {
     let has_failed =
         matches!(conclusion.outcome, Outcome::Failed | Outcome::Lost) && !running.task.kill.is_cancelled();
-    match running.disk.verdict().filter(|_| has_failed && running.disk.stop_reason().is_none()) {
-        Some(Verdict::Suspect(why)) => running.disk.stop(why),
-        Some(Verdict::Bystander(why)) => {
+    match running.disk.blame().filter(|_| has_failed && running.disk.stop_reason().is_none()) {
+        Some(Blame::Suspect(why)) => running.disk.stop(why),
+        Some(Blame::Bystander(why)) => {
             running.log.write_message(0, &why).await;
             return conclusion.with_cause(Outcome::Lost, &why);
         }

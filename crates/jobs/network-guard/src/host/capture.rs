@@ -17,7 +17,7 @@ use super::interfaces::{BUFFER_BYTES, Interfaces, Scope};
 use super::iptables;
 use crate::bridge::RESTRICTED_PREFIX;
 use crate::registry::{SharedRegistry, Watched};
-use crate::session::{Names, Verdict};
+use crate::session::{Names, PacketAction};
 use crate::wire::dns;
 use crate::wire::netlink::{self, Captured, Message};
 use crate::wire::packet::Packet;
@@ -205,18 +205,20 @@ impl Capture {
         }
     }
 
-    fn decide(&self, captured: &Captured<'_>) -> io::Result<Verdict> {
-        let Some(packet) = Packet::parse(captured.bytes) else { return Ok(Verdict::Drop) };
-        let verdict = match self.locate(captured, &packet)? {
+    fn decide(&self, captured: &Captured<'_>) -> io::Result<PacketAction> {
+        let Some(packet) = Packet::parse(captured.bytes) else { return Ok(PacketAction::Drop) };
+        let action = match self.locate(captured, &packet)? {
             // A restarted node may not have adopted the attempt yet.
-            None => Verdict::Drop,
-            Some((_, Scope::Neighbour)) => Verdict::PassConnection,
+            None => PacketAction::Drop,
+            Some((_, Scope::Neighbour)) => PacketAction::PassConnection,
             // The machine would take these: its firewall leaves DNS open, and TCP ports of `runner.reachable`.
-            Some((_, Scope::Group)) if packet.tcp.is_some() || packet.to.port() == dns::PORT => Verdict::Drop,
-            Some((_, Scope::Group)) => Verdict::PassPacket,
+            Some((_, Scope::Group)) if packet.tcp.is_some() || packet.to.port() == dns::PORT => {
+                PacketAction::Drop
+            }
+            Some((_, Scope::Group)) => PacketAction::PassPacket,
             Some((watched, Scope::Gateway | Scope::Outside)) => watched.session.lock().decide(&packet),
         };
-        if verdict == Verdict::Refuse
+        if action == PacketAction::Refuse
             && let Some(refusal) = packet.refusal()
             && let Some(raw) =
                 if packet.from.is_ipv4() { Some(&self.raw_ipv4) } else { self.raw_ipv6.as_ref() }
@@ -224,6 +226,6 @@ impl Capture {
             // If this fails, the sender tries again.
             let _sent = raw.send_to(&refusal, &SocketAddr::new(packet.from.ip(), 0).into());
         }
-        Ok(verdict)
+        Ok(action)
     }
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use super::rule_order::{RuleState, judge_earlier_rule};
 use crate::bridge::{BRIDGE_PREFIX, OPEN_PREFIX, RESTRICTED_PREFIX};
-use crate::session::Verdict;
+use crate::session::PacketAction;
 
 /// The bits of a connection's mark that the guard uses.
 pub(super) const PASSED: u32 = 0x10;
@@ -22,12 +22,12 @@ const GATE_MISSING: &str = "gate is missing";
 const UNREADABLE: &str = "cannot list the rules";
 const SERVER_MISSING: &str = "server is missing";
 
-pub(super) fn mark(verdict: Verdict) -> Option<u32> {
-    match verdict {
-        Verdict::PassPacket => Some(DECIDED),
-        Verdict::PassConnection => Some(DECIDED | PASSED),
-        Verdict::Intercept => Some(DECIDED | PASSED | INTERCEPTED),
-        Verdict::Refuse | Verdict::Drop => None,
+pub(super) fn mark(action: PacketAction) -> Option<u32> {
+    match action {
+        PacketAction::PassPacket => Some(DECIDED),
+        PacketAction::PassConnection => Some(DECIDED | PASSED),
+        PacketAction::Intercept => Some(DECIDED | PASSED | INTERCEPTED),
+        PacketAction::Refuse | PacketAction::Drop => None,
     }
 }
 

@@ -15,7 +15,7 @@ use crate::wire::packet::Packet;
 const QUIC_PORT: u16 = 443;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum PacketAction {
     /// The kernel passes the rest of the connection without asking.
     PassConnection,
     PassPacket,
@@ -28,19 +28,19 @@ pub(crate) enum Verdict {
 
 impl Session {
     /// Takes a packet that is to leave the job's network.
-    pub(crate) fn decide(&mut self, packet: &Packet<'_>) -> Verdict {
+    pub(crate) fn decide(&mut self, packet: &Packet<'_>) -> PacketAction {
         let server = packet.to;
         let is_name_server = server.ip() == NAME_SERVER || self.resolver.servers.contains(&server.ip());
         if is_name_server && server.port() == dns::PORT {
             // The guard's name server has no IPv6 address.
-            return if server.is_ipv4() { Verdict::Intercept } else { Verdict::Refuse };
+            return if server.is_ipv4() { PacketAction::Intercept } else { PacketAction::Refuse };
         }
         if packet.tcp.is_some() && self.is_proxy(server) {
             self.proxy_clients.put((packet.from, server), ());
-            return Verdict::Intercept;
+            return PacketAction::Intercept;
         }
         if self.objection(ListMode::Block, &Target::new(server, [])).is_none() {
-            return Verdict::PassConnection;
+            return PacketAction::PassConnection;
         }
         if let Some(source) =
             self.objection(ListMode::Block, &Target::new(server, self.names.get(server.ip())))
@@ -49,18 +49,18 @@ impl Session {
             if packet.opens() {
                 self.record_packet(packet, &self.host_of(server.ip()), ContactResult::Refused(source));
             }
-            return Verdict::Refuse;
+            return PacketAction::Refuse;
         }
         match &packet.tcp {
             Some(tcp) => self.decide_by_greeting(packet, tcp),
             // QUIC encrypts the server's name. Its clients fall back to TCP.
-            None if server.port() == QUIC_PORT => Verdict::Refuse,
-            None => Verdict::PassConnection,
+            None if server.port() == QUIC_PORT => PacketAction::Refuse,
+            None => PacketAction::PassConnection,
         }
     }
 
     /// Many sites can share the address of an allowed name.
-    fn decide_by_greeting(&mut self, packet: &Packet<'_>, tcp: &TcpSlice<'_>) -> Verdict {
+    fn decide_by_greeting(&mut self, packet: &Packet<'_>, tcp: &TcpSlice<'_>) -> PacketAction {
         let key = (packet.from, packet.to);
         if packet.opens() && !self.undecided.peek(&key).is_some_and(|known| known.began_with(tcp)) {
             self.undecided.put(key, Opening::new(tcp));
@@ -71,21 +71,21 @@ impl Session {
             None => Some(Greeting::parse(packet.payload)),
         };
         match greeting {
-            None => return Verdict::Drop,
-            Some(Greeting::Incomplete) if self.undecided.contains(&key) => return Verdict::PassPacket,
+            None => return PacketAction::Drop,
+            Some(Greeting::Incomplete) if self.undecided.contains(&key) => return PacketAction::PassPacket,
             Some(Greeting::Named(name)) if name != packet.to.ip().to_string() => {
                 let full = self.full_name(&self.names, packet.to.ip(), &name).unwrap_or(&name);
                 if let Some(source) = self.objection(ListMode::Block, &Target::new(packet.to, [full])) {
                     self.record_packet(packet, &name, ContactResult::Refused(source));
                     self.unrecorded.pop(&key);
                     // The opening stays, so that the rest of the connection is refused too.
-                    return Verdict::Refuse;
+                    return PacketAction::Refuse;
                 }
             }
             Some(_) => {}
         }
         self.undecided.pop(&key);
-        Verdict::PassConnection
+        PacketAction::PassConnection
     }
 
     fn record_packet(&mut self, packet: &Packet<'_>, host: &str, result: ContactResult) {
@@ -99,7 +99,7 @@ impl Session {
         all().find(|(known, _)| *known == client).or_else(|| all().next()).map(|(_, proxy)| proxy)
     }
 
-    /// Returns whether the verdict on a request to the proxy depends on the address of its host. It does not if a
+    /// Returns whether the action on a request to the proxy depends on the address of its host. It does not if a
     /// list refuses the name, which therefore never reaches a name server.
     pub(crate) fn needs_address(&self, host: &str, port: u16) -> bool {
         domain::is_host_name(host)

@@ -12,7 +12,7 @@ mod state;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use gate::Verdict;
+pub(crate) use gate::PacketAction;
 pub use journal::explain;
 pub(crate) use names::Names;
 pub(crate) use state::Session;

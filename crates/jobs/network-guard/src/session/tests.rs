@@ -10,8 +10,8 @@ use domain::{
 };
 use etherparse::PacketBuilder;
 
-use super::Verdict::{Drop, Intercept, PassConnection, PassPacket, Refuse};
-use super::{Names, Progress, Proxy, Session, Settings, Verdict, explain};
+use super::PacketAction::{Drop, Intercept, PassConnection, PassPacket, Refuse};
+use super::{Names, PacketAction, Progress, Proxy, Session, Settings, explain};
 use crate::wire::dns::Resolver;
 use crate::wire::greeting::tests::client_hello;
 use crate::wire::packet::Packet;
@@ -74,18 +74,17 @@ impl Job {
         is_allowed
     }
 
-    fn pass(&mut self, bytes: &[u8]) -> Verdict {
+    fn pass(&mut self, bytes: &[u8]) -> PacketAction {
         let packet = Packet::parse(bytes).unwrap();
-        let verdict =
-            if self.session.is_restricted() { self.session.decide(&packet) } else { PassConnection };
-        if matches!(verdict, PassConnection | PassPacket) {
+        let action = if self.session.is_restricted() { self.session.decide(&packet) } else { PassConnection };
+        if matches!(action, PassConnection | PassPacket) {
             self.session.observe(&packet, &self.machine, self.now);
         }
-        verdict
+        action
     }
 
     /// Without an offset, sends the SYN.
-    fn segment(&mut self, server: &str, offset: Option<u32>, acknowledged: u32, data: &[u8]) -> Verdict {
+    fn segment(&mut self, server: &str, offset: Option<u32>, acknowledged: u32, data: &[u8]) -> PacketAction {
         let server: SocketAddrV4 = server.parse().unwrap();
         let sequence = FIRST_SEQUENCE.wrapping_add(offset.map_or(0, |offset| offset + 1));
         let tcp =
@@ -96,17 +95,17 @@ impl Job {
         self.pass(&bytes)
     }
 
-    fn connect(&mut self, server: &str) -> Verdict {
+    fn connect(&mut self, server: &str) -> PacketAction {
         self.port = self.port.wrapping_add(1);
         self.segment(server, None, 0, &[])
     }
 
-    fn greet(&mut self, server: &str, greeting: &[u8]) -> Verdict {
+    fn greet(&mut self, server: &str, greeting: &[u8]) -> PacketAction {
         self.connect(server);
         self.segment(server, Some(0), 1, greeting)
     }
 
-    fn datagram(&mut self, server: &str) -> Verdict {
+    fn datagram(&mut self, server: &str) -> PacketAction {
         let server: SocketAddrV4 = server.parse().unwrap();
         let mut bytes = Vec::new();
         PacketBuilder::ipv4(CLIENT, server.ip().octets(), 64)

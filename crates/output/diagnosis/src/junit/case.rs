@@ -7,7 +7,7 @@ use super::text::{Excerpt, attribute_value};
 use super::{Mask, TestCase, TestStatus};
 use crate::details;
 use crate::reader::Line;
-use crate::verdict::Runner;
+use crate::result_line::Runner;
 
 const MAX_NAME_CHARS: usize = 300;
 const MAX_MESSAGE_CHARS: usize = 600;

@@ -11,7 +11,7 @@ use storage::traced::blocking;
 
 use crate::ClusterStorage;
 
-/// How much output is searched for failed tests, from the first verdict on.
+/// How much output is searched for failed tests, from the first result line on.
 const MAX_SEARCHED_BYTES: u64 = 16 << 20;
 
 pub trait Collector: Send + 'static {
@@ -76,7 +76,7 @@ impl ClusterStorage {
 
 struct TestSearch {
     reader: TestReader,
-    /// The outline's best guess. If that is no verdict, the section has none.
+    /// The outline's best guess. If that is no result line, the section has none.
     best: u64,
     bytes: u64,
 }
@@ -85,7 +85,7 @@ impl Collector for TestSearch {
     fn take(&mut self, line: Line<'_>) -> bool {
         self.reader.push(line.start.number, line.bytes);
         self.bytes += line.bytes.len() as u64 + 1;
-        self.bytes <= MAX_SEARCHED_BYTES && (line.start.number < self.best || self.reader.has_verdict())
+        self.bytes <= MAX_SEARCHED_BYTES && (line.start.number < self.best || self.reader.has_result_line())
     }
 }
 

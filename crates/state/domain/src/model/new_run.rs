@@ -111,8 +111,8 @@ fn find_unsupported_job(jobs: &[NewJob], release: Release) -> Option<String> {
     ))
 }
 
-impl Verdict {
-    /// Converts the verdict into a form that nodes of `release` can read.
+impl JobDecision {
+    /// Converts the decision into a form that nodes of `release` can read.
     #[must_use]
     pub fn for_release(self, release: Release) -> Self {
         match self {
@@ -124,7 +124,7 @@ impl Verdict {
                 let jobs = jobs.into_iter().map(|job| job.for_release(release)).collect();
                 Self::Become { jobs, specs }
             }
-            verdict => verdict,
+            decision => decision,
         }
     }
 }
@@ -288,7 +288,9 @@ pub struct Concurrency {
 
 /// The result of evaluating an undecided job: skip it, fail it or expand it into jobs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Verdict {
+// The frozen formats know it by its released name.
+#[serde(rename = "Verdict")]
+pub enum JobDecision {
     /// The job's condition is false.
     Skip,
     /// The job is invalid and fails.

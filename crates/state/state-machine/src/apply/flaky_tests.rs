@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
-use cluster_state::{ClusterState, TestVerdicts, TestedCode};
+use cluster_state::{ClusterState, TestOutcomes, TestedCode};
 use domain::{AttemptId, Capability, Flake, JobId, RepoId};
 
 /// Limits the chain of reruns that is searched for the same code, and the repository's newest runs.
@@ -21,15 +21,15 @@ pub(super) fn record_flakes(state: &mut ClusterState, id: AttemptId) {
 }
 
 fn find_flakes(state: &ClusterState, repo: RepoId, id: AttemptId) -> Vec<Flake> {
-    let verdicts = |id: AttemptId| {
+    let outcomes = |id: AttemptId| {
         let attempt = state.attempts.get(&id).filter(|attempt| attempt.outcome.is_some())?;
-        TestVerdicts::from_record(attempt).filter(|_| state.is_test_evidence(id))
+        TestOutcomes::from_record(attempt).filter(|_| state.is_test_evidence(id))
     };
-    let Some(own) = verdicts(id) else { return Vec::new() };
+    let Some(own) = outcomes(id) else { return Vec::new() };
     let mut found = Vec::new();
     for job in jobs_with_same_code(state, repo, id.job, own.attempt.test_summary().is_some()) {
         for (other_id, _) in state.attempts_of(job) {
-            let Some(other) = verdicts(*other_id) else { continue };
+            let Some(other) = outcomes(*other_id) else { continue };
             for test in own.flaky_among(&[&other]) {
                 found.extend(state.flake_record(id, test));
             }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use domain::{Concurrency, JobForm, NewJob, NewRun, SpecBytes, Verdict};
+use domain::{Concurrency, JobDecision, JobForm, NewJob, NewRun, SpecBytes};
 
 use super::{Move, Reply, World, new_job, pick};
 
@@ -48,24 +48,24 @@ impl World {
         let open: Vec<_> = self.state.undecided.iter().map(|(id, ())| *id).collect();
         let Some(job) = pick(&open, one.a).copied() else { return Ok(()) };
         let specs = vec![SpecBytes(Arc::from([1u8]))];
-        let verdict = match one.b % 5 {
-            0 => Verdict::Skip,
-            1 => Verdict::Fail { reason: "no".to_owned() },
-            2 => Verdict::Become { jobs: group_of(one, 0), specs },
-            _ => Verdict::Become { jobs: vec![new_job(one, 0)], specs },
+        let decision = match one.b % 5 {
+            0 => JobDecision::Skip,
+            1 => JobDecision::Fail { reason: "no".to_owned() },
+            2 => JobDecision::Become { jobs: group_of(one, 0), specs },
+            _ => JobDecision::Become { jobs: vec![new_job(one, 0)], specs },
         };
         let before = self.state.runs.get(&job.run).map_or(0, |run| run.jobs);
-        match self.apply(state_machine::DecideJob { job, verdict: verdict.clone() })? {
+        match self.apply(state_machine::DecideJob { job, decision: decision.clone() })? {
             Reply::Done => {}
-            other => return Err(format!("a verdict was answered {other:?}")),
+            other => return Err(format!("a decision was answered {other:?}")),
         }
         let after = self.state.runs.get(&job.run).map_or(0, |run| run.jobs);
         self.seen.decided += 1;
         self.seen.became += u64::from(after > before);
-        // A second verdict must change nothing. It can come after a change of leader, for example.
-        match self.apply(state_machine::DecideJob { job, verdict })? {
+        // A second decision must change nothing. It can come after a change of leader, for example.
+        match self.apply(state_machine::DecideJob { job, decision })? {
             Reply::Refused(_) => Ok(()),
-            other => Err(format!("a second verdict was answered {other:?}")),
+            other => Err(format!("a second decision was answered {other:?}")),
         }
     }
 

@@ -12,7 +12,7 @@ pub(crate) const JEST_SUITE: &str = "Test suite failed to run";
 pub(crate) enum Runner {
     Pytest,
     Unittest,
-    /// Python's report of its own crash, which leaves the runner no time for a verdict.
+    /// Python's report of its own crash, which leaves the runner no time for a result line.
     Faulthandler,
     /// The harness of `cargo test`.
     Libtest,
@@ -35,7 +35,7 @@ pub(crate) enum Runner {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Verdict<'a> {
+pub(crate) enum ResultLine<'a> {
     /// Names a failed test. Its details are elsewhere, if anywhere.
     Mention(Runner, &'a str),
     /// Names a failed test, and begins its details.
@@ -44,7 +44,7 @@ pub(crate) enum Verdict<'a> {
     List(Runner),
 }
 
-impl<'a> Verdict<'a> {
+impl<'a> ResultLine<'a> {
     /// `text` has no escape sequences, and no white space at its end.
     pub(crate) fn parse(text: &'a str) -> Option<Self> {
         let (first, rest) = first_word(text);
@@ -88,7 +88,7 @@ impl<'a> Verdict<'a> {
         })
     }
 
-    /// Parses the heading of a report in a [`Verdict::List`] of `runner`.
+    /// Parses the heading of a report in a [`ResultLine::List`] of `runner`.
     pub(crate) fn parse_in_list(runner: Runner, text: &'a str) -> Option<Self> {
         let (first, rest) = first_word(text);
         let name = match runner {
@@ -112,13 +112,13 @@ pub(crate) fn is_number(text: &str) -> bool {
 }
 
 /// `FAIL: test_sum (test_a.Sums.test_sum) (n=3)`
-fn unittest(rest: &str) -> Option<Verdict<'_>> {
+fn unittest(rest: &str) -> Option<ResultLine<'_>> {
     let is_name = |name: &str| name.chars().all(|c| c.is_alphanumeric() || "_.".contains(c));
     let (method, after) = first_word(rest);
     let (class, _) = after.strip_prefix('(')?.split_once(')')?;
     let is_module_fixture = method.ends_with("Module");
     (is_name(method) && is_name(class) && (class.contains('.') || is_module_fixture))
-        .then_some(Verdict::Report(Runner::Unittest, rest))
+        .then_some(ResultLine::Report(Runner::Unittest, rest))
 }
 
 /// Tells unittest's errors from a program's own `ERROR: lost (net.down)`.
@@ -131,42 +131,42 @@ fn names_a_test(rest: &str) -> bool {
 }
 
 /// `FAILED tests/test_a.py::test_sum - assert 1 == 2`
-fn pytest_summary(rest: &str) -> Option<Verdict<'_>> {
+fn pytest_summary(rest: &str) -> Option<ResultLine<'_>> {
     let name = rest.split_once(" - ").map_or(rest, |(name, _)| name);
-    first_word(name).0.contains(".py::").then_some(Verdict::Mention(Runner::Pytest, name))
+    first_word(name).0.contains(".py::").then_some(ResultLine::Mention(Runner::Pytest, name))
 }
 
 /// `tests/test_a.py::test_sum FAILED   [ 50%]`
-fn pytest_progress(text: &str) -> Option<Verdict<'_>> {
+fn pytest_progress(text: &str) -> Option<ResultLine<'_>> {
     let text = match text.strip_suffix("%]") {
         Some(text) => text.rsplit_once('[')?.0.trim_ascii_end(),
         None => text,
     };
     let name = text.strip_suffix(" FAILED").or_else(|| text.strip_suffix(" ERROR"))?;
-    first_word(name).0.contains(".py::").then_some(Verdict::Mention(Runner::Pytest, name))
+    first_word(name).0.contains(".py::").then_some(ResultLine::Mention(Runner::Pytest, name))
 }
 
 /// `..Fatal Python error: Segmentation fault`
-fn python_crash(text: &str) -> Option<Verdict<'_>> {
+fn python_crash(text: &str) -> Option<ResultLine<'_>> {
     let signals = ["Segmentation fault", "Aborted", "Bus error", "Illegal instruction", "point exception"];
     let is_crash =
         signals.iter().any(|signal| text.ends_with(signal)) && text.contains("Fatal Python error: ");
-    is_crash.then_some(Verdict::Report(Runner::Faulthandler, ""))
+    is_crash.then_some(ResultLine::Report(Runner::Faulthandler, ""))
 }
 
 /// `test tests::sum - should panic ... FAILED`. The heading of its report has no such remark.
-fn libtest(rest: &str) -> Option<Verdict<'_>> {
+fn libtest(rest: &str) -> Option<ResultLine<'_>> {
     let name = rest.strip_suffix(" ... FAILED")?;
     let bare =
         [" - should panic", " - compile fail", " - compile"].iter().find_map(|end| name.strip_suffix(end));
-    Some(Verdict::Mention(Runner::Libtest, bare.unwrap_or(name)))
+    Some(ResultLine::Mention(Runner::Libtest, bare.unwrap_or(name)))
 }
 
 /// `thread 'tests::sum' (7) has overflowed its stack`. A test's thread has its name.
-fn stack_overflow(rest: &str) -> Option<Verdict<'_>> {
+fn stack_overflow(rest: &str) -> Option<ResultLine<'_>> {
     let (name, _) = rest.strip_suffix(" has overflowed its stack")?.strip_prefix('\'')?.split_once('\'')?;
     let is_test = name != "main" && !name.contains(['<', '-', ' ']);
-    is_test.then_some(Verdict::Report(Runner::Libtest, name))
+    is_test.then_some(ResultLine::Report(Runner::Libtest, name))
 }
 
 /// Splits `2 FAIL [   0.003s] app sum` into the status and what follows it.
@@ -193,8 +193,8 @@ pub(crate) fn passed_retry(text: &str) -> Option<(Runner, &str)> {
 }
 
 /// `FAIL [   0.003s] (2/9) app tests::sum`
-fn nextest(rest: &str) -> Option<Verdict<'_>> {
-    nextest_name(rest).map(|name| Verdict::Report(Runner::Nextest, name))
+fn nextest(rest: &str) -> Option<ResultLine<'_>> {
+    nextest_name(rest).map(|name| ResultLine::Report(Runner::Nextest, name))
 }
 
 fn nextest_name(rest: &str) -> Option<&str> {
@@ -204,24 +204,24 @@ fn nextest_name(rest: &str) -> Option<&str> {
 }
 
 /// `FAIL  a.test.js > sums > adds`, or `FAIL  a.test.js [ a.test.js ]` for a file that cannot be loaded.
-fn vitest(rest: &str) -> Option<Verdict<'_>> {
+fn vitest(rest: &str) -> Option<ResultLine<'_>> {
     let is_test = |text| {
         let (file, after) = first_word(text);
         file.contains('.') && (after.starts_with("> ") || after.starts_with("[ "))
     };
     // In a workspace, the project's name comes first.
-    (is_test(rest) || is_test(first_word(rest).1)).then_some(Verdict::Report(Runner::Vitest, rest))
+    (is_test(rest) || is_test(first_word(rest).1)).then_some(ResultLine::Report(Runner::Vitest, rest))
 }
 
 /// `⎯⎯⎯ Unhandled Rejection ⎯⎯⎯` fails a run in which every test has passed.
-fn vitest_unhandled(rest: &str) -> Option<Verdict<'_>> {
+fn vitest_unhandled(rest: &str) -> Option<ResultLine<'_>> {
     let name = rest.trim_end_matches(['⎯', ' ']);
     matches!(name, "Unhandled Rejection" | "Unhandled Error" | "Uncaught Exception")
-        .then_some(Verdict::Report(Runner::Vitest, name))
+        .then_some(ResultLine::Report(Runner::Vitest, name))
 }
 
 /// `An error occurred while loading ./spec/a_spec.rb.`
-fn rspec_outside_examples(rest: &str) -> Option<Verdict<'_>> {
+fn rspec_outside_examples(rest: &str) -> Option<ResultLine<'_>> {
     let place = rest.strip_prefix("error occurred ")?.strip_suffix('.')?;
     let file = place
         .strip_prefix("while loading ")
@@ -232,66 +232,66 @@ fn rspec_outside_examples(rest: &str) -> Option<Verdict<'_>> {
             .filter(|hook| hook.ends_with("` hook"))
             .map(|hook| first_word(hook.trim_start_matches('n')).0)
     };
-    file.or_else(hook).map(|name| Verdict::Report(Runner::Rspec, name))
+    file.or_else(hook).map(|name| ResultLine::Report(Runner::Rspec, name))
 }
 
 /// `[  FAILED  ] Sum.Adds (0 ms)`. The summary repeats it without the time.
-fn google_test(rest: &str) -> Option<Verdict<'_>> {
+fn google_test(rest: &str) -> Option<ResultLine<'_>> {
     let (name, _) = first_word(rest.strip_prefix("FAILED  ] ")?.strip_suffix(" ms)")?);
-    Some(Verdict::Mention(Runner::GoogleTest, name.trim_end_matches(',')))
+    Some(ResultLine::Mention(Runner::GoogleTest, name.trim_end_matches(',')))
 }
 
 /// `=== FAIL: app/sums TestSum (0.00s)`
-fn gotestsum(rest: &str) -> Option<Verdict<'_>> {
+fn gotestsum(rest: &str) -> Option<ResultLine<'_>> {
     let (name, time) = first_word(first_word(first_word(rest).1).1);
-    (time.starts_with('(') && time.ends_with("s)")).then_some(Verdict::Report(Runner::Go, name))
+    (time.starts_with('(') && time.ends_with("s)")).then_some(ResultLine::Report(Runner::Go, name))
 }
 
 /// `--- FAIL: TestSum (0.00s)`
-fn go(rest: &str) -> Option<Verdict<'_>> {
+fn go(rest: &str) -> Option<ResultLine<'_>> {
     let (name, time) = first_word(rest.strip_prefix("FAIL:")?);
-    (time.starts_with('(') && time.ends_with("s)")).then_some(Verdict::Report(Runner::Go, name))
+    (time.starts_with('(') && time.ends_with("s)")).then_some(ResultLine::Report(Runner::Go, name))
 }
 
 /// `not ok 3 - adds`. A directive after the name marks a failure that is expected.
-fn tap(rest: &str) -> Option<Verdict<'_>> {
+fn tap(rest: &str) -> Option<ResultLine<'_>> {
     let (number, name) = first_word(rest.strip_prefix("ok ")?);
     let name = name.trim_start_matches("- ");
     let is_expected = name.contains(concat!("# TO", "DO"));
     // node-tap appends the time, with which no two runs would have the same test.
     let name = name.split_once(" # time=").map_or(name, |(name, _)| name);
-    (is_number(number) && !is_expected).then_some(Verdict::Report(Runner::Tap, name))
+    (is_number(number) && !is_expected).then_some(ResultLine::Report(Runner::Tap, name))
 }
 
 /// `● sums › adds`. Jest prints the same mark before what is no failure.
-fn jest(rest: &str) -> Option<Verdict<'_>> {
+fn jest(rest: &str) -> Option<ResultLine<'_>> {
     let is_other = rest.starts_with(' ')
         || rest == "Console"
         || rest.starts_with("Cannot log after")
         || rest.ends_with("Warning:")
         || rest.contains(".service - ");
-    (!is_other).then_some(Verdict::Report(Runner::Jest, rest))
+    (!is_other).then_some(ResultLine::Report(Runner::Jest, rest))
 }
 
 /// `[ERROR] app.SumTest.adds -- Time elapsed: 0.01 s <<< FAILURE!`
-fn surefire(text: &str) -> Option<Verdict<'_>> {
+fn surefire(text: &str) -> Option<ResultLine<'_>> {
     let text = text.strip_suffix(" <<< FAILURE!").or_else(|| text.strip_suffix(" <<< ERROR!"))?;
     let name =
         text.trim_start_matches("[ERROR] ").split_once(" Time elapsed:")?.0.trim_end_matches([' ', '-']);
-    (!name.starts_with("Tests run:")).then_some(Verdict::Report(Runner::Surefire, name))
+    (!name.starts_with("Tests run:")).then_some(ResultLine::Report(Runner::Surefire, name))
 }
 
 /// `SumTest > adds() FAILED`
-fn gradle(text: &str) -> Option<Verdict<'_>> {
+fn gradle(text: &str) -> Option<ResultLine<'_>> {
     let name = text.strip_suffix(" FAILED").filter(|name| name.contains(" > ") && !name.starts_with(' '))?;
-    Some(Verdict::Report(Runner::Gradle, name))
+    Some(ResultLine::Report(Runner::Gradle, name))
 }
 
 /// `2/3 Test #2: sums .......***Failed    0.00 sec`, without its first word.
-fn ctest(rest: &str) -> Option<Verdict<'_>> {
+fn ctest(rest: &str) -> Option<ResultLine<'_>> {
     let (_, rest) = rest.strip_prefix("Test ")?.split_once(": ")?;
     let (name, status) = rest.split_once("***")?;
     let name = name.split_once(" .").map_or(name, |(name, _)| name);
     let has_failed = !status.starts_with("Skipped") && !status.contains("(Disabled)");
-    has_failed.then_some(Verdict::Report(Runner::Ctest, name))
+    has_failed.then_some(ResultLine::Report(Runner::Ctest, name))
 }

@@ -1,12 +1,12 @@
-//! Applies the leader's verdicts on undecided jobs, whose definitions depend on the results of the jobs they
+//! Applies the leader's decisions on undecided jobs, whose definitions depend on the results of the jobs they
 //! need.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use domain::{
-    Condition, Job, JobChange, JobDefinition, JobId, JobState, NewJob, NewRun, Outcome, Refusal, Reply,
-    SpecBytes, Verdict, invalid, limits, not_found, shared_str, wrong_state,
+    Condition, Job, JobChange, JobDecision, JobDefinition, JobId, JobState, NewJob, NewRun, Outcome, Refusal,
+    Reply, SpecBytes, invalid, limits, not_found, shared_str, wrong_state,
 };
 use serde::{Deserialize, Serialize};
 
@@ -14,12 +14,14 @@ use super::jobs::add_open_jobs;
 use super::{ApplyCommand, ApplyContext, ApplyResult, truncate_reason};
 use crate::Authority;
 
-/// Applies the leader's verdict on a job in state `Deciding`: skips it, fails it, or replaces it with
+/// Applies the leader's decision on a job in state `Deciding`: skips it, fails it, or replaces it with
 /// concrete jobs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DecideJob {
     pub job: JobId,
-    pub verdict: Verdict,
+    // The frozen formats know it by its released name.
+    #[serde(rename = "verdict")]
+    pub decision: JobDecision,
 }
 
 impl ApplyCommand for DecideJob {
@@ -28,26 +30,28 @@ impl ApplyCommand for DecideJob {
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
-        let Self { job: id, ref verdict } = *self;
+        let Self { job: id, ref decision } = *self;
         let job = context.state.jobs.get(&id).ok_or_else(|| not_found("job", id))?;
         if job.state != JobState::Deciding {
             return Err(wrong_state(format!("job {id}"), job.state.as_str(), "deciding it"));
         }
         let cancelled = context.state.runs.get(&id.run).is_some_and(|run| run.cancel_requested);
-        let lasts = matches!(verdict, Verdict::Become { jobs, .. } if jobs.first().is_some_and(|job| job.survives_cancel));
-        match verdict {
-            // The verdict either predates the run's cancellation or is a skip caused by it. Cancel the job in
+        let lasts = matches!(decision, JobDecision::Become { jobs, .. } if jobs.first().is_some_and(|job| job.survives_cancel));
+        match decision {
+            // The decision either predates the run's cancellation or is a skip caused by it. Cancel the job in
             // both cases.
-            Verdict::Skip | Verdict::SkipBecause { .. } | Verdict::Become { .. } if cancelled && !lasts => {
+            JobDecision::Skip | JobDecision::SkipBecause { .. } | JobDecision::Become { .. }
+                if cancelled && !lasts =>
+            {
                 context.cancel_job(id, "its run was cancelled")
             }
-            Verdict::Skip => context.move_job(id, JobState::Finished(Outcome::Skipped)),
-            Verdict::SkipBecause { reason } => {
+            JobDecision::Skip => context.move_job(id, JobState::Finished(Outcome::Skipped)),
+            JobDecision::SkipBecause { reason } => {
                 context.record_reason(id, reason);
                 context.move_job(id, JobState::Finished(Outcome::Skipped));
             }
-            Verdict::Fail { reason } => context.fail_undecided(id, reason),
-            Verdict::Become { jobs, specs } => match context.check_replacement_jobs(id, jobs, specs) {
+            JobDecision::Fail { reason } => context.fail_undecided(id, reason),
+            JobDecision::Become { jobs, specs } => match context.check_replacement_jobs(id, jobs, specs) {
                 Ok(()) => context.replace_with_jobs(id, jobs, specs),
                 // Fail the job instead of refusing. The leader would retry a refusal forever, and no user
                 // would see the reason.

@@ -71,13 +71,13 @@ pub fn have_same_materials(one: &Attempt, other: &Attempt) -> bool {
 }
 
 /// What a finished attempt says about single tests.
-pub struct TestVerdicts<'a> {
+pub struct TestOutcomes<'a> {
     pub attempt: &'a Attempt,
     failed: Vec<TestFingerprint>,
     flaky: Vec<TestFingerprint>,
 }
 
-impl<'a> TestVerdicts<'a> {
+impl<'a> TestOutcomes<'a> {
     /// Returns None if only the attempt's blob lists its tests.
     #[must_use]
     pub fn from_record(attempt: &'a Attempt) -> Option<Self> {
@@ -138,7 +138,7 @@ impl<'a> TestVerdicts<'a> {
 
     /// Returns the tests that failed here, and passed here or in one of the attempts with the same [`TestedCode`].
     #[must_use]
-    pub fn flaky_among(&self, others: &[&TestVerdicts<'_>]) -> Vec<TestFingerprint> {
+    pub fn flaky_among(&self, others: &[&TestOutcomes<'_>]) -> Vec<TestFingerprint> {
         let has_passed =
             |test: &&TestFingerprint| others.iter().any(|other| other.has_passed(**test, self.attempt));
         // Some runners report the tests that a cancellation interrupts as failed.

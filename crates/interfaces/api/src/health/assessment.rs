@@ -1,4 +1,4 @@
-//! The health verdict, and the facts that it is computed from.
+//! The health assessment, and the facts that it is computed from.
 
 use std::sync::Arc;
 
@@ -102,13 +102,13 @@ impl Finding {
 }
 
 #[derive(Debug, Clone)]
-pub struct Verdict {
+pub struct Assessment {
     pub tolerated_failures: usize,
     /// Each finding with the name of its check, the most severe first.
     pub findings: Vec<(&'static str, Finding)>,
 }
 
-impl Verdict {
+impl Assessment {
     pub(super) fn from_facts(facts: &Facts) -> Self {
         let by_check =
             super::CHECKS.map(|(name, check)| check(facts).into_iter().map(move |found| (name, found)));
@@ -127,7 +127,7 @@ impl Verdict {
         self.problems().next().is_none()
     }
 
-    /// Summarizes the verdict in one sentence, without a final full stop.
+    /// Summarizes the assessment in one sentence, without a final full stop.
     pub fn summary(&self, has_leader: bool) -> String {
         let state = if self.is_well() { "well" } else { "unwell" };
         match self.tolerated_failures {
