@@ -38,7 +38,7 @@ impl Protocol {
             // Version 2 adds the messages of release 0.4, with which a process says who it is.
             Self::Raft => Versions { min: 1, max: 2 },
             // Each release adds a version, from which a peer learns which rows the worker can read.
-            Self::Worker => Versions { min: 1, max: 3 },
+            Self::Worker => Versions { min: 1, max: 4 },
         }
     }
 

@@ -117,7 +117,8 @@ impl Reader {
         match version {
             ..=1 => Self { release: Release::THIRD, format: 3 },
             2 => Self { release: Release::FOURTH, format: 4 },
-            3.. => Self { release: Release::FIFTH, format: 5 },
+            3 => Self { release: Release::FIFTH, format: 5 },
+            4.. => Self { release: Release::SIXTH, format: 6 },
         }
     }
 

@@ -12,7 +12,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// The highest format version that this build reads and writes. The first field added after a release raises
 /// it by one. docs/operations/upgrade.md lists the versions and the commits that released them.
-pub const FORMAT: u8 = 5;
+pub const FORMAT: u8 = 6;
 /// The format version of release 0.1.
 pub const FIRST_FORMAT: u8 = 1;
 

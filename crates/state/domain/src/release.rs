@@ -25,6 +25,7 @@ impl Release {
     pub const THIRD: Self = Self { major: 0, minor: 3 };
     pub const FOURTH: Self = Self { major: 0, minor: 4 };
     pub const FIFTH: Self = Self { major: 0, minor: 5 };
+    pub const SIXTH: Self = Self { major: 0, minor: 6 };
 
     /// Returns the release of this build.
     #[must_use]
