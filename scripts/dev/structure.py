@@ -60,7 +60,7 @@ def import_graph(files: dict[Module, Path]) -> Graph:
         for module, text in code.items()
     }
 
-    def resolve(module: Module, path: Module) -> Module | None:
+    def resolve(module: Module, path: Module, followed: frozenset[tuple[Module, str]] = frozenset()) -> Module | None:
         first = path[0]
         if first not in ("crate", "super", "self") and (*module, first) not in files:
             return None
@@ -73,7 +73,10 @@ def import_graph(files: dict[Module, Path]) -> Graph:
                 module += (name,)
             elif name != "self":
                 imported = imports.get(module, {}).get(name)
-                return resolve(module, imported) if imported and imported != path else module
+                # A macro is re-exported under its own name, so imports can lead back to where they began.
+                if not imported or (module, name) in followed:
+                    return module
+                return resolve(module, imported, followed | {(module, name)})
         return module
 
     graph: Graph = {}
