@@ -162,7 +162,7 @@ async fn check_run_is_updated_and_gets_each_annotation_once() -> Result {
         message: if line == 0 { "ä".repeat(40_000) } else { String::new() },
     };
     let annotations: Vec<_> = (0..120).map(annotation).collect();
-    let summary: _ = "ä".repeat(70_000);
+    let summary = "ä".repeat(70_000);
     let failed = CheckRun { state: State::Failure, summary: &summary, annotations: &annotations, ..running };
     let halfway = CheckRun { annotations: &annotations[..50], ..failed };
     let other = CheckRun { external_id: "run-2", state: State::Cancelled, ..running };

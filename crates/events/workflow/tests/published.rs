@@ -491,7 +491,7 @@ fn number_of_refs_that_are_looked_up_is_limited() {
         format!("j{job}: {{runs-on: x, steps: [{steps}]}},")
     };
     let jobs: String = (0..8).map(job).collect();
-    let files: _ = Refusing(0.into());
+    let files = Refusing(0.into());
     assert!(run_of(&format!("on: push\njobs: {{{jobs}}}\n"), &files).error.is_some());
     assert_eq!(files.0.get(), 512);
 }

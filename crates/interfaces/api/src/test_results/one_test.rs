@@ -134,7 +134,7 @@ impl<'a> TestSearch<'a> {
             .extend(wanted.iter().zip(results).filter_map(|(one, read)| Some((one.id, read.ok()?.ok()?))));
     }
 
-    fn outcomes(&self, one: &JobAttempt<'a>) -> Option<TestOutcomes<'a>> {
+    fn outcomes_in(&self, one: &JobAttempt<'a>) -> Option<TestOutcomes<'a>> {
         let from_blob =
             self.blobs.get(&one.id).map(|results| TestOutcomes::from_results(one.attempt, results));
         from_blob.or_else(|| TestOutcomes::from_record(one.attempt))
@@ -142,14 +142,14 @@ impl<'a> TestSearch<'a> {
 
     /// Returns the attempts whose failed tests are only in a blob that was not read.
     fn unlisted(&self, attempts: &[JobAttempt<'a>]) -> Vec<JobAttempt<'a>> {
-        attempts.iter().copied().filter(|one| self.outcomes(one).is_none()).collect()
+        attempts.iter().copied().filter(|one| self.outcomes_in(one).is_none()).collect()
     }
 
     /// Leaves out the attempts that say nothing about the test, as after a compiler's error.
     fn outcomes(&self, attempts: &[JobAttempt<'a>]) -> Vec<(JobAttempt<'a>, TestOutcome)> {
         let was_retried =
             |own: &TestOutcomes<'_>| own.flaky_among(&[]).iter().any(|it| it.name == self.test.name);
-        let mut all = Vec::from_iter(attempts.iter().filter_map(|one| Some((*one, self.outcomes(one)?))));
+        let mut all = Vec::from_iter(attempts.iter().filter_map(|one| Some((*one, self.outcomes_in(one)?))));
         // For each job, whether it has the test's name from reports.
         let mut jobs = BTreeMap::new();
         for (one, own) in &all {
