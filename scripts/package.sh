@@ -1,16 +1,17 @@
 #!/usr/bin/env bash
 # Packs a node as a Debian package, an RPM or a container image. For a whole release, see docs/internals/releases.md.
 #
-#   scripts/package.sh [deb|rpm|image|files|release]...      (default: deb)
+#   scripts/package.sh [--agents] [deb|rpm|image|files|release]...      (default: deb)
 #
-#   deb       target/packages/troupe_VERSION_ARCH.deb: the binary, systemd units, the agents for other
-#             systems, and a configuration with which the machine is a cluster of one
+#   deb       target/packages/troupe_VERSION_ARCH.deb: the binary, systemd units, and a configuration with
+#             which the machine is a cluster of one
 #   rpm       the same as troupe_VERSION_ARCH.rpm
 #   image     troupe:VERSION: the same in a container, with git, ssh and CA certificates. Made of Debian
 #             packages, without an image registry
 #   files     the binary, and the image as a file. Needs no Docker
 #   release   deb, image and files, and beside them the agents, the command line for macOS and Windows, and
-#             their SHA256SUMS
+#             their SHA256SUMS. Compiles with the profile `release-lto`, which takes much longer
+#   --agents  also builds and packs the agents for other systems
 #
 # Installs missing tools (Debian packages with apt-get), but not Rust or Docker.
 #
@@ -19,7 +20,7 @@
 #                         which needs a C library as new as this machine's
 #   TROUPE_PACKAGE_ARCH   amd64 or arm64, if TROUPE_BIN is for another architecture than this machine's
 #   TROUPE_CROSS_DIR      directory with the files troupe-agent-* and troupe-client-* to pack; it may be empty.
-#                         Without it the script builds them, but with TROUPE_BIN it builds and packs none
+#                         Without it, only --agents and `release` build them, and `release` only without TROUPE_BIN
 #   TROUPE_PACKAGE_DIR    directory for the files (default target/packages)
 #   TROUPE_PACKAGE_TAG    name of the image (default troupe:VERSION)
 set -euo pipefail
@@ -45,6 +46,8 @@ esac
 readonly FILES=config/package
 readonly OUT=${TROUPE_PACKAGE_DIR:-target/packages}
 readonly TAG=${TROUPE_PACKAGE_TAG:-troupe:$VERSION}
+
+PROFILE=release BUILDS_OTHER_SYSTEMS=false
 
 WORK=$(mktemp -d)
 readonly WORK
@@ -92,8 +95,8 @@ take_binary() {
     if [[ -z $binary ]]; then
         find_rust
         say "building Troupe; the first time this takes minutes"
-        cargo build --release --locked -p node || die "cargo could not build Troupe; its output is above"
-        binary=$(cargo metadata --no-deps --format-version 1 | jq -r .target_directory)/release/troupe
+        cargo build --profile "$PROFILE" --locked -p node || die "cargo could not build Troupe; its output is above"
+        binary=$(cargo metadata --no-deps --format-version 1 | jq -r .target_directory)/$PROFILE/troupe
     fi
     [[ -x $binary ]] || die "TROUPE_BIN is not an executable file: $binary"
     # strip knows only this machine's architecture, and scripts/cross-build.sh leaves no symbols.
@@ -110,10 +113,9 @@ take_for_other_systems() {
         if [[ -n ${TROUPE_CROSS_DIR:-} ]]; then
             [[ -d $TROUPE_CROSS_DIR ]] || die "TROUPE_CROSS_DIR is not a directory: $TROUPE_CROSS_DIR"
             file=$TROUPE_CROSS_DIR/$name
-        elif [[ -z ${TROUPE_BIN:-} ]]; then
+        elif $BUILDS_OTHER_SYSTEMS; then
             say "building $name"
-            file=$(scripts/cross-build.sh "$platform" "$2" "$3") || die "cannot build $name; the reason is above" \
-                "to do without other systems: set TROUPE_CROSS_DIR to an empty directory"
+            file=$(scripts/cross-build.sh "$platform" "$2" "$3") || die "cannot build $name; the reason is above"
         fi
         if [[ -f $file ]]; then install -m 0755 "$file" "$WORK/$kind/$name"; else say "leaving out $name"; fi
     done
@@ -338,11 +340,17 @@ make_release() {
 
 main() {
     case ${1:-} in -h | --help) usage; return 0 ;; esac
-    [[ $# -gt 0 ]] || set -- deb
-    local kind
+    local kind kinds=()
     for kind in "$@"; do
-        [[ $kind =~ ^(deb|rpm|image|files|release)$ ]] || die "unknown package '$kind'" "to do: choose deb, rpm, image, files or release"
+        case $kind in
+        --agents) BUILDS_OTHER_SYSTEMS=true ;;
+        deb | rpm | image | files | release) kinds+=("$kind") ;;
+        *) die "unknown package '$kind'" "to do: choose deb, rpm, image, files or release" ;;
+        esac
     done
+    set -- "${kinds[@]:-deb}"
+    if [[ " $* " == *" release "* && -z ${TROUPE_BIN:-} ]]; then PROFILE=release-lto BUILDS_OTHER_SYSTEMS=true; fi
+
     [[ $ARCH == "$HOST_ARCH" || -n ${TROUPE_BIN:-} ]] || die "cannot pack for $ARCH without TROUPE_BIN" \
         "to do: build it with scripts/cross-build.sh linux-${ARCH/amd64/x64} node troupe"
     install_missing "$@"

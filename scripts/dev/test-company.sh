@@ -171,7 +171,7 @@ run_cluster() {
     install_gitea
     on_path tinyproxy || install_packages tinyproxy-bin
     "$ROOT/scripts/base-image.sh" runner-small
-    TROUPE_CROSS_DIR=$WORK TROUPE_PACKAGE_DIR=$WORK "$ROOT/scripts/package.sh" deb
+    TROUPE_PACKAGE_DIR=$WORK "$ROOT/scripts/package.sh" deb
     start_host 1 "$IMAGE"
     docker save "$IMAGE" | on 1 docker load --quiet
 

@@ -44,7 +44,7 @@ serve_repository() {
 main() {
     local n tokens
     trap finish EXIT
-    TROUPE_CROSS_DIR=$WORK TROUPE_PACKAGE_DIR=$WORK "$ROOT/scripts/package.sh" deb
+    TROUPE_PACKAGE_DIR=$WORK "$ROOT/scripts/package.sh" deb
     for n in 1 2 3; do start_host "$n" troupe/busybox:local; done
     connect_hosts
     serve_repository

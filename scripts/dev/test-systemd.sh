@@ -53,7 +53,7 @@ outcomes() { in_machine "troupe run show --json --steps $1" | jq -r '[.jobs[0].h
 
 # Packs the package, a later version of it, and the repository. They become a disk, because ssh is slow under emulation.
 pack_files() {
-    TROUPE_CROSS_DIR=$WORK TROUPE_PACKAGE_DIR=$WORK "$ROOT/scripts/package.sh" deb
+    TROUPE_PACKAGE_DIR=$WORK "$ROOT/scripts/package.sh" deb
     mv "$WORK"/troupe_*.deb "$WORK/troupe.deb"
     dpkg-deb --raw-extract "$WORK/troupe.deb" "$WORK/next"
     sed -i 's/^Version: .*/&+next/' "$WORK/next/DEBIAN/control"
