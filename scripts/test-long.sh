@@ -16,7 +16,8 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 readonly PROGRAM=test-long KILLS=${TROUPE_KILLS:-1000} SEEDS=${TROUPE_SEEDS:-1000}
 # shellcheck source=scripts/lib/common.sh
 source scripts/lib/common.sh
-export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
+# shellcheck source=scripts/lib/target.sh
+source scripts/lib/target.sh
 
 readonly PARTS=(
     "alerts         the alert rules in Prometheus, until they fire"
@@ -151,8 +152,8 @@ run_part() {
     state-machine) TROUPE_SIM_SEEDS=$((SEEDS * 10)) cargo test --profile many-seeds -p rules simulation:: -- --nocapture ;;
     scheduler) TROUPE_SIM_SEEDS=$((SEEDS * 10)) cargo test --profile many-seeds -p rules scheduling:: -- --nocapture --test-threads 1 ;;
     memory) TROUPE_ROUNDS=$((SEEDS / 50 + 1)) run_without_time_limit 'package(memory)' ;;
-    simulation) cargo run -p simulation --release -- --seeds "$SEEDS" ;;
-    planted-bugs) cargo run -p simulation --release --features planted-bugs -- --bug all --seeds 200 ;;
+    simulation) cargo run -p simulation --profile release-lto -- --seeds "$SEEDS" ;;
+    planted-bugs) cargo run -p simulation --profile release-lto --features planted-bugs -- --bug all --seeds 200 ;;
     docker | podman) run_on_engine "$1" ;;
     network) test_network local ;;
     network-docker | network-podman) test_network "${1#network-}" ;;

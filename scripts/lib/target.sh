@@ -10,8 +10,8 @@
 # includes the dev-dependencies' features; there are no examples.
 readonly SHARED_BUILD=(--locked --workspace --examples --bin troupe)
 
-# Incremental compilation makes a first build slower, and pays off only for those who edit the code.
-export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
+# Incremental compilation, which is cargo's default, pays off only where the code is edited.
+[[ -z ${CI:-} ]] || export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
 
 # Builds TROUPE_BIN unless it is set, and makes its path absolute. Needs common.sh and ROOT.
 find_binary() {
