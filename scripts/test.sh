@@ -103,7 +103,7 @@ cache_libraries() { scripts/dev/library-cache.sh keep || say "continuing without
 # Used by the tests of upgrades. The status is 3 if the clone lacks this commit.
 RELEASED_STATUS=0
 build_released() {
-    scripts/dev/released-binary.sh 7b8d41575ba94e331815fa2edf3bbf7a0c002d2b || RELEASED_STATUS=$?
+    scripts/dev/released-binary.sh ff9bbf516912985f4313b850b245ea818eea8b7b || RELEASED_STATUS=$?
     [[ $RELEASED_STATUS -eq 0 || $RELEASED_STATUS -eq 3 ]]
 }
 

@@ -1,4 +1,4 @@
-# The chart of release 0.4 takes these values too.
+# The chart of release 0.5 takes these values too.
 image: registry.test:5000/troupe:new
 kubectlImage: registry.test:5000/kubectl:1
 peers:

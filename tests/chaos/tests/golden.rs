@@ -33,6 +33,11 @@ async fn data_of_the_fourth_release_opens_unchanged_and_its_cluster_continues() 
     opens_and_continues(released::FOURTH).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn data_of_the_fifth_release_opens_unchanged_and_its_cluster_continues() {
+    opens_and_continues(released::FIFTH).await;
+}
+
 async fn opens_and_continues(commit: &str) {
     let (dir, stored) = golden::unpacked(&golden::of(commit));
     let project = Project::kept(dir.path());

@@ -13,7 +13,10 @@ use fixtures::GitServer;
 use reqwest::Method;
 use serde_json::json;
 
-const PREVIOUS_RELEASE: &str = "0.4";
+const PREVIOUS_RELEASE: &str = "0.5";
+/// The last release that lacks the newest edition. Its workers may stay behind.
+const OLD_EDITION: &str = "0.4";
+const NEWEST_EDITION: &str = "0.5";
 const PEERS: usize = 3;
 const WORKER: usize = PEERS;
 
@@ -204,19 +207,19 @@ fn peer_and_worker() -> Plan {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn worker_that_is_away_delays_the_agreement_and_works_when_it_returns() {
-    let binary = Some(released::binary(released::PREVIOUS).unwrap());
+    let binary = Some(released::binary(released::FOURTH).unwrap());
     let mut cluster = Cluster::start_with(&Plan { binary, ..peer_and_worker() }).await;
     let git = register_workflow(&cluster).await;
     cluster.nodes[1].stop();
     replace(&mut cluster, 0, None).await;
     cluster.start_node(1);
     workflow_runs(&cluster, &git, "returned").await;
-    assert_eq!(cluster.nodes[0].get("/v1/cluster").await["release"], PREVIOUS_RELEASE);
+    assert_eq!(cluster.nodes[0].get("/v1/cluster").await["release"], OLD_EDITION);
     let said = cluster.nodes[0].cli(&["edition", "upgrade"]).expect_success();
-    assert!(said.contains(&format!("the edition is {PREVIOUS_RELEASE} already")), "{said}");
-    let refused = cluster.nodes[0].cli(&["edition", "upgrade", "--to", this_release()]);
+    assert!(said.contains(&format!("the edition is {OLD_EDITION} already")), "{said}");
+    let refused = cluster.nodes[0].cli(&["edition", "upgrade", "--to", NEWEST_EDITION]);
     assert!(
-        refused.err.contains(&format!("until every node runs release {}", this_release())),
+        refused.err.contains(&format!("until every node runs release {NEWEST_EDITION}")),
         "{}",
         refused.err
     );
@@ -224,7 +227,7 @@ async fn worker_that_is_away_delays_the_agreement_and_works_when_it_returns() {
     replace(&mut cluster, 1, None).await;
     until_agreed(&cluster, this_release()).await;
     let said = cluster.nodes[0].cli(&["edition", "upgrade"]).expect_success();
-    let switch = format!("demo, from {PREVIOUS_RELEASE} to {}", this_release());
+    let switch = format!("demo, from {OLD_EDITION} to {NEWEST_EDITION}");
     assert!(said.contains(&switch) && !said.contains("scheduled backups"), "{said}");
     workflow_runs(&cluster, &git, "switched").await;
 }
@@ -235,17 +238,17 @@ async fn old_worker_joins_after_the_agreement_and_gets_the_jobs_of_its_edition()
     until_agreed(&cluster, this_release()).await;
     let git = register_workflow(&cluster).await;
     // The cluster keeps the newest edition, which the worker cannot read.
-    drop(cluster.nodes[0].cli(&["edition", "upgrade", "demo", "--to", PREVIOUS_RELEASE]).expect_success());
+    drop(cluster.nodes[0].cli(&["edition", "upgrade", "demo", "--to", OLD_EDITION]).expect_success());
     cluster.destroy(1);
     drop(cluster.nodes[0].cli(&["cluster", "remove", "node-2"]).expect_success());
-    cluster.nodes[1].binary = Some(released::binary(released::PREVIOUS).unwrap());
+    cluster.nodes[1].binary = Some(released::binary(released::FOURTH).unwrap());
     cluster.join_worker(1).await;
     workflow_runs(&cluster, &git, "behind").await;
 
     let run = cluster.nodes[0].submit(&json!({ "script": "true", "labels": ["node-2"] })).await;
     until("the job says that it needs a later release", async || {
         let shown = cluster.nodes[0].try_get(&format!("/v1/runs/{run}")).await?.to_string();
-        shown.contains(&format!("needs release {}", this_release())).then_some(())
+        shown.contains(&format!("needs release {NEWEST_EDITION}")).then_some(())
     })
     .await;
     replace(&mut cluster, 1, None).await;

@@ -76,6 +76,9 @@ pub async fn requests(node: &Node, deliveries: &[String]) -> Vec<String> {
         "/v1/provenance/keys",
         "/v1/tests/demo",
         "/v1/edition",
+        "/v1/settings",
+        "/v1/network/lists",
+        "/v1/tests/tuned-1",
         "/v1/deployments/demo",
         "/v1/deployments/past",
         // The usage of `demo` grows when its running jobs are lost.
@@ -120,6 +123,9 @@ pub async fn requests(node: &Node, deliveries: &[String]) -> Vec<String> {
         let id = text(&run["id"]);
         deliveries.extend(run["delivery"].as_str().map(str::to_owned));
         paths.extend([format!("/v1/runs/{id}"), format!("/v1/runs/{id}/artifacts")]);
+        if let Some((repo, commit)) = run["repo"].as_str().zip(run["commit"].as_str()) {
+            paths.push(format!("/v1/verdicts/{repo}/{commit}"));
+        }
         said.push(format!("run show {id} --steps"));
     }
     deliveries.sort();

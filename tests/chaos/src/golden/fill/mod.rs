@@ -2,6 +2,7 @@
 
 mod evidence;
 mod history;
+mod rules;
 mod switches;
 mod teams;
 
@@ -82,6 +83,7 @@ pub async fn fill() -> Filled {
         fill.teams(round).await;
         fill.switches(round).await;
         fill.history(round).await;
+        fill.rules(round).await;
         fill.what_ends(round).await;
         fill.evidence(round).await;
         fill.what_is_lost().await;
@@ -254,7 +256,7 @@ impl Fill {
         self.has(&text(&again["id"]), "queued").await;
         let run = self.dispatch("deploy").await;
         self.has(&run, "held").await;
-        self.change(Method::POST, &format!("/v1/jobs/{run}.0/approve"), &json!({})).await;
+        self.change(Method::POST, &format!("/v1/jobs/{run}.0/approve?comment=tested"), &json!({})).await;
         self.ended(&run, "succeeded").await;
         let run = self.pull_request(round * 2).await;
         self.change(Method::POST, &format!("/v1/runs/{run}/approve"), &json!({})).await;
