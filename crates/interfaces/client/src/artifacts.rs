@@ -1,7 +1,7 @@
 //! `troupe artifacts`: lists or downloads the artifacts of jobs.
 
 mod by_name;
-mod download;
+pub(crate) mod download;
 
 use std::collections::{BTreeSet, HashMap};
 use std::path::{Path, PathBuf};

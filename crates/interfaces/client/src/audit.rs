@@ -48,7 +48,7 @@ pub async fn run(client: &Client, args: Args) -> Result<u8, Failure> {
 
 /// Formats a record as JSON. Escapes the terminal controls that JSON allows in strings, so that the line is both
 /// safe to show and exact.
-fn to_line(record: &Value) -> String {
+pub fn to_line(record: &Value) -> String {
     let mut line = String::new();
     for c in record.to_string().chars() {
         if table::is_terminal_control(c) {
@@ -58,15 +58,4 @@ fn to_line(record: &Value) -> String {
         }
     }
     line
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn lines_keep_terminal_controls_as_escapes() {
-        let record = serde_json::json!({ "target": "a\u{1b}\u{9b}\u{202e}ü" });
-        assert_eq!(to_line(&record), r#"{"target":"a\u001b\u009b\u202eü"}"#);
-    }
 }

@@ -1,7 +1,7 @@
 //! `troupe compare`: prints what differs between two runs, and where their files differ.
 
-mod differences;
-mod members;
+pub(crate) mod differences;
+pub(crate) mod members;
 
 use std::fs::File;
 

@@ -38,7 +38,8 @@ struct File {
 }
 
 #[derive(Debug, thiserror::Error)]
-enum EventFileError {
+#[doc(hidden)]
+pub enum EventFileError {
     #[error(transparent)]
     NotText(#[from] input::NotText),
     #[error("expected a JSON object: {0}")]
@@ -54,7 +55,8 @@ fn kinds() -> impl Iterator<Item = &'static EventKind> {
     EventKind::ALL.iter().filter(|kind| **kind != EventKind::AdHoc)
 }
 
-fn parse(bytes: &[u8]) -> Result<EventFile, EventFileError> {
+#[doc(hidden)]
+pub fn parse(bytes: &[u8]) -> Result<EventFile, EventFileError> {
     let whole: Value = serde_json::from_str(&input::decode_text(bytes)?).map_err(EventFileError::NotJson)?;
     let fields: File = serde_json::from_value(whole.clone()).map_err(EventFileError::Field)?;
     let name = fields.event.clone().unwrap_or_else(|| {
@@ -86,27 +88,4 @@ fn parse(bytes: &[u8]) -> Result<EventFile, EventFileError> {
         ..Event::new(kind)
     };
     Ok(EventFile { event, changed: fields.changed })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn both_forms_give_the_same_event() {
-        let forge =
-            r#"{"ref": "refs/heads/x", "before": "aa", "after": "bb", "sender": {"login": "me"}, "more": 1}"#;
-        let fields = r#"{"event": "push", "ref": "refs/heads/x", "before": "aa", "sha": "bb", "actor": "me", "changed": ["y"]}"#;
-        let forge = parse(forge.as_bytes()).unwrap();
-        let fields = parse(fields.as_bytes()).unwrap();
-        assert_eq!(fields.event.payload, "{}", "only a forge's payload is the event's own");
-        assert_eq!(Event { payload: "{}".to_owned(), ..forge.event.clone() }, fields.event);
-        assert!(forge.event.payload.contains("more"));
-        assert_eq!((forge.changed, fields.changed), (None, Some(vec!["y".to_owned()])));
-        assert_eq!(fields.event.before, "aa");
-        let marked = parse("\u{feff}{\"ref\": \"refs/heads/x\"}".as_bytes()).unwrap();
-        assert_eq!(marked.event.git_ref, "refs/heads/x");
-        let unknown = parse(b"{\"event\": \"x\"}").unwrap_err().to_string();
-        assert!(unknown.contains("\"x\" is not one of push"), "{unknown}");
-    }
 }

@@ -20,7 +20,7 @@ pub fn read() -> io::Result<Vec<u8>> {
 }
 
 /// Does the editing that a terminal leaves out in raw mode.
-fn read_keys(keys: impl BufRead) -> io::Result<Vec<u8>> {
+pub fn read_keys(keys: impl BufRead) -> io::Result<Vec<u8>> {
     let mut value = Vec::new();
     let mut previous = 0;
     for key in keys.bytes() {
@@ -39,16 +39,4 @@ fn read_keys(keys: impl BufRead) -> io::Result<Vec<u8>> {
         previous = key;
     }
     Err(io::ErrorKind::Interrupted.into())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn keys_edit_end_and_abandon_the_value() {
-        assert_eq!(read_keys("aü\x7fb\r\nx\x15c\r\x04rest".as_bytes()).unwrap(), b"ab\nc\n");
-        assert!(read_keys(&b"half\x03\x04"[..]).is_err());
-        assert!(read_keys(&b"half"[..]).is_err());
-    }
 }

@@ -15,7 +15,7 @@ use rustls::{CertificateError, InvalidMessage};
 const LOCAL_LOGIN: &str = "if nobody has an admin token, run as root on any peer: troupe login --local";
 
 /// Maps the resource named in a "not found" error to the subcommand that lists such resources.
-const LIST_COMMANDS: [(&str, &str); 14] = [
+pub const LIST_COMMANDS: [(&str, &str); 14] = [
     ("workflow", "workflow list"),
     ("cache", "cache list"),
     ("run", "runs"),
@@ -111,7 +111,7 @@ pub fn begins_with_host(repo: &str) -> bool {
     repo.split_once('/').is_some_and(|(first, rest)| first.contains('.') && rest.contains('/'))
 }
 
-fn for_problem(problem: &Problem) -> Option<String> {
+pub fn for_problem(problem: &Problem) -> Option<String> {
     let hint = match problem.code {
         Code::NotFound if problem.detail.strip_prefix("no repository ").is_some_and(begins_with_host) => {
             OMIT_HOST
@@ -151,35 +151,4 @@ fn for_problem(problem: &Problem) -> Option<String> {
         _ => return None,
     };
     Some(hint.to_owned())
-}
-
-#[cfg(test)]
-mod tests {
-    use clap::Parser as _;
-    use cluster_state::Denial;
-
-    use super::*;
-
-    #[test]
-    fn real_denials_and_refusals_get_their_hints() {
-        let forbidden = |denial: Denial| Problem::new(Code::Forbidden, denial.to_string());
-        for (problem, words) in [
-            (forbidden(Denial::OutsideGrant), "ask an administrator"),
-            (forbidden(Denial::NoAdHocJobs), "ask an administrator"),
-            (forbidden(Denial::NoRole(domain::Role::Maintainer)), "troupe whoami"),
-            (Problem::from(domain::not_found("run", "x")), "troupe runs"),
-            (Problem::from(domain::wrong_state("job x", "finished", "opening a shell")), "--debug"),
-        ] {
-            assert!(for_problem(&problem).is_some_and(|hint| hint.contains(words)), "{problem}");
-        }
-    }
-
-    #[test]
-    fn hints_for_missing_things_name_real_commands() {
-        for (kind, _) in LIST_COMMANDS {
-            let hint = for_failure(&Problem::not_found(kind, &"x").into()).unwrap().replace("RUN", "demo#1");
-            let (_, command) = hint.split_once(": ").unwrap();
-            assert!(crate::standalone::Cli::try_parse_from(command.split(' ')).is_ok(), "{command}");
-        }
-    }
 }

@@ -42,6 +42,8 @@ pub mod host;
 mod identity;
 mod images;
 pub mod input;
+#[doc(hidden)]
+pub mod internals;
 pub mod interrupts;
 mod jobs;
 mod jq;
@@ -78,8 +80,6 @@ mod roles;
 pub mod run_stream;
 mod run_view;
 pub mod runs;
-#[cfg(test)]
-mod samples;
 pub mod saved_logins;
 mod search;
 pub mod secrets;

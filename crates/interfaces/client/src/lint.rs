@@ -149,7 +149,8 @@ fn check(files: &[PathBuf]) -> Result<Report, Failure> {
 }
 
 /// Returns the place of a `push` for any branch, if `pull_request` starts the workflow for the same commits.
-fn find_twin_trigger(workflow: &Workflow) -> Option<Position> {
+#[doc(hidden)]
+pub fn find_twin_trigger(workflow: &Workflow) -> Option<Position> {
     let trigger = |name: &str| workflow.on.iter().find(|trigger| trigger.event.value == name);
     let push = trigger("push")?;
     let types = &trigger("pull_request")?.types;
@@ -271,26 +272,4 @@ fn to_uri(path: &str) -> String {
     let path = paths::with_slashes(Path::new(path));
     let path = path.strip_prefix("./").unwrap_or(&path);
     utf8_percent_encode(path, PATH_ESCAPES).to_string()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn twins_need_a_push_to_any_branch_and_the_commits_of_pull_requests() {
-        for (on, expected) in [
-            ("[push, pull_request]", true),
-            ("{push: {branches: ['**']}, pull_request: {types: [synchronize]}}", true),
-            ("{push: {branches-ignore: [docs]}, pull_request: {}}", true),
-            ("{push: {branches: [main]}, pull_request: {}}", false),
-            ("{push: {tags: [v1]}, pull_request: {}}", false),
-            ("{push: {}, pull_request: {types: [closed]}}", false),
-            ("push", false),
-        ] {
-            let text = format!("on: {on}\njobs:\n  a: {{runs-on: linux, steps: [run: make]}}");
-            let workflow = workflow::Dialect::GitHub.read(text.as_bytes()).0.unwrap();
-            assert_eq!(find_twin_trigger(&workflow).is_some(), expected, "{on}");
-        }
-    }
 }

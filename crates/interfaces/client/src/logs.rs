@@ -20,7 +20,7 @@ use api_model::dto::{AttemptView, JobView, RunView};
 mod grep;
 pub mod reader;
 pub mod screen;
-mod selection;
+pub(crate) mod selection;
 pub mod sink;
 
 use grep::Grep;

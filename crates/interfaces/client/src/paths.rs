@@ -28,7 +28,7 @@ pub fn expand_wildcards(paths: &[PathBuf]) -> Vec<PathBuf> {
     paths.iter().flat_map(|path| matching_files(path).unwrap_or_else(|| vec![path.clone()])).collect()
 }
 
-fn matching_files(pattern: &Path) -> Option<Vec<PathBuf>> {
+pub fn matching_files(pattern: &Path) -> Option<Vec<PathBuf>> {
     let name = pattern.file_name()?.to_str().filter(|name| name.contains(['*', '?']))?;
     let glob = GlobBuilder::new(name).case_insensitive(true).build().ok()?.compile_matcher();
     let names = pattern.with_file_name(".").read_dir().ok()?.flatten().map(|entry| entry.file_name());
@@ -36,41 +36,4 @@ fn matching_files(pattern: &Path) -> Option<Vec<PathBuf>> {
         Vec::from_iter(names.filter(|name| glob.is_match(name)).map(|name| pattern.with_file_name(name)));
     found.sort();
     (!found.is_empty()).then_some(found)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn names_with_a_meaning_on_windows_are_not_plain() {
-        for name in [
-            "..\\x",
-            "C:x",
-            "a:stream",
-            "CON",
-            "nul.tar.gz",
-            "aux .c",
-            "com1",
-            "LPT²",
-            ".. ",
-            "a.",
-            "a?",
-            "\n",
-        ] {
-            assert!(!is_plain_on_windows(name), "{name:?}");
-        }
-        for name in ["a.txt", ".git", "console", "com", "com10", "a.con", "test (a, b)", "é"] {
-            assert!(is_plain_on_windows(name), "{name:?}");
-        }
-    }
-
-    #[test]
-    fn wildcards_match_names_in_any_case() {
-        let dir = tempfile::tempdir().unwrap();
-        let files = ["a.yml", "b.YML", "c.txt"].map(|name| dir.path().join(name));
-        files.iter().for_each(|file| std::fs::write(file, "").unwrap());
-        assert_eq!(matching_files(&dir.path().join("*.yml")).unwrap(), files[..2]);
-        assert_eq!(matching_files(&dir.path().join("*.json")), None);
-    }
 }

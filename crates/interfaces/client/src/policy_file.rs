@@ -11,7 +11,7 @@ pub fn read(path: &Path) -> Result<QueuePolicy, Failure> {
     parse(&TomlFile::read(path)?).map_err(|why| input::invalid_file(path, why))
 }
 
-fn parse(file: &TomlFile) -> Result<QueuePolicy, String> {
+pub fn parse(file: &TomlFile) -> Result<QueuePolicy, String> {
     // Reject empty input. Otherwise a failed command earlier in a shell pipeline would reset all limits.
     if file.is_blank() {
         return Err(
@@ -24,24 +24,4 @@ fn parse(file: &TomlFile) -> Result<QueuePolicy, String> {
         file.explain(place.map(|place| place.line), &error.to_string())
     })?;
     Ok(policy)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{TomlFile, parse};
-
-    #[test]
-    fn invalid_setting_is_shown_with_its_line() {
-        for (text, start) in [
-            ("\naging_seconds = 0", "line 2: aging_seconds is 0"),
-            ("[repos.\"acme/web\"]\n\nweight = 0", "line 3: repos.\"acme/web\".weight is 0"),
-            ("[defaults]\nimage = \"a b\"", "line 2: defaults.image is \"a b\""),
-            ("[groups.web]\nrepos = []", "line 2: groups.web.repos is empty"),
-            ("\n[ad_hoc]\nmemory_mib = 512", "line 2: remove cpu_millis, memory_mib and image from ad_hoc"),
-            ("[pools.Large]", "invalid pool \"Large\""),
-        ] {
-            let message = parse(&TomlFile::new(text)).unwrap_err();
-            assert!(message.starts_with(start), "{message}");
-        }
-    }
 }

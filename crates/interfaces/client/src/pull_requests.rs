@@ -146,7 +146,7 @@ fn is_open(verdict: &VerdictView) -> bool {
     verdict.pending_delivery || counted(verdict).any(|workflow| workflow.open)
 }
 
-fn exit_code(verdict: &VerdictView) -> u8 {
+pub fn exit_code(verdict: &VerdictView) -> u8 {
     let states = counted(verdict).map(|one| one.state.as_str());
     let states = Vec::from_iter(states.chain(gaps(verdict).iter().map(|gap| gap.state.as_str())));
     if states.contains(&"failure")
@@ -208,25 +208,4 @@ fn describe_check(name: &str, state: &str, description: &str) -> Value {
         "name": name, "state": state.to_uppercase(), "bucket": bucket, "description": description,
         "workflow": "", "event": "", "link": "", "startedAt": fields::time(None), "completedAt": fields::time(None),
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_commit_whose_checks_have_all_passed_exits_with_0() {
-        for (states, code) in
-            [(&[][..], 8), (&["success"], 0), (&["success", "pending"], 8), (&["pending", "failure"], 1)]
-        {
-            let workflow = |state: &&str| WorkflowResultView {
-                state: (*state).to_owned(),
-                counts: true,
-                ..Default::default()
-            };
-            let verdict =
-                VerdictView { workflows: states.iter().map(workflow).collect(), ..Default::default() };
-            assert_eq!(exit_code(&verdict), code, "{states:?}");
-        }
-    }
 }

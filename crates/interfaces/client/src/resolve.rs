@@ -170,7 +170,7 @@ pub async fn target(client: &Client, reference: &Reference) -> Result<(Target, O
 }
 
 /// Finds a job by `NAME`. If no job matches, tries to read the text as `NAME/ATTEMPT`.
-fn find_job<'a>(run: &'a RunView, name: &str) -> Result<(&'a JobView, Option<u16>), Failure> {
+pub fn find_job<'a>(run: &'a RunView, name: &str) -> Result<(&'a JobView, Option<u16>), Failure> {
     let mut found = matching_jobs(run, name);
     let mut attempt = None;
     if found.is_empty()
@@ -201,33 +201,4 @@ fn matching_jobs<'a>(run: &'a RunView, name: &str) -> Vec<&'a JobView> {
     }];
     let mut matches = tests.iter().map(|test| run.jobs.iter().filter(|job| test(job)).collect::<Vec<_>>());
     matches.find(|jobs| !jobs.is_empty() && !name.is_empty()).unwrap_or_default()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::super::samples;
-    use super::*;
-
-    #[test]
-    fn jobs_are_found_by_key_then_name_then_in_any_case() {
-        let jobs =
-            [("test", "Prüfung"), ("a", "test"), ("b", "shard 1/2"), ("c", "Same"), ("d", "Same"), ("e", "")];
-        let jobs = jobs.map(|(key, name)| JobView { name: name.to_owned(), ..samples::job(key, "running") });
-        let run = RunView { jobs: jobs.to_vec(), ..samples::run(1, None) };
-        let find = |name| find_job(&run, name).map(|(job, attempt)| (job.key.as_str(), attempt));
-        assert_eq!(find("test").unwrap(), ("test", None));
-        assert_eq!(find("PRÜFUNG/2").unwrap(), ("test", Some(2)));
-        assert_eq!(find("shard 1/2").unwrap(), ("b", None));
-        assert_eq!(find("shard 1/2/3").unwrap(), ("b", Some(3)));
-        assert!(matches!(find("same"), Err(Failure::Ambiguous { .. })));
-        for name in ["tes", "", "test/0"] {
-            assert!(matches!(find(name), Err(Failure::UnknownJob { .. })), "{name}");
-        }
-    }
-
-    #[test]
-    fn candidates_are_limited_and_keep_to_their_lines() {
-        let text = list_candidates(std::iter::repeat("a\nb".to_owned()));
-        assert_eq!(text, "\na\u{fffd}b".repeat(MAX_CANDIDATES) + "\nand more");
-    }
 }

@@ -1,12 +1,12 @@
 //! `troupe runs` and `troupe run`: list, show, watch, cancel, pause, approve, rerun and delete runs.
 
-mod head;
+pub(crate) mod head;
 mod latest_attempts;
 mod list;
 mod missing_run;
 mod old_node;
 mod show;
-mod verdict;
+pub(crate) mod verdict;
 mod view;
 mod watch_many;
 

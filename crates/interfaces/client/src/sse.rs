@@ -5,7 +5,7 @@ use std::io::BufRead as _;
 use std::ops::Range;
 
 /// Maximum size of one event. Large enough for any run with all its jobs.
-const MAX_EVENT_BYTES: usize = 4 << 20;
+pub const MAX_EVENT_BYTES: usize = 4 << 20;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Event {
@@ -42,7 +42,7 @@ impl Parser {
 
     /// Returns the next complete event, or `None` if more input is needed. An event may consist of only an
     /// id.
-    pub fn next(&mut self) -> Result<Option<Event>, EventTooLong> {
+    pub fn next_event(&mut self) -> Result<Option<Event>, EventTooLong> {
         while let Some(line) = self.line() {
             let line = &self.bytes[line];
             let line = line.strip_suffix(b"\r").unwrap_or(line);
@@ -83,47 +83,5 @@ impl Parser {
         self.searched += (&self.bytes[self.searched..]).skip_until(b'\n').ok()?;
         let is_complete = self.bytes[self.begin..self.searched].ends_with(b"\n");
         is_complete.then(|| std::mem::replace(&mut self.begin, self.searched)..self.searched - 1)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const STREAM: &str = ":\n\nevent:output\ndata:YQ==\nid:1\n\nevent: end\r\ndata:\r\n\r\nretry:5\n\ndata: x\ndata:\ndata:y\n\nevent:cut";
-
-    fn event(id: Option<&str>, kind: &str, data: &str) -> Event {
-        Event { id: id.map(str::to_owned), kind: kind.to_owned(), data: data.to_owned() }
-    }
-
-    #[test]
-    fn events_come_out_whole_however_the_bytes_are_cut() {
-        let expected =
-            [event(Some("1"), "output", "YQ=="), event(None, "end", ""), event(None, "", "x\n\ny")];
-        for size in 1..=STREAM.len() {
-            let mut parser = Parser::default();
-            let mut found = Vec::new();
-            for part in STREAM.as_bytes().chunks(size) {
-                parser.push(part);
-                while let Some(event) = parser.next().unwrap() {
-                    found.push(event);
-                }
-            }
-            assert_eq!(found, expected, "in pieces of {size} bytes");
-        }
-    }
-
-    #[test]
-    fn an_endless_event_is_refused() {
-        let mut lines = Parser::default();
-        let line = format!("data:{}\n", "x".repeat(1 << 20));
-        let refused = (0..5).any(|_| {
-            lines.push(line.as_bytes());
-            lines.next() == Err(EventTooLong)
-        });
-        assert!(refused);
-        let mut one = Parser::default();
-        one.push(&vec![b'x'; MAX_EVENT_BYTES + 1]);
-        assert_eq!(one.next(), Err(EventTooLong));
     }
 }

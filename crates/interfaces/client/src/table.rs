@@ -40,7 +40,8 @@ pub fn print(columns: &[&str], rows: impl Iterator<Item = Vec<String>>) -> Resul
 }
 
 /// Returns the byte range of the last of `cells` in a rendered table line that starts with those cells.
-fn last_cell_range(line: &str, cells: &[String]) -> Option<Range<usize>> {
+#[doc(hidden)]
+pub fn last_cell_range(line: &str, cells: &[String]) -> Option<Range<usize>> {
     cells.iter().try_fold(0..0, |previous, cell| {
         let start = previous.end + line[previous.end..].find(cell)?;
         Some(start..start + cell.len())
@@ -90,23 +91,4 @@ pub fn one_line(text: &str) -> String {
 #[must_use]
 pub fn or_dash(text: Option<&str>) -> String {
     text.filter(|text| !text.is_empty()).unwrap_or("-").to_owned()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn control_characters_are_replaced() {
-        let nasty = "a\u{1b}[31m\u{7}\u{9b}2J\u{202e}b\n\u{2066}ü";
-        assert_eq!(sanitize(nasty), "a\u{fffd}[31m\u{fffd}\u{fffd}2J\u{fffd}b\u{fffd}\u{fffd}ü");
-    }
-
-    #[test]
-    fn cell_is_not_confused_with_the_same_text_before_it() {
-        assert_eq!(
-            last_cell_range("ü failed  failed  x", &["ü failed".to_owned(), "failed".to_owned()]),
-            Some(11..17)
-        );
-    }
 }

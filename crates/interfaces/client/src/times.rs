@@ -28,15 +28,3 @@ pub fn relative(at: Option<u64>) -> String {
 pub fn elapsed(from: Option<u64>, to: Option<u64>) -> String {
     from.map_or_else(|| "-".to_owned(), |from| duration::format(to.unwrap_or_else(now).saturating_sub(from)))
 }
-
-#[cfg(test)]
-mod tests {
-    use common::text::relative;
-
-    #[test]
-    fn relative_times_go_both_ways() {
-        let now = 1_000_000_000;
-        let shown = [now + 900, now - 61_000, now + 599_990, 0].map(|at| relative(at, now));
-        assert_eq!(shown, ["just now", "1 minute ago", "in 10 minutes", "12 days ago"]);
-    }
-}

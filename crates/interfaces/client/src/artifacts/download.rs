@@ -187,15 +187,15 @@ impl PartialFile<'_> {
     }
 }
 
-struct DownloadFolder<'a> {
-    path: &'a Path,
-    force: bool,
+pub struct DownloadFolder<'a> {
+    pub path: &'a Path,
+    pub force: bool,
 }
 
 impl DownloadFolder<'_> {
     /// Returns the destination of an artifact file. Fails if the path would leave the download folder, pass
     /// through a symbolic link, or overwrite a file without `force`.
-    fn safe_path(&self, artifact: &str) -> Result<PathBuf, Failure> {
+    pub fn safe_path(&self, artifact: &str) -> Result<PathBuf, Failure> {
         let refuse = |why| Failure::UnsafePath { path: artifact.to_owned(), why };
         let parts: Vec<&str> = artifact.split('/').collect();
         if parts.iter().any(|part| part.is_empty() || matches!(*part, "." | "..") || part.contains('\0')) {
@@ -223,7 +223,7 @@ impl DownloadFolder<'_> {
     }
 
     /// Moves a fully downloaded file to its destination and returns the destination path.
-    fn store(&self, file: NamedTempFile, artifact: &str) -> Result<PathBuf, Failure> {
+    pub fn store(&self, file: NamedTempFile, artifact: &str) -> Result<PathBuf, Failure> {
         // Check the path again: saving an earlier file may have created a conflicting file or folder.
         let destination = self.safe_path(artifact)?;
         if let Some(parent) = destination.parent() {
@@ -231,49 +231,5 @@ impl DownloadFolder<'_> {
                 .map_err(|source| Failure::WriteFolder { path: parent.to_owned(), source })?;
         }
         persist(file, &destination, self.force).map(|()| destination)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_plain_relative_paths_have_a_place() {
-        let dir = tempfile::tempdir().unwrap();
-        let folder = DownloadFolder { path: dir.path(), force: true };
-        for path in ["../x", "a/../../x", "/etc/x", "a//x", "", ".", "./x", "a/.", "a/", "x\0y"] {
-            let refused = folder.safe_path(path);
-            assert!(matches!(refused, Err(Failure::UnsafePath { .. })), "{path:?}: {refused:?}");
-        }
-        for path in ["x", "a/b/c", "..x", "a/...", "a\\..\\b"] {
-            assert_eq!(folder.safe_path(path).unwrap(), dir.path().join(path));
-        }
-    }
-
-    #[cfg(unix)]
-    #[test]
-    fn a_link_in_the_folder_is_not_followed() {
-        let dir = tempfile::tempdir().unwrap();
-        let outside = tempfile::tempdir().unwrap();
-        std::os::unix::fs::symlink(outside.path(), dir.path().join("out")).unwrap();
-        let folder = DownloadFolder { path: dir.path(), force: true };
-        assert!(matches!(folder.safe_path("out/x"), Err(Failure::UnsafePath { .. })));
-        // The link itself may be replaced by a file: that stays inside the folder.
-        let mut file = NamedTempFile::new_in(dir.path()).unwrap();
-        file.write_all(b"new").unwrap();
-        folder.store(file, "out").unwrap();
-        assert_eq!(std::fs::read(dir.path().join("out")).unwrap(), b"new");
-        assert!(outside.path().read_dir().unwrap().next().is_none());
-    }
-
-    #[test]
-    fn existing_files_stay_unless_forced() {
-        let dir = tempfile::tempdir().unwrap();
-        std::fs::write(dir.path().join("x"), "old").unwrap();
-        let folder = DownloadFolder { path: dir.path(), force: false };
-        assert!(matches!(folder.safe_path("x"), Err(Failure::FileExists { .. })));
-        assert!(matches!(folder.safe_path("x/y"), Err(Failure::UnsafePath { .. })));
-        assert!(DownloadFolder { force: true, ..folder }.safe_path("x").is_ok());
     }
 }

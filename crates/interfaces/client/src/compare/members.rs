@@ -12,7 +12,7 @@ const MAX_NAME_BYTES: u64 = 64 << 20;
 
 /// A range of a file, with its own position.
 #[derive(Clone)]
-pub(crate) struct Slice {
+pub struct Slice {
     file: Rc<File>,
     start: u64,
     pub(crate) size: u64,
@@ -20,7 +20,7 @@ pub(crate) struct Slice {
 }
 
 impl Slice {
-    pub(crate) fn whole(file: File) -> io::Result<Self> {
+    pub fn whole(file: File) -> io::Result<Self> {
         Ok(Self { size: file.metadata()?.len(), file: Rc::new(file), start: 0, position: 0 })
     }
 

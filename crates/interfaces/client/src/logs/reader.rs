@@ -107,7 +107,7 @@ impl LogReader {
                 continue;
             }
             parser.push(&bytes);
-            while let Some(event) = parser.next().map_err(|error| self.client.bad_answer(error))? {
+            while let Some(event) = parser.next_event().map_err(|error| self.client.bad_answer(error))? {
                 match event.kind.as_str() {
                     "end" => return Ok(()),
                     "error" => return Err(broken(event.data)),

@@ -3,7 +3,7 @@
 use domain::{HostRule, InvalidHostRule};
 
 #[derive(Debug, thiserror::Error)]
-pub(super) enum HostFileError {
+pub enum HostFileError {
     #[error("line {line}: {error}")]
     Host { line: usize, error: InvalidHostRule },
     #[error("line {line}: expected a comma between hosts, or # before a comment")]
@@ -15,7 +15,7 @@ pub(super) enum HostFileError {
 
 /// Takes hosts on lines of their own or between commas. Also takes the quotes and dashes of a list that was copied from
 /// YAML or a spreadsheet.
-pub(super) fn parse(text: &str) -> Result<Vec<String>, HostFileError> {
+pub fn parse(text: &str) -> Result<Vec<String>, HostFileError> {
     let mut hosts = Vec::new();
     for (line, content) in (1..).zip(text.replace("\r\n", "\n").split(['\n', '\r'])) {
         // Files that were joined have byte-order marks in the middle.
@@ -32,33 +32,4 @@ pub(super) fn parse(text: &str) -> Result<Vec<String>, HostFileError> {
         }
     }
     if hosts.is_empty() { Err(HostFileError::Empty) } else { Ok(hosts) }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn file_is_read_as_people_save_it() {
-        for text in [
-            "a.test\n*.b.test:443",
-            "# registries\r\n\r\n A.test\t# npm\r\n*.b.test:443\r\n",
-            "a.test\r\u{feff}*.b.test:443\r",
-            "  - a.test\n  - '*.b.test:443'\n",
-            "\"a.test\", \"*.b.test:443\",\n",
-        ] {
-            assert_eq!(parse(text).unwrap(), ["a.test", "*.b.test:443"], "{text:?}");
-        }
-    }
-
-    #[test]
-    fn mistake_names_its_line() {
-        for (text, message) in [
-            ("a.test\r\nhttps://b.test", "line 2: cannot use"),
-            ("a.test for npm", "line 1: expected a comma"),
-            ("# nothing\n", "it has no hosts"),
-        ] {
-            assert!(parse(text).unwrap_err().to_string().starts_with(message), "{text:?}");
-        }
-    }
 }

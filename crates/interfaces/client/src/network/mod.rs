@@ -1,6 +1,6 @@
 //! `troupe network`: shows where jobs connect, and limits that.
 
-mod host_file;
+pub(crate) mod host_file;
 mod hosts;
 mod lists;
 mod propose;

@@ -1,7 +1,7 @@
 //! `troupe api`: sends any request to the cluster's API, and prints the answer.
 
 mod endpoint;
-mod parameters;
+pub(crate) mod parameters;
 
 use std::io::{IsTerminal as _, Write as _};
 use std::path::PathBuf;

@@ -48,7 +48,7 @@ async fn typed_value(client: &Client, text: &str) -> Result<Value, Failure> {
 }
 
 /// Returns None if the place is taken or malformed. Only an array can do without a value.
-fn insert(object: &mut Map<String, Value>, names: &[&str], value: Option<Value>) -> Option<()> {
+pub fn insert(object: &mut Map<String, Value>, names: &[&str], value: Option<Value>) -> Option<()> {
     match *names {
         [] | ["", ..] => None,
         [name] => object.insert(name.to_owned(), value?).is_none().then_some(()),
@@ -57,24 +57,6 @@ fn insert(object: &mut Map<String, Value>, names: &[&str], value: Option<Value>)
         }
         [name, ..] => {
             insert(object.entry(name).or_insert(Map::new().into()).as_object_mut()?, &names[1..], value)
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn keys_nest_and_never_overwrite() {
-        let mut object = Map::new();
-        for names in [&["a"][..], &["b", "c"], &["d", ""], &["d", ""]] {
-            insert(&mut object, names, Some(1.into())).unwrap();
-        }
-        insert(&mut object, &["e", ""], None).unwrap();
-        assert_eq!(Value::Object(object.clone()).to_string(), r#"{"a":1,"b":{"c":1},"d":[1,1],"e":[]}"#);
-        for names in [&["a"][..], &["a", "b"], &["b", ""], &["f", "", "g"], &[""]] {
-            assert_eq!(insert(&mut object, names, Some(2.into())), None, "{names:?}");
         }
     }
 }

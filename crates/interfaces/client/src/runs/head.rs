@@ -57,13 +57,13 @@ pub(super) async fn wait_for_build(client: &Client, wait: Duration) -> Result<Co
     Ok(found)
 }
 
-fn is_unbuilt(report: &CommitReport) -> bool {
+pub fn is_unbuilt(report: &CommitReport) -> bool {
     is_push_missing(report, None)
 }
 
 /// Returns true if the commit has nothing but final results of other branches. After a fast-forward merge, those say
 /// nothing about the push to the current branch.
-fn is_push_missing(report: &CommitReport, branch: Option<&str>) -> bool {
+pub fn is_push_missing(report: &CommitReport, branch: Option<&str>) -> bool {
     let is_other = |git_ref: &str| branch.is_some_and(|branch| git_ref != branch);
     let checks = report.checks(&BTreeSet::new());
     let mut shadows = report.runs.iter().filter(|run| run.shadow);
@@ -78,22 +78,4 @@ async fn is_unpushed(git: &Git) -> Result<bool, Failure> {
     // Count a tagged commit as pushed, because git does not record which tags were pushed.
     let refs = ["for-each-ref", "--count=1", "--contains=HEAD", "refs/remotes", "refs/tags"];
     Ok(fetched.is_some_and(|specs| specs.contains('*')) && git.run(&refs).await?.is_empty())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use api_model::dto::{VerdictView, WorkflowResultView};
-
-    #[test]
-    fn finished_run_of_another_branch_does_not_end_the_wait() {
-        let result =
-            WorkflowResultView { git_ref: "refs/heads/a".to_owned(), ..WorkflowResultView::default() };
-        let verdict = VerdictView { workflows: vec![result], ..VerdictView::default() };
-        let found = CommitReport { verdicts: vec![verdict], ..CommitReport::default() };
-        let waits =
-            [Some("refs/heads/a"), Some("refs/heads/b"), None].map(|branch| is_push_missing(&found, branch));
-        assert_eq!(waits, [false, true, false]);
-        assert!(is_unbuilt(&CommitReport::default()));
-    }
 }

@@ -11,7 +11,7 @@ use api_model::{Code, page};
 
 /// What the cluster knows of a commit at one moment.
 #[derive(Default)]
-pub(super) struct CommitReport {
+pub struct CommitReport {
     pub commit: String,
     /// One for each repository that may build the commit.
     pub verdicts: Vec<VerdictView>,
@@ -21,7 +21,7 @@ pub(super) struct CommitReport {
 
 /// A workflow's result in a repository.
 #[derive(Clone, Copy)]
-pub(super) struct Check<'a> {
+pub struct Check<'a> {
     repo: &'a str,
     pub workflow: &'a WorkflowResultView,
 }
@@ -76,7 +76,7 @@ impl CommitReport {
     }
 }
 
-fn select_checks<'a>(verdict: &'a VerdictView, watched: &BTreeSet<String>) -> Vec<Check<'a>> {
+pub fn select_checks<'a>(verdict: &'a VerdictView, watched: &BTreeSet<String>) -> Vec<Check<'a>> {
     let matters = |one: &WorkflowResultView| match one.event.as_str() {
         // Such a run may follow that of another commit. Once it is removed, nobody can tell, so its result counts.
         "workflow_run" => one.run.as_ref().is_some_and(|run| run.removed),
@@ -158,61 +158,5 @@ pub async fn point_to_other_workflows(client: &Client, run: &RunView) {
             None => "its run was removed".to_owned(),
         };
         output::notice(&format!("{} has failed on {commit}: {advice}", table::one_line(&other.name)));
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use api_model::dto::VerdictRunView;
-
-    fn passed(number: u64, event: &str) -> WorkflowResultView {
-        WorkflowResultView {
-            event: event.to_owned(),
-            state: "success".to_owned(),
-            counts: event == "push",
-            run: Some(VerdictRunView { id: number.to_string(), number, ..VerdictRunView::default() }),
-            ..WorkflowResultView::default()
-        }
-    }
-
-    fn chosen(verdict: &VerdictView, watched: &[&str]) -> Vec<u64> {
-        let watched = BTreeSet::from_iter(watched.iter().map(ToString::to_string));
-        select_checks(verdict, &watched)
-            .iter()
-            .map(|check| check.workflow.run.as_ref().unwrap().number)
-            .collect()
-    }
-
-    #[test]
-    fn schedule_and_its_followers_count_only_if_watched_or_alone() {
-        let follower = |number, of: &str| WorkflowResultView {
-            follows: Some(of.to_owned()),
-            ..passed(number, "workflow_run")
-        };
-        let mut verdict = VerdictView {
-            workflows: vec![passed(1, "push"), passed(2, "schedule")],
-            followers: vec![follower(3, "1"), follower(4, "2"), follower(5, "3")],
-            ..VerdictView::default()
-        };
-        assert_eq!(chosen(&verdict, &[]), [1, 3, 5]);
-        assert_eq!(chosen(&verdict, &["2"]), [1, 2, 3, 4, 5]);
-        verdict.workflows.remove(0);
-        assert_eq!(chosen(&verdict, &[]), [2, 4]);
-    }
-
-    #[test]
-    fn skipped_workflow_counts_only_with_the_combined_status() {
-        for (state, combined_status, count) in
-            [("success", false, 0), ("success", true, 1), ("failure", false, 0), ("failure", true, 1)]
-        {
-            let skipped = WorkflowResultView {
-                skipped: Some("paths".to_owned()),
-                state: state.to_owned(),
-                ..passed(1, "push")
-            };
-            let verdict = VerdictView { workflows: vec![skipped], combined_status, ..VerdictView::default() };
-            assert_eq!(chosen(&verdict, &[]).len(), count, "{state} {combined_status}");
-        }
     }
 }

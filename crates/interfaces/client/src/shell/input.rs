@@ -74,7 +74,7 @@ fn read_stdin(escape: Option<CancellationToken>) -> mpsc::Receiver<io::Result<Ve
     chunks
 }
 
-fn completes_escape(last_keys: &mut [u8; 3], keys: &[u8]) -> bool {
+pub fn completes_escape(last_keys: &mut [u8; 3], keys: &[u8]) -> bool {
     keys.iter().any(|key| {
         *last_keys = [last_keys[1], last_keys[2], *key];
         *last_keys == ESCAPE
@@ -135,18 +135,5 @@ async fn send(client: &Client, operation: &WriteToShell, input: &ShellInput) -> 
             Err(failure) => return Err(failure),
         }
         tokio::time::sleep(*delay.insert(RETRY_BACKOFF.next(delay))).await;
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn escape_counts_only_at_the_start_of_a_line() {
-        let mut last_keys = [0; 3];
-        let typed =
-            ["cd ~.", "\r", "~/.", "\r~", "."].map(|keys| completes_escape(&mut last_keys, keys.as_bytes()));
-        assert_eq!(typed, [false, false, false, false, true]);
     }
 }

@@ -1,7 +1,7 @@
 //! `troupe shell` and `troupe job release`: enter a running job, and let a kept one finish.
 
-mod input;
-mod utf8;
+pub(crate) mod input;
+pub(crate) mod utf8;
 
 use std::io::{IsTerminal as _, Write as _};
 
@@ -127,7 +127,7 @@ struct Events {
 impl Events {
     async fn next(&mut self) -> Result<ShellEventView, Failure> {
         loop {
-            if let Some(event) = self.parser.next().map_err(|error| self.client.bad_answer(error))? {
+            if let Some(event) = self.parser.next_event().map_err(|error| self.client.bad_answer(error))? {
                 return self.client.parse_reply(event.data.as_bytes())?.parse();
             }
             let bytes = self.client.next_bytes(&mut self.body).await?;

@@ -15,15 +15,3 @@ impl Repair {
         String::from_utf8_lossy(self.pending.drain(..end).as_slice()).into_owned()
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn split_characters_survive_and_wrong_bytes_are_replaced() {
-        let mut repair = Repair::default();
-        let pieces: [&[u8]; 4] = [b"a\xe2", b"\x82", b"\xac\xff", b"\xc3b"];
-        assert_eq!(pieces.map(|piece| repair.push(piece)), ["a", "", "€\u{fffd}", "\u{fffd}b"]);
-    }
-}

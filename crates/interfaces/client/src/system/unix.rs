@@ -71,7 +71,7 @@ fn is_ignored_hangup(kind: SignalKind) -> bool {
 }
 
 /// Checks the signal's bit in the `SigIgn` mask of `/proc/PID/status`. The lowest bit is signal 1.
-fn is_ignored(status: &str, signal: i32) -> bool {
+pub fn is_ignored(status: &str, signal: i32) -> bool {
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
     let ignored = mask.and_then(|bits| u64::from_str_radix(bits.trim(), 16).ok()).unwrap_or_default();
     ignored.checked_shr((signal - 1).unsigned_abs()).unwrap_or_default() & 1 == 1
@@ -95,17 +95,5 @@ impl Drop for RawMode {
     fn drop(&mut self) {
         // This fails only if there is no terminal left to restore.
         drop(terminal::disable_raw_mode());
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn ignored_signals_are_read_from_proc_status() {
-        let status = "SigBlk:\t0000000000000002\nSigIgn:\t0000000000000001\n";
-        assert!(is_ignored(status, 1));
-        assert!(!is_ignored(status, 2) && !is_ignored("", 1));
     }
 }

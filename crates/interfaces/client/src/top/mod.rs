@@ -2,12 +2,10 @@
 //!
 //! This file has the event loop, which handles key presses and API responses. `view` and `draw` do no I/O.
 
-mod draw;
-mod snapshot;
+pub(crate) mod draw;
+pub(crate) mod snapshot;
 mod terminal;
-#[cfg(test)]
-mod tests;
-mod view;
+pub(crate) mod view;
 
 use std::io::IsTerminal as _;
 use std::pin::pin;

@@ -116,7 +116,8 @@ impl Checkout {
 }
 
 /// Returns `path` unchanged if a node would read a workflow from there, and fails otherwise.
-fn check_workflow_path(top: &Path, path: String) -> Result<String, Error> {
+#[doc(hidden)]
+pub fn check_workflow_path(top: &Path, path: String) -> Result<String, Error> {
     let existing = WORKFLOW_DIRECTORIES.into_iter().find(|directory| top.join(directory).is_dir());
     let inside = path.rsplit_once('/').map(|(directory, _)| directory);
     let known = [".yml", ".yaml"].iter().any(|end| path.ends_with(end));
@@ -148,7 +149,8 @@ async fn default_branch(git: &Git, present: Option<&str>) -> Result<String, Erro
 
 /// Derives `OWNER/NAME` from the origin URL, falling back to `local/DIRECTORY`. Drops characters that are not
 /// allowed in repository names.
-fn repo_name(origin: Option<&str>, top: &Path) -> Result<RepoName, domain::ParseIdError> {
+#[doc(hidden)]
+pub fn repo_name(origin: Option<&str>, top: &Path) -> Result<RepoName, domain::ParseIdError> {
     let clean = |part: &str| {
         let kept = part.chars().filter(|c| c.is_ascii_alphanumeric() || "._-".contains(*c));
         kept.collect::<String>().trim_start_matches('-').to_owned()
@@ -159,39 +161,4 @@ fn repo_name(origin: Option<&str>, top: &Path) -> Result<RepoName, domain::Parse
     let directory = top.file_name().map(|name| clean(&name.to_string_lossy())).unwrap_or_default();
     let named = [parts.join("/"), format!("local/{directory}")];
     named.iter().find_map(|name| name.parse().ok()).map_or_else(|| "local".parse(), Ok)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_repository_is_called_as_its_origin_ends() {
-        let name = |origin: Option<&str>, top: &str| repo_name(origin, Path::new(top)).unwrap().to_string();
-        for origin in [
-            "https://forge.example/team/app.git",
-            "git@forge.example:team/app",
-            "ssh://git@forge.example:22/team/app/",
-        ] {
-            assert_eq!(name(Some(origin), "/x"), "team/app");
-        }
-        assert_eq!(name(None, "/home/me/my app"), "local/myapp");
-        assert_eq!(name(Some("/"), "/home/me/-x"), "local/x");
-    }
-
-    #[test]
-    fn only_what_nodes_look_up_is_a_workflow() {
-        let dir = tempfile::tempdir().unwrap();
-        let at =
-            |path: &str| check_workflow_path(dir.path(), path.to_owned()).map_err(|error| error.to_string());
-        assert!(at(".github/workflows/ci.yml").is_err(), "there is no such directory");
-        std::fs::create_dir_all(dir.path().join(".github/workflows")).unwrap();
-        assert_eq!(at(".github/workflows/ci.yml").as_deref(), Ok(".github/workflows/ci.yml"));
-        for path in ["ci.yml", ".github/workflows/deep/ci.yml", ".github/workflows/ci.txt"] {
-            assert!(at(path).is_err(), "{path}");
-        }
-        std::fs::create_dir_all(dir.path().join(".troupe/workflows")).unwrap();
-        let shadowed = at(".github/workflows/ci.yml").unwrap_err();
-        assert!(shadowed.contains("(here .troupe/workflows)"), "{shadowed}");
-    }
 }

@@ -13,7 +13,8 @@ use crate::{Failure, colour, table};
 use api_model::dto::StepEvent;
 
 /// Lines longer than this many bytes are split.
-const MAX_LINE_BYTES: usize = 64 * 1024;
+#[doc(hidden)]
+pub const MAX_LINE_BYTES: usize = 64 * 1024;
 /// Job names are padded to at most this width. A longer name is printed in full and breaks the alignment.
 const MAX_NAME_WIDTH: usize = 32;
 /// ANSI colours that job names cycle through: cyan, green, yellow, blue, magenta.
@@ -152,7 +153,11 @@ impl Sink for JobOutput {
 }
 
 /// Removes complete lines from `rest` and passes them to `each`. Splits lines that exceed `MAX_LINE_BYTES`.
-fn take_lines(rest: &mut Vec<u8>, mut each: impl FnMut(&[u8]) -> Result<(), Failure>) -> Result<(), Failure> {
+#[doc(hidden)]
+pub fn take_lines(
+    rest: &mut Vec<u8>,
+    mut each: impl FnMut(&[u8]) -> Result<(), Failure>,
+) -> Result<(), Failure> {
     let mut begin = 0;
     loop {
         let left = &rest[begin..];
@@ -174,48 +179,12 @@ fn take_lines(rest: &mut Vec<u8>, mut each: impl FnMut(&[u8]) -> Result<(), Fail
 }
 
 /// Strips terminal control sequences except colours, and drops text that a carriage return would overwrite.
-fn for_terminal(line: &[u8]) -> String {
+#[doc(hidden)]
+pub fn for_terminal(line: &[u8]) -> String {
     let line = line.strip_suffix(b"\r").unwrap_or(line);
     let line = line.rsplit(|byte| *byte == b'\r').next().unwrap_or_default();
     let mut screen = TerminalFilter::default();
     let mut text = screen.push(line);
     text.push_str(screen.end().trim_end_matches('\n'));
     text
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn lines_come_whole_however_they_are_cut_and_none_is_endless() {
-        let long = "x".repeat(MAX_LINE_BYTES + 1);
-        let text = format!("one\n\n{long}\nlast");
-        for size in [4093, 4096, text.len()] {
-            let mut rest = Vec::new();
-            let mut found = Vec::new();
-            for part in text.as_bytes().chunks(size) {
-                rest.extend_from_slice(part);
-                take_lines(&mut rest, |line| {
-                    found.push(line.len());
-                    Ok(())
-                })
-                .unwrap();
-            }
-            assert_eq!(found, [3, 0, MAX_LINE_BYTES, 1], "in pieces of {size} bytes");
-            assert_eq!(rest, b"last");
-        }
-    }
-
-    #[test]
-    fn a_terminal_is_not_steered_and_shows_what_was_written_last() {
-        for (line, expected) in [
-            ("plain\r", "plain"),
-            ("10%\r50%\r100%", "100%"),
-            ("\u{1b}[2Jgone", "gone"),
-            ("\u{1b}[31mred", "\u{1b}[31mred\u{1b}[0m"),
-        ] {
-            assert_eq!(for_terminal(line.as_bytes()), expected, "{line:?}");
-        }
-    }
 }

@@ -7,7 +7,7 @@ pub mod checkout;
 pub mod follow;
 pub mod job_output;
 pub mod secrets;
-mod single_job;
+pub(crate) mod single_job;
 mod trial;
 mod unrunnable;
 pub mod working_tree;

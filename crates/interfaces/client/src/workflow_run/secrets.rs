@@ -57,26 +57,3 @@ pub fn collect(options: &[SecretOption], file: Option<&Path>) -> Result<Vec<(Str
     last.retain(|(_, value)| !value.is_empty());
     Ok(last)
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_last_value_of_a_name_counts_and_an_empty_one_takes_it_away() {
-        let dir = tempfile::tempdir().unwrap();
-        let file = dir.path().join("env");
-        std::fs::write(&file, "A=1\nB=2\na=3\n").unwrap();
-        let found =
-            collect(&[parse_option("b=").unwrap(), parse_option("C=4").unwrap()], Some(&file)).unwrap();
-        assert_eq!(found, [("A", "3"), ("C", "4")].map(|(name, value)| (name.to_owned(), value.to_owned())));
-    }
-
-    #[test]
-    fn an_option_shows_no_value() {
-        let secret = parse_option("TOKEN=hunter2=").unwrap();
-        assert_eq!(secret.value.as_deref(), Some("hunter2="));
-        assert!(!format!("{secret:?}").contains("hunter2"));
-        assert!(parse_option("=x").is_err());
-    }
-}

@@ -158,7 +158,8 @@ async fn list_refs(own: &Git) -> Result<String, Error> {
 /// Builds the new repository's refs. In order of precedence: the refs in `own`, pointed at `commit`; the checkout's
 /// branches and tags; and branches that exist only on `origin`. Skips a ref that conflicts with an earlier
 /// one, because git cannot fetch from a repository that has both.
-fn merge_refs(known: &str, own: &[&str], commit: &str) -> BTreeMap<String, String> {
+#[doc(hidden)]
+pub fn merge_refs(known: &str, own: &[&str], commit: &str) -> BTreeMap<String, String> {
     let mut refs = BTreeMap::new();
     let mut add = |name: &str, id: &str| {
         if !refs.keys().any(|other: &String| refs_conflict(other, name)) {
@@ -189,7 +190,8 @@ fn refs_conflict(one: &str, other: &str) -> bool {
 }
 
 /// Quotes a path for `GIT_ALTERNATE_OBJECT_DIRECTORIES`, where an unquoted colon separates entries.
-fn quote_path(path: &str) -> String {
+#[doc(hidden)]
+pub fn quote_path(path: &str) -> String {
     let mut quoted = String::from('"');
     for c in path.chars() {
         match c {
@@ -209,35 +211,4 @@ fn io_error(path: &Path) -> impl FnOnce(std::io::Error) -> Error + use<> {
 
 fn write(path: &Path, bytes: &[u8]) -> Result<(), Error> {
     std::fs::write(path, bytes).map_err(io_error(path))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn conflicting_refs_keep_the_events_then_the_checkouts() {
-        let known = "1 refs/heads/feature\n2 refs/heads/other/x\n3 refs/remotes/origin/HEAD\n4 refs/remotes/origin/feature/x\n\
-                     5 refs/remotes/origin/main\n6 refs/remotes/origin/other\n7 refs/remotes/origin/far\n8 refs/tags/feature";
-        let seen = |own: &[&str]| {
-            let refs = merge_refs(known, own, "0");
-            refs.iter().map(|(name, id)| format!("{id} {name}")).collect::<Vec<_>>()
-        };
-        let there = ["7 refs/heads/far", "1 refs/heads/feature", "0 refs/heads/main", "2 refs/heads/other/x"];
-        assert_eq!(seen(&["refs/heads/main"]), [&there[..], &["8 refs/tags/feature"]].concat());
-        let asked = [
-            "7 refs/heads/far",
-            "4 refs/heads/feature/x",
-            "0 refs/heads/feature/y",
-            "0 refs/heads/main",
-            "2 refs/heads/other/x",
-        ];
-        let asked = [&asked[..], &["8 refs/tags/feature"]].concat();
-        assert_eq!(seen(&["refs/heads/feature/y", "refs/heads/main"]), asked, "feature is in the way");
-    }
-
-    #[test]
-    fn a_directory_in_a_list_is_one_whatever_is_in_its_name() {
-        assert_eq!(quote_path("/a:b/\"c\"\\d e"), r#""/a:b/\"c\"\\d e""#);
-    }
 }

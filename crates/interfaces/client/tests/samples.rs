@@ -1,4 +1,4 @@
-//! Sample API responses for unit tests.
+//! Sample API responses.
 
 use serde_json::{from_value, json};
 

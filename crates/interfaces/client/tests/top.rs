@@ -1,15 +1,14 @@
-//! Tests keys and drawing on a screen in memory.
+//! The keys and the drawing of `troupe top`, on a screen in memory.
 
+use api_model::dto::{JobView, RunView};
+use client::internals::top::{KeyAction, Pane, Snapshot, View, draw};
 use ratatui::backend::TestBackend;
 use ratatui::buffer::{Buffer, Cell};
 use ratatui::crossterm::event::KeyCode;
 use ratatui::style::Color;
 use serde_json::json;
 
-use super::view::Pane;
-use super::{KeyAction, Snapshot, View, draw};
 use crate::samples::{job, run};
-use api_model::dto::{JobView, RunView};
 
 fn snapshot() -> Snapshot {
     let node = |name: &str, busy: u16, slots: u16, lost: bool| {
@@ -33,7 +32,7 @@ fn snapshot() -> Snapshot {
 
 fn buffer(view: &mut View, (width, height): (u16, u16), has_colours: bool) -> Buffer {
     let mut terminal = ratatui::Terminal::new(TestBackend::new(width, height)).unwrap();
-    terminal.draw(|frame| draw::draw(frame, view, 31_000, has_colours)).unwrap();
+    terminal.draw(|frame| draw(frame, view, 31_000, has_colours)).unwrap();
     terminal.backend().buffer().clone()
 }
 

@@ -1,0 +1,34 @@
+//! A checkout's name, and the paths of its workflow files.
+
+use std::path::Path;
+
+use client::internals::checkout::{check_workflow_path, repo_name};
+
+#[test]
+fn a_repository_is_called_as_its_origin_ends() {
+    let name = |origin: Option<&str>, top: &str| repo_name(origin, Path::new(top)).unwrap().to_string();
+    for origin in [
+        "https://forge.example/team/app.git",
+        "git@forge.example:team/app",
+        "ssh://git@forge.example:22/team/app/",
+    ] {
+        assert_eq!(name(Some(origin), "/x"), "team/app");
+    }
+    assert_eq!(name(None, "/home/me/my app"), "local/myapp");
+    assert_eq!(name(Some("/"), "/home/me/-x"), "local/x");
+}
+
+#[test]
+fn only_what_nodes_look_up_is_a_workflow() {
+    let dir = tempfile::tempdir().unwrap();
+    let at = |path: &str| check_workflow_path(dir.path(), path.to_owned()).map_err(|error| error.to_string());
+    assert!(at(".github/workflows/ci.yml").is_err(), "there is no such directory");
+    std::fs::create_dir_all(dir.path().join(".github/workflows")).unwrap();
+    assert_eq!(at(".github/workflows/ci.yml").as_deref(), Ok(".github/workflows/ci.yml"));
+    for path in ["ci.yml", ".github/workflows/deep/ci.yml", ".github/workflows/ci.txt"] {
+        assert!(at(path).is_err(), "{path}");
+    }
+    std::fs::create_dir_all(dir.path().join(".troupe/workflows")).unwrap();
+    let shadowed = at(".github/workflows/ci.yml").unwrap_err();
+    assert!(shadowed.contains("(here .troupe/workflows)"), "{shadowed}");
+}
