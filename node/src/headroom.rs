@@ -8,7 +8,7 @@ use domain::Capacity;
 use crate::config::Config;
 
 /// Fewer would break ordinary builds.
-const MIN_PIDS: u32 = 1024;
+pub const MIN_PIDS: u32 = 1024;
 
 /// Makes the kernel end jobs before this process when the machine runs out of memory. Without the right to do so, only
 /// the scores of the jobs differ, which their init raises.
@@ -50,7 +50,7 @@ pub(crate) fn fit_slots(wanted: u16, pids: u32) -> u16 {
     wanted.min(room)
 }
 
-fn slots_with_pids(machine: u32, pids: u32) -> u16 {
+pub fn slots_with_pids(machine: u32, pids: u32) -> u16 {
     u16::try_from(pids_per_job(machine, 1) / pids.max(1)).unwrap_or(u16::MAX).max(Capacity::BASE_SLOTS)
 }
 
@@ -62,22 +62,10 @@ pub(crate) fn pids_of_machine() -> Option<u32> {
 }
 
 /// Jobs share three quarters, as they do of the memory.
-pub(crate) fn pids_per_job(machine: u32, slots: u16) -> u32 {
+pub fn pids_per_job(machine: u32, slots: u16) -> u32 {
     (machine / 4 * 3).checked_div(slots.into()).unwrap_or(u32::MAX).max(MIN_PIDS)
 }
 
 fn read_number<T: std::str::FromStr>(path: &str) -> Option<T> {
     fs::read_to_string(path).ok()?.trim().parse().ok()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn jobs_leave_a_quarter_of_the_process_ids() {
-        let each = [0, 4, 8, 1024].map(|slots| pids_per_job(32_768, slots));
-        assert_eq!(each, [u32::MAX, 6144, 3072, MIN_PIDS]);
-        assert_eq!([4096, 32_768, 1 << 22].map(|machine| slots_with_pids(machine, 4096)), [4, 6, 768]);
-    }
 }

@@ -11,6 +11,8 @@ pub mod driver;
 mod engine_options;
 mod headroom;
 mod http;
+#[doc(hidden)]
+pub mod internals;
 mod logging;
 mod managed_keys;
 mod open_files;

@@ -72,7 +72,7 @@ pub fn start(log: &config::Log) -> Result<(), Error> {
 
 /// Finds the targets in `level` that are submodules of a renamed module, each with that module's current
 /// name. Such a target may match nothing, because the submodule may have been renamed too.
-fn moved_submodules(level: &str) -> Vec<(&str, &'static str)> {
+pub fn moved_submodules(level: &str) -> Vec<(&str, &'static str)> {
     let targets = level.split(',').filter_map(|directive| directive.trim().split(['[', '=']).next());
     let moved_to = |target| {
         // Skip the first entry, `actors`, because most of that crate has not moved.
@@ -84,7 +84,7 @@ fn moved_submodules(level: &str) -> Vec<(&str, &'static str)> {
 }
 
 /// Builds the log filter. The order matters: of two directives for the same target, the later one wins.
-fn filter(level: &str) -> Result<EnvFilter, Error> {
+pub fn filter(level: &str) -> Result<EnvFilter, Error> {
     let moved = directives_for_moved_targets(level).join(",");
     // Always enable the access log's target, so that `log.access` works at any default level.
     let directives = format!("{LIBRARY_DEFAULTS},{ACCESS_TARGET}=info,{moved},{level},{LIBRARY_LIMITS}");
@@ -92,7 +92,7 @@ fn filter(level: &str) -> Result<EnvFilter, Error> {
 }
 
 /// For each directive in `level` that covers a renamed target, returns a copy with the target's current name.
-fn directives_for_moved_targets(level: &str) -> Vec<String> {
+pub fn directives_for_moved_targets(level: &str) -> Vec<String> {
     let split = |directive: &str| directive.find(['[', '=']).unwrap_or(directive.len());
     let mut directives: Vec<_> = level.split(',').map(str::trim).map(|it| it.split_at(split(it))).collect();
     // Put specific targets last, so that `actors::attempt` overrides `actors` when both map to `attempt`.
@@ -114,45 +114,4 @@ fn directives_for_moved_targets(level: &str) -> Vec<String> {
 /// `parent`.
 fn path_below<'a>(module: &'a str, parent: &str) -> Option<&'a str> {
     module.strip_prefix(parent).filter(|rest| rest.is_empty() || rest.starts_with("::"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn targets_of_release_0_2_get_their_present_names() {
-        for (level, expected) in [
-            ("info,copies=debug,links", &["replication=debug", "transport"][..]),
-            ("node::api::auth=trace", &["api::auth=trace"]),
-            ("node=debug", &["api=debug", "web=debug"]),
-            ("actors::runner=off", &["expansion::delivery=off"]),
-            ("connections=debug,teams=warn", &["forge_api=debug", "sign_in=debug", "forge_sync=warn"]),
-            ("toolkit[request]=debug", &["job_services[request]=debug"]),
-        ] {
-            let directives = directives_for_moved_targets(level);
-            assert!(expected.iter().all(|one| directives.iter().any(|it| it == one)), "{directives:?}");
-            assert!(filter(level).is_ok(), "{level}");
-        }
-        for level in ["", "warn", "raft_store=debug", "linkstats=debug"] {
-            assert_eq!(directives_for_moved_targets(level), [""; 0], "{level}");
-            assert!(filter(level).is_ok(), "{level}");
-        }
-    }
-
-    #[test]
-    fn old_submodules_get_a_warning() {
-        let level = "info,copies=debug,actors::queue=debug,node::api::hooks=trace";
-        assert_eq!(moved_submodules(level), [("node::api::hooks", "api")]);
-    }
-
-    #[test]
-    fn more_specific_old_target_wins_and_so_does_a_present_one() {
-        let levels_of_attempt = |level| {
-            let filter = filter(level).unwrap().to_string();
-            filter.split(',').filter_map(|it| it.strip_prefix("attempt=")).collect::<String>()
-        };
-        assert_eq!(levels_of_attempt("actors::attempt=debug,actors=warn"), "debug");
-        assert_eq!(levels_of_attempt("attempt=trace,actors::attempt=debug"), "trace");
-    }
 }

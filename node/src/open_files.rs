@@ -52,21 +52,8 @@ pub(crate) fn reserved_files(slots: u16) -> u64 {
 
 /// Returns how many HTTP connections an open file limit allows: what the node and its jobs leave, but at
 /// least half the limit.
-fn max_connections(files: Option<u64>, slots: u16) -> usize {
+pub fn max_connections(files: Option<u64>, slots: u16) -> usize {
     let reserved = reserved_files(slots);
     let room = |files: u64| files.saturating_sub(reserved).max(files / 2);
     files.map_or(usize::MAX, |files| usize::try_from(room(files)).unwrap_or(usize::MAX))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn files_are_reserved_for_other_uses() {
-        let room =
-            [None, Some(1 << 20), Some(9216), Some(1024), Some(256)].map(|files| max_connections(files, 0));
-        assert_eq!(room, [usize::MAX, (1 << 20) - 1024, 8192, 512, 128]);
-        assert_eq!(max_connections(Some(9216), 4), 6144);
-    }
 }

@@ -117,6 +117,7 @@ mod traces;
 mod trials;
 mod trust;
 mod trust_support;
+mod unit;
 mod usage;
 mod verdicts;
 mod verdicts_of_teams;

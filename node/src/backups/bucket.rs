@@ -17,9 +17,9 @@ use super::{names, rotation};
 
 const CHUNK_BYTES: usize = 256 * 1024;
 
-pub(crate) struct BackupBucket {
-    bucket: Bucket,
-    url: String,
+pub struct BackupBucket {
+    pub bucket: Bucket,
+    pub url: String,
 }
 
 impl BackupBucket {
@@ -33,7 +33,7 @@ impl BackupBucket {
     }
 
     /// Lists the backups of all clusters, oldest first.
-    pub(crate) async fn list(&self, own: Option<ClusterId>) -> io::Result<Vec<BackupFile>> {
+    pub async fn list(&self, own: Option<ClusterId>) -> io::Result<Vec<BackupFile>> {
         let mut objects = self.bucket.list("");
         let mut files = Vec::new();
         while let Some(object) = objects.try_next().await? {
@@ -60,12 +60,7 @@ impl BackupBucket {
     }
 
     /// Uploads a backup from `folder` unless the bucket has a later one, reads it back, and only then rotates.
-    pub(super) async fn add(
-        &self,
-        folder: &Path,
-        file: &BackupFile,
-        keep: usize,
-    ) -> Result<(), BackupFailure> {
+    pub async fn add(&self, folder: &Path, file: &BackupFile, keep: usize) -> Result<(), BackupFailure> {
         let stored = self.list_own(file.cluster).await.map_err(storage_failure)?;
         if stored.last().is_some_and(|last| last.index > file.index) {
             return Ok(());
@@ -98,24 +93,5 @@ impl BackupBucket {
                 Err(BackupFailure::Verification(error.to_string()))
             }
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use domain::Timestamp;
-
-    use super::*;
-
-    #[tokio::test(flavor = "multi_thread")]
-    async fn upload_that_fails_its_verification_is_deleted_and_rotates_nothing() {
-        let bucket = BackupBucket { bucket: Bucket::in_memory(), url: String::new() };
-        let [older, newer] = [1, 2].map(|index| names::format(ClusterId(1), index, Timestamp(0)));
-        bucket.bucket.put(&older, "older".into()).await.unwrap();
-        let folder = tempfile::tempdir().unwrap();
-        std::fs::write(folder.path().join(&newer), "rot").unwrap();
-        let added = bucket.add(folder.path(), &names::parse(&newer, 3).unwrap(), 1).await;
-        assert!(matches!(added, Err(BackupFailure::Verification(_))), "{added:?}");
-        assert_eq!(bucket.list(None).await.unwrap(), [names::parse(&older, 5).unwrap()]);
     }
 }

@@ -44,12 +44,12 @@ pub(crate) fn list(path: &Path, own: Option<ClusterId>) -> io::Result<Vec<Backup
 }
 
 #[derive(Clone)]
-pub(super) struct LocalFolder {
-    pub(super) path: PathBuf,
+pub struct LocalFolder {
+    pub path: PathBuf,
     /// The free space in bytes that a backup leaves on the disk.
-    pub(super) reserve: u64,
+    pub reserve: u64,
     /// This build's `troupe`, which verifies new backups.
-    pub(super) program: PathBuf,
+    pub program: PathBuf,
 }
 
 impl LocalFolder {
@@ -110,7 +110,7 @@ impl LocalFolder {
 
     /// Loads the state as a restore would. That takes as much memory as the node's own state, so a child process
     /// does it: if memory runs out, only the child ends.
-    async fn verify(&self) -> Result<(), BackupFailure> {
+    pub async fn verify(&self) -> Result<(), BackupFailure> {
         let failed = |why: String| BackupFailure::Storage(format!("cannot verify the new backup: {why}"));
         let mut command = tokio::process::Command::new(&self.program);
         command.args(["cluster", "backup", "--verify", "--"]).arg(self.path.join(UNFINISHED));
@@ -193,27 +193,5 @@ impl Write for ReserveGuard {
 
     fn flush(&mut self) -> io::Result<()> {
         self.file.flush()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::os::unix::fs::PermissionsExt as _;
-
-    use super::*;
-
-    #[tokio::test]
-    async fn damaged_backup_is_told_from_a_verification_that_was_killed() {
-        let dir = tempfile::tempdir().unwrap();
-        let folder = LocalFolder { path: dir.path().into(), reserve: 0, program: dir.path().join("troupe") };
-        let verify_with = async |script: &str| {
-            fs::write(&folder.program, format!("#!/bin/sh\n{script}\n")).unwrap();
-            fs::set_permissions(&folder.program, fs::Permissions::from_mode(0o755)).unwrap();
-            folder.verify().await
-        };
-        let damaged = verify_with("echo troupe: it is damaged >&2; exit 2").await;
-        assert_eq!(damaged, Err(BackupFailure::Verification("it is damaged".to_owned())));
-        let killed = verify_with("kill -9 $$").await;
-        assert!(matches!(&killed, Err(BackupFailure::Storage(why)) if why.contains("SIGKILL")), "{killed:?}");
     }
 }

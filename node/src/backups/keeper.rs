@@ -24,7 +24,7 @@ use crate::config::{Backup, Config};
 const MAX_ROUND_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The schedule is a default of edition 0.4. Like every protection, it stays when the cluster goes back from that.
-fn is_scheduled(state: &ClusterState, is_chosen: bool) -> bool {
+pub fn is_scheduled(state: &ClusterState, is_chosen: bool) -> bool {
     is_chosen || state.edition() >= Edition::V0_4 || !state.backups.is_empty()
 }
 
@@ -155,18 +155,5 @@ impl Keeper {
         metrics::count("disk", result.as_ref().err());
         self.schedule.record(if result.is_ok() { began } else { self.started_at.elapsed() }, result.is_ok());
         self.last_try = Some(result);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn cluster_of_an_earlier_edition_has_a_schedule_only_if_it_asks_for_one() {
-        let mut state = ClusterState::default();
-        assert!(!is_scheduled(&state, false) && is_scheduled(&state, true));
-        state.recorded_edition.insert((), Edition::V0_4);
-        assert!(is_scheduled(&state, false));
     }
 }

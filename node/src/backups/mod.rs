@@ -1,13 +1,13 @@
 //! Scheduled backups (docs/adr/0057). Each peer writes its own to its disk, and the leader copies its to the bucket.
 
-mod bucket;
-mod folder;
-mod keeper;
+pub(crate) mod bucket;
+pub(crate) mod folder;
+pub(crate) mod keeper;
 mod metrics;
-mod names;
+pub(crate) mod names;
 mod records;
-mod rotation;
-mod schedule;
+pub(crate) mod rotation;
+pub(crate) mod schedule;
 mod uploader;
 
 pub(crate) use bucket::BackupBucket;

@@ -8,13 +8,13 @@ const SUFFIX: &str = ".backup";
 pub(super) const DAMAGED_SUFFIX: &str = ".damaged";
 const TIME_FORMAT: &str = "%Y%m%dT%H%M%SZ";
 
-pub(super) fn format(cluster: ClusterId, index: LogIndex, at: Timestamp) -> String {
+pub fn format(cluster: ClusterId, index: LogIndex, at: Timestamp) -> String {
     let time = i64::try_from(at.0).ok().and_then(DateTime::from_timestamp_millis).unwrap_or_default();
     format!("{cluster}-{index:012}-{}{SUFFIX}", time.format(TIME_FORMAT))
 }
 
 /// Returns `None` for a name that the schedule has not given. Rotation never touches such a file.
-pub(super) fn parse(name: &str, size: u64) -> Option<BackupFile> {
+pub fn parse(name: &str, size: u64) -> Option<BackupFile> {
     let intact_name = name.strip_suffix(DAMAGED_SUFFIX).unwrap_or(name);
     let (cluster, rest) = intact_name.strip_suffix(SUFFIX)?.split_once('-')?;
     let (index, time) = rest.split_once('-')?;
@@ -35,37 +35,6 @@ pub(crate) fn is_backup_name(name: &str) -> bool {
 
 /// Sorts oldest first, by the log index and not by any clock. The backups of other clusters come before those of
 /// `own`.
-pub(super) fn sort(files: &mut [BackupFile], own: Option<ClusterId>) {
+pub fn sort(files: &mut [BackupFile], own: Option<ClusterId>) {
     files.sort_by_key(|file| (Some(file.cluster) == own, file.cluster, file.index, file.at));
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn name_holds_cluster_index_and_time() {
-        let name = format(ClusterId(7), 42, Timestamp(86_401_500));
-        assert_eq!(name, "00000000000000000000000007-000000000042-19700102T000001Z.backup");
-        let file = parse(&name, 9).unwrap();
-        assert_eq!(
-            (file.cluster, file.index, file.at.0, file.is_damaged),
-            (ClusterId(7), 42, 86_401_000, false)
-        );
-        assert!(parse(&format!("{name}.damaged"), 9).unwrap().is_damaged);
-        for other in
-            ["mine.backup", "before-the-upgrade.backup", &format!("{name}.copy"), &format!("a/{name}")]
-        {
-            assert_eq!(parse(other, 9), None, "{other}");
-        }
-    }
-
-    #[test]
-    fn order_ignores_the_clock() {
-        let file = |cluster, index, at| parse(&format(ClusterId(cluster), index, Timestamp(at)), 1).unwrap();
-        let expected = [file(9, 50, 7000), file(1, 1, 900_000), file(1, 2, 1000)];
-        let mut files = [2, 0, 1].map(|at| expected[at].clone());
-        sort(&mut files, Some(ClusterId(1)));
-        assert_eq!(files, expected);
-    }
 }

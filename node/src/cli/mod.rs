@@ -2,15 +2,15 @@
 
 mod backup;
 mod backup_source;
-mod bench;
+pub(crate) mod bench;
 mod ca;
 mod config;
-mod doctor;
+pub(crate) mod doctor;
 mod driver;
 mod host;
 pub mod join;
 mod left_machines;
-mod local_run;
+pub(crate) mod local_run;
 mod local_token;
 mod node_failure;
 mod recover;
@@ -18,7 +18,7 @@ mod rejoin;
 mod reseed;
 mod restore;
 mod serve;
-mod setup;
+pub(crate) mod setup;
 mod unsafe_jobs;
 
 use std::path::PathBuf;
@@ -135,24 +135,4 @@ async fn run(command: Command, options: ClusterOptions<'_>, json: bool) -> Resul
         }
     }
     Ok(0)
-}
-
-#[cfg(test)]
-mod tests {
-    use clap::CommandFactory as _;
-
-    use super::*;
-
-    #[test]
-    fn the_commands_are_consistent() {
-        Cli::command().debug_assert();
-    }
-
-    #[test]
-    fn program_without_a_node_knows_every_command() {
-        let names = |program: clap::Command| {
-            Vec::from_iter(program.get_subcommands().map(|one| one.get_name().to_owned()))
-        };
-        assert_eq!(names(client::standalone::Cli::command()), names(Cli::command()));
-    }
 }

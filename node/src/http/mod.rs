@@ -7,7 +7,7 @@ mod bodies;
 mod forward;
 mod protocols;
 mod request_id;
-mod slots;
+pub(crate) mod slots;
 pub(crate) mod tls;
 
 pub use accept::{Destination, serve, serve_links};

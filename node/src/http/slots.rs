@@ -15,11 +15,11 @@ use tokio_util::sync::CancellationToken;
 use crate::config;
 
 /// How long a client may take for a request while others find no room.
-const PATIENCE: Duration = Duration::from_secs(1);
+pub const PATIENCE: Duration = Duration::from_secs(1);
 /// A search for slow clients looks at every connection, so a flood of new ones must not start one each.
-const SEARCH_INTERVAL: Duration = Duration::from_millis(20);
+pub const SEARCH_INTERVAL: Duration = Duration::from_millis(20);
 
-pub(super) struct ConnectionCounts {
+pub struct ConnectionCounts {
     max_total: usize,
     max_per_address: usize,
     open: Mutex<OpenConnections>,
@@ -36,10 +36,10 @@ struct OpenConnections {
 }
 
 /// What the limits know of one connection.
-pub(super) struct Client {
+pub struct Client {
     address: IpAddr,
     progress: Mutex<Progress>,
-    pub(super) evicted: CancellationToken,
+    pub evicted: CancellationToken,
 }
 
 struct Progress {
@@ -50,18 +50,18 @@ struct Progress {
 }
 
 /// A guard that counts towards the connection limits until it is dropped.
-pub(super) struct ConnectionSlot {
+pub struct ConnectionSlot {
     counts: Arc<ConnectionCounts>,
-    pub(super) client: Arc<Client>,
+    pub client: Arc<Client>,
     /// None for a further request on a connection.
     number: Option<u64>,
 }
 
 /// A guard that keeps its connection from being ended to make room.
-pub(super) struct Answering(Arc<Client>);
+pub struct Answering(Arc<Client>);
 
 impl ConnectionCounts {
-    pub(super) fn new(limits: &config::Http) -> Self {
+    pub fn new(limits: &config::Http) -> Self {
         Self {
             max_total: limits.max_connections,
             max_per_address: limits.max_connections_per_address,
@@ -69,7 +69,7 @@ impl ConnectionCounts {
         }
     }
 
-    pub(super) fn try_reserve(self: &Arc<Self>, address: IpAddr) -> Option<ConnectionSlot> {
+    pub fn try_reserve(self: &Arc<Self>, address: IpAddr) -> Option<ConnectionSlot> {
         let mut open = self.open.lock();
         let now = Instant::now();
         // An evicted connection frees its slot a moment later, so the new one exceeds the limit until then.
@@ -115,7 +115,7 @@ impl OpenConnections {
 }
 
 impl Client {
-    pub(super) fn begin_answer(self: &Arc<Self>) -> Answering {
+    pub fn begin_answer(self: &Arc<Self>) -> Answering {
         self.progress.lock().answering += 1;
         Answering(Arc::clone(self))
     }
@@ -161,30 +161,5 @@ impl Drop for ConnectionSlot {
                 open.by_address.remove(&address);
             }
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test(start_paused = true)]
-    async fn only_connections_that_wait_for_their_client_make_room() {
-        let limits =
-            config::Http { max_connections: 3, max_connections_per_address: 2, ..Default::default() };
-        let counts = Arc::new(ConnectionCounts::new(&limits));
-        let reserve = |host: u8| counts.try_reserve(IpAddr::from([10, 0, 0, host]));
-        let [Some(slow), Some(answered), Some(other)] = [1, 1, 2].map(reserve) else { panic!("no room") };
-        let _answer = answered.client.begin_answer();
-        assert!(reserve(1).is_none() && reserve(3).is_none());
-
-        tokio::time::advance(PATIENCE).await;
-        let _new = reserve(1).expect("the slow one has made room");
-        let evicted = || [&slow, &answered, &other].map(|slot| slot.client.evicted.is_cancelled());
-        assert_eq!(evicted(), [true, false, false]);
-        tokio::time::advance(SEARCH_INTERVAL).await;
-        assert!(reserve(1).is_none() && !evicted()[2], "one address must not evict others by its own limit");
-        tokio::time::advance(SEARCH_INTERVAL).await;
-        assert!(reserve(3).is_some() && evicted()[2]);
     }
 }

@@ -10,7 +10,7 @@ use sha2::{Digest as _, Sha256};
 
 /// `lock` is the data directory's lock file. A copy of the files has another one. A copy of the whole disk has the
 /// same, but its machine has other network cards.
-pub(crate) fn new_boot_id(lock: &File) -> BootId {
+pub fn new_boot_id(lock: &File) -> BootId {
     let mut home = Sha256::new();
     home.update(lock.identity().unwrap_or_default().to_be_bytes());
     home.update(hardware_address(Path::new("/sys/class/net")).unwrap_or_default());
@@ -20,47 +20,10 @@ pub(crate) fn new_boot_id(lock: &File) -> BootId {
 
 /// Returns the permanent address of the first network card. Unlike `/etc/machine-id`, it differs on a cloned machine,
 /// and unlike the kernel's boot id, it survives a reboot.
-fn hardware_address(interfaces: &Path) -> Option<String> {
+pub fn hardware_address(interfaces: &Path) -> Option<String> {
     let is_permanent =
         |dir: &Path| fs::read_to_string(dir.join("addr_assign_type")).is_ok_and(|kind| kind.trim() == "0");
     let all = fs::read_dir(interfaces).ok()?.flatten().map(|entry| entry.path());
     let first = all.filter(|dir| dir.join("device").exists() && is_permanent(dir)).min()?;
     fs::read_to_string(first.join("address")).ok()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn restart_has_the_same_home_and_a_copy_has_another() -> std::io::Result<()> {
-        let dir = tempfile::tempdir()?;
-        let [lock, copy] = ["lock", "copy"].map(|name| dir.path().join(name));
-        let first = new_boot_id(&File::create(&lock)?);
-        let restarted = new_boot_id(&File::open(&lock)?);
-        assert!(restarted != first && restarted.has_home_of(first));
-        // Files that are created within one tick of the kernel's clock have the same time.
-        while fs::metadata(&copy).and_then(|copy| copy.modified()).ok()
-            <= Some(fs::metadata(&lock)?.modified()?)
-        {
-            drop(fs::remove_file(&copy));
-            fs::copy(&lock, &copy)?;
-        }
-        assert!(!new_boot_id(&File::open(&copy)?).has_home_of(first));
-        Ok(())
-    }
-
-    #[test]
-    fn bridges_and_random_addresses_do_not_stand_for_the_machine() -> std::io::Result<()> {
-        let dir = tempfile::tempdir()?;
-        for (name, part, kind) in [("br0", "bridge", "0"), ("eth0", "device", "1"), ("eth1", "device", "0")] {
-            assert_eq!(hardware_address(dir.path()), None);
-            let interface = dir.path().join(name);
-            fs::create_dir_all(interface.join(part))?;
-            fs::write(interface.join("addr_assign_type"), kind)?;
-            fs::write(interface.join("address"), name)?;
-        }
-        assert_eq!(hardware_address(dir.path()).as_deref(), Some("eth1"));
-        Ok(())
-    }
 }

@@ -1,6 +1,6 @@
 //! Starts a peer (cluster port, store, actors, HTTP) and stops it in order.
 
-mod boot;
+pub(crate) mod boot;
 mod error;
 mod process;
 mod proxy;

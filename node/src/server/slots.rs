@@ -13,7 +13,7 @@ use crate::{headroom, managed_keys, open_files, wiring};
 const MARK: &str = "slots-follow-machine";
 
 /// Returns the configuration with which a peer runs. Call before it opens its store.
-pub(super) fn choose_for_peer(config: &Config) -> Result<Box<Config>, Error> {
+pub fn choose_for_peer(config: &Config) -> Result<Box<Config>, Error> {
     // A new cluster has the newest edition. A peer with a token has learned the edition when it joined.
     if can_only_found_cluster(config) {
         mark_if_new(&config.node.data_dir)?;
@@ -24,7 +24,7 @@ pub(super) fn choose_for_peer(config: &Config) -> Result<Box<Config>, Error> {
 }
 
 /// Call before the worker installs its init.
-pub(super) fn choose_for_worker(config: &mut Config, state: &ClusterState) -> Result<(), Error> {
+pub fn choose_for_worker(config: &mut Config, state: &ClusterState) -> Result<(), Error> {
     if state.cluster_has(NewDefault::SlotsFollowMachine) {
         mark_if_new(&config.node.data_dir)?;
     }
@@ -76,62 +76,4 @@ fn may_choose(config: &Config) -> bool {
 
 fn slots_of_machine(config: &Config) -> u16 {
     Capacity::of_new_node(wiring::capacity(&config.node).resources).slots
-}
-
-#[cfg(test)]
-mod tests {
-    use domain::{Edition, Release};
-
-    use super::*;
-
-    fn large_machine(data_dir: &Path, change: fn(&mut Config)) -> Config {
-        let mut config = Config::default();
-        config.node.data_dir = data_dir.to_owned();
-        config.node.chooses_slots = true;
-        config.node.cpu_millis = 32_000;
-        config.node.memory_mib = 96 << 10;
-        config.runner.pids = 64;
-        change(&mut config);
-        config
-    }
-
-    /// Returns the slots of a large worker that starts in a cluster of this edition.
-    fn start(data_dir: &Path, edition: Edition, change: fn(&mut Config)) -> u16 {
-        let mut state = ClusterState::default();
-        state.recorded_edition.insert((), edition);
-        state.release = Release::FIFTH;
-        let mut config = large_machine(data_dir, change);
-        choose_for_worker(&mut config, &state).unwrap();
-        init_binary::install(data_dir).unwrap();
-        config.node.slots
-    }
-
-    #[test]
-    fn peer_without_a_token_follows_its_machine_only_if_it_founds_a_cluster_alone() {
-        let slots = |change: fn(&mut Config)| {
-            let dir = tempfile::tempdir().unwrap();
-            choose_for_peer(&large_machine(dir.path(), change)).unwrap().node.slots
-        };
-        assert_eq!(slots(|_| {}), 16);
-        assert_eq!(slots(|config| config.cluster.seeds = vec!["127.0.0.1:1".to_owned()]), 4);
-        assert_eq!(slots(|config| std::fs::create_dir(config.node.data_dir.join("log")).unwrap()), 4);
-    }
-
-    #[test]
-    fn edition_of_the_first_start_decides() {
-        for (first, later, slots) in [(Edition::V0_4, Edition::V0_5, 4), (Edition::V0_5, Edition::V0_4, 16)] {
-            let dir = tempfile::tempdir().unwrap();
-            assert_eq!([first, later].map(|edition| start(dir.path(), edition, |_| {})), [slots; 2]);
-        }
-    }
-
-    #[test]
-    fn slots_follow_a_new_size_but_yield_to_a_setting_or_a_driver() {
-        let dir = tempfile::tempdir().unwrap();
-        let slots = |change: fn(&mut Config)| start(dir.path(), Edition::V0_5, change);
-        assert_eq!(slots(|_| {}), 16);
-        assert_eq!(slots(|config| config.node.cpu_millis = 16_000), 8);
-        assert_eq!(slots(|config| config.node.chooses_slots = false), 4);
-        assert_eq!(slots(|config| config.driver.command = vec!["ssh".to_owned()]), 4);
-    }
 }

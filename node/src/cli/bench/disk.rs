@@ -35,7 +35,7 @@ impl DiskProbe {
         let measured = tokio::task::spawn_blocking(move || append_records(&folder, length)).await;
         let measured = measured.unwrap_or_else(|error| Err(std::io::Error::other(error)));
         let one = measured.map_err(|source| Failure::DiskBenchmark { dir: dir.to_owned(), source })?;
-        self.latencies.extend(one.latencies);
+        self.latencies.merge(one.latencies);
         self.elapsed += one.elapsed;
         Ok(())
     }

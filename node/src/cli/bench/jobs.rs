@@ -216,7 +216,7 @@ async fn fetch_phases(client: &Client, timed: &[&TimedJob]) -> Result<Vec<Phase>
     let mut all = phases::PHASE_NAMES.map(|_| Latencies::default());
     for one in timed {
         for (phase, latency) in phases::fetch_durations(client, one).await?.into_iter().enumerate() {
-            all[phase].extend(latency.into_iter().collect());
+            all[phase].merge(latency.into_iter().collect());
         }
     }
     let phase = |(phase, latencies): (&'static str, Latencies)| Phase { phase, latency: latencies.summary() };

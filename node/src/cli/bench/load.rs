@@ -45,7 +45,7 @@ pub struct StageResult {
 
 impl StageResult {
     fn add(&mut self, other: Self) {
-        self.latencies.extend(other.latencies);
+        self.latencies.merge(other.latencies);
         self.accepted.extend(other.accepted);
         self.outcome_unknown.extend(other.outcome_unknown);
         for (error, count) in other.errors {

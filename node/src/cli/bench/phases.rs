@@ -34,10 +34,10 @@ pub struct TimedJob {
     pub latency: Duration,
     /// Time from sending the submit to receiving its response.
     pub answered: Duration,
-    run: RunId,
-    job: JobView,
-    sent_at: u64,
-    seen_at: u64,
+    pub run: RunId,
+    pub job: JobView,
+    pub sent_at: u64,
+    pub seen_at: u64,
 }
 
 /// Submits a job and waits for it to finish. Returns an error message unless the job succeeded.
@@ -81,7 +81,7 @@ pub async fn fetch_durations(
     Ok(durations(timed, &fetch_attempt(client, timed).await?))
 }
 
-fn durations(timed: &TimedJob, attempt: &AttemptView) -> [Option<Duration>; PHASE_NAMES.len()] {
+pub fn durations(timed: &TimedJob, attempt: &AttemptView) -> [Option<Duration>; PHASE_NAMES.len()] {
     let job = &timed.job;
     let times = [
         Some(timed.sent_at),
@@ -97,75 +97,4 @@ fn durations(timed: &TimedJob, attempt: &AttemptView) -> [Option<Duration>; PHAS
         let (from, to) = times[phase].zip(times[phase + 1])?;
         Some(Duration::from_millis(to.saturating_sub(from)))
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use api::dto::StepView;
-
-    #[test]
-    fn phases_follow_each_other_from_sent_to_seen() {
-        let job = JobView {
-            id: String::new(),
-            key: String::new(),
-            name: String::new(),
-            group: None,
-            needs: Vec::new(),
-            reused_from: None,
-            form: String::new(),
-            state: "finished".to_owned(),
-            outcome: Some("succeeded".to_owned()),
-            attempts: 1,
-            node: None,
-            reason: None,
-            cancel_requested: false,
-            environment: None,
-            approved_by: None,
-            retry_at: None,
-            priority: 0,
-            labels: Vec::new(),
-            queued_at: Some(101),
-            placed_at: Some(103),
-            started_at: Some(107),
-            finished_at: Some(200),
-            ..JobView::default()
-        };
-        let step = |from, to| StepView {
-            name: String::new(),
-            exit_code: Some(0),
-            signal: None,
-            outcome: None,
-            started_at: Some(from),
-            finished_at: to,
-        };
-        let mut attempt = AttemptView {
-            id: String::new(),
-            node: String::new(),
-            node_name: None,
-            fence: 1,
-            placed_at: None,
-            started_at: None,
-            finished_at: None,
-            outcome: None,
-            reason: String::new(),
-            steps: vec![step(120, Some(121)), step(121, Some(150))],
-            artifacts: Vec::new(),
-            artifacts_incomplete: false,
-            log_bytes: 0,
-        };
-        let run = "01J9ZC3V5W6X7Y8Z9A0B1C2D3E".parse().unwrap();
-        let latency = Duration::from_millis(110);
-        let answered = Duration::from_millis(2);
-        let timed = TimedJob { latency, answered, run, job, sent_at: 100, seen_at: 210 };
-        let found = durations(&timed, &attempt);
-        assert_eq!(
-            found.map(|phase| phase.map(|phase| phase.as_millis())),
-            [1, 2, 4, 13, 30, 50, 10].map(Some)
-        );
-        assert_eq!(found.iter().flatten().sum::<Duration>(), latency);
-        attempt.steps[1].finished_at = None;
-        let found = durations(&timed, &attempt);
-        assert_eq!(found.map(|phase| phase.is_some()), [true, true, true, true, false, false, true]);
-    }
 }

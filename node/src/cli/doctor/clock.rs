@@ -11,9 +11,9 @@ const REMEDY: &str = "synchronize the clocks, as with `timedatectl set-ntp true`
 
 #[derive(Debug, Clone)]
 pub struct Reading {
-    server: String,
+    pub server: String,
     /// How far this machine is ahead.
-    lead_millis: i64,
+    pub lead_millis: i64,
 }
 
 impl Reading {
@@ -60,22 +60,4 @@ fn judge_difference(Reading { server, lead_millis }: &Reading) -> Option<Finding
     let by = common::duration::format(lead_millis.unsigned_abs());
     (lead_millis.unsigned_abs() > TOLERANCE_MILLIS)
         .then(|| Check::Clock.failed(format!("the clock is {by} {direction} that of {server}"), REMEDY))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::super::finding::Outcome;
-    use super::*;
-
-    #[test]
-    fn most_sources_decide_but_each_peer_counts() {
-        let reading = |&lead_millis: &i64| Reading { server: lead_millis.to_string(), lead_millis };
-        let readings = |leads: &[i64]| Vec::from_iter(leads.iter().map(reading));
-        let outcome =
-            |sources: &[i64], peers: &[i64]| judge(readings(sources), &readings(peers), None)[0].outcome;
-        assert_eq!(outcome(&[], &[]), Outcome::Unchecked);
-        assert_eq!(outcome(&[900, 600_000, 600_000], &[]), Outcome::Passed);
-        assert_eq!(outcome(&[-60_000, 0, -61_000], &[]), Outcome::Failed);
-        assert_eq!(outcome(&[0, 1, 2], &[0, 300_000]), Outcome::Failed);
-    }
 }

@@ -37,11 +37,11 @@ pub enum Purpose {
 }
 
 #[derive(Clone, Copy)]
-struct Disk {
-    space: DiskSpace,
-    kind: u32,
-    flags: StatVfsMountFlags,
-    is_writable: bool,
+pub struct Disk {
+    pub space: DiskSpace,
+    pub kind: u32,
+    pub flags: StatVfsMountFlags,
+    pub is_writable: bool,
 }
 
 fn measure(path: &Path) -> io::Result<Disk> {
@@ -77,7 +77,7 @@ pub async fn check(purpose: Purpose, path: PathBuf, config: &Config) -> Finding 
     Finding { remedy, ..finding }.only_warning_if(purpose == Purpose::Temporary)
 }
 
-fn judge(purpose: Purpose, name: &str, disk: Disk, config: &Config) -> Finding {
+pub fn judge(purpose: Purpose, name: &str, disk: Disk, config: &Config) -> Finding {
     let fail = |cause: &str, remedy: &str| Check::Disks.failed(format!("{name} {cause}"), remedy);
     let reserve = crate::engine_options::disk_budget(config).reserve;
     let (least, advised) = match purpose {
@@ -133,7 +133,7 @@ pub async fn check_owner(data: PathBuf) -> Option<Finding> {
     judge_owner(owner, rustix::process::geteuid().is_root())
 }
 
-fn judge_owner(owner: u32, is_root: bool) -> Option<Finding> {
+pub fn judge_owner(owner: u32, is_root: bool) -> Option<Finding> {
     (is_root && owner != 0).then(|| {
         Check::Node.warning(
             format!("user {owner} owns the data directory, but root has made these checks"),
@@ -189,39 +189,4 @@ fn median_sync(folder: &Path) -> io::Result<Duration> {
     }
     times.sort_unstable();
     Ok(times[SYNCS / 2])
-}
-
-#[cfg(test)]
-mod tests {
-    use common::disk::Inodes;
-
-    use super::super::finding::{Outcome, assert_finds};
-    use super::*;
-
-    #[test]
-    fn root_is_told_to_check_as_the_owner_of_the_data() {
-        assert_finds(judge_owner(1000, true).as_slice(), Outcome::Warning, "sudo -u '#1000'");
-        assert_eq!([judge_owner(0, true), judge_owner(1000, false)], [None, None]);
-    }
-
-    #[test]
-    fn each_fault_of_a_disk_is_told_apart() {
-        let space = DiskSpace { total: 1 << 40, free: 1 << 39, inodes: Inodes::default() };
-        let good = Disk { space, kind: 0xef53, flags: StatVfsMountFlags::empty(), is_writable: true };
-        let inodes = Inodes { total: 9000, free: 3 };
-        for (disk, outcome, part) in [
-            (good, Outcome::Passed, "free"),
-            (
-                Disk { flags: StatVfsMountFlags::RDONLY, is_writable: false, ..good },
-                Outcome::Failed,
-                "read-only",
-            ),
-            (Disk { flags: StatVfsMountFlags::NOEXEC, ..good }, Outcome::Warning, "noexec"),
-            (Disk { space: DiskSpace { free: MIB, ..space }, ..good }, Outcome::Failed, "is full"),
-            (Disk { space: DiskSpace { inodes, ..space }, ..good }, Outcome::Failed, "3 free inodes"),
-            (Disk { kind: 0x6969, ..good }, Outcome::Warning, "NFS"),
-        ] {
-            assert_finds(&[judge(Purpose::Data, "/data", disk, &Config::default())], outcome, part);
-        }
-    }
 }

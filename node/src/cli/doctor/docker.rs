@@ -22,11 +22,11 @@ pub struct Docker {
 
 /// What may explain why Docker does not answer.
 #[derive(Default)]
-struct Circumstances {
-    socket_error: Option<ErrorKind>,
-    is_installed: bool,
-    has_docker_host: bool,
-    settings: String,
+pub struct Circumstances {
+    pub socket_error: Option<ErrorKind>,
+    pub is_installed: bool,
+    pub has_docker_host: bool,
+    pub settings: String,
 }
 
 pub async fn connect(config: &Config) -> Result<Box<Docker>, Finding> {
@@ -62,7 +62,7 @@ pub async fn connect(config: &Config) -> Result<Box<Docker>, Finding> {
     Err(judge_silence(&address, &error, &circumstances))
 }
 
-fn judge_silence(address: &str, error: &str, seen: &Circumstances) -> Finding {
+pub fn judge_silence(address: &str, error: &str, seen: &Circumstances) -> Finding {
     let is_absent = matches!(seen.socket_error, Some(ErrorKind::NotFound | ErrorKind::ConnectionRefused));
     let syntax = serde_json::from_str::<serde_json::Value>(&seen.settings).err();
     let (cause, remedy) = if seen.socket_error == Some(ErrorKind::PermissionDenied) {
@@ -143,38 +143,4 @@ pub fn check_kernel() -> Option<Finding> {
     let obstacle = KernelObstacle::detect()?.to_string();
     let (cause, remedy) = obstacle.split_once("; ").unwrap_or((&obstacle, "change the kernel"));
     Some(Check::Engine.warning(format!("jobs cannot use Docker on this machine, because {cause}"), remedy))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::super::finding::{Outcome, assert_finds};
-    use super::*;
-
-    #[test]
-    fn silence_of_docker_is_explained() {
-        let seen =
-            |kind| Circumstances { socket_error: Some(kind), is_installed: true, ..Default::default() };
-        for (seen, part) in [
-            (seen(ErrorKind::PermissionDenied), "group docker"),
-            (seen(ErrorKind::ConnectionRefused), "not running"),
-            (Circumstances { is_installed: false, ..seen(ErrorKind::NotFound) }, "not installed"),
-            (Circumstances { settings: "{,}".into(), ..seen(ErrorKind::NotFound) }, "daemon.json is invalid"),
-        ] {
-            assert_finds(&[judge_silence("unix:///socket", "", &seen)], Outcome::Failed, part);
-        }
-    }
-
-    #[test]
-    fn unusual_engine_gets_warnings() {
-        let facts = EngineFacts {
-            version: "19.03.8".into(),
-            storage_driver: "vfs".into(),
-            security: vec!["userns".into()],
-            unlimited: vec!["memory"],
-            ..EngineFacts::default()
-        };
-        for part in ["too old", "vfs", "userns-remap", "limit the memory", "runner.user"] {
-            assert_finds(&judge(&facts, &Config::default(), false), Outcome::Warning, part);
-        }
-    }
 }

@@ -129,10 +129,3 @@ pub async fn output_of(program: &str, arguments: &[&str]) -> Result<String, Stri
         false => Err(format!("{}: {}", output.status, text(&output.stderr))),
     }
 }
-
-#[cfg(test)]
-#[track_caller]
-pub fn assert_finds(findings: &[Finding], outcome: Outcome, part: &str) {
-    let fits = |one: &Finding| one.outcome == outcome && format!("{one:?}").contains(part);
-    assert!(findings.iter().any(fits), "no {outcome:?} with {part:?} in {findings:#?}");
-}

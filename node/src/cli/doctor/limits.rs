@@ -53,7 +53,7 @@ pub async fn check_git() -> Finding {
     judge_git(output_of("git", &["--version"]).await)
 }
 
-fn judge_git(answer: Result<String, String>) -> Finding {
+pub fn judge_git(answer: Result<String, String>) -> Finding {
     match answer {
         Err(why) => {
             Check::Git.failed(format!("cannot run git: {why}"), "install git, and put it on the PATH")
@@ -73,13 +73,13 @@ pub fn major_and_minor(version: &str) -> Option<(u32, u32)> {
 /// None means that there is no limit, or that the kernel does not say.
 #[derive(Default)]
 pub struct Limits {
-    memory: u64,
-    available_memory: Option<u64>,
-    open_files: Option<u64>,
-    file_size: Option<u64>,
-    own_processes: Option<u64>,
-    own_memory: Option<u64>,
-    process_ids: Option<u32>,
+    pub memory: u64,
+    pub available_memory: Option<u64>,
+    pub open_files: Option<u64>,
+    pub file_size: Option<u64>,
+    pub own_processes: Option<u64>,
+    pub own_memory: Option<u64>,
+    pub process_ids: Option<u32>,
 }
 
 impl Limits {
@@ -190,30 +190,4 @@ fn judge_memory(limits: &Limits, config: &Config) -> Vec<Finding> {
         );
     }
     faults
-}
-
-#[cfg(test)]
-mod tests {
-    use super::super::finding::{Outcome, assert_finds};
-    use super::*;
-
-    #[test]
-    fn each_low_limit_is_named() {
-        let config = Config::default();
-        let ample = Limits { memory: 8192 * MIB, ..Limits::default() };
-        assert_finds(&judge(&ample, &config, |_| None), Outcome::Passed, "8.0 GiB");
-        let low =
-            Limits { open_files: Some(256), process_ids: Some(4000), available_memory: Some(1), ..ample };
-        let findings = judge(&low, &config, |_| Some(8));
-        for part in ["LimitNOFILE", "kernel.pid_max", "is free", "max_user_watches", "nf_conntrack_max"] {
-            assert_finds(&findings, Outcome::Warning, part);
-        }
-    }
-
-    #[test]
-    fn git_must_be_able_to_merge() {
-        let outcomes =
-            ["git version 2.9.5", "git version 2.34.1"].map(|text| judge_git(Ok(text.into())).outcome);
-        assert_eq!(outcomes, [Outcome::Warning, Outcome::Passed]);
-    }
 }

@@ -2,24 +2,24 @@
 //!
 //! Functions named `check` ask the machine. Those named `judge` turn its answers into findings, and do no I/O.
 
-mod clock;
-mod disks;
-mod docker;
-mod finding;
-mod host_rules;
+pub(crate) mod clock;
+pub(crate) mod disks;
+pub(crate) mod docker;
+pub(crate) mod finding;
+pub(crate) mod host_rules;
 mod images;
 mod job;
-mod job_answers;
+pub(crate) mod job_answers;
 mod job_run;
-mod limits;
+pub(crate) mod limits;
 mod own_node;
-mod peers;
-mod reach;
-mod remedies;
-mod report;
-mod routes;
+pub(crate) mod peers;
+pub(crate) mod reach;
+pub(crate) mod remedies;
+pub(crate) mod report;
+pub(crate) mod routes;
 mod sources;
-mod subject;
+pub(crate) mod subject;
 
 use std::path::PathBuf;
 use std::time::Duration;

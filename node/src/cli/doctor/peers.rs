@@ -93,7 +93,7 @@ pub async fn check_advertised(Subject { config, stage, .. }: &Subject) -> Vec<Fi
     join_all(checks).await.into_iter().flatten().collect()
 }
 
-fn judge_advertised(section: &str, listen: &str, contact: &Contact, stage: Stage) -> Option<Finding> {
+pub fn judge_advertised(section: &str, listen: &str, contact: &Contact, stage: Stage) -> Option<Finding> {
     let name = format!("{section}.advertise is {}", contact.server);
     let is_on_loopback = listen.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback());
     let remedy = format!("set {section}.advertise to an address at which the others reach this machine");
@@ -112,30 +112,5 @@ fn judge_advertised(section: &str, listen: &str, contact: &Contact, stage: Stage
                 format!("make {section}.listen cover that address, and open the port in the firewall"),
             )
         }),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::super::finding::Outcome;
-    use super::super::reach::Obstacle;
-    use super::*;
-
-    #[test]
-    fn advertised_address_must_lead_to_the_node() {
-        let outcome = |is_local, stage| {
-            let result = Err(Obstacle::Silence);
-            let contact = Contact {
-                caller: reach::Caller::Node,
-                server: "a:1".into(),
-                lookup: PATIENCE,
-                result,
-                is_local,
-            };
-            judge_advertised("cluster", "127.0.0.1:1", &contact, stage).map(|finding| finding.outcome)
-        };
-        assert_eq!(outcome(true, Stage::Stopped), None);
-        assert_eq!(outcome(true, Stage::Running), Some(Outcome::Failed));
-        assert_eq!(outcome(false, Stage::Stopped), Some(Outcome::Warning));
     }
 }

@@ -131,21 +131,3 @@ pub fn for_pull(error: &str) -> &'static str {
         "let Docker reach the registry, or set a mirror in runner.registries. Docker does not use network.proxy",
     )
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn cause_wins_over_the_program_that_reports_it() {
-        for (error, part) in [
-            ("iptables failed: iptables: No chain/target/match by that name.", "restart Docker"),
-            ("/bin/sh: 3: iptables-restore: not found", "install the package"),
-            ("runc create failed: error setting rlimit type 7: operation not permitted", "default-ulimits"),
-            ("runc create failed: exec: \"/troupe-init\": permission denied", "same path"),
-        ] {
-            assert!(for_container(error).contains(part), "{error}");
-        }
-        assert!(for_pull("proxyconnect tcp: dial tcp: lookup proxy: no such host").contains("own proxy"));
-    }
-}

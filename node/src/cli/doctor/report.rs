@@ -23,7 +23,7 @@ pub fn redact(finding: &mut Finding, config: &Config) {
 }
 
 /// Keeps only the scheme and the host, because webhooks and mirrors have tokens in their paths.
-fn redact_url(word: &str) -> String {
+pub fn redact_url(word: &str) -> String {
     let Some((scheme, rest)) = word.split_once("://").filter(|(scheme, _)| !scheme.ends_with("unix")) else {
         return word.to_owned();
     };
@@ -102,20 +102,4 @@ fn changed_settings(config: &Config) -> BTreeMap<String, Value> {
         }
     }
     changed
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn quoted_credentials_are_removed() {
-        let mut config = Config::default();
-        config.storage.bucket_options.insert("access_key_id".into(), json!("key-of-bucket"));
-        let text = "Get \"https://me:pw@host:1/token?sig=x\":\nkey-of-bucket at unix:///run/socket";
-        assert_eq!(redact_url("https://host/x?user=a@b&token=secret"), "https://***");
-        let mut finding = Check::Sources.failed(text, "");
-        redact(&mut finding, &config);
-        assert_eq!(finding.detail, "Get \"https://host:1\": *** at unix:///run/socket");
-    }
 }

@@ -50,7 +50,7 @@ pub async fn remove(executor: &Executor, temporary: &Path, interrupts: &Interrup
 }
 
 /// Finds and locks this user's abandoned run directories.
-fn find_abandoned(temporary: &Path) -> Vec<(PathBuf, File)> {
+pub fn find_abandoned(temporary: &Path) -> Vec<(PathBuf, File)> {
     let user = rustix::process::geteuid().as_raw();
     let Ok(entries) = std::fs::read_dir(temporary) else { return Vec::new() };
     let run_dirs = entries.flatten().filter(|entry| {
@@ -65,30 +65,4 @@ fn find_abandoned(temporary: &Path) -> Vec<(PathBuf, File)> {
         Some((dir, lock))
     });
     dead.collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_directory_of_a_node_that_nobody_holds_is_abandoned() {
-        let temporary = tempfile::tempdir().unwrap();
-        let of_a_node = |dir: &Path| {
-            std::fs::create_dir(dir.join(DATA_DIR)).unwrap();
-            std::fs::write(dir.join(DATA_DIR).join("lock"), "").unwrap();
-        };
-        let found = || find_abandoned(temporary.path()).into_iter().map(|(dir, _)| dir).collect::<Vec<_>>();
-        let (run, lock) = create_run_dir(temporary.path()).unwrap();
-        of_a_node(run.path());
-        let somebodys = temporary.path().join("troupe-run-by-hand");
-        std::fs::create_dir(&somebodys).unwrap();
-        let other = temporary.path().join("other");
-        std::fs::create_dir(&other).unwrap();
-        of_a_node(&other);
-        std::os::unix::fs::symlink(&other, temporary.path().join("troupe-run-link")).unwrap();
-        assert_eq!(found(), Vec::<PathBuf>::new());
-        drop(lock);
-        assert_eq!(found(), [run.path()]);
-    }
 }

@@ -96,7 +96,7 @@ async fn read_pkt_line(stream: &mut TcpStream) -> std::io::Result<Vec<u8>> {
 
 /// Returns the requested protocol version (empty by default), or `None` unless the line is a fetch of `path`.
 /// The line's format is `git-upload-pack PATH\0host=...\0`, optionally followed by `\0version=N\0`.
-fn parse_request(line: &[u8], path: &str) -> Option<String> {
+pub fn parse_request(line: &[u8], path: &str) -> Option<String> {
     let text = std::str::from_utf8(line).ok()?;
     let mut parts = text.split('\0');
     let asked = parts.next()?.trim_end_matches('\n').strip_prefix("git-upload-pack ")?;
@@ -105,25 +105,4 @@ fn parse_request(line: &[u8], path: &str) -> Option<String> {
     }
     let known = |part: &&str| ["version=1", "version=2"].contains(part);
     Some(parts.find(known).unwrap_or_default().to_owned())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_fetch_of_the_very_path_is_answered() {
-        let asked = |line: &str| parse_request(line.as_bytes(), "/abc");
-        assert_eq!(
-            asked("git-upload-pack /abc\0host=127.0.0.1:1\0\0version=2\0").as_deref(),
-            Some("version=2")
-        );
-        assert_eq!(asked("git-upload-pack /abc\0host=x\0").as_deref(), Some(""));
-        assert_eq!(asked("git-upload-pack /abc\0host=x\0\0version=9;x\0").as_deref(), Some(""));
-        for bad in
-            ["git-upload-pack /abd\0", "git-upload-pack /abc/..\0", "git-receive-pack /abc\0", "", "/abc"]
-        {
-            assert_eq!(asked(bad), None, "{bad:?}");
-        }
-    }
 }

@@ -3,8 +3,8 @@
 //! The command starts a temporary single-node cluster in this process, so that steps, services, caches and
 //! secret masking behave as on a real node.
 
-mod abandoned;
-mod git_server;
+pub(crate) mod abandoned;
+pub(crate) mod git_server;
 mod leftovers;
 mod local_node;
 pub mod node_error;

@@ -15,7 +15,7 @@ const HEADER: &str =
 
 ";
 
-pub(super) struct ConfigFile {
+pub struct ConfigFile {
     path: PathBuf,
     text: String,
     values: Table,
@@ -23,7 +23,7 @@ pub(super) struct ConfigFile {
 }
 
 impl ConfigFile {
-    pub(super) fn read(path: &Path) -> Result<Self, Error> {
+    pub fn read(path: &Path) -> Result<Self, Error> {
         let text = match std::fs::read_to_string(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => PACKAGED.to_owned(),
             read => read.map_err(file_error("read", path))?,
@@ -75,7 +75,7 @@ impl ConfigFile {
     }
 
     /// Comments are lost, so an administrator's file is kept beside the new one.
-    pub(super) fn write(self) -> Result<(), Error> {
+    pub fn write(self) -> Result<(), Error> {
         if self.text != PACKAGED && !self.text.starts_with(HEADER) {
             write_atomically(&self.path.with_added_extension("old"), &self.text, 0o600)?;
         }

@@ -12,7 +12,7 @@ pub(super) fn name() -> Option<NodeName> {
     node_name(&rustix::system::uname().nodename().to_string_lossy())
 }
 
-pub(super) fn node_name(host: &str) -> Option<NodeName> {
+pub fn node_name(host: &str) -> Option<NodeName> {
     let name =
         host.split('.').next()?.to_ascii_lowercase().replace(|c: char| !c.is_ascii_alphanumeric(), "-");
     format!("{name:.63}").trim_matches('-').parse().ok()
@@ -42,28 +42,11 @@ pub(super) fn listen_address(advertised: &Host) -> IpAddr {
     }
 }
 
-pub(super) fn parse_host(text: &str) -> Result<Host, &'static str> {
+pub fn parse_host(text: &str) -> Result<Host, &'static str> {
     match text.parse().map(Host::Ipv6).or_else(|_| Host::parse(text)) {
         Ok(Host::Ipv4(Ipv4Addr::UNSPECIFIED) | Host::Ipv6(Ipv6Addr::UNSPECIFIED)) => {
             Err("expected an address that others can reach")
         }
         parsed => parsed.map_err(|_| "expected a host name or an IP address, without a port"),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn host_names_and_addresses_are_taken_as_people_write_them() {
-        let names = ["Build_01.example.com", "(none)", "..."]
-            .map(|host| node_name(host).map(|name| name.to_string()));
-        assert_eq!(names, [Some("build-01".to_owned()), Some("none".to_owned()), None]);
-        assert_eq!(
-            ["fd00::1", "[fd00::1]", "CI.example"].map(|text| parse_host(text).unwrap().to_string()),
-            ["[fd00::1]", "[fd00::1]", "ci.example"]
-        );
-        assert!(["0.0.0.0", "a:7071", "http://a", ""].iter().all(|text| parse_host(text).is_err()));
     }
 }

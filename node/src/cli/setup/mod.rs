@@ -2,11 +2,11 @@
 //!
 //! Both can be repeated. A container runs its command at every start.
 
-mod config_file;
+pub(crate) mod config_file;
 mod from_backup;
 mod https;
-mod machine;
-mod old_settings;
+pub(crate) mod machine;
+pub(crate) mod old_settings;
 mod start;
 mod with_driver;
 

@@ -1,0 +1,13 @@
+//! The options of `troupe bench` that are lists of numbers.
+
+use node::internals::bench_options::{MAX_STAGES, NumberList, parse_list};
+
+#[test]
+fn lists_are_within_bounds() {
+    assert_eq!(parse_list("1, 64,4096", 1, 4096), Ok(NumberList(vec![1, 64, 4096])));
+    for bad in ["", "0", "4097", "1,,2", "-1", "1;2", "99999999999999999999"] {
+        assert!(parse_list(bad, 1, 4096).is_err(), "{bad}");
+    }
+    let many = vec!["1"; MAX_STAGES + 1].join(",");
+    assert!(parse_list(&many, 1, 2).is_err_and(|why| why.contains("17 numbers")));
+}

@@ -1,0 +1,37 @@
+//! Tests of single parts of the crate. None of them starts a node.
+
+mod abandoned_runs;
+mod backup_bucket;
+mod backup_folder;
+mod backup_keeper;
+mod backup_names;
+mod backup_rotation;
+mod backup_schedule;
+mod bench_options;
+mod bench_phases;
+mod bench_rounds;
+mod bench_scrape;
+mod bench_statistics;
+mod boot_id;
+mod commands;
+mod config_image;
+mod config_shared;
+mod connection_slots;
+mod doctor_clock;
+mod doctor_disks;
+mod doctor_docker;
+mod doctor_host_rules;
+mod doctor_job_answers;
+mod doctor_limits;
+mod doctor_peers;
+mod doctor_remedies;
+mod doctor_report;
+mod doctor_routes;
+mod doctor_support;
+mod git_server;
+mod headroom;
+mod logging;
+mod node_slots;
+mod old_settings;
+mod open_files;
+mod setup_machine;
