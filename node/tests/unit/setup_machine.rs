@@ -11,5 +11,9 @@ fn host_names_and_addresses_are_taken_as_people_write_them() {
         ["fd00::1", "[fd00::1]", "CI.example"].map(|text| parse_host(text).unwrap().to_string()),
         ["[fd00::1]", "[fd00::1]", "ci.example"]
     );
-    assert!(["0.0.0.0", "a:7071", "http://a", ""].iter().all(|text| parse_host(text).is_err()));
+
+    assert_eq!(parse_host("0.0.0.0"), Err("expected an address that others can reach"));
+    for text in ["a:7071", "http://a", ""] {
+        assert_eq!(parse_host(text), Err("expected a host name or an IP address, without a port"), "{text}");
+    }
 }

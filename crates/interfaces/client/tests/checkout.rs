@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use client::internals::checkout::{check_workflow_path, repo_name};
+use client::workflow_run::checkout::Error;
 
 #[test]
 fn a_repository_is_called_as_its_origin_ends() {
@@ -21,14 +22,22 @@ fn a_repository_is_called_as_its_origin_ends() {
 #[test]
 fn only_what_nodes_look_up_is_a_workflow() {
     let dir = tempfile::tempdir().unwrap();
-    let at = |path: &str| check_workflow_path(dir.path(), path.to_owned()).map_err(|error| error.to_string());
-    assert!(at(".github/workflows/ci.yml").is_err(), "there is no such directory");
+    let at = |path: &str| check_workflow_path(dir.path(), path.to_owned());
+
+    let refused = at(".github/workflows/ci.yml");
+    assert!(matches!(refused, Err(Error::MisplacedWorkflow { existing: None, .. })), "{refused:?}");
+
     std::fs::create_dir_all(dir.path().join(".github/workflows")).unwrap();
-    assert_eq!(at(".github/workflows/ci.yml").as_deref(), Ok(".github/workflows/ci.yml"));
+    assert_eq!(at(".github/workflows/ci.yml").unwrap(), ".github/workflows/ci.yml");
     for path in ["ci.yml", ".github/workflows/deep/ci.yml", ".github/workflows/ci.txt"] {
-        assert!(at(path).is_err(), "{path}");
+        let refused = at(path);
+        assert!(
+            matches!(refused, Err(Error::MisplacedWorkflow { existing: Some(".github/workflows"), .. })),
+            "{path}: {refused:?}"
+        );
     }
+
     std::fs::create_dir_all(dir.path().join(".troupe/workflows")).unwrap();
-    let shadowed = at(".github/workflows/ci.yml").unwrap_err();
+    let shadowed = at(".github/workflows/ci.yml").unwrap_err().to_string();
     assert!(shadowed.contains("(here .troupe/workflows)"), "{shadowed}");
 }

@@ -22,7 +22,7 @@ async fn persistent_failures_become_final_and_are_printed_once() {
     for _ in 0..3 {
         backoff.wait(busy()).await.unwrap();
     }
-    assert!(backoff.wait(busy()).await.is_err());
+    assert!(backoff.wait(busy()).await.unwrap_err().has_code(Code::Unavailable));
     backoff.reset();
     assert!(backoff.wait(busy()).await.is_ok(), "something went well in between");
     assert_eq!(*last_message.lock(), 2);
@@ -42,9 +42,10 @@ async fn only_temporary_failures_are_retried() {
         )
     };
     let absent = || Failure::from(Problem::new(Code::NotFound, "no run"));
-    assert!(stream().reconnect(absent()).await.is_err());
+    assert!(stream().reconnect(absent()).await.unwrap_err().has_code(Code::NotFound));
     assert!(stream().retry_if_not_found().reconnect(absent()).await.is_ok());
-    assert!(stream().reconnect(Problem::new(Code::Unauthorized, "no").into()).await.is_err());
+    let refused = stream().reconnect(Problem::new(Code::Unauthorized, "no").into()).await;
+    assert!(refused.unwrap_err().has_code(Code::Unauthorized));
     assert!(stream().reconnect(Problem::new(Code::OutputUnavailable, "no").into()).await.is_ok());
     // Nobody listens on port 1: one more try, then the failure is final.
     assert!(matches!(stream().next().await, Err(Failure::Unreachable { .. })));

@@ -1,6 +1,6 @@
 //! Decoding input files as UTF-8 or UTF-16.
 
-use client::input::decode_text;
+use client::input::{NotText, decode_text};
 
 #[test]
 fn texts_are_read_by_their_marks() {
@@ -16,6 +16,6 @@ fn texts_are_read_by_their_marks() {
         assert_eq!(decode_text(&bytes).as_deref(), Ok("aé𝄞"), "{bytes:?}");
     }
     for bad in [&b"a\xff"[..], &[0xff, 0xfe, 0, 0xd8], &[0xff]] {
-        assert!(decode_text(bad).is_err(), "{bad:?}");
+        assert_eq!(decode_text(bad), Err(NotText), "{bad:?}");
     }
 }

@@ -16,5 +16,5 @@ fn an_option_shows_no_value() {
     let secret = parse_option("TOKEN=hunter2=").unwrap();
     assert!(!format!("{secret:?}").contains("hunter2"));
     assert_eq!(collect(&[secret], None).unwrap(), [("TOKEN".to_owned(), "hunter2=".to_owned())]);
-    assert!(parse_option("=x").is_err());
+    assert_eq!(parse_option("=x").unwrap_err(), "expected NAME or NAME=VALUE");
 }

@@ -22,6 +22,7 @@ fn since_takes_ages_and_times() {
         assert_eq!(parse_since(text, &now).map(timestamp).as_deref(), Ok(expected), "{text}");
     }
     for text in ["", "yesterday", "5ms", "1h30", "-5m", "25:00", "2026-02-30"] {
-        assert!(parse_since(text, &now).is_err(), "{text}");
+        let error = parse_since(text, &now).unwrap_err();
+        assert!(error.starts_with("expected an age such as"), "{text}: {error}");
     }
 }
