@@ -54,6 +54,10 @@ pub mod boot_id {
     pub use crate::server::boot::{hardware_address, new_boot_id};
 }
 
+pub mod config_extract {
+    pub use crate::config::extract::extract;
+}
+
 pub mod connection_slots {
     pub use crate::http::slots::{ConnectionCounts, PATIENCE, SEARCH_INTERVAL};
 }

@@ -3,6 +3,7 @@
 
 mod backup;
 mod driver;
+pub(crate) mod extract;
 mod image;
 mod mail;
 mod network;
@@ -29,6 +30,7 @@ use serde::{Deserialize, Serialize};
 pub use api::config::{Http, Queue};
 pub use backup::Backup;
 pub use driver::Driver;
+use extract::extract;
 pub use image::Image;
 pub use mail::Mail;
 pub use network::Network;
@@ -166,7 +168,7 @@ impl Config {
             std::fs::metadata(path).map_err(|source| Error::File { path: path.to_owned(), source })?;
             figment = figment.merge(Toml::file_exact(path));
         }
-        let config: Self = figment.merge(environment()).extract().map_err(Box::new)?;
+        let config: Self = extract(&figment.merge(environment()))?;
         config.check()?;
         Ok(config)
     }

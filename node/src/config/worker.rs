@@ -6,7 +6,7 @@ use figment::providers::Serialized;
 use toml::Table;
 use workers::protocol::Welcome;
 
-use super::{Config, Error, MASK, Role, Scalar, setting};
+use super::{Config, Error, MASK, Role, Scalar, extract, setting};
 
 /// A worker's own values would let its jobs outlive its lease, or write logs that no peer takes.
 const BINDING: [&str; 4] =
@@ -73,10 +73,8 @@ impl Config {
         let suggested = self.suggested_names().filter(|name| setting(&own, name) == setting(&defaults, name));
         let names = BINDING.into_iter().map(str::to_owned).chain(suggested);
         let values = names.filter_map(|name| Some(Serialized::default(&name, given.get(&name)?)));
-        let mut config: Self = values
-            .fold(Figment::from(Serialized::defaults(self)), Figment::merge)
-            .extract()
-            .map_err(Box::new)?;
+        let sources = values.fold(Figment::from(Serialized::defaults(self)), Figment::merge);
+        let mut config: Self = extract(&sources)?;
         config.node.pool.clone_from(&welcome.pool);
         config.node.chooses_slots = self.node.chooses_slots && welcome.offer.is_none();
         // Only peers reach the bucket.

@@ -14,6 +14,7 @@ mod bench_scrape;
 mod bench_statistics;
 mod boot_id;
 mod commands;
+mod config_extract;
 mod config_image;
 mod config_shared;
 mod connection_slots;
