@@ -22,7 +22,6 @@
 #   BENCH_DIR          folder for temporary data (default target/bench); must be on the disk to be measured
 #   BENCH_SECONDS      duration of each stage (default 5)
 #   BENCH_PORT         the first of eighty ports (default 17000)
-#   BENCH_JSON         write the figures to this file
 set -euo pipefail
 
 ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
@@ -133,7 +132,6 @@ main() {
         measure "$clients"
     done
     show
-    [[ -z ${BENCH_JSON:-} ]] || jq -s . "$HERE/rows" >"$BENCH_JSON"
 }
 
 main "$@"
