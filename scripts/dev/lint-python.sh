@@ -18,6 +18,8 @@ install_python_packages linters "$SETTINGS/requirements.txt"
 mapfile -t files < <(unlisted_files "$SETTINGS/unlinted.txt" '*.py')
 "$VENV/bin/ruff" check --no-cache -- "${files[@]}"
 
+# The scripts add this folder to their path themselves, which mypy cannot see.
+export MYPYPATH=scripts/lib
 # One file at a time, because mypy refuses two scripts with the same name.
 mapfile -t sources < <(unlisted_files "$SETTINGS/untyped.txt" '*.py' | without_tests)
 for file in "${sources[@]}"; do

@@ -14,10 +14,6 @@ metrics_port() { printf '%d' $((PORT + 10 * ($1 - 1) + 2)); }
 
 list() { local IFS=,; printf '%s' "$*"; }
 cluster_ports() { list "127.0.0.1:$(cluster_port 1)" "127.0.0.1:$(cluster_port 2)" "127.0.0.1:$(cluster_port 3)"; }
-metrics_urls() {
-    list "http://127.0.0.1:$(metrics_port 1)/metrics" "http://127.0.0.1:$(metrics_port 2)/metrics" \
-        "http://127.0.0.1:$(metrics_port 3)/metrics"
-}
 
 troupe_config() {
     local n=$1 i seeds=

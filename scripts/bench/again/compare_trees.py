@@ -2,10 +2,14 @@
 
 import argparse
 import json
+import sys
 from pathlib import Path
 from typing import Any
 
-from local_node import Node, Repository, run, started
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "lib"))
+
+from harness.bench import BenchNode, BenchRepository, started
+from harness.processes import run
 
 WORKFLOW = """\
 on: push
@@ -62,8 +66,8 @@ PROJECTS = {
 Tree = dict[tuple[str, str], Any]
 
 
-def push(repo: Repository, reuse: str) -> Tree:
-    repo.commit()
+def push(repo: BenchRepository, reuse: str) -> Tree:
+    repo.commit_all()
     _, job, attempt = repo.push()
     log = repo.node.text(f"/v1/attempts/{attempt['id']}/log")
     why = repo.wait_for_snapshot(job) if job["outcome"] == "succeeded" else job["reason"]
@@ -73,19 +77,19 @@ def push(repo: Repository, reuse: str) -> Tree:
     return {(path, field): value for path, fields in entries for field, value in fields.items()}
 
 
-def compare(node: Node, tool: str, image: str, lister: str) -> bool:
+def compare(node: BenchNode, tool: str, image: str, lister: str) -> bool:
     files, lock, install, test = PROJECTS[tool]
-    repo = Repository(node, tool, reuses=False)
+    repo = BenchRepository(node, tool, reuses=False)
     workflow = WORKFLOW.replace("INSTALL", install).replace("TEST", test)
     for path, text in (files | {".github/workflows/ci.yml": workflow, "list_tree.py": lister, "README": ""}).items():
         repo.write(path, text)
     # The lock file of pnpm has paths relative to the workspace.
     workspace = f"/home/runner/work/{tool}/{tool}"
-    in_image = ["docker", "run", "--rm", "--network=none", "--user=0", f"--volume={repo.path}:{workspace}", f"--workdir={workspace}"]
+    in_image = ["docker", "run", "--rm", "--network=none", "--user=0", f"--volume={repo.folder}:{workspace}", f"--workdir={workspace}"]
     run(*in_image, image, "sh", "-ec", lock)
     repo.write("FILES", "FILES\n" + repo.git("ls-files", "--others"))
     first = push(repo, "off")
-    repo.register(reuses=True)
+    repo.configure(reuse_setup=True)
     second = push(repo, "miss")
     reused = push(repo, "hit")
     # What differs between two fresh jobs, such as the time in a file, cannot be compared.

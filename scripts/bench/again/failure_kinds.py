@@ -16,6 +16,8 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any
 
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "lib"))
+
 from failure_plan import (
     BODIES,
     FLAKY_MODULES,
@@ -29,7 +31,8 @@ from failure_plan import (
     make_hard_cases,
     make_plan,
 )
-from local_node import Node, Repository, started, until
+from harness.bench import BenchNode, BenchRepository, started
+from harness.node import Settings
 
 KINDS = ["new", "base", "flaky", "machine", "unknown"]
 
@@ -114,17 +117,14 @@ def given_kind(failure: Any, outcome: str) -> str:
 
 
 class Replay:
-    def __init__(self, node: Node) -> None:
+    def __init__(self, node: BenchNode) -> None:
         self.node = node
-        self.repo = Repository(node, "team/shop", False)
+        self.repo = BenchRepository(node, "team/shop", False)
         self.luck_file = node.directory / "luck.json"
         self.pull_requests = 0
         self.can_retry = "retry_flaky" in node.call(f"/v1/repos/{self.repo.name_in_url}")
         if self.can_retry:
-            self.configure({"retry_flaky": True})
-
-    def configure(self, settings: dict[str, bool]) -> None:
-        self.node.call(f"/v1/repos/{self.repo.name_in_url}", "PUT", {"clone_url": self.repo.url, **settings})
+            self.repo.configure(retry_flaky=True)
 
     def write_module(self, module: str, body: str) -> None:
         if body in HIDDEN_FAULTS:
@@ -136,13 +136,12 @@ class Replay:
         self.luck_file.write_text(json.dumps([asdict(luck) for luck in attempts]))
 
     def wait_for_run(self, delivery: str) -> Any:
-        until("the webhook has a run", lambda: self.node.call(delivery).get("runs"))
-        return self.node.finished(self.node.call(delivery)["runs"][0])
+        return self.node.finished(self.repo.runs_of(delivery)[0])
 
     def push_main(self, broken: list[str], luck: Luck) -> Any:
         for module in MAIN_MODULES:
             self.write_module(module, "wrong" if module in broken else "correct")
-        self.repo.commit()
+        self.repo.commit_all()
         self.set_luck([luck, Luck()])
         return self.wait_for_run(self.repo.send_push()[1])
 
@@ -169,12 +168,12 @@ class Replay:
         self.repo.write("NEWS", branch)
         for module, body in planned.faults.items():
             self.write_module(module, body)
-        self.repo.commit()
+        self.repo.commit_all()
         self.repo.git("update-ref", f"refs/pull/{number}/head", branch)
         self.repo.git("checkout", "-q", "main")
         if planned.broken_at_tip != planned.broken_at_branch or number % 5 == 0:
             self.push_main(planned.broken_at_tip, Luck())
-        self.configure({"builds_merge": planned.builds_merge})
+        self.repo.configure(builds_merge=planned.builds_merge)
         self.set_luck(planned.attempts)
         repository = {"id": 1, "full_name": self.repo.name, "default_branch": "main"}
         sides = {
@@ -183,7 +182,7 @@ class Replay:
         }
         request = {"number": number, "title": "A change", "state": "open", "user": {"login": "b"}, **sides}
         event = {"action": "opened", "number": number, "pull_request": request, "repository": repository, "sender": {"login": "b"}}
-        return self.wait_for_run(self.repo.send("pull_request", event))
+        return self.wait_for_run(self.repo.deliver("pull_request", event))
 
     def given_kinds(self, attempt: Any) -> dict[str, str]:
         if attempt["outcome"] == "succeeded":
@@ -233,7 +232,7 @@ def main() -> None:
     parser.add_argument("--min-percent", type=float, default=95, help="fail if a smaller share has the right kind")
     args = parser.parse_args()
     print(f"seed {args.seed}, {args.pull_requests} pull requests", flush=True)
-    settings = {"TROUPE_RUNNER__EXECUTOR": "fake", "TROUPE_ACTIONS__NODE_URL": "", "TROUPE_ACTIONS__NODE_MUSL_URL": ""}
+    settings: Settings = {"runner.executor": "fake", "actions.node_url": "", "actions.node_musl_url": ""}
     with (
         tempfile.TemporaryDirectory() as directory,
         started(args.binary.resolve(), Path(directory) / "node", "troupe/busybox:local", settings) as node,

@@ -5,11 +5,14 @@ import hashlib
 import random
 import statistics
 import subprocess
+import sys
 import time
 from collections.abc import Callable
 from pathlib import Path
 
-from local_node import Node, started
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "lib"))
+
+from harness.bench import BenchNode, settle, started
 
 FILES = 1_000_000
 SEARCHES = 200
@@ -19,7 +22,7 @@ def digest(number: int) -> str:
     return hashlib.sha256(f"{number}\n".encode()).hexdigest()
 
 
-def upload(node: Node, each: int) -> None:
+def upload(node: BenchNode, each: int) -> None:
     """Each file holds its number. All artifacts also have the file 0."""
     runs = []
     for first in range(1, FILES, each):
@@ -29,7 +32,7 @@ def upload(node: Node, each: int) -> None:
         if node.finished(run)["outcome"] != "succeeded":
             raise SystemExit(f"run {run} failed")
         node.text(f"/v1/attempts/{run}.0/1/provenance")
-    node.settle()
+    settle()
 
 
 def report(what: str, search: Callable[[int], object]) -> None:

@@ -5,12 +5,16 @@ import json
 import os
 import shutil
 import subprocess
+import sys
 import time
 from pathlib import Path
 from statistics import median
 from typing import Any
 
-from local_node import Node, Repository, run, started
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "lib"))
+
+from harness.bench import BenchNode, BenchRepository, settle, started
+from harness.processes import run
 
 WORKFLOW = ".github/workflows/ci.yml"
 HEAD = "on: push\njobs:\n  test:\n    runs-on: linux\n    steps:\n      - uses: actions/checkout@v4\n"
@@ -44,9 +48,9 @@ def report(what: str, ours: list[float], theirs: list[float], aim: float | str) 
     print(f"{what:34} {figures} ({min(ratios):.3f} to {max(ratios):.3f}), aim {aim}", flush=True)
 
 
-def push(repo: Repository) -> tuple[float, Any, Any]:
-    repo.commit()
-    repo.node.settle()
+def push(repo: BenchRepository) -> tuple[float, Any, Any]:
+    repo.commit_all()
+    settle()
     sent, job, attempt = repo.push()
     why = repo.wait_for_snapshot(job) if job["outcome"] == "succeeded" else job["reason"]
     if why:
@@ -58,14 +62,14 @@ def step_time(attempt: Any, index: int) -> float:
     return float(attempt["steps"][index]["finished_at"] - attempt["steps"][index]["started_at"])
 
 
-def measure_pushes(node: Node, project: Path, turns: int) -> None:
+def measure_pushes(node: BenchNode, project: Path, turns: int) -> None:
     """Every turn has new repositories, so that the second push is really the second."""
     times: dict[tuple[str, bool], list[float]] = {}
     for turn in range(turns):
         for reuses in [turn % 2 == 0, turn % 2 != 0]:
-            repo = Repository(node, f"node-{turn}-{reuses}".lower(), reuses)
+            repo = BenchRepository(node, f"node-{turn}-{reuses}".lower(), reuses)
             for name in ["package.json", "package-lock.json"]:
-                shutil.copy(project / name, repo.path)
+                shutil.copy(project / name, repo.folder)
             repo.write(WORKFLOW, HEAD + NODE_JOB)
             for which in ["first", "second"]:
                 repo.write("test.js", f"{TESTS}// {which}\n")
@@ -84,9 +88,9 @@ def measure_pushes(node: Node, project: Path, turns: int) -> None:
         report(what, times[which, True], times[which, False], aim)
 
 
-def timed(node: Node, script: str, directory: Path) -> float:
+def timed(script: str, directory: Path) -> float:
     directory.mkdir()
-    node.settle()
+    settle()
     start = time.monotonic()
     run("sh", "-ec", script, cwd=directory)
     millis = (time.monotonic() - start) * 1000
@@ -94,8 +98,8 @@ def timed(node: Node, script: str, directory: Path) -> float:
     return millis
 
 
-def large_repository(node: Node, name: str) -> Repository:
-    repo = Repository(node, name, False)
+def large_repository(node: BenchNode, name: str) -> BenchRepository:
+    repo = BenchRepository(node, name, False)
     repo.write(WORKFLOW, HEAD + "      - run: cat src/0/0/0.txt\n")
     for number in range(20_000):
         repo.write(f"src/{number // 400}/{number // 20}/{number}.txt", os.urandom(1000).hex())
@@ -103,65 +107,65 @@ def large_repository(node: Node, name: str) -> Repository:
     return repo
 
 
-def measure_trial(node: Node, turns: int) -> None:
+def measure_trial(node: BenchNode, turns: int) -> None:
     """Compares a trial with committing the same edit and sending its webhook."""
     repo, clone = large_repository(node, "tried"), node.directory / "git/clone"
-    run("git", "clone", "-q", repo.path, clone)
+    run("git", "clone", "-q", repo.folder, clone)
     command = [str(node.binary), "workflow", "run", WORKFLOW, "--cluster", "--repo", repo.name]
     ours, theirs = [], []
     for turn in range(turns):
         edit = f"edit number {turn}"
-        node.settle()
+        settle()
         (clone / "src/0/0/0.txt").write_text(edit + "\n")
         start = time.monotonic()
-        with subprocess.Popen(command, cwd=clone, env=node.environment(), stdout=subprocess.PIPE, text=True) as trial:
+        with subprocess.Popen(command, cwd=clone, env=node.cli_variables(), stdout=subprocess.PIPE, text=True) as trial:
             (seen,) = [time.monotonic() for line in trial.stdout or [] if line.endswith(f" {edit}\n")]
         ours.append((seen - start) * 1000)
-        node.settle()
+        settle()
         repo.write("src/0/0/0.txt", edit)
         start = time.time() * 1000
-        repo.commit()
+        repo.commit_all()
         theirs.append(repo.push()[2]["steps"][1]["finished_at"] - start)
     report("trial, from an edit to its output", ours, theirs, "2000 ms")
 
 
-def measure_checkout(node: Node, turns: int) -> None:
+def measure_checkout(node: BenchNode, turns: int) -> None:
     repo = large_repository(node, "large")
     ours, theirs = [], []
     for turn in range(turns):
         for number in range(5):
             repo.write(f"src/0/0/{number}.txt", f"turn {turn}")
         ours.append(step_time(push(repo)[2], 0))
-        mirrors = [path.parent for path in (node.directory / "data").glob("*/*/HEAD")]
+        mirrors = [path.parent for path in node.data.glob("*/*/HEAD")]
         mirror = max(mirrors, key=lambda path: sum(pack.stat().st_size for pack in path.glob("objects/pack/*")))
         # The quickest checkout that plain git makes: it shares the mirror's objects.
         share = f"git init -q; echo {mirror}/objects >.git/objects/info/alternates"
-        theirs.append(timed(node, f"{share}; git checkout -q {repo.git('rev-parse', 'HEAD')}", node.directory / "fresh"))
+        theirs.append(timed(f"{share}; git checkout -q {repo.git('rev-parse', 'HEAD')}", node.directory / "fresh"))
     report("checkout of 20,000 files", ours, theirs, 0.2)
 
 
-def measure_cache(node: Node, turns: int) -> None:
-    repo = Repository(node, "cached", False)
+def measure_cache(node: BenchNode, turns: int) -> None:
+    repo = BenchRepository(node, "cached", False)
     repo.write(WORKFLOW, HEAD + CACHE_JOB)
     push(repo)
-    blobs = [path for path in (node.directory / "data/blobs").rglob("*") if path.is_file()]
+    blobs = [path for path in (node.data / "blobs").rglob("*") if path.is_file()]
     archive = max(blobs, key=lambda path: path.stat().st_size)
     ours, theirs = [], []
     for _ in range(turns):
         ours.append(step_time(push(repo)[2], 1))
-        theirs.append(timed(node, f"zstd -dc <{archive} | tar -x", node.directory / "fresh"))
+        theirs.append(timed(f"zstd -dc <{archive} | tar -x", node.directory / "fresh"))
     report("cache of 500 MB in 30,000 files", ours, theirs, 0.05)
 
 
-def measure_jobs(node: Node) -> None:
+def measure_jobs(node: BenchNode) -> None:
     for what, options, aim in [
         ("no-op job, one at a time", "--at-once 1 --jobs 12 --pause-ms 1200", 0.25),
         ("the same, without a pause", "--at-once 1 --jobs 15", 0.25),
         ("the same, 8 at once", "--at-once 8 --jobs 72", 1.0),
     ]:
-        node.settle()
+        settle()
         command = [str(node.binary), "bench", "jobs", "--json", "--image", "troupe/busybox:local", *options.split()]
-        stage = json.loads(subprocess.check_output(command, env=node.environment()))["stages"][0]
+        stage = json.loads(subprocess.check_output(command, env=node.cli_variables()))["stages"][0]
         report(what, [stage["troupe"]["latency"]["p50_ms"]], [stage["docker"]["latency"]["p50_ms"]], aim)
         print("   ", ", ".join(f"{one['phase']} {one['latency']['p50_ms']:.0f}" for one in stage["phases"] if one["latency"]))
 

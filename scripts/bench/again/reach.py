@@ -48,14 +48,14 @@ def plan(troupe: str, file: Path) -> dict[str, dict[str, Any]]:
 
 
 def judge(troupe: str, checkout: Path) -> Iterator[tuple[str, str, str]]:
-    """Yields the name of each job that installs, its verdict, and Troupe's reason."""
+    """Yields the name of each job that installs, how many of its installs are in the set-up, and Troupe's reason."""
     for file in sorted(checkout.glob(".github/workflows/*.y*ml")):
         jobs = yaml.safe_load(file.read_text()).get("jobs", {})
         for name, setup in plan(troupe, file).items():
             numbers = [number for number, step in enumerate(jobs[name].get("steps", []), 1) if installs(step, checkout)]
             if numbers:
-                verdict = "all" if setup["steps"] >= numbers[-1] else "some" if setup["steps"] >= numbers[0] else "none"
-                yield f"{checkout.name} {file.name} {name}", verdict, setup["why"]
+                share = "all" if setup["steps"] >= numbers[-1] else "some" if setup["steps"] >= numbers[0] else "none"
+                yield f"{checkout.name} {file.name} {name}", share, setup["why"]
 
 
 def main() -> None:
@@ -64,9 +64,9 @@ def main() -> None:
     parser.add_argument("checkouts", nargs="+", type=Path)
     arguments = parser.parse_args()
     rows = [row for checkout in arguments.checkouts for row in judge(arguments.troupe, checkout)]
-    for name, verdict, why in rows:
-        print(f"{verdict}\t{name}\t{why}")
-    print(f"{len(rows)} jobs; installing steps in the set-up: {dict(Counter(verdict for _, verdict, _ in rows))}")
+    for name, share, why in rows:
+        print(f"{share}\t{name}\t{why}")
+    print(f"{len(rows)} jobs; installing steps in the set-up: {dict(Counter(share for _, share, _ in rows))}")
 
 
 if __name__ == "__main__":

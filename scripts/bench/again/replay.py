@@ -9,13 +9,18 @@ import sys
 from collections import Counter
 from pathlib import Path
 
-from local_node import Repository, last_commits, started, without_and_with_reuse
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "lib"))
+
+from harness.bench import BenchRepository, started
+from harness.processes import run
 
 
-def build(repo: Repository, commit: str, workflow: str) -> tuple[tuple[str, list[str]], str]:
+def build(repo: BenchRepository, commit: str, workflow: str) -> tuple[tuple[str, list[str]], str]:
     """Returns the job's outcome with what it has installed, and what became of its set-up."""
-    repo.take_tree(commit, ".github/workflows/replay.yml", workflow)
-    repo.commit()
+    repo.git("read-tree", "-u", "--reset", commit)
+    repo.git("rm", "-rqf", "--ignore-unmatch", ".github/workflows")
+    repo.write(".github/workflows/replay.yml", workflow)
+    repo.commit_all()
     _, job, attempt = repo.push()
     log = repo.node.text(f"/v1/attempts/{attempt['id']}/log")
     installed = [line for line in log.splitlines() if line.startswith("installed ")]
@@ -33,10 +38,13 @@ def main() -> int:
     parser.add_argument("project", type=Path, help="a git repository")
     parser.add_argument("workflow", type=Path)
     args = parser.parse_args()
-    commits = last_commits(args.project, args.commits)
+    commits = run("git", "rev-list", "--first-parent", "--reverse", f"-{args.commits}", "HEAD", cwd=args.project).split()
     outcomes, reuses, differences = Counter[str](), Counter[str](), 0
     with started(args.troupe.resolve(), args.directory.resolve(), args.image) as node:
-        repos = without_and_with_reuse(node, args.project)
+        # Equal names give equal workspaces, whose path gets into programs.
+        repos = [BenchRepository(node, "off/project", reuses=False), BenchRepository(node, "on/project", reuses=True)]
+        for repo in repos:
+            repo.borrow_commits(args.project)
         for commit in commits:
             (fresh, _), (reusing, reuse) = (build(repo, commit, args.workflow.read_text()) for repo in repos)
             is_same = fresh == reusing and (bool(fresh[1]) or fresh[0] != "succeeded")

@@ -4,21 +4,23 @@ The builds take turns, each with a new node. The first push of a workflow finds 
 """
 
 import argparse
+import sys
 from collections import defaultdict
 from pathlib import Path
 from statistics import median
 
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "lib"))
+
 from beside_others import SHAPES, SLOTS, repository_for, time_troupe
-from local_node import Node, started
-from status_server import receive_statuses
+from harness.bench import BenchNode, settle, started
 
 
-def time_pushes(node: Node, shape: str, count: int) -> list[float]:
+def time_pushes(node: BenchNode, shape: str, count: int) -> list[float]:
     repo = repository_for(node, shape)
     times = []
     for _ in range(1 + count):
-        repo.commit()
-        node.settle()
+        repo.commit_all()
+        settle()
         times.append(time_troupe(repo))
     return times[1:]
 
@@ -31,10 +33,9 @@ def main() -> None:
     parser.add_argument("--turns", type=int, default=2)
     parser.add_argument("--pushes", type=int, default=4, help="of each workflow in each turn")
     args = parser.parse_args()
-    receive_statuses()
     times: dict[tuple[str, Path], list[float]] = defaultdict(list)
     for build in args.builds * args.turns:
-        with started(build.resolve(), args.directory.resolve(), args.image, {"TROUPE_NODE__SLOTS": str(SLOTS)}) as node:
+        with started(build.resolve(), args.directory.resolve(), args.image, {"node.slots": SLOTS}) as node:
             for shape in SHAPES:
                 times[shape, build] += time_pushes(node, shape, args.pushes)
     for shape in SHAPES:

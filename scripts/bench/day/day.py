@@ -8,6 +8,8 @@ import sys
 from pathlib import Path
 from typing import NamedTuple
 
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "lib"))
+
 import on_act
 import on_troupe
 from fill import fill
@@ -16,7 +18,6 @@ from prepare import PULLS_IN_A_WORKLOAD, WORKLOADS, Source, prepare
 from report import job_times, print_report
 from results import Side, load_side
 from schedule import Project, load_workload
-from status_server import receive_statuses
 
 DAY_SECONDS = 540
 
@@ -106,7 +107,6 @@ def chosen_projects(directory: Path, args: argparse.Namespace) -> list[Project]:
 def run_sides(directory: Path, args: argparse.Namespace) -> None:
     projects = [one.with_first_pulls(args.pulls) for one in chosen_projects(directory, args)]
     options = on_troupe.Options(directory, args.workload, None if args.one_by_one else args.seconds, not args.busy)
-    receive_statuses()
     for contender in args.sides * args.turns:
         folder = folder_of_next_turn(directory, contender.name)
         side = on_troupe.replay(contender.binary, contender.reuses, projects, folder, options)

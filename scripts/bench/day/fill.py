@@ -8,8 +8,9 @@ from pathlib import Path
 from subprocess import CalledProcessError
 
 import gitea
+from harness.bench import GIT_URL, started
+from harness.processes import Failure
 from image import IMAGE
-from local_node import GIT_URL, initialized
 from on_troupe import action_settings
 from prepare import create_borrowing
 from schedule import PUSHES, Event, Project
@@ -69,19 +70,18 @@ def play(team: Team, projects: list[Project], directory: Path) -> None:
 def fill(binary: Path, projects: list[Project], directory: Path) -> bool:
     """Runs until it is interrupted. Returns whether the cluster was complete by then."""
     folder = directory / "filled"
-    settings = action_settings(directory) | {
-        "TROUPE_ACTIONS__NODE_MUSL_URL": "",
-        "TROUPE_GITHUB_APP__API_URL": GIT_URL,
-        # Otherwise `troupe init` would save its login among the user's own.
-        "XDG_CONFIG_HOME": str(folder / "config"),
-    }
+    settings = action_settings(directory) | {"actions.node_musl_url": "", "github_app.api_url": GIT_URL}
     is_complete = False
-    with suppress(KeyboardInterrupt), initialized(binary, folder, IMAGE, settings) as node, gitea.running(folder / "forge"):
+    with (
+        suppress(KeyboardInterrupt),
+        started(binary, folder, IMAGE, settings, uses_init=True) as node,
+        gitea.running(folder / "forge"),
+    ):
         (folder / "git/actions").symlink_to(directory / "git/actions")
         try:
             play(Team(node), projects, directory)
             is_complete = True
-        except (CalledProcessError, OSError, SystemExit):
+        except (CalledProcessError, Failure, OSError, SystemExit):
             # The node keeps running, because its pages show what has gone wrong.
             traceback.print_exc()
         print(f"The cluster is {'full' if is_complete else 'incomplete'}. Press Ctrl-C to stop and delete it.", flush=True)

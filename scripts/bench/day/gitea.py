@@ -10,7 +10,8 @@ from typing import Any
 from urllib.error import URLError
 from urllib.request import Request, urlopen
 
-from local_node import PORT, run, until
+from harness.bench import PORT
+from harness.processes import run, until
 
 GITEA_PORT = PORT + 4
 GITEA_URL = f"http://127.0.0.1:{GITEA_PORT}"

@@ -7,7 +7,7 @@ import hashlib
 import shutil
 from pathlib import Path
 
-from local_node import run
+from harness.processes import run
 
 BASE = "troupe/runner-small:local"
 INSTALLER = Path(__file__).resolve().with_name("install-tools.sh")

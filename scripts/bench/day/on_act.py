@@ -11,9 +11,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from harness.bench import GIT_URL
+from harness.processes import run
 from image import IMAGE
 from languages import LANGUAGES
-from local_node import GIT_URL, run
 from prepare import create_borrowing, git
 from results import Build, Job, Side
 from schedule import Event, load_workload

@@ -10,12 +10,14 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
+from harness.bench import BenchNode, BenchRepository, machine_ticks, settle, started
+from harness.forge import Report
+from harness.node import Settings
+from harness.processes import run, until
 from image import IMAGE
 from languages import LANGUAGES
-from local_node import Node, Repository, initialized, machine_ticks, run, until
 from results import Build, Job, Side
 from schedule import NIGHTLY_PART, PUSHES, Event, Project, arrivals
-from status_server import REPORTS, STATUS_PORT, Report
 from webhooks import Branches
 
 # The nightly workflows are enabled for this long before their minute, and after it.
@@ -30,7 +32,7 @@ class Options:
     waits_for_idle_machine: bool
 
 
-def list_all(node: Node, path: str) -> list[Any]:
+def list_all(node: BenchNode, path: str) -> list[Any]:
     page = node.call(path)
     items = list(page["items"])
     while page["next"]:
@@ -39,7 +41,7 @@ def list_all(node: Node, path: str) -> list[Any]:
     return items
 
 
-def wait_for_runs(node: Node) -> None:
+def wait_for_runs(node: BenchNode) -> None:
     def have_ended() -> bool:
         # The list of runs lacks those that the node starts by itself, such as for snapshots.
         if node.call("/v1/queue")["queued"] or list_all(node, "/v1/nodes")[0]["busy"]:
@@ -50,11 +52,11 @@ def wait_for_runs(node: Node) -> None:
     until("all runs have ended", have_ended, 1)
 
 
-def status_changes(build: Build) -> list[Report]:
+def status_changes(node: BenchNode, build: Build) -> list[Report]:
     """Returns the statuses of the build's commit that differ in their state from the one before."""
     states: dict[str, str] = {}
     changes = []
-    for report in REPORTS.queue.copy():
+    for report in node.forge.reports.queue.copy():
         is_own = report.path.endswith(build.event.commit) and report.millis / 1000 >= build.sent_at
         if is_own and states.get(report.body["context"]) != report.body["state"]:
             states[report.body["context"]] = report.body["state"]
@@ -62,13 +64,13 @@ def status_changes(build: Build) -> list[Report]:
     return changes
 
 
-def add_status_times(build: Build, run_count: int) -> None:
+def add_status_times(node: BenchNode, build: Build, run_count: int) -> None:
     def are_final() -> bool:
-        states = {report.body["context"]: report.body["state"] for report in status_changes(build)}
+        states = {report.body["context"]: report.body["state"] for report in status_changes(node, build)}
         return sum(name.count(" / ") == 1 and state != "pending" for name, state in states.items()) >= run_count
 
     until(f"the forge has the final statuses of {build.event.name}", are_final)
-    changes = [report for report in status_changes(build) if report.body["state"] != "pending"]
+    changes = [report for report in status_changes(node, build) if report.body["state"] != "pending"]
     build.verdict_at = max(build.verdict_at, changes[-1].millis / 1000)
     red = [report for report in changes if report.body["state"] == "failure"]
     build.red_at = next((report.millis / 1000 for report in red), None)
@@ -78,15 +80,15 @@ def add_status_times(build: Build, run_count: int) -> None:
 class Player:
     """Sends the events of one project."""
 
-    def __init__(self, node: Node, project: Project, commits: Path, reuses: bool | None) -> None:
+    def __init__(self, node: BenchNode, project: Project, commits: Path, reuses: bool | None) -> None:
         self.node = node
         self.project = project
         self.branches = Branches(project)
         self.builds: list[Build] = []
-        self.repo = Repository(node, project.repository, reuses)
+        self.repo = BenchRepository(node, project.repository, reuses)
         self.repo.borrow_commits(commits)
         self.repo.git("symbolic-ref", "HEAD", f"refs/heads/{project.branch}")
-        self.repo.send_statuses_to(STATUS_PORT)
+        self.repo.send_statuses()
 
     def send_base(self) -> None:
         """A workflow can be disabled only once the node knows it. That must happen before the next full minute."""
@@ -114,7 +116,7 @@ class Player:
                 self.repo.git("update-ref", ref, commit)
         self.builds.append(Build(event, time.time()))
         for name, body in hooks.items():
-            self.repo.send(name, body)
+            self.repo.deliver(name, body)
         print(time.strftime("%X"), event.name, flush=True)
 
     def finished_runs(self) -> list[Any]:
@@ -151,7 +153,7 @@ class Player:
             build.jobs = [self.read_job(build, one, job) for one in runs for job in one["jobs"] if job["form"] == "job"]
             build.verdict_at = max((one["finished_at"] / 1000 for one in runs), default=build.sent_at)
             if runs and build.event.kind in PUSHES:
-                add_status_times(build, len(runs))
+                add_status_times(self.node, build, len(runs))
         return self.builds
 
 
@@ -170,24 +172,24 @@ def play_day(players: dict[str, Player], seconds: float) -> None:
     clock.run()
 
 
-def describe(node: Node) -> str:
+def describe(node: BenchNode) -> str:
     own = list_all(node, "/v1/nodes")[0]
     reuse = "on" if list_all(node, "/v1/repos")[0].get("reuse_setup") else "off"
     return f"{run(node.binary, '--version')}, {own['slots']} slots, {own['cpu_millis'] / 1000:g} CPUs, reuse {reuse}"
 
 
-def action_settings(directory: Path) -> dict[str, str]:
-    return {"TROUPE_ACTIONS__NODE_DIRECTORY": str(directory / "tools"), "TROUPE_ACTIONS__NODE_URL": ""}
+def action_settings(directory: Path) -> Settings:
+    return {"actions.node_directory": str(directory / "tools"), "actions.node_url": ""}
 
 
 def replay(binary: Path, reuses: bool | None, projects: list[Project], folder: Path, options: Options) -> Side:
     """`folder` is emptied, and keeps the logs of the node and its jobs."""
-    with initialized(binary, folder, IMAGE, action_settings(options.directory)) as node:
+    with started(binary, folder, IMAGE, action_settings(options.directory), uses_init=True) as node:
 
         def come_to_rest() -> None:
             wait_for_runs(node)
             if options.waits_for_idle_machine:
-                node.settle()
+                settle()
 
         (folder / "git/actions").symlink_to(options.directory / "git/actions")
         players = {one.language: Player(node, one, options.directory / "projects" / one.language, reuses) for one in projects}

@@ -15,13 +15,14 @@ from gitea import (
     Checkout,
     create_connection_token,
 )
-from local_node import Node, until
+from harness.bench import BenchNode
+from harness.processes import until
 from on_troupe import list_all
 
 CONNECTION = "gitea"
 
 
-def sign_in(node: Node, person: str) -> str:
+def sign_in(node: BenchNode, person: str) -> str:
     """Sends the forms that a browser would send, and returns a new token of the person."""
     browser = build_opener(HTTPCookieProcessor())
 
@@ -44,7 +45,7 @@ def sign_in(node: Node, person: str) -> str:
 
 
 class Team:
-    def __init__(self, node: Node) -> None:
+    def __init__(self, node: BenchNode) -> None:
         self.node = node
         self.tokens = node.directory / "tokens"
 
@@ -61,7 +62,7 @@ class Team:
     def troupe(self, person: str | None, *words: str, given: str = "") -> str:
         """None stands for the node's first token."""
         own = {"TROUPE_TOKEN": (self.tokens / person).read_text()} if person else {}
-        variables = self.node.environment() | own
+        variables = self.node.cli_variables() | own
         return subprocess.check_output([self.node.binary, *words], env=variables, input=given, text=True).strip()
 
     def add_repository(self, name: str, default_branch: str) -> Checkout:

@@ -9,7 +9,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from soak_cluster import SLOTS, WARM_PER_SLOT, Node, docker
+from harness import docker
+from harness.node import Node
+from harness.processes import run
+from soak_cluster import SLOTS, WARM_PER_SLOT, warm_containers
 
 # The first match decides the row of a path in the data directory.
 FILE_ROWS = {
@@ -58,7 +61,7 @@ class Census:
 
 
 def list_control_groups(node: Node, attempts: list[Any]) -> list[str]:
-    node_id = node.id()
+    node_id = docker.node_id(node)
     own = {hashlib.sha256(f"{node_id} {attempt['id']}".encode()).hexdigest()[:24] for attempt in attempts}
     found = {name for _, folders, _ in os.walk("/sys/fs/cgroup") for name in folders}
     return [name for name in found if name.partition("troupe_")[2][:24] in own]
@@ -66,16 +69,16 @@ def list_control_groups(node: Node, attempts: list[Any]) -> list[str]:
 
 def take_census(node: Node, attempts: list[Any], raft_entries: int) -> Census:
     names: dict[str, list[str]] = defaultdict(list)
-    containers = node.containers()
-    warm = node.warm_containers()
+    containers = docker.containers(node)
+    warm = warm_containers(node)
     names["warm containers"] = sorted(warm)
     names["other containers"] = sorted(containers - warm)
     names["control groups"] = list_control_groups(node, attempts)
     for kind in ("network", "volume", "image"):
-        names[f"{kind}s"] = node.listed(kind, "-q")
+        names[f"{kind}s"] = docker.listed(node, kind, "-q")
     for network in names["networks"]:
-        endpoints = docker("network", "inspect", "--format", "{{range .Containers}}{{println .Name}}{{end}}", network)
-        names["stale endpoints"] += [name for name in endpoints if name and name not in containers]
+        endpoints = run("docker", "network", "inspect", "--format", "{{range .Containers}}{{println .Name}}{{end}}", network)
+        names["stale endpoints"] += [name for name in endpoints.split() if name not in containers]
     for parent, folders, files in os.walk(node.data):
         for name in folders + files:
             path = str(Path(parent, name).relative_to(node.data))

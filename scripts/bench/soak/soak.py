@@ -7,6 +7,7 @@ but history grows. The seed repeats the jobs and the restarts, but not their tim
 import argparse
 import itertools
 import json
+import os
 import shutil
 import signal
 import sys
@@ -16,18 +17,15 @@ from contextlib import ExitStack
 from pathlib import Path
 from random import Random
 
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "lib"))
+
 from census import ROWS, Census, take_census
-from git_server import serving
-from soak_cluster import (
-    GIT_PORT,
-    IMAGE,
-    Cluster,
-    Failure,
-    Node,
-    count_objects,
-    docker,
-    start_seaweed,
-)
+from harness.docker import containers
+from harness.forge import Forge
+from harness.node import BUSYBOX, Node
+from harness.processes import Failure, run, wait_seconds
+from harness.repository import Repository
+from soak_cluster import count_objects, start_cluster, start_seaweed, warm_containers
 from workload import Push, Workload, plan_push
 
 OPEN_PUSHES = 2
@@ -38,9 +36,9 @@ Censuses = dict[str, Census]
 
 
 class Soak:
-    def __init__(self, workload: Workload, seed: int, restart_every: int) -> None:
+    def __init__(self, nodes: list[Node], workload: Workload, seed: int, restart_every: int) -> None:
         self.workload = workload
-        self.nodes = workload.cluster.nodes
+        self.nodes = nodes
         self.problems = workload.problems
         self.random = Random(seed)
         self.restart_every = restart_every
@@ -75,8 +73,11 @@ class Soak:
 
     def stop(self, node: Node, how: signal.Signals) -> None:
         print(f"{self.jobs} jobs sent, {len(self.problems)} problems: {how.name} to {node.name}", flush=True)
-        node.stop(how)
-        if how == signal.SIGTERM and (left := node.warm_containers("--all")):
+        node.check_alive()
+        node.process.send_signal(how)
+        if node.process.wait(wait_seconds()) and how == signal.SIGTERM:
+            raise Failure(f"{node.name} has exited with {node.process.returncode} after SIGTERM")
+        if how == signal.SIGTERM and (left := warm_containers(node, "--all")):
             self.problems.append(f"{node.name} has stopped and left the warm containers {sorted(left)}")
 
     def settled_census(self, earlier: Censuses, out: Path) -> Censuses:
@@ -84,7 +85,7 @@ class Soak:
         deadline = time.monotonic() + SETTLE_SECONDS
         last_files = None
         while True:
-            entries = self.workload.cluster.call("/v1/cluster")["applied"]
+            entries = self.nodes[0].call("/v1/cluster")["applied"]
             now = {node.name: take_census(node, self.workload.attempts, entries) for node in self.nodes}
             excesses = [f"{name}: {text}" for name, one in now.items() for text in one.excesses(earlier.get(name))]
             files = [one.count("other files") for one in now.values()]
@@ -103,7 +104,7 @@ class Soak:
     def stop_all(self) -> None:
         for node in reversed(self.nodes):
             self.stop(node, signal.SIGTERM)
-            if left := node.containers():
+            if left := containers(node):
                 self.problems.append(f"{node.name} was idle, but has left the containers {sorted(left)}")
             if not self.workload.counts[f"on {node.name}"]:
                 self.problems.append(f"{node.name} has run no job")
@@ -126,19 +127,21 @@ def parse_arguments() -> argparse.Namespace:
 
 def main() -> None:
     args = parse_arguments()
-    if not docker("images", "-q", IMAGE):
-        sys.exit(f"cannot find the image {IMAGE}; run scripts/base-image.sh")
+    if not run("docker", "images", "-q", BUSYBOX):
+        sys.exit(f"cannot find the image {BUSYBOX}; run scripts/base-image.sh")
     # The servers are stopped after SIGTERM too.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
+    os.environ.setdefault("TROUPE_WAIT_SECONDS", "300")
     args.out.mkdir(parents=True, exist_ok=True)
     out = Path(tempfile.mkdtemp(dir=args.out)).resolve()
     print(f"seed {args.seed}; logs and the names of all that is counted are in {out}", flush=True)
     began = time.monotonic()
     with ExitStack() as stack:
-        stack.enter_context(serving(out, GIT_PORT))
-        start_seaweed(args.weed.resolve(), out / "seaweed", stack)
-        workload = Workload(Cluster(args.troupe.resolve(), out, stack), out / "repository")
-        soak = Soak(workload, args.seed, args.restart_every)
+        forge = stack.enter_context(Forge(out / "git"))
+        start_seaweed(args.weed.resolve(), out / "seaweed", forge, stack)
+        nodes = start_cluster(args.troupe, out, forge, stack)
+        workload = Workload(Repository(nodes[0], forge, "soak"))
+        soak = Soak(nodes, workload, args.seed, args.restart_every)
         censuses: Censuses = {}
         try:
             for jobs in (args.first, args.jobs):

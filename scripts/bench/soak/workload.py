@@ -1,17 +1,15 @@
 """Pushes of small workflows, and the checks of how their jobs have ended."""
 
-import hashlib
-import hmac
 import json
-import subprocess
 import time
 from collections import Counter
 from dataclasses import dataclass, field
-from pathlib import Path
 from random import Random
 from typing import Any
 
-from soak_cluster import ENVIRONMENT, GIT_URL, IMAGE, SECRET, Cluster, Failure
+from harness.node import BUSYBOX
+from harness.processes import Failure
+from harness.repository import WEBHOOK_SECRET, Repository
 
 JOBS_PER_PUSH = 10
 # A service costs four containers, so it is rare.
@@ -55,40 +53,29 @@ def describe_job(kind: str, push: Push) -> dict[str, Any]:
         upload = {"name": "${{ github.job }}", "path": "mark"}
         steps = [{"run": f"{script} >mark"}, {"uses": "actions/upload-artifact@v4", "with": upload}]
     elif kind == "volume":
-        job["container"] = {"image": IMAGE, "volumes": ["kept:/kept"]}
+        job["container"] = {"image": BUSYBOX, "volumes": ["kept:/kept"]}
         steps = [{"run": "touch /kept/file"}]
     elif kind == "service":
-        job["services"] = {"web": {"image": IMAGE, "command": "httpd -f -p 8000 -h /etc", "ports": ["8080:8000"]}}
+        job["services"] = {"web": {"image": BUSYBOX, "command": "httpd -f -p 8000 -h /etc", "ports": ["8080:8000"]}}
         steps = [{"run": "until wget -qO- http://127.0.0.1:8080/hostname; do sleep 1; done", "timeout-minutes": 2}]
     ending = "sleep 900" if push.cancel_after_seconds is not None else f"exit {int(kind == 'failure')}"
     return job | {"steps": [*steps, {"run": f"echo result $({script}); {ending}"}]}
 
 
 class Workload:
-    def __init__(self, cluster: Cluster, repository: Path) -> None:
-        self.cluster = cluster
+    def __init__(self, repository: Repository) -> None:
         self.repository = repository
+        self.node = repository.node
         self.counts: Counter[str] = Counter()
         self.attempts: list[Any] = []
         self.problems: list[str] = []
-        (repository / ".github/workflows").mkdir(parents=True)
-        self.git("init", "-q", "-b", "main")
-        cluster.call("/v1/repos/soak", "PUT", {"clone_url": f"{GIT_URL}/{repository.name}", "webhook_secret": SECRET})
-
-    def git(self, *words: str) -> str:
-        command = ["git", "-c", "user.name=soak", "-c", "user.email=soak@example.com", *words]
-        return subprocess.check_output(command, cwd=self.repository, env=ENVIRONMENT, text=True).strip()
+        self.node.call(f"/v1/repos/{repository.name}", "PUT", {"clone_url": repository.url, "webhook_secret": WEBHOOK_SECRET})
 
     def send(self, push: Push) -> None:
         workflow = {"on": "push", "jobs": {name: describe_job(kind, push) for name, kind in push.kinds.items()}}
-        (self.repository / ".github/workflows/soak.yml").write_text(json.dumps(workflow, indent=2))
-        (self.repository / "mark").write_text(push.mark)
-        self.git("add", "--all")
-        self.git("commit", "-q", "-m", push.mark)
-        body = {"ref": "refs/heads/main", "after": self.git("rev-parse", "HEAD"), "sender": {"login": "soak"}}
-        signature = hmac.new(SECRET.encode(), json.dumps(body).encode(), hashlib.sha256).hexdigest()
-        headers = {"X-GitHub-Event": "push", "X-GitHub-Delivery": push.mark, "X-Hub-Signature-256": f"sha256={signature}"}
-        push.delivery = self.cluster.call("/v1/hooks/soak", "POST", body, headers)["delivery"]
+        self.repository.write(".github/workflows/soak.yml", json.dumps(workflow, indent=2))
+        self.repository.write("mark", push.mark)
+        push.delivery = self.repository.deliver_push(self.repository.commit_all(push.mark))
 
     def advance(self, push: Push) -> bool:
         """Cancels the run when that is due, and checks it when it has ended. Returns whether it has."""
@@ -96,9 +83,9 @@ class Workload:
         if now > push.sent_at + PUSH_TIMEOUT_SECONDS:
             raise Failure(f"timed out waiting for {push}")
         if not push.run:
-            push.run = "".join(self.cluster.call(f"/v1/deliveries/{push.delivery}").get("runs") or [])
+            push.run = "".join(self.node.call(f"/v1/deliveries/{push.delivery}").get("runs") or [])
             return False
-        run = self.cluster.call(f"/v1/runs/{push.run}")
+        run = self.node.call(f"/v1/runs/{push.run}")
         if run["outcome"]:
             if {job["name"] for job in run.get("jobs", [])} != set(push.kinds):
                 raise Failure(f"{push.mark} has the wrong jobs: {run}")
@@ -108,13 +95,13 @@ class Workload:
         if push.cancel_after_seconds is not None and all(job["attempts"] for job in run["jobs"]):
             push.started_at = push.started_at or now
             if not push.is_cancelled and now >= push.started_at + push.cancel_after_seconds:
-                self.cluster.text(f"/v1/runs/{push.run}/cancel", "POST")
+                self.node.text(f"/v1/runs/{push.run}/cancel", "POST")
                 push.is_cancelled = True
         return False
 
     def check_job(self, push: Push, job: Any) -> None:
         kind = push.kinds[job["name"]]
-        attempts = self.cluster.call(f"/v1/jobs/{job['id']}/attempts")["items"]
+        attempts = self.node.call(f"/v1/jobs/{job['id']}/attempts")["items"]
         self.attempts += attempts
         self.counts.update([f"kind {kind}", f"outcome {job['outcome']}", *(f"on {one['node_name']}" for one in attempts)])
         subject = f"{job['name']} of {push.mark} ({job['id']})"
@@ -125,8 +112,8 @@ class Workload:
             self.problems.append(f"{subject} should have {expected} in one attempt, but has {job['outcome']}: {ends}")
         elif not push.is_cancelled:
             path = f"/v1/attempts/{attempts[0]['id']}"
-            log = self.cluster.text(f"{path}/log")
+            log = self.node.text(f"{path}/log")
             if log.splitlines().count(f"result {push.mark}") != 1:
                 self.problems.append(f"{subject} has the wrong log: {log!r}")
-            if kind == "artifact" and self.cluster.text(f"{path}/artifacts/mark?name={job['name']}").strip() != push.mark:
+            if kind == "artifact" and self.node.text(f"{path}/artifacts/mark?name={job['name']}").strip() != push.mark:
                 self.problems.append(f"{subject} has the wrong artifact")

@@ -9,17 +9,17 @@ import argparse
 import json
 import os
 import re
-import secrets
-import socket
 import subprocess
 import sys
 import tempfile
-import threading
-import time
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "lib"))
+
 from cases import CASES, Case
+from harness.forge import Forge
+from harness.node import Node
+from harness.processes import until
 
 HERE = Path(__file__).resolve().parent
 Reports = dict[str, dict[str, object]]
@@ -40,35 +40,6 @@ def shell(script: str, folder: Path) -> None:
     subprocess.run(["sh", "-ec", script], cwd=folder, check=True)
 
 
-def serve_git(root: Path) -> str:
-    """Serves the repositories below `root` on loopback. Returns the URL."""
-
-    class Handler(BaseHTTPRequestHandler):
-        def answer(self) -> None:
-            path, _, query = self.path.partition("?")
-            cgi = {
-                "GIT_PROJECT_ROOT": str(root),
-                "GIT_HTTP_EXPORT_ALL": "1",
-                "GIT_PROTOCOL": self.headers.get("Git-Protocol", ""),
-                "PATH_INFO": path,
-                "QUERY_STRING": query,
-                "REQUEST_METHOD": self.command,
-                "CONTENT_TYPE": self.headers.get("Content-Type", ""),
-                "HTTP_CONTENT_ENCODING": self.headers.get("Content-Encoding", ""),
-            }
-            body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
-            done = subprocess.run(["git", "http-backend"], input=body, env=os.environ | cgi, capture_output=True, check=False)
-            head, _, content = done.stdout.partition(b"\r\n\r\n")
-            status = re.search(rb"Status: (\d+)", head)
-            self.wfile.write(b"HTTP/1.0 %s -\r\n%s\r\n\r\n%s" % (status[1] if status else b"200", head, content))
-
-        do_GET = do_POST = answer
-
-    server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
-    threading.Thread(target=server.serve_forever, daemon=True).start()
-    return f"http://127.0.0.1:{server.server_port}"
-
-
 def workflow(cases: list[Case], forge: str) -> str:
     def job(case: Case) -> dict[str, object]:
         steps = [{"id": f"step{number}", **step} for number, step in enumerate(case.steps, 1)]
@@ -82,56 +53,27 @@ def workflow(cases: list[Case], forge: str) -> str:
     return json.dumps({"on": "workflow_dispatch", "env": env, "jobs": jobs}, indent=1, ensure_ascii=False)
 
 
-def free_address() -> str:
-    with socket.create_server(("127.0.0.1", 0)) as server:
-        return f"127.0.0.1:{server.getsockname()[1]}"
-
-
 def reports(binary: Path, folder: Path, forge: str, source: str, file: str) -> Reports:
     """Runs a workflow on a new node."""
-    shell(f"'{binary}' ca init >/dev/null; '{binary}' ca issue node-1 >/dev/null", folder)
-    (folder / "key").touch(0o600)
-    (folder / "key").write_text(secrets.token_hex(32))
-    address = free_address()
-    (folder / "node.toml").write_text(f"""
-        node.labels = ["compare"]
-        runner.executor = "fake"
-        secrets.key_file = "key"
-        http.listen = "{address}"
-        cluster.listen = "{free_address()}"
-        metrics.listen = "{free_address()}"
-        actions.source = "{source}"
-        actions.sources.published = "{forge}"
-        actions.prefer_javascript = {json.dumps(file == "published.yml")}
-    """)
+    with Node(binary, folder / "node") as node:
+        node.variables = dict(os.environ)
+        node.settings |= {
+            "node.labels": ["compare"],
+            "runner.executor": "fake",
+            "actions.source": source,
+            "actions.sources.published": forge,
+            "actions.prefer_javascript": file == "published.yml",
+        }
+        node.create()
+        node.callback(node.stop)
 
-    def troupe(*args: str, check: bool = True) -> str:
-        client = {"TROUPE_ADDR": f"http://{address}", "TROUPE_TOKEN": (folder / "data/admin-token").read_text().strip()}
-        done = subprocess.run([binary, *args], env=os.environ | client, input="token", capture_output=True, text=True, check=False)
-        if check and done.returncode:
-            raise ChildProcessError(done.stderr)
-        return done.stdout
+        node.cli(f"repo add team/app {forge}/team/app --secret compare-actions --build-merge true")
+        node.cli("secret set team/app GITHUB_TOKEN", given="token")
+        node.cli("dispatch team/app", file)
+        until("the dispatch has a run", lambda: node.get("runs")["items"])
+        said = node.try_cli("run watch team/app#1").stdout
+        lines = node.try_cli("logs team/app#1").stdout
 
-    command = [str(binary), "node", "--config", "node.toml"]
-    with (folder / "node.log").open("w") as log, subprocess.Popen(command, cwd=folder, stderr=log) as node:
-        try:
-            while True:
-                try:
-                    # This is refused until the node has a token, leads, and knows its own release.
-                    troupe("repo", "add", "team/app", f"{forge}/team/app", "--secret", "compare-actions", "--build-merge", "true")
-                    break
-                except (FileNotFoundError, ChildProcessError):
-                    if node.poll() is not None:
-                        sys.exit((folder / "node.log").read_text())
-                    time.sleep(0.2)
-            troupe("secret", "set", "team/app", "GITHUB_TOKEN")
-            troupe("dispatch", "team/app", file)
-            while not json.loads(troupe("runs", "--json"))["items"]:
-                time.sleep(0.2)
-            said = troupe("run", "watch", "team/app#1", check=False)
-            lines = troupe("logs", "team/app#1", check=False)
-        finally:
-            node.terminate()
     found: Reports = {}
     for report in re.findall(r"REPORT (\{.*)", lines):
         found |= json.loads(report)
@@ -148,9 +90,11 @@ def main() -> int:
     args = parser.parse_args()
     cases = [case for case in CASES if re.search(args.only, case.name)]
     docs = " ".join(" ".join(file.read_text().split()) for file in (HERE / "../../../docs/reference").glob("*.md"))
-    with tempfile.TemporaryDirectory() as temporary:
+    # One command waits for all cases.
+    os.environ.setdefault("TROUPE_WAIT_SECONDS", "3600")
+    with tempfile.TemporaryDirectory() as temporary, Forge(Path(temporary, "git")) as server:
         top = Path(temporary)
-        forge = serve_git(top / "git")
+        forge = server.url
         shell(HISTORY, top / "git/team/lib")
         shell(f"{HISTORY}\nmkdir -p .github/workflows", top / "git/team/app")
         # No setting turns the built-in checkout off, so the published one gets another owner.

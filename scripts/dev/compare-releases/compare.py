@@ -7,46 +7,44 @@ TROUPE_WAIT_SECONDS limits each wait (default: 120).
 
 import argparse
 import importlib
-import re
 import subprocess
+import sys
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from cluster import Build, Cluster, ScenarioError
-from project import Project
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "lib"))
+
+from harness.processes import Failure
+from harness.project import Project
+from harness.sandbox import Sandbox
+from releases import COMMITS, find_binary
 from scenario import SCENARIOS, Effects, Scenario, Steps
 
 HERE = Path(__file__).resolve().parent
-RELEASED = (HERE / "../../../tests/chaos/src/released.rs").read_text()
-COMMITS = dict(re.findall(r'/// Release (\d+\.\d+)\..*\n.*"(\w{40})"', RELEASED))
 SCENARIOS_AT_ONCE = 4
-
-
-def find_build(name: str) -> Build:
-    if name not in COMMITS:
-        return Build(Path(name).resolve(strict=True), None)
-    binary = subprocess.check_output([HERE.parent / "released-binary.sh", COMMITS[name]], text=True)
-    return Build(Path(binary.strip()), COMMITS[name])
 
 
 def advance(steps: Steps) -> Effects:
     try:
         return next(steps, None) or {}
-    except (ScenarioError, subprocess.TimeoutExpired) as error:
+    except (Failure, subprocess.TimeoutExpired) as error:
         return {"error": str(error)}
 
 
-def play(scenarios: list[Scenario], first: Build, second: Build) -> list[Effects]:
+def play(scenarios: list[Scenario], first: Path, second: Path) -> list[Effects]:
     with (
         TemporaryDirectory(prefix="troupe-", ignore_cleanup_errors=True) as folder,
-        Cluster(Path(folder), first) as cluster,
+        Sandbox(first, Path(folder)) as node,
         ThreadPoolExecutor(SCENARIOS_AT_ONCE) as pool,
     ):
-        cluster.create()
-        begun = [one.play(Project(cluster, one.play.__name__)) for one in scenarios]
+        node.create()
+        begun = [one.play(Project(node, one.play.__name__)) for one in scenarios]
         errors = list(pool.map(advance, begun))
-        cluster.restart(second)
+
+        node.stop()
+        node.binary = second
+        node.start()
         return [error or effects for error, effects in zip(errors, pool.map(advance, begun), strict=True)]
 
 
@@ -60,13 +58,13 @@ def differences(scenario: Scenario, old: Effects, new: Effects) -> list[str]:
     return [f"{name}: expected {expected.get(name)!r}, found {new.get(name)!r}" for name in names]
 
 
-def compare(release: str, candidate: Build, part: str) -> bool:
+def compare(release: str, candidate: Path, part: str) -> bool:
     scenarios = [one for one in SCENARIOS if release in one.releases and part in one.play.__name__]
     if not scenarios:
         raise SystemExit(f"cannot find such a scenario of release {release}")
-    released = find_build(release)
+    released = find_binary(release)
     with ThreadPoolExecutor() as pool:
-        old, new = pool.map(lambda build: play(scenarios, released, build), [released, candidate])
+        old, new = pool.map(lambda binary: play(scenarios, released, binary), [released, candidate])
     found = list(map(differences, scenarios, old, new))
     for scenario, lines in zip(scenarios, found, strict=True):
         print(f"{'FAIL' if lines else 'ok  '} {release} {scenario.play.__name__}", *lines, sep="\n       ", flush=True)
@@ -75,15 +73,15 @@ def compare(release: str, candidate: Build, part: str) -> bool:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("candidate", help="a binary of the working tree, or a release such as 0.4")
+    parser.add_argument("candidate", help="a binary of the working tree, or a release such as 0.5")
     parser.add_argument("releases", nargs="+", choices=COMMITS)
     parser.add_argument("--only", default="", metavar="TEXT", help="play the scenarios whose names contain this")
     arguments = parser.parse_args()
     for file in sorted(HERE.glob("of_*.py")):
         importlib.import_module(file.stem)
-    candidate = find_build(arguments.candidate)
-    verdicts = [compare(release, candidate, arguments.only) for release in arguments.releases]
-    raise SystemExit(0 if all(verdicts) else 1)
+    candidate = find_binary(arguments.candidate)
+    results = [compare(release, candidate, arguments.only) for release in arguments.releases]
+    raise SystemExit(0 if all(results) else 1)
 
 
 if __name__ == "__main__":

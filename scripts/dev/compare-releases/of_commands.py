@@ -2,8 +2,8 @@
 
 import json
 
-from cluster import until
-from project import Project, job, workflow
+from harness.processes import until
+from harness.project import CHECKOUT, Project, job, workflow
 from scenario import EVERY_RELEASE, Steps, documented
 
 
@@ -25,36 +25,38 @@ def deployment_waits_for_its_approval(project: Project) -> Steps:
 
 
 @documented("0.1 0.2 0.3", needs_approval=False, succeeds=True, today={"needs_approval": True, "succeeds": False})
-@documented("0.4", needs_approval=True, succeeds=True)
+@documented("0.4 0.5", needs_approval=True, succeeds=True)
 def environment_is_set_without_options(project: Project) -> Steps:
     hold_deployment(project)
     yield None
-    done = project.cluster.try_cli(f"environment set {project.name} live")
+    done = project.node.try_cli(f"environment set {project.name} live")
     [environment] = json.loads(project.cli("environment list REPO --json"))["items"]
     yield {"needs_approval": environment["approval"], "succeeds": done.returncode == 0}
 
 
 @documented("0.1 0.2 0.3", outcome="succeeded", today={"outcome": "failed", "names_failure": True})
 @documented("0.4", outcome="failed", today={"names_failure": True})
+@documented("0.5", outcome="failed", names_failure=True)
 def environment_is_removed_while_a_job_waits(project: Project) -> Steps:
     run = hold_deployment(project)
     yield None
-    done = project.cluster.try_cli(f"environment remove {project.name} live")
+    done = project.node.try_cli(f"environment remove {project.name} live")
     yield project.effects(run) | {"names_failure": f"{run}.0" in done.stderr, "code": done.returncode}
 
 
 @documented("0.3", keeps_secret=False, says_removed=True, today={"keeps_secret": True, "says_removed": False})
 @documented("0.4", keeps_secret=True, says_removed=True)
+@documented("0.5", keeps_secret=True, says_removed=False)
 def repository_is_disabled_and_enabled_again(project: Project) -> Steps:
-    cluster = project.cluster
+    node = project.node
     credentials = {"token": "of-ann", "client_id": "troupe", "client_secret": "not-a-real-secret"}
-    cluster.request("PUT", "/v1/connections/forge", {"kind": "gitea", "url": cluster.forge.url, "groups": ["acme"], **credentials})
+    node.call("/v1/connections/forge", "PUT", {"kind": "gitea", "url": project.forge.url, "groups": ["acme"], **credentials})
     path = f"/v1/connections/forge/repos/{project.name}"
-    cluster.request("PUT", path)
+    node.call(path, "PUT")
     project.cli("secret set REPO WORD", given="sesame")
     yield None
-    answer = json.loads(cluster.request("DELETE", path))
-    cluster.request("PUT", path)
+    answer = node.call(path, "DELETE")
+    node.call(path, "PUT")
     yield {"keeps_secret": "WORD" in project.cli("secret list REPO"), "says_removed": answer["removed"] == project.name}
 
 
@@ -71,7 +73,7 @@ def removed_repository_loses_its_secrets_but_not_its_runs(project: Project) -> S
 
 
 @documented("0.1 0.2", got="main live")
-@documented("0.3 0.4", got="trunk live")
+@documented("0.3 0.4 0.5", got="trunk live")
 def dispatch_names_no_ref(project: Project) -> Steps:
     on = {"workflow_dispatch": {"inputs": {"to": {"default": "test"}}}}
     project.register(workflow(on, say=job("echo saw got=$GITHUB_REF_NAME ${{ inputs.to }}")))
@@ -84,7 +86,7 @@ def dispatch_names_no_ref(project: Project) -> Steps:
 @documented(EVERY_RELEASE, output="hello\n", code=1)
 def followed_job_gives_its_output_and_its_failure(project: Project) -> Steps:
     yield None
-    done = project.cluster.try_cli("submit --follow --label peer --env WORD=hello", "echo $WORD; exit 7")
+    done = project.node.try_cli("submit --follow --label peer --env WORD=hello", "echo $WORD; exit 7")
     yield {"output": done.stdout, "code": done.returncode}
 
 
@@ -102,22 +104,23 @@ def key_finds_the_queued_run_again(project: Project) -> Steps:
 def token_keeps_its_right(project: Project) -> Steps:
     token = project.cli("token create reader --right read")
     yield None
-    codes = [project.cluster.try_cli(f"{words} --token {token}").returncode for words in ("runs", "submit true")]
+    codes = [project.node.try_cli(f"{words} --token {token}").returncode for words in ("runs", "submit true")]
     yield {"reads": codes[0], "submits": codes[1] == 0, "refusal": codes[1]}
 
 
 @documented("0.4", code=0, branch="main")
+@documented("0.5", code=4, branch=None)
 def older_edition_keeps_what_its_last_release_did(project: Project) -> Steps:
     project.register(workflow(test=job("true")), reports_to="gitlab")
     project.cli("edition upgrade REPO --to 0.3")
     project.cli("environment set REPO live --approval")
     yield None
-    done = project.cluster.try_cli(f"environment set {project.name} live")
+    done = project.node.try_cli(f"environment set {project.name} live")
     yield project.build("new") | {"code": done.returncode, "branch": project.final_status("troupe / CI").get("ref")}
 
 
 @documented("0.1 0.2", has_name=False)
-@documented("0.3 0.4", has_name=True)
+@documented("0.3 0.4 0.5", has_name=True)
 def token_is_the_actor(project: Project) -> Steps:
     project.register(workflow("workflow_dispatch", say=job("echo saw actor=$GITHUB_ACTOR")))
     token = project.cli("token create starter --right submit")
@@ -127,10 +130,62 @@ def token_is_the_actor(project: Project) -> Steps:
 
 
 @documented("0.2", finds_pull_request=False)
-@documented("0.3 0.4", finds_pull_request=True)
+@documented("0.3 0.4 0.5", finds_pull_request=True)
 def runs_are_filtered_by_branch(project: Project) -> Steps:
     project.register(workflow("pull_request", test=job("true")))
     yield None
     [run] = project.open_pull_request("topic")
-    found = project.cluster.get(f"runs?repo={project.name}&branch=topic")["items"]
+    found = project.node.get(f"runs?repo={project.name}&branch=topic")["items"]
     yield {"finds_pull_request": run in [one["id"] for one in found]}
+
+
+@documented("0.5", is_rerun=True, found=2)
+def build_number_names_the_latest_rerun(project: Project) -> Steps:
+    project.register(workflow(test=job("true")))
+    [run] = project.push("old")
+    project.effects(run)
+    rerun = project.cli(f"run rerun {run}")
+    project.effects(rerun)
+    yield None
+    shown = json.loads(project.cli("run show REPO#ci.yml:1 --json"))
+    found = json.loads(project.cli("runs --repo REPO --build 1 --json"))["items"]
+    yield {"is_rerun": shown["id"] == rerun, "found": len(found)}
+
+
+@documented("0.5", state="failure")
+def commit_stays_red_after_its_run_is_deleted(project: Project) -> Steps:
+    project.register(workflow(test=job("false")))
+    [run] = project.push("old")
+    project.effects(run)
+    project.cli(f"run delete {run}")
+    yield None
+    verdict = project.node.get(f"verdicts/{project.name}/{project.git('rev-parse', 'HEAD')}")
+    yield {"state": verdict["state"]}
+
+
+@documented("0.5", kinds=["new", "base"])
+def failure_is_new_until_main_has_it(project: Project) -> Steps:
+    project.register(workflow(test=job(CHECKOUT, "grep good NOTE")))
+    project.build("good")
+    yield None
+
+    def kind_of(note: str, branch: str) -> object:
+        [run] = project.push(note, branch)
+        project.effects(run)
+        return project.node.get(f"attempts/{run}.0/1/failure")["kind"]["name"]
+
+    yield {"kinds": [kind_of("bad", "main"), kind_of("worse", "topic")]}
+
+
+@documented("0.5", differences_before=1, colour="green", differences_after=0)
+def file_of_settings_is_applied(project: Project) -> Steps:
+    project.register(workflow(say=job("echo saw colour=${{ vars.COLOUR }}")))
+    project.cli("variable set REPO COLOUR blue")
+    exported = json.loads(project.cli("settings export --json"))["repos"][project.name]
+    file = project.node.folder / "settings.json"
+    file.write_text(json.dumps({"repos": {project.name: exported | {"variables": {"COLOUR": "green"}}}}))
+    yield None
+    before = project.cli("settings diff settings.json")
+    project.cli("settings apply settings.json")
+    after = project.cli("settings diff settings.json")
+    yield project.build("new") | {"differences_before": before.count("COLOUR"), "differences_after": after.count("COLOUR")}

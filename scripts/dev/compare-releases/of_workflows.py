@@ -3,9 +3,11 @@
 import shlex
 import sys
 
-from project import CHECKOUT, Project, action, job, workflow
+from harness.project import CHECKOUT, Project, action, job, workflow
 from scenario import EVERY_RELEASE, Steps, documented
 
+# From edition 0.5, the name ends with a number that differs in each job.
+PRINT_RUNNER = "echo saw runner=${{ runner.name }} | tr -d 0-9"
 PRINT_SUBJECT = """
 import base64, json, os, urllib.request as http
 headers = {"Authorization": "bearer " + os.environ["ACTIONS_ID_TOKEN_REQUEST_TOKEN"]}
@@ -17,9 +19,9 @@ print("saw subject=" + json.loads(base64.urlsafe_b64decode(token.split(".")[1] +
 @documented(EVERY_RELEASE, note="new", secret="***", length="6", variable="blue", number="2")
 def push_gets_sources_secrets_and_variables(project: Project) -> Steps:
     script = """echo saw note=$(cat NOTE); echo saw secret=$WORD; echo saw length=${#WORD}
-        echo saw variable=${{ vars.COLOUR }}; echo saw number=$GITHUB_RUN_NUMBER; echo saw runner=${{ runner.name }}
+        echo saw variable=${{ vars.COLOUR }}; echo saw number=$GITHUB_RUN_NUMBER
         echo saw event=$GITHUB_EVENT_NAME $GITHUB_REF $GITHUB_ACTOR $GITHUB_REPOSITORY $GITHUB_JOB $CI"""
-    project.register(workflow(build=job(CHECKOUT, script, env={"WORD": "${{ secrets.WORD }}"})))
+    project.register(workflow(build=job(CHECKOUT, script, PRINT_RUNNER, env={"WORD": "${{ secrets.WORD }}"})))
     project.cli("secret set REPO WORD", given="sesame")
     project.cli("variable set REPO COLOUR blue")
     project.build("old")
@@ -46,7 +48,7 @@ def old_run_keeps_its_artifact_and_runs_again(project: Project) -> Steps:
     yield None
     project.commit("NOTE", "new")
     project.cli(f"artifacts {run}.0 --download download")
-    files = [file.read_text() for file in (project.cluster.folder / "download").rglob("NOTE")]
+    files = [file.read_text() for file in (project.node.folder / "download").rglob("NOTE")]
     yield project.effects(project.cli(f"run rerun {run}")) | {"downloaded": files}
 
 
@@ -60,7 +62,7 @@ def failure_skips_later_jobs_and_reaches_the_forge(project: Project) -> Steps:
 
 
 @documented("0.3", subject="ref:refs/heads/main", saves_cache=True)
-@documented("0.4", subject="untrusted_input", saves_cache=False)
+@documented("0.4 0.5", subject="untrusted_input", saves_cache=False)
 def job_of_main_also_checks_out_pages(project: Project) -> Steps:
     project.git("switch", "--quiet", "--orphan", "gh-pages")
     project.commit("index.html", "hello")
@@ -88,7 +90,7 @@ def workflows_of_one_name_report_under_their_paths(project: Project) -> Steps:
 
 
 @documented("0.1 0.2 0.3", branch=None)
-@documented("0.4", branch="main")
+@documented("0.4 0.5", branch="main")
 def status_reaches_gitlab(project: Project) -> Steps:
     project.register(workflow(test=job("true")), reports_to="gitlab")
     yield None
@@ -96,6 +98,8 @@ def status_reaches_gitlab(project: Project) -> Steps:
 
 
 @documented("0.2 0.3 0.4", direct="", called="")
+# In edition 0.5, each of these names holds the job's token.
+@documented("0.5", direct="******", called="***")
 def secret_that_nobody_has_stored_is_empty(project: Project) -> Steps:
     first = job("echo saw direct=${{ secrets.GITEA_TOKEN }}$FORGEJO_TOKEN")
     call = {"uses": "./.gitea/workflows/called.yml", "needs": "first", "if": "needs.first.result == 'success'"}
@@ -107,13 +111,50 @@ def secret_that_nobody_has_stored_is_empty(project: Project) -> Steps:
     yield project.build("new")
 
 
-@documented("0.4", outcome="succeeded", got="new *** worker")
+@documented("0.4", outcome="succeeded", got="new ***", runner="worker")
+@documented("0.5", outcome="succeeded", got="new ***", runner="worker-")
 def worker_joins_from_an_unchanged_image(project: Project) -> Steps:
-    script = "echo saw got=$(cat NOTE) ${{ secrets.WORD }} ${{ runner.name }}"
-    build = job(CHECKOUT, script, action("upload-artifact", name="dist", path="NOTE")) | {"runs-on": "worker"}
+    script = "echo saw got=$(cat NOTE) ${{ secrets.WORD }}"
+    build = job(CHECKOUT, script, PRINT_RUNNER, action("upload-artifact", name="dist", path="NOTE")) | {"runs-on": "worker"}
     project.register(workflow(build=build))
     project.cli("secret set REPO WORD", given="sesame")
-    image = project.cluster.build
+    image = project.node.binary
     yield None
-    project.cluster.join_worker(image)
+    project.node.join_worker(image)
     yield project.build("new")
+
+
+@documented("0.5", states=["success", "failure"])
+def one_status_covers_all_workflows(project: Project) -> Steps:
+    project.register(workflow(test=job("true")), reports_to="github")
+    project.build("old")
+    before = project.final_status("troupe")["state"]
+    yield None
+    project.commit(".github/workflows/lint.yml", workflow(lint=job("false")))
+    project.push("new")
+    yield {"states": [before, project.final_status("troupe")["state"]]}
+
+
+@documented("0.5", subject="ref:refs/heads/main")
+def trusted_checkout_of_pages_keeps_the_identity(project: Project) -> Steps:
+    project.git("switch", "--quiet", "--orphan", "gh-pages")
+    project.commit("index.html", "hello")
+    project.git("switch", "--quiet", "main")
+    publish = job(
+        action("checkout", ref="gh-pages", trusted_ref="gh-pages"),
+        shlex.join([sys.executable, "-c", PRINT_SUBJECT]),
+        permissions={"id-token": "write", "contents": "read"},
+    )
+    project.register(workflow(publish=publish))
+    yield None
+    yield project.build("new")
+
+
+@documented("0.5", outcome="cancelled")
+def push_cancels_the_run_of_the_replaced_commit(project: Project) -> Steps:
+    project.register(workflow(test=job("true") | {"runs-on": "nowhere"}))
+    project.cli("repo add REPO --cancel-replaced true")
+    [run] = project.push("old", "topic")
+    yield None
+    project.push("new", "topic")
+    yield project.effects(run)

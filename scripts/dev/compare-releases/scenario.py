@@ -7,12 +7,12 @@ that release or with the candidate. The second `yield` gives the effects.
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 
-from project import Project
+from harness.project import Project
 
 Effects = Mapping[str, object]
 Steps = Iterator[Effects | None]
 Play = Callable[[Project], Steps]
-EVERY_RELEASE = "0.1 0.2 0.3 0.4"
+EVERY_RELEASE = "0.1 0.2 0.3 0.4 0.5"
 
 
 @dataclass(frozen=True)

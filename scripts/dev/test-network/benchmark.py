@@ -7,10 +7,10 @@ from math import sqrt
 from pathlib import Path
 from statistics import median
 
-from images import run as run_program
+from harness.processes import run as run_program
+from harness.project import job
 from lab import Lab, Setup, expect_equal
 from network import LISTED, NEIGHBOUR
-from project import job
 from repository import Repository, read_contacts, read_record
 from servers import COUNTING_PORT
 
@@ -71,7 +71,7 @@ def measure_times(lab: Lab) -> None:
     for name in ("on", "off"):
         # A worker gets the settings that the peer has when it joins.
         lab.use(Setup(has_tools=True, has_guard=name == "on"))
-        lab.join_worker(lab.build, name)
+        lab.join_worker(lab.binary, name)
         create_repository(lab, "off", "true", name).run_green()
     download = f"sleep 1; {CURL} --write-out 'took %{{time_total}}' http://{LISTED.name}/zeros/{DOWNLOAD_MIB}"
     for mode, job_rounds, download_rounds in [("record", 100, 30), ("list", 12, 12)]:
@@ -87,7 +87,7 @@ def memory_mib(process: int) -> float:
 def measure_connections(lab: Lab, mode: str) -> None:
     lab.use(Setup(has_tools=True, has_guard=mode != "off"))
     create_repository(lab, mode, "true").run_green()
-    processes = {"node": lab.peer.pid}
+    processes = {"node": lab.process.pid}
     if mode != "off":
         helper = lab.find_helper(lab.json("node show peer")["id"])
         processes["helper"] = int(run_program("docker", "inspect", "--format", "{{.State.Pid}}", helper))

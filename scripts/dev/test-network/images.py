@@ -3,11 +3,12 @@
 import hashlib
 import os
 import shutil
-import subprocess
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-BUSYBOX = "troupe/busybox:local"
+from harness.node import BUSYBOX
+from harness.processes import run
+
 RUNNER = "troupe/runner-small:local"
 TOOLS = "troupe/network-tools:local"
 # The runner image already has git, curl and Docker.
@@ -15,10 +16,6 @@ PACKAGES = ["nodejs=24", "python=3.13", "pip", "go-nocgo=1.24", "maven=3.9", "op
 PROGRAMS = ["node", "npm", "pip", "go", "mvn"]
 # The tools only download, and every lab loads the image anew.
 UNUSED = ["include", "share", "fonts", "go/src", "go/test", "go/pkg", "lib/jvm/jmods"]
-
-
-def run(*words: str | Path) -> str:
-    return subprocess.check_output(words, stdin=subprocess.DEVNULL, text=True).strip()
 
 
 def save_tools() -> Path:

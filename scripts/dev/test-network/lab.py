@@ -9,9 +9,11 @@ from pathlib import Path
 from typing import Any
 
 import network
-from cluster import Build, Cluster, ScenarioError, until
-from forge import Forge
-from images import BUSYBOX, TOOLS, derive_from_busybox, run
+from harness.forge import Forge
+from harness.node import BUSYBOX, Settings
+from harness.processes import Failure, run, until
+from harness.sandbox import Sandbox
+from images import TOOLS, derive_from_busybox
 from network import FORGE, LISTED, NAME_SERVER, PROXY_URL
 from places import PORTS, SERVICE_IMAGE, Shell, call_lab
 from servers import Servers, listen
@@ -28,7 +30,7 @@ class Setup:
 
 def expect(holds: object, failure: str) -> None:
     if not holds:
-        raise ScenarioError(failure)
+        raise Failure(failure)
 
 
 def expect_equal(what: str, found: object, expected: object) -> None:
@@ -40,12 +42,12 @@ def expect_in(text: str, *parts: str) -> None:
         expect(part in text, f"cannot find {part!r} in:\n{text}")
 
 
-class Lab(Cluster):
+class Lab(Sandbox):
     def __init__(self, folder: Path, binary: Path, engine: str, sets_lists: bool) -> None:
-        super().__init__(folder, Build(binary, None))
+        self.setup = Setup()
+        super().__init__(binary, folder)
         self.engine = engine
         self.sets_lists = sets_lists
-        self.setup = Setup()
         self.numbers = count(1)
         self.servers = Servers(folder)
         self.calls: dict[str, list[socket.socket]] = {place: [] for place in PORTS}
@@ -61,41 +63,40 @@ class Lab(Cluster):
         forge.url = f"http://{FORGE.name}:{forge.server_port}"
         return forge
 
-    def job_settings(self) -> str:
-        lines = [
-            f"runner.default_image = '{TOOLS if self.setup.has_tools else BUSYBOX}'",
-            "runner.disk_low_mib = 1",
-            "runner.grace_ms = 500",
+    def job_settings(self) -> Settings:
+        settings: Settings = {
+            "runner.default_image": TOOLS if self.setup.has_tools else BUSYBOX,
+            "runner.disk_low_mib": 1,
+            "runner.grace_ms": 500,
             # The lab's images are in no registry.
-            "runner.registries.'docker.io'.mirror = '127.0.0.1:1'",
-            "image.base = '127.0.0.1:1/none'",
-            f"network.ca_file = '{self.folder}/company.pem'",
-        ]
+            "runner.registries.'docker.io'.mirror": "127.0.0.1:1",
+            "image.base": "127.0.0.1:1/none",
+            "network.ca_file": f"{self.folder}/company.pem",
+        }
         if self.setup.has_proxy:
             url = PROXY_URL.replace("//", f"//{self.setup.proxy_login}@") if self.setup.proxy_login else PROXY_URL
-            lines += [f"network.proxy = '{url}'", f"network.no_proxy = ['{FORGE.name}']"]
+            settings |= {"network.proxy": url, "network.no_proxy": [FORGE.name]}
         if not self.setup.has_guard:
-            lines += ["runner.network_guard = false"]
-        return "\n".join(lines)
+            settings["runner.network_guard"] = False
+        return settings
 
     def use(self, setup: Setup) -> None:
         """Starts the node, or restarts it if it has other settings."""
-        if self.token and setup == self.setup and self.peer.poll() is None:
+        if self.token and setup == self.setup and self.process.poll() is None:
             return
-        before = self.job_settings()
+        for key in self.job_settings():
+            del self.settings[key]
         self.setup = setup
+        self.settings |= self.job_settings()
         self.servers.proxy_login = setup.proxy_login
         (self.folder / "resolv.conf").write_text(f"nameserver {setup.resolver}\n")
+
         if self.token:
-            config = self.folder / "peer/troupe.toml"
-            config.write_text(config.read_text().replace(before, self.job_settings()))
-            self.restart(self.build)
+            self.stop()
+            self.write_config()
+            self.start()
         else:
             self.create()
-
-    def kill_node(self) -> None:
-        self.peer.kill()
-        self.peer.wait()
 
     def json(self, words: str) -> Any:
         return json.loads(self.cli(f"{words} --json"))
@@ -105,20 +106,20 @@ class Lab(Cluster):
         return run("docker", "ps", "--quiet", "--filter", f"name=troupe-{node}-packets")
 
     def outcome(self, run_id: str) -> str:
-        return str(until(f"run {run_id} ends", lambda: self.get(f"runs/{run_id}").get("outcome")))
+        return str(self.finished(run_id)["outcome"])
 
     def describe(self, run_id: str) -> str:
         return self.try_cli(f"run show {run_id}").stdout + self.try_cli(f"logs {run_id}").stdout[-4000:]
 
     def expect_outcome(self, run_id: str, expected: str = "succeeded") -> None:
         if self.outcome(run_id) != expected:
-            raise ScenarioError(f"run {run_id} should have {expected}:\n{self.describe(run_id)}")
+            raise Failure(f"run {run_id} should have {expected}:\n{self.describe(run_id)}")
 
     def shell(self, run_id: str, place: str) -> Shell:
         calls = self.calls[place]
         until(f"the {place} of run {run_id} calls", lambda: calls or self.get(f"runs/{run_id}").get("outcome"))
         if not calls:
-            raise ScenarioError(f"the {place} has not reached the listed server:\n{self.describe(run_id)}")
+            raise Failure(f"the {place} has not reached the listed server:\n{self.describe(run_id)}")
         return Shell(place, calls.pop(0))
 
     def cancel_runs(self) -> None:

@@ -3,8 +3,9 @@
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
-from cluster import until
-from images import run as run_program
+from harness.processes import run as run_program
+from harness.processes import until
+from harness.project import job
 from lab import (
     DIRECT,
     LOOPBACK,
@@ -19,7 +20,6 @@ from lab import (
 from network import LISTED, NEIGHBOUR, PRIVATE, UNLISTED
 from places import Shell
 from probes import GET, HASTY_SECONDS, PROXIED_GET, Probes
-from project import job
 from repository import (
     WORKFLOW_FILE,
     Repository,
@@ -40,14 +40,14 @@ def probe_during(probes: Probes, shells: list[Shell], moment: str, work: Callabl
 
 
 def kill_node(lab: Lab, probes: Probes, shells: list[Shell]) -> None:
-    lab.kill_node()
+    lab.kill()
     probes.send(shells, "killed", HASTY_SECONDS)
     probe_during(probes, shells, "starting", lab.start)
 
 
 def stop_node(lab: Lab, probes: Probes, shells: list[Shell]) -> None:
-    lab.peer.terminate()
-    probe_during(probes, shells, "stopping", lab.peer.wait)
+    lab.process.terminate()
+    probe_during(probes, shells, "stopping", lab.process.wait)
     probes.send(shells, "stopped", HASTY_SECONDS)
     probe_during(probes, shells, "starting", lab.start)
 

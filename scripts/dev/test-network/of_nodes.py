@@ -1,6 +1,7 @@
 """Forks, jobs without a list, workers, and nodes that cannot enforce."""
 
-from cluster import until
+from harness.processes import until
+from harness.project import job
 from lab import (
     DIRECT,
     LOOPBACK,
@@ -15,7 +16,6 @@ from lab import (
 from network import FORGE, LISTED, PRIVATE, UNLISTED
 from of_lists import finish
 from probes import GET, Probes
-from project import job
 from repository import Repository, job_with_shell, read_contacts
 from servers import MIB
 
@@ -51,7 +51,7 @@ def job_without_a_list_does_not_notice_a_restart(lab: Lab) -> None:
     host = f"run{next(lab.numbers)}.{LISTED.name}"
     service.start(f"wget -qO- http://{host}/halves | wc -c")
     until("the download begins", lambda: lab.servers.mentioning(f"{host}:80/halves"))
-    lab.kill_node()
+    lab.kill()
     probes = Probes(lab)
     probes.send([step], "killed")
     probes.expect_all_seen()
@@ -95,7 +95,7 @@ def listed_job_does_not_run_on_podman(lab: Lab) -> None:
 
 @case(PROXIED)
 def worker_enforces_and_records(lab: Lab) -> None:
-    worker = lab.join_worker(lab.build)
+    worker = lab.join_worker(lab.binary)
     try:
         repo = Repository(lab, job_with_shell("step") | {"runs-on": "worker"})
         for result, check in [("allowed", Probes.expect_all_seen), ("refused", Probes.expect_none_seen)]:
@@ -108,5 +108,4 @@ def worker_enforces_and_records(lab: Lab) -> None:
             expect_equal("the record", results, {result})
             repo.allow(LISTED.name)
     finally:
-        worker.terminate()
-        worker.wait()
+        worker.stop()

@@ -4,6 +4,7 @@ import json
 from collections import Counter
 
 import packages
+from harness.project import job
 from lab import (
     DIRECT,
     LOOPBACK,
@@ -17,7 +18,6 @@ from lab import (
 )
 from network import LISTED, PROXY, UNLISTED
 from probes import ASK, GET
-from project import job
 from repository import Repository, read_contacts, read_record
 from servers import UDP_PORT
 

@@ -8,8 +8,8 @@ import tarfile
 import zipfile
 from pathlib import Path
 
-from forge import git
-from images import run
+from harness.processes import run
+from harness.repository import git
 from network import LISTED
 from servers import MANIFEST_TYPE
 

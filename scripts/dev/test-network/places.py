@@ -7,7 +7,7 @@ and ended while the node was away.
 import socket
 from dataclasses import dataclass
 
-from cluster import WAIT_SECONDS, ScenarioError
+from harness.processes import Failure, wait_seconds
 from network import LISTED
 
 PORTS = {"step": 7001, "service": 7002, "engine": 7003, "action": 7004, "snapshot": 7005}
@@ -28,11 +28,11 @@ class Shell:
         self.connection.sendall(f"({script}\n) </dev/null 2>&1; echo {END}\n".encode())
 
     def output(self) -> str:
-        self.connection.settimeout(WAIT_SECONDS)
+        self.connection.settimeout(wait_seconds())
         text = ""
         while not text.endswith(f"{END}\n"):
             if not (more := self.connection.recv(65536)):
-                raise ScenarioError(f"the {self.place} has ended after: {text}")
+                raise Failure(f"the {self.place} has ended after: {text}")
             text += more.decode(errors="replace")
         return text.removesuffix(f"{END}\n").strip()
 

@@ -2,7 +2,7 @@
 
 from functools import partial
 
-from cluster import until
+from harness.processes import until
 from lab import Lab, expect
 from network import (
     LISTED,

@@ -3,10 +3,10 @@
 import shutil
 from typing import Any, NamedTuple
 
-from images import BUSYBOX
+from harness.node import BUSYBOX
+from harness.project import CHECKOUT, Project, job, workflow
 from lab import Lab
 from places import SERVICE_IMAGE, Shell, call_lab
-from project import CHECKOUT, Project, job, workflow
 
 WORKFLOW_FILE = ".github/workflows/ci.yml"
 EVENTS = ["push", "pull_request"]

@@ -18,11 +18,13 @@ from dataclasses import astuple
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "lib"))
+
 import benchmark
 import images
 import network
 import visit
-from cluster import ScenarioError
+from harness.processes import Failure, run
 from lab import CASES, Case, Lab, Setup
 
 HERE = Path(__file__).resolve().parent
@@ -69,14 +71,14 @@ def play(lab: Lab, case: Case) -> bool:
     try:
         lab.use(case.setup)
         case.play(lab)
-    except (ScenarioError, OSError, LookupError, ValueError, subprocess.SubprocessError) as error:
+    except (Failure, OSError, LookupError, ValueError, subprocess.SubprocessError) as error:
         frames = traceback.extract_tb(error.__traceback__)[1:]
         path = " > ".join(f"{Path(frame.filename).name}:{frame.lineno}" for frame in frames)
         log = (lab.folder / "peer.log").read_text().splitlines()
         warnings = [line for line in log[-100:] if "WARN" in line or "ERROR" in line]
         failure = "\n".join([f"{type(error).__name__}: {error}", f"at {path}", *warnings[-3:]])
-    verdict = f"{'FAIL' if failure else 'ok  '} {case.name()} ({time.monotonic() - began:.0f} s)"
-    print(verdict, *failure.splitlines(), sep="\n       ")
+    result = f"{'FAIL' if failure else 'ok  '} {case.name()} ({time.monotonic() - began:.0f} s)"
+    print(result, *failure.splitlines(), sep="\n       ")
     lab.cancel_runs()
     return not failure
 
@@ -95,7 +97,7 @@ def main() -> None:
         restart_beside_engine(arguments.engine, any(setup.has_tools for setup in setups))
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     if arguments.load:
-        images.run("docker", "load", "--quiet", "--input", arguments.load)
+        run("docker", "load", "--quiet", "--input", arguments.load)
     with ExitStack() as stack:
         if arguments.folder:
             folder = arguments.folder.resolve()
@@ -110,9 +112,9 @@ def main() -> None:
         elif arguments.measure:
             BENCHMARKS[arguments.measure](lab)
         else:
-            verdicts = [play(lab, one) for one in cases]
-            print(f"{sum(verdicts)} of {len(cases)} cases passed")
-            raise SystemExit(0 if all(verdicts) else 1)
+            results = [play(lab, one) for one in cases]
+            print(f"{sum(results)} of {len(cases)} cases passed")
+            raise SystemExit(0 if all(results) else 1)
 
 
 if __name__ == "__main__":

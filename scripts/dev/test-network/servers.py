@@ -17,7 +17,7 @@ from typing import Any, cast
 from urllib.parse import urlsplit
 
 import network
-from images import run
+from harness.processes import run
 from network import (
     FORGE,
     HOSTS,

@@ -5,11 +5,11 @@ import shlex
 import time
 
 import packages
-from cluster import ScenarioError
-from forge import git
+from harness.processes import Failure
+from harness.project import job
+from harness.repository import git
 from lab import Lab
 from network import LISTED
-from project import job
 from repository import Repository
 
 RESTART_SECONDS = 5
@@ -17,7 +17,7 @@ RESTART_SECONDS = 5
 
 def write_entrance(lab: Lab) -> None:
     (lab.folder / "bin").mkdir()
-    (lab.folder / "bin/troupe").symlink_to(lab.build.binary)
+    (lab.folder / "bin/troupe").symlink_to(lab.binary)
     variables = {
         "PATH": f"{lab.folder}/bin:{os.environ['PATH']}",
         "DOCKER_HOST": os.environ["DOCKER_HOST"],
@@ -46,7 +46,7 @@ def announce(repo: Repository, ref: str, before: str, commit: str) -> None:
             head = {"id": commit, "message": repo.git("log", "-1", "--format=%s", commit)}
             body = {"ref": ref, "before": before, "after": commit, "head_commit": head}
             repo.send_webhook("push", f"push-{next(repo.lab.numbers)}", body)
-    except (ScenarioError, OSError, ValueError) as error:
+    except (Failure, OSError, ValueError) as error:
         print(f"cannot start a run for {ref}: {error}")
 
 
@@ -59,8 +59,8 @@ def stay(lab: Lab) -> None:
     known = list_branches(repo)
     write_entrance(lab)
     while True:
-        (lab.folder / "peer.pid").write_text(str(lab.peer.pid))
-        while lab.peer.poll() is None:
+        (lab.folder / "peer.pid").write_text(str(lab.process.pid))
+        while lab.process.poll() is None:
             time.sleep(1)
             for ref, commit in list_branches(repo).items() - known.items():
                 announce(repo, ref, known.get(ref, "0" * 40), commit)
@@ -68,5 +68,5 @@ def stay(lab: Lab) -> None:
         time.sleep(RESTART_SECONDS)
         try:
             lab.start()
-        except ScenarioError as error:
+        except Failure as error:
             print(error)

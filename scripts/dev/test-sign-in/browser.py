@@ -5,7 +5,7 @@ from urllib.error import HTTPError
 from urllib.parse import urlencode, urljoin
 from urllib.request import HTTPCookieProcessor, ProxyHandler, build_opener
 
-from cluster import WAIT_SECONDS
+from harness.processes import wait_seconds
 
 
 class Page(HTMLParser):
@@ -36,7 +36,7 @@ class Browser:
 
     def open(self, url: str, form: dict[str, str] | None = None) -> Page:
         try:
-            response = self.opener.open(url, urlencode(form).encode() if form else None, WAIT_SECONDS)
+            response = self.opener.open(url, urlencode(form).encode() if form else None, wait_seconds())
         except HTTPError as refusal:
             response = refusal
         with response:

@@ -2,26 +2,24 @@
 
 import json
 import os
+import sys
 import unittest
 from pathlib import Path
 
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "lib"))
+
 from browser import Browser, Page
-from cluster import Build, Cluster, ScenarioError, until
+from harness.processes import Failure, until
+from harness.sandbox import Sandbox
 from provider import ISSUER, PASSWORD, SECRET, Provider
-
-
-class Node(Cluster):
-    def configure(self, name: str, http: str, more_of_cluster: str = "") -> Path:
-        config = super().configure(name, http, more_of_cluster)
-        config.write_text(config.read_text().replace("http = {", "http = { role_renewal_seconds = 1,"))
-        return config
 
 
 class SignIn(unittest.TestCase):
     def setUp(self) -> None:
-        self.node = self.enterContext(Node(Path(self.id()[-40:]).resolve(), Build(Path(os.environ["TROUPE_BIN"]), None)))
+        self.node = self.enterContext(Sandbox(Path(os.environ["TROUPE_BIN"]), Path(self.id()[-40:])))
+        self.node.settings["http.role_renewal_seconds"] = 1
         self.node.create()
-        self.url = f"http://{self.node.address}"
+        self.url = self.node.url
         self.provider = Provider(f"{self.url}/login/sso/callback")
         self.addCleanup(self.provider.stop)
 
@@ -152,14 +150,14 @@ class SignIn(unittest.TestCase):
 
     def test_wrong_secret_and_wrong_issuer_are_refused_at_once(self) -> None:
         self.provider.start()
-        with self.assertRaisesRegex(ScenarioError, "refused the client id, secret"):
+        with self.assertRaisesRegex(Failure, "refused the client id, secret"):
             self.connect(secret="wrong+secret")
-        with self.assertRaisesRegex(ScenarioError, "without an OpenID configuration"):
+        with self.assertRaisesRegex(Failure, "without an OpenID configuration"):
             self.connect(issuer=f"{ISSUER}/oauth2")
 
     def test_address_of_the_discovery_document_is_refused_with_the_issuer(self) -> None:
         self.provider.start()
-        with self.assertRaisesRegex(ScenarioError, f"its issuer is {ISSUER}"):
+        with self.assertRaisesRegex(Failure, f"its issuer is {ISSUER}"):
             self.connect(issuer=f"{ISSUER}/.well-known/openid-configuration")
 
     def test_audit_log_shows_the_claim_that_has_the_groups(self) -> None:

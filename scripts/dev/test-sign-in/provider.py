@@ -8,7 +8,7 @@ import subprocess
 from contextlib import closing
 from pathlib import Path
 
-from cluster import until
+from harness.processes import until
 
 ROOT = Path("provider").resolve()
 DATA = ROOT / "var/lib/lemonldap-ng"

@@ -4,12 +4,16 @@ import json
 import os
 import re
 import subprocess
+import sys
 import unittest
 from pathlib import Path
 
-from cluster import Build, Cluster, until
+sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "lib"))
+
 from collector import Collector, read_attributes
-from project import CHECKOUT, Project, job, workflow
+from harness.processes import until
+from harness.project import CHECKOUT, Project, job, workflow
+from harness.sandbox import Sandbox
 
 MANUAL = Path(__file__).resolve().parents[3] / "docs/operations/traces.md"
 ENDPOINT = "http://127.0.0.1:4318"
@@ -24,26 +28,15 @@ WORKFLOW = workflow(
 )
 
 
-class Node(Cluster):
-    trace_settings = ""
-    variables: tuple[str, ...] = ()
-
-    def job_settings(self) -> str:
-        return f"{super().job_settings()}\ntraces = {{ {self.trace_settings} }}"
-
-    def spawn(self, name: str, binary: Path, *words: str) -> subprocess.Popen[bytes]:
-        return super().spawn(name, Path("/usr/bin/env"), *self.variables, str(binary), *words)
-
-
 class Traces(unittest.TestCase):
     def setUp(self) -> None:
-        self.node = self.enterContext(Node(Path(self.id()[-40:]).resolve(), Build(Path(os.environ["TROUPE_BIN"]), None)))
+        self.node = self.enterContext(Sandbox(Path(os.environ["TROUPE_BIN"]), Path(self.id()[-40:])))
         self.collector = Collector(self.node.folder)
         self.addCleanup(self.collector.stop)
         self.collector.start()
 
-    def start_node(self, settings: str = f'endpoint = "{ENDPOINT}"') -> None:
-        self.node.trace_settings = settings
+    def start_node(self, **settings: object) -> None:
+        self.node.settings |= {f"traces.{name}": value for name, value in (settings or {"endpoint": ENDPOINT}).items()}
         self.node.create()
 
     def start_project(self, text: str) -> Project:
@@ -128,20 +121,20 @@ class Traces(unittest.TestCase):
         extensions = " -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE"
         subprocess.run((request + extensions).split(), cwd=folder, check=True, capture_output=True)
         self.collector.start(tls={"cert_file": f"{folder}/cert.pem", "key_file": f"{folder}/key.pem"})
-        self.node.variables = (f"SSL_CERT_FILE={folder}/cert.pem",)
-        self.start_node(f'endpoint = "https://127.0.0.1:4318/v1/traces", headers_file = "{folder}/headers"')
+        self.node.variables["SSL_CERT_FILE"] = f"{folder}/cert.pem"
+        self.start_node(endpoint="https://127.0.0.1:4318/v1/traces", headers_file=f"{folder}/headers")
         self.assertIn("RUN ad hoc", self.collector.trace(self.run_job()))
         self.assertEqual(self.collector.batches()[0]["team"], ["key of the team"])
 
     def test_variables_of_opentelemetry_apply(self) -> None:
         self.collector.start(traces_url_path="/spans")
-        self.node.variables = (
-            f"OTEL_EXPORTER_OTLP_TRACES_ENDPOINT={ENDPOINT}/spans",
-            "OTEL_EXPORTER_OTLP_HEADERS=x-team=a%20key",
-            "OTEL_SERVICE_NAME=ci",
-            "OTEL_RESOURCE_ATTRIBUTES=site=basement",
-        )
-        self.start_node("otel_variables = true")
+        self.node.variables |= {
+            "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT": f"{ENDPOINT}/spans",
+            "OTEL_EXPORTER_OTLP_HEADERS": "x-team=a%20key",
+            "OTEL_SERVICE_NAME": "ci",
+            "OTEL_RESOURCE_ATTRIBUTES": "site=basement",
+        }
+        self.start_node(otel_variables=True)
         resource = self.collector.trace(self.run_job())["RUN ad hoc"].resource
         self.assertEqual((resource["service.name"], resource["site"]), ("ci", "basement"))
         self.assertEqual(self.collector.batches()[0]["team"], ["a key"])
@@ -178,12 +171,12 @@ class Traces(unittest.TestCase):
         self.assertEqual(len(self.collector.batches("unknown tenant")), 1)
 
     def test_health_explains_the_port_of_grpc(self) -> None:
-        self.start_node('endpoint = "http://127.0.0.1:4317"')
+        self.start_node(endpoint="http://127.0.0.1:4317")
         self.run_job()
         self.wait_for_problem("not gRPC")
 
     def test_health_explains_a_wrong_path(self) -> None:
-        self.start_node(f'endpoint = "{ENDPOINT}/otlp"')
+        self.start_node(endpoint=f"{ENDPOINT}/otlp")
         self.run_job()
         self.wait_for_problem("404.*check traces.endpoint")
 

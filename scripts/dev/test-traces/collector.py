@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from cluster import until
+from harness.processes import until
 
 
 def read_attributes(owner: Any) -> dict[str, Any]:

@@ -1,1 +1,0 @@
-../again/local_node.py

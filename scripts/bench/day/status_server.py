@@ -1,1 +1,0 @@
-../again/status_server.py

@@ -1,1 +1,0 @@
-../again/git_server.py

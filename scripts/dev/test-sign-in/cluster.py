@@ -1,1 +1,0 @@
-../compare-releases/cluster.py
