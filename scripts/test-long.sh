@@ -114,7 +114,7 @@ compare_shortcuts() {
 
 compare_releases() {
     scripts/test.sh --no-tests=pass -E 'none()' &&
-        scripts/dev/compare-releases/compare.py "${CARGO_TARGET_DIR:-target}/debug/troupe" 0.1 0.2 0.3
+        scripts/dev/compare-releases/compare.py "${CARGO_TARGET_DIR:-target}/debug/troupe" 0.1 0.2 0.3 0.4
 }
 
 # Arguments: ENGINE
