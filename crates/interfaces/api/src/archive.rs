@@ -147,19 +147,20 @@ fn file_name(blob: &Blob) -> String {
     format!("{FILE_PREFIX}{}", hex::encode(blob.digest))
 }
 
-struct Packer<'a, W> {
+#[doc(hidden)]
+pub struct Packer<'a, W> {
     state: &'a ClusterState,
     out: &'a mut Writer<W>,
     /// For each set of copy locations: the number of consecutive failed reads, and the time of the last
     /// failure.
     failures: BTreeMap<Vec<CopyLocation>, (u32, Instant)>,
-    missing: BTreeMap<Option<CopyLocation>, MissingData>,
+    pub missing: BTreeMap<Option<CopyLocation>, MissingData>,
     /// Whether a file that no node has is left out without a report.
     may_have_expired: bool,
 }
 
 impl<'a, W: Write> Packer<'a, W> {
-    fn new(state: &'a ClusterState, out: &'a mut Writer<W>) -> Self {
+    pub fn new(state: &'a ClusterState, out: &'a mut Writer<W>) -> Self {
         Self { state, out, failures: BTreeMap::new(), missing: BTreeMap::new(), may_have_expired: false }
     }
 
@@ -185,7 +186,7 @@ impl<'a, W: Write> Packer<'a, W> {
         Ok(())
     }
 
-    fn add(
+    pub fn add(
         &mut self,
         name: &str,
         places: &[CopyLocation],
@@ -318,24 +319,5 @@ fn expected_digest(state: &ClusterState, part: &str) -> Option<[u8; 32]> {
     match part.strip_prefix(LOG_PREFIX) {
         Some(log) => Some(state.logs.get(&parse_attempt_id(log.strip_suffix(SEALED_SUFFIX)?)?)?.blob.digest),
         None => hex::FromHex::from_hex(part.strip_prefix(FILE_PREFIX)?).ok(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn file_without_any_copy_is_blamed_on_no_node() -> io::Result<()> {
-        let runtime = tokio::runtime::Builder::new_current_thread().build()?;
-        let _entered = runtime.enter();
-        let state = ClusterState::default();
-        let mut out = Writer::new(Vec::new())?;
-        let mut packer = Packer::new(&state, &mut out);
-        packer.add("file", &[], async { Err(io::ErrorKind::NotFound.into()) })?;
-        let missing = &packer.missing[&None];
-        assert_eq!(missing.node, "the cluster");
-        assert!(missing.why.starts_with("no node or bucket has a copy"), "{}", missing.why);
-        Ok(())
     }
 }

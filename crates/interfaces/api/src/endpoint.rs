@@ -26,7 +26,7 @@ pub(crate) enum Handler {
 
 /// An operation with its handler. Endpoints are constants, so a handler that does not fit the declared access fails
 /// the build.
-pub(crate) struct Endpoint {
+pub struct Endpoint {
     declaration: &'static Declaration,
     pub(crate) handler: Handler,
 }

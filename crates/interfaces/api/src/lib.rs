@@ -11,6 +11,8 @@ mod conversions;
 mod endpoint;
 pub mod health;
 mod hook_memory;
+#[doc(hidden)]
+pub mod internals;
 pub mod local_token;
 pub mod logs;
 mod migration;

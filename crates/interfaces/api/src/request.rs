@@ -17,8 +17,10 @@ use super::problem::{Code, Problem};
 const MAX_BODY_MEMORY: usize = 256 << 20;
 /// Limits the number of values and objects in a JSON body, because a parsed value needs up to 100 times the
 /// memory of its text. No data that the cluster stores comes near these limits.
-const MAX_VALUES: usize = 65_536;
-const MAX_OBJECTS: usize = 22_000;
+#[doc(hidden)]
+pub const MAX_VALUES: usize = 65_536;
+#[doc(hidden)]
+pub const MAX_OBJECTS: usize = 22_000;
 
 /// Creates the semaphore that limits the memory of request bodies other than webhooks: one permit per byte.
 #[must_use]
@@ -38,11 +40,12 @@ pub fn boxed<B: Buf + 'static>(
 
 /// The path parameters of a request, as name and value pairs.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct PathValues(pub(crate) Vec<(&'static str, String)>);
+#[doc(hidden)]
+pub struct PathValues(pub(crate) Vec<(&'static str, String)>);
 
 impl PathValues {
     /// Returns a path parameter's value, or an empty string if there is no such parameter.
-    pub(crate) fn get(&self, name: &str) -> &str {
+    pub fn get(&self, name: &str) -> &str {
         self.0.iter().find(|(key, _)| *key == name).map_or("", |(_, value)| value)
     }
 }
@@ -336,82 +339,4 @@ fn decode_segment(part: &str) -> Option<String> {
     let pair = format!("x={escaped}").replace('&', "%26");
     let (_, value) = url::form_urlencoded::parse(pair.as_bytes()).next()?;
     (!value.contains('\u{fffd}')).then(|| value.into_owned())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn request_with_body(parts: &[&'static [u8]]) -> Request {
-        let parts: Vec<Result<Bytes, warp::Error>> =
-            parts.iter().map(|part| Ok(Bytes::from_static(part))).collect();
-        let body = boxed(futures::stream::iter(parts));
-        let headers = HeaderMap::new();
-        Request {
-            method: Method::POST,
-            segments: Vec::new(),
-            path_values: PathValues::default(),
-            query: Vec::new(),
-            headers,
-            address: None,
-            body,
-            budget: None,
-            permit: None,
-        }
-    }
-
-    #[test]
-    fn body_with_too_many_values_is_refused_unparsed() {
-        let parse =
-            |text: String| json::<serde_json::Value>(text.as_bytes()).map(drop).map_err(|why| why.code);
-        assert_eq!(parse(format!("[{}0]", "0,".repeat(MAX_VALUES - 1))), Ok(()));
-        assert_eq!(parse(format!("[{}0]", "0,".repeat(MAX_VALUES))), Err(Code::Invalid));
-        assert_eq!(parse(format!("[{}0]", r#"{"a":0},"#.repeat(MAX_OBJECTS + 1))), Err(Code::Invalid));
-        // A text is one value, whatever it contains.
-        assert_eq!(parse(format!(r#"["\\", "{}"]"#, r#"\",{["#.repeat(MAX_VALUES))), Ok(()));
-    }
-
-    #[tokio::test]
-    async fn body_keeps_its_room_until_its_request_is_dropped() {
-        let budget = Arc::new(Semaphore::new(4));
-        let timeout = Duration::from_secs(60);
-        let mut first = request_with_body(&[b"abc"]).with_memory_budget(&budget);
-        let mut second = request_with_body(&[b"de"]).with_memory_budget(&budget);
-        assert!(first.bytes(8, timeout).await.is_ok());
-        assert_eq!(second.bytes(8, timeout).await.map_err(|why| why.code), Err(Code::Unavailable));
-        drop(first);
-        assert_eq!(budget.available_permits(), 4);
-    }
-
-    #[tokio::test]
-    async fn bodies_over_the_shared_limit_are_refused_until_space_is_free() {
-        let budget = Arc::new(Semaphore::new(10));
-        let timeout = Duration::from_secs(60);
-        let read = async |parts: &[&'static [u8]]| {
-            request_with_body(parts).bytes_within(8, timeout, &budget).await.map_err(|refused| refused.code)
-        };
-        let first = read(&[b"abc", b"de"]).await;
-        assert_eq!(first.as_ref().map(|(body, _)| &body[..]), Ok(&b"abcde"[..]));
-        assert_eq!(read(&[b"abc", b"def"]).await.map(drop), Err(Code::Unavailable));
-        assert_eq!(budget.available_permits(), 5, "what was refused holds nothing");
-        assert_eq!(read(&[b"abcde"]).await.map(drop), Ok(()));
-        assert_eq!(read(&[b"abc", b"defgh"]).await.map(drop), Err(Code::Unavailable));
-        drop(first);
-        assert_eq!(read(&[b"abc", b"defghi"]).await.map(drop), Err(Code::TooLarge));
-        assert_eq!(read(&[b"abcd", b"efgh"]).await.map(drop), Ok(()));
-        assert_eq!(budget.available_permits(), 10);
-    }
-
-    #[test]
-    fn forwarded_address_counts_only_behind_a_listed_proxy() {
-        let address = |peer: &str, forwarded: &'static str| {
-            let mut request = request_with_body(&[]);
-            request.headers.insert("x-forwarded-for", header::HeaderValue::from_static(forwarded));
-            let proxies = ["10.0.0.1", "10.0.0.2"].map(|text| text.parse().unwrap());
-            request.with_peer(peer.parse().unwrap(), &proxies).address.unwrap().to_string()
-        };
-        assert_eq!(address("10.0.0.9", "192.0.2.1"), "10.0.0.9");
-        assert_eq!(address("::ffff:10.0.0.1", "192.0.2.7, 192.0.2.1, 10.0.0.2"), "192.0.2.1");
-        assert_eq!(address("10.0.0.1", "192.0.2.7, unknown"), "10.0.0.1");
-    }
 }

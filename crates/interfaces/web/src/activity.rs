@@ -11,30 +11,30 @@ use crate::html::Status;
 use crate::html::chart::{Chart, Column};
 use crate::html::widgets::card;
 
-const MINUTE: u64 = 60_000;
+pub const MINUTE: u64 = 60_000;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-struct Interval {
+pub struct Interval {
     succeeded: u64,
     failed: u64,
     cancelled: u64,
-    placed: u64,
+    pub placed: u64,
     total_wait: u64,
     longest_wait: u64,
 }
 
-pub(super) struct Activity {
+pub struct Activity {
     title: &'static str,
     since: &'static str,
     /// Length of one interval in milliseconds.
     step: u64,
     now: u64,
     /// Oldest first. The last interval contains `now`.
-    intervals: Vec<Interval>,
+    pub intervals: Vec<Interval>,
 }
 
 impl Activity {
-    fn hour_and_day(now: u64) -> [Self; 2] {
+    pub fn hour_and_day(now: u64) -> [Self; 2] {
         let new = |title, since, step, steps| Self {
             title,
             since,
@@ -57,7 +57,7 @@ impl Activity {
         both
     }
 
-    fn interval(&mut self, at: Timestamp) -> Option<&mut Interval> {
+    pub fn interval(&mut self, at: Timestamp) -> Option<&mut Interval> {
         let age = (self.now / self.step).checked_sub(at.0 / self.step)?;
         self.intervals.iter_mut().nth_back(age as usize)
     }
@@ -114,23 +114,4 @@ fn outcomes(one: &Interval) -> Column {
 fn mean_wait(one: &Interval) -> Column {
     let mean = one.total_wait / one.placed.max(1);
     Column { parts: vec![(Status::Queued, mean)], tooltip: duration::format(mean) }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn times_count_in_their_interval_or_not_at_all() {
-        let now = 100_000 * MINUTE + 5;
-        let [mut hour, _] = Activity::hour_and_day(now);
-        for at in [now, now - 5, now - 6, now - 59 * MINUTE, now - 60 * MINUTE, now + MINUTE, 0] {
-            if let Some(interval) = hour.interval(Timestamp(at)) {
-                interval.placed += 1;
-            }
-        }
-        let counted =
-            hour.intervals.iter().map(|one| one.placed).enumerate().filter(|(_, placed)| *placed > 0);
-        assert_eq!(counted.collect::<Vec<_>>(), [(0, 1), (58, 1), (59, 2)]);
-    }
 }

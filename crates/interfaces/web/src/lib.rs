@@ -21,6 +21,8 @@ mod fragments;
 mod health;
 mod home;
 pub mod html;
+#[doc(hidden)]
+pub mod internals;
 mod log;
 mod login;
 mod manual;

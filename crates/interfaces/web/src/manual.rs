@@ -12,7 +12,7 @@ use crate::reply::no_page;
 #[folder = "../../../docs"]
 struct Docs;
 
-fn read(path: &str) -> Option<String> {
+pub fn read(path: &str) -> Option<String> {
     let is_page = path.ends_with(".md") && path.split('/').all(|part| !["", ".", ".."].contains(&part));
     let file = is_page.then(|| Docs::get(path))??;
     String::from_utf8(file.data.into_owned()).ok()
@@ -47,7 +47,7 @@ fn anchor(events: &[Event<'_>]) -> String {
     text.to_lowercase().replace(' ', "-").replace(|c: char| !c.is_alphanumeric() && !"-_".contains(c), "")
 }
 
-fn render(path: &str, text: &str) -> String {
+pub fn render(path: &str, text: &str) -> String {
     let events = Vec::from_iter(Parser::new_ext(text, Options::ENABLE_TABLES));
     let mut shown = Vec::new();
     let mut is_in_dropped_link = false;
@@ -76,18 +76,4 @@ fn render(path: &str, text: &str) -> String {
     let mut page = String::new();
     pulldown_cmark::html::push_html(&mut page, shown.into_iter());
     page
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn headings_get_anchors_and_only_links_with_a_target_stay() {
-        let text = "## A run's `if`\n[a](../README.md#x) [b](../../Cargo.toml) [c](https://example.com/)";
-        let expected = "<h2 id=\"a-runs-if\">A run's <code>if</code></h2>\n\
-                        <p><a href=\"../README.md#x\">a</a> b <a href=\"https://example.com/\">c</a></p>\n";
-        assert_eq!(render("guides/pages.md", text), expected);
-        assert_eq!(["../README.md", "/etc/passwd.md", "book.toml"].map(read), [None, None, None]);
-    }
 }

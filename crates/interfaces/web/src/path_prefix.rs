@@ -43,7 +43,8 @@ fn is_local(url: &str) -> bool {
 }
 
 /// Looks only within tags. Text has its `<` escaped, and the value of an attribute its quotes.
-fn move_links(prefix: &str, page: &str) -> String {
+#[doc(hidden)]
+pub fn move_links(prefix: &str, page: &str) -> String {
     let prefix = maud::html! { (prefix) }.into_string();
     let mut moved = String::with_capacity(page.len() + 4096);
     for part in page.split_inclusive('<') {
@@ -57,20 +58,4 @@ fn move_links(prefix: &str, page: &str) -> String {
         moved.extend([tag, text]);
     }
     moved
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_local_links_move() {
-        let page = r##"<a class="x" href="/">a href="/text"</a><form action="/a?b=/c"><a href="//h/"><a href="#x" src="/s">"##;
-        let moved = r##"<a class="x" href="/ci/">a href="/text"</a><form action="/ci/a?b=/c"><a href="//h/"><a href="#x" src="/ci/s">"##;
-        assert_eq!(move_links("/ci", page), moved);
-        assert_eq!(
-            ["/ci", "/ci/runs", "/city", "/runs"].map(|path| strip("/ci", path)),
-            ["", "/runs", "/city", "/runs"]
-        );
-    }
 }

@@ -186,19 +186,3 @@ pub(super) fn outcome(_: &mut SchemaGenerator) -> Schema {
     names.push(None);
     json_schema!({ "type": ["string", "null"], "enum": names })
 }
-
-#[cfg(test)]
-mod tests {
-    use domain::{EventKind, Outcome};
-
-    use super::*;
-
-    #[test]
-    fn the_names_are_those_of_the_domain() {
-        use Outcome::{Cancelled, Failed, Lost, Skipped, Succeeded, TimedOut};
-        assert_eq!([Succeeded, Failed, Cancelled, TimedOut, Skipped, Lost].map(Outcome::as_str), OUTCOMES);
-        assert_eq!(RUN_OUTCOMES[1..], OUTCOMES);
-        let events: Vec<_> = EventKind::ALL.iter().map(|kind| kind.as_str()).collect();
-        assert_eq!(events, EVENTS);
-    }
-}

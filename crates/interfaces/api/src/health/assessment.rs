@@ -109,7 +109,7 @@ pub struct Assessment {
 }
 
 impl Assessment {
-    pub(super) fn from_facts(facts: &Facts) -> Self {
+    pub fn from_facts(facts: &Facts) -> Self {
         let by_check =
             super::CHECKS.map(|(name, check)| check(facts).into_iter().map(move |found| (name, found)));
         let mut findings: Vec<_> = by_check.into_iter().flatten().collect();

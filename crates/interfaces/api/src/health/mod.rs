@@ -4,7 +4,7 @@
 //! therefore needs neither a leader nor free disk space.
 
 mod access_checks;
-mod assessment;
+pub(crate) mod assessment;
 mod backup_checks;
 mod clock_checks;
 mod identity_checks;
@@ -16,10 +16,8 @@ mod node_checks;
 pub mod obstacles;
 mod pool_checks;
 mod task_checks;
-#[cfg(test)]
-mod tests;
 mod trace_checks;
-mod work_checks;
+pub(crate) mod work_checks;
 mod worker_checks;
 
 pub use assessment::Severity;

@@ -34,7 +34,7 @@ fn repositories(facts: &Facts, ids: impl Iterator<Item = RepoId>) -> String {
     join_names(&Vec::from_iter(names))
 }
 
-pub(super) fn copies(facts: &Facts) -> Vec<Finding> {
+pub fn copies(facts: &Facts) -> Vec<Finding> {
     let blobs = |number: u64| format!("{} of logs, artifacts or caches", count(number as usize, "blob"));
     let unavailable = (facts.blobs.unavailable > 0).then(|| {
         let problem = format!("no reachable copy of {}", blobs(facts.blobs.unavailable));
@@ -115,7 +115,7 @@ fn advice_for_refusal(state: &ClusterState, repo: RepoId) -> String {
     }
 }
 
-pub(super) fn statuses(facts: &Facts) -> Vec<Finding> {
+pub fn statuses(facts: &Facts) -> Vec<Finding> {
     let state = &facts.state;
     let refused: Vec<_> =
         state.refused_statuses.iter().filter(|(_, it)| age(facts, it.at) < MAX_REFUSAL_AGE).collect();

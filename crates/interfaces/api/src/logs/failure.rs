@@ -155,7 +155,8 @@ fn last_lines(section: &Section) -> Range<u64> {
 }
 
 /// Finds the file that a test runner means, if it ran in `directory` of a checkout in the workspace.
-fn path_in_repository(directory: Option<&str>, file: &str) -> Option<String> {
+#[doc(hidden)]
+pub fn path_in_repository(directory: Option<&str>, file: &str) -> Option<String> {
     if let Some(rest) = file.strip_prefix("/home/runner/work/") {
         return rest.splitn(3, '/').nth(2).map(str::to_owned);
     }
@@ -165,22 +166,4 @@ fn path_in_repository(directory: Option<&str>, file: &str) -> Option<String> {
     // Some runners print only the file's name, which may be in any directory.
     let directory = directory.filter(|directory| file.contains('/') && !directory.contains("${{"))?;
     Some(Path::new(directory).join(file).to_str()?.to_owned())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn test_file_is_found_from_its_directory_or_the_workspace() {
-        for (directory, file, expected) in [
-            (Some(""), "tests/a.py", Some("tests/a.py")),
-            (Some("pkg/"), "tests/a.py", Some("pkg/tests/a.py")),
-            (None, "/home/runner/work/shop/shop/web/a.js", Some("web/a.js")),
-            (Some("web"), "a.js", None),
-            (Some("${{ matrix.dir }}"), "tests/a.py", None),
-        ] {
-            assert_eq!(path_in_repository(directory, file).as_deref(), expected);
-        }
-    }
 }

@@ -52,7 +52,7 @@ impl Steps {
     /// Returns the index of the step that `selector` identifies by number or name.
     pub(crate) fn find(&self, selector: &str) -> Result<u16, Problem> {
         let names: Vec<_> = (0..self.first_names.len()).map(|index| self.known_name(index)).collect();
-        find(&names, selector).map(|index| index as u16).map_err(|why| Problem::invalid("step", why))
+        find_step(&names, selector).map(|index| index as u16).map_err(|why| Problem::invalid("step", why))
     }
 
     fn awaits_report(&self, index: usize) -> bool {
@@ -73,7 +73,7 @@ impl Steps {
 
 /// Why a selector does not name one step. `steps` has the number and the name of each candidate.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-enum SelectorError {
+pub enum SelectorError {
     #[error("{selector:?} matches several steps; give a number: {}", list_steps(steps))]
     Ambiguous { selector: String, steps: Vec<(usize, String)> },
     #[error("{selector:?} matches no step; the job has {}", list_steps(steps))]
@@ -87,7 +87,7 @@ fn list_steps(steps: &[(usize, String)]) -> String {
 
 /// Finds a step by trying its number, its exact name, its name in any case, and then a substring of its name.
 /// Fails if no step matches or the match is ambiguous.
-fn find(names: &[String], selector: &str) -> Result<usize, SelectorError> {
+pub fn find_step(names: &[String], selector: &str) -> Result<usize, SelectorError> {
     let selector = selector.trim();
     let number = selector.parse::<usize>().ok();
     let lower = selector.to_lowercase();
@@ -110,32 +110,4 @@ fn find(names: &[String], selector: &str) -> Result<usize, SelectorError> {
         }
     }
     Err(SelectorError::NoMatch { selector: shown, steps: listed(&all) })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn step_is_found_by_number_name_or_unique_part() {
-        let names = ["Build", "Build docs 9", "Übung", "2024"].map(str::to_owned);
-        for (selector, index) in [("2", 1), (" build ", 0), ("DOCS", 1), ("übung", 2), ("2024", 3)] {
-            assert_eq!(find(&names, selector), Ok(index), "{selector}");
-        }
-        for selector in ["0", "9", "-1", "", "test"] {
-            assert!(
-                find(&names, selector)
-                    .unwrap_err()
-                    .to_string()
-                    .contains(r#"no step; the job has 1 "Build", 2"#),
-                "{selector}"
-            );
-        }
-        assert!(
-            find(&names, "bui")
-                .unwrap_err()
-                .to_string()
-                .ends_with(r#"give a number: 1 "Build", 2 "Build docs 9""#)
-        );
-    }
 }

@@ -17,7 +17,8 @@ pub(crate) fn output<'a>(frame: &FrameRef<'a>, has_sent_notice: &mut bool) -> Co
         .into()
 }
 
-pub(crate) struct Text {
+#[doc(hidden)]
+pub struct Text {
     next_offset: u64,
     remaining_bytes: u64,
     stamps: Option<LineTimestamper>,
@@ -25,7 +26,7 @@ pub(crate) struct Text {
 }
 
 impl Text {
-    pub(crate) fn new(from: u64, limit: Option<u64>, timestamps: bool) -> Self {
+    pub fn new(from: u64, limit: Option<u64>, timestamps: bool) -> Self {
         let stamps = timestamps.then(LineTimestamper::default);
         Self { next_offset: from, remaining_bytes: limit.unwrap_or(u64::MAX), stamps, has_sent_notice: false }
     }
@@ -34,12 +35,12 @@ impl Text {
         self.remaining_bytes == 0
     }
 
-    pub(crate) fn next_offset(&self) -> u64 {
+    pub fn next_offset(&self) -> u64 {
         self.next_offset
     }
 
     /// Converts encoded frames to text, and stops at the byte limit.
-    pub(crate) fn push(&mut self, frames: &[u8]) -> Vec<u8> {
+    pub fn push(&mut self, frames: &[u8]) -> Vec<u8> {
         let mut out = Vec::with_capacity(frames.len());
         for mut frame in FrameRef::all(frames) {
             frame.output = frame.output.get(..self.remaining_bytes as usize).unwrap_or(frame.output);
@@ -56,50 +57,5 @@ impl Text {
             }
         }
         out
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use domain::Timestamp;
-    use storage::logs::{Cursor, Frame, Selection, Stream};
-
-    use super::*;
-
-    fn frames() -> Vec<u8> {
-        let text = |text: &str| Content::Output(Stream::Stdout, text.into());
-        let mut out = Vec::new();
-        for (offset, content) in
-            [(0, text("a\nb")), (3, text("c\nd")), (6, Content::Dropped(1)), (6, Content::Dropped(2))]
-        {
-            Frame { at: Timestamp(offset), step: 0, spool_end: 0, offset, content }.encode(&mut out);
-        }
-        out
-    }
-
-    #[test]
-    fn pages_of_any_size_add_up_to_the_text() {
-        for limit in 1..100 {
-            let mut all = Vec::new();
-            let mut from = 0;
-            for _ in 0..9 {
-                let mut page = Text::new(from, Some(limit), false);
-                all.extend(page.push(&Cursor::new(Selection::from_offset(from)).push(&frames()).unwrap()));
-                from = page.next_offset();
-            }
-            assert_eq!(
-                all,
-                b"a\nbc\nd\ntroupe: the log reached its limit of 6 bytes; the rest was dropped\n"
-            );
-        }
-    }
-
-    #[test]
-    fn line_has_the_time_of_its_first_byte() {
-        let text = String::from_utf8(Text::new(0, None, true).push(&frames())).unwrap();
-        assert!(
-            text.replace("1970-01-01T00:00:00", "").starts_with(".000Z a\n.000Z bc\n.003Z d\n"),
-            "{text}"
-        );
     }
 }

@@ -1,6 +1,6 @@
 //! Writes the operations as an OpenAPI 3.1 document.
 
-mod schemas;
+pub(crate) mod schemas;
 
 use std::collections::BTreeMap;
 
@@ -51,7 +51,7 @@ const SIGNATURES: [(&str, &str, &str); 7] = [
 ];
 
 pub(crate) fn document(operations: &[&Endpoint]) -> Value {
-    let mut schemas = Schemas::new();
+    let mut schemas = Schemas::default();
     let codes = code_descriptions();
     let failures =
         operations.iter().flat_map(|operation| failures(operation)).map(|(_, code_names)| code_names);
@@ -95,7 +95,7 @@ pub(crate) fn document(operations: &[&Endpoint]) -> Value {
     })
 }
 
-fn paths(operations: &[&Endpoint], schemas: &mut Schemas) -> BTreeMap<&'static str, Map<String, Value>> {
+pub fn paths(operations: &[&Endpoint], schemas: &mut Schemas) -> BTreeMap<&'static str, Map<String, Value>> {
     // Every error response refers to this schema.
     schemas.answer(schema::<Problem>);
     let mut paths = BTreeMap::new();
@@ -108,7 +108,7 @@ fn paths(operations: &[&Endpoint], schemas: &mut Schemas) -> BTreeMap<&'static s
 }
 
 /// Returns the error codes by name, each with the doc comment of its `Code` variant.
-fn code_descriptions() -> BTreeMap<String, (Code, String)> {
+pub fn code_descriptions() -> BTreeMap<String, (Code, String)> {
     let schema = schemars::schema_for!(Code).to_value();
     let all = schema["oneOf"].as_array().into_iter().flatten();
     all.filter_map(|one| {
@@ -285,43 +285,4 @@ fn security_schemes() -> Value {
         all[scheme] = json!({ "type": "apiKey", "in": "header", "name": name, "description": about });
     }
     all
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::operations::ALL;
-
-    #[test]
-    fn a_type_is_the_same_in_requests_and_answers() {
-        let mut schemas = Schemas::new();
-        paths(ALL, &mut schemas);
-        assert_eq!(schemas.differing(), Vec::<&str>::new());
-    }
-
-    #[test]
-    fn operations_and_their_errors_are_unique() {
-        let mut seen = Vec::new();
-        for operation in ALL {
-            let location = (&operation.method, operation.path);
-            assert!(
-                !seen.iter().any(|(other, id)| *other == location || *id == operation.id()),
-                "{location:?}"
-            );
-            seen.push((location, operation.id()));
-            let mut errors = operation.errors();
-            let count = errors.len();
-            errors.sort_by_key(|code| code.name());
-            errors.dedup();
-            assert_eq!(errors.len(), count, "{location:?}: {errors:?}");
-        }
-    }
-
-    #[test]
-    fn every_error_code_has_a_description() {
-        let about = code_descriptions();
-        for code in ALL.iter().flat_map(|operation| operation.errors()) {
-            assert_eq!(about.get(&code.name()).map(|(code, _)| *code), Some(code));
-        }
-    }
 }

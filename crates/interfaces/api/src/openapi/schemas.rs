@@ -13,13 +13,13 @@ pub(super) const SCHEMA_PREFIX: &str = "#/components/schemas/";
 ///
 /// Requests and answers have separate generators: a field that may be omitted from a request is always
 /// present in an answer.
-pub(super) struct Schemas {
-    requests: SchemaGenerator,
-    answers: SchemaGenerator,
+pub struct Schemas {
+    pub requests: SchemaGenerator,
+    pub answers: SchemaGenerator,
 }
 
-impl Schemas {
-    pub(super) fn new() -> Self {
+impl Default for Schemas {
+    fn default() -> Self {
         // OpenAPI 3.1 uses JSON Schema 2020-12 unchanged.
         let settings = SchemaSettings::draft2020_12().with(|settings| {
             settings.definitions_path = "/components/schemas".into();
@@ -30,7 +30,9 @@ impl Schemas {
             answers: settings.for_serialize().into_generator(),
         }
     }
+}
 
+impl Schemas {
     pub(super) fn request(&mut self, schema_fn: SchemaFn) -> Value {
         schema_fn(&mut self.requests).to_value()
     }
@@ -45,16 +47,5 @@ impl Schemas {
         let mut all = self.answers.take_definitions(true);
         all.append(&mut self.requests.take_definitions(true));
         all
-    }
-
-    /// Returns the names of definitions that differ between requests and answers.
-    #[cfg(test)]
-    pub(super) fn differing(&self) -> Vec<&String> {
-        let requests = self.requests.definitions();
-        let answers = self.answers.definitions();
-        requests
-            .keys()
-            .filter(|name| answers.get(*name).is_some_and(|other| *other != requests[*name]))
-            .collect()
     }
 }

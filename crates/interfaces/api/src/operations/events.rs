@@ -108,7 +108,8 @@ async fn find_runs(api: &Api, viewer: TokenId, filter: &EventFilter, changes: &C
 
 /// Formats the changes that pass the filter as events. A gap is always sent, because the missing events might
 /// have passed the filter.
-fn frames(queries: &RunQueries, filter: &EventFilter, changes: &Changes) -> String {
+#[doc(hidden)]
+pub fn frames(queries: &RunQueries, filter: &EventFilter, changes: &Changes) -> String {
     let gap = changes.gap.map(|until| EventView::gap(until, now()));
     let selected = changes.items.iter().filter(|change| filter.passes(queries, change.subject));
     gap.into_iter()
@@ -129,12 +130,13 @@ fn position_frame(id: ChangeId) -> String {
 }
 
 #[derive(Default)]
-struct EventFilter {
+#[doc(hidden)]
+pub struct EventFilter {
     /// The selected event types, split at the dot. `None` selects all types.
-    types: Option<Vec<(&'static str, &'static str)>>,
-    repo: Option<RepoId>,
-    run: Option<RunId>,
-    node: Option<NodeId>,
+    pub types: Option<Vec<(&'static str, &'static str)>>,
+    pub repo: Option<RepoId>,
+    pub run: Option<RunId>,
+    pub node: Option<NodeId>,
 }
 
 impl EventFilter {
@@ -153,7 +155,7 @@ impl EventFilter {
     }
 
     /// Returns the run that must be loaded to filter or to format the change.
-    fn needed_run(&self, queries: &Queries, subject: ChangeSubject) -> Option<RunId> {
+    pub fn needed_run(&self, queries: &Queries, subject: ChangeSubject) -> Option<RunId> {
         let run = match subject {
             ChangeSubject::Run { how: RunChange::Removed, .. } | ChangeSubject::Node { .. } => return None,
             ChangeSubject::Run { run, .. } => run,
@@ -205,7 +207,8 @@ fn resolve_node(call: &Context<'_>, text: &str) -> Result<NodeId, Problem> {
 }
 
 /// Parses a list of event types such as `run.finished,node`.
-fn parse_types(text: &str) -> Result<Vec<(&'static str, &'static str)>, Problem> {
+#[doc(hidden)]
+pub fn parse_types(text: &str) -> Result<Vec<(&'static str, &'static str)>, Problem> {
     let choices = [&["run", "job", "node"], EVENT_TYPES].concat();
     let selected = text.split(',').map(|name| choose("types", name.trim().trim_end_matches(".*"), &choices));
     let selected = selected.collect::<Result<Vec<_>, _>>()?;
@@ -213,44 +216,4 @@ fn parse_types(text: &str) -> Result<Vec<(&'static str, &'static str)>, Problem>
         name.split_once('.').filter(|(subject, _)| selected.contains(name) || selected.contains(subject))
     };
     Ok(EVENT_TYPES.iter().filter_map(split).collect())
-}
-
-#[cfg(test)]
-mod tests {
-    use domain::{Change, NodeChange, Timestamp};
-
-    use super::*;
-
-    #[test]
-    fn run_is_loaded_only_for_an_event_that_may_be_sent() {
-        let queries = Queries::new(Default::default(), None);
-        let types = Some(parse_types("run.created,run.removed").unwrap());
-        let filter = EventFilter { types, run: Some(RunId(1)), ..EventFilter::default() };
-        let needed =
-            |id, how| filter.needed_run(&queries, ChangeSubject::Run { run: RunId(id), repo: None, how });
-        assert_eq!(needed(1, RunChange::Created), Some(RunId(1)));
-        assert_eq!(needed(2, RunChange::Created), None);
-        assert_eq!(needed(1, RunChange::Paused), None);
-        assert_eq!(needed(1, RunChange::Removed), None);
-    }
-
-    #[test]
-    fn gap_comes_first_and_passes_every_filter() {
-        let id = |index| ChangeId { index, ordinal: 0 };
-        let subject = ChangeSubject::Node { node: NodeId(1), drains: false, how: NodeChange::Lost };
-        let changes = Changes {
-            gap: Some(id(7)),
-            items: vec![Change { id: id(8), at: Timestamp(1), subject }],
-            next: id(8),
-        };
-        for (selected, expected) in
-            [("node", "event:gap id:7-0 event:node.lost id:8-0"), ("run", "event:gap id:7-0")]
-        {
-            let filter =
-                EventFilter { types: Some(parse_types(selected).unwrap()), ..EventFilter::default() };
-            let text = frames(&Queries::new(Default::default(), None).open_work(), &filter, &changes);
-            let lines: Vec<_> = text.split_whitespace().filter(|line| !line.starts_with("data:")).collect();
-            assert_eq!(lines.join(" "), expected);
-        }
-    }
 }

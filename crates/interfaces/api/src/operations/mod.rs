@@ -59,7 +59,8 @@ pub mod workflow_policies;
 use crate::endpoint::{Endpoint, Served as _};
 
 /// The router and the OpenAPI document know only the operations in this list.
-pub(crate) const ALL: &[&Endpoint] = &[
+#[doc(hidden)]
+pub const ALL: &[&Endpoint] = &[
     probes::Health::ENDPOINT,
     probes::Ready::ENDPOINT,
     describe::Describe::ENDPOINT,

@@ -58,7 +58,8 @@ fn filters(call: &Context<'_>) -> Result<Filters, Problem> {
     Ok(Filters { repo, month, period })
 }
 
-fn parse_period(month: &str, now: Timestamp) -> Option<Range<Timestamp>> {
+#[doc(hidden)]
+pub fn parse_period(month: &str, now: Timestamp) -> Option<Range<Timestamp>> {
     if month.is_empty() {
         // The id of a new run can be ahead of this node's clock.
         return Some(Timestamp(now.0.saturating_sub(RECENT_DAYS * DAY_MS))..now.plus_millis(DAY_MS));
@@ -73,7 +74,8 @@ fn parse_period(month: &str, now: Timestamp) -> Option<Range<Timestamp>> {
     Some(midnight(first)..midnight(end))
 }
 
-fn to_csv(rows: Vec<UsageRow>) -> csv::Result<Vec<u8>> {
+#[doc(hidden)]
+pub fn to_csv(rows: Vec<UsageRow>) -> csv::Result<Vec<u8>> {
     let mut table = csv::WriterBuilder::new().has_headers(false).from_writer(Vec::new());
     table.write_record([
         "month",
@@ -96,43 +98,4 @@ fn as_text(name: String) -> String {
     let name = name.replace(|c: char| c == ';' || c.is_control(), " ");
     let begins_with_letter = name.trim_start_matches('.').chars().next().is_none_or(char::is_alphabetic);
     if begins_with_letter { name } else { format!("'{name}") }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn period_is_a_month_a_year_or_the_last_days() {
-        let days = |month: &str| {
-            parse_period(month, Timestamp(100 * DAY_MS))
-                .map(|period| period.start.0 / DAY_MS..period.end.0 / DAY_MS)
-        };
-        assert_eq!(["1970-02", "1971", "", "1900"].map(days), [31..59, 365..730, 70..101, 0..0].map(Some));
-        assert_eq!(["1970-13", "1970-2"].map(days), [None, None]);
-    }
-
-    #[test]
-    fn names_stay_text_in_a_spreadsheet() {
-        let row = |repo: &str, workflow: &str| UsageRow {
-            month: "2026-03".to_owned(),
-            repo: repo.to_owned(),
-            workflow: workflow.to_owned(),
-            attempts: 1,
-            succeeded: 1,
-            failed: 0,
-            machine_seconds: 2,
-            waiting_seconds: 3,
-            processor_seconds: 4,
-        };
-        let table =
-            to_csv(vec![row("1/2", "=A1"), row("a/b", ".github/a,\"b\";=1\n.yml"), row("", "")]).unwrap();
-        let lines = Vec::from_iter(str::from_utf8(&table).unwrap().lines().skip(1));
-        let expected = [
-            "2026-03,'1/2,'=A1,1,2,3,4",
-            "2026-03,a/b,\".github/a,\"\"b\"\" =1 .yml\",1,2,3,4",
-            "2026-03,,,1,2,3,4",
-        ];
-        assert_eq!(lines, expected);
-    }
 }

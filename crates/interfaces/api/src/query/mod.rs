@@ -13,7 +13,7 @@ mod origins;
 mod personal;
 mod records;
 mod reviews;
-mod runs;
+pub(crate) mod runs;
 mod sessions;
 mod store;
 mod stored_settings;
@@ -49,7 +49,8 @@ pub struct Queries {
 
 impl Queries {
     /// Takes the token's permissions from `state`. Streams call this for each state that they read.
-    pub(crate) fn new(state: Arc<ClusterState>, viewer: Option<TokenId>) -> Self {
+    #[doc(hidden)]
+    pub fn new(state: Arc<ClusterState>, viewer: Option<TokenId>) -> Self {
         // A token that was revoked during its request sees only what is public.
         let of_token = |id| state.permissions(id, now()).unwrap_or_else(|_| Permissions::nothing());
         let permissions = viewer.map_or(Permissions::EVERYTHING, of_token);

@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use regex::bytes::Regex;
 
-pub(super) const BINARY: &str = "application/octet-stream";
+pub const BINARY: &str = "application/octet-stream";
 /// Browsers would download most other types of text, such as CSV, so those are sent as plain text.
 const WEB_TEXT: [&str; 7] = [
     "text/html",
@@ -26,7 +26,7 @@ pub(super) fn media_type(path: &str) -> Option<&'static str> {
 }
 
 /// `head` is the start of the file.
-pub(super) fn content_type(path: &str, head: &[u8]) -> String {
+pub fn content_type(path: &str, head: &[u8]) -> String {
     let guess = guess(path);
     // The head may end within a character.
     let is_utf8 = str::from_utf8(head).err().is_none_or(|error| error.error_len().is_none());
@@ -49,39 +49,10 @@ fn is_utf16(head: &[u8]) -> bool {
 }
 
 /// Returns the first place for a script in an HTML file. Before the doctype, it would change the layout's rules.
-pub(super) fn script_position(head: &[u8]) -> Option<usize> {
+pub fn script_position(head: &[u8]) -> Option<usize> {
     static PROLOGUE: LazyLock<Regex> = LazyLock::new(|| {
         Regex::new(r"(?is-u)^(\xEF\xBB\xBF)?(\s|<!--.*?-->|<\?[^>]*>)*(<!doctype[^>]*>)?")
             .expect("the pattern is valid")
     });
     PROLOGUE.find(head).filter(|_| !is_utf16(head)).map(|prologue| prologue.end())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn type_follows_the_name_only_where_browsers_need_it() {
-        for (path, head, expected) in [
-            ("a.HTML", &b"<p>\xc3"[..], "text/html; charset=utf-8"),
-            ("a.html", b"<meta CHARSET=latin1>", "text/html"),
-            ("a.ts", b"let a", "text/plain; charset=utf-8"),
-            ("Makefile", b"<script>", "text/plain; charset=utf-8"),
-            ("a.log", b"\xff\xfea\0", "text/plain"),
-            ("a.png", b"\x89PNG\0", "image/png"),
-            ("app", b"\x7fELF\0", BINARY),
-        ] {
-            assert_eq!(content_type(path, head), expected, "{path}");
-        }
-    }
-
-    #[test]
-    fn script_follows_the_doctype() {
-        for prologue in ["", "\u{feff}", "<!DOCTYPE html>", "\u{feff}<?xml ?>\n<!-- > -->\n<!doctype html>"] {
-            let page = format!("{prologue}<p><!-- a --><!doctype html>");
-            assert_eq!(script_position(page.as_bytes()), Some(prologue.len()));
-        }
-        assert_eq!(script_position(b"\xff\xfe<\0"), None);
-    }
 }

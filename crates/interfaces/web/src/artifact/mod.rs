@@ -1,6 +1,6 @@
 //! The page with an artifact's folders and files. A file opens in a sandbox, at another address.
 
-mod content;
+pub(crate) mod content;
 pub(super) mod sandbox;
 
 use api::Answer;

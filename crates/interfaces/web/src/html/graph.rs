@@ -8,7 +8,8 @@ use crate::html::Status;
 use common::text::shorten;
 
 const WIDTH: usize = 208;
-const HEIGHT: usize = 54;
+#[doc(hidden)]
+pub const HEIGHT: usize = 54;
 const COLUMN_GAP: usize = 48;
 const ROW_GAP: usize = 16;
 
@@ -25,13 +26,14 @@ pub struct Node {
     pub needs: Vec<usize>,
 }
 
-struct Layout {
-    columns: Vec<usize>,
+#[doc(hidden)]
+pub struct Layout {
+    pub columns: Vec<usize>,
     /// Each node's dependencies, without those that are implied transitively.
     needs: Vec<Vec<usize>>,
     /// Y coordinates by (node, column): the centre of a node in its own column, and its outgoing edge in each
     /// later column that the edge crosses. Edges get their own rows, so that they never pass behind a node.
-    middles: BTreeMap<(usize, usize), usize>,
+    pub middles: BTreeMap<(usize, usize), usize>,
     height: usize,
 }
 
@@ -59,7 +61,7 @@ fn direct_needs(nodes: &[Node], node: &Node) -> Vec<usize> {
 }
 
 impl Layout {
-    fn from_nodes(nodes: &[Node]) -> Self {
+    pub fn from_nodes(nodes: &[Node]) -> Self {
         let needs = nodes.iter().map(|node| direct_needs(nodes, node)).collect();
         let mut layout = Self { columns: columns(nodes), needs, middles: BTreeMap::new(), height: 0 };
         let mut last = layout.columns.clone();
@@ -97,7 +99,7 @@ impl Layout {
         self.edge_start_ys(node, column).into_iter().min().unwrap_or(0)
     }
 
-    fn edge_path(&self) -> String {
+    pub fn edge_path(&self) -> String {
         let lines = self.middles.iter().flat_map(|(&(node, column), &y)| {
             let across = if self.columns[node] == column { 0 } else { WIDTH };
             self.edge_start_ys(node, column).into_iter().map(move |from| {
@@ -142,36 +144,5 @@ pub fn draw(nodes: &[Node]) -> Markup {
                 }
             }
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn layout(needs: &[&[usize]]) -> Layout {
-        let node = |needs: &&[usize]| Node {
-            name: String::new(),
-            detail: String::new(),
-            status: Status::Queued,
-            href: String::new(),
-            is_group: false,
-            needs: needs.to_vec(),
-        };
-        Layout::from_nodes(&needs.iter().map(node).collect::<Vec<_>>())
-    }
-
-    #[test]
-    fn jobs_follow_their_needs_in_any_order_and_implied_lines_are_left_out() {
-        let layout = layout(&[&[1, 2], &[2], &[]]);
-        assert_eq!(layout.columns, [2, 1, 0]);
-        assert_eq!(layout.edge_path().matches('M').count(), 2);
-    }
-
-    #[test]
-    fn long_line_passes_beside_the_nodes_between() {
-        let layout = layout(&[&[], &[], &[0], &[0], &[1, 2, 3]]);
-        let line = layout.middles[&(1, 1)];
-        assert!([2, 3].iter().all(|node| layout.middles[&(*node, 1)].abs_diff(line) > HEIGHT / 2));
     }
 }

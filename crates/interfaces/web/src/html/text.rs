@@ -10,7 +10,7 @@ const MAX_LINKS: usize = 20;
 const MAX_URL_BYTES: usize = 2000;
 
 /// Returns the positions of the first HTTP and HTTPS URLs in a text.
-pub(super) fn urls(text: &str) -> Vec<Range<usize>> {
+pub fn urls(text: &str) -> Vec<Range<usize>> {
     if !text.contains("://") {
         return Vec::new();
     }
@@ -25,7 +25,7 @@ pub(super) fn urls(text: &str) -> Vec<Range<usize>> {
 }
 
 /// Replaces GitHub's emoji codes, such as `:tada:`.
-pub(super) fn with_emoji(mut text: &str) -> String {
+pub fn with_emoji(mut text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     while let Some((before, rest)) = text.split_once(':') {
         let known = rest
@@ -40,7 +40,7 @@ pub(super) fn with_emoji(mut text: &str) -> String {
 
 /// Replaces the characters that would reverse the text after them, which may be Troupe's own. Keeps those in the values
 /// of forms, which are sent back.
-pub(super) fn without_direction_controls(html: String) -> String {
+pub fn without_direction_controls(html: String) -> String {
     if html.is_ascii() || !html.contains(is_direction_control) {
         return html;
     }
@@ -59,31 +59,4 @@ pub(super) fn without_direction_controls(html: String) -> String {
 
 pub(crate) fn capitalized(text: &str) -> String {
     text.chars().take(1).flat_map(char::to_uppercase).chain(text.chars().skip(1)).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_web_addresses_are_links() {
-        let text = "see (https://example.com/a_(b)). file:///a javascript://a http://example.com/?t=***&a";
-        assert_eq!(
-            Vec::from_iter(urls(text).into_iter().map(|url| &text[url])),
-            ["https://example.com/a_(b)"]
-        );
-    }
-
-    #[test]
-    fn only_known_codes_become_emoji() {
-        assert_eq!(with_emoji("12:30::x::+1: a::b :nothing: :"), "12:30:❌👍 a::b :nothing: :");
-    }
-
-    #[test]
-    fn direction_controls_stay_only_in_form_values() {
-        let html = |text: char| {
-            format!("<b>a{text}</b>{text}<input value=\"\u{202e}\"><textarea>\u{202e}</textarea>")
-        };
-        assert_eq!(without_direction_controls(html('\u{202e}')), html('\u{fffd}'));
-    }
 }

@@ -4,24 +4,24 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A job's `matrix` context.
-pub(super) type Values = BTreeMap<String, String>;
+pub type Values = BTreeMap<String, String>;
 
 /// More columns do not fit on a phone.
 const PREFERRED_COLUMNS: usize = 6;
 /// A list reads better than a grid that is emptier than this.
 const MAX_CELLS_PER_MEMBER: usize = 3;
 
-pub(super) struct Grid<'a> {
-    pub(super) row_keys: Vec<&'a str>,
+pub struct Grid<'a> {
+    pub row_keys: Vec<&'a str>,
     pub(super) column_key: &'a str,
-    pub(super) columns: Vec<&'a str>,
-    pub(super) rows: Vec<GridRow<'a>>,
+    pub columns: Vec<&'a str>,
+    pub rows: Vec<GridRow<'a>>,
 }
 
-pub(super) struct GridRow<'a> {
+pub struct GridRow<'a> {
     pub(super) values: Vec<&'a str>,
     /// For each column, the positions of its members. A matrix may repeat a combination.
-    pub(super) cells: Vec<Vec<usize>>,
+    pub cells: Vec<Vec<usize>>,
 }
 
 pub(super) fn value<'a>(member: &'a Values, key: &str) -> &'a str {
@@ -36,7 +36,7 @@ fn combinations<'a>(members: &[&'a Values], keys: &[&str]) -> Vec<Vec<&'a str>> 
 }
 
 /// Returns the keys that tell the members apart. Those that `include` adds usually follow from the others.
-pub(super) fn axes<'a>(members: &[&'a Values]) -> Vec<&'a str> {
+pub fn axes<'a>(members: &[&'a Values]) -> Vec<&'a str> {
     /// The search is quadratic in the number of keys.
     const MAX_KEYS: usize = 16;
     let all = BTreeSet::from_iter(members.iter().flat_map(|member| member.keys().map(String::as_str)));
@@ -62,7 +62,7 @@ pub(super) fn axes<'a>(members: &[&'a Values]) -> Vec<&'a str> {
 
 impl<'a> Grid<'a> {
     /// Returns None if there is only one axis, or if most cells would be empty.
-    pub(super) fn arrange(members: &[&'a Values], axes: &[&'a str]) -> Option<Self> {
+    pub fn arrange(members: &[&'a Values], axes: &[&'a str]) -> Option<Self> {
         let column_key = *axes.iter().rev().min_by_key(|key| {
             let width = combinations(members, &[key]).len();
             (width > PREFERRED_COLUMNS, width.abs_diff(PREFERRED_COLUMNS))
@@ -92,24 +92,4 @@ pub(super) fn shared_values<'a>(some: &[&'a Values], all: &[&Values]) -> Vec<(&'
         some.iter().all(has) && !all.iter().all(has)
     });
     shared
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn grid_has_a_gap_for_an_exclusion_and_no_axis_for_a_derived_key() {
-        let member = |(os, node): (&str, &str)| {
-            let pairs = [("os", os), ("node", node), ("image", &format!("images/{os}"))];
-            Values::from(pairs.map(|(key, value)| (key.to_owned(), value.to_owned())))
-        };
-        let members = [("mac", "8"), ("mac", "10"), ("linux", "10")].map(member);
-        let members = members.each_ref();
-        let grid = Grid::arrange(&members, &axes(&members)).unwrap();
-        assert_eq!(grid.row_keys, ["os"]);
-        assert_eq!(grid.columns, ["8", "10"]);
-        assert_eq!(grid.rows[1].cells, [vec![], vec![2]]);
-        assert!(Grid::arrange(&members[..2], &axes(&members[..2])).is_none());
-    }
 }

@@ -1,11 +1,11 @@
 //! The page of a run. Errors and failed jobs are shown at the top.
 
-mod causes;
+pub(crate) mod causes;
 mod failed_jobs;
 mod failures;
 mod grids;
 mod jobs;
-mod matrix;
+pub(crate) mod matrix;
 mod origin;
 mod rebuilds;
 mod results;

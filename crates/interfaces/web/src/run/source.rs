@@ -6,8 +6,8 @@ use url::Url;
 
 use crate::visit::encode;
 
-pub(crate) struct SourceLinks {
-    pub(crate) commit: String,
+pub struct SourceLinks {
+    pub commit: String,
     /// URL prefix for the number of a pull request.
     pub(crate) pull_requests: String,
     /// URL prefix for the files at the commit.
@@ -25,7 +25,7 @@ impl SourceLinks {
         Self::on_forge(&repo.access.status.as_ref()?.forge, &repo.clone_url, &encode(&run.event.commit))
     }
 
-    fn on_forge(forge: &str, clone_url: &str, commit: &str) -> Option<Self> {
+    pub fn on_forge(forge: &str, clone_url: &str, commit: &str) -> Option<Self> {
         let (commits, files, anchor, pulls) = match forge {
             "github" => ("commit", "blob", "#L", "pull"),
             "gitea" | "forgejo" => ("commit", "src/commit", "#L", "pulls"),
@@ -43,7 +43,7 @@ impl SourceLinks {
     }
 
     /// Returns the URL of a file, optionally at a line. Returns `None` for a path outside the repository.
-    pub(super) fn line(&self, file: &str, line: Option<u32>) -> Option<String> {
+    pub fn line(&self, file: &str, line: Option<u32>) -> Option<String> {
         let parts: Vec<_> = file.split('/').filter(|part| *part != ".").map(encode).collect();
         let anchor = line.map(|line| format!("{}{line}", self.anchor)).unwrap_or_default();
         let is_inside = parts.iter().all(|part| !part.is_empty() && part != "..");
@@ -65,30 +65,4 @@ fn repo_url(clone_url: &str) -> Option<String> {
         _ => return None,
     };
     Some(origin + url.path().trim_end_matches('/').trim_end_matches(".git"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn links_have_no_credentials_and_stay_in_the_repository() {
-        for clone_url in [
-            "https://me:secret@example.com/a/b.git",
-            "git@example.com:a/b.git",
-            "ssh://git@example.com:22/a/b",
-        ] {
-            let source = SourceLinks::on_forge("gitlab", clone_url, "c0").unwrap();
-            assert_eq!(source.commit, "https://example.com/a/b/-/commit/c0");
-            assert_eq!(
-                source.line("./src/a #.rs", Some(3)).unwrap(),
-                "https://example.com/a/b/-/blob/c0/src/a%20%23.rs#L3"
-            );
-            assert_eq!(
-                ["", "/etc/passwd", "../other"].map(|file| source.line(file, None)),
-                [None, None, None]
-            );
-        }
-        assert!(SourceLinks::on_forge("github", "/srv/git/b.git", "c0").is_none());
-    }
 }

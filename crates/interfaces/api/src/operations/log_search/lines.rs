@@ -21,7 +21,7 @@ const LINES_PER_CLOCK_READING: u64 = 256;
 const KEPT_END_BYTES: usize = 4 * MAX_TEXT_CHARS;
 
 /// No error repeats the text.
-pub(super) fn pattern(text: &str) -> Result<Arc<Regex>, Problem> {
+pub fn pattern(text: &str) -> Result<Arc<Regex>, Problem> {
     let text = text.trim();
     if text.is_empty() || text.chars().count() > MAX_TEXT_CHARS {
         return Err(Problem::invalid("text", format!("must have 1 to {MAX_TEXT_CHARS} characters")));
@@ -33,7 +33,7 @@ pub(super) fn pattern(text: &str) -> Result<Arc<Regex>, Problem> {
     built.map(Arc::new).map_err(|_| Problem::invalid("text", "is too long"))
 }
 
-pub(super) struct LineSearch {
+pub struct LineSearch {
     /// Shared, because a clone would build its automaton again for each log.
     pattern: Arc<Regex>,
     /// An earlier line counts only as the beginning of this one.
@@ -41,15 +41,15 @@ pub(super) struct LineSearch {
     deadline: Instant,
     /// The end of the last long line, and the offset at which it would go on.
     long_line_end: Option<(Vec<u8>, u64)>,
-    pub(super) lines: Vec<MatchingLineView>,
+    pub lines: Vec<MatchingLineView>,
     pub(super) has_more_lines: bool,
     pub(super) bytes: u64,
     /// The first line that was not searched, if the time ran out.
-    pub(super) stopped_at: Option<u64>,
+    pub stopped_at: Option<u64>,
 }
 
 impl LineSearch {
-    pub(super) fn new(pattern: Arc<Regex>, first: u64, deadline: Instant) -> Self {
+    pub fn new(pattern: Arc<Regex>, first: u64, deadline: Instant) -> Self {
         Self {
             pattern,
             first,
@@ -121,37 +121,5 @@ impl Collector for LineSearch {
         self.has_more_lines = self.lines.len() > MAX_LINES;
         self.lines.truncate(MAX_LINES);
         !self.has_more_lines
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use storage::logs::LineStart;
-
-    use super::*;
-
-    #[test]
-    fn search_that_runs_out_of_time_goes_on_without_a_gap_or_a_repeat() {
-        // The log is one long line, and the text lies across the place where the first search stops.
-        let parts = Vec::from_iter((1..600).map(|number| match number {
-            255 => format!("{:>5000}", "pass"),
-            256 => format!("{:<5000}", "word"),
-            511 => format!("{:>5000}", "password"),
-            _ => " ".repeat(5000),
-        }));
-        let mut next = Some(1);
-        let mut found = Vec::new();
-        while let Some(first) = next {
-            let mut search = LineSearch::new(pattern("password").unwrap(), first, Instant::now());
-            for (number, part) in (1..).zip(&parts).filter(|(number, _)| number + 1 >= first) {
-                let start = LineStart { number, offset: number * 5000 };
-                if !search.take(Line { start, at: domain::Timestamp(0), bytes: part.as_bytes() }) {
-                    break;
-                }
-            }
-            found.push(Vec::from_iter(search.lines.iter().filter_map(|line| line.number)));
-            next = search.stopped_at;
-        }
-        assert_eq!(found, [vec![], vec![256, 511], vec![]]);
     }
 }

@@ -1,6 +1,6 @@
 //! Searches the logs of many runs, a few seconds for each request. A node keeps nothing between requests (docs/adr/0093).
 
-mod lines;
+pub(crate) mod lines;
 
 use std::fmt;
 use std::io;

@@ -9,10 +9,10 @@ use domain::limits::DAY_MILLIS;
 /// Milliseconds since 1970.
 type Span = RangeInclusive<i64>;
 
-const DAY: i64 = DAY_MILLIS as i64;
+pub const DAY: i64 = DAY_MILLIS as i64;
 
 /// Returns the times that a text in lower case means. A time without an offset is in UTC.
-pub(super) fn parse(text: &str, now: Timestamp) -> Option<RangeInclusive<Timestamp>> {
+pub fn parse(text: &str, now: Timestamp) -> Option<RangeInclusive<Timestamp>> {
     let span = |text: &str| parse_span(text.trim(), now);
     let times = if let Some((first, last)) = text.split_once("..") {
         let bound = |text: &str| if text.trim() == "*" { Some(0..=i64::MAX) } else { span(text) };
@@ -56,38 +56,4 @@ fn parse_span(text: &str, now: Timestamp) -> Option<Span> {
         let time = with_offset.or_else(|_| NaiveDateTime::parse_from_str(text, format)).ok()?;
         lasting(time.and_utc().timestamp_millis(), millis)
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn dates_mean_whole_days_and_times_their_last_unit() {
-        let read = |text| {
-            parse(text, Timestamp(3 * DAY_MILLIS + 5))
-                .map(|times| times.start().0 as i64..=times.end().0 as i64)
-        };
-        for (text, expected) in [
-            ("1970-01-02", DAY..=2 * DAY - 1),
-            (">1970-01-02", 2 * DAY..=i64::MAX),
-            (">= 1970-01-02", DAY..=i64::MAX),
-            ("<1970-01-02", 0..=DAY - 1),
-            ("<=1970-01-02", 0..=2 * DAY - 1),
-            ("1970-01-02..1970-01-03", DAY..=3 * DAY - 1),
-            ("1970-01-02..*", DAY..=i64::MAX),
-            ("*..1970-01-02", 0..=2 * DAY - 1),
-            ("1970-02", 31 * DAY..=59 * DAY - 1),
-            ("yesterday..today", 2 * DAY..=4 * DAY - 1),
-            ("1970-01-02t07:00:00+07:00", DAY..=DAY + 999),
-            ("1970-01-02t00:00:00z", DAY..=DAY + 999),
-            ("1970-01-02t00:00", DAY..=DAY + 59_999),
-            (">1900-01-01", 0..=i64::MAX),
-        ] {
-            assert_eq!(read(text), Some(expected), "{text}");
-        }
-        for text in ["", "..", "*", "3-12", "2026-02-30", "=>2026-01-01", "2026-01-01..soon", "2026"] {
-            assert_eq!(read(text), None, "{text}");
-        }
-    }
 }

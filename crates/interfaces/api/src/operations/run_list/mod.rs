@@ -1,6 +1,6 @@
 //! Lists the runs that pass the filters of a request.
 
-mod dates;
+pub(crate) mod dates;
 pub(super) mod search_text;
 
 use std::collections::BTreeSet;

@@ -13,7 +13,7 @@ mod flaky_tests;
 mod gates;
 mod last_results;
 mod matrices;
-mod network;
+pub(crate) mod network;
 mod origins;
 mod pages;
 mod records;

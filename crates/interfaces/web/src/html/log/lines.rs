@@ -97,7 +97,7 @@ fn visible_focus(lines: &[Line], focus: u64) -> Option<u64> {
 
 /// Renders lines with collapsible groups, which do not nest. A group starts expanded if it contains the
 /// focused line or an error, or if it continues beyond `lines`.
-pub(super) fn grouped(page: &str, lines: &[Line], focus: Option<u64>) -> Markup {
+pub fn grouped(page: &str, lines: &[Line], focus: Option<u64>) -> Markup {
     let focus = focus.and_then(|focus| visible_focus(lines, focus));
     let matters = |line: &Line| focus == Some(line.number) || line.mark == Some(Mark::Error);
     let unfinished = lines.last().filter(|last| !last.ends_group()).map(|last| last.number);
@@ -126,27 +126,5 @@ pub fn excerpt(page: &str, lines: &[Line], focus: Option<u64>) -> Markup {
                 }
             }
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn group_is_unfolded_if_it_has_an_error_or_the_focus_or_no_end() {
-        let texts = "::group::a|x|::GROUP::b|bad|::endgroup::|x|::group::c|x|::endgroup::| ::group::d|x";
-        let line = |(text, number): (&str, u64)| Line {
-            number,
-            at: 0,
-            mark: (text == "bad").then_some(Mark::Error),
-            bytes: text.into(),
-            matches: Vec::new(),
-        };
-        let page = grouped("?", &Vec::from_iter(texts.split('|').zip(1..).map(line)), Some(9)).into_string();
-        let unfolded = page.split("<details").skip(1).map(|group| group.starts_with(" open"));
-        assert_eq!(Vec::from_iter(unfolded), [false, true, true, true]);
-        assert!(page.contains(r#"</details><div class="line" id="L6""#), "{page}");
-        assert!(page.contains(r#"class="line chosen" id="L8""#), "{page}");
     }
 }

@@ -3,8 +3,8 @@
 //! log.js relies on this HTML structure. In all functions, `page` is the log's URL including a query, so
 //! links can append a parameter such as `&line=`.
 
-mod ansi;
-mod lines;
+pub(crate) mod ansi;
+pub(crate) mod lines;
 
 use std::ops::Range;
 

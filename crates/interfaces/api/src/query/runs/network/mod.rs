@@ -1,7 +1,7 @@
 //! Reads the hosts that jobs have contacted (docs/reference/network-record.md).
 
 mod new_hosts;
-mod proposal;
+pub(crate) mod proposal;
 mod proposal_runs;
 mod views;
 

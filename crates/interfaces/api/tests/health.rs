@@ -1,18 +1,17 @@
-//! Tests the checks on made-up facts. tests/chaos/tests/health.rs tests real clusters.
+//! The health checks, on made-up facts. tests/chaos/tests/health.rs tests real clusters.
 
 use std::sync::Arc;
 
 use actors::checkup::{Checkup, TaskReport, TraceFailure, TraceStatus};
 use actors::fitness::Obstacle;
 use actors::keys::{may_seal, missing_key};
+use api::internals::health::{Assessment, Facts, MemberFacts, copies, statuses};
 use cluster_state::ClusterState;
 use domain::{
     BootId, Capacity, ClusterId, DeliveryId, Event, EventKind, KeyId, Labels, NodeId, Reply, RepoId,
     Resources, Sealed, Timestamp,
 };
 use state_machine::{Apply, Command, Entry, NodeRegistration, ReportStatus};
-
-use super::assessment::{Assessment, Facts, MemberFacts};
 
 const MINUTE: u64 = 60_000;
 const DAY: u64 = 1440 * MINUTE;
@@ -381,7 +380,7 @@ fn refused_status_of_an_app_is_not_blamed_on_a_stored_token() {
         };
         apply(&mut facts, state_machine::PutConnection { name, settings, expected_version: None });
         Arc::make_mut(&mut facts.state).repo_links.insert(RepoId(1), link);
-        let findings = super::work_checks::statuses(&facts);
+        let findings = statuses(&facts);
         assert!(findings[0].advice.contains(command), "{}", findings[0].advice);
     }
 }
@@ -458,9 +457,9 @@ fn copies_on_a_running_node_without_a_lease_are_not_given_up() {
     let mut facts = well(3);
     apply(&mut facts, state_machine::LoseNode { node: NodeId(1), boot: BootId(1) });
     facts.blobs.unavailable = 1;
-    assert!(super::work_checks::copies(&facts)[0].advice.contains("Docker engine of n1"));
+    assert!(copies(&facts)[0].advice.contains("Docker engine of n1"));
     facts.members[0].answers = false;
-    assert!(super::work_checks::copies(&facts)[0].advice.contains("forget-lost"));
+    assert!(copies(&facts)[0].advice.contains("forget-lost"));
 }
 
 #[test]

@@ -1,0 +1,6 @@
+//! The types and operations of the API.
+
+mod names;
+mod operations;
+mod waste;
+mod workflows;

@@ -1,0 +1,25 @@
+//! Column charts and timelines.
+
+use std::ops::Range;
+use web::html::Status;
+use web::html::chart::{Chart, Column, Phase, timeline};
+
+#[test]
+fn parts_are_stacked_and_scaled_to_the_highest_column() {
+    let column = |good, bad| Column {
+        parts: vec![(Status::Succeeded, good), (Status::Failed, bad)],
+        tooltip: String::new(),
+    };
+    let columns = &[column(1, 2), column(0, 0), column(4, 0)];
+    let drawn = Chart { caption: "", since: "", until: "", unit: |n| n.to_string(), columns }.draw().0;
+    assert_eq!(drawn.matches("<rect").count(), 3);
+    assert!(drawn.contains(r#"class="failed" width="80%" y="25.00%" height="50.00%""#), "{drawn}");
+}
+
+#[test]
+fn phases_from_wrong_clocks_stay_inside_the_timeline() {
+    let phase = |start, end| Phase { name: "ran", colour: Status::Running, time: Range { start, end } };
+    let drawn = timeline(&(100..200), &[phase(50, 300), phase(180, 120)]).0;
+    assert_eq!(drawn.matches("<rect").count(), 1);
+    assert!(drawn.contains(r#"x="0.00%" width="100.00%""#), "{drawn}");
+}

@@ -1,0 +1,12 @@
+//! The pages of the manual.
+
+use web::internals::manual::{read, render};
+
+#[test]
+fn headings_get_anchors_and_only_links_with_a_target_stay() {
+    let text = "## A run's `if`\n[a](../README.md#x) [b](../../Cargo.toml) [c](https://example.com/)";
+    let expected = "<h2 id=\"a-runs-if\">A run's <code>if</code></h2>\n\
+                    <p><a href=\"../README.md#x\">a</a> b <a href=\"https://example.com/\">c</a></p>\n";
+    assert_eq!(render("guides/pages.md", text), expected);
+    assert_eq!(["../README.md", "/etc/passwd.md", "book.toml"].map(read), [None, None, None]);
+}
