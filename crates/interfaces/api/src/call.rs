@@ -6,7 +6,7 @@ use std::ops::Deref;
 use serde::de::DeserializeOwned;
 
 use crate::context::Context;
-use crate::declaration::Operation;
+use crate::declaration::{Operation, TakesQuery};
 use crate::problem::Problem;
 use crate::request;
 
@@ -20,6 +20,14 @@ pub(crate) struct Call<'a, O> {
 impl<'a, O: Operation> Call<'a, O> {
     pub(crate) fn new(context: Context<'a>) -> Self {
         Self { context, operation: PhantomData }
+    }
+
+    /// Returns the query parameters, with one field for each that the operation declares.
+    pub(crate) fn params(&self) -> O::Params<'_>
+    where
+        O: TakesQuery,
+    {
+        O::params(&self.context.request.query)
     }
 
     /// Reads the body and parses it as the operation's body type.

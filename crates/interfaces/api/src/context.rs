@@ -7,6 +7,7 @@ use domain::{AttemptId, JobId, NodeId, PersonId, Reply, RepoId, RepoName, Right,
 use state_machine::{Authority, Command};
 
 use crate::auth::Caller;
+use crate::declaration::QueryParam;
 use crate::problem::{Code, OrProblem as _, Problem, expect_done};
 use crate::query::{Named, Queries, RunQueries, Runs};
 use crate::request::Request;
@@ -83,10 +84,9 @@ impl Context<'_> {
             .map(|()| id)
     }
 
-    /// Reads the scope of secrets and variables: a repository or a name prefix followed by `*` from the path, and an
-    /// environment from the query.
-    pub(crate) fn value_scope(&self) -> Result<ValueScope, Problem> {
-        let environment = self.request.param::<String>("environment")?;
+    /// Reads the scope of secrets and variables: a repository or a name prefix followed by `*` from the path,
+    /// narrowed to `environment`.
+    pub(crate) fn value_scope(&self, environment: Option<String>) -> Result<ValueScope, Problem> {
         let Some(prefix) = self.request.path_values.get("repo").strip_suffix('*') else {
             return Ok(ValueScope::in_repo(self.path_repo()?, environment));
         };
@@ -142,9 +142,9 @@ impl Context<'_> {
         if is_visible(&queries, id) { Ok(id) } else { Err(Problem::not_found("job", &id)) }
     }
 
-    /// Reads the query parameter `job`.
-    pub(crate) async fn job_param(&self) -> Result<Option<JobId>, Problem> {
-        let Some(text) = self.request.param::<String>("job")? else { return Ok(None) };
+    /// Finds the job that a query parameter names.
+    pub(crate) async fn query_job(&self, job: &QueryParam<'_, String>) -> Result<Option<JobId>, Problem> {
+        let Some(text) = job.text() else { return Ok(None) };
         let (id, _) = self.runs().resolve_job(&text).await?;
         Ok(Some(id))
     }

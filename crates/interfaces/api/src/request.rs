@@ -265,35 +265,6 @@ impl Request {
         }
         Ok(())
     }
-
-    /// Parses an optional query parameter.
-    ///
-    /// # Errors
-    /// Fails with `Invalid` if the value does not parse. The error names the parameter.
-    pub fn param<T: std::str::FromStr<Err: std::fmt::Display>>(
-        &self,
-        name: &str,
-    ) -> Result<Option<T>, Problem> {
-        let Some((_, text)) = self.query.iter().find(|(key, _)| key == name) else { return Ok(None) };
-        let shown: String = text.chars().take(100).collect();
-        text.parse().map(Some).map_err(|error| Problem::invalid(name, format!("{shown:?}: {error}")))
-    }
-
-    /// Reads an optional query parameter whose value must be one of `choices`.
-    ///
-    /// # Errors
-    /// Fails with `Invalid` for any other value. The error lists the choices.
-    pub fn choice(&self, name: &str, choices: &[&'static str]) -> Result<Option<&'static str>, Problem> {
-        self.param::<String>(name)?.map(|text| choose(name, &text, choices)).transpose()
-    }
-}
-
-/// Returns the entry of `choices` that equals `text`. The error names `field` and lists the choices.
-pub(super) fn choose(field: &str, text: &str, choices: &[&'static str]) -> Result<&'static str, Problem> {
-    choices.iter().copied().find(|choice| *choice == text).ok_or_else(|| {
-        let shown: String = text.chars().take(100).collect();
-        Problem::invalid(field, format!("{shown:?} is not one of {}", choices.join(", ")))
-    })
 }
 
 /// Parses a JSON body.

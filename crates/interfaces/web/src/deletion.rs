@@ -12,7 +12,7 @@ use crate::forms::{Fields, FormPage, Submit};
 use crate::fragments::{job_name, repo_name, run_label, run_link};
 use crate::html::{Page, Section};
 use crate::reply;
-use crate::visit::{Form, Visit, parse, url};
+use crate::visit::{Form, Visit, parse, query_param, url};
 
 /// What to delete of a run.
 pub(super) enum Part {
@@ -28,7 +28,7 @@ impl Part {
         Ok(match visit.query("part") {
             "logs" => Self::Logs,
             "log" => Self::Log(parse("job", visit.query("job"))?),
-            "artifact" => Self::Artifact(visit.request.param("name")?.unwrap_or_default()),
+            "artifact" => Self::Artifact(query_param(&visit.request, "name")?.unwrap_or_default()),
             _ => Self::Whole,
         })
     }

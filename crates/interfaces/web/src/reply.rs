@@ -7,6 +7,7 @@ use warp::http::{HeaderName, StatusCode, header};
 use warp::reply::Response;
 
 use crate::html::{Page, Viewer, assets};
+use crate::visit::query_param;
 
 pub(super) const RESOURCE_POLICY: HeaderName = HeaderName::from_static("cross-origin-resource-policy");
 
@@ -78,7 +79,7 @@ pub(super) fn asset(request: &Request, name: &str) -> Answer {
     let asset = assets::find(name).ok_or_else(no_page)?;
     // Allow caching only if the versions match. During an upgrade, the page may come from a node with a
     // different version of the asset.
-    let is_same_version = request.param("v")? == Some(asset.version());
+    let is_same_version = query_param(request, "v")? == Some(asset.version());
     let cache_control = if is_same_version { "public, max-age=31536000, immutable" } else { "no-store" };
     Ok(with_header(text(asset.content_type, asset.text.to_owned()), header::CACHE_CONTROL, cache_control))
 }

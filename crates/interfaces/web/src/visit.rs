@@ -5,6 +5,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use api::auth::Caller;
+use api::declaration::QueryParam;
 use api::health::Report;
 use api::operations::sessions::SignedIn;
 use api::query::{Queries, Runs};
@@ -79,6 +80,14 @@ pub(super) fn non_empty(text: &str) -> Option<String> {
 
 pub(super) fn parse<T: FromStr<Err: Display>>(name: &str, text: &str) -> Result<T, Problem> {
     text.parse().map_err(|error| Problem::invalid(name, error))
+}
+
+/// Parses an optional query parameter of a page.
+pub(super) fn query_param<T: FromStr<Err: Display>>(
+    request: &Request,
+    name: &'static str,
+) -> Result<Option<T>, Problem> {
+    QueryParam::<T>::find(&request.query, name).value()
 }
 
 /// Percent-encodes text for use as a path segment or a query value.

@@ -1,7 +1,8 @@
 //! The macro that declares an operation.
 
 /// Declares an API operation and a public type that holds its parameters. The crate `api` gives it a
-/// handler with `endpoint!`.
+/// handler with `endpoint!`. Callers fill in that type. The handler gets the query parameters in a second struct,
+/// which parses them on demand: see [`TakesQuery`](super::TakesQuery).
 ///
 /// ```text
 /// operation! {
@@ -97,6 +98,22 @@ macro_rules! operation {
                     http::StatusCode::from_u16(status).unwrap_or_default()
                 }
             }
+
+            $(
+                use $crate::declaration::{QueryParam, TakesQuery};
+
+                pub struct Params<'a> {
+                    $(pub $query: QueryParam<'a, $query_type>,)+
+                }
+
+                impl TakesQuery for $name {
+                    type Params<'a> = Params<'a>;
+
+                    fn params(query: &[(String, String)]) -> Params<'_> {
+                        Params { $($query: QueryParam::find(query, stringify!($query)),)+ }
+                    }
+                }
+            )?
         };
     };
     (@type) => { () };

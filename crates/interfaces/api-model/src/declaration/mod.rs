@@ -4,6 +4,7 @@
 mod macros;
 pub mod parameters;
 mod payload;
+mod query;
 
 use domain::{Right, Subject};
 use http::{Method, StatusCode};
@@ -14,6 +15,7 @@ pub(crate) use macros::operation;
 use parameters::{IDEMPOTENCY_KEY, Parameter};
 pub use payload::{Media, PLAIN_TEXT, Payload, Raw};
 pub use payload::{SchemaFn, any_object, schema};
+pub use query::{QueryParam, TakesQuery, choose};
 
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 

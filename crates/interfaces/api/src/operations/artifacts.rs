@@ -49,8 +49,9 @@ async fn list_run_artifacts(call: &Call<'_, ListRunArtifacts>) -> Result<Page<Ru
 endpoint!(ListArtifacts => list_artifacts);
 
 async fn list_artifacts(call: &Call<'_, ListArtifacts>) -> Result<Page<ArtifactView>, Problem> {
-    let name = call.request.param::<String>("name")?;
-    let cursor = call.request.param::<String>("cursor")?;
+    let params = call.params();
+    let name = params.name.text();
+    let cursor = params.cursor.text();
     let invalid = || Problem::invalid("cursor", "expected the value of `next` in the previous page");
     let cursor = cursor.as_deref().map(|cursor| cursor.split_once('/').ok_or_else(invalid)).transpose()?;
     let (attempt, queries) = call.path_attempt().await?;
@@ -116,9 +117,12 @@ pub(crate) async fn open(queries: &RunQueries, api: &Api, artifact: &ListedArtif
     })
 }
 
-/// Finds the artifact that the request's `name` parameter selects.
-async fn find_named(call: &Context<'_>) -> Result<(ListedArtifact, RunQueries), Problem> {
-    let name = call.request.param::<String>("name")?.unwrap_or_default();
+/// Finds the artifact with this name among those of the attempt in the path.
+async fn find_named(
+    call: &Context<'_>,
+    name: Option<String>,
+) -> Result<(ListedArtifact, RunQueries), Problem> {
+    let name = name.unwrap_or_default();
     let (attempt, queries) = call.path_attempt().await?;
     let found = queries.artifacts(attempt).into_iter().find(|artifact| artifact.name == name);
     Ok((found.ok_or_else(|| no_artifact(&name))?, queries))
@@ -134,7 +138,7 @@ pub(crate) fn no_artifact(name: &str) -> Problem {
 endpoint!(ReadArtifactZip => read_artifact_zip);
 
 async fn read_artifact_zip(call: &Call<'_, ReadArtifactZip>) -> Result<RawResponse, Problem> {
-    let (artifact, queries) = find_named(call).await?;
+    let (artifact, queries) = find_named(call, call.params().name.text()).await?;
     serve_zip(&queries, call.api, &artifact).await
 }
 
@@ -166,7 +170,7 @@ endpoint!(ReadArtifact => read_artifact);
 
 async fn read_artifact(call: &Call<'_, ReadArtifact>) -> Result<RawResponse, Problem> {
     let range = RangeRequest::from_request(call.request);
-    let (artifact, queries) = find_named(call).await?;
+    let (artifact, queries) = find_named(call, call.params().name.text()).await?;
     serve_file(&queries, call.api, &artifact, call.request.path_values.get("path"), range).await
 }
 

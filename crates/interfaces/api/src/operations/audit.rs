@@ -59,12 +59,13 @@ impl Filter {
 }
 
 async fn list_audit(call: &Call<'_, ListAudit>) -> Result<Page<AuditView>, Problem> {
-    let PageRequest { limit, cursor } = PageRequest::<LogIndex>::from_request(call.request)?;
+    let params = call.params();
+    let PageRequest { limit, cursor } = PageRequest::<LogIndex>::parse(&params.limit, &params.cursor)?;
     let filter = Filter {
-        actor: call.request.param("actor")?,
-        repo: call.request.param("repo")?,
-        action: call.request.param("action")?.unwrap_or_default(),
-        since: Timestamp(call.request.param("since")?.unwrap_or(0)),
+        actor: params.actor.text(),
+        repo: params.repo.text(),
+        action: params.action.text().unwrap_or_default(),
+        since: Timestamp(params.since.value()?.unwrap_or(0)),
     };
     call.api.store.linearizable().await.or_problem()?;
     let queries = call.queries();

@@ -38,7 +38,7 @@ async fn list_backups(call: &Call<'_, ListBackups>) -> Result<Page<BackupFolderV
 endpoint!(TakeBackup => take_backup);
 
 async fn take_backup(call: &Call<'_, TakeBackup>) -> Result<RawResponse, Problem> {
-    let blobs = call.request.param::<bool>("blobs")?.unwrap_or(false);
+    let blobs = call.params().blobs.is_true()?;
     let target = if blobs { "with blobs" } else { "" }.to_owned();
     match super::audit::record(
         call.api,

@@ -4,11 +4,11 @@ use domain::CacheId;
 use state_machine::Command;
 
 use crate::call::Call;
+use crate::declaration::QueryParam;
 use crate::dto::{CacheCursor, CacheView, CachesRemoved};
 use crate::endpoint::endpoint;
 use crate::page::{Page, PageRequest};
 use crate::problem::{OrProblem as _, Problem};
-use crate::request::Request;
 pub use api_model::operations::caches::{ListCaches, RemoveCaches};
 
 /// Selects caches by scope and key prefix. An empty field matches all caches.
@@ -18,9 +18,8 @@ struct CacheFilter {
 }
 
 impl CacheFilter {
-    fn from_request(request: &Request) -> Result<Self, Problem> {
-        let text = |name| request.param::<String>(name).map(Option::unwrap_or_default);
-        Ok(Self { scope: text("scope")?, key: text("key")? })
+    fn from_params(scope: &QueryParam<'_, String>, key: &QueryParam<'_, String>) -> Self {
+        Self { scope: scope.text().unwrap_or_default(), key: key.text().unwrap_or_default() }
     }
 
     /// Must select the same caches as `Command::RemoveCaches`.
@@ -32,8 +31,9 @@ impl CacheFilter {
 endpoint!(ListCaches => list_caches);
 
 async fn list_caches(call: &Call<'_, ListCaches>) -> Result<Page<CacheView>, Problem> {
-    let page = PageRequest::<CacheCursor>::from_request(call.request)?;
-    let selection = CacheFilter::from_request(call.request)?;
+    let params = call.params();
+    let page = PageRequest::<CacheCursor>::parse(&params.limit, &params.cursor)?;
+    let selection = CacheFilter::from_params(&params.scope, &params.key);
     let repo = call.path_repo()?;
     let after = page.cursor.map(|cursor| cursor.id(repo));
     let queries = call.queries();
@@ -48,7 +48,8 @@ endpoint!(RemoveCaches => remove_caches);
 
 /// Removes the chosen caches from the cluster state. Nodes delete the bytes later, when nothing needs them.
 async fn remove_caches(call: &Call<'_, RemoveCaches>) -> Result<CachesRemoved, Problem> {
-    let selection = CacheFilter::from_request(call.request)?;
+    let params = call.params();
+    let selection = CacheFilter::from_params(&params.scope, &params.key);
     // Apply everything committed first, so that the count includes caches just stored through another node.
     call.api.store.linearizable().await.or_problem()?;
     let repo = call.path_repo()?;

@@ -282,7 +282,7 @@ endpoint!(CheckConnection => check_connection);
 async fn check_connection(call: &Call<'_, CheckConnection>) -> Result<Page<ConnectionCheckView>, Problem> {
     call.api.store.linearizable().await.or_problem()?;
     let server = call.api.connector.server(call.request.path_values.get("connection")).await.or_problem()?;
-    let repo: Option<domain::RepoName> = call.request.param("repo")?;
+    let repo: Option<domain::RepoName> = call.params().repo.parse()?;
     let results =
         Box::pin(server.check_all(&call.api.mirrors, repo.as_ref().map(domain::RepoName::as_str))).await;
     Ok(Page::complete(results.into_iter().map(conversions::connection_check_view).collect()))

@@ -21,7 +21,7 @@ endpoint!(DeleteLogs => delete_logs);
 
 async fn delete_logs(call: &Call<'_, DeleteLogs>) -> Result<Deleted, Problem> {
     let (run, _) = call.path_run().await?;
-    let job = call.job_param().await?;
+    let job = call.query_job(&call.params().job).await?;
     if let Some(job) = job.filter(|job| job.run != run) {
         return Err(Problem::invalid("job", format!("{job} is not a job of run {run}")));
     }
@@ -35,7 +35,7 @@ endpoint!(DeleteArtifact => delete_artifact);
 
 async fn delete_artifact(call: &Call<'_, DeleteArtifact>) -> Result<Deleted, Problem> {
     let (run, _) = call.path_run().await?;
-    let name = call.request.param::<String>("name")?.unwrap_or_default();
+    let name = call.params().name.text().unwrap_or_default();
     call.commit(state_machine::DeleteRunArtifact { run, name: name.as_str().into() }.into()).await?;
     Ok(Deleted { deleted: vec![name] })
 }

@@ -13,11 +13,12 @@ pub use api_model::operations::deliveries::{CancelDelivery, GetDelivery, ListDel
 endpoint!(ListDeliveries => list_deliveries);
 
 async fn list_deliveries(call: &Call<'_, ListDeliveries>) -> Result<Page<DeliveryView>, Problem> {
-    let page = PageRequest::<DeliveryId>::from_request(call.request)?;
+    let params = call.params();
+    let page = PageRequest::<DeliveryId>::parse(&params.limit, &params.cursor)?;
     let queries = call.queries();
     // `Some(None)` for a repository that is not registered, which has no deliveries.
-    let repo = call.request.param::<RepoName>("repo")?.map(|name| queries.find_repo(&name).map(|(id, _)| id));
-    let only_waiting = call.request.param("waiting")?.unwrap_or(false);
+    let repo = params.repo.parse::<RepoName>()?.map(|name| queries.find_repo(&name).map(|(id, _)| id));
+    let only_waiting = params.waiting.is_true()?;
     if repo == Some(None) {
         return Ok(Page::complete(Vec::new()));
     }

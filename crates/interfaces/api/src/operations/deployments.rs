@@ -16,9 +16,10 @@ pub use api_model::operations::deployments::{ListDeployments, PreviewDeployment}
 endpoint!(ListDeployments => list_deployments);
 
 async fn list_deployments(call: &Call<'_, ListDeployments>) -> Result<Page<DeploymentView>, Problem> {
-    let page = PageRequest::<JobId>::from_request(call.request)?;
+    let params = call.params();
+    let page = PageRequest::<JobId>::parse(&params.limit, &params.cursor)?;
     let repo = call.path_repo()?;
-    let environment = call.request.param::<String>("environment")?;
+    let environment = params.environment.text();
     call.runs().deployment_page(repo, environment, page).await
 }
 

@@ -16,12 +16,12 @@ use tokio::time::{Instant, timeout_at};
 use super::runs;
 use crate::call::Call;
 use crate::context::Context;
+use crate::declaration::choose;
 use crate::dto::EventView;
 use crate::dto::names::EVENT_TYPES;
 use crate::endpoint::{RawResponse, endpoint};
 use crate::problem::{Code, OrProblem as _, Problem};
 use crate::query::{ApiStore, Queries, RunQueries};
-use crate::request::choose;
 use crate::response;
 use crate::services::Api;
 pub use api_model::operations::events::WatchEvents;
@@ -38,7 +38,7 @@ async fn watch_events(call: &Call<'_, WatchEvents>) -> Result<RawResponse, Probl
     let resumed =
         call.request.header("last-event-id").filter(|id| !id.is_empty()).map(str::parse::<ChangeId>);
     let resumed = resumed.transpose().map_err(|error| Problem::invalid("Last-Event-ID", error))?;
-    let after = resumed.or(call.request.param("after")?);
+    let after = resumed.or(call.params().after.parse()?);
     let filter = match EventFilter::from_request(call).await {
         // The run, repository or node in the filter may be too new for this node. Catch up and retry.
         Err(problem) if problem.code == Code::NotFound => {
@@ -140,17 +140,18 @@ pub struct EventFilter {
 }
 
 impl EventFilter {
-    async fn from_request(call: &Context<'_>) -> Result<Self, Problem> {
+    async fn from_request(call: &Call<'_, WatchEvents>) -> Result<Self, Problem> {
+        let params = call.params();
         Ok(Self {
-            types: call.request.param::<String>("types")?.map(|text| parse_types(&text)).transpose()?,
-            run: match call.request.param("run")? {
+            types: params.types.text().map(|text| parse_types(&text)).transpose()?,
+            run: match params.run.parse()? {
                 // Not resolved, because a resuming client may name a run that was removed.
                 Some(RunKey::Id(id)) => Some(id),
                 Some(key) => Some(call.runs().resolve_run(key).await?.0),
                 None => None,
             },
-            repo: call.request.param("repo")?.map(|name| call.queries().resolve_repo(&name)).transpose()?,
-            node: call.request.param::<String>("node")?.map(|text| resolve_node(call, &text)).transpose()?,
+            repo: params.repo.parse()?.map(|name| call.queries().resolve_repo(&name)).transpose()?,
+            node: params.node.text().map(|text| resolve_node(call, &text)).transpose()?,
         })
     }
 

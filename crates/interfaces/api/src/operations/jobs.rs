@@ -20,9 +20,10 @@ pub use api_model::operations::jobs::{ApproveJob, GetAttempt, GetJob, ListAttemp
 endpoint!(ListJobs => list_jobs);
 
 async fn list_jobs(call: &Call<'_, ListJobs>) -> Result<Page<JobView>, Problem> {
-    let page = PageRequest::<JobId>::from_request(call.request)?;
-    let filter = call.request.choice("state", &JOB_STATES)?;
-    let to_review = call.request.param("to_review")?.unwrap_or(false);
+    let params = call.params();
+    let page = PageRequest::<JobId>::parse(&params.limit, &params.cursor)?;
+    let filter = params.state.one_of(&JOB_STATES)?;
+    let to_review = params.to_review.is_true()?;
     call.runs().job_page(page, filter, to_review).await
 }
 
@@ -63,22 +64,21 @@ async fn view(queries: &RunQueries, api: &Api, id: AttemptId, attempt: &Attempt)
 endpoint!(ApproveJob => approve_job);
 
 async fn approve_job(call: &Call<'_, ApproveJob>) -> Result<ReviewReply, Problem> {
-    review(call, true).await
+    review(call, true, call.params().comment.text()).await
 }
 
 endpoint!(RejectJob => reject_job);
 
 async fn reject_job(call: &Call<'_, RejectJob>) -> Result<ReviewReply, Problem> {
-    review(call, false).await
+    review(call, false, call.params().comment.text()).await
 }
 
-async fn review(call: &Context<'_>, approve: bool) -> Result<ReviewReply, Problem> {
+async fn review(call: &Context<'_>, approve: bool, comment: Option<String>) -> Result<ReviewReply, Problem> {
     let job = call.visible_path_job().await?;
     call.queries().open_work().refuse_group(job)?;
     call.runs().check_reviewer(job, approve).await?;
     // Terminals and commit statuses show the comment too.
-    let comment =
-        common::text::one_line(&call.request.param::<String>("comment")?.unwrap_or_default()).into();
+    let comment = common::text::one_line(&comment.unwrap_or_default()).into();
     call.commit(Command::from(state_machine::ReviewJob {
         job,
         approve,

@@ -14,7 +14,6 @@ use crate::logs::events::Events;
 use crate::logs::steps::Steps;
 use crate::logs::text::Text;
 use crate::problem::Problem;
-use crate::request::Request;
 use crate::response;
 use crate::response::{PLAIN_TEXT, set_header};
 use api_model::operations::logs::MAX_PAGE_BYTES;
@@ -32,14 +31,14 @@ struct Query {
 
 impl Query {
     /// Parses all parameters except `step`, which can only be resolved once the job is known.
-    fn from_request(request: &Request) -> Result<Self, Problem> {
-        let flag = |name| request.param::<bool>(name).map(Option::unwrap_or_default);
-        let resumed = request.header("last-event-id").map(str::parse::<u64>).transpose();
+    fn from_request(call: &Call<'_, ReadLog>) -> Result<Self, Problem> {
+        let params = call.params();
+        let resumed = call.request.header("last-event-id").map(str::parse::<u64>).transpose();
         let resumed = resumed.map_err(|error| Problem::invalid("Last-Event-ID", error))?;
-        let from = resumed.or(request.param("from")?).unwrap_or(0);
-        let follow = flag("follow")?;
-        let download = flag("download")?;
-        let limit = request.param("limit")?;
+        let from = resumed.or(params.from.value()?).unwrap_or(0);
+        let follow = params.follow.is_true()?;
+        let download = params.download.is_true()?;
+        let limit = params.limit.value()?;
         if limit.is_some_and(|limit| !(1..=MAX_PAGE_BYTES).contains(&limit)) {
             return Err(Problem::invalid("limit", format!("must be 1 to {MAX_PAGE_BYTES} bytes")));
         }
@@ -47,14 +46,14 @@ impl Query {
         if follow && needs_text {
             return Err(Problem::invalid("follow", "cannot be combined with limit or download"));
         }
-        let mut preferences = request.header("prefer").unwrap_or_default().split(',');
+        let mut preferences = call.request.header("prefer").unwrap_or_default().split(',');
         Ok(Self {
-            selection: Selection { from, step: None, since: Timestamp(request.param("since")?.unwrap_or(0)) },
-            tail: request.param("tail")?.filter(|_| resumed.is_none()),
+            selection: Selection { from, step: None, since: Timestamp(params.since.value()?.unwrap_or(0)) },
+            tail: params.tail.value()?.filter(|_| resumed.is_none()),
             limit,
             follow,
             events: follow || !needs_text && preferences.any(|one| one.trim().eq_ignore_ascii_case("events")),
-            timestamps: flag("timestamps")?,
+            timestamps: params.timestamps.is_true()?,
             download,
         })
     }
@@ -63,11 +62,11 @@ impl Query {
 endpoint!(ReadLog => read_log);
 
 async fn read_log(call: &Call<'_, ReadLog>) -> Result<RawResponse, Problem> {
-    let query = Query::from_request(call.request)?;
+    let query = Query::from_request(call)?;
     let (attempt, queries) = call.path_attempt().await?;
     let steps = Steps::new(&call.api.store, &queries, call.caller.token, attempt);
     let storage = queries.storage_for_log(call.api, attempt);
-    let step = call.request.param::<String>("step")?.map(|wanted| steps.find(&wanted)).transpose()?;
+    let step = call.params().step.text().map(|wanted| steps.find(&wanted)).transpose()?;
     let mut selection = Selection { step, ..query.selection };
     if let Some(lines) = query.tail {
         match storage.log_tail(attempt, selection, lines).await {

@@ -6,6 +6,7 @@ use domain::ListChange;
 
 use crate::call::Call;
 use crate::context::Context;
+use crate::declaration::QueryParam;
 use crate::dto::network_lists::{NetworkListReply, NetworkListView, NetworkListsView, list_target};
 use crate::endpoint::endpoint;
 use crate::problem::{Code, OrProblem as _, Problem};
@@ -14,7 +15,7 @@ pub use api_model::operations::network_lists::{ChangeNetworkList, ListNetworkLis
 endpoint!(ListNetworkLists => list_lists);
 
 async fn list_lists(call: &Call<'_, ListNetworkLists>) -> Result<NetworkListsView, Problem> {
-    let repos = call.request.param::<String>("repos")?.unwrap_or_else(|| domain::names::ANY.to_owned());
+    let repos = call.params().repos.text().unwrap_or_else(|| domain::names::ANY.to_owned());
     call.queries().scan(move |queries| queries.network_lists_view(&repos)).await?
 }
 
@@ -22,23 +23,25 @@ endpoint!(ChangeNetworkList => change_list);
 
 async fn change_list(call: &mut Call<'_, ChangeNetworkList>) -> Result<NetworkListReply, Problem> {
     let change = call.body().await?.try_into()?;
-    commit(call, change).await
+    let params = call.params();
+    commit(call, &params.environment, &params.outsiders, change).await
 }
 
 endpoint!(RemoveNetworkList => remove_list);
 
 async fn remove_list(call: &Call<'_, RemoveNetworkList>) -> Result<NetworkListReply, Problem> {
-    commit(call, ListChange::Remove).await
+    let params = call.params();
+    commit(call, &params.environment, &params.outsiders, ListChange::Remove).await
 }
 
-async fn commit(call: &Context<'_>, change: ListChange) -> Result<NetworkListReply, Problem> {
+async fn commit(
+    call: &Context<'_>,
+    environment: &QueryParam<'_, String>,
+    outsiders: &QueryParam<'_, bool>,
+    change: ListChange,
+) -> Result<NetworkListReply, Problem> {
     let repos: String = call.request.path_param("repos")?;
-    let environment = call.request.param::<String>("environment")?;
-    let target = list_target(
-        &repos,
-        environment.as_deref(),
-        call.request.param::<bool>("outsiders")?.unwrap_or_default(),
-    )?;
+    let target = list_target(&repos, environment.text().as_deref(), outsiders.is_true()?)?;
     // Another node may just have added the repository or the list.
     call.api.store.linearizable().await.or_problem()?;
     if call.queries().network_list(&target).is_none() {

@@ -14,8 +14,9 @@ pub use api_model::operations::network_records::{ListRunHosts, ProposeHosts, Sea
 endpoint!(ListRunHosts => list_run_hosts);
 
 async fn list_run_hosts(call: &Call<'_, ListRunHosts>) -> Result<Page<NetworkRecordView>, Problem> {
-    let page = PageRequest::from_request(call.request)?;
-    let job = call.request.param::<JobId>("job")?;
+    let params = call.params();
+    let page = PageRequest::parse(&params.limit, &params.cursor)?;
+    let job = params.job.parse::<JobId>()?;
     let (run, queries) = call.path_run().await?;
     queries.run(run).ok_or_else(|| Problem::not_found("run", &run))?;
     if let Some(job) = job.filter(|job| job.run != run || queries.job(*job).is_none()) {
@@ -27,11 +28,12 @@ async fn list_run_hosts(call: &Call<'_, ListRunHosts>) -> Result<Page<NetworkRec
 endpoint!(SearchHosts => search_hosts);
 
 async fn search_hosts(call: &Call<'_, SearchHosts>) -> Result<Page<NetworkRecordView>, Problem> {
-    let page = PageRequest::from_request(call.request)?;
-    let repo = call.request.param::<RepoName>("repo")?;
+    let params = call.params();
+    let page = PageRequest::parse(&params.limit, &params.cursor)?;
+    let repo = params.repo.parse::<RepoName>()?;
     let search = HostSearch {
-        host: call.request.param("host")?,
-        only_incomplete: call.request.param("incomplete")?.unwrap_or(false),
+        host: params.host.parse()?,
+        only_incomplete: params.incomplete.is_true()?,
         repo: repo.map(|name| call.queries().resolve_repo(&name)).transpose()?,
     };
     call.runs().search_hosts(&search, page).await
@@ -40,14 +42,15 @@ async fn search_hosts(call: &Call<'_, SearchHosts>) -> Result<Page<NetworkRecord
 endpoint!(ProposeHosts => propose_hosts);
 
 async fn propose_hosts(call: &Call<'_, ProposeHosts>) -> Result<NetworkProposalView, Problem> {
-    let days = call.request.param("days")?.unwrap_or(DEFAULT_PROPOSAL_DAYS);
+    let params = call.params();
+    let days = params.days.value()?.unwrap_or(DEFAULT_PROPOSAL_DAYS);
     if !(1..=MAX_PROPOSAL_DAYS).contains(&days) {
         return Err(Problem::invalid(
             "days",
             format!("{days} is out of range, expected 1 to {MAX_PROPOSAL_DAYS}"),
         ));
     }
-    let environment = call.request.param::<String>("environment")?;
+    let environment = params.environment.text();
     let repo = call.path_repo()?;
     call.runs().propose_hosts(repo, environment, days).await
 }

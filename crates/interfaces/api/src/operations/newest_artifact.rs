@@ -14,11 +14,12 @@ pub use api_model::operations::newest_artifact::ReadNewestArtifact;
 endpoint!(ReadNewestArtifact => read_newest_artifact);
 
 async fn read_newest_artifact(call: &Call<'_, ReadNewestArtifact>) -> Result<RawResponse, Problem> {
-    let wants_statement = call.request.param("provenance")?.unwrap_or(false);
+    let params = call.params();
+    let wants_statement = params.provenance.is_true()?;
     let repo = call.path_repo()?;
     let workflow = call.request.path_values.get("workflow").to_owned();
-    let name = call.request.param::<String>("name")?.unwrap_or_default();
-    let branch = call.request.param::<String>("branch")?;
+    let name = params.name.text().unwrap_or_default();
+    let branch = params.branch.text();
     let wanted = WantedArtifact {
         repo,
         workflow,
@@ -26,7 +27,7 @@ async fn read_newest_artifact(call: &Call<'_, ReadNewestArtifact>) -> Result<Raw
         name,
     };
     let (queries, artifact) = call.runs().newest_artifact(wanted).await?;
-    let RawResponse(mut response) = match call.request.param::<String>("path")? {
+    let RawResponse(mut response) = match params.path.text() {
         _ if wants_statement => {
             statements::statement(call, &queries, artifact.attempt, &artifact.name).await?
         }

@@ -11,6 +11,7 @@ use state_machine::RemoveRule;
 
 use crate::call::Call;
 use crate::context::Context;
+use crate::declaration::QueryParam;
 use crate::dto::{NotifyOn, PutRule, PutRuleReply, RuleRemoved, RuleTestResult, RuleView};
 use crate::endpoint::endpoint;
 use crate::page::Page;
@@ -22,31 +23,34 @@ pub use api_model::operations::notifications::{
 endpoint!(ListNotificationRules => list_notification_rules);
 
 async fn list_notification_rules(call: &Call<'_, ListNotificationRules>) -> Result<Page<RuleView>, Problem> {
-    Ok(Page::complete(call.queries().rule_views(owner(call)?)))
+    Ok(Page::complete(call.queries().rule_views(owner(call, &call.params().repo)?)))
 }
 
 /// Returns the repository whose own rules the request is about, or None for the cluster's rules. Checks the
 /// caller's right.
-fn owner(call: &Context<'_>) -> Result<Option<RepoId>, Problem> {
-    match call.request.param("repo")? {
+fn owner(call: &Context<'_>, repo: &QueryParam<'_, String>) -> Result<Option<RepoId>, Problem> {
+    match repo.parse()? {
         Some(name) => call.repo(&name).map(Some),
         None => call.api.require(call.caller, Right::Admin, Subject::Cluster).map(|()| None),
     }
 }
 
 /// Returns the stored name of the rule in the path.
-fn stored_name(call: &Context<'_>) -> Result<Arc<str>, Problem> {
+fn stored_name(call: &Context<'_>, repo: &QueryParam<'_, String>) -> Result<Arc<str>, Problem> {
     let name = call.request.path_values.get("name");
     if split_rule_name(name).0.is_some() {
         return Err(Problem::invalid("name", "expected characters of A-Z a-z 0-9 . _ -"));
     }
-    Ok(owner(call)?.map_or_else(|| name.into(), |repo| repo_rule_name(repo, name)))
+    Ok(owner(call, repo)?.map_or_else(|| name.into(), |id| repo_rule_name(id, name)))
 }
 
 /// Returns the rule name from the path, and the rule's target if the rule exists. Catches up with the leader
 /// first, because another node may just have stored the rule.
-async fn find_rule(call: &Context<'_>) -> Result<(Arc<str>, Option<NotificationTarget>), Problem> {
-    let name = stored_name(call)?;
+async fn find_rule(
+    call: &Context<'_>,
+    repo: &QueryParam<'_, String>,
+) -> Result<(Arc<str>, Option<NotificationTarget>), Problem> {
+    let name = stored_name(call, repo)?;
     call.api.store.linearizable().await.or_problem()?;
     let target = call.queries().rule(&name).map(|rule| rule.target.clone());
     Ok((name, target))
@@ -55,10 +59,10 @@ async fn find_rule(call: &Context<'_>) -> Result<(Arc<str>, Option<NotificationT
 endpoint!(PutNotificationRule => put_notification_rule);
 
 async fn put_notification_rule(call: &mut Call<'_, PutNotificationRule>) -> Result<PutRuleReply, Problem> {
-    let (name, before) = find_rule(call).await?;
+    let (name, before) = find_rule(call, &call.params().repo).await?;
     let mut input: PutRule = call.body().await?;
     if input.repos.is_empty() {
-        input.repos.extend(call.request.param::<String>("repo")?);
+        input.repos.extend(call.params().repo.text());
     }
     let existed = before.is_some();
     if input.url.is_some() {
@@ -140,14 +144,14 @@ pub(crate) fn build_target(
 endpoint!(RemoveNotificationRule => remove_notification_rule);
 
 async fn remove_notification_rule(call: &Call<'_, RemoveNotificationRule>) -> Result<RuleRemoved, Problem> {
-    call.commit(RemoveRule { name: stored_name(call)? }.into()).await?;
+    call.commit(RemoveRule { name: stored_name(call, &call.params().repo)? }.into()).await?;
     Ok(RuleRemoved { removed: call.request.path_values.get("name").to_owned() })
 }
 
 endpoint!(TestNotificationRule => test_notification_rule);
 
 async fn test_notification_rule(call: &Call<'_, TestNotificationRule>) -> Result<RuleTestResult, Problem> {
-    let (name, target) = find_rule(call).await?;
+    let (name, target) = find_rule(call, &call.params().repo).await?;
     let target = target.ok_or_else(|| Problem::not_found("notification rule", &split_rule_name(&name).1))?;
     let notify = call.queries().notify_settings(&call.api.notify);
     let error = notify.send_test(&name, &target).await.err().map(|failure| failure.to_string());

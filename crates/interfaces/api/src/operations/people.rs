@@ -16,8 +16,10 @@ pub use api_model::operations::people::{ListPeople, ListRoles, PutRole, RemovePe
 endpoint!(ListPeople => list_people);
 
 async fn list_people(call: &Call<'_, ListPeople>) -> Result<Page<PersonView>, Problem> {
-    let search: String = call.request.param("search")?.unwrap_or_default();
-    Ok(call.queries().people_page(PageRequest::<PersonId>::from_request(call.request)?, search.trim()))
+    let params = call.params();
+    let search = params.search.text().unwrap_or_default();
+    let page = PageRequest::<PersonId>::parse(&params.limit, &params.cursor)?;
+    Ok(call.queries().people_page(page, search.trim()))
 }
 
 endpoint!(RemovePerson => remove_person);

@@ -58,7 +58,7 @@ endpoint!(RemovePool => remove_pool);
 
 async fn remove_pool(call: &Call<'_, RemovePool>) -> Result<PoolReply, Problem> {
     let name: String = call.request.path_param("pool")?;
-    let is_forced = call.request.param("force")?.unwrap_or(false);
+    let is_forced = call.params().force.is_true()?;
     call.commit(state_machine::RemovePool { name: name.clone(), is_forced }.into()).await?;
     Ok(PoolReply { name })
 }

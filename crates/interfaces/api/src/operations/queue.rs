@@ -2,7 +2,7 @@
 
 use clock::now;
 use cluster_state::Denial;
-use domain::{Capability, JobId, NewJob, RepoId, RepoName, Subject};
+use domain::{Capability, NewJob, RepoId, RepoName, Subject};
 use raft_store::ProposeError;
 
 use super::runs::new_run;
@@ -10,7 +10,7 @@ use crate::call::Call;
 use crate::context::Context;
 use crate::dto::{PlanView, QueueView, WhyView};
 use crate::endpoint::endpoint;
-use crate::page::PageRequest;
+use crate::page::parse_limit;
 use crate::problem::{Code, IntoProblem as _, Problem};
 use crate::query::Queries;
 pub use api_model::operations::queue::{ExplainJob, GetQueue, PlanJob};
@@ -18,7 +18,7 @@ pub use api_model::operations::queue::{ExplainJob, GetQueue, PlanJob};
 endpoint!(GetQueue => get_queue);
 
 async fn get_queue(call: &Call<'_, GetQueue>) -> Result<QueueView, Problem> {
-    let limit = PageRequest::<JobId>::from_request(call.request)?.limit;
+    let limit = parse_limit(&call.params().limit)?;
     let absences = call.api.unavailable_nodes().await;
     call.queries().scan(move |queries| queries.queue_view(now(), absences, limit)).await
 }
@@ -38,7 +38,7 @@ async fn plan_job(call: &mut Call<'_, PlanJob>) -> Result<PlanView, Problem> {
     let job = new_run(call.body().await?)?.jobs.remove(0);
     let queries = call.queries();
 
-    let repo = call.request.param::<RepoName>("repo")?.map(|name| queries.resolve_repo(&name)).transpose()?;
+    let repo = call.params().repo.parse::<RepoName>()?.map(|name| queries.resolve_repo(&name)).transpose()?;
     if !queries.can_see(Subject::owner(repo)) {
         return Err(Problem::new(Code::Forbidden, Denial::NoAdHocJobs.to_string()));
     }

@@ -19,11 +19,12 @@ endpoint!(RebuildJob => rebuild_job);
 async fn rebuild_job(call: &Call<'_, RebuildJob>) -> Result<CreatedRun, Problem> {
     let job = call.visible_path_job().await?;
     call.api.admit_new_jobs()?;
+    let params = call.params();
     let command = state_machine::RebuildJob {
         id: RunId::from_parts(now(), rand::random()),
         job,
-        with_secrets: call.request.param("with_secrets")?.unwrap_or(false),
-        on_any_node: call.request.param("any_node")?.unwrap_or(false),
+        with_secrets: params.with_secrets.is_true()?,
+        on_any_node: params.any_node.is_true()?,
         sender: Some(call.caller.sender()),
         key: call.request.idempotency_key(call.caller.token)?,
     };
@@ -36,7 +37,7 @@ async fn compare_runs(call: &Call<'_, CompareRuns>) -> Result<ComparisonView, Pr
     let (run, queries) = call.path_run().await?;
     // The values of variables are not public.
     queries.require_for_run(Right::Read, run)?;
-    let base = match call.request.param("base")? {
+    let base = match call.params().base.parse()? {
         Some(key) => call.runs().resolve_run(key).await?.0,
         None => {
             let none = || {

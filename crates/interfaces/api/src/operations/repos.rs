@@ -26,7 +26,8 @@ const FIRST_POLL_TIMEOUT: Duration = Duration::from_secs(15);
 endpoint!(ListRepos => list_repos);
 
 async fn list_repos(call: &Call<'_, ListRepos>) -> Result<Page<RepoView>, Problem> {
-    let input = PageRequest::<RepoName>::from_request(call.request)?;
+    let params = call.params();
+    let input = PageRequest::<RepoName>::parse(&params.limit, &params.cursor)?;
     let queries = call.queries();
     let entries = queries
         .repo_names()

@@ -179,7 +179,7 @@ endpoint!(CancelRun => cancel_run);
 
 async fn cancel_run(call: &Call<'_, CancelRun>) -> Result<CancelReply, Problem> {
     let (run, _) = call.path_run().await?;
-    let force = call.request.param("force")?.unwrap_or(false);
+    let force = call.params().force.is_true()?;
     call.commit(Command::from(state_machine::CancelRun { run, force })).await?;
     Ok(CancelReply { cancelling: run.to_string() })
 }
@@ -225,9 +225,10 @@ async fn rerun_run(call: &Call<'_, RerunRun>) -> Result<CreatedRun, Problem> {
     let sender = call.caller.sender();
     call.api.admit_new_jobs()?;
     let id = RunId::from_parts(now(), rand::random());
-    let is_fresh = call.request.choice("setup", &RERUN_SETUP)?.is_some();
-    let keep_seconds = call.request.param("keep_seconds")?;
-    let debug_seconds = match call.request.param("debug")?.unwrap_or(false) {
+    let params = call.params();
+    let is_fresh = params.setup.one_of(&RERUN_SETUP)?.is_some();
+    let keep_seconds = params.keep_seconds.value()?;
+    let debug_seconds = match params.debug.is_true()? {
         true => keep_seconds.or(Some(limits::DEFAULT_KEEP_SECONDS)),
         false if keep_seconds.is_some() => return Err(Problem::invalid("keep_seconds", "needs debug=true")),
         false => None,
@@ -239,9 +240,10 @@ async fn rerun_run(call: &Call<'_, RerunRun>) -> Result<CreatedRun, Problem> {
 }
 
 /// Parses the `jobs` and `job` parameters. Returns `None` if all jobs are to run again.
-async fn rerun_scope(call: &Context<'_>, of: RunId) -> Result<Option<RerunScope>, Problem> {
-    let job = call.job_param().await?;
-    match (call.request.choice("jobs", &RERUN_JOBS)?, job) {
+async fn rerun_scope(call: &Call<'_, RerunRun>, of: RunId) -> Result<Option<RerunScope>, Problem> {
+    let params = call.params();
+    let job = call.query_job(&params.job).await?;
+    match (params.jobs.one_of(&RERUN_JOBS)?, job) {
         (Some(_), Some(_)) => Err(Problem::invalid("job", "cannot be combined with jobs")),
         (_, Some(job)) if job.run != of => {
             Err(Problem::invalid("job", format!("{job} is not a job of run {of}")))

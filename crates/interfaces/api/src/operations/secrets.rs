@@ -23,7 +23,9 @@ const MAX_NAME_BYTES: usize = 255;
 endpoint!(ListSecrets => list_secrets);
 
 async fn list_secrets(call: &Call<'_, ListSecrets>) -> Result<SecretNames, Problem> {
-    call.queries().secrets_view(&call.value_scope()?)
+    let queries = call.queries();
+    let scope = call.value_scope(call.params().environment.text())?;
+    queries.secrets_view(&scope)
 }
 
 endpoint!(PutSecret => put_secret);
@@ -37,7 +39,7 @@ async fn put_secret(call: &mut Call<'_, PutSecret>) -> Result<PutSecretReply, Pr
     if value.is_none() && limits.is_none() {
         return Err(Problem::invalid("value", "required, unless the request has limits"));
     }
-    let scope = call.value_scope()?;
+    let scope = call.value_scope(call.params().environment.text())?;
     let queries = call.queries();
     queries.require_scope(&scope)?;
     let existed = queries.secret_names(&scope).contains(&name);
@@ -72,7 +74,7 @@ pub(crate) fn seal_value(
 endpoint!(RemoveSecret => remove_secret);
 
 async fn remove_secret(call: &Call<'_, RemoveSecret>) -> Result<SecretRemoved, Problem> {
-    let scope = call.value_scope()?;
+    let scope = call.value_scope(call.params().environment.text())?;
     let name = setting_name(call.request, "secret")?;
     let command =
         DeleteSecret { scope: scope.clone(), name: name.clone() }.for_release(call.queries().release());

@@ -89,7 +89,8 @@ endpoint!(FindFile => find_file);
 async fn find_file(call: &Call<'_, FindFile>) -> Result<Page<FileOriginView>, Problem> {
     let digest = parse_sha256(call.request.path_values.get("sha256"));
     let digest = digest.ok_or_else(|| Problem::invalid("sha256", "expected 64 hexadecimal digits"))?;
-    let PageRequest::<String> { limit, cursor } = PageRequest::from_request(call.request)?;
+    let params = call.params();
+    let PageRequest::<String> { limit, cursor } = PageRequest::parse(&params.limit, &params.cursor)?;
     let after = cursor.as_deref().map(parse_cursor).transpose()?;
     let find = || {
         search(call, digest, |index, queries| {
@@ -123,7 +124,7 @@ async fn get_statement(call: &Call<'_, GetStatement>) -> Result<RawResponse, Pro
         .runs(call.api)
         .find_catching_up(job.run.into(), |queries| has_ended(queries, attempt))
         .await?;
-    statement(call, &queries, attempt, &call.request.param::<String>("name")?.unwrap_or_default()).await
+    statement(call, &queries, attempt, &call.params().name.text().unwrap_or_default()).await
 }
 
 fn has_ended(queries: &RunQueries, id: AttemptId) -> bool {

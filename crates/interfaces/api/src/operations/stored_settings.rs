@@ -14,7 +14,7 @@ pub use api_model::operations::stored_settings::{ApplySettings, ExportSettings, 
 endpoint!(ExportSettings => export_settings);
 
 async fn export_settings(call: &Call<'_, ExportSettings>) -> Result<SettingsExport, Problem> {
-    let names_secrets = call.request.param("secret_names")?.unwrap_or(false);
+    let names_secrets = call.params().secret_names.is_true()?;
     call.api.store.linearizable().await.or_problem()?;
     super::repos::wait_for_agreed_release(call).await;
     let mut entries = call.queries().scan(Queries::stored_settings).await??;

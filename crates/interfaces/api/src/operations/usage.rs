@@ -9,6 +9,7 @@ use warp::reply::Response;
 
 use crate::call::Call;
 use crate::context::Context;
+use crate::declaration::QueryParam;
 use crate::dto::{UsageRow, UsageView};
 use crate::endpoint::{RawResponse, endpoint};
 use crate::problem::Problem;
@@ -30,8 +31,9 @@ struct Filters {
 endpoint!(GetUsage => get_usage);
 
 async fn get_usage(call: &Call<'_, GetUsage>) -> Result<UsageView, Problem> {
-    let Filters { repo, month, period } = filters(call)?;
-    let wants_waste = call.request.param::<bool>("waste")?.unwrap_or(false);
+    let params = call.params();
+    let Filters { repo, month, period } = filters(call, &params.repo, &params.month)?;
+    let wants_waste = params.waste.is_true()?;
     let items = call.queries().scan(move |queries| queries.usage_rows(repo, &month)).await?;
     let runs = call.runs();
     let sizes = runs.size_advice(repo).await?;
@@ -42,7 +44,8 @@ async fn get_usage(call: &Call<'_, GetUsage>) -> Result<UsageView, Problem> {
 endpoint!(GetUsageCsv => get_usage_csv);
 
 async fn get_usage_csv(call: &Call<'_, GetUsageCsv>) -> Result<RawResponse, Problem> {
-    let Filters { repo, month, .. } = filters(call)?;
+    let params = call.params();
+    let Filters { repo, month, .. } = filters(call, &params.repo, &params.month)?;
     let table = call.queries().scan(move |queries| to_csv(queries.usage_rows(repo, &month))).await?;
     let mut answer =
         response::with_content_type(Response::new(table.map_err(Problem::internal)?.into()), CSV);
@@ -50,9 +53,13 @@ async fn get_usage_csv(call: &Call<'_, GetUsageCsv>) -> Result<RawResponse, Prob
     Ok(RawResponse(answer))
 }
 
-fn filters(call: &Context<'_>) -> Result<Filters, Problem> {
-    let repo = call.request.param::<RepoName>("repo")?.map(|name| call.repo(&name)).transpose()?;
-    let month = call.request.param::<String>("month")?.unwrap_or_default().trim().to_owned();
+fn filters(
+    call: &Context<'_>,
+    repo: &QueryParam<'_, String>,
+    month: &QueryParam<'_, String>,
+) -> Result<Filters, Problem> {
+    let repo = repo.parse::<RepoName>()?.map(|name| call.repo(&name)).transpose()?;
+    let month = month.text().unwrap_or_default().trim().to_owned();
     let period = parse_period(&month, clock::now())
         .ok_or_else(|| Problem::invalid("month", "expected a month such as 2026-03, or a year"))?;
     Ok(Filters { repo, month, period })

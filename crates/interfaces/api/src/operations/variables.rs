@@ -15,13 +15,15 @@ pub use api_model::operations::variables::{ListVariables, PutVariable, RemoveVar
 endpoint!(ListVariables => list_variables);
 
 async fn list_variables(call: &Call<'_, ListVariables>) -> Result<VariableList, Problem> {
-    call.queries().variable_list(&call.value_scope()?)
+    let queries = call.queries();
+    let scope = call.value_scope(call.params().environment.text())?;
+    queries.variable_list(&scope)
 }
 
 endpoint!(PutVariable => put_variable);
 
 async fn put_variable(call: &mut Call<'_, PutVariable>) -> Result<PutVariableReply, Problem> {
-    let scope = call.value_scope()?;
+    let scope = call.value_scope(call.params().environment.text())?;
     let name = setting_name(call.request, "variable")?;
     let dto::PutVariable { value } = call.body().await?;
     let existed = call.queries().variable_list(&scope)?.items.iter().any(|known| known.name == name);
@@ -34,7 +36,7 @@ async fn put_variable(call: &mut Call<'_, PutVariable>) -> Result<PutVariableRep
 endpoint!(RemoveVariable => remove_variable);
 
 async fn remove_variable(call: &Call<'_, RemoveVariable>) -> Result<VariableRemoved, Problem> {
-    let scope = call.value_scope()?;
+    let scope = call.value_scope(call.params().environment.text())?;
     let name = setting_name(call.request, "variable")?;
     let command =
         DeleteVariable { scope: scope.clone(), name: name.clone() }.for_release(call.queries().release());

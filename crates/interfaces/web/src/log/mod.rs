@@ -23,7 +23,7 @@ use tokio::time::timeout;
 
 use crate::html::Page;
 use crate::html::widgets::empty;
-use crate::visit::{Visit, url};
+use crate::visit::{Visit, query_param, url};
 pub(crate) use excerpt::{Excerpt, excerpt};
 use job::JobPage;
 use position::Position;
@@ -34,7 +34,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(super) async fn page(visit: &Visit, id: JobId) -> Result<Page, Problem> {
     let request = &visit.request;
-    let number = visit.request.param::<u16>("attempt")?;
+    let number = query_param::<u16>(request, "attempt")?;
     let has = |queries: &RunQueries| queries.job(id).is_some_and(|job| number <= Some(job.attempts));
     let queries = &visit.runs().find_catching_up(id.run.into(), has).await?;
     let Some((run, job)) = queries.run(id.run).zip(queries.job(id)) else {
@@ -56,12 +56,12 @@ pub(super) async fn page(visit: &Visit, id: JobId) -> Result<Page, Problem> {
         (None, None) => return Ok(page.render(page.without_log(), run.outcome.is_none())),
     }
     // log.js sends its attempt number as `of`. Ignore the requested position if a newer attempt is shown.
-    let is_current = request.param::<u16>("of")?.is_none_or(|of| of == shown.number);
+    let is_current = query_param::<u16>(request, "of")?.is_none_or(|of| of == shown.number);
     let position = Position::from_request(request)?.filter(|_| is_current);
-    let step = request.param::<usize>("step")?;
+    let step = query_param::<usize>(request, "step")?;
     let pattern =
         Some(visit.query("search")).filter(|words| !words.is_empty()).map(search::pattern).transpose()?;
-    let search_start = request.param::<u64>("search_from")?.unwrap_or(1);
+    let search_start = query_param::<u64>(request, "search_from")?.unwrap_or(1);
     let is_live = run.outcome.is_none();
     let read = async {
         let log = Log { visit, outlined: LogWithOutline::open(&visit.api, queries, shown).await?, pattern };

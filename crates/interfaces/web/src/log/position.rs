@@ -5,6 +5,8 @@ use std::ops::Range;
 use api::Problem;
 use api::request::Request;
 
+use crate::visit::query_param;
+
 const WINDOW_LINES: u64 = 400;
 /// Number of lines shown when jumping to one line. It is less than `WINDOW_LINES`, because the browser's
 /// layout takes most of the load time.
@@ -22,10 +24,10 @@ pub(super) enum Position {
 impl Position {
     pub(super) fn from_request(request: &Request) -> Result<Option<Self>, Problem> {
         let positions = [
-            request.param("line")?.map(Self::Around),
-            request.param("from")?.map(Self::From),
-            request.param("to")?.map(Self::To),
-            request.param("after")?.map(Self::After),
+            query_param(request, "line")?.map(Self::Around),
+            query_param(request, "from")?.map(Self::From),
+            query_param(request, "to")?.map(Self::To),
+            query_param(request, "after")?.map(Self::After),
         ];
         Ok(positions.into_iter().flatten().next())
     }

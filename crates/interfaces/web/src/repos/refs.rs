@@ -11,7 +11,7 @@ use crate::forms::{filter, paging};
 use crate::fragments::short_ref;
 use crate::html::widgets::empty;
 use crate::html::{Page, Status};
-use crate::visit::Visit;
+use crate::visit::{Visit, query_param};
 
 const ROWS_PER_PAGE: usize = 25;
 
@@ -45,7 +45,7 @@ pub(crate) async fn pull_requests(visit: &Visit, name: &str) -> Result<Page, Pro
 
 async fn list(repo: &RepoVisit<'_>, path: &str, all: &[RefHead], if_empty: &str) -> Result<Markup, Problem> {
     let visit = repo.visit;
-    let start = visit.request.param::<usize>("cursor")?.unwrap_or(0).min(all.len());
+    let start = query_param::<usize>(&visit.request, "cursor")?.unwrap_or(0).min(all.len());
     let end = all.len().min(start + ROWS_PER_PAGE);
     let shown = &all[start..end];
     let commits = Vec::from_iter(shown.iter().map(|head| head.commit.as_str()));

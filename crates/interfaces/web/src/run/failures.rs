@@ -16,6 +16,7 @@ use super::matrix::shared_values;
 use super::whose::{self, Kind};
 use crate::fragments::{job_link, job_name, short_ref};
 use crate::test_history;
+use crate::visit::query_param;
 
 /// Further causes are folded, unless one is the main cause of a job.
 const OPEN_CAUSES: usize = 5;
@@ -35,7 +36,7 @@ impl RunPage<'_> {
     pub(super) async fn failures(&self) -> Result<Markup, Problem> {
         let all = self.failed_jobs();
         let skipped =
-            self.visit.request.param::<usize>("failures")?.filter(|at| *at < all.len()).unwrap_or(0);
+            query_param::<usize>(&self.visit.request, "failures")?.filter(|at| *at < all.len()).unwrap_or(0);
         if all.is_empty() {
             return Ok(html! {});
         }

@@ -15,39 +15,39 @@ use history::{Condition, RunFilter, RunSearch};
 
 use crate::auth::Caller;
 use crate::call::Call;
+use crate::declaration::choose;
 use crate::dto::RunView;
 use crate::dto::names::{EVENTS, RUN_OUTCOMES};
 use crate::endpoint::endpoint;
 use crate::page::{DEFAULT_LIMIT, Page, PageRequest};
 use crate::problem::Problem;
 use crate::query::{Named, Queries, RunList};
-use crate::request::choose;
 use crate::services::Api;
 pub use api_model::operations::run_list::ListRuns;
 
 endpoint!(ListRuns => list_runs);
 
 async fn list_runs(call: &Call<'_, ListRuns>) -> Result<Page<RunView>, Problem> {
-    let request = &*call.request;
+    let params = call.params();
     let query = ListRuns {
-        limit: Some(PageRequest::<RunId>::from_request(request)?.limit),
-        cursor: request.param("cursor")?,
-        repo: request.param("repo")?,
-        outcome: request.param("outcome")?,
-        branch: request.param("branch")?,
-        event: request.param("event")?,
-        sender: request.param("sender")?,
-        workflow: request.param("workflow")?,
-        commit: request.param("commit")?,
-        number: request.param("number")?,
-        github_run_number: request.param("github_run_number")?,
-        pull_request: request.param("pull_request")?,
-        created: request.param("created")?,
-        id: request.param("id")?,
-        search: request.param("search")?,
+        limit: Some(PageRequest::<RunId>::parse(&params.limit, &params.cursor)?.limit),
+        cursor: params.cursor.text(),
+        repo: params.repo.text(),
+        outcome: params.outcome.text(),
+        branch: params.branch.text(),
+        event: params.event.text(),
+        sender: params.sender.text(),
+        workflow: params.workflow.text(),
+        commit: params.commit.text(),
+        number: params.number.value()?,
+        github_run_number: params.github_run_number.value()?,
+        pull_request: params.pull_request.value()?,
+        created: params.created.text(),
+        id: params.id.text(),
+        search: params.search.text(),
     };
     let queries = call.queries();
-    let repo = request.param::<RepoName>("repo")?.and_then(|name| queries.find_repo(&name));
+    let repo = params.repo.parse::<RepoName>()?.and_then(|name| queries.find_repo(&name));
     let edition = repo.map_or_else(|| queries.edition(), |(_, repo)| repo.edition());
     let (found, next) = find_page(call.api, call.caller, &query, Some(edition)).await?;
     Ok(Page { items: found.iter().map(|(id, run)| found.queries.brief_run_view(id, run)).collect(), next })
