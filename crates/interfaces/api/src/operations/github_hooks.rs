@@ -5,7 +5,7 @@ use forge::{Forge, Webhook};
 use forge_api::github::{self, RerunRequest};
 use state_machine::Command;
 
-use super::hooks;
+use super::hooks::{self, VerifiedWebhook};
 use crate::dto::DeliveryReceipt;
 use crate::endpoint::endpoint;
 use crate::problem::{Code, OrProblem as _, Problem};
@@ -22,11 +22,12 @@ async fn receive_app_webhook(api: &Api, request: &mut Request) -> Result<Deliver
     let app = settings.filter(|settings| settings.kind == ConnectionKind::GitHub);
     let secret = if app.is_some() { Some(webhook_secret(api, &name).await?) } else { None };
     let client_id = app.map(|app| app.client_id.clone()).unwrap_or_default();
-    let inspect = |webhook: &Webhook| {
+    let extract = |webhook: &Webhook| {
         (github::repository_id(&webhook.json), github::rerun_request(&webhook.event_name, &webhook.json))
     };
-    let verified = hooks::verify_and_parse(api, request, body, secret, inspect).await?;
-    let (received, reported, (forge_id, rerun)) = verified.map_err(hooks::rejection_problem)?;
+    let verified = hooks::verify_and_parse(api, request, body, secret, extract).await?;
+    let VerifiedWebhook { webhook, deliveries, extracted: (forge_id, rerun) } =
+        verified.map_err(hooks::rejection_problem)?;
     let name = name.into();
     let forge = Forge::GitHub.as_str();
     let find = || api.queries(None).linked_repo(&name, forge_id?);
@@ -35,8 +36,8 @@ async fn receive_app_webhook(api: &Api, request: &mut Request) -> Result<Deliver
         api.store.linearizable().await.or_problem()?;
     }
     let reason = match (find(), rerun.filter(|rerun| rerun.is_for_app(&client_id))) {
-        (Some(repo), None) => return hooks::accept_all(api, forge, repo, reported).await,
-        (Some(repo), Some(rerun)) => run_again(api, repo, rerun, received.key).await?,
+        (Some(repo), None) => return hooks::commit_deliveries(api, forge, repo, deliveries).await,
+        (Some(repo), Some(rerun)) => run_again(api, repo, rerun, webhook.key).await?,
         (None, _) => "the event is about no repository that is enabled".to_owned(),
     };
     hooks::count_webhook(forge, "no_run");

@@ -1,9 +1,14 @@
-//! Receives webhooks: checks the signature over the raw bytes, commits the delivery, then answers 202.
+//! Receives the webhooks of repositories. `github_hooks.rs` shares most steps for the webhook of a GitHub App.
+//!
+//! The handler reads the body, checks the signature over its raw bytes, commits the deliveries, and answers 202.
+//! A delivery is one event that may start runs. One webhook can have several, such as a push to several refs.
+//!
+//! Anyone can send a webhook. So until its signature is checked, the answer must not reveal which repositories exist.
 
 use std::sync::Arc;
 
 use clock::now;
-use domain::{ContactKind, Reply, RepoId, RepoName};
+use domain::{ContactKind, DeliveryId, Reply, Repo, RepoId, RepoName};
 use forge::{Deliveries, Webhook, WebhookError};
 use secrets::Purpose;
 use state_machine::Command;
@@ -17,22 +22,20 @@ use crate::request::Request;
 use crate::services::Api;
 pub use api_model::operations::hooks::ReceiveWebhook;
 
-/// Counts webhooks by forge and outcome.
+/// The metric that counts webhooks by forge and outcome.
 pub const WEBHOOKS: &str = "troupe_webhooks_total";
+/// The metric's label for the forge of a webhook that was refused before it was parsed.
+const UNKNOWN_FORGE: &str = "unknown";
 
-/// Creates the semaphore that limits concurrent webhook parsing. Parsing may briefly need several times the
-/// body's size in memory.
+/// Limits the webhooks that are parsed at once. Parsing may briefly need several times the body's size in memory.
+const MAX_PARSERS: usize = 4;
+/// Limits the tasks of [`report_contact_in_background`], because anyone can cause them with bad webhooks.
+const MAX_PENDING_REPORTS: usize = 8;
+
+/// Creates the semaphore that limits how many webhooks are parsed at once.
 #[must_use]
 pub fn hook_parser_permits() -> Arc<Semaphore> {
-    Arc::new(Semaphore::new(4))
-}
-
-struct Headers<'a>(&'a HeaderMap);
-
-impl forge::Headers for Headers<'_> {
-    fn get(&self, name: &str) -> Option<&str> {
-        self.0.get(name).and_then(|value| value.to_str().ok())
-    }
+    Arc::new(Semaphore::new(MAX_PARSERS))
 }
 
 pub(super) fn count_webhook(forge: &'static str, outcome: &'static str) {
@@ -43,147 +46,199 @@ endpoint!(ReceiveWebhook => receive_webhook, without_token);
 
 async fn receive_webhook(api: &Api, request: &mut Request) -> Result<DeliveryReceipt, Problem> {
     let name: RepoName = request.path_param("repo")?;
-    let (body, _permit) = read_body(api, request).await?;
-    let queries = api.queries(None);
-    // The webhook of an enabled repository has the repository's id in its URL.
-    let enabled = name.as_str().parse().ok().filter(|id| queries.repo_link(*id).is_some());
-    let known = enabled.and_then(|id| Some((id, queries.repo(id)?))).or_else(|| queries.find_repo(&name));
-    let known = known.map(|(id, record)| (id, record.clone()));
-    drop(queries);
-    let secret = known.as_ref().map(|(_, record)| webhook_secret(api, record)).transpose()?;
-    let (received, reported, ()) =
-        verify_and_parse(api, request, body, secret, |_| ()).await?.map_err(|why| {
-            tracing::info!(repository = %name, is_registered = known.is_some(), %why, "rejected a webhook");
-            if let Some((repo, _)) = &known {
-                let is_signed = matches!(why, WebhookError::Malformed { .. });
-                let kind = if is_signed { ContactKind::Webhook } else { ContactKind::UnsignedRequest };
-                report_in_background(api, *repo, kind, Some(rejection_for_owners(&why)));
-            }
-            rejection_problem(why)
-        })?;
-    let Some((repo, record)) = known else { return Err(bad_signature()) };
-    let forge = received.forge.as_str();
-    // Only its own webhook has the secret of an enabled repository, whatever its name is by now.
-    if enabled.is_none() && !is_for_repo(&received.repository, &record) {
-        count_webhook(forge, "wrong_repository");
-        let about = &received.repository.name;
-        tracing::info!(repository = %name, "rejected a webhook whose payload is for another repository");
-        let how = format!(
-            "if the repository was renamed or moved, set its new URL: troupe repo add {name} URL --renamed"
-        );
-        let detail = format!("the payload is for repository {about:?}, not {name}; {how}");
-        report_in_background(api, repo, ContactKind::Webhook, Some(detail.clone()));
-        return Err(Problem::new(Code::Forbidden, detail));
+    let (body, _memory_permit) = read_body(api, request).await?;
+
+    // An unknown repository is not refused yet. Its webhook must fail like one with a wrong signature.
+    let recipient = find_recipient(api, &name);
+    let secret = match &recipient {
+        Some(recipient) => Some(decrypt_webhook_secret(api, &recipient.repo)?),
+        None => None,
+    };
+    let verified = match verify_and_parse(api, request, body, secret, |_| ()).await? {
+        Ok(verified) => verified,
+        Err(why) => {
+            report_rejection(api, &name, recipient.as_ref(), &why);
+            return Err(rejection_problem(why));
+        }
+    };
+    let Some(recipient) = recipient else { return Err(bad_signature()) };
+
+    if !recipient.matches_payload(&verified.webhook.repository) {
+        return Err(refuse_wrong_repository(api, &name, recipient.id, &verified.webhook));
     }
-    accept_all(api, forge, repo, reported).await
+
+    commit_deliveries(api, verified.webhook.forge.as_str(), recipient.id, verified.deliveries).await
 }
 
+/// Reads a webhook's body. Hold the permit for as long as the body is kept: it reserves the body's memory.
 pub(super) async fn read_body(
     api: &Api,
     request: &mut Request,
 ) -> Result<(Vec<u8>, Option<OwnedSemaphorePermit>), Problem> {
     let limit = api.http.max_hook_bytes;
     let timeout = api.http.body_timeout();
-    api.hook_memory.read(request, limit, timeout).await.inspect_err(|refused| {
-        if refused.code == Code::Unavailable {
-            count_webhook("unknown", "no_room");
+    api.hook_memory.read(request, limit, timeout).await.inspect_err(|problem| {
+        if problem.code == Code::Unavailable {
+            count_webhook(UNKNOWN_FORGE, "no_room");
         }
     })
 }
 
-/// Shows a webhook that started no delivery on the repository's page. The answer does not wait for that, because
-/// its delay would reveal which repositories exist.
-fn report_in_background(api: &Api, repo: RepoId, kind: ContactKind, error: Option<String>) {
-    /// Limits the reports in flight. Anyone can send bad webhooks.
-    static PERMITS: Semaphore = Semaphore::const_new(8);
-    let (connector, Ok(permit)) = (api.connector.clone(), PERMITS.try_acquire()) else { return };
-    api.tasks.spawn(api.shutdown.clone().run_until_cancelled_owned(async move {
-        connector.report_contact(repo, kind, error).await;
-        drop(permit);
-    }));
+/// The repository that a webhook's URL names.
+struct Recipient {
+    id: RepoId,
+    repo: Repo,
+    /// True if the URL has the repository's id in place of its name. Troupe creates such a webhook when a repository
+    /// is enabled through a connection to its forge.
+    is_named_by_id: bool,
 }
 
-/// Says why a webhook was rejected, without any text from a sender who has not proved anything.
-fn rejection_for_owners(why: &WebhookError) -> String {
-    match why {
-        WebhookError::UnknownForge => "it had the headers of no known forge".to_owned(),
-        WebhookError::Unauthorized { .. } => {
-            "its signature was missing or wrong; compare the secrets".to_owned()
+impl Recipient {
+    /// Returns whether a payload about `in_payload` is meant for this repository.
+    fn matches_payload(&self, in_payload: &forge::Repository) -> bool {
+        // Only the webhook that Troupe created has the secret. So the signature is enough, even after a rename.
+        if self.is_named_by_id {
+            return true;
         }
-        WebhookError::Malformed { .. } => why.to_string(),
+
+        let names_no_repository = in_payload.name.is_empty();
+        names_no_repository
+            || in_payload.name == self.repo.name.as_str()
+            || in_payload.is_cloned_from(&self.repo.clone_url)
     }
 }
 
-/// Commits the deliveries of a verified webhook.
-pub(super) async fn accept_all(
-    api: &Api,
-    forge: &'static str,
-    repo: RepoId,
-    reported: Deliveries,
-) -> Result<DeliveryReceipt, Problem> {
-    let admission = api.connector.admit(repo, reported).await.or_problem()?;
-    let commands = admission.commands();
-    let reason = admission.reason;
-    if commands.is_empty() {
-        count_webhook(forge, "no_run");
-        report_in_background(api, repo, ContactKind::Webhook, None);
-        let answer = DeliveryReceipt { delivery: None, duplicate: false, reason, more: Vec::new() };
-        return Ok(answer);
-    }
-    let mut ids = Vec::new();
-    let mut duplicate = true;
-    for command in commands {
-        let (id, known) = accept(api, forge, command).await?;
-        ids.push(id);
-        duplicate &= known;
-    }
-    let first = (!ids.is_empty()).then(|| ids.remove(0));
-    Ok(DeliveryReceipt { delivery: first, duplicate, reason, more: ids })
+/// Finds the repository for the last part of a webhook's URL, which is an id or a name.
+fn find_recipient(api: &Api, name: &RepoName) -> Option<Recipient> {
+    let queries = api.queries(None);
+    // Only a repository that is linked to a forge can be named by its id.
+    let linked_id = name.as_str().parse::<RepoId>().ok().filter(|id| queries.repo_link(*id).is_some());
+
+    let found_by_id = linked_id.and_then(|id| Some((id, queries.repo(id)?)));
+    let (id, repo) = found_by_id.or_else(|| queries.find_repo(name))?;
+    Some(Recipient { id, repo: repo.clone(), is_named_by_id: linked_id.is_some() })
 }
 
-/// Checks and parses a webhook on a blocking thread, because bodies of many MiB take a while. `inspect` can read
-/// more from the body, which is not kept.
+/// The cause of a failure is only logged, because the sender is not authenticated yet.
+fn decrypt_webhook_secret(api: &Api, repo: &Repo) -> Result<String, Problem> {
+    api.vault.open(repo.sealing_name(), Purpose::Webhooks, &repo.webhook_secret.0).map_err(|why| {
+        tracing::warn!(repository = repo.name.as_str(), %why, "cannot open the webhook secret of a repository");
+        count_webhook(UNKNOWN_FORGE, "sealed");
+        Problem::new(Code::Unavailable, "cannot check signatures now; see the node's log")
+    })
+}
+
+/// A webhook with a valid signature.
+pub(super) struct VerifiedWebhook<T> {
+    /// Its field `json` is empty, to save memory.
+    pub(super) webhook: Webhook,
+    pub(super) deliveries: Deliveries,
+    /// The result of the `extract` function that was passed to [`verify_and_parse`].
+    pub(super) extracted: T,
+}
+
+/// Checks a webhook's signature and parses its body. That happens on a blocking thread, because a body can have many
+/// MiB. The JSON is dropped afterwards, so a caller that needs more from it reads that in `extract`.
+///
+/// The outer error means that this node has failed. The inner error means that the webhook is rejected.
 pub(super) async fn verify_and_parse<T: Send + 'static>(
     api: &Api,
     request: &mut Request,
     body: Vec<u8>,
     secret: Option<String>,
-    inspect: fn(&Webhook) -> T,
-) -> Result<Result<(Webhook, Deliveries, T), WebhookError>, Problem> {
+    extract: fn(&Webhook) -> T,
+) -> Result<Result<VerifiedWebhook<T>, WebhookError>, Problem> {
     // Without a secret, check against a random one, so that the answer does not reveal which names exist.
     let secret = secret.unwrap_or_else(|| hex::encode(rand::random::<[u8; 32]>()));
     let headers = std::mem::take(&mut request.headers);
-    let seconds = now().0 / 1000;
-    let reader = Arc::clone(&api.hook_readers).acquire_owned().await;
-    let read = storage::traced::spawn_blocking(move || {
+    let now_seconds = now().0 / 1000;
+
+    let parser_permit = Arc::clone(&api.hook_readers).acquire_owned().await;
+    let parsing = storage::traced::spawn_blocking(move || {
         // The thread holds the permit, because it keeps running after the client disconnects.
-        let _reader = reader;
-        let mut received = forge::receive(&Headers(&headers), &body, &secret, seconds)?;
-        let reported = received.deliveries();
-        let found = inspect(&received);
-        received.json = Vec::new();
-        Ok((received, reported, found))
+        let _parser_permit = parser_permit;
+        let mut webhook = forge::receive(&ForgeHeaders(&headers), &body, &secret, now_seconds)?;
+        let deliveries = webhook.deliveries();
+        let extracted = extract(&webhook);
+        webhook.json = Vec::new();
+        Ok(VerifiedWebhook { webhook, deliveries, extracted })
     });
-    let failed = |_| Problem::new(Code::Internal, "cannot read the webhook; see the node's log");
-    Ok(read.await.map_err(failed)?.inspect_err(|_| count_webhook("unknown", "rejected")))
+
+    let Ok(parsed) = parsing.await else {
+        return Err(Problem::new(Code::Internal, "cannot read the webhook; see the node's log"));
+    };
+    Ok(parsed.inspect_err(|_| count_webhook(UNKNOWN_FORGE, "rejected")))
 }
 
-/// Commits one delivery. Returns its id and whether it was already accepted before.
-async fn accept(api: &Api, forge: &'static str, command: Command) -> Result<(String, bool), Problem> {
-    api.admit_new_jobs().inspect_err(|refused| {
-        count_webhook(forge, if refused.code == Code::NoSpace { "no_space" } else { "queue_full" });
-    })?;
+/// Lets the crate `forge` read a request's headers.
+struct ForgeHeaders<'a>(&'a HeaderMap);
+
+impl forge::Headers for ForgeHeaders<'_> {
+    fn get(&self, name: &str) -> Option<&str> {
+        self.0.get(name).and_then(|value| value.to_str().ok())
+    }
+}
+
+/// Commits the deliveries of a verified webhook, except those that the repository does not admit.
+pub(super) async fn commit_deliveries(
+    api: &Api,
+    forge: &'static str,
+    repo: RepoId,
+    deliveries: Deliveries,
+) -> Result<DeliveryReceipt, Problem> {
+    let admission = api.connector.admit(repo, deliveries).await.or_problem()?;
+    let commands = admission.commands();
+    let reason = admission.reason;
+
+    if commands.is_empty() {
+        count_webhook(forge, "no_run");
+        report_contact_in_background(api, repo, ContactKind::Webhook, None);
+        return Ok(DeliveryReceipt { delivery: None, duplicate: false, reason, more: Vec::new() });
+    }
+
+    let mut ids = Vec::new();
+    let mut all_are_duplicates = true;
+    for command in commands {
+        let delivery = commit_delivery(api, forge, command).await?;
+        ids.push(delivery.id.to_string());
+        all_are_duplicates &= delivery.is_duplicate;
+    }
+
+    let mut ids = ids.into_iter();
+    let first = ids.next();
+    Ok(DeliveryReceipt { delivery: first, duplicate: all_are_duplicates, reason, more: ids.collect() })
+}
+
+struct CommittedDelivery {
+    id: DeliveryId,
+    /// True if an earlier webhook has brought the same delivery.
+    is_duplicate: bool,
+}
+
+async fn commit_delivery(
+    api: &Api,
+    forge: &'static str,
+    command: Command,
+) -> Result<CommittedDelivery, Problem> {
+    if let Err(problem) = api.admit_new_jobs() {
+        let outcome = if problem.code == Code::NoSpace { "no_space" } else { "queue_full" };
+        count_webhook(forge, outcome);
+        return Err(problem);
+    }
+
+    // The key has the forge's own id of the webhook. The log names it beside the id of the delivery.
     let key = match &command {
         Command::AcceptDelivery(accept) => accept.key.clone(),
         _ => String::new(),
     };
-    let committed =
-        api.store.propose(command).await.inspect_err(|_| count_webhook(forge, "unavailable")).or_problem()?;
+    let proposed = api.store.propose(command).await;
+    let committed = proposed.inspect_err(|_| count_webhook(forge, "unavailable")).or_problem()?;
+
     match committed.reply {
         Reply::Delivery { id, duplicate } => {
             count_webhook(forge, if duplicate { "duplicate" } else { "accepted" });
             tracing::info!(delivery = %id, ?key, duplicate, "accepted a delivery");
-            Ok((id.to_string(), duplicate))
+            Ok(CommittedDelivery { id, is_duplicate: duplicate })
         }
         other => {
             count_webhook(forge, "refused");
@@ -192,22 +247,7 @@ async fn accept(api: &Api, forge: &'static str, command: Command) -> Result<(Str
     }
 }
 
-/// Decrypts the repository's webhook secret. The cause of a failure is only logged, because the sender is not
-/// authenticated yet.
-fn webhook_secret(api: &Api, record: &domain::Repo) -> Result<String, Problem> {
-    let name = record.name.as_str();
-    api.vault.open(record.sealing_name(), Purpose::Webhooks, &record.webhook_secret.0).map_err(|why| {
-        tracing::warn!(repository = name, %why, "cannot open the webhook secret of a repository");
-        count_webhook("unknown", "sealed");
-        Problem::new(Code::Unavailable, "cannot check signatures now; see the node's log")
-    })
-}
-
-fn bad_signature() -> Problem {
-    let detail = "the signature is missing or wrong, or there is no repository with this name";
-    Problem::new(Code::Unauthorized, detail)
-}
-
+/// Returns the answer for the sender of a rejected webhook.
 pub(super) fn rejection_problem(why: WebhookError) -> Problem {
     let detail = why.to_string();
     match why {
@@ -217,10 +257,54 @@ pub(super) fn rejection_problem(why: WebhookError) -> Problem {
     }
 }
 
-/// Returns whether the payload's repository matches the registered name or the end of the clone URL's path. A
-/// payload that names no repository always matches.
-fn is_for_repo(reported: &forge::Repository, repo: &domain::Repo) -> bool {
-    reported.name.is_empty()
-        || repo.name.as_str() == reported.name
-        || reported.is_cloned_from(&repo.clone_url)
+fn bad_signature() -> Problem {
+    let detail = "the signature is missing or wrong, or there is no repository with this name";
+    Problem::new(Code::Unauthorized, detail)
+}
+
+/// Logs a rejected webhook. If its repository exists, also shows the rejection on the repository's page.
+fn report_rejection(api: &Api, name: &RepoName, recipient: Option<&Recipient>, why: &WebhookError) {
+    tracing::info!(repository = %name, is_registered = recipient.is_some(), %why, "rejected a webhook");
+    let Some(recipient) = recipient else { return };
+
+    // The page must show no text that an unknown sender has chosen. Only a malformed webhook has a valid signature.
+    let (kind, error) = match why {
+        WebhookError::UnknownForge => {
+            (ContactKind::UnsignedRequest, "it had the headers of no known forge".to_owned())
+        }
+        WebhookError::Unauthorized { .. } => (
+            ContactKind::UnsignedRequest,
+            "its signature was missing or wrong; compare the secrets".to_owned(),
+        ),
+        WebhookError::Malformed { .. } => (ContactKind::Webhook, why.to_string()),
+    };
+    report_contact_in_background(api, recipient.id, kind, Some(error));
+}
+
+/// Reports a signed webhook whose payload is about another repository, and returns the answer for its sender.
+fn refuse_wrong_repository(api: &Api, name: &RepoName, repo: RepoId, webhook: &Webhook) -> Problem {
+    count_webhook(webhook.forge.as_str(), "wrong_repository");
+    tracing::info!(repository = %name, "rejected a webhook whose payload is for another repository");
+
+    let name_in_payload = &webhook.repository.name;
+    let advice = format!(
+        "if the repository was renamed or moved, set its new URL: troupe repo add {name} URL --renamed"
+    );
+    let detail = format!("the payload is for repository {name_in_payload:?}, not {name}; {advice}");
+    report_contact_in_background(api, repo, ContactKind::Webhook, Some(detail.clone()));
+    Problem::new(Code::Forbidden, detail)
+}
+
+/// Records a webhook that led to no delivery as a contact with the forge, which the repository's page shows. The
+/// answer does not wait for that, because the delay would reveal which repositories exist.
+fn report_contact_in_background(api: &Api, repo: RepoId, kind: ContactKind, error: Option<String>) {
+    static PERMITS: Semaphore = Semaphore::const_new(MAX_PENDING_REPORTS);
+    let Ok(permit) = PERMITS.try_acquire() else { return };
+
+    let connector = api.connector.clone();
+    let report = async move {
+        connector.report_contact(repo, kind, error).await;
+        drop(permit);
+    };
+    api.tasks.spawn(api.shutdown.clone().run_until_cancelled_owned(report));
 }
