@@ -10,12 +10,13 @@ use warp::reply::Response;
 
 use crate::context::Context;
 use crate::declaration::{Access, Declaration, Operation, Raw};
+use crate::output::Output;
+use crate::problem::Problem;
 use crate::request::Request;
-use crate::response::{self, Answer};
 use crate::services::Api;
 
-pub(crate) type TokenHandler = for<'a> fn(Context<'a>) -> BoxFuture<'a, Answer>;
-type OpenHandler = for<'a> fn(&'a Arc<Api>, &'a mut Request) -> BoxFuture<'a, Answer>;
+pub(crate) type TokenHandler = for<'a> fn(Context<'a>) -> BoxFuture<'a, Result<Output, Problem>>;
+type OpenHandler = for<'a> fn(&'a Arc<Api>, &'a mut Request) -> BoxFuture<'a, Result<Output, Problem>>;
 
 #[derive(Clone, Copy)]
 pub(crate) enum Handler {
@@ -58,12 +59,12 @@ pub(crate) trait Served {
 
 /// What the handler of `O` may return. Through this trait, the compiler compares it with the declared answer.
 pub(crate) trait AnswerTo<O> {
-    fn respond(self) -> Answer;
+    fn into_output(self) -> Output;
 }
 
-impl<T: Serialize, O: Operation<Answer = T>> AnswerTo<O> for T {
-    fn respond(self) -> Answer {
-        response::json(O::status(&self), &self)
+impl<T: Serialize + Send + 'static, O: Operation<Answer = T>> AnswerTo<O> for T {
+    fn into_output(self) -> Output {
+        Output::Json(O::status(&self), Box::new(self))
     }
 }
 
@@ -71,8 +72,8 @@ impl<T: Serialize, O: Operation<Answer = T>> AnswerTo<O> for T {
 pub(crate) struct RawResponse(pub(crate) Response);
 
 impl<O: Operation<Answer = Raw>> AnswerTo<O> for RawResponse {
-    fn respond(self) -> Answer {
-        Ok(self.0)
+    fn into_output(self) -> Output {
+        Output::Raw(self.0)
     }
 }
 
@@ -96,7 +97,9 @@ macro_rules! endpoint {
         impl $crate::endpoint::Served for $name {
             const ENDPOINT: &'static $crate::endpoint::Endpoint = &$crate::endpoint::Endpoint::$constructor(
                 <$name as $crate::Operation>::DECLARATION,
-                |$($argument),+| Box::pin(async move { $crate::endpoint::AnswerTo::<$name>::respond($call.await?) }),
+                |$($argument),+| Box::pin(async move {
+                    Ok($crate::endpoint::AnswerTo::<$name>::into_output($call.await?))
+                }),
             );
         }
     };

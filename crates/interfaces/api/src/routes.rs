@@ -11,6 +11,7 @@ use crate::context::Context;
 use crate::declaration::Declaration;
 use crate::endpoint::{Handler, TokenHandler};
 use crate::operations::audit;
+use crate::output::Output;
 use crate::problem::{Code, Problem};
 use crate::request::Request;
 use crate::response::{Answer, set_header};
@@ -18,6 +19,11 @@ use crate::routing::{self, RoutingError};
 use crate::services::Api;
 
 pub async fn route(api: &Arc<Api>, mut request: Request) -> Answer {
+    run_operation(api, &mut request).await?.into_response()
+}
+
+/// Like [`route`], with the same checks, but does not yet write the answer as JSON.
+pub async fn run_operation(api: &Arc<Api>, request: &mut Request) -> Result<Output, Problem> {
     let is_repo = |name: &str| name.parse().is_ok_and(|name| api.queries(None).find_repo(&name).is_some());
     let operation = match routing::find(&request.method, &request.segments, is_repo) {
         Ok((operation, path_values)) => {
@@ -30,13 +36,13 @@ pub async fn route(api: &Arc<Api>, mut request: Request) -> Answer {
             return Err(Problem::new(Code::NoRoute, detail));
         }
         Err(RoutingError::Method(allowed)) => {
-            return Ok(method_not_allowed(&request.method, &allowed.join(", ")));
+            return Ok(Output::Raw(method_not_allowed(&request.method, &allowed.join(", "))));
         }
     };
     match operation.handler {
         Handler::Open(handler) => {
             request.check_query(&operation.query_names())?;
-            handler(api, &mut request).await
+            handler(api, request).await
         }
         Handler::Token(right, handler) => {
             let is_anonymous = operation.is_public
@@ -45,10 +51,11 @@ pub async fn route(api: &Arc<Api>, mut request: Request) -> Answer {
             let caller = if is_anonymous {
                 Caller::anonymous()
             } else {
-                api.authenticate(&request, &operation.id()).await?
+                api.authenticate(request, &operation.id()).await?
             };
-            match call(api, operation, (right, handler), &caller, &mut request).await {
-                Ok(response) => Ok(disable_proxy_buffering(response)),
+            match call(api, operation, (right, handler), &caller, request).await {
+                Ok(Output::Raw(response)) => Ok(Output::Raw(disable_proxy_buffering(response))),
+                Ok(json) => Ok(json),
                 Err(problem) if is_anonymous && problem.code == Code::NotFound => {
                     Err(auth::no_token(&operation.id()))
                 }
@@ -56,7 +63,7 @@ pub async fn route(api: &Arc<Api>, mut request: Request) -> Answer {
                     if problem.code == Code::Forbidden
                         && (request.method != Method::GET || right == Right::Admin)
                     {
-                        audit::record_denial(api, &caller, operation, &request, &problem).await;
+                        audit::record_denial(api, &caller, operation, request, &problem).await;
                     }
                     Err(problem)
                 }
@@ -71,7 +78,7 @@ async fn call(
     (right, handler): (Right, TokenHandler),
     caller: &Caller,
     request: &mut Request,
-) -> Answer {
+) -> Result<Output, Problem> {
     api.require(caller, right, operation.subject())?;
     if !operation.is_about_health {
         api.check_tokens_are_current()?;

@@ -10,14 +10,12 @@ use api::health::Report;
 use api::operations::sessions::SignedIn;
 use api::query::{Queries, Runs};
 use api::request::Request;
-use api::{Answer, Api, Code, Operation, Problem, auth};
+use api::{Answer, Api, Code, Operation, Output, Problem, auth};
 use bytes::Bytes;
 use domain::{Right, Subject};
-use http_body_util::BodyExt;
 use maud::{Markup, html};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
-use serde::de::DeserializeOwned;
 use subtle::ConstantTimeEq;
 use warp::http::{HeaderMap, HeaderValue, Method, header};
 use warp::reply::Response;
@@ -235,11 +233,11 @@ impl Visit {
 
     pub(super) async fn get<O>(&self, operation: O) -> Result<O::Answer, Problem>
     where
-        O: Operation<Body = (), Answer: DeserializeOwned>,
+        O: Operation<Body = (), Answer: 'static>,
     {
         let method = O::DECLARATION.method.clone();
         let target = operation.path_and_query();
-        parse_answer(self.call(method, &target, HeaderMap::new(), Bytes::new()).await?).await
+        self.call(method, &target, HeaderMap::new(), Bytes::new()).await?.into_value()
     }
 
     /// Calls an API operation for a posted form, and passes on the form's idempotency key.
@@ -250,7 +248,7 @@ impl Visit {
         body: &O::Body,
     ) -> Result<O::Answer, Problem>
     where
-        O: Operation<Body: Serialize, Answer: DeserializeOwned>,
+        O: Operation<Body: Serialize, Answer: 'static>,
     {
         let mut headers = HeaderMap::new();
         if !form.get("key").is_empty() {
@@ -262,14 +260,15 @@ impl Visit {
         let method = O::DECLARATION.method.clone();
         let target = operation.path_and_query();
         let body = serde_json::to_vec(body).map_err(Problem::internal)?;
-        parse_answer(self.call(method, &target, headers, body.into()).await?).await
+        self.call(method, &target, headers, body.into()).await?.into_value()
     }
 
     /// Forwards a download to the same path under `/v1`. Browsers cannot call the API directly, because it
     /// does not accept cookies.
     pub(super) async fn download(&self) -> Answer {
         let path = format!("/v1{}", request_url(&self.request));
-        let response = self.call(Method::GET, &path, self.request.headers.clone(), Bytes::new()).await?;
+        let output = self.call(Method::GET, &path, self.request.headers.clone(), Bytes::new()).await?;
+        let response = output.into_response()?;
         if self.caller.is_anonymous() {
             return Ok(response);
         }
@@ -278,7 +277,13 @@ impl Visit {
     }
 
     /// Calls the API with the visitor's token, within this process.
-    async fn call(&self, method: Method, path: &str, mut headers: HeaderMap, body: Bytes) -> Answer {
+    async fn call(
+        &self,
+        method: Method,
+        path: &str,
+        mut headers: HeaderMap,
+        body: Bytes,
+    ) -> Result<Output, Problem> {
         headers.remove(header::AUTHORIZATION);
         if !self.caller.is_anonymous() {
             let bearer = HeaderValue::from_str(&format!("Bearer {}", self.caller.bearer.secret()));
@@ -288,11 +293,6 @@ impl Visit {
         let body = Box::pin(futures::stream::iter([Ok(body)]));
         let mut request = Request::new(method, path, query, headers, body)?;
         request.address = self.request.address;
-        Box::pin(api::route(&self.api, request)).await
+        Box::pin(api::run_operation(&self.api, &mut request)).await
     }
-}
-
-async fn parse_answer<T: DeserializeOwned>(response: Response) -> Result<T, Problem> {
-    let body = response.into_body().collect().await.map_err(Problem::internal)?;
-    serde_json::from_slice(&body.to_bytes()).map_err(Problem::internal)
 }

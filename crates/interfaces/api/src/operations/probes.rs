@@ -4,9 +4,10 @@ use warp::http::HeaderValue;
 use warp::reply::Response;
 
 use crate::endpoint::{AnswerTo, RawResponse, endpoint};
+use crate::output::Output;
 use crate::problem::{Code, Problem};
 use crate::request::Request;
-use crate::response::{Answer, PLAIN_TEXT};
+use crate::response::PLAIN_TEXT;
 use crate::services::Api;
 use crate::{dto, response};
 pub use api_model::operations::probes::{Health, Ready};
@@ -29,10 +30,10 @@ enum Readiness {
 }
 
 impl AnswerTo<Ready> for Readiness {
-    fn respond(self) -> Answer {
+    fn into_output(self) -> Output {
         match self {
-            Self::Ready => AnswerTo::<Ready>::respond(dto::Ready { ready: true }),
-            Self::NoWork { detail } => Ok(no_work_response(detail)),
+            Self::Ready => AnswerTo::<Ready>::into_output(dto::Ready { ready: true }),
+            Self::NoWork { detail } => Output::Raw(no_work_response(detail)),
         }
     }
 }
