@@ -179,7 +179,8 @@ impl forge::Headers for ForgeHeaders<'_> {
     }
 }
 
-/// Commits the deliveries of a verified webhook, except those that the repository does not admit.
+/// Commits the deliveries of a verified webhook. Drops those that can start no run, such as events that no workflow
+/// listens for.
 pub(super) async fn commit_deliveries(
     api: &Api,
     forge: &'static str,
