@@ -18,10 +18,10 @@ use tokio_util::sync::CancellationToken;
 use crate::agent_executor::{AgentExecutor, AgentMachine, DriverOptions};
 use crate::container_executor::{ContainerExecutor, ContainerMachine};
 use crate::disk::budget::BudgetShares;
+use crate::disk::directories;
 use crate::disk::guard::DiskGuard;
 use crate::disk::trash::Trash;
-use crate::disk::{directories, mirrors};
-use crate::executor::Machine;
+use crate::executor::MachineLifecycle;
 use crate::inputs::{guard_settings, tokens};
 use crate::node::activity::Activity;
 use crate::node::options::{Options, PublishedActions};
@@ -29,9 +29,9 @@ use crate::node::payoffs::NodePayoffs;
 use crate::node::peer::PeerServices;
 use crate::node::replica::JobReplica;
 use crate::node::services::NodeServices;
-use crate::node::toolkit;
+use crate::node::shell_registry::ShellRegistry;
+use crate::node::{mirrors, toolkit};
 use crate::running;
-use crate::shells::registry::ShellRegistry;
 use crate::shells::{InputResult, ShellEvent, ShellInput};
 use crate::work::{AttemptResult, Survivor, SurvivorsError, Task, Work};
 
@@ -67,7 +67,7 @@ enum Executor {
 
 impl Executor {
     /// Returns the machine of an attempt. It need not exist yet, and this call does not create it.
-    fn machine(&self, attempt: AttemptId, fence: Fence) -> Arc<dyn Machine> {
+    fn machine(&self, attempt: AttemptId, fence: Fence) -> Arc<dyn MachineLifecycle> {
         match self.clone() {
             Self::Containers(executor) => Arc::new(ContainerMachine::new(executor, attempt, fence)),
             Self::Agents(executor) => Arc::new(AgentMachine::new(executor, attempt, fence)),

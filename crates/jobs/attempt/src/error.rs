@@ -2,10 +2,14 @@
 
 use std::io;
 use std::path::Path;
+use std::time::Duration;
 
 use common::error::{Cause, with_context};
 use domain::Outcome;
 use storage::logs;
+
+/// Delay before retrying a request that the executor did not answer.
+pub(crate) const EXECUTOR_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Create this where the cause is known. Callers then pass it on, and need not guess whether another node would do better.
 #[derive(Debug, thiserror::Error)]

@@ -1,28 +1,27 @@
 //! Runs attempts: a machine from an executor, with a workspace, a log and artifacts.
 //!
-//! | part | purpose |
-//! |---|---|
-//! | `container_work` | implements the runner's interface |
-//! | `running` | one attempt from its start to its result |
-//! | `executor` | what an attempt needs of its machine |
-//! | `job_files` | moves checkouts, caches, artifacts and actions, for every kind of machine |
-//! | `container_executor` | machines that are containers, with their mounts, services, snapshots and warm containers |
-//! | `agent_executor` | the machines of a driver, on which an agent runs the steps |
-//! | `builtin`, `published` | built-in actions, and actions of other repositories |
-//! | `steps` | decides the next step, and writes the log |
-//! | `setup` | what a snapshot of a set-up was built from, and whether it fits a job |
-//! | `shortcuts` | what a job may take from earlier jobs without asking for it |
-//! | `inputs` | what a job gets: containers, workspace, secrets and tokens |
-//! | `node` | the settings and services that all attempts of a node share, and what they see of the cluster |
-//! | [`shells`] | the input and output of shells in jobs |
-//! | `disk` | the files of an attempt |
-//! | [`work`], [`report`] | the interface to the runner, and reports to the cluster |
-//! | `error` | why an attempt cannot go on, and whose fault that is |
+//! The modules are layers, listed from the bottom up. A module uses only those that are listed before it.
+//!
+//! | layer | modules | purpose |
+//! |---|---|---|
+//! | basics | [`metrics`], `error`, `disk`, [`nodejs`] | whose fault a failure is, and the files on the node |
+//! | | `shortcuts`, `setup` | what a job may take from earlier jobs, and whether a snapshot fits it |
+//! | | [`report`], [`shells`], [`work`] | reports to the cluster, and the interface to the runner |
+//! | the node | `node` | the settings and services that all attempts share, and what they see of the cluster |
+//! | the machine | `machine` | the interface to a job's machine: its layout, its files and its init |
+//! | the job | `inputs`, `remedy`, `steps` | what a job gets, hints on what it lacks, its next step and its log |
+//! | its files | `job_files`, `published` | checkouts, caches, artifacts and actions, on every kind of machine |
+//! | built-in steps | `builtin` | the actions that the node runs itself |
+//! | executors | `attempt_state`, `executor` | the state of an attempt, and the interface that prepares a machine for it |
+//! | | `container_executor`, `agent_executor` | machines that are containers, and those of a driver |
+//! | the attempt | `running` | one attempt from its start to its result |
+//! | entry points | `container_work`, `local_peer` | implement [`work::Work`] and [`PeerServices`] |
 
 // Proving that a future is `Send` takes a step for each type that it holds.
 #![recursion_limit = "256"]
 
 mod agent_executor;
+mod attempt_state;
 mod builtin;
 mod container_executor;
 mod container_work;
@@ -33,10 +32,13 @@ mod executor;
 pub(crate) mod golden;
 mod inputs;
 mod job_files;
+mod local_peer;
+mod machine;
 pub mod metrics;
 mod node;
 pub mod nodejs;
 mod published;
+mod remedy;
 pub mod report;
 mod running;
 mod setup;
@@ -47,7 +49,7 @@ pub mod work;
 
 pub use agent_executor::DriverOptions;
 pub use container_work::{Backend, ContainerWork};
+pub use local_peer::{LocalPeer, SecretSource};
 pub use node::devices::DeviceKind;
-pub use node::local_peer::{LocalPeer, SecretSource};
 pub use node::options::{BARE_IMAGE, Options, Preparation, PublishedActions};
 pub use node::peer::{ForgeToken, IssuedToken, PeerAnswer, PeerError, PeerServices, TokenAnswer};

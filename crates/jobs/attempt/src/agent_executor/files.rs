@@ -13,18 +13,18 @@ use futures::future::BoxFuture;
 use machines::{FileKind, RemoteFile, SentTree, WriteSummary};
 use rustix::fs::OFlags;
 use safe_fs::Folder;
-use storage::artifacts::{Reader, is_searched_for_reports, write_file};
+use storage::artifacts::{Layout, Reader, is_searched_for_reports, write_file};
 use tokio_util::sync::CancellationToken;
 
 use super::machine::AgentMachine;
 use super::{hashes, node_runtime, trees};
-use crate::builtin::context::StepContext;
 use crate::disk::hashes::HashError;
-use crate::executor::files::{
+use crate::machine::files::{
     ArchiveReader, ArchiveWriter, FileClock, FileOwner, FilesError, MAX_EDITED_BYTES, MachineFiles,
     REPORT_LIMITS, TreeCopy,
 };
-use crate::inputs::workspace::Workspace;
+use crate::machine::step::StepContext;
+use crate::machine::workspace::Workspace;
 use crate::nodejs::Build;
 
 /// Allows for the delay with which the machine's clock was read.
@@ -137,6 +137,7 @@ impl MachineFiles for AgentMachine {
     fn write_artifact<'a>(
         &'a self,
         step: &'a StepContext,
+        _: Layout,
         artifact: Reader,
         folder: PathBuf,
     ) -> BoxFuture<'a, Result<(), FilesError>> {

@@ -10,7 +10,7 @@ use sha2::{Digest, Sha256};
 use tokio_util::sync::CancellationToken;
 
 use crate::disk::hashes::{HashError, HashPatterns, LIMITS};
-use crate::inputs::workspace::Workspace;
+use crate::machine::workspace::Workspace;
 
 pub(super) fn hash_files(
     connection: Arc<Connection>,

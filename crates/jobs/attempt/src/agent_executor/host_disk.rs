@@ -5,7 +5,7 @@ use futures::FutureExt;
 use machines::{DiskBlame, HostStatus, JobEnd};
 
 use super::machine::AgentMachine;
-use crate::running::attempt::RunningAttempt;
+use crate::attempt_state::RunningAttempt;
 use crate::steps::outcome::Conclusion;
 
 /// Asks the host now, because the node's regular check may be some seconds old. The answer also decides whether the node is

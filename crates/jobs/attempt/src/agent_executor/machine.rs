@@ -8,9 +8,10 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use common::system::System;
+use containers::{Error as MachineError, Exit};
 use domain::{AttemptId, Fence};
+use futures::FutureExt;
 use futures::future::BoxFuture;
-use futures::{FutureExt, StreamExt, stream};
 use job_protocol::message::Bytes;
 use machines::{Connection, Facts, Files, Instruction, JobEnd, ShellStream};
 use parking_lot::Mutex;
@@ -20,20 +21,15 @@ use storage::logs::RemoteFiles;
 use tokio::io::{AsyncRead, ReadBuf};
 use tokio::net::unix::OwnedReadHalf;
 use tokio::sync::{Notify, mpsc};
-use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use super::{AgentExecutor, host_disk, start};
-use crate::container_executor::ContainerMachine;
+use super::AgentExecutor;
 use crate::disk::directories::AttemptDirectory;
-use crate::error::AttemptError;
-use crate::executor::{
-    Exit, InitMessage, JobLayout, Machine, MachineError, MachineEvents, MachineNotice, MachineState,
-    PreparedMachine, ShellChannel,
-};
-use crate::running::attempt::RunningAttempt;
-use crate::steps::outcome::Conclusion;
-use crate::work::Task;
+use crate::executor::MachineNotice;
+use crate::machine::container_features::ContainerFeatures;
+use crate::machine::{InitMessage, JobLayout, Machine, MachineState, ShellChannel};
+
+pub(super) const EVENT_FILE: &str = "event.json";
 
 /// The log waits for a problem matcher's file, so a broken link may hold it up only for this long.
 const MATCHER_TIMEOUT: Duration = Duration::from_secs(20);
@@ -102,7 +98,7 @@ impl AgentMachine {
         self.agent().connection.instruct(instruction);
     }
 
-    async fn wait(&self) -> Result<Exit, MachineError> {
+    pub(super) async fn wait(&self) -> Result<Exit, MachineError> {
         match self.agent().connection.ended().await {
             JobEnd::Exited { exit_code, error } => {
                 let error = Some(error).filter(|error| !error.is_empty());
@@ -129,10 +125,6 @@ impl Drop for AgentMachine {
 }
 
 impl Machine for AgentMachine {
-    fn open<'a>(&'a self, task: &'a Task) -> BoxFuture<'a, Result<(), AttemptError>> {
-        start::open(self, task).boxed()
-    }
-
     fn layout(&self, github_folder: Option<&str>) -> JobLayout {
         let agent = self.agent();
         let name = github_folder.unwrap_or("workspace");
@@ -156,7 +148,7 @@ impl Machine for AgentMachine {
             workspace,
             workspace_on_node: Folder::new(own_workspace),
             temp_on_node: Folder::new(own_temp),
-            event: agent.path(start::EVENT_FILE),
+            event: agent.path(EVENT_FILE),
             temp,
             actions,
             runtimes: agent.path("runtimes"),
@@ -165,22 +157,8 @@ impl Machine for AgentMachine {
         }
     }
 
-    fn containers(&self) -> Option<&ContainerMachine> {
+    fn containers(&self) -> Option<&dyn ContainerFeatures> {
         None
-    }
-
-    fn prepare<'m: 'r, 'r>(
-        &'m self,
-        running: &'r mut RunningAttempt,
-    ) -> BoxFuture<'r, Result<Box<dyn PreparedMachine + 'm>, AttemptError>> {
-        Box::pin(async move { Ok(Box::new(start::prepare(self, running).await?) as _) })
-    }
-
-    fn adopt<'a>(
-        &'a self,
-        _: &'a RunningAttempt,
-    ) -> BoxFuture<'a, Result<Option<MachineState>, AttemptError>> {
-        start::adopt(self).boxed()
     }
 
     fn send(&self, message: &InitMessage) -> io::Result<()> {
@@ -195,22 +173,6 @@ impl Machine for AgentMachine {
             InitMessage::StepDone { order, exit_code } => Instruction::StepDone { order, exit_code },
         });
         Ok(())
-    }
-
-    fn serve(&self, _: &RunningAttempt) -> MachineEvents<'_> {
-        let agent = self.agent();
-        let wakeups = stream::unfold(Arc::clone(&agent.spool_has_grown), async |grown| {
-            grown.notified().await;
-            Some(((), grown))
-        });
-        let notices = agent.notices.lock().take().unwrap_or_else(|| mpsc::unbounded_channel().1);
-        MachineEvents {
-            ended: self.wait().boxed(),
-            processes_ended: std::future::pending().boxed(),
-            wakeups: wakeups.boxed(),
-            notices,
-            tasks: JoinSet::new(),
-        }
     }
 
     fn open_shell(&self) -> io::Result<ShellChannel> {
@@ -234,14 +196,6 @@ impl Machine for AgentMachine {
     fn stop(&self, _: MachineState) -> BoxFuture<'_, Result<(), MachineError>> {
         self.instruct(Instruction::Kill);
         std::future::ready(Ok(())).boxed()
-    }
-
-    fn finish<'a>(
-        &'a self,
-        running: &'a mut RunningAttempt,
-        conclusion: Conclusion,
-    ) -> BoxFuture<'a, Conclusion> {
-        host_disk::conclude(self, running, conclusion).boxed()
     }
 
     fn destroy(&self) -> BoxFuture<'_, ()> {

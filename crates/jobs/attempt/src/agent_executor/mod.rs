@@ -4,6 +4,7 @@
 mod files;
 mod hashes;
 mod host_disk;
+mod lifecycle;
 mod machine;
 mod names;
 mod node_runtime;
@@ -21,7 +22,8 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::node::services::{EXECUTOR_RETRY_DELAY, NodeServices};
+use crate::error::EXECUTOR_RETRY_DELAY;
+use crate::node::services::NodeServices;
 use crate::work::Survivor;
 pub(crate) use machine::AgentMachine;
 

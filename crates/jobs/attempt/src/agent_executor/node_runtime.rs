@@ -7,7 +7,7 @@ use machines::{Change, Facts, path_bytes};
 
 use super::machine::Agent;
 use super::trees::completion_mark;
-use crate::executor::files::FilesError;
+use crate::machine::files::FilesError;
 use crate::nodejs::Build;
 
 /// Where FreeBSD's package installs it.

@@ -1,10 +1,9 @@
 //! Creates the machine of an attempt, prepares it and starts its job, or finds it again after a restart of this node.
 
-use std::fs;
-use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fs, io};
 
 use common::error::with_context;
 use common::system::{System, github_architecture};
@@ -21,19 +20,18 @@ use tokio::time::Instant;
 use workflow::contexts::payload_text;
 
 use super::host_disk;
-use super::machine::{Agent, AgentMachine};
+use super::machine::{Agent, AgentMachine, EVENT_FILE};
 use super::record::{self, MachineRecord};
+use crate::attempt_state::{RunningAttempt, container_lease};
 use crate::disk::directories::MACHINE_FILE;
 use crate::error::AttemptError;
-use crate::executor::{MachineNotice, MachineState, PreparedMachine};
+use crate::executor::{MachineNotice, PreparedMachine};
 use crate::inputs::plan;
-use crate::inputs::size::JobSize;
+use crate::machine::MachineState;
+use crate::machine::size::JobSize;
 use crate::node::toolkit;
-use crate::published::provider::{ActionNeeds, ActionProvider, retry_fetch};
-use crate::running::attempt::{RunningAttempt, container_lease};
+use crate::published::provider::{ActionNeeds, retry_fetch};
 use crate::work::Task;
-
-pub(super) const EVENT_FILE: &str = "event.json";
 
 pub(super) async fn open(machine: &AgentMachine, task: &Task) -> Result<(), AttemptError> {
     let record = if task.adopted { read_record(machine).await? } else { None };
@@ -197,7 +195,7 @@ pub(super) async fn prepare<'m>(
     running.stopwatch.lap(Phase::Preparation);
 
     let needed = ActionNeeds::from_steps(&running.inputs.spec.steps);
-    let provider = ActionProvider::new(running);
+    let provider = running.action_provider();
     let fetched = retry_fetch(|| async { Ok(provider.add_needed(&needed).await?) });
     let mut lines = running.with_deadline(deadline, "fetching actions", fetched).await?;
     if agent.facts.system == System::FreeBsd && !needed.node.is_empty() {

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use machines::{Change, Files, SentTree, path_bytes};
 
-use crate::executor::files::{CopyMode, TreeCopy, TreeEntry};
+use crate::machine::files::{CopyMode, TreeCopy, TreeEntry};
 
 /// Returns the path whose existence says that a directory has arrived whole.
 pub(super) fn completion_mark(directory: &Path) -> PathBuf {

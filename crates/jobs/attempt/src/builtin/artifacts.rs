@@ -12,8 +12,8 @@ use storage::artifacts::{Contents, Error, ProgressCallback, Selection, record_up
 use storage::traced::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 
-use super::context::StepContext;
 use super::error::UploadError;
+use crate::machine::step::StepContext;
 use crate::node::services::NodeServices;
 
 #[derive(Clone)]

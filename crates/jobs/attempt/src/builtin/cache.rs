@@ -2,27 +2,20 @@
 //! job.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use cluster_state::JobView;
-use common::system::System;
-use domain::{BuiltinAction, CacheEntry, Material, MaterialKind, RepoId};
+use domain::{BuiltinAction, CacheEntry, Material, MaterialKind};
 use futures::FutureExt;
 use job_context::contexts;
 use serde::{Deserialize, Serialize};
-use storage::caches::{self, CacheAccess, Paths, key};
+use storage::caches::{CacheAccess, Paths, key};
 
-use super::context::{RawInputs, StepContext};
 use super::error::CacheError;
 use super::inputs::check_inputs;
-use crate::executor::files::FilesError;
-use crate::inputs::workspace::Workspace;
-use crate::job_files;
-use crate::node::services::NodeServices;
+use crate::job_files::cache_lookup::{input, parse_paths, record_use};
+use crate::job_files::{self, JobFiles};
+use crate::machine::files::FilesError;
+use crate::machine::step::{RawInputs, StepContext};
 use crate::steps::results::{BuiltinOutput, PostStep};
-
-/// Timeout for the Raft proposal that records a cache hit.
-const PROPOSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The cache to save at the end of the job.
 #[derive(Debug, Serialize, Deserialize)]
@@ -32,8 +25,12 @@ struct PendingCacheSave {
 }
 
 /// Runs `actions/cache`: restores a cache and, unless the key matched exactly, schedules a save.
-pub(super) async fn run(ctx: &StepContext, with: &RawInputs) -> Result<BuiltinOutput, CacheError> {
-    let (mut done, hit) = find_and_restore(ctx, with).await?;
+pub(super) async fn run(
+    ctx: &StepContext,
+    files: &Arc<JobFiles>,
+    with: &RawInputs,
+) -> Result<BuiltinOutput, CacheError> {
+    let (mut done, hit) = find_and_restore(ctx, files, with).await?;
     if !hit {
         let input = |name| input(with, name).to_owned();
         let state = serde_json::to_string(&PendingCacheSave { key: input("key"), path: input("path") });
@@ -43,54 +40,43 @@ pub(super) async fn run(ctx: &StepContext, with: &RawInputs) -> Result<BuiltinOu
 }
 
 /// Runs `actions/cache/restore`.
-pub(super) async fn restore(ctx: &StepContext, with: &RawInputs) -> Result<BuiltinOutput, CacheError> {
-    Ok(find_and_restore(ctx, with).await?.0)
+pub(super) async fn restore(
+    ctx: &StepContext,
+    files: &Arc<JobFiles>,
+    with: &RawInputs,
+) -> Result<BuiltinOutput, CacheError> {
+    Ok(find_and_restore(ctx, files, with).await?.0)
 }
 
 /// Runs `actions/cache/save`.
-pub(super) async fn save(ctx: &StepContext, with: &RawInputs) -> BuiltinOutput {
+pub(super) async fn save(ctx: &StepContext, files: &Arc<JobFiles>, with: &RawInputs) -> BuiltinOutput {
     let inputs = check_inputs(ctx, BuiltinAction::CacheSave, with).await;
-    save_or_warn(ctx, inputs.get("key"), inputs.get("path"), with).await
+    save_or_warn(ctx, files, inputs.get("key"), inputs.get("path"), with).await
 }
 
 /// Saves the cache at the end of the job.
 pub(super) async fn post(
     ctx: &StepContext,
+    files: &Arc<JobFiles>,
     with: &RawInputs,
     state: &str,
 ) -> Result<BuiltinOutput, CacheError> {
     let PendingCacheSave { key, path } = serde_json::from_str(state)?;
-    Ok(save_or_warn(ctx, &key, &path, with).await)
+    Ok(save_or_warn(ctx, files, &key, &path, with).await)
 }
 
 /// Saves a cache. A failure is logged as a warning and does not fail the step.
-async fn save_or_warn(ctx: &StepContext, key: &str, path: &str, with: &RawInputs) -> BuiltinOutput {
-    if let Err(why) = save_cache(ctx, key.trim(), path, with).await {
+async fn save_or_warn(
+    ctx: &StepContext,
+    files: &Arc<JobFiles>,
+    key: &str,
+    path: &str,
+    with: &RawInputs,
+) -> BuiltinOutput {
+    if let Err(why) = save_cache(ctx, files, key.trim(), path, with).await {
         ctx.output.warn(&format!("the cache was not saved: {why}")).await;
     }
     BuiltinOutput::default()
-}
-
-fn input<'a>(with: &'a RawInputs, name: &str) -> &'a str {
-    with.iter().find(|(known, _)| known.eq_ignore_ascii_case(name)).map_or("", |(_, value)| value)
-}
-
-fn parse_paths(workspace: &Workspace, text: &str, with: &RawInputs) -> Result<Paths, caches::Error> {
-    let paths = Paths::parse_on(workspace.system, text, &workspace.path)?;
-    let is_for_all = input(with, "enableCrossOsArchive").trim().eq_ignore_ascii_case("true");
-    Ok(if workspace.system == System::Windows && !is_for_all { paths.only_for_windows() } else { paths })
-}
-
-/// Returns the cache that a step with these inputs would restore.
-pub(crate) fn best_match<'a>(
-    state: &'a JobView,
-    access: &CacheAccess,
-    workspace: &Workspace,
-    with: &RawInputs,
-) -> Option<&'a CacheEntry> {
-    let keys = key::parse_keys(input(with, "key").trim(), input(with, "restore-keys").trim()).ok()?;
-    let paths = parse_paths(workspace, workspace.translate_paths(input(with, "path")).trim(), with).ok()?;
-    access.find(state, paths.version(), &keys).map(|(entry, _)| entry)
 }
 
 fn access(ctx: &StepContext) -> Result<CacheAccess, CacheError> {
@@ -99,7 +85,11 @@ fn access(ctx: &StepContext) -> Result<CacheAccess, CacheError> {
 }
 
 /// Restores the best matching cache, if any. The returned flag is true if the primary key matched exactly.
-async fn find_and_restore(ctx: &StepContext, with: &RawInputs) -> Result<(BuiltinOutput, bool), CacheError> {
+async fn find_and_restore(
+    ctx: &StepContext,
+    files: &Arc<JobFiles>,
+    with: &RawInputs,
+) -> Result<(BuiltinOutput, bool), CacheError> {
     let inputs = check_inputs(ctx, BuiltinAction::Cache, with).await;
     let lookup_only = inputs.is_true("lookup-only");
     let fail_on_miss = inputs.is_true("fail-on-cache-miss");
@@ -132,7 +122,7 @@ async fn find_and_restore(ctx: &StepContext, with: &RawInputs) -> Result<(Builti
             ctx.output.write_line(&format!("Cache found and can be restored from key: {}", entry.key)).await;
             Some((entry, hit))
         }
-        Some((entry, hit, paths)) => match restore_files(ctx, &entry, paths, hit).await {
+        Some((entry, hit, paths)) => match restore_files(ctx, files, &entry, paths, hit).await {
             Ok(()) => {
                 record_use(&ctx.node, access.repo(), &entry).await;
                 ctx.output
@@ -161,29 +151,26 @@ async fn find_and_restore(ctx: &StepContext, with: &RawInputs) -> Result<(Builti
     Ok((done, hit))
 }
 
-/// Records a cache hit in the cluster. Errors are ignored, because the record only affects which caches are
-/// removed first.
-pub(crate) async fn record_use(node: &NodeServices, repo: RepoId, entry: &CacheEntry) {
-    let CacheEntry { scope, key, version, .. } = entry.clone();
-    let proposal = node.replica.propose(state_machine::UseCache { repo, scope, key, version }.into());
-    if let Ok(Err(error)) = tokio::time::timeout(PROPOSE_TIMEOUT, proposal).await {
-        tracing::debug!(%error, "cannot record the use of a cache");
-    }
-}
-
 /// Fetches a cache and restores its files.
 async fn restore_files(
     ctx: &StepContext,
+    files: &Arc<JobFiles>,
     entry: &CacheEntry,
     paths: Paths,
     is_exact: bool,
 ) -> Result<(), FilesError> {
     ctx.node.record(ctx.attempt, Material::hashed(MaterialKind::Cache, &entry.key, &entry.digest)).await?;
-    job_files::cache::restore(ctx, entry, Arc::new(paths), is_exact).boxed().await
+    job_files::cache::restore(ctx, files, entry, Arc::new(paths), is_exact).boxed().await
 }
 
 /// Packs the files that match `path` and adds the cache to the cluster's index.
-async fn save_cache(ctx: &StepContext, key: &str, path: &str, with: &RawInputs) -> Result<(), CacheError> {
+async fn save_cache(
+    ctx: &StepContext,
+    files: &Arc<JobFiles>,
+    key: &str,
+    path: &str,
+    with: &RawInputs,
+) -> Result<(), CacheError> {
     key::check(key)?;
     let paths = Arc::new(parse_paths(&ctx.workspace, path, with)?);
     let access = access(ctx)?;
@@ -195,7 +182,7 @@ async fn save_cache(ctx: &StepContext, key: &str, path: &str, with: &RawInputs) 
         ctx.output.write_line(&format!("Cache with key {key} already exists, not saving.")).await;
         return Ok(());
     }
-    let (blob, kept) = job_files::cache::pack(ctx, Arc::clone(&paths)).await?;
+    let (blob, kept) = job_files::cache::pack(ctx, files, Arc::clone(&paths)).await?;
     let size = blob.size;
     for line in &kept.left_out {
         ctx.output.write_line(&format!("not saved: {line}")).await;
@@ -215,9 +202,7 @@ async fn save_cache(ctx: &StepContext, key: &str, path: &str, with: &RawInputs) 
     }
     let entry = access.entry(key.to_owned(), version, blob, ctx.node.options.node);
     ctx.node.storage.add_cache(access.repo(), entry, quota).await?;
-    if let Some(containers) = ctx.machine.containers() {
-        containers.expect_cache(ctx, blob, paths).await;
-    }
+    job_files::cache::expect_restore(ctx, files, blob, paths).await;
     ctx.output
         .write_line(&format!("Cache saved with key: {key} ({size} bytes, {} of files)", kept.bytes))
         .await;

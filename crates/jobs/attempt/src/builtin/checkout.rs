@@ -14,13 +14,13 @@ use git::{ActionRepository, CloneUrl, LargeFiles, ResolvedRef, Source, Sparse, S
 use job_context::contexts::urls;
 use workflow::Remote;
 
-use super::context::{RawInputs, StepContext};
 use super::credentials::{Credentials, PushConfig};
 use super::error::{CheckoutError, InvalidInput};
 use super::inputs::{ActionInputs, check_inputs};
 use super::{fork_guard, source_trust};
-use crate::executor::files::CheckoutPlan;
-use crate::job_files;
+use crate::job_files::{self, JobFiles};
+use crate::machine::files::CheckoutPlan;
+use crate::machine::step::{RawInputs, StepContext};
 use crate::steps::results::BuiltinOutput;
 
 /// Maximum number of lines in `sparse-checkout`.
@@ -140,7 +140,11 @@ fn is_cloned_with_credentials(repo: &Repo) -> bool {
         || CloneUrl::parse(&repo.clone_url).is_ok_and(|url| url.embedded_token().is_some())
 }
 
-pub(super) async fn run(ctx: &StepContext, with: &RawInputs) -> Result<BuiltinOutput, CheckoutError> {
+pub(super) async fn run(
+    ctx: &StepContext,
+    files: &JobFiles,
+    with: &RawInputs,
+) -> Result<BuiltinOutput, CheckoutError> {
     let (id, repo) = ctx.repo.as_ref().ok_or(CheckoutError::NoRepository)?;
     let named = ctx.env.iter().rev().find(|(name, _)| name == "GITHUB_REPOSITORY");
     let inputs = check_inputs(ctx, BuiltinAction::Checkout, with).await;
@@ -157,7 +161,7 @@ pub(super) async fn run(ctx: &StepContext, with: &RawInputs) -> Result<BuiltinOu
                 &request.git_ref,
             )?;
         }
-        return check_out_other_repository(ctx, request).await;
+        return check_out_other_repository(ctx, files, request).await;
     }
     if is_cloned_with_credentials(repo) {
         let given = [request.credentials.token.as_str(), request.credentials.key.as_str()];
@@ -165,8 +169,10 @@ pub(super) async fn run(ctx: &StepContext, with: &RawInputs) -> Result<BuiltinOu
     }
     let url = ctx.node.mirrors.clone_url(repo)?;
     let web = if url.is_http() { None } else { web_url(repo) };
-    let PushConfig { origin, config } =
-        request.persisted_credentials().prepare(ctx, web.as_ref().unwrap_or(&url), &request.path).await?;
+    let PushConfig { origin, config } = request
+        .persisted_credentials()
+        .prepare(ctx, files, web.as_ref().unwrap_or(&url), &request.path)
+        .await?;
     let name = request.source_name();
     let asked_ref = request.git_ref.clone();
     let CheckoutRequest { path, git_ref, depth, tags, .. } = request;
@@ -264,7 +270,7 @@ pub(super) async fn run(ctx: &StepContext, with: &RawInputs) -> Result<BuiltinOu
         large_files,
         removes_untracked: request.clean,
     };
-    job_files::checkout::write(ctx, plan).boxed().await?;
+    job_files::checkout::write(ctx, files, plan).boxed().await?;
     Ok(BuiltinOutput { outputs, ..BuiltinOutput::default() })
 }
 
@@ -303,6 +309,7 @@ fn web_url(repo: &Repo) -> Option<CloneUrl> {
 /// or `ssh-key` allows: the job has no right to the credentials of the run's repository.
 async fn check_out_other_repository(
     ctx: &StepContext,
+    files: &JobFiles,
     request: CheckoutRequest,
 ) -> Result<BuiltinOutput, CheckoutError> {
     // Do not take the server from environment variables: the job could name any server there.
@@ -335,7 +342,7 @@ async fn check_out_other_repository(
     }
     record_source(ctx, request.source_name(), &url, &git_ref, &commit).await?;
     let PushConfig { origin, config } =
-        request.persisted_credentials().prepare(ctx, &url, &request.path).await?;
+        request.persisted_credentials().prepare(ctx, files, &url, &request.path).await?;
     let outputs = [("ref", &request.git_ref), ("commit", &commit)];
     let outputs = outputs.map(|(name, value)| (name.to_owned(), value.clone())).into();
     let sparse =
@@ -355,7 +362,7 @@ async fn check_out_other_repository(
         large_files: None,
         removes_untracked: request.clean,
     };
-    job_files::checkout::write(ctx, plan).boxed().await?;
+    job_files::checkout::write(ctx, files, plan).boxed().await?;
     Ok(BuiltinOutput { outputs, ..BuiltinOutput::default() })
 }
 

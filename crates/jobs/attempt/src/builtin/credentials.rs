@@ -6,10 +6,10 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use git::CloneUrl;
 
-use super::context::StepContext;
 use super::error::CheckoutError;
 use super::git_logins::GitLogin;
-use crate::executor::files::FileOwner;
+use crate::job_files::JobFiles;
+use crate::machine::step::StepContext;
 
 /// The token and SSH inputs of a checkout step.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -59,11 +59,12 @@ impl Credentials {
     pub(super) async fn prepare(
         self,
         ctx: &StepContext,
+        files: &JobFiles,
         url: &CloneUrl,
         path: &str,
     ) -> Result<PushConfig, CheckoutError> {
         if let Some(url) = self.with_key(url)? {
-            let command = self.store(ctx).await.map_err(CheckoutError::SshKey)?;
+            let command = self.store(ctx, files).await.map_err(CheckoutError::SshKey)?;
             return Ok(PushConfig {
                 origin: url.redacted(),
                 config: git_config("core", "sshCommand", &command),
@@ -93,17 +94,11 @@ impl Credentials {
 
     /// Writes the SSH key and known hosts where only the steps can read them. Returns the `ssh` command that
     /// uses both.
-    async fn store(&self, ctx: &StepContext) -> io::Result<String> {
+    async fn store(&self, ctx: &StepContext, files: &JobFiles) -> io::Result<String> {
         // ssh refuses a key file whose last line has no line end.
         let text = |text: &str| format!("{}\n", text.trim().replace("\r\n", "\n"));
-        let key = ctx
-            .machine
-            .write_private(format!("ssh-key-{}", ctx.order), text(&self.key), FileOwner::Job)
-            .await?;
-        let known = ctx
-            .machine
-            .write_private(format!("known-hosts-{}", ctx.order), text(&self.known_hosts), FileOwner::Job)
-            .await?;
+        let key = files.write_secret(format!("ssh-key-{}", ctx.order), text(&self.key)).await?;
+        let known = files.write_secret(format!("known-hosts-{}", ctx.order), text(&self.known_hosts)).await?;
         let checking = if self.known_hosts.is_empty() { "accept-new" } else { "yes" };
         Ok(format!(
             "ssh -i '{key}' -o IdentitiesOnly=yes -o CheckHostIP=no -o StrictHostKeyChecking={checking} \

@@ -8,19 +8,21 @@ use cluster_state::ReadPermission;
 use domain::{BuiltinAction, Material, MaterialKind, Resource, RunId};
 use replication::JobSource;
 use storage::artifacts::catalog::{self, ListedArtifact};
-use storage::artifacts::named::base_name;
-use storage::artifacts::{NamePattern, Reader, named};
+use storage::artifacts::named::{self, base_name};
+use storage::artifacts::{NamePattern, Reader};
 
 use super::artifacts::list_downloadable;
-use super::context::{RawInputs, StepContext};
 use super::error::DownloadError;
 use super::inputs::{ActionInputs, check_inputs, parse_bool};
 use super::upload::LAST_APPENDING_VERSION;
-use crate::executor::files::FilesError;
+use crate::job_files::JobFiles;
+use crate::machine::files::FilesError;
+use crate::machine::step::{RawInputs, StepContext};
 use crate::steps::results::BuiltinOutput;
 
 pub(super) async fn run(
     ctx: &StepContext,
+    files: &JobFiles,
     version: u16,
     with: &RawInputs,
 ) -> Result<BuiltinOutput, DownloadError> {
@@ -31,7 +33,7 @@ pub(super) async fn run(
             .await;
     }
     let merge = parse_bool("merge-multiple", inputs.get("merge-multiple"))?;
-    let to = ctx.files.resolve_folder(ctx, inputs.get("path")).await?;
+    let to = files.resolve_folder(ctx, inputs.get("path")).await?;
     let all = match other_run(ctx, &inputs).await? {
         Some(run) => catalog::run_artifacts(&ctx.node.replica.view(), run, std::iter::empty()),
         None => rebuild_inputs(ctx).into_iter().chain(list_downloadable(ctx)).collect(),
@@ -48,17 +50,17 @@ pub(super) async fn run(
         // Extract in upload order, so that a later upload overwrites an earlier file with the same path.
         chosen.sort_by_key(|one| one.entry.map(|entry| entry.id));
     }
-    let mut files = 0;
+    let mut count = 0;
     let mut bytes = 0;
     for artifact in &chosen {
         let name = if has_parts { base_name(&artifact.name) } else { &artifact.name };
         let folder = if merge || is_single { to.clone() } else { to.join(name) };
-        let downloaded = download_artifact(ctx, artifact, folder).await;
+        let downloaded = download_artifact(ctx, files, artifact, folder).await;
         downloaded.map_err(|source| DownloadError::Write { name: artifact.name.clone(), source })?;
         let totals = artifact.contents.totals();
-        (files, bytes) = (files + totals.0, bytes + totals.1);
+        (count, bytes) = (count + totals.0, bytes + totals.1);
     }
-    ctx.output.write_line(&format!("{} artifacts, {files} files, {bytes} bytes", chosen.len())).await;
+    ctx.output.write_line(&format!("{} artifacts, {count} files, {bytes} bytes", chosen.len())).await;
     let outputs = BTreeMap::from([(
         "download-path".to_owned(),
         ctx.workspace.system.native_path(&to.to_string_lossy()),
@@ -148,6 +150,7 @@ fn select_artifacts<'a>(
 
 async fn download_artifact(
     ctx: &StepContext,
+    files: &JobFiles,
     artifact: &ListedArtifact,
     folder: PathBuf,
 ) -> Result<(), FilesError> {
@@ -160,5 +163,5 @@ async fn download_artifact(
     ctx.node.record(ctx.attempt, used).await?;
     let reader =
         Reader::open(Arc::new(JobSource(ctx.node.storage.clone())), artifact.contents.clone()).await?;
-    ctx.machine.write_artifact(ctx, reader, folder).await
+    files.write_artifact(ctx, reader, folder).await
 }

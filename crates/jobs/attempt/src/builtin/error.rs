@@ -10,9 +10,8 @@ use tokio::task::JoinError;
 
 use super::checkout::MAX_PATTERNS;
 use super::fork_guard::ALLOW_UNSAFE_INPUT;
-use crate::executor::MachineError;
-use crate::executor::files::FilesError;
-use crate::node::devices::DeviceError;
+use crate::machine::container_features::ContainerStepError;
+use crate::machine::files::FilesError;
 use crate::node::peer::PeerError;
 
 #[derive(Debug, thiserror::Error)]
@@ -193,28 +192,4 @@ pub(crate) enum DownloadError {
     Files(#[from] FilesError),
     #[error(transparent)]
     Peer(#[from] PeerError),
-}
-
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum ContainerStepError {
-    #[error("this node runs jobs as plain processes, so it cannot run container steps")]
-    NoContainers,
-    #[error(
-        "cannot share the workspace with this container, because the commit's version of the action has none; put the \
-         changed action into a folder that the commit lacks"
-    )]
-    Unexpected,
-    /// Holds the name of the machine's system.
-    #[error("this step needs a node with Docker, but the job runs directly on a machine with {0}")]
-    OtherMachine(&'static str),
-    #[error("the job has too many steps")]
-    TooManySteps,
-    #[error("cannot build the image of {dockerfile}: {source}")]
-    Build { dockerfile: String, source: MachineError },
-    #[error(transparent)]
-    Device(#[from] DeviceError),
-    #[error(transparent)]
-    Machine(#[from] MachineError),
-    #[error(transparent)]
-    Files(#[from] FilesError),
 }

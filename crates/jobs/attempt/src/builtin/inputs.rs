@@ -2,8 +2,8 @@
 
 use domain::BuiltinAction;
 
-use super::context::{RawInputs, StepContext};
 use super::error::InvalidInput;
+use crate::machine::step::{RawInputs, StepContext};
 
 /// Known inputs by lower-case name.
 pub(super) struct ActionInputs(pub(super) Vec<(String, String)>);

@@ -1,9 +1,9 @@
 //! Actions that the node itself runs for a job.
 
+mod access;
 pub(crate) mod artifacts;
-pub(crate) mod cache;
+mod cache;
 mod checkout;
-pub(crate) mod context;
 mod credentials;
 mod download;
 pub(crate) mod error;
@@ -13,15 +13,19 @@ mod inputs;
 mod source_trust;
 mod upload;
 
+use std::sync::Arc;
+
 use domain::BuiltinAction;
 
+use crate::job_files::JobFiles;
+use crate::machine::step::{RawInputs, StepContext};
 use crate::steps::results::BuiltinOutput;
-use context::{RawInputs, StepContext};
 use error::StepError;
 
 /// Runs a built-in action.
 pub(crate) async fn run(
     ctx: &StepContext,
+    files: &Arc<JobFiles>,
     what: BuiltinAction,
     version: u16,
     with: &RawInputs,
@@ -38,24 +42,25 @@ pub(crate) async fn run(
     };
     let with = &with.iter().map(translate).collect();
     Ok(match what {
-        BuiltinAction::Checkout => ctx.node.mirrors.run_operation(|| checkout::run(ctx, with)).await?,
-        BuiltinAction::Cache => cache::run(ctx, with).await?,
-        BuiltinAction::CacheRestore => cache::restore(ctx, with).await?,
-        BuiltinAction::CacheSave => cache::save(ctx, with).await,
-        BuiltinAction::UploadArtifact => upload::run(ctx, version, with).await?,
-        BuiltinAction::DownloadArtifact => download::run(ctx, version, with).await?,
+        BuiltinAction::Checkout => ctx.node.mirrors.run_operation(|| checkout::run(ctx, files, with)).await?,
+        BuiltinAction::Cache => cache::run(ctx, files, with).await?,
+        BuiltinAction::CacheRestore => cache::restore(ctx, files, with).await?,
+        BuiltinAction::CacheSave => cache::save(ctx, files, with).await,
+        BuiltinAction::UploadArtifact => upload::run(ctx, files, version, with).await?,
+        BuiltinAction::DownloadArtifact => download::run(ctx, files, version, with).await?,
     })
 }
 
 /// Runs an action's post step at the end of the job. `state` is what the action's main step saved.
 pub(crate) async fn post(
     ctx: &StepContext,
+    files: &Arc<JobFiles>,
     what: BuiltinAction,
     with: &RawInputs,
     state: &str,
 ) -> Result<BuiltinOutput, StepError> {
     match what {
-        BuiltinAction::Cache => Ok(cache::post(ctx, with, state).await?),
+        BuiltinAction::Cache => Ok(cache::post(ctx, files, with, state).await?),
         _ => Ok(BuiltinOutput::default()),
     }
 }

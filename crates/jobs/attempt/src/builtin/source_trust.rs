@@ -3,7 +3,7 @@
 use domain::{Event, Influence, InfluenceCause, Repo, TrustLevel};
 use git::{Error, Mirrors, ResolvedRef, Source};
 
-use super::context::StepContext;
+use crate::machine::step::StepContext;
 
 /// The input with which a workflow vouches for a branch or tag. It gives no new right, since a script can fetch any ref.
 pub(super) const TRUSTED_REF_INPUT: &str = "trusted-ref";

@@ -10,10 +10,11 @@ use storage::traced::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 
 use super::artifacts::Upload;
-use super::context::{RawInputs, StepContext};
 use super::error::{InvalidInput, UploadError, UploadStepError};
 use super::inputs::{check_inputs, parse_bool};
-use crate::executor::files::FilesError;
+use crate::job_files::JobFiles;
+use crate::machine::files::FilesError;
+use crate::machine::step::{RawInputs, StepContext};
 use crate::steps::results::BuiltinOutput;
 
 /// The last version of the action in which a second upload with the same name adds files to the artifact.
@@ -21,6 +22,7 @@ pub(super) const LAST_APPENDING_VERSION: u16 = 3;
 
 pub(super) async fn run(
     ctx: &StepContext,
+    files: &Arc<JobFiles>,
     version: u16,
     with: &RawInputs,
 ) -> Result<BuiltinOutput, UploadStepError> {
@@ -49,7 +51,7 @@ pub(super) async fn run(
     let is_plain_file = !inputs.get("archive").is_empty() && !parse_bool("archive", inputs.get("archive"))?;
     let cancel = CancellationToken::new();
     let _stop_with_the_step = cancel.clone().drop_guard();
-    let select = || file_selector(ctx, paths.to_owned(), hidden, is_plain_file, cancel.clone());
+    let select = || file_selector(ctx, files, paths.to_owned(), hidden, is_plain_file, cancel.clone());
     if is_plain_file {
         let select = select().await?;
         let names =
@@ -116,12 +118,13 @@ async fn parse_retention(ctx: &StepContext, days: &str) -> Option<u32> {
 /// Returns a blocking closure that selects the files to upload.
 async fn file_selector(
     ctx: &StepContext,
+    files: &Arc<JobFiles>,
     paths: String,
     hidden: bool,
     is_plain_file: bool,
     cancel: CancellationToken,
 ) -> Result<impl FnOnce() -> Result<Selection, Error> + Send + use<>, FilesError> {
-    let open = ctx.files.open_for_step(ctx, &paths, cancel).await?;
+    let open = files.open_for_step(ctx, &paths, cancel).await?;
     let limits = ctx.node.artifact_limits();
     Ok(move || {
         let selection = named::select(open()?, &paths, hidden, limits)?;

@@ -10,11 +10,11 @@ use super::container_files::ContainerFiles;
 use super::images::ImageSource;
 use super::machine::ContainerMachine;
 use super::node_runtime;
+use crate::attempt_state::RunningAttempt;
 use crate::disk::directories::{ACTIONS_MOUNT, AttemptDirectory, CONTROL_MOUNT, RUNTIMES_MOUNT};
 use crate::error::AttemptError;
 use crate::published::error::ActionError;
-use crate::published::provider::{ActionNeeds, ActionProvider, old_node_notice, retry_fetch};
-use crate::running::attempt::RunningAttempt;
+use crate::published::provider::{ActionNeeds, old_node_notice, retry_fetch};
 use crate::shortcuts::Shortcut;
 
 /// Returns the volume for tools that actions install. Returns `None` if the job has no JavaScript action, may
@@ -89,7 +89,7 @@ pub(super) async fn fetch(
     if needed == ActionNeeds::default() {
         return Ok(Default::default());
     }
-    let provider = ActionProvider::new(running);
+    let provider = running.action_provider();
     let AttemptDirectory { actions, runtimes, .. } = &running.directories;
     create_directory(actions).await?;
     create_directory(runtimes).await?;

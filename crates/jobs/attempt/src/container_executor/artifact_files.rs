@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use futures::TryStreamExt;
 use rustix::fs::OFlags;
 use safe_fs::Folder;
-use storage::artifacts::{Reader, write_file};
+use storage::artifacts::{Layout, Reader, write_file};
 use storage::traced::blocking;
 use tar::{EntryType, Header};
 use tokio::runtime::Handle;
@@ -16,8 +16,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::container_files::ContainerFiles;
 use super::machine::ContainerMachine;
-use crate::builtin::context::StepContext;
-use crate::executor::files::FilesError;
+use crate::machine::files::FilesError;
+use crate::machine::step::StepContext;
 
 /// The init creates this file in the container, as the job's user.
 const SPOOL: &str = "/troupe/spool";
@@ -25,12 +25,12 @@ const SPOOL: &str = "/troupe/spool";
 pub(super) async fn write(
     machine: &ContainerMachine,
     step: &StepContext,
+    layout: Layout,
     reader: Reader,
     folder: PathBuf,
 ) -> Result<(), FilesError> {
     let cancel = CancellationToken::new();
     let _stop_with_the_step = cancel.clone().drop_guard();
-    let layout = step.files.artifact_layout();
     let mut direct = layout.shared(&folder);
     // The node follows no link, but the engine does so within the container.
     if let Some((shared, path)) = direct.filter(|_| machine.is_isolated())

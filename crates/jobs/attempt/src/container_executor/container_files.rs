@@ -14,8 +14,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::ContainerExecutor;
 use super::machine::ContainerMachine;
-use crate::builtin::context::StepContext;
-use crate::executor::files::{ArchiveReader, FilesError};
+use crate::machine::files::{ArchiveReader, FilesError};
+use crate::machine::step::StepContext;
 
 /// Access to the files in the job's container.
 #[derive(Clone)]
@@ -101,16 +101,17 @@ struct UploadFailure {
     written: io::Error,
 }
 
-impl ContainerMachine {
-    /// Returns a step's home directory without a trailing slash, or None if this node runs jobs as plain processes.
-    pub(crate) async fn home(&self, step: &StepContext) -> Result<Option<String>, FilesError> {
-        let Some(files) = ContainerFiles::open(self) else { return Ok(None) };
-        let home = find_home(step, files.sidecars()?, &files.id).await?;
-        if !home.starts_with('/') || home.split('/').any(|part| part == "..") {
-            return Err(FilesError::RelativeHome(home));
-        }
-        Ok(Some(home.trim_end_matches('/').to_owned()))
+/// Returns a step's home directory without a trailing slash, or None if this node runs jobs as plain processes.
+pub(super) async fn home(
+    machine: &ContainerMachine,
+    step: &StepContext,
+) -> Result<Option<String>, FilesError> {
+    let Some(files) = ContainerFiles::open(machine) else { return Ok(None) };
+    let home = find_home(step, files.sidecars()?, &files.id).await?;
+    if !home.starts_with('/') || home.split('/').any(|part| part == "..") {
+        return Err(FilesError::RelativeHome(home));
     }
+    Ok(Some(home.trim_end_matches('/').to_owned()))
 }
 
 /// Returns the home directory that steps see. Tries the step's `HOME`, the container's `HOME`, then

@@ -24,15 +24,13 @@ use super::ContainerExecutor;
 use super::images::ImageSource;
 use super::machine::ContainerMachine;
 use super::mounts::{self, GITHUB_HOME, GITHUB_WORKSPACE};
-use crate::builtin::context::{RawInputs, StepContext};
-use crate::builtin::error::ContainerStepError;
 use crate::disk::directories::AttemptDirectory;
-use crate::executor::ContainerStep;
-use crate::executor::files::FilesError;
 use crate::inputs::job::image_name;
-use crate::inputs::size::JobSize;
+use crate::machine::container_features::{ContainerStep, ContainerStepError, ContainerStepOutput};
+use crate::machine::files::FilesError;
+use crate::machine::size::JobSize;
+use crate::machine::step::{RawInputs, StepContext};
 use crate::node::toolkit;
-use crate::steps::results::ContainerStepOutput;
 
 /// Where a container step finds the files for setting outputs and variables. The path is the same on GitHub.
 const COMMAND_FILES_MOUNT: &str = "/github/file_commands";

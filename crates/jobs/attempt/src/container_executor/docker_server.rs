@@ -21,10 +21,9 @@ use super::forwards::{Forwards, ForwardsFile};
 use super::layers::LayerCache;
 use super::rootless_engine::{EngineError, RootlessEngine};
 use super::{ContainerExecutor, mounts};
-use crate::error::AttemptError;
+use crate::attempt_state::RunningAttempt;
+use crate::error::{AttemptError, EXECUTOR_RETRY_DELAY};
 use crate::executor::MachineNotice;
-use crate::node::services::EXECUTOR_RETRY_DELAY;
-use crate::running::attempt::RunningAttempt;
 
 /// At this limit, new connections are not accepted until another one closes.
 const MAX_CONNECTIONS: usize = 64;

@@ -12,19 +12,19 @@ use machines::{SentTree, WriteSummary};
 use rustix::fs::{AtFlags, Gid, Mode, OFlags, Uid, fchown, openat, unlinkat};
 use rustix::io::Errno;
 use safe_fs::Folder;
-use storage::artifacts::Reader;
+use storage::artifacts::{Layout, Reader};
 use storage::traced::blocking;
 use tokio_util::sync::CancellationToken;
 
 use super::container_files::ContainerFiles;
 use super::machine::ContainerMachine;
 use super::{artifact_files, node_runtime};
-use crate::builtin::context::StepContext;
 use crate::disk::hashes::{self, HashError};
-use crate::executor::files::{
+use crate::machine::files::{
     ArchiveReader, ArchiveWriter, FileClock, FileOwner, FilesError, MAX_EDITED_BYTES, MachineFiles, TreeCopy,
 };
-use crate::inputs::workspace::Workspace;
+use crate::machine::step::StepContext;
+use crate::machine::workspace::Workspace;
 use crate::nodejs::Build;
 
 impl MachineFiles for ContainerMachine {
@@ -100,10 +100,11 @@ impl MachineFiles for ContainerMachine {
     fn write_artifact<'a>(
         &'a self,
         step: &'a StepContext,
+        layout: Layout,
         artifact: Reader,
         folder: PathBuf,
     ) -> BoxFuture<'a, Result<(), FilesError>> {
-        artifact_files::write(self, step, artifact, folder).boxed()
+        artifact_files::write(self, step, layout, artifact, folder).boxed()
     }
 
     fn missing_runtime<'a>(

@@ -1,6 +1,5 @@
 //! Gets the images that attempts need, and keeps this node's images and volumes within their disk budget.
 
-use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use common::tasks::Task;
@@ -8,9 +7,9 @@ use containers::eviction::{Eviction, EvictionPass, Usage};
 use containers::{ContainerEngine, Error};
 use domain::{NewDefault, RepoId, VolumeSet};
 use metrics::counter;
-use parking_lot::Mutex;
 
 use super::ContainerExecutor;
+use super::pinned_images::PinnedImages;
 use crate::metrics::EVICTIONS;
 use crate::node::services::NodeServices;
 
@@ -50,26 +49,6 @@ impl ImageSource<'_> {
         }
         self.pull().await?;
         request().await
-    }
-}
-
-/// The images of attempts that have no container yet. They must not be evicted.
-#[derive(Debug, Default)]
-pub(crate) struct PinnedImages(Mutex<Vec<Weak<str>>>);
-
-impl PinnedImages {
-    /// Protects an image from eviction until the returned value is dropped.
-    pub(crate) fn pin(&self, image: &str) -> Arc<str> {
-        let pin = Arc::from(image);
-        let mut pins = self.0.lock();
-        pins.retain(|pin| pin.strong_count() > 0);
-        pins.push(Arc::downgrade(&pin));
-        pin
-    }
-
-    fn names(&self) -> Vec<String> {
-        let pins = self.0.lock();
-        pins.iter().filter_map(Weak::upgrade).map(|image| image.to_string()).collect()
     }
 }
 
@@ -125,20 +104,4 @@ fn record_eviction(Eviction { kind, name, bytes, reason }: Eviction) {
     let reason = reason.as_str();
     tracing::info!(kind, name, bytes, reason, "removed the least recently used image or volume");
     counter!(EVICTIONS, "kind" => kind, "reason" => reason).increment(1);
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn image_is_pinned_until_its_last_attempt_lets_go() {
-        let pinned = PinnedImages::default();
-        let first = pinned.pin("a:1");
-        let second = pinned.pin("a:1");
-        drop(first);
-        assert_eq!(pinned.names(), ["a:1"]);
-        drop(second);
-        assert!(pinned.names().is_empty());
-    }
 }

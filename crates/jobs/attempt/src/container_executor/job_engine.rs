@@ -12,10 +12,10 @@ use super::images::ImageSource;
 use super::layers::LayerCache;
 use super::prepared::engine_images::WorkflowJob;
 use super::{ContainerExecutor, mounts};
+use crate::attempt_state::{RunningAttempt, container_lease};
 use crate::disk::directories::{TEMP_MOUNT, WORKSPACE_PARENT_MOUNT};
 use crate::error::AttemptError;
 use crate::inputs::containers::JobEngine;
-use crate::running::attempt::{RunningAttempt, container_lease};
 use crate::shortcuts::{self, Shortcut};
 
 /// The job controls its engine, and may have made it hang.

@@ -6,10 +6,10 @@ use containers::sidecar::ImageIdentity;
 use domain::{DockerAccess, NewDefault};
 
 use super::ContainerExecutor;
+use crate::attempt_state::RunningAttempt;
 use crate::error::AttemptError;
 use crate::inputs::job::JobInputs;
-use crate::running::attempt::RunningAttempt;
-use crate::running::remedy::image_name;
+use crate::remedy::image_name;
 
 #[derive(Debug, thiserror::Error)]
 #[error("cannot build the image {image}: {source}; see `troupe image`")]

@@ -13,10 +13,10 @@ use sha2::{Digest, Sha256};
 use storage::caches::{CacheAccess, SaveDenied};
 use storage::traced::blocking;
 
-use crate::builtin::cache::record_use;
+use crate::attempt_state::RunningAttempt;
 use crate::disk::directories::AttemptDirectory;
+use crate::job_files::cache_lookup::record_use;
 use crate::node::services::NodeServices;
-use crate::running::attempt::RunningAttempt;
 use crate::shortcuts::{self, Denial, Shortcut, Stamp};
 
 const MISS: &str = "starts without the kept layers";

@@ -12,15 +12,13 @@ use tokio::task::JoinSet;
 use tracing::Instrument;
 
 use super::ContainerExecutor;
-use super::memory_ledger::{MemoryLedger, MemoryUse, NodeMemory, Overdraft};
+use super::memory_ledger::{MemoryUse, NodeMemory, Overdraft};
+use crate::attempt_state::RunningAttempt;
 use crate::error::AttemptError;
-use crate::inputs::size::JobSize;
-use crate::running::attempt::RunningAttempt;
+use crate::machine::size::JobSize;
 
 /// The part of the machine's memory that is never lent. It must last from a reading until a job has stopped.
 const RESERVE_PERCENT: u64 = 10;
-
-pub(super) type SharedLedger = Mutex<MemoryLedger>;
 
 /// Call before the attempt's first container is created. A container that stays alone needs only its own limit.
 pub(super) async fn share_limit(

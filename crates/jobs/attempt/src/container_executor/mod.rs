@@ -5,7 +5,9 @@ mod actions;
 mod artifact_files;
 mod container_files;
 mod container_step;
+mod control;
 mod docker_server;
+mod features;
 mod files;
 mod forwards;
 mod image_materials;
@@ -13,11 +15,13 @@ mod images;
 mod job_engine;
 mod job_image;
 mod layers;
+mod lifecycle;
 mod machine;
 mod memory;
 mod memory_ledger;
 mod mounts;
 mod node_runtime;
+mod pinned_images;
 mod prepared;
 mod removal;
 mod requests;
@@ -30,23 +34,22 @@ mod snapshot_lookup;
 mod spare_files;
 mod spare_recipes;
 mod start;
+mod upkeep;
 mod work_folders;
 mod work_link;
 
 use std::path::Path;
 use std::sync::Arc;
 
-use common::tasks::Task;
 use containers::{Error, ListedContainer};
-use domain::{JobId, RepoId};
-use futures::FutureExt;
-use futures::future::BoxFuture;
-use tokio_util::sync::CancellationToken;
+use domain::JobId;
+use parking_lot::Mutex;
 
 use crate::node::services::NodeServices;
 use crate::work::Survivor;
-use images::PinnedImages;
 pub(crate) use machine::ContainerMachine;
+use memory_ledger::MemoryLedger;
+use pinned_images::PinnedImages;
 use prepared::engine_images::EngineImages;
 use prepared::spares::Spares;
 use prepared::warm::WarmContainers;
@@ -54,7 +57,7 @@ use prepared::warm::WarmContainers;
 pub(crate) struct ContainerExecutor {
     node: Arc<NodeServices>,
     pub(crate) engine: Arc<dyn containers::ContainerEngine>,
-    memory: memory::SharedLedger,
+    memory: Mutex<MemoryLedger>,
     pinned_images: PinnedImages,
     spares: Spares,
     warm: WarmContainers,
@@ -66,7 +69,7 @@ impl ContainerExecutor {
         let options = &node.options;
         let spares_bytes = options.preparation.spares_bytes;
         Self {
-            memory: memory::SharedLedger::default(),
+            memory: Mutex::default(),
             pinned_images: PinnedImages::default(),
             spares: Spares::new(&options.attempts, spares_bytes, options.budget, Arc::clone(&node.trash)),
             warm: WarmContainers::new(Arc::clone(&node), Arc::clone(&engine)),
@@ -87,37 +90,8 @@ impl ContainerExecutor {
         Ok(self.engine.list().await?.into_iter().map(survivor).collect())
     }
 
-    /// Removes the volumes of the repositories for which `is_used` returns false.
-    pub(crate) fn forget_repositories<'a>(
-        &'a self,
-        is_used: &'a (dyn Fn(RepoId) -> bool + Sync),
-    ) -> BoxFuture<'a, Result<(), Error>> {
-        match self.engine.sidecars() {
-            Some(sidecars) => sidecars.forget_volumes(is_used),
-            None => std::future::ready(Ok(())).boxed(),
-        }
-    }
-
-    /// Deletes what exceeds the disk budget. Never returns.
-    pub(crate) fn keep_within_budget(&self) -> BoxFuture<'_, ()> {
-        images::keep_within_budget(&*self.engine, &self.pinned_images, &self.node).boxed()
-    }
-
     /// Lists the slots in which something is prepared for a job, the best first.
     pub(crate) fn prepared_slots(&self, job: JobId) -> Vec<u16> {
         self.warm.slots_of(job)
-    }
-
-    /// Prepares for the jobs that are likely to come, until `stop` fires.
-    pub(crate) fn keep_prepared(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
-        Box::pin(async move {
-            let activity = &self.node.activity;
-            let spares = self.spares.keep_prepared(activity, |recipe, to| {
-                let tasks = self.node.tasks();
-                spare_recipes::prepare(&self, recipe, to)
-                    .inspect(move |prepared| tasks.record_for(Task::Preparation, "spares", prepared))
-            });
-            tokio::join!(stop.run_until_cancelled(spares), self.warm.keep_started(&stop));
-        })
     }
 }

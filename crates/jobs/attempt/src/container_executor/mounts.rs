@@ -12,7 +12,7 @@ use job_protocol::work_wire::WORK_FOLDER;
 use super::machine::ContainerMachine;
 use crate::disk::directories::{AttemptDirectory, CONTROL_MOUNT};
 use crate::inputs::folders::WorkspaceVolume;
-use crate::inputs::workspace::Workspace;
+use crate::machine::workspace::Workspace;
 use crate::node::services::NodeServices;
 use crate::node::toolkit;
 

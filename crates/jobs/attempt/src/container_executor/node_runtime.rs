@@ -7,7 +7,7 @@ use std::{fs, io};
 use storage::traced::blocking;
 
 use super::machine::ContainerMachine;
-use crate::executor::files::FilesError;
+use crate::machine::files::FilesError;
 use crate::nodejs::Build;
 
 /// Only images of Alpine Linux have this file.

@@ -9,7 +9,7 @@ use job_context::contexts::environment::WORKSPACE;
 
 use super::ContainerExecutor;
 use crate::disk::directories::{TEMP_MOUNT, WORKSPACE_PARENT_MOUNT};
-use crate::node::services::EXECUTOR_RETRY_DELAY;
+use crate::error::EXECUTOR_RETRY_DELAY;
 
 impl ContainerExecutor {
     /// Finds the attempt's job container, ignoring its services and container steps.

@@ -5,10 +5,9 @@ use domain::{Action, Runtime};
 use tokio::time::Instant;
 
 use super::images::ImageSource;
-use crate::error::AttemptError;
+use crate::attempt_state::RunningAttempt;
+use crate::error::{AttemptError, EXECUTOR_RETRY_DELAY};
 use crate::inputs::plan;
-use crate::node::services::EXECUTOR_RETRY_DELAY;
-use crate::running::attempt::RunningAttempt;
 
 /// Number of retries when the engine does not answer. After that the attempt is lost and may be placed
 /// elsewhere.

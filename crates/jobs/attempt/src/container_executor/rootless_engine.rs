@@ -21,9 +21,9 @@ use super::job_engine::{copy_images, workflow_job};
 use super::layers::LayerCache;
 use super::prepared::engine_images::WorkflowJob;
 use super::requests::MAX_ENGINE_TRIES;
+use crate::attempt_state::{RunningAttempt, container_lease};
 use crate::disk::directories::{AttemptDirectory, TEMP_MOUNT, WORKSPACE_PARENT_MOUNT};
-use crate::node::services::EXECUTOR_RETRY_DELAY;
-use crate::running::attempt::{RunningAttempt, container_lease};
+use crate::error::EXECUTOR_RETRY_DELAY;
 
 /// The name of the engine's container among the materials of a job.
 const MATERIAL_NAME: &str = "engine";

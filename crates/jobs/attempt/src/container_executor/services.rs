@@ -18,11 +18,11 @@ use tokio::time::Instant;
 use super::ContainerExecutor;
 use super::forwards::{Forwards, ForwardsFile};
 use super::images::ImageSource;
+use crate::attempt_state::{RunningAttempt, container_lease};
 use crate::error::AttemptError;
 use crate::inputs::containers::{ServiceContainer, credentials};
-use crate::inputs::size::JobSize;
-use crate::running::attempt::{RunningAttempt, container_lease};
-use crate::running::remedy::service_remedy;
+use crate::machine::size::JobSize;
+use crate::remedy::service_remedy;
 
 /// Pause between two health checks of a service. Short at first, because most services are ready soon.
 const HEALTH_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));

@@ -24,11 +24,11 @@ use super::prepared::spares::Recipe;
 use super::snapshot_error::{BuildError, SnapshotError};
 use super::snapshot_lookup::{container_facts, image_id, snapshot_key};
 use super::work_folders::WorkFolders;
-use crate::builtin::cache;
+use crate::attempt_state::RunningAttempt;
 use crate::disk::checked_out::CheckedOut;
 use crate::error::AttemptError;
 use crate::inputs::listing::list_commit;
-use crate::running::attempt::RunningAttempt;
+use crate::job_files::cache_lookup;
 use crate::setup::error::Obstacle;
 use crate::setup::manifest::{MAX_MANIFEST_BYTES, Manifest};
 use crate::setup::recording::{Recorder, Recording};
@@ -168,7 +168,7 @@ fn complete_recording(
     let state = running.node.replica.view();
     for (index, with) in cache_inputs {
         let order = &mut recording.orders[index];
-        let found = cache::best_match(&state, access, &running.inputs.workspace, &with);
+        let found = cache_lookup::best_match(&state, access, &running.inputs.workspace, &with);
         if found.map(|entry| entry.key.as_str()) != order.output("cache-matched-key") {
             return Err(BuildError::CacheChanged(order.step));
         }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use containers::prepared::snapshot_image;
 use domain::Blob;
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::{TryStreamExt, stream};
 use safe_fs::Folder;
 use storage::caches::CHUNK_BYTES;
 use storage::snapshots::{self, Tree};
@@ -16,7 +16,7 @@ use tokio::sync::mpsc;
 use super::ContainerExecutor;
 use super::machine::ContainerMachine;
 use super::snapshot_error::SnapshotError;
-use crate::builtin::context::StepContext;
+use crate::machine::step::StepContext;
 use crate::node::services::NodeServices;
 
 /// Returns the name of the snapshot's image. Reads the blob only if the image does not exist yet.
@@ -54,14 +54,12 @@ pub(super) async fn unpack_trees(node: &NodeServices, blob: Blob, to: PathBuf) -
     blocking(unpack).await
 }
 
-impl ContainerMachine {
-    /// Puts the files in place that the steps of a reused set-up would have made.
-    pub(crate) async fn restore_setup(&self, step: &StepContext) -> io::Result<()> {
-        let unpacked = self.directories.snapshot_trees();
-        let trees = self.folders.trees();
-        let write_guard = step.write_guard.clone();
-        blocking(move || move_trees(&unpacked, &trees).map(|()| drop(write_guard))).await
-    }
+/// Puts the files in place that the steps of a reused set-up would have made.
+pub(super) async fn restore_setup(machine: &ContainerMachine, step: &StepContext) -> io::Result<()> {
+    let unpacked = machine.directories.snapshot_trees();
+    let trees = machine.folders.trees();
+    let write_guard = step.write_guard.clone();
+    blocking(move || move_trees(&unpacked, &trees).map(|()| drop(write_guard))).await
 }
 
 /// Moves the unpacked trees into the job's directories. May be repeated after an interruption. Blocking.

@@ -17,17 +17,16 @@ use storage::traced::blocking;
 use tokio::sync::OnceCell;
 use workflow::setup::{NoSetup, Setup};
 
-use super::ContainerExecutor;
 use super::machine::ContainerMachine;
 use super::prepared::spares::{Again, Recipe};
 use super::snapshot_error::{Miss, SnapshotError};
-use super::snapshot_files;
-use crate::builtin::cache;
+use super::{ContainerExecutor, snapshot_files};
+use crate::attempt_state::RunningAttempt;
 use crate::error::AttemptError;
 use crate::inputs::job::JobInputs;
 use crate::inputs::listing::list_commit;
+use crate::job_files::cache_lookup;
 use crate::node::services::NodeServices;
-use crate::running::attempt::RunningAttempt;
 use crate::setup::error::Difference;
 use crate::setup::facts::Facts;
 use crate::setup::manifest::{DryRun, MAX_MANIFEST_BYTES, Manifest};
@@ -348,8 +347,8 @@ impl Lookup<'_> {
         let repo = self.access.repo();
         let (image, ..) = tokio::join!(
             self.prepare_files(repo, key.builder, &manifest),
-            cache::record_use(node, repo, entry),
-            cache::record_use(node, repo, files)
+            cache_lookup::record_use(node, repo, entry),
+            cache_lookup::record_use(node, repo, files)
         );
         let image = image.map_err(Miss::Unusable)?;
         node.record(
@@ -363,8 +362,9 @@ impl Lookup<'_> {
 
     fn check_steps(&self, manifest: &Manifest, checkout: &[(String, String)]) -> Result<(), Difference> {
         let inputs = &self.running.inputs;
-        let find_cache =
-            |with: &_| Some(cache::best_match(self.state, self.access, &inputs.workspace, with)?.digest);
+        let find_cache = |with: &_| {
+            Some(cache_lookup::best_match(self.state, self.access, &inputs.workspace, with)?.digest)
+        };
         DryRun { sequencer: self.setup.sequencer(inputs.setup_inputs()), checkout, find_cache: &find_cache }
             .check_same(&manifest.recording)
     }

@@ -24,12 +24,12 @@ use super::{
     ContainerExecutor, actions, docker_server, job_engine, job_image, memory, mounts, services,
     snapshot_lookup, work_link,
 };
-use crate::error::AttemptError;
-use crate::executor::{InitMessage, MachineState, PreparedMachine};
+use crate::attempt_state::{RunningAttempt, container_lease};
+use crate::error::{AttemptError, EXECUTOR_RETRY_DELAY};
+use crate::executor::PreparedMachine;
 use crate::inputs::plan;
+use crate::machine::{InitMessage, MachineState};
 use crate::node::materials::JOB_CONTAINER;
-use crate::node::services::EXECUTOR_RETRY_DELAY;
-use crate::running::attempt::{RunningAttempt, container_lease};
 
 /// A job whose directories, image and actions are ready.
 pub(super) struct PreparedContainer<'m> {

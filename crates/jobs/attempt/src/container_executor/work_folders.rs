@@ -13,9 +13,9 @@ use safe_fs::{Folder, Location};
 use storage::snapshots::Tree;
 
 use super::{ContainerExecutor, job_image, requests};
+use crate::attempt_state::RunningAttempt;
 use crate::disk::directories::{AttemptDirectory, TEMP_MOUNT};
 use crate::inputs::plan;
-use crate::running::attempt::RunningAttempt;
 
 /// Files in the staging directory, from which a restarted node learns how it has started the container. The second
 /// holds the workspace's name.

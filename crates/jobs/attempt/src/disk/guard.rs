@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::blame::{Consumer, Room, find_suspects};
 use super::watched::{Blame, WatchedAttempt};
-use crate::node::services::EXECUTOR_RETRY_DELAY;
+use crate::error::EXECUTOR_RETRY_DELAY;
 
 /// A fast disk takes about 100 MB in this time.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);

@@ -16,11 +16,9 @@
 mod blame;
 pub(crate) mod budget;
 pub(crate) mod checked_out;
-pub(crate) mod checkouts;
 pub(crate) mod directories;
 pub(crate) mod guard;
 pub(crate) mod hashes;
-pub(crate) mod mirrors;
 pub(crate) mod stored;
 mod symlinks;
 pub(crate) mod trash;

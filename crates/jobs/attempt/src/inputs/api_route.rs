@@ -15,7 +15,7 @@ use job_services::{Access, ApiRoute};
 use storage::traced::blocking;
 
 use crate::disk::stored;
-use crate::executor::JobLayout;
+use crate::machine::JobLayout;
 use crate::node::run_commits::commit_source;
 use crate::node::services::NodeServices;
 use crate::node::toolkit::forge_api_url;

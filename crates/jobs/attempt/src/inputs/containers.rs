@@ -10,8 +10,8 @@ use workflow::expression::Value;
 
 use super::error::InputsError;
 use super::folders::WorkspaceVolume;
-use super::size::JobSize;
-use super::workspace::Workspace;
+use crate::machine::size::JobSize;
+use crate::machine::workspace::Workspace;
 
 /// The containers of a job as its workflow describes them. Pure.
 #[derive(Debug, Clone, Default)]

@@ -10,7 +10,7 @@ use containers::Error;
 use containers::sidecar::Volume;
 use domain::Container;
 
-use super::workspace::Workspace;
+use crate::machine::workspace::Workspace;
 
 #[derive(Debug, Clone)]
 pub(crate) struct WorkspaceVolume {

@@ -18,11 +18,11 @@ use storage::traced::blocking;
 use tokio::time::Instant;
 use workflow::steps::{Args, StepWork};
 
-use super::permissions::JobPermissions;
 use super::plan::may_have_action;
 use super::reads::job_reads;
 use crate::disk::stored;
 use crate::node::peer::{IssuedToken, PeerError, PeerServices, TokenAnswer};
+use crate::node::permissions::JobPermissions;
 
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
 /// GitHub's longest rate limit ends after an hour.

@@ -9,8 +9,7 @@ use domain::{
     Action, AttemptId, BuiltinAction, DockerAccess, Edition, Event, JobId, JobSpec, Material, MaterialKind,
     NewDefault, Release, Repo, RepoId, Resource, RunPurpose, TrustLevel, Variables,
 };
-use job_context::contexts::identity_claims;
-use job_context::contexts::{self, JobFacts, Platform, environment};
+use job_context::contexts::{self, JobFacts, Platform, environment, identity_claims};
 use job_context::job_secrets::SecretError;
 use job_protocol::wire::COMPILER_CACHES_VARIABLE;
 use job_services::Access;
@@ -25,15 +24,15 @@ use super::forge_tokens::ForgeTokens;
 use super::head_checkout::{find_head_ref, without_head_ref};
 use super::network::JobNetwork;
 use super::notices::{excluded_notice, influence_notice, shadow_notice, warm_up_notice};
-use super::permissions::JobPermissions;
 use super::reads::job_reads;
-use super::secrets::mask_secrets;
-use super::size::JobSize;
 use super::tokens::Tokens;
-use super::workspace::{Workspace, github_folder};
 use super::{compiler_caches, plan, setup};
 use crate::error::AttemptError;
-use crate::executor::{JobLayout, Machine};
+use crate::machine::size::JobSize;
+use crate::machine::workspace::{Workspace, github_folder};
+use crate::machine::{JobLayout, Machine};
+use crate::node::permissions::JobPermissions;
+use crate::node::secrets::{STEP_DEBUG, mask_secrets};
 use crate::node::services::NodeServices;
 use crate::node::toolkit;
 
@@ -303,8 +302,9 @@ impl JobInputs {
         inputs.restriction_notices.extend(inputs.containers.temporary_volumes.iter().map(temporary));
         inputs.restriction_notices.extend(inputs.containers.option_warnings());
         inputs.size.memory_option = inputs.containers.extras.options.memory;
-        if let Some(context) = machine.containers().and_then(|own| own.job_context(&inputs.containers, slot))
-        {
+        let engine = machine.containers().map(|containers| containers.engine());
+        if let Some(sidecars) = engine.as_ref().and_then(|engine| engine.sidecars()) {
+            let context = inputs.containers.job_context(|role| sidecars.names(own_attempt, role, slot));
             contexts::extend_job_context(&mut inputs.contexts, &context);
         }
         inputs.image = match container.image.is_empty() {
@@ -479,5 +479,5 @@ pub(crate) fn image_name(uses: &str) -> &str {
 }
 
 fn is_debug_enabled(secrets: &BTreeMap<String, String>) -> bool {
-    secrets.get(super::secrets::STEP_DEBUG).is_some_and(|value| value == "true")
+    secrets.get(STEP_DEBUG).is_some_and(|value| value == "true")
 }

@@ -1,4 +1,4 @@
-//! What a job gets when it starts: containers, workspace, resources, secrets and tokens.
+//! What a job gets when it starts: containers, variables, secrets and tokens.
 
 pub(crate) mod api_route;
 mod compiler_caches;
@@ -12,12 +12,8 @@ pub(crate) mod job;
 pub(crate) mod listing;
 pub(crate) mod network;
 pub(crate) mod notices;
-pub(crate) mod permissions;
 pub(crate) mod plan;
 mod reads;
-pub(crate) mod secrets;
 mod setup;
-pub(crate) mod size;
 pub(crate) mod tokens;
 pub(crate) mod variables;
-pub(crate) mod workspace;

@@ -16,7 +16,7 @@ use crate::disk::directories::AttemptDirectory;
 use crate::disk::stored;
 use crate::node::peer::{ForgeToken, TokenAnswer};
 use crate::node::services::NodeServices;
-use crate::node::toolkit;
+use crate::node::{secrets, toolkit};
 
 pub(crate) struct Tokens {
     /// The first token, which expressions see.
@@ -50,7 +50,7 @@ pub(crate) async fn obtain(node: &NodeServices, attempt: AttemptId, root: &Path)
 }
 
 async fn secrets(node: &NodeServices, attempt: AttemptId) -> io::Result<JobSecrets> {
-    if super::secrets::origin(&node.replica.view(), attempt.job).is_none() {
+    if secrets::origin(&node.replica.view(), attempt.job).is_none() {
         return Ok(JobSecrets::default());
     }
     node.peer.secrets(attempt).await.map_err(io::Error::other)

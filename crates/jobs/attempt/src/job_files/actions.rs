@@ -5,7 +5,7 @@ use git::ActionRepository;
 
 use super::JobFiles;
 use crate::disk::directories::AttemptDirectory;
-use crate::executor::files::{CopyMode, TreeCopy};
+use crate::machine::files::{CopyMode, TreeCopy};
 
 impl JobFiles {
     /// Leaves an action alone that the job has already, because a background step may be using it.
@@ -37,7 +37,7 @@ impl JobFiles {
             return mirrors.extract_action(repository, &source.commit, &actions.join(directory), None).await;
         };
         // The action of a first step is looked up before the init has started.
-        let owner = self.directories.owner().await.unwrap_or(containers.expected_owner.get().copied());
+        let owner = self.directories.owner().await.unwrap_or(containers.expected_owner());
         // The job can put links into `actions`, so the files are written elsewhere and then moved.
         mirrors
             .add_action(repository, &source.commit, &staging.join("action"), actions, &directory, owner)

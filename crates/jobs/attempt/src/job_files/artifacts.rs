@@ -4,18 +4,20 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use domain::Timestamp;
-use storage::artifacts::{Error, FetchArchive, JobFileSystem, Layout, SharedDirectory, StagingDirectory};
+use storage::artifacts::{
+    Error, FetchArchive, JobFileSystem, Layout, Reader, SharedDirectory, StagingDirectory,
+};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::JobFiles;
-use crate::builtin::context::StepContext;
-use crate::executor::files::{FileClock, FilesError};
-use crate::inputs::workspace::Workspace;
+use crate::machine::files::{FileClock, FilesError};
+use crate::machine::step::StepContext;
+use crate::machine::workspace::Workspace;
 
 impl JobFiles {
     /// Leaves out a container's home directory.
-    pub(crate) fn artifact_layout(&self) -> Layout {
+    fn artifact_layout(&self) -> Layout {
         let job = &self.layout;
         Layout {
             workspace: SharedDirectory {
@@ -42,6 +44,16 @@ impl JobFiles {
     /// Returns the absolute path of a folder that a step names, which may be relative or begin with `~`.
     pub(crate) async fn resolve_folder(&self, step: &StepContext, path: &str) -> Result<PathBuf, FilesError> {
         Ok(self.layout_for_paths(step, path).await?.destination(path)?)
+    }
+
+    /// Extracts an artifact into `folder`, which is an absolute path in the job.
+    pub(crate) async fn write_artifact(
+        &self,
+        step: &StepContext,
+        artifact: Reader,
+        folder: PathBuf,
+    ) -> Result<(), FilesError> {
+        self.machine.write_artifact(step, self.artifact_layout(), artifact, folder).await
     }
 
     /// Returns a blocking function that opens the files which `paths` may match. Reading fails after `stop` has fired.

@@ -11,32 +11,33 @@ use storage::traced::{blocking, spawn_blocking};
 use tokio_util::sync::CancellationToken;
 
 use super::{JobFiles, warn_of_plain_links};
-use crate::builtin::context::StepContext;
-use crate::executor::files::{FileClock, FilesError};
+use crate::machine::files::{FileClock, FilesError};
+use crate::machine::step::StepContext;
 
 /// `is_exact` says whether the cache has the step's own key, so that the next run is likely to restore it too.
 pub(crate) async fn restore(
     step: &StepContext,
+    files: &Arc<JobFiles>,
     entry: &CacheEntry,
     paths: Arc<Paths>,
     is_exact: bool,
 ) -> Result<(), FilesError> {
     let blob = entry.blob();
-    if let Some(containers) = step.machine.containers()
+    if let Some(containers) = files.machine.containers()
         && containers.restore_spare_cache(step, blob, &paths, is_exact).await?
     {
         return Ok(());
     }
-    let files = Arc::clone(&step.files);
     let owner = files.directories.owner().await?;
     // Verify the whole archive before unpacking it. Otherwise the job could continue with a partial cache.
     let mut archive = step.node.storage.fetch_and_open(blob).await?;
-    let home = home_unless_shared(step, &paths).await?;
+    let home = home_unless_shared(step, files, &paths).await?;
     let is_shared = home.is_none();
     let write_guard = step.write_guard.clone();
+    let moved_files = Arc::clone(files);
     let mut unpack = move |container: &mut dyn io::Write| {
         let _write_guard = &write_guard;
-        let JobFiles { node, layout, .. } = &*files;
+        let JobFiles { node, layout, .. } = &*moved_files;
         let workspace = match layout.is_remote() {
             true => WorkspacePlace::Remote(&layout.workspace),
             false => WorkspacePlace::Local { directory: &layout.workspace_on_node, owner },
@@ -50,7 +51,7 @@ pub(crate) async fn restore(
     if is_shared {
         return Ok(blocking(move || unpack(&mut io::sink())).await?);
     }
-    let written = step.machine.write_archive(Box::new(unpack)).await?;
+    let written = files.machine.write_archive(Box::new(unpack)).await?;
     warn_of_plain_links(step, written.plain_links).await;
     Ok(())
 }
@@ -58,13 +59,21 @@ pub(crate) async fn restore(
 /// Stores an archive of the matching files as a blob on this node.
 pub(crate) async fn pack(
     step: &StepContext,
+    files: &Arc<JobFiles>,
     paths: Arc<Paths>,
 ) -> Result<(Blob, ArchiveSummary), FilesError> {
-    let home = home_unless_shared(step, &paths).await?.unwrap_or_default();
-    let files = Arc::clone(&step.files);
+    let home = home_unless_shared(step, files, &paths).await?.unwrap_or_default();
+    let files = Arc::clone(files);
     let stop = CancellationToken::new();
     let _stop_with_the_step = stop.clone().drop_guard();
     spawn_blocking(move || write_blob(&files, &paths, &home, stop)).await.map_err(io::Error::from)?
+}
+
+/// Notes that later jobs are likely to restore this cache.
+pub(crate) async fn expect_restore(step: &StepContext, files: &JobFiles, blob: Blob, paths: Arc<Paths>) {
+    if let Some(containers) = files.machine.containers() {
+        containers.expect_cache(step, blob, paths).await;
+    }
 }
 
 /// Blocking.
@@ -110,9 +119,13 @@ pub(crate) fn is_in_workspace(paths: &Paths) -> bool {
 }
 
 /// Returns the step's home directory, or None if all paths are in a workspace that the job shares with the node.
-async fn home_unless_shared(step: &StepContext, paths: &Paths) -> Result<Option<String>, FilesError> {
-    if !step.files.layout.is_remote() && is_in_workspace(paths) {
+async fn home_unless_shared(
+    step: &StepContext,
+    files: &JobFiles,
+    paths: &Paths,
+) -> Result<Option<String>, FilesError> {
+    if !files.layout.is_remote() && is_in_workspace(paths) {
         return Ok(None);
     }
-    Ok(Some(step.files.home(step).await?.ok_or(FilesError::OutsideWorkspace)?))
+    Ok(Some(files.home(step).await?.ok_or(FilesError::OutsideWorkspace)?))
 }

@@ -9,14 +9,18 @@ use common::system::System;
 use machines::{SentTree, local_paths};
 use storage::traced::blocking;
 
+use super::checkout_record::CheckoutRecord;
 use super::{JobFiles, warn_of_plain_links};
-use crate::builtin::context::StepContext;
 use crate::disk::checked_out::CheckedOut;
-use crate::disk::checkouts::CheckoutRecord;
-use crate::executor::files::{CheckoutPlan, CopyMode, FilesError, TreeCopy, TreeEntry};
+use crate::machine::files::{CheckoutPlan, CopyMode, FilesError, TreeCopy, TreeEntry};
+use crate::machine::step::StepContext;
 
-pub(crate) async fn write(step: &StepContext, mut plan: CheckoutPlan) -> Result<(), FilesError> {
-    let JobFiles { machine, directories, layout, .. } = &*step.files;
+pub(crate) async fn write(
+    step: &StepContext,
+    files: &JobFiles,
+    mut plan: CheckoutPlan,
+) -> Result<(), FilesError> {
+    let JobFiles { machine, directories, layout, .. } = files;
     let workspace = &layout.workspace_on_node;
     let path = plan.path.clone();
     let own_repo = plan.own_repo;

@@ -1,19 +1,22 @@
 //! Moves checkouts, caches, artifacts and actions between the node and a job, on every kind of machine (docs/adr/0083).
 //!
 //! The node works directly in the folders that it shares with the job. The job can put links there, so the node opens them
-//! only through [`safe_fs`]. Everything else goes through [`crate::executor::files::MachineFiles`].
+//! only through [`safe_fs`]. Everything else goes through [`crate::machine::files::MachineFiles`].
 
 mod actions;
 mod artifacts;
 pub(crate) mod cache;
+pub(crate) mod cache_lookup;
 pub(crate) mod checkout;
+mod checkout_record;
 
+use std::io;
 use std::sync::Arc;
 
-use crate::builtin::context::StepContext;
 use crate::disk::directories::AttemptDirectory;
-use crate::executor::files::FilesError;
-use crate::executor::{JobLayout, Machine};
+use crate::machine::files::{FileOwner, FilesError};
+use crate::machine::step::StepContext;
+use crate::machine::{JobLayout, Machine};
 use crate::node::services::NodeServices;
 
 /// The files of one attempt's job.
@@ -32,6 +35,11 @@ impl JobFiles {
         layout: JobLayout,
     ) -> Self {
         Self { node, machine, directories, layout }
+    }
+
+    /// Writes a file that only the job's user can read. Returns its path in the job.
+    pub(crate) async fn write_secret(&self, name: String, text: String) -> io::Result<String> {
+        self.machine.write_private(name, text, FileOwner::Job).await
     }
 
     /// Returns None if the job runs as plain processes.

@@ -2,12 +2,15 @@
 
 pub(crate) mod activity;
 pub(crate) mod devices;
-pub(crate) mod local_peer;
 pub(crate) mod materials;
+pub(crate) mod mirrors;
 pub(crate) mod options;
 pub(crate) mod payoffs;
 pub(crate) mod peer;
+pub(crate) mod permissions;
 pub(crate) mod replica;
 pub(crate) mod run_commits;
+pub(crate) mod secrets;
 pub(crate) mod services;
+pub(crate) mod shell_registry;
 pub(crate) mod toolkit;

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
 use cluster_state::JobView;
 use common::tasks::TaskBoard;
@@ -23,10 +22,10 @@ use super::options::{BARE_IMAGE, Options, PublishedActions};
 use super::payoffs::NodePayoffs;
 use super::peer::PeerServices;
 use super::replica::JobReplica;
+use super::shell_registry::ShellRegistry;
 use crate::disk::budget::BudgetShares;
 use crate::disk::guard::DiskGuard;
 use crate::disk::trash::Trash;
-use crate::shells::registry::ShellRegistry;
 
 /// The services that a node's attempts share. Limits agreed by the cluster override those in `options`.
 pub(crate) struct NodeServices {
@@ -117,6 +116,3 @@ impl NodeServices {
         state.devices().get(&job).into_iter().flat_map(|all| all.iter().cloned()).map(find).collect()
     }
 }
-
-/// Delay before retrying a request that the executor did not answer.
-pub(crate) const EXECUTOR_RETRY_DELAY: Duration = Duration::from_secs(1);

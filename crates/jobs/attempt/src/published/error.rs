@@ -7,7 +7,7 @@ use expansion::published::ActionRefusal;
 
 use super::provider::OLD_NODE;
 use crate::error::AttemptError;
-use crate::executor::files::FilesError;
+use crate::machine::files::FilesError;
 use crate::nodejs;
 
 #[derive(Debug, thiserror::Error)]

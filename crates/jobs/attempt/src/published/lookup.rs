@@ -17,8 +17,8 @@ use workflow::{Remote, local_directory};
 use super::error::ActionError;
 use super::own::OwnActions;
 use super::provider::{ActionNeeds, ActionProvider, FETCH_RETRY_DELAY, FETCH_TIMEOUT};
-use crate::executor::Machine;
-use crate::inputs::workspace::Workspace;
+use crate::machine::Machine;
+use crate::machine::workspace::Workspace;
 
 /// Reads actions from the workspace instead of a commit. The job can change its files at any time, so they are
 /// parsed only in a child process.

@@ -13,13 +13,13 @@ use tokio::time::Instant;
 use super::error::ActionError;
 use super::own::OwnActions;
 use crate::error::AttemptError;
-use crate::executor::Machine;
-use crate::inputs::workspace::Workspace;
+use crate::inputs::job::JobInputs;
 use crate::job_files::JobFiles;
+use crate::machine::Machine;
+use crate::machine::workspace::Workspace;
 use crate::node::options::PublishedActions;
 use crate::node::services::NodeServices;
 use crate::nodejs::Build;
-use crate::running::attempt::RunningAttempt;
 
 pub(crate) const FETCH_TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) const FETCH_RETRY_DELAY: Duration = Duration::from_secs(5);
@@ -103,7 +103,12 @@ pub(crate) struct ActionProvider {
 }
 
 impl ActionProvider {
-    pub(crate) fn new(RunningAttempt { node, machine, files, inputs, .. }: &RunningAttempt) -> Self {
+    pub(crate) fn new(
+        node: &Arc<NodeServices>,
+        machine: &Arc<dyn Machine>,
+        files: &Arc<JobFiles>,
+        inputs: &JobInputs,
+    ) -> Self {
         let spec = &inputs.spec;
         let mut env = spec.env.iter().chain(spec.steps.iter().flat_map(|step| &step.env));
         Self {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use common::Backoff;
-use containers::Exit;
+use containers::{Error as MachineError, Exit};
 use domain::Outcome;
 use faults::Point;
 use futures::StreamExt;
@@ -16,21 +16,24 @@ use tokio::time::Instant;
 use tracing::Instrument;
 use workflow::steps::{Image, StepOrder, StepWork};
 
-use super::attempt::{RunningAttempt, container_lease};
 use super::keeping::Keeper;
 use super::lookups::{self, LookupTask};
-use super::network_watch::LOST_RULES;
 use super::node_steps::{NodeStepResult, NodeSteps};
 use super::pausing::{self, PauseTracker};
 use super::reused_steps::ReusedOrder;
 use super::shells::AttemptShells;
 use super::token_renewal::TokenRenewal;
+use crate::attempt_state::network_watch::LOST_RULES;
+use crate::attempt_state::{RunningAttempt, container_lease};
 use crate::builtin;
-use crate::builtin::context::{OutputChunk, OutputSender, StepContext};
-use crate::builtin::error::{ContainerStepError, StepError};
-use crate::executor::{ContainerStep, InitMessage, MachineError, MachineEvents, MachineNotice, MachineState};
+use crate::builtin::error::StepError;
+use crate::error::EXECUTOR_RETRY_DELAY;
+use crate::executor::{MachineEvents, MachineLifecycle, MachineNotice};
 use crate::inputs::plan;
-use crate::node::services::EXECUTOR_RETRY_DELAY;
+use crate::job_files::JobFiles;
+use crate::machine::container_features::{ContainerStep, ContainerStepError};
+use crate::machine::step::{OutputChunk, OutputSender, StepContext};
+use crate::machine::{InitMessage, Machine, MachineState};
 use crate::steps::driver::StepDriver;
 use crate::steps::outcome::{Conclusion, StopCause, conclude};
 use crate::steps::replay::{NodeStepOutput, ReplayEntry};
@@ -85,10 +88,10 @@ impl FollowState {
 /// Waits until the machine has ended and all its output is in the log.
 pub(super) async fn follow_machine(
     running: &mut RunningAttempt,
+    machine: &dyn MachineLifecycle,
     found: MachineState,
     mut shells: AttemptShells,
 ) -> Conclusion {
-    let machine = Arc::clone(&running.machine);
     let is_paused = found == MachineState::Paused;
     let mut has_processes = true;
     let mut state = FollowState {
@@ -179,7 +182,7 @@ pub(super) async fn follow_machine(
                 if state.stops.is_empty() && (state.cause.is_some() || !state.pausing.is_paused()) => {
                 state.cause.get_or_insert(StopCause::Overdue);
                 running.send_to_init(InitMessage::Kill);
-                let machine = Arc::clone(&machine);
+                let machine = Arc::clone(&running.machine);
                 let stays_paused = killed && state.pausing.is_paused();
                 let from = if stays_paused { MachineState::Paused } else { MachineState::Running };
                 let task = async move { machine.stop(from).await };
@@ -331,10 +334,10 @@ fn start_node_step(running: &RunningAttempt, mut order: StepOrder, state: &mut F
     let env = env.clone();
     let output = OutputSender(state.output.0.clone());
     state.node_steps.start(order.number, |write_guard| {
+        let machine = Arc::clone(machine);
+        let files = Arc::clone(&running.files);
         let context = StepContext {
             node: Arc::clone(node),
-            machine: Arc::clone(machine),
-            files: Arc::clone(&running.files),
             attempt: task.attempt,
             fence: task.fence,
             slot: task.slot,
@@ -362,10 +365,10 @@ fn start_node_step(running: &RunningAttempt, mut order: StepOrder, state: &mut F
         async move {
             let done = match reused.as_ref().is_some_and(|reused| reused.is_replaced) {
                 true => NodeStepOutput::Native(BuiltinOutput::default()),
-                false => run_node_step(&context, order.what, credentials).await?,
+                false => run_node_step(&context, &*machine, &files, order.what, credentials).await?,
             };
             if let Some(reused) = reused {
-                reused.complete(&context).await?;
+                reused.complete(&context, &*machine).await?;
             }
             Ok(done)
         }
@@ -374,20 +377,22 @@ fn start_node_step(running: &RunningAttempt, mut order: StepOrder, state: &mut F
 
 async fn run_node_step(
     context: &StepContext,
+    machine: &dyn Machine,
+    files: &Arc<JobFiles>,
     what: StepWork,
     credentials: Option<(String, String)>,
 ) -> NodeStepResult {
     match what {
         StepWork::Native { what, version, with, post: None, .. } => {
-            builtin::run(context, what, version, &with).await.map(NodeStepOutput::Native)
+            builtin::run(context, files, what, version, &with).await.map(NodeStepOutput::Native)
         }
         StepWork::Native { what, with, post: Some(state), .. } => {
-            builtin::post(context, what, &with, &state).await.map(NodeStepOutput::Native)
+            builtin::post(context, files, what, &with, &state).await.map(NodeStepOutput::Native)
         }
         StepWork::Docker { image, entrypoint, args, with, .. } => {
             let step = ContainerStep { image, credentials, entrypoint, args, with };
             let system = context.workspace.system.name();
-            let containers = context.machine.containers().ok_or(ContainerStepError::OtherMachine(system))?;
+            let containers = machine.containers().ok_or(ContainerStepError::OtherMachine(system))?;
             Ok(NodeStepOutput::Docker(containers.run_step(context, step).await?))
         }
         StepWork::Run { .. } => Err(StepError::NotForNode),

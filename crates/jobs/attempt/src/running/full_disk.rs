@@ -3,7 +3,7 @@
 use domain::Outcome;
 use storage::traced::blocking;
 
-use super::attempt::RunningAttempt;
+use crate::attempt_state::RunningAttempt;
 use crate::disk::watched::Blame;
 use crate::steps::outcome::Conclusion;
 

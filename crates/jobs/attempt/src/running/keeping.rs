@@ -8,7 +8,7 @@ use state_machine::KeepAttempt;
 use tokio::task::JoinSet;
 use tracing::Instrument;
 
-use super::attempt::RunningAttempt;
+use crate::attempt_state::RunningAttempt;
 use crate::node::replica::JobReplica;
 
 const REPORT_RETRY_DELAY: Duration = Duration::from_secs(1);

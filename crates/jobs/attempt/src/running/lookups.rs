@@ -10,9 +10,8 @@ use tokio_util::sync::CancellationToken;
 use tracing::Instrument;
 use workflow::steps::ActionLookup;
 
-use super::attempt::RunningAttempt;
+use crate::attempt_state::RunningAttempt;
 use crate::published::lookup;
-use crate::published::provider::ActionProvider;
 use crate::steps::driver::StepDriver;
 use crate::steps::lookup::Lookup;
 use crate::steps::outcome::StopCause;
@@ -55,7 +54,7 @@ pub(super) fn start(running: &RunningAttempt, lookups: &mut LookupTask, lookup: 
         Lookup::Action(wanted) => {
             let attempt = running.task.attempt;
             let step = wanted.step.clone();
-            let provider = ActionProvider::new(running);
+            let provider = running.action_provider();
             let task = async move {
                 let found =
                     AssertUnwindSafe(lookup::resolve_action(provider, attempt, wanted)).catch_unwind().await;

@@ -2,7 +2,7 @@
 
 use domain::{MaterialKind, Materials, RunId, TrustLevel};
 
-use super::attempt::RunningAttempt;
+use crate::attempt_state::RunningAttempt;
 use crate::node::materials::JOB_CONTAINER;
 use crate::published::provider::ActionNeeds;
 

@@ -1,50 +1,54 @@
 //! Runs an attempt: starts it ([`start`]), follows it ([`follow`]), and stores its results ([`results`]).
 
-pub(crate) mod attempt;
 mod failure_excerpt;
 mod follow;
 mod full_disk;
+mod job_server;
 mod keeping;
+mod lack_search;
 mod lookups;
 mod materials;
 mod network_record;
-mod network_watch;
 mod node_steps;
+mod open;
 mod pausing;
-mod permit;
-pub(crate) mod remedy;
 mod resource_use;
 mod results;
 mod reused_steps;
+mod shell_session;
 mod shells;
 mod start;
 mod test_results;
 mod test_tally;
-mod timing;
 mod token_renewal;
 
 use std::sync::Arc;
 
+use containers::Error as MachineError;
 use domain::{Annotation, AnnotationLevel, Capability, JobId, Outcome, limits};
 use faults::Point;
 use futures::FutureExt;
 use job_context::contexts;
 use storage::traced::blocking;
 
+use crate::attempt_state::RunningAttempt;
+use crate::attempt_state::timing::Stopwatch;
 use crate::error::AttemptError;
-use crate::executor::{Machine, MachineError};
+use crate::executor::MachineLifecycle;
+use crate::machine::Machine;
 use crate::node::payoffs::AttemptPayoffs;
 use crate::node::services::NodeServices;
-use crate::node::toolkit;
 use crate::shortcuts::Shortcut;
 use crate::steps::outcome::{Conclusion, StopCause, conclude};
 use crate::work::{AttemptResult, Task};
-use attempt::RunningAttempt;
 use shells::AttemptShells;
-use timing::Stopwatch;
 
 /// Runs an attempt, and serves caches and artifacts to it meanwhile. Ad hoc jobs get neither service.
-pub(crate) async fn run(node: Arc<NodeServices>, machine: Arc<dyn Machine>, task: Task) -> AttemptResult {
+pub(crate) async fn run(
+    node: Arc<NodeServices>,
+    machine: Arc<dyn MachineLifecycle>,
+    task: Task,
+) -> AttemptResult {
     let attempt = task.attempt;
     let fence = task.fence;
     let kill = task.kill.clone();
@@ -60,7 +64,7 @@ pub(crate) async fn run(node: Arc<NodeServices>, machine: Arc<dyn Machine>, task
     if let Some(caches) = caches {
         let node = Arc::clone(&node);
         let machine = Arc::clone(&machine);
-        match blocking(move || toolkit::start(&node, &*machine, attempt, fence, caches)).await {
+        match blocking(move || job_server::start(&node, &*machine, attempt, fence, caches)).await {
             Ok(started) => server = started,
             // Carry on: the adopted machine may still be running, and may never need these services.
             Err(error) if task.adopted => {
@@ -103,20 +107,20 @@ pub(crate) async fn run(node: Arc<NodeServices>, machine: Arc<dyn Machine>, task
 /// another node.
 async fn open_and_run(
     node: Arc<NodeServices>,
-    machine: Arc<dyn Machine>,
+    machine: Arc<dyn MachineLifecycle>,
     task: Task,
     stopwatch: Stopwatch,
     payoffs: AttemptPayoffs,
     server: Option<&job_services::Server>,
 ) -> AttemptResult {
     let adopted = task.adopted;
-    match RunningAttempt::open(node, Arc::clone(&machine), task, stopwatch).await {
+    match RunningAttempt::open(node, Arc::clone(&machine) as Arc<dyn Machine>, task, stopwatch).await {
         Ok(mut running) => {
             running.drop_slow_shortcuts(payoffs);
             if let Some((server, stamp)) = server.zip(running.check_shortcut(Shortcut::Compilers).ok()) {
                 server.set_stamp(stamp.as_str());
             }
-            Box::pin(run_to_end(running)).await
+            Box::pin(run_to_end(running, &*machine)).await
         }
         Err(error) => {
             if adopted {
@@ -127,16 +131,16 @@ async fn open_and_run(
     }
 }
 
-async fn run_to_end(mut owned: RunningAttempt) -> AttemptResult {
+async fn run_to_end(mut owned: RunningAttempt, machine: &dyn MachineLifecycle) -> AttemptResult {
     let running = &mut owned;
     // The job counts as running before its machine does. Requests for a shell wait here until then.
     let shells = AttemptShells::new(running.node.shells.add_attempt(running.task.attempt));
-    let conclusion = match start::start_machine(running).await {
+    let conclusion = match start::start_machine(running, machine).await {
         Ok(state) => {
             faults::at(Point::Started).await;
-            let conclusion = follow::follow_machine(running, state, shells).await;
+            let conclusion = follow::follow_machine(running, machine, state, shells).await;
             let conclusion = Box::pin(full_disk::conclude(running, conclusion)).await;
-            Arc::clone(&running.machine).finish(running, conclusion).await
+            machine.finish(running, conclusion).await
         }
         Err(AttemptError::ContainerGone) => {
             running.machine.destroy().await;

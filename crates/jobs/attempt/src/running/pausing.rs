@@ -3,16 +3,17 @@
 
 use std::time::Duration;
 
+use containers::Error as MachineError;
 use domain::Timestamp;
 use storage::traced::spawn_blocking;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tracing::Instrument;
 
-use super::attempt::RunningAttempt;
+use crate::attempt_state::RunningAttempt;
 use crate::disk::directories::PauseRecord;
-use crate::executor::{MachineError, MachineState};
-use crate::node::services::EXECUTOR_RETRY_DELAY;
+use crate::error::EXECUTOR_RETRY_DELAY;
+use crate::machine::MachineState;
 use crate::steps::replay::ReplayEntry;
 
 /// Tracks whether a machine is paused. Requests to the executor can be slow, so they run as tasks.

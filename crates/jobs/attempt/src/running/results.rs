@@ -6,9 +6,9 @@ use domain::{Artifact, Capability, Outcome};
 use storage::artifacts::Selection;
 use storage::traced::blocking;
 
-use super::attempt::RunningAttempt;
-use super::network_watch::NetworkReport;
-use super::{annotate, failure_excerpt, materials, remedy, test_results};
+use super::{annotate, failure_excerpt, lack_search, materials, test_results};
+use crate::attempt_state::RunningAttempt;
+use crate::attempt_state::network_watch::NetworkReport;
 use crate::builtin::artifacts::Upload;
 use crate::builtin::error::UploadError;
 use crate::steps::log_pump::LogSummary;
@@ -113,7 +113,7 @@ async fn finish_network(running: &mut RunningAttempt, conclusion: &mut Conclusio
 
 /// Adds a hint to the log if it shows what the job lacked. Returns the step and the hint.
 async fn write_remedy(running: &mut RunningAttempt) -> Option<(u16, String)> {
-    let found = running.task.kill.run_until_cancelled(remedy::find_remedy(running)).await?;
+    let found = running.task.kill.run_until_cancelled(lack_search::find_remedy(running)).await?;
     let (step, remedy) = found
         .inspect_err(|error| tracing::warn!(%error, "cannot search a log for what its job lacked"))
         .ok()??;

@@ -2,9 +2,10 @@
 
 use workflow::steps::StepOrder;
 
-use crate::builtin::context::StepContext;
 use crate::builtin::error::StepError;
-use crate::executor::files::FileOwner;
+use crate::machine::Machine;
+use crate::machine::files::FileOwner;
+use crate::machine::step::StepContext;
 use crate::steps::driver::StepDriver;
 
 /// What the node does for one order of a reused set-up.
@@ -33,7 +34,7 @@ impl ReusedOrder {
     }
 
     /// The snapshot's trees come with the last order, because a checkout empties its directory.
-    pub(super) async fn complete(self, ctx: &StepContext) -> Result<(), StepError> {
+    pub(super) async fn complete(self, ctx: &StepContext, machine: &dyn Machine) -> Result<(), StepError> {
         if self.is_other_step {
             return Err(StepError::StepsDiffer);
         }
@@ -43,11 +44,11 @@ impl ReusedOrder {
         for (index, json) in self.matchers.into_iter().enumerate() {
             let name = format!("matcher-{}-{index}.json", ctx.order);
             let path =
-                ctx.machine.write_private(name, json, FileOwner::Node).await.map_err(StepError::Matcher)?;
+                machine.write_private(name, json, FileOwner::Node).await.map_err(StepError::Matcher)?;
             ctx.output.write_line(&format!("::add-matcher::{path}")).await;
         }
         if self.is_last {
-            let containers = ctx.machine.containers().ok_or(StepError::NotForNode)?;
+            let containers = machine.containers().ok_or(StepError::NotForNode)?;
             containers.restore_setup(ctx).await.map_err(StepError::SnapshotFiles)?;
         }
         Ok(())

@@ -7,10 +7,10 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tracing::Instrument;
 
-use super::attempt::RunningAttempt;
+use super::shell_session::Session;
+use crate::attempt_state::RunningAttempt;
+use crate::node::shell_registry::ShellRequest;
 use crate::shells::ShellEvent;
-use crate::shells::registry::ShellRequest;
-use crate::shells::session::Session;
 
 /// Each may hold one of the node's bulk links, which logs and caches need, too.
 const MAX_OPEN_SHELLS: usize = 32;

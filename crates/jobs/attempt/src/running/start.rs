@@ -1,21 +1,22 @@
 //! Starts the machine of an attempt, or finds the one that ran before a restart of this node.
 
-use std::sync::Arc;
-
 use domain::Outcome;
 use faults::Point;
 use storage::traced::blocking;
 use tokio::time::Instant;
 
-use super::attempt::RunningAttempt;
 use super::pausing;
+use crate::attempt_state::RunningAttempt;
 use crate::error::AttemptError;
-use crate::executor::MachineState;
-use crate::published::provider::{ActionNeeds, ActionProvider};
+use crate::executor::MachineLifecycle;
+use crate::machine::MachineState;
+use crate::published::provider::ActionNeeds;
 use crate::work::Task;
 
-pub(super) async fn start_machine(running: &mut RunningAttempt) -> Result<MachineState, AttemptError> {
-    let machine = Arc::clone(&running.machine);
+pub(super) async fn start_machine(
+    running: &mut RunningAttempt,
+    machine: &dyn MachineLifecycle,
+) -> Result<MachineState, AttemptError> {
     if running.task.adopted
         && let Some(state) = machine.adopt(running).await?
     {
@@ -29,7 +30,7 @@ pub(super) async fn start_machine(running: &mut RunningAttempt) -> Result<Machin
     if let Some(end) = end.filter(|end| end.outcome == Outcome::Failed) {
         return Err(AttemptError::job(end.reason.clone()));
     }
-    let actions = ActionProvider::new(running);
+    let actions = running.action_provider();
     let needed = ActionNeeds::from_steps(&running.inputs.spec.steps);
     // The run may be a rerun, or older than a policy.
     actions.check_policies(&needed)?;

@@ -12,11 +12,11 @@ use git::{Listing, TrackedKind};
 use storage::artifacts::{Error, Selection, find_reports};
 use storage::traced::{blocking, spawn_blocking};
 
-use super::attempt::RunningAttempt;
 use super::test_tally::Tally;
-use crate::executor::files::{FilesError, REPORT_LIMITS as LIMITS};
+use crate::attempt_state::RunningAttempt;
 use crate::inputs::job::JobInputs;
 use crate::inputs::listing::{list_changes, list_commit};
+use crate::machine::files::{FilesError, REPORT_LIMITS as LIMITS};
 use crate::node::services::NodeServices;
 
 const MAX_REPORT_MIB: u64 = 64;

@@ -8,7 +8,7 @@ use storage::traced::blocking;
 use tokio::task::JoinSet;
 use tracing::Instrument;
 
-use super::attempt::RunningAttempt;
+use crate::attempt_state::RunningAttempt;
 use crate::builtin::git_logins::GitLogin;
 use crate::inputs::forge_tokens::{self, ForgeTokens};
 use crate::node::peer::{IssuedToken, TokenAnswer};

@@ -5,7 +5,7 @@ use domain::Outcome;
 use job_protocol::{disk, permit, work_wire};
 use storage::logs;
 
-use crate::inputs::size::JobSize;
+use crate::machine::size::JobSize;
 
 /// How an attempt has ended.
 #[derive(Debug)]

@@ -4,7 +4,8 @@ use domain::{Reuse, SetupReport};
 use serde::{Deserialize, Serialize};
 use workflow::steps::ActionLookup;
 
-use super::results::{BuiltinOutput, ContainerStepOutput};
+use super::results::BuiltinOutput;
+use crate::machine::container_features::ContainerStepOutput;
 use crate::setup::recording::Recording;
 
 /// An entry in the replay log, from which a restarted node rebuilds the state of the steps.

@@ -24,12 +24,3 @@ pub(crate) struct PostStep {
     /// State passed from the action's main step to its post step.
     pub(crate) state: String,
 }
-
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct ContainerStepOutput {
-    pub(crate) exit_code: i32,
-    /// What the step wrote into the files of [`job_protocol::wire::FILES`], in that order.
-    pub(crate) files: [Vec<u8>; 5],
-    /// A bit mask of the entries in `files` that were too large or unreadable.
-    pub(crate) bad_files: u8,
-}

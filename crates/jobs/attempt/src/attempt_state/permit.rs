@@ -12,7 +12,7 @@ use storage::traced::spawn_blocking;
 use tokio::task::JoinSet;
 use tracing::Instrument;
 
-use crate::executor::{InitMessage, Machine, RunPermit};
+use crate::machine::{InitMessage, Machine, RunPermit};
 
 /// Rewrites an attempt's permit at each renewal of the lease, until this value is dropped.
 pub(crate) struct PermitWriter {

@@ -13,9 +13,9 @@ use git::{Mirrors, UpkeepError};
 use metrics::counter;
 use tokio::time::sleep;
 
-use super::budget::BudgetShares;
+use super::services::NodeServices;
+use crate::disk::budget::BudgetShares;
 use crate::metrics::{EVICTIONS, MIRROR_KIND};
-use crate::node::services::NodeServices;
 
 const EVICTION_INTERVAL: Duration = Duration::from_secs(30);
 const PACKING_INTERVAL: Duration = Duration::from_secs(60);

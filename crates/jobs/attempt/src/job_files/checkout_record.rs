@@ -1,4 +1,4 @@
-//! Checkouts in an attempt's directory, for both executors.
+//! Remembers what is checked out at each path, and turns the plan of a checkout into a request to git.
 
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
@@ -8,13 +8,13 @@ use safe_fs::Folder;
 use sha2::{Digest, Sha256};
 use storage::traced::blocking;
 
-use super::directories::AttemptDirectory;
-use crate::builtin::context::StepContext;
-use crate::executor::files::{CheckoutPlan, FilesError};
+use crate::disk::directories::AttemptDirectory;
+use crate::machine::files::{CheckoutPlan, FilesError};
+use crate::machine::step::StepContext;
 
 impl CheckoutPlan {
     /// Returns a checkout that shares no objects, and replaces everything at its path.
-    pub(crate) fn into_checkout(
+    pub(super) fn into_checkout(
         self,
         step: &StepContext,
         directories: &AttemptDirectory,
@@ -46,14 +46,14 @@ impl CheckoutPlan {
 }
 
 /// Says which commit of which mirror is checked out at a path, for `clean: false`.
-pub(crate) struct CheckoutRecord {
+pub(super) struct CheckoutRecord {
     file: PathBuf,
     /// What the file says after the planned checkout.
     entry: String,
 }
 
 impl CheckoutRecord {
-    pub(crate) fn new(directories: &AttemptDirectory, plan: &CheckoutPlan) -> Self {
+    pub(super) fn new(directories: &AttemptDirectory, plan: &CheckoutPlan) -> Self {
         Self {
             file: directories.staging.join(format!("checkout-{}", hex::encode(Sha256::digest(&plan.path)))),
             entry: format!("{} {}", plan.commit, plan.mirror.to_string_lossy()),
@@ -62,7 +62,7 @@ impl CheckoutRecord {
 
     /// Returns the commit that is checked out at the plan's path, if the untracked files beside it are to stay. They are
     /// not if that is of another repository.
-    pub(crate) async fn commit_to_replace(
+    pub(super) async fn commit_to_replace(
         &self,
         workspace: Folder,
         plan: &CheckoutPlan,
@@ -88,7 +88,7 @@ impl CheckoutRecord {
         })
     }
 
-    pub(crate) async fn write(self) -> Result<(), FilesError> {
+    pub(super) async fn write(self) -> Result<(), FilesError> {
         let written = tokio::fs::write(&self.file, self.entry).await;
         written.map_err(|error| FilesError::file("write", self.file.display(), error))
     }

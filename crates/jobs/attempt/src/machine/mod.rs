@@ -1,69 +1,39 @@
-//! What an attempt needs of whatever runs it: prepare a machine, run steps on it, move files, adopt it after a restart,
-//! and destroy it (docs/adr/0083).
-//!
-//! The machine runs the init, which gets its steps as orders. An executor whose machines share no files with the node must
-//! keep these on the node all the same:
-//!
-//! - the attempt's spool file, with all that the init reports;
-//! - copies of the files that [`JobLayout::readable`] and a [`storage::artifacts::JobFileSystem`] are to show;
-//! - a connection from the job to the socket in [`crate::node::toolkit::socket_directory`].
+//! The interface to the machine on which an attempt runs (docs/adr/0083). It knows nothing of the attempt's progress.
+//! The calls that need that are in [`crate::executor`].
 
+pub(crate) mod container_features;
 pub(crate) mod files;
+pub(crate) mod size;
+pub(crate) mod step;
+pub(crate) mod workspace;
 
-use std::fmt;
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fmt, io};
 
 use common::system::System;
-pub(crate) use containers::{Error as MachineError, Exit};
+use containers::Error as MachineError;
 use futures::future::BoxFuture;
-use futures::stream::BoxStream;
 use job_protocol::wire::Order;
 use safe_fs::Folder;
 use storage::artifacts::SharedDirectory;
 use storage::logs::RemoteFiles;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::sync::mpsc;
-use tokio::task::JoinSet;
 use tokio::time::Instant;
-use workflow::steps::{Args, Image};
 
-use crate::builtin::context::RawInputs;
-use crate::container_executor::ContainerMachine;
-use crate::error::AttemptError;
-use crate::running::attempt::RunningAttempt;
-use crate::steps::outcome::Conclusion;
-use crate::work::Task;
+use container_features::ContainerFeatures;
 use files::MachineFiles;
 
 /// Where one attempt runs.
 pub(crate) trait Machine: MachineFiles {
-    /// Comes before every other call but [`Self::destroy`]. Creates the machine, if the layout depends on it.
-    fn open<'a>(&'a self, task: &'a Task) -> BoxFuture<'a, Result<(), AttemptError>>;
-
     /// Returns where the job will find its files. `github_folder` is the `NAME` in `/home/runner/work/NAME/NAME`, for a
     /// job that expects its workspace there.
     fn layout(&self, github_folder: Option<&str>) -> JobLayout;
     /// Gives access to what only containers have, such as container steps, spares and snapshots. None for a driver's machine.
-    fn containers(&self) -> Option<&ContainerMachine>;
-
-    /// Gets everything that the job needs. Runs nothing of the job, because the cluster has not confirmed its start.
-    fn prepare<'m: 'r, 'r>(
-        &'m self,
-        running: &'r mut RunningAttempt,
-    ) -> BoxFuture<'r, Result<Box<dyn PreparedMachine + 'm>, AttemptError>>;
-    /// Finds the machine from before a restart of this node. Returns None if nothing of the job has run, so that it can be
-    /// prepared anew.
-    fn adopt<'a>(
-        &'a self,
-        running: &'a RunningAttempt,
-    ) -> BoxFuture<'a, Result<Option<MachineState>, AttemptError>>;
+    fn containers(&self) -> Option<&dyn ContainerFeatures>;
 
     /// Never waits for the init. Blocking for an order and a permit.
     fn send(&self, message: &InitMessage) -> io::Result<()>;
-    /// Begins to serve the running job, until the result is dropped.
-    fn serve(&self, running: &RunningAttempt) -> MachineEvents<'_>;
     fn open_shell(&self) -> io::Result<ShellChannel>;
 
     /// Pauses or resumes all processes of the job. No error if they are in that state already, or have ended.
@@ -71,26 +41,8 @@ pub(crate) trait Machine: MachineFiles {
     /// Ends the job's processes at once. Its workspace stays. With [`MachineState::Paused`], the processes are paused and
     /// must not run again even for a moment.
     fn stop(&self, state: MachineState) -> BoxFuture<'_, Result<(), MachineError>>;
-    /// Keeps what later jobs can use, and stops whatever ran beside the job. Call after the init has ended.
-    fn finish<'a>(
-        &'a self,
-        running: &'a mut RunningAttempt,
-        conclusion: Conclusion,
-    ) -> BoxFuture<'a, Conclusion>;
     /// Removes the machine. Tries until it knows that nothing of the attempt runs.
     fn destroy(&self) -> BoxFuture<'_, ()>;
-}
-
-pub(crate) trait PreparedMachine: Send {
-    /// Starts the job's services and its init. The time that the job has `waited` since the preparation does not count
-    /// towards its limit. After an error the machine may exist all the same.
-    fn start<'r>(
-        self: Box<Self>,
-        running: &'r mut RunningAttempt,
-        waited: Duration,
-    ) -> BoxFuture<'r, Result<(), AttemptError>>
-    where
-        Self: 'r;
 }
 
 /// What a job's machine is, and where the job finds its files. Paths are absolute, and in their portable form.
@@ -146,7 +98,7 @@ pub(crate) enum InitMessage {
         number: u32,
         order: Box<Order>,
     },
-    /// Sending this fails with `NotFound` before [`Machine::prepare`].
+    /// Sending this fails with `NotFound` before the machine is prepared.
     Permit(RunPermit),
     /// Ends the running step gracefully. Steps with `always()` still run.
     Cancel,
@@ -177,36 +129,6 @@ pub(crate) struct RunPermit {
     pub(crate) until: Option<Instant>,
     /// The total time for which the job was paused.
     pub(crate) paused: Duration,
-}
-
-/// What a running machine tells its attempt.
-pub(crate) struct MachineEvents<'a> {
-    /// Completes when the init has ended.
-    pub(crate) ended: BoxFuture<'a, Result<Exit, MachineError>>,
-    /// Completes when none of the job's processes is left, which can be before `ended`. May never complete.
-    pub(crate) processes_ended: BoxFuture<'a, ()>,
-    /// Yields when the spool may hold events other than output. Never ends. The job can cause any number of these.
-    pub(crate) wakeups: BoxStream<'static, ()>,
-    pub(crate) notices: mpsc::UnboundedReceiver<MachineNotice>,
-    /// The tasks that serve the job.
-    pub(crate) tasks: JoinSet<()>,
-}
-
-pub(crate) enum MachineNotice {
-    /// A line for the job's log.
-    Note(String),
-    /// This node cannot give the job what it needs, but another may.
-    MustMove(String),
-}
-
-/// A step with `uses: docker://IMAGE`, or an action with a Dockerfile.
-pub(crate) struct ContainerStep {
-    pub(crate) image: Image,
-    /// The user and password for the image's registry.
-    pub(crate) credentials: Option<(String, String)>,
-    pub(crate) entrypoint: String,
-    pub(crate) args: Args,
-    pub(crate) with: RawInputs,
 }
 
 /// Carries the messages of [`job_protocol::shell`] for one shell. Closing it hangs the shell up.

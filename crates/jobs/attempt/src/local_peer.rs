@@ -19,9 +19,9 @@ use job_context::run_api::{self, RunAnswer, RunRequest};
 use replication::ClusterStorage;
 use state_machine::RecordJobSecrets;
 
-use super::peer::{IssuedToken, PeerAnswer, PeerError, PeerServices, TokenAnswer};
-use crate::inputs::permissions::JobPermissions;
-use crate::inputs::secrets;
+use crate::node::peer::{IssuedToken, PeerAnswer, PeerError, PeerServices, TokenAnswer};
+use crate::node::permissions::JobPermissions;
+use crate::node::secrets;
 
 /// Returns a job's secrets, given its repository and the event that started its run.
 pub type SecretSource = Arc<dyn Fn(&ClusterState, RepoId, JobId, &Event) -> JobSecrets + Send + Sync>;

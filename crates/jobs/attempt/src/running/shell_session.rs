@@ -12,22 +12,22 @@ use job_protocol::wire::Run;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc;
 
-use super::{ShellEvent, ShellInput};
-use crate::executor::{Machine, ShellChannel};
+use crate::machine::{Machine, ShellChannel};
+use crate::shells::{ShellEvent, ShellInput};
 
 const START_TIMEOUT: Duration = Duration::from_secs(10);
 
-pub(crate) struct Session {
-    pub(crate) machine: Arc<dyn Machine>,
-    pub(crate) step: u16,
-    pub(crate) run: Run,
-    pub(crate) terminal: Option<TerminalSize>,
-    pub(crate) inputs: mpsc::Receiver<ShellInput>,
+pub(super) struct Session {
+    pub(super) machine: Arc<dyn Machine>,
+    pub(super) step: u16,
+    pub(super) run: Run,
+    pub(super) terminal: Option<TerminalSize>,
+    pub(super) inputs: mpsc::Receiver<ShellInput>,
 }
 
 impl Session {
     /// Runs the shell until it ends or nobody reads `events` any more. Closing the channel hangs it up.
-    pub(crate) async fn run(self, events: mpsc::Sender<ShellEvent>) {
+    pub(super) async fn run(self, events: mpsc::Sender<ShellEvent>) {
         let last = tokio::select! {
             ended = self.talk(&events) => ended,
             () = events.closed() => return,

@@ -5,12 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use domain::{AttemptId, Shell, ShellId};
-use futures::stream::{self, BoxStream, StreamExt};
+use futures::stream::{self, BoxStream};
 use parking_lot::Mutex;
-use tokio::sync::mpsc::{self, error::TrySendError};
+use tokio::sync::mpsc;
+use tokio::sync::mpsc::error::TrySendError;
 
-use super::{InputResult, ShellEvent, ShellInput};
-use crate::node::replica::JobReplica;
+use super::replica::JobReplica;
+use crate::shells::{InputResult, ShellEvent, ShellInput};
 
 /// How long this node may need to apply the entry that allows a shell.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(10);

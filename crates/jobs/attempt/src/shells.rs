@@ -1,7 +1,4 @@
-//! What a shell in a job takes and gives, and where a node finds its shells (docs/adr/0042).
-
-pub(crate) mod registry;
-pub(crate) mod session;
+//! What a shell in a job takes and gives (docs/adr/0042).
 
 use domain::TerminalSize;
 use serde::{Deserialize, Serialize};

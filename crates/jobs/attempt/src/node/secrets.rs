@@ -7,7 +7,7 @@ use domain::{Event, JobId, JobSpec, RepoId, Resource};
 use job_context::contexts::TOKEN;
 use job_context::job_secrets::JobSecrets;
 
-use super::reads::job_reads;
+use crate::inputs::reads::job_reads;
 
 /// The secret that turns debug logging on, as on GitHub.
 pub(crate) const STEP_DEBUG: &str = "ACTIONS_STEP_DEBUG";
@@ -37,7 +37,7 @@ pub(crate) fn origin(state: &JobView, job: JobId) -> Option<(RepoId, &Event)> {
 
 /// Replaces each secret in `text` with `***`. Searches only the original text, because a secret `*` would
 /// otherwise match the replacements too.
-pub(super) fn mask_secrets(text: &str, secrets: &[String]) -> String {
+pub(crate) fn mask_secrets(text: &str, secrets: &[String]) -> String {
     let mut is_secret = vec![false; text.len()];
     for secret in secrets {
         text.match_indices(secret.as_str())

@@ -3,6 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use containers::Error as MachineError;
 use domain::{RepoId, Timestamp};
 use futures::future::BoxFuture;
 use git::{LargeFiles, Sparse, Submodules};
@@ -12,10 +13,9 @@ use storage::artifacts::{self, Reader};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
-use super::MachineError;
-use crate::builtin::context::StepContext;
+use super::step::StepContext;
+use super::workspace::Workspace;
 use crate::disk::hashes::HashError;
-use crate::inputs::workspace::Workspace;
 use crate::nodejs::Build;
 
 pub(crate) const MAX_EDITED_BYTES: u64 = 1 << 20;
@@ -50,9 +50,11 @@ pub(crate) trait MachineFiles: Send + Sync {
     fn send_tree(&self, tree: TreeCopy) -> BoxFuture<'_, io::Result<Option<SentTree>>>;
     /// Returns a folder with at least the workspace's XML files that the job has written since this time. Blocking.
     fn new_reports(&self, workspace: &Workspace, since: Timestamp) -> io::Result<Folder>;
+    /// Extracts an artifact into `folder`. `layout` says which folders the job shares with the node.
     fn write_artifact<'a>(
         &'a self,
         step: &'a StepContext,
+        layout: artifacts::Layout,
         artifact: Reader,
         folder: PathBuf,
     ) -> BoxFuture<'a, Result<(), FilesError>>;

@@ -5,7 +5,7 @@ use domain::{Event, IDENTITY_PERMISSION, JobId, PolicyViolation, Resource};
 use forge::github::Permissions;
 use job_context::contexts::identity_claims;
 
-use crate::node::peer::PeerServices;
+use super::peer::PeerServices;
 
 #[derive(Default)]
 pub(crate) struct JobPermissions {

@@ -30,7 +30,7 @@ const SAVE_INTERVAL: Duration = Duration::from_millis(500);
 const NEWS_DELAY: Duration = Duration::from_secs(1);
 /// How many hosts get an annotation. The log and the record have the others.
 const MAX_ANNOTATED: usize = 10;
-pub(super) const LOST_RULES: &str = "the node's firewall rules are missing, unreadable or behind another program's, so this job's network may have been open for a while";
+pub(crate) const LOST_RULES: &str = "the node's firewall rules are missing, unreadable or behind another program's, so this job's network may have been open for a while";
 
 #[derive(Default)]
 pub(crate) struct AttemptNetwork {
@@ -50,15 +50,15 @@ pub(crate) struct AttemptNetwork {
 }
 
 /// What the guard adds to an attempt's result. Everything is masked.
-pub(super) struct NetworkReport {
-    pub(super) record: Option<NetworkRecord>,
+pub(crate) struct NetworkReport {
+    pub(crate) record: Option<NetworkRecord>,
     /// Each with its step.
-    pub(super) warnings: Vec<(u16, String)>,
+    pub(crate) warnings: Vec<(u16, String)>,
 }
 
 impl AttemptNetwork {
     /// Call before anything asks for the name of the attempt's network. `root` is the attempt's directory.
-    pub(super) async fn open(
+    pub(crate) async fn open(
         node: &NodeServices,
         task: &Task,
         engine: Option<Arc<dyn ContainerEngine>>,
@@ -137,7 +137,7 @@ impl AttemptNetwork {
     }
 
     /// Waits until the guard serves. Call before the attempt gets its first container.
-    pub(super) async fn wait_for_guard(&self) -> Result<(), AttemptError> {
+    pub(crate) async fn wait_for_guard(&self) -> Result<(), AttemptError> {
         let Some((engine, watch)) = self.engine.as_ref().zip(self.watch.as_ref()) else { return Ok(()) };
         engine.ensure_network_guard().await.map_err(AttemptError::node)?;
         if watch.is_restricted() {
@@ -154,7 +154,7 @@ impl AttemptNetwork {
     }
 
     /// Takes the result of [`Self::wait_for_guard`], and says in the log which rules apply.
-    pub(super) async fn begin(
+    pub(crate) async fn begin(
         &mut self,
         guarded: Result<(), AttemptError>,
         log: &mut LogPump,
@@ -186,7 +186,7 @@ impl AttemptNetwork {
         }
     }
 
-    pub(super) fn begin_step(&mut self, step: u16) {
+    pub(crate) fn begin_step(&mut self, step: u16) {
         self.step = step;
         self.watch.iter().for_each(|watch| watch.set_origin(ContactOrigin::Step(step)));
     }
@@ -203,13 +203,13 @@ impl AttemptNetwork {
         self.begin_step(self.step);
     }
 
-    pub(super) fn has_lost_rules(&self) -> bool {
+    pub(crate) fn has_lost_rules(&self) -> bool {
         self.watch.as_ref().is_some_and(NetworkWatch::has_lost_rules)
     }
 
     /// Writes the refusals that have waited long enough, or all of them between two steps. Call when the log has the
     /// job's whole output, which may have asked to mask a host just before its use.
-    pub(super) async fn log_news(&mut self, log: &mut LogPump, has_step_ended: bool) {
+    pub(crate) async fn log_news(&mut self, log: &mut LogPump, has_step_ended: bool) {
         let new = self.watch.as_ref().map(NetworkWatch::take_news).unwrap_or_default();
         self.news.extend(new.into_iter().map(|contact| (Instant::now(), contact)));
         let due = self.news.partition_point(|(at, _)| has_step_ended || at.elapsed() >= NEWS_DELAY);
@@ -221,7 +221,7 @@ impl AttemptNetwork {
     }
 
     /// Stores what a restarted node needs, if that is due.
-    pub(super) async fn save(&mut self, root: &Path) {
+    pub(crate) async fn save(&mut self, root: &Path) {
         let watch =
             self.watch.as_ref().filter(|_| self.saved_at.is_none_or(|at| at.elapsed() >= SAVE_INTERVAL));
         let Some(progress) = watch.and_then(NetworkWatch::take_progress) else { return };
@@ -235,7 +235,7 @@ impl AttemptNetwork {
     }
 
     /// Call after the attempt's containers have ended. Adds a refusal to the reason of a step that has failed.
-    pub(super) async fn finish(
+    pub(crate) async fn finish(
         mut self,
         log: &mut LogPump,
         conclusion: &mut Conclusion,

@@ -1,0 +1,80 @@
+//! Offers container steps, spares and snapshots to the layers that do not know this executor.
+
+use std::io;
+use std::sync::Arc;
+
+use containers::{ContainerRole, Error};
+use domain::{Blob, Edition, NewDefault, RepoId};
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use git::Checkout;
+use storage::caches::Paths;
+
+use super::machine::ContainerMachine;
+use super::{container_files, container_step, snapshot_files, spare_files};
+use crate::machine::container_features::{
+    ContainerFeatures, ContainerStep, ContainerStepError, ContainerStepOutput,
+};
+use crate::machine::files::FilesError;
+use crate::machine::step::StepContext;
+
+impl ContainerFeatures for ContainerMachine {
+    fn engine(&self) -> Arc<dyn containers::ContainerEngine> {
+        Arc::clone(&self.executor.engine)
+    }
+
+    fn choose_temp_path(&self, github_folder: Option<&str>, edition: Edition) {
+        // The workspace of a repository with this name would be inside of the temporary folder.
+        let has_room = github_folder.is_some_and(|name| name != "_temp");
+        let wants_githubs = self.is_isolated() && has_room && edition.has(NewDefault::OneFileSystem);
+        self.folders.choose_temp_path(&self.directories, wants_githubs);
+    }
+
+    fn expected_owner(&self) -> Option<(u32, u32)> {
+        self.expected_owner.get().copied()
+    }
+
+    fn home<'a>(&'a self, step: &'a StepContext) -> BoxFuture<'a, Result<Option<String>, FilesError>> {
+        container_files::home(self, step).boxed()
+    }
+
+    fn run_step<'a>(
+        &'a self,
+        context: &'a StepContext,
+        step: ContainerStep,
+    ) -> BoxFuture<'a, Result<ContainerStepOutput, ContainerStepError>> {
+        container_step::run(self, context, step).boxed()
+    }
+
+    fn remove_step(&self, order: u32) -> BoxFuture<'_, Result<(), Error>> {
+        let is_its = move |role: &ContainerRole| matches!(role, ContainerRole::Step(step) if u32::from(*step) == order);
+        self.executor.try_remove_containers(self.attempt, self.fence, is_its).boxed()
+    }
+
+    fn speed_up_checkout<'a>(
+        &'a self,
+        step: &'a StepContext,
+        repo: RepoId,
+        checkout: &'a mut Checkout,
+    ) -> BoxFuture<'a, ()> {
+        spare_files::speed_up_checkout(self, step, repo, checkout).boxed()
+    }
+
+    fn restore_spare_cache<'a>(
+        &'a self,
+        step: &'a StepContext,
+        blob: Blob,
+        paths: &'a Arc<Paths>,
+        is_exact: bool,
+    ) -> BoxFuture<'a, io::Result<bool>> {
+        spare_files::restore_spare_cache(self, step, blob, paths, is_exact).boxed()
+    }
+
+    fn expect_cache<'a>(&'a self, step: &'a StepContext, blob: Blob, paths: Arc<Paths>) -> BoxFuture<'a, ()> {
+        spare_files::expect_cache(self, step, blob, paths).boxed()
+    }
+
+    fn restore_setup<'a>(&'a self, step: &'a StepContext) -> BoxFuture<'a, io::Result<()>> {
+        snapshot_files::restore_setup(self, step).boxed()
+    }
+}

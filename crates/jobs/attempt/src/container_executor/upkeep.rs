@@ -1,0 +1,43 @@
+//! What the executor does between jobs: it frees disk space, and prepares for the jobs that it expects.
+
+use std::sync::Arc;
+
+use common::tasks::Task;
+use containers::Error;
+use domain::RepoId;
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use tokio_util::sync::CancellationToken;
+
+use super::{ContainerExecutor, images, spare_recipes};
+
+impl ContainerExecutor {
+    /// Removes the volumes of the repositories for which `is_used` returns false.
+    pub(crate) fn forget_repositories<'a>(
+        &'a self,
+        is_used: &'a (dyn Fn(RepoId) -> bool + Sync),
+    ) -> BoxFuture<'a, Result<(), Error>> {
+        match self.engine.sidecars() {
+            Some(sidecars) => sidecars.forget_volumes(is_used),
+            None => std::future::ready(Ok(())).boxed(),
+        }
+    }
+
+    /// Deletes what exceeds the disk budget. Never returns.
+    pub(crate) fn keep_within_budget(&self) -> BoxFuture<'_, ()> {
+        images::keep_within_budget(&*self.engine, &self.pinned_images, &self.node).boxed()
+    }
+
+    /// Prepares for the jobs that are likely to come, until `stop` fires.
+    pub(crate) fn keep_prepared(self: Arc<Self>, stop: CancellationToken) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let activity = &self.node.activity;
+            let spares = self.spares.keep_prepared(activity, |recipe, to| {
+                let tasks = self.node.tasks();
+                spare_recipes::prepare(&self, recipe, to)
+                    .inspect(move |prepared| tasks.record_for(Task::Preparation, "spares", prepared))
+            });
+            tokio::join!(stop.run_until_cancelled(spares), self.warm.keep_started(&stop));
+        })
+    }
+}

@@ -1,0 +1,99 @@
+//! What only a machine of containers offers: container steps, spares and snapshots.
+
+use std::io;
+use std::sync::Arc;
+
+use containers::{ContainerEngine, Error as MachineError};
+use domain::{Blob, Edition, RepoId};
+use futures::future::BoxFuture;
+use git::Checkout;
+use serde::{Deserialize, Serialize};
+use storage::caches::Paths;
+use workflow::steps::{Args, Image};
+
+use super::files::FilesError;
+use super::step::{RawInputs, StepContext};
+use crate::node::devices::DeviceError;
+
+pub(crate) trait ContainerFeatures: Send + Sync {
+    fn engine(&self) -> Arc<dyn ContainerEngine>;
+    /// Call before the job's paths are taken from [`super::Machine::layout`].
+    fn choose_temp_path(&self, github_folder: Option<&str>, edition: Edition);
+    /// Returns the ids of the job's user, for files that the node writes before the init has started.
+    fn expected_owner(&self) -> Option<(u32, u32)>;
+    /// Returns a step's home directory without a trailing slash, or None if this node runs jobs as plain processes.
+    fn home<'a>(&'a self, step: &'a StepContext) -> BoxFuture<'a, Result<Option<String>, FilesError>>;
+
+    /// Runs a step in a container of its own, or follows it again after a restart of this node.
+    fn run_step<'a>(
+        &'a self,
+        context: &'a StepContext,
+        step: ContainerStep,
+    ) -> BoxFuture<'a, Result<ContainerStepOutput, ContainerStepError>>;
+    /// Removes the container of a step. Call after its result is stored, or the step could run twice.
+    fn remove_step(&self, order: u32) -> BoxFuture<'_, Result<(), MachineError>>;
+
+    /// Lets a checkout of the run's own repository start from a spare, and share the mirror's objects.
+    fn speed_up_checkout<'a>(
+        &'a self,
+        step: &'a StepContext,
+        repo: RepoId,
+        checkout: &'a mut Checkout,
+    ) -> BoxFuture<'a, ()>;
+    /// Moves an unpacked cache into the workspace. Returns false if there is no such spare.
+    fn restore_spare_cache<'a>(
+        &'a self,
+        step: &'a StepContext,
+        blob: Blob,
+        paths: &'a Arc<Paths>,
+        is_exact: bool,
+    ) -> BoxFuture<'a, io::Result<bool>>;
+    /// Notes that later jobs are likely to restore this cache.
+    fn expect_cache<'a>(&'a self, step: &'a StepContext, blob: Blob, paths: Arc<Paths>) -> BoxFuture<'a, ()>;
+    /// Puts the files in place that the steps of a reused set-up would have made.
+    fn restore_setup<'a>(&'a self, step: &'a StepContext) -> BoxFuture<'a, io::Result<()>>;
+}
+
+/// A step with `uses: docker://IMAGE`, or an action with a Dockerfile.
+pub(crate) struct ContainerStep {
+    pub(crate) image: Image,
+    /// The user and password for the image's registry.
+    pub(crate) credentials: Option<(String, String)>,
+    pub(crate) entrypoint: String,
+    pub(crate) args: Args,
+    pub(crate) with: RawInputs,
+}
+
+/// The replay log stores this, so do not reorder its fields.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ContainerStepOutput {
+    pub(crate) exit_code: i32,
+    /// What the step wrote into the files of [`job_protocol::wire::FILES`], in that order.
+    pub(crate) files: [Vec<u8>; 5],
+    /// A bit mask of the entries in `files` that were too large or unreadable.
+    pub(crate) bad_files: u8,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ContainerStepError {
+    #[error("this node runs jobs as plain processes, so it cannot run container steps")]
+    NoContainers,
+    #[error(
+        "cannot share the workspace with this container, because the commit's version of the action has none; put the \
+         changed action into a folder that the commit lacks"
+    )]
+    Unexpected,
+    /// Holds the name of the machine's system.
+    #[error("this step needs a node with Docker, but the job runs directly on a machine with {0}")]
+    OtherMachine(&'static str),
+    #[error("the job has too many steps")]
+    TooManySteps,
+    #[error("cannot build the image of {dockerfile}: {source}")]
+    Build { dockerfile: String, source: MachineError },
+    #[error(transparent)]
+    Device(#[from] DeviceError),
+    #[error(transparent)]
+    Machine(#[from] MachineError),
+    #[error(transparent)]
+    Files(#[from] FilesError),
+}
