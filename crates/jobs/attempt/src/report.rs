@@ -1,7 +1,10 @@
-//! Reports attempts to the cluster. Results are stored on disk and proposed repeatedly until they are
-//! applied.
+//! Reports attempts to the cluster, and keeps their results on disk meanwhile.
+//!
+//! The runner calls [`store`] when an attempt has ended, then [`report`], and then [`remove_stored`]. If the node
+//! restarts in between, it finds the result with [`read_stored`] and reports it again.
 
-use std::io;
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -10,13 +13,17 @@ use domain::{AttemptId, Refusal, Reply};
 use metrics::counter;
 use raft_store::replica::{ProposeError, SharedReplica};
 use state_machine::{AttemptReport, Command};
+use tempfile::NamedTempFile;
 
 use crate::metrics::REPORTS_REFUSED;
 
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
+/// The name of the stored result in an attempt's directory.
+const RESULT_FILE: &str = "result";
 /// Size limit for reading a stored result, in bytes.
 const MAX_RESULT_BYTES: usize = 4 * 1024 * 1024;
 
+/// How the proposal of a report has ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ReportOutcome {
     Applied,
@@ -36,38 +43,50 @@ pub async fn report(replica: &SharedReplica, report: AttemptReport) -> ReportOut
 
 /// Like [`report`], for any command that reports on an attempt.
 pub async fn propose(replica: &SharedReplica, attempt: AttemptId, command: Command) -> ReportOutcome {
-    let mut pause = RETRY_BACKOFF.first;
+    let mut delay = RETRY_BACKOFF.first;
     loop {
-        match replica.propose(command.clone()).await {
+        let error = match replica.propose(command.clone()).await {
             Ok(Reply::Refused(refusal)) => {
                 counter!(REPORTS_REFUSED).increment(1);
                 return ReportOutcome::Refused(refusal);
             }
             Ok(_) => return ReportOutcome::Applied,
-            // This node was removed from the cluster, so its attempts are lost.
-            Err(ProposeError::Denied { why }) => {
-                let what = format!("attempt {attempt}");
-                let wanted = "its report".to_owned();
-                let state = format!("lost to this node ({why})");
-                return ReportOutcome::Refused(Refusal::WrongState { what, state, wanted });
-            }
-            Err(ProposeError::Stopped) => return ReportOutcome::Stopped,
-            Err(error @ ProposeError::TooLarge { .. }) => return ReportOutcome::TooLarge(error.to_string()),
-            Err(
-                error @ (ProposeError::Unavailable
-                | ProposeError::Unknown
-                | ProposeError::NoSpace
-                | ProposeError::NotYet { .. }),
-            ) => {
-                tracing::debug!(%attempt, %error, "cannot report yet; trying again");
-                tokio::time::sleep(pause.mul_f64(0.5 + rand::random::<f64>() / 2.0)).await;
-                pause = RETRY_BACKOFF.next(Some(pause));
-            }
+            Err(error) => error,
+        };
+        if let Some(outcome) = outcome_if_permanent(&error, attempt) {
+            return outcome;
         }
+
+        tracing::debug!(%attempt, %error, "cannot report yet; trying again");
+        tokio::time::sleep(with_jitter(delay)).await;
+        delay = RETRY_BACKOFF.next(Some(delay));
     }
 }
 
-/// Returns an attempt's directory below `root`. Must match the path that `logs` uses.
+/// Returns None if a retry may succeed.
+fn outcome_if_permanent(error: &ProposeError, attempt: AttemptId) -> Option<ReportOutcome> {
+    match error {
+        // This node was removed from the cluster, so its attempts are lost.
+        ProposeError::Denied { why } => Some(ReportOutcome::Refused(Refusal::WrongState {
+            what: format!("attempt {attempt}"),
+            state: format!("lost to this node ({why})"),
+            wanted: "its report".to_owned(),
+        })),
+        ProposeError::Stopped => Some(ReportOutcome::Stopped),
+        ProposeError::TooLarge { .. } => Some(ReportOutcome::TooLarge(error.to_string())),
+        ProposeError::Unavailable
+        | ProposeError::Unknown
+        | ProposeError::NoSpace
+        | ProposeError::NotYet { .. } => None,
+    }
+}
+
+/// Returns between half of `delay` and all of it, so that waiting attempts do not all retry at once.
+fn with_jitter(delay: Duration) -> Duration {
+    delay.mul_f64(0.5 + rand::random::<f64>() / 2.0)
+}
+
+/// Returns an attempt's directory below `root`. Must match [`storage::logs::LogStore::attempt_dir`].
 pub fn attempt_directory(root: &Path, attempt: AttemptId) -> PathBuf {
     root.join(format!("{}-{}", attempt.job, attempt.number))
 }
@@ -75,19 +94,22 @@ pub fn attempt_directory(root: &Path, attempt: AttemptId) -> PathBuf {
 /// Stores a result atomically: writes a temporary file, syncs it and renames it. Blocking.
 pub fn store(root: &Path, report: &AttemptReport) -> io::Result<()> {
     let directory = attempt_directory(root, report.attempt);
-    std::fs::create_dir_all(&directory)?;
-    let mut temporary = tempfile::NamedTempFile::new_in(&directory)?;
-    io::Write::write_all(&mut temporary, &codec::encode(report)?)?;
+    fs::create_dir_all(&directory)?;
+
+    let mut temporary = NamedTempFile::new_in(&directory)?;
+    temporary.write_all(&codec::encode(report)?)?;
     temporary.as_file().sync_all()?;
-    temporary.persist(directory.join("result")).map_err(|e| e.error)?;
-    std::fs::File::open(&directory)?.sync_all()
+
+    temporary.persist(directory.join(RESULT_FILE)).map_err(|failure| failure.error)?;
+    // The rename survives a crash only once the directory is synced.
+    File::open(&directory)?.sync_all()
 }
 
 /// Removes the stored result of an attempt. Blocking.
 pub fn remove_stored(root: &Path, attempt: AttemptId) {
-    let path = attempt_directory(root, attempt).join("result");
-    if let Err(error) = std::fs::remove_file(&path)
-        && error.kind() != io::ErrorKind::NotFound
+    let path = attempt_directory(root, attempt).join(RESULT_FILE);
+    if let Err(error) = fs::remove_file(&path)
+        && error.kind() != ErrorKind::NotFound
     {
         tracing::warn!(path = %path.display(), %error, "cannot remove a stored result that was applied");
     }
@@ -96,27 +118,35 @@ pub fn remove_stored(root: &Path, attempt: AttemptId) {
 /// Returns all stored results and the number of unreadable ones. Unreadable results are logged and left in
 /// place. Blocking.
 pub fn read_stored(root: &Path) -> io::Result<(Vec<AttemptReport>, usize)> {
-    let mut found = Vec::new();
-    let mut unread = 0;
-    let entries = match std::fs::read_dir(root) {
-        Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok((found, unread)),
-        entries => entries?,
+    let mut reports = Vec::new();
+    let mut unreadable = 0;
+    let entries = match fs::read_dir(root) {
+        Ok(entries) => entries,
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok((reports, unreadable)),
+        Err(error) => return Err(error),
     };
+
     for entry in entries {
-        let path = entry?.path().join("result");
-        let read = match std::fs::read(&path) {
-            Err(e) if matches!(e.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => continue,
-            read => read.and_then(|bytes| Ok(codec::decode(&bytes, MAX_RESULT_BYTES)?)),
-        };
-        match read {
-            Ok(report) => found.push(report),
+        let path = entry?.path().join(RESULT_FILE);
+        match read_result(&path) {
+            Ok(Some(report)) => reports.push(report),
+            Ok(None) => {}
             Err(error) => {
-                unread += 1;
+                unreadable += 1;
                 tracing::warn!(path = %path.display(), %error, "cannot read a stored result");
             }
         }
     }
-    Ok((found, unread))
+    Ok((reports, unreadable))
+}
+
+/// Returns None if there is no such file. Blocking.
+fn read_result(path: &Path) -> io::Result<Option<AttemptReport>> {
+    match fs::read(path) {
+        Ok(bytes) => Ok(Some(codec::decode(&bytes, MAX_RESULT_BYTES)?)),
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => Ok(None),
+        Err(error) => Err(error),
+    }
 }
 
 #[cfg(test)]

@@ -9,8 +9,10 @@ use tokio::net::unix::pipe;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
+use super::adopt::adopt;
 use super::machine::ContainerMachine;
-use super::{actions, docker_server, job_engine, rootless_engine, services, snapshot_build, start};
+use super::prepare::prepare;
+use super::{actions, docker_server, job_engine, rootless_engine, services, snapshot_build};
 use crate::attempt_state::RunningAttempt;
 use crate::error::AttemptError;
 use crate::executor::{MachineEvents, MachineLifecycle, PreparedMachine};
@@ -27,14 +29,14 @@ impl MachineLifecycle for ContainerMachine {
         &'m self,
         running: &'r mut RunningAttempt,
     ) -> BoxFuture<'r, Result<Box<dyn PreparedMachine + 'm>, AttemptError>> {
-        Box::pin(async move { Ok(Box::new(start::prepare(self, running).await?) as _) })
+        Box::pin(async move { Ok(Box::new(prepare(self, running).await?) as _) })
     }
 
     fn adopt<'a>(
         &'a self,
         running: &'a RunningAttempt,
     ) -> BoxFuture<'a, Result<Option<MachineState>, AttemptError>> {
-        start::adopt(self, running).boxed()
+        adopt(self, running).boxed()
     }
 
     fn serve(&self, running: &RunningAttempt) -> MachineEvents<'_> {

@@ -2,6 +2,7 @@
 //! by renaming them. It alone knows of mounts, snapshots, warm containers and the engines of jobs.
 
 mod actions;
+mod adopt;
 mod artifact_files;
 mod container_files;
 mod container_step;
@@ -22,6 +23,7 @@ mod memory_ledger;
 mod mounts;
 mod node_runtime;
 mod pinned_images;
+mod prepare;
 mod prepared;
 mod removal;
 mod requests;

@@ -1,6 +1,11 @@
-//! Starts the machine of an attempt, or finds the one that ran before a restart of this node.
+//! Starts the machine of an attempt, or adopts the one that ran before a restart of this node.
+//!
+//! A start has three phases: prepare the machine, wait until the job may start, and start it. Nothing of the job runs
+//! before the last phase, so the cluster can still give the job to another node until then.
 
-use domain::Outcome;
+use std::time::Duration;
+
+use domain::{Outcome, StepResult};
 use faults::Point;
 use storage::traced::blocking;
 use tokio::time::Instant;
@@ -13,6 +18,7 @@ use crate::machine::MachineState;
 use crate::published::provider::ActionNeeds;
 use crate::work::Task;
 
+/// Returns the state of the machine. Only an adopted machine can be paused.
 pub(super) async fn start_machine(
     running: &mut RunningAttempt,
     machine: &dyn MachineLifecycle,
@@ -20,48 +26,54 @@ pub(super) async fn start_machine(
     if running.task.adopted
         && let Some(state) = machine.adopt(running).await?
     {
-        let started = |step: &domain::StepResult| step.started_at.0 > 0;
-        let step = running.log.driver().and_then(|driver| driver.progress.steps.iter().rposition(started));
-        running.network.begin_step(step.unwrap_or_default() as u16);
+        running.network.begin_step(last_started_step(running));
         return Ok(state);
     }
-    // If the first step cannot be computed, no machine is needed.
-    let end = running.log.driver().and_then(|driver| driver.end.as_ref());
-    if let Some(end) = end.filter(|end| end.outcome == Outcome::Failed) {
-        return Err(AttemptError::job(end.reason.clone()));
-    }
-    let actions = running.action_provider();
-    let needed = ActionNeeds::from_steps(&running.inputs.spec.steps);
-    // The run may be a rerun, or older than a policy.
-    actions.check_policies(&needed)?;
-    running.inputs.containers.extras.devices =
-        running.node.devices(running.task.attempt.job, &running.inputs.event)?;
+
+    check_first_step(running)?;
+    let provider = running.action_provider();
+    let needed_actions = ActionNeeds::from_steps(&running.inputs.spec.steps);
+    // The run may be a rerun, or older than a policy, so the check at its creation is not enough.
+    provider.check_policies(&needed_actions)?;
+    let devices = running.node.devices(running.task.attempt.job, &running.inputs.event)?;
+    running.inputs.containers.extras.devices = devices;
+
     write_fence(running).await?;
+    // The first `?` is for an attempt that has ended meanwhile, and the second for a failed fetch.
     running.unless_ended(fetch_trial(running)).await??;
-    running.unless_ended(Box::pin(actions.fetch_own(&needed))).await??;
+    running.unless_ended(Box::pin(provider.fetch_own(&needed_actions))).await??;
     let prepared = machine.prepare(running).await?;
-    for line in running.inputs.restriction_notices.clone() {
-        running.log.write_message(0, &line).await;
+    for notice in running.inputs.restriction_notices.clone() {
+        running.log.write_message(0, &notice).await;
     }
-    let prepared_at = Instant::now();
-    let kill = running.task.kill.clone();
-    let cancel = running.task.cancel.clone();
-    tokio::select! {
-        () = pausing::wait_while_paused(running) => {}
-        () = kill.cancelled() => return Err(AttemptError::Killed),
-        () = cancel.cancelled() => return Err(AttemptError::Cancelled),
-    }
-    let waited = prepared_at.elapsed();
-    running.stopwatch.skip();
-    let guarded = running.unless_ended(running.network.wait_for_guard()).await?;
-    running.network.begin(guarded, &mut running.log).await?;
+
+    let paused_for = wait_until_resumed(running).await?;
+    let guard_result = running.unless_ended(running.network.wait_for_guard()).await?;
+    running.network.begin(guard_result, &mut running.log).await?;
     running.unless_ended(running.task.start.confirm()).await??;
     faults::at(Point::Accepted).await;
+
     running.start_requested = true;
-    prepared.start(running, waited).await?;
+    prepared.start(running, paused_for).await?;
     Ok(MachineState::Running)
 }
 
+/// Returns the index of the last step that has started, or 0 if none has.
+fn last_started_step(running: &RunningAttempt) -> u16 {
+    let Some(driver) = running.log.driver() else { return 0 };
+    let has_started = |step: &StepResult| step.started_at.0 > 0;
+    driver.progress.steps.iter().rposition(has_started).unwrap_or(0) as u16
+}
+
+/// Fails if the first step cannot be evaluated. Such a job needs no machine.
+fn check_first_step(running: &RunningAttempt) -> Result<(), AttemptError> {
+    match running.log.driver().and_then(|driver| driver.end.as_ref()) {
+        Some(end) if end.outcome == Outcome::Failed => Err(AttemptError::job(end.reason.clone())),
+        _ => Ok(()),
+    }
+}
+
+/// Marks the attempt's directory as its own, so that a restarted node finds the attempt.
 async fn write_fence(running: &RunningAttempt) -> Result<(), AttemptError> {
     let directories = running.directories.clone();
     let Task { attempt, fence, .. } = running.task;
@@ -69,19 +81,33 @@ async fn write_fence(running: &RunningAttempt) -> Result<(), AttemptError> {
     written.map_err(|error| AttemptError::cannot_prepare(&running.directories.root, error))
 }
 
-/// Puts the commit of a trial into this node's mirror, where checkouts find it like any other.
+/// If the run is a trial, puts its commit into this node's mirror. Checkouts then find it like any other commit.
 async fn fetch_trial(running: &RunningAttempt) -> Result<(), AttemptError> {
-    let node = &running.node;
-    let inputs = &running.inputs;
-    let Some((id, repo)) = inputs.repo.as_ref().filter(|_| inputs.event.is_trial()) else { return Ok(()) };
-    let source = git::Source {
-        repo: *id,
-        url: node.mirrors.clone_url(repo).map_err(AttemptError::job)?,
-        git_ref: String::new(),
-        commit: String::new(),
-    };
-    node.mirrors
-        .ensure_trial(node.replica.view().trial_pack(&inputs.event), &inputs.event, source)
-        .await
-        .map_err(AttemptError::job)
+    let RunningAttempt { node, inputs, .. } = running;
+    let Some((repo_id, repo)) = &inputs.repo else { return Ok(()) };
+    if !inputs.event.is_trial() {
+        return Ok(());
+    }
+
+    let url = node.mirrors.clone_url(repo).map_err(AttemptError::job)?;
+    let source = git::Source { repo: *repo_id, url, git_ref: String::new(), commit: String::new() };
+    let state = node.replica.view();
+    let fetched = node.mirrors.ensure_trial(state.trial_pack(&inputs.event), &inputs.event, source).await;
+    fetched.map_err(AttemptError::job)
+}
+
+/// Waits while the run is paused, and returns how long that took. The wait counts towards no phase of the attempt.
+async fn wait_until_resumed(running: &mut RunningAttempt) -> Result<Duration, AttemptError> {
+    let began = Instant::now();
+    let kill = running.task.kill.clone();
+    let cancel = running.task.cancel.clone();
+    tokio::select! {
+        () = pausing::wait_while_paused(running) => {}
+        () = kill.cancelled() => return Err(AttemptError::Killed),
+        () = cancel.cancelled() => return Err(AttemptError::Cancelled),
+    }
+
+    let paused_for = began.elapsed();
+    running.stopwatch.skip();
+    Ok(paused_for)
 }

@@ -1,0 +1,196 @@
+//! Prepares what a job's container needs: its directories, its image, a snapshot, its volumes and its actions.
+//!
+//! Nothing of the job runs here. Each `stopwatch.lap` adds the time since the last lap to a phase of the attempt.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use domain::{
+    Capability, Influence, InfluenceCause, Material, MaterialKind, MountedVolumes, Phase, TrustLevel,
+    VolumeScope,
+};
+use faults::Point;
+use state_machine::MountVolumes;
+use storage::traced::blocking;
+use tokio::time::Instant;
+use workflow::contexts::payload_text;
+
+use super::images::ImageSource;
+use super::machine::{ContainerMachine, permit_since_boot};
+use super::start::PreparedContainer;
+use super::{actions, job_image, snapshot_lookup};
+use crate::attempt_state::RunningAttempt;
+use crate::error::AttemptError;
+use crate::inputs::plan;
+use crate::node::materials::JOB_CONTAINER;
+
+pub(super) async fn prepare<'m>(
+    machine: &'m ContainerMachine,
+    running: &mut RunningAttempt,
+) -> Result<PreparedContainer<'m>, AttemptError> {
+    let executor = &*machine.executor;
+    prepare_directories(running).await?;
+    running.stopwatch.lap(Phase::Preparation);
+    faults::at(Point::Prepared).await;
+
+    Box::pin(job_image::wait_for_runner_image(running)).await?;
+    let requested_name = running.inputs.image.clone();
+    let credentials = running.inputs.containers.credentials.clone();
+    let mut pins = vec![executor.pinned_images.pin(&requested_name)];
+    let requested = ImageSource { executor, name: &requested_name, credentials: credentials.as_ref() };
+    let deadline = Instant::now() + running.time_limit();
+    let activity = format!("pulling image {requested_name}");
+    // The pulled name differs for a runner image, and for a rebuild, which gets the exact image of its original.
+    let pulled_name = running.pull(requested, JOB_CONTAINER, deadline, &activity).await?;
+    let image = ImageSource { name: &pulled_name, ..requested };
+    pins.push(executor.pinned_images.pin(&pulled_name));
+    running.inputs.image.clone_from(&pulled_name);
+
+    adapt_to_image(machine, running, image).await?;
+    faults::at(Point::Pulled).await;
+    running.stopwatch.lap(Phase::Image);
+
+    let snapshot = Box::pin(snapshot_lookup::decide(machine, running)).await?;
+    pins.extend(snapshot.as_ref().map(|name| executor.pinned_images.pin(name)));
+    let looked_up_snapshot = running.log.driver().is_some_and(|driver| driver.setup.is_some());
+    running.stopwatch.lap(if looked_up_snapshot { Phase::Snapshot } else { Phase::Image });
+
+    let tool_volume = actions::tool_cache_volume(running, image, snapshot.is_some()).await?;
+    let keeps_tools = tool_volume.as_ref().is_some_and(|volume| !volume.read_only);
+    // In these cases the first step must wait, because the node has work to do in the started container.
+    let has_work_after_start = keeps_tools || machine.folders.are_in_container();
+    if !has_work_after_start {
+        write_first_order(running).await?;
+    }
+    running.stopwatch.lap(Phase::Preparation);
+
+    let extras = &mut running.inputs.containers.extras;
+    let temporary_tool_volume = actions::tool_cache_for_read_only_root(extras);
+    extras.volumes.extend(tool_volume);
+    extras.volumes.extend(temporary_tool_volume);
+    record_volumes(running).await?;
+
+    let fetch = actions::fetch(machine, running, image);
+    let (action_mounts, log_lines) = running.with_deadline(deadline, "fetching actions", fetch).await?;
+    running.stopwatch.lap(if action_mounts.is_empty() { Phase::Preparation } else { Phase::Actions });
+    for line in log_lines {
+        running.log.write_message(0, &line).await;
+    }
+
+    Ok(PreparedContainer { machine, snapshot, action_mounts, keeps_tools, deadline, _pins: pins })
+}
+
+/// Creates the attempt's directories, with the files that the init reads at its start.
+async fn prepare_directories(running: &mut RunningAttempt) -> Result<(), AttemptError> {
+    let RunningAttempt { node, task, inputs, .. } = &*running;
+    let attempt = task.attempt;
+    let fence = task.fence;
+    let directories = running.directories.clone();
+    let plan = plan::init_plan(&inputs.spec, inputs.workspace.path.clone(), node.options.grace).encode();
+    let permit = permit_since_boot(running.permits.current());
+    let is_builder = inputs.is_builder;
+    let network = inputs.network.clone();
+    let event = Arc::clone(&inputs.event);
+    let service_folders = inputs.containers.service_folders();
+    let git_objects = inputs.visible_mirror().map(|repo| node.mirrors.dir(repo).join("objects"));
+
+    let create_files = move || {
+        // The container mounts this folder, and the mirror may not exist yet.
+        if let Some(git_objects) = git_objects {
+            std::fs::create_dir_all(git_objects)?;
+        }
+
+        let payload = payload_text(&event);
+        let event_json = if payload.is_empty() { "{}" } else { &payload };
+        directories.prepare(attempt, fence, &plan, permit, event_json)?;
+        network.write_files(&directories.temp, &directories.root)?;
+
+        for folder in &service_folders {
+            folder.create(&directories)?;
+        }
+        if is_builder {
+            directories.create_trace()?;
+        }
+        Ok(())
+    };
+    blocking(create_files)
+        .await
+        .map_err(|error| AttemptError::cannot_prepare(&running.directories.root, error))
+}
+
+/// Decides what depends on the image: who owns the job's files, where its workspace is, and which tools it gets. Then
+/// describes the machine in the log.
+async fn adapt_to_image(
+    machine: &ContainerMachine,
+    running: &mut RunningAttempt,
+    image: ImageSource<'_>,
+) -> Result<(), AttemptError> {
+    let executor = &*machine.executor;
+    // A node that runs jobs as plain processes has no images.
+    let Some(sidecars) = executor.engine.sidecars() else { return Ok(()) };
+    let identity = running.retry_engine(|| image.with_repull(|| sidecars.identify_image(image.name))).await?;
+
+    running.inputs.containers.extras.is_runner_image = identity.is_runner;
+    if let Some(owner) = job_image::expected_owner(executor, running, &identity) {
+        machine.expected_owner.get_or_init(|| owner);
+    }
+    let chosen = machine.folders.choose_place(executor, running, &identity);
+    chosen.map_err(|error| AttemptError::cannot_prepare(&running.directories.root, error))?;
+    job_image::withhold_new_tools(running, &identity).await?;
+
+    job_image::describe(executor, running, &identity).await;
+    Ok(())
+}
+
+/// Writes the order for the first step before the container starts, so that the step need not wait for the node.
+async fn write_first_order(running: &mut RunningAttempt) -> Result<(), AttemptError> {
+    if let Some(tokens) = &running.inputs.forge_tokens {
+        let was_renewed = tokens.texts().nth(1).is_some();
+        // This order would carry a stale `github.token`. The node sends it after the start instead, with a fresh one.
+        if tokens.is_expiring() || was_renewed {
+            return Ok(());
+        }
+    }
+
+    let Some((number, order)) = running.log.take_next_order() else { return Ok(()) };
+    running.network.begin_order(&order);
+
+    let directories = running.directories.clone();
+    let written = blocking(move || directories.write_order(number, &order)).await;
+    written.map_err(|error| AttemptError::cannot_prepare(&running.directories.root, error))
+}
+
+/// Records the named volumes of the job and its services. They outlive the job, so jobs can influence each other
+/// through them.
+async fn record_volumes(running: &RunningAttempt) -> Result<(), AttemptError> {
+    let RunningAttempt { node, task, inputs, .. } = running;
+    let attempt = task.attempt;
+    let fence = task.fence;
+    let containers = &inputs.containers;
+
+    let service_volumes = containers.services.iter().flat_map(|service| &service.extras.volumes);
+    let mut names = BTreeSet::new();
+    for volume in containers.extras.volumes.iter().chain(service_volumes) {
+        let Some((_, name)) = &volume.name else { continue };
+        names.insert(name.clone());
+        let material = Material::named(MaterialKind::Volume, &volume.path);
+        node.record(attempt, material).await.map_err(AttemptError::node)?;
+    }
+
+    if names.is_empty() || !node.replica.view().release().has(Capability::Influences) {
+        return Ok(());
+    }
+    let Some(set) = containers.volume_set else { return Ok(()) };
+    let volumes = Arc::new(MountedVolumes { set, names: Vec::from_iter(names) });
+    let command = MountVolumes { attempt, fence, node: node.options.node, volumes };
+    node.storage.propose_and_apply(command.into()).await.map_err(AttemptError::node)?;
+
+    let is_protected_ref = inputs.event.verified.as_ref().is_some_and(|verified| verified.is_protected);
+    if is_protected_ref && set.scope == VolumeScope::Branches {
+        // An administrator lets all branches share these volumes, so the job keeps its trust level. The influence only
+        // appears in its provenance statements.
+        let influence = Influence { cause: InfluenceCause::SharedVolume, level: TrustLevel::ProtectedRef };
+        node.storage.add_influences(attempt, fence, vec![influence]).await.map_err(AttemptError::node)?;
+    }
+    Ok(())
+}
