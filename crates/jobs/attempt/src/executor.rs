@@ -4,7 +4,7 @@
 //! keep these on the node all the same:
 //!
 //! - the attempt's spool file, with all that the init reports;
-//! - copies of the files that [`JobLayout::readable`] and a [`storage::artifacts::JobFileSystem`] are to show;
+//! - copies of the files that [`crate::machine::JobLayout::readable`] and a [`storage::artifacts::JobFileSystem`] are to show;
 //! - a connection from the job to the socket in [`crate::node::toolkit::socket_directory`].
 
 use std::time::Duration;

@@ -28,9 +28,9 @@ mod container_work;
 mod disk;
 mod error;
 mod executor;
-#[cfg(test)]
-pub(crate) mod golden;
 mod inputs;
+#[doc(hidden)]
+pub mod internals;
 mod job_files;
 mod local_peer;
 mod machine;

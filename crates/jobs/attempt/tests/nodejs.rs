@@ -1,7 +1,5 @@
 //! Where runtimes come from, with a server of made-up releases on 127.0.0.1.
 
-#![allow(clippy::unwrap_used, reason = "tests: a panic is the failure")]
-
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream};

@@ -6,7 +6,7 @@ mod hashes;
 mod host_disk;
 mod lifecycle;
 mod machine;
-mod names;
+pub(crate) mod names;
 mod node_runtime;
 mod record;
 mod start;

@@ -7,28 +7,14 @@ fn prefix(node: NodeId) -> String {
     format!("troupe-{:016x}-", node.0)
 }
 
-pub(super) fn format(node: NodeId, AttemptId { job, number }: AttemptId, fence: Fence) -> String {
+pub fn format(node: NodeId, AttemptId { job, number }: AttemptId, fence: Fence) -> String {
     format!("{}{}-{}-{number}-{}", prefix(node), job.run.to_string().to_lowercase(), job.index, fence.0)
 }
 
 /// Returns None for a machine that is not this node's.
-pub(super) fn parse(node: NodeId, name: &str) -> Option<(AttemptId, Fence)> {
+pub fn parse(node: NodeId, name: &str) -> Option<(AttemptId, Fence)> {
     let parts = Vec::from_iter(name.strip_prefix(&prefix(node))?.split('-'));
     let [run, index, number, fence] = parts[..] else { return None };
     let job = JobId { run: run.to_uppercase().parse().ok()?, index: index.parse().ok()? };
     Some((AttemptId { job, number: number.parse().ok()? }, Fence(fence.parse().ok()?)))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn name_leads_back_to_its_attempt_only_on_its_node() {
-        let attempt = AttemptId { job: JobId { run: domain::RunId(u128::MAX / 3), index: 4 }, number: 2 };
-        let name = format(NodeId(7), attempt, Fence(99));
-        assert_eq!(parse(NodeId(7), &name), Some((attempt, Fence(99))));
-        assert_eq!(parse(NodeId(8), &name), None);
-        assert_eq!(parse(NodeId(7), "macos-base"), None);
-    }
 }

@@ -27,26 +27,26 @@ use crate::steps::results::BuiltinOutput;
 pub(super) const MAX_PATTERNS: usize = 1000;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct CheckoutRequest {
+pub struct CheckoutRequest {
     /// The repository to check out, as `OWNER/NAME`. Empty for the run's own repository.
     repository: String,
     /// For fetching submodules or another repository, and for pushing.
     credentials: Credentials,
     /// Whether to keep the credentials in the checkout, so that later steps can push.
-    persist: bool,
-    path: String,
-    git_ref: String,
-    depth: u32,
-    tags: bool,
-    clean: bool,
-    sparse: Vec<String>,
-    cone: bool,
-    submodules: SubmoduleDepth,
-    lfs: bool,
+    pub persist: bool,
+    pub path: String,
+    pub git_ref: String,
+    pub depth: u32,
+    pub tags: bool,
+    pub clean: bool,
+    pub sparse: Vec<String>,
+    pub cone: bool,
+    pub submodules: SubmoduleDepth,
+    pub lfs: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum SubmoduleDepth {
+pub enum SubmoduleDepth {
     None,
     Direct,
     All,
@@ -54,7 +54,7 @@ enum SubmoduleDepth {
 
 impl CheckoutRequest {
     /// Parses the action's inputs. `own` holds the names of the run's repository in Troupe and on its forge.
-    fn from_inputs(inputs: &ActionInputs, own: [&str; 2]) -> Result<Self, CheckoutError> {
+    pub fn from_inputs(inputs: &ActionInputs, own: [&str; 2]) -> Result<Self, CheckoutError> {
         let text = |name| inputs.get(name).to_owned();
         let is_true_or_empty = |name| inputs.get(name).is_empty() || inputs.is_true(name);
         let repository = match inputs.get("repository") {
@@ -106,14 +106,14 @@ impl CheckoutRequest {
     }
 
     /// Returns the credentials to leave for later steps. They are empty if `persist-credentials` is off.
-    fn persisted_credentials(&self) -> Credentials {
+    pub fn persisted_credentials(&self) -> Credentials {
         if self.persist { self.credentials.clone() } else { Credentials::default() }
     }
 }
 
 /// Converts a relative or absolute `path` to a normalized path relative to the workspace. Fails if the path
 /// is outside the workspace.
-fn relative_to_workspace(workspace: &str, path: &str) -> Result<String, CheckoutError> {
+pub fn relative_to_workspace(workspace: &str, path: &str) -> Result<String, CheckoutError> {
     let whole = safe_fs::normalized(&Path::new(workspace).join(path));
     let rest = whole.strip_prefix(workspace).map_err(|_| CheckoutError::OutsideWorkspace(path.to_owned()))?;
     Ok(rest.to_string_lossy().into_owned())
@@ -364,67 +364,4 @@ async fn check_out_other_repository(
     };
     job_files::checkout::write(ctx, files, plan).boxed().await?;
     Ok(BuiltinOutput { outputs, ..BuiltinOutput::default() })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn request(with: &[(&str, &str)]) -> Result<CheckoutRequest, CheckoutError> {
-        let with = with.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-        CheckoutRequest::from_inputs(&ActionInputs(with), ["app", "team/app"])
-    }
-
-    #[test]
-    fn odd_depths_and_flags_mean_what_they_mean_to_the_published_action() -> Result<(), CheckoutError> {
-        for (text, depth) in [("-1", 0), ("all", 0), ("2.5", 2)] {
-            assert_eq!(request(&[("fetch-depth", text)])?.depth, depth, "{text}");
-        }
-        let odd =
-            request(&[("clean", "yes"), ("lfs", "1"), ("submodules", "yes"), ("persist-credentials", "")])?;
-        assert_eq!(
-            (odd.clean, odd.lfs, odd.submodules, odd.persist),
-            (false, false, SubmoduleDepth::None, false)
-        );
-        Ok(())
-    }
-
-    #[test]
-    fn inputs_are_known_or_refused_by_name() -> Result<(), CheckoutError> {
-        let all = [
-            ("path", "sub"),
-            ("ref", "v1"),
-            ("fetch-depth", "0"),
-            ("repository", "Team/App"),
-            ("clean", "false"),
-            ("submodules", "Recursive"),
-            ("lfs", "true"),
-            ("fetch-tags", "true"),
-            ("sparse-checkout", " src \n\n!docs\n"),
-            ("sparse-checkout-cone-mode", "false"),
-            ("token", "x"),
-        ];
-        let found = request(&all)?;
-        assert_eq!((found.path.as_str(), found.git_ref.as_str(), found.depth), ("sub", "v1", 0));
-        assert_eq!(found.persisted_credentials().token, "x");
-        assert!(!found.clean && request(&[])?.clean);
-        assert_eq!(
-            (found.submodules, found.lfs, found.tags, found.cone),
-            (SubmoduleDepth::All, true, true, false)
-        );
-        assert_eq!(found.sparse, ["src", "!docs"]);
-        assert_eq!(
-            ["", "/w/a", "./b/../a/"].map(|path| relative_to_workspace("/w", path).ok()),
-            ["", "a", "a"].map(|it| Some(it.to_owned()))
-        );
-        assert!(["..", "/wide", "a/../../b"].iter().all(|path| relative_to_workspace("/w", path).is_err()));
-        for (bad, name) in [
-            (("repository", "other/../app"), "repository"),
-            (("sparse-checkout", "src\n--stdin"), "sparse-checkout"),
-        ] {
-            let why = request(&[bad]).expect_err("it was taken").to_string();
-            assert!(why.starts_with(name), "{why}");
-        }
-        Ok(())
-    }
 }

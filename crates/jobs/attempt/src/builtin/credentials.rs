@@ -13,8 +13,8 @@ use crate::machine::step::StepContext;
 
 /// The token and SSH inputs of a checkout step.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Credentials {
-    pub(super) token: String,
+pub struct Credentials {
+    pub token: String,
     /// A private SSH key. Takes precedence over `token`.
     pub(super) key: String,
     /// The user for SSH. Empty for `git`.
@@ -114,14 +114,14 @@ fn git_config(section: &str, name: &str, value: &str) -> String {
 }
 
 /// Returns the URL without its path.
-fn server_url(url: &str) -> &str {
+pub fn server_url(url: &str) -> &str {
     let host = url.find("://").map_or(0, |at| at + 3);
     url[host..].find('/').map_or(url, |end| &url[..host + end])
 }
 
 /// Converts an HTTP URL to the SSH URL of the same repository. Drops the port, which belongs to the web
 /// server. Other URLs are returned unchanged.
-fn to_ssh_url(url: &str, user: &str) -> String {
+pub fn to_ssh_url(url: &str, user: &str) -> String {
     let Some((_, rest)) = url.split_once("://").filter(|(scheme, _)| scheme.starts_with("http")) else {
         return url.to_owned();
     };
@@ -129,16 +129,4 @@ fn to_ssh_url(url: &str, user: &str) -> String {
     let host = host.split(':').next().unwrap_or(host);
     let user = if user.is_empty() { "git" } else { user };
     format!("{user}@{host}:{path}")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn urls_lead_to_the_same_repository() {
-        assert_eq!(server_url("https://h.example:8443/o/r.git"), "https://h.example:8443");
-        assert_eq!(to_ssh_url("https://h.example:8443/o/r.git", ""), "git@h.example:o/r.git");
-        assert_eq!(to_ssh_url("ssh://me@h.example/o/r", "x"), "ssh://me@h.example/o/r");
-    }
 }

@@ -15,7 +15,7 @@ use crate::machine::files::FilesError;
 use crate::node::peer::PeerError;
 
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum StepError {
+pub enum StepError {
     #[error(transparent)]
     Checkout(#[from] CheckoutError),
     #[error(transparent)]
@@ -41,14 +41,14 @@ pub(crate) enum StepError {
 /// An input has a value that the action does not take.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{input}: expected {expected}, found {found:?}")]
-pub(crate) struct InvalidInput {
+pub struct InvalidInput {
     pub(super) input: &'static str,
     pub(super) expected: &'static str,
     pub(super) found: String,
 }
 
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum CheckoutError {
+pub enum CheckoutError {
     #[error(transparent)]
     Permission(#[from] MissingPermission),
     #[error(transparent)]
@@ -95,7 +95,7 @@ pub(crate) enum CheckoutError {
 }
 
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum CacheError {
+pub enum CacheError {
     #[error("this run belongs to no repository, so it has no caches")]
     NoRepository,
     #[error("fail-on-cache-miss: there is no cache for the keys {}", .0.join(", "))]
@@ -116,7 +116,7 @@ pub(crate) enum CacheError {
 
 /// Why an artifact cannot be stored.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum UploadError {
+pub enum UploadError {
     #[error(transparent)]
     Files(#[from] artifacts::Error),
     #[error(
@@ -149,7 +149,7 @@ impl UploadError {
 
 /// Why `actions/upload-artifact` fails.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum UploadStepError {
+pub enum UploadStepError {
     #[error(transparent)]
     Input(#[from] InvalidInput),
     #[error("archive: false needs a single file, but {0} match")]
@@ -166,7 +166,7 @@ pub(crate) enum UploadStepError {
 }
 
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum DownloadError {
+pub enum DownloadError {
     #[error(transparent)]
     Permission(#[from] MissingPermission),
     #[error(transparent)]

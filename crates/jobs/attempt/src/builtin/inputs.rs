@@ -6,7 +6,7 @@ use super::error::InvalidInput;
 use crate::machine::step::{RawInputs, StepContext};
 
 /// Known inputs by lower-case name.
-pub(super) struct ActionInputs(pub(super) Vec<(String, String)>);
+pub struct ActionInputs(pub Vec<(String, String)>);
 
 impl ActionInputs {
     /// Returns the input's trimmed value, or an empty string if the input is missing.
@@ -52,22 +52,10 @@ pub(super) async fn check_inputs(ctx: &StepContext, what: BuiltinAction, with: &
 }
 
 /// Parses `true` or `false`. An empty value is false.
-pub(super) fn parse_bool(input: &'static str, value: &str) -> Result<bool, InvalidInput> {
+pub fn parse_bool(input: &'static str, value: &str) -> Result<bool, InvalidInput> {
     match value.to_ascii_lowercase().as_str() {
         "true" => Ok(true),
         "" | "false" => Ok(false),
         _ => Err(InvalidInput { input, expected: "true or false", found: value.to_owned() }),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn flag_is_true_false_or_empty() -> Result<(), InvalidInput> {
-        assert_eq!((parse_bool("a", "TRUE")?, parse_bool("a", "")?), (true, false));
-        assert!(parse_bool("a", "yes").is_err());
-        Ok(())
     }
 }

@@ -3,13 +3,13 @@
 mod access;
 pub(crate) mod artifacts;
 mod cache;
-mod checkout;
-mod credentials;
+pub(crate) mod checkout;
+pub(crate) mod credentials;
 mod download;
 pub(crate) mod error;
 mod fork_guard;
 pub(crate) mod git_logins;
-mod inputs;
+pub(crate) mod inputs;
 mod source_trust;
 mod upload;
 

@@ -150,23 +150,8 @@ async fn find_home(
     Ok(home_from_passwd(&users, &user).unwrap_or_else(|| unknown.to_owned()))
 }
 
-fn home_from_passwd(users: &str, user: &str) -> Option<String> {
+pub fn home_from_passwd(users: &str, user: &str) -> Option<String> {
     let fields = users.lines().map(|line| line.split(':').collect::<Vec<_>>());
     let mut own = fields.filter(|fields| fields.first() == Some(&user) || fields.get(2) == Some(&user));
     own.next()?.get(5).filter(|home| !home.is_empty()).map(|home| (*home).to_owned())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_users_home_is_in_the_list_by_name_or_number() {
-        let users = "root:x:0:0:root:/root:/bin/sh\nme:x:1000:1000::/home/me:/bin/sh\nno:x:5\n";
-        assert_eq!(home_from_passwd(users, "0").as_deref(), Some("/root"));
-        assert_eq!(home_from_passwd(users, "me").as_deref(), Some("/home/me"));
-        assert_eq!(home_from_passwd(users, "1000").as_deref(), Some("/home/me"));
-        assert_eq!(home_from_passwd(users, "no"), None);
-        assert_eq!(home_from_passwd(users, "ghost"), None);
-    }
 }

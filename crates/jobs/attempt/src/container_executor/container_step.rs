@@ -199,7 +199,7 @@ async fn find_container(
 /// Entrypoint and arguments.
 type CommandLine = (Option<Vec<String>>, Option<Vec<String>>);
 
-fn parse_command(entrypoint: &str, args: Args) -> CommandLine {
+pub fn parse_command(entrypoint: &str, args: Args) -> CommandLine {
     let entrypoint = Some(entrypoint.trim()).filter(|program| !program.is_empty());
     let args = match args {
         Args::List(args) => Some(args),
@@ -211,7 +211,7 @@ fn parse_command(entrypoint: &str, args: Args) -> CommandLine {
 
 /// Splits `args` as .NET does for GitHub's runner. Only double quotes group words, and a backslash is an
 /// escape only before a double quote.
-fn split_arguments(text: &str) -> Vec<String> {
+pub fn split_arguments(text: &str) -> Vec<String> {
     let mut words = Vec::new();
     let mut word = None::<String>;
     let mut is_quoted = false;
@@ -284,7 +284,7 @@ async fn build_image(
 }
 
 /// Builds the step's environment, adding its inputs as `INPUT_` variables and the command files' paths.
-fn environment(step_env: &[(String, String)], with: &RawInputs) -> Vec<(String, String)> {
+pub fn environment(step_env: &[(String, String)], with: &RawInputs) -> Vec<(String, String)> {
     let mut env = Vec::new();
     // If a name occurs twice, keep only the last value, because programs differ in which one they read.
     for (at, (name, value)) in step_env.iter().enumerate() {
@@ -310,7 +310,7 @@ fn make_writable(directory: &Path) -> io::Result<()> {
 }
 
 /// Creates empty files that any user of the container can write. Blocking.
-fn create_command_files(directory: &Path) -> io::Result<()> {
+pub fn create_command_files(directory: &Path) -> io::Result<()> {
     safe_fs::remove_tree(directory)?;
     make_writable(directory)?;
     for file in COMMAND_FILES.map(|(file, _)| file).into_iter().chain([ARTIFACTS_FILE]) {
@@ -323,7 +323,7 @@ fn create_command_files(directory: &Path) -> io::Result<()> {
 
 /// Reads the step's command files, without following symlinks that the step may have created. Also returns a
 /// bit mask of the files that are too large or unreadable. Blocking.
-fn read_command_files(directory: &Path) -> io::Result<([Vec<u8>; 5], u8)> {
+pub fn read_command_files(directory: &Path) -> io::Result<([Vec<u8>; 5], u8)> {
     let root = safe_fs::open_root(directory)?;
     let mut all = <[Vec<u8>; 5]>::default();
     let mut bad = 0;
@@ -388,59 +388,5 @@ async fn stop_and_remove(executor: &ContainerExecutor, id: &ContainerId) {
         if let Err(error) = done {
             tracing::warn!(?id, %error, "cannot end the container of a step yet");
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn with(all: &[(&str, &str)]) -> RawInputs {
-        all.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
-    }
-
-    #[test]
-    fn container_step_command_and_environment_come_from_the_step() {
-        let words = |words: &[&str]| Some(words.iter().map(|w| (*w).to_owned()).collect::<Vec<_>>());
-        let text = |args: &str| Args::Text(args.to_owned());
-        let found = parse_command("/bin/sh", text("-c \"echo 'a b'\" x"));
-        assert_eq!(found, (words(&["/bin/sh"]), words(&["-c", "echo 'a b'", "x"])));
-        assert_eq!(parse_command("", text(" ")), (None, None));
-        assert_eq!(parse_command("", Args::List(Vec::new())), (None, Some(Vec::new())));
-        let found = split_arguments(r#" it's v1\.2 "" a\"b \\"c d" "e""f" "open end"#);
-        assert_eq!(found, ["it's", r"v1\.2", "", "a\"b", r"\c d", "e\"f", "open end"]);
-        let step_env =
-            [("A", "0"), ("B", "2"), ("A", "1")].map(|(name, value)| (name.to_owned(), value.to_owned()));
-        let env = environment(&step_env, &with(&[("my input", "x")]));
-        assert_eq!(env.iter().filter(|(name, _)| name == "A").count(), 1);
-        let has = |name: &str, value: &str| env.contains(&(name.to_owned(), value.to_owned()));
-        assert!(
-            has("A", "1") && has("INPUT_MY_INPUT", "x") && has("GITHUB_ENV", "/github/file_commands/env")
-        );
-    }
-
-    #[test]
-    fn files_are_read_through_no_link_and_not_without_end() -> Result<(), Box<dyn std::error::Error>> {
-        let dir = tempfile::tempdir()?;
-        let files = dir.path().join("files");
-        create_command_files(&files)?;
-        fs::write(files.join("output"), "a=b")?;
-        fs::remove_file(files.join("state"))?;
-        let (read, bad) = read_command_files(&files)?;
-        assert_eq!((read[0].as_slice(), bad), (&b"a=b"[..], 0));
-        fs::write(dir.path().join("secret"), "x")?;
-        std::os::unix::fs::symlink(dir.path().join("secret"), files.join("state"))?;
-        fs::write(files.join("summary"), vec![b'x'; MAX_FILE + 1])?;
-        let (read, bad) = read_command_files(&files)?;
-        let bad = COMMAND_FILES
-            .iter()
-            .enumerate()
-            .filter(|(at, _)| bad & (1 << at) != 0)
-            .map(|(_, (_, name))| *name);
-        assert_eq!(bad.collect::<Vec<_>>(), ["GITHUB_STEP_SUMMARY", "GITHUB_STATE"]);
-        assert!(read[1..].iter().all(Vec::is_empty), "nothing of them is taken");
-        create_command_files(&files)?;
-        assert_eq!(read_command_files(&files)?, (<[Vec<u8>; 5]>::default(), 0));
-        Ok(())
     }
 }

@@ -13,12 +13,12 @@ use crate::disk::directories::AttemptDirectory;
 use crate::node::toolkit;
 
 /// The address of a service for each local port.
-pub(super) type Forwards = BTreeMap<u16, SocketAddr>;
+pub type Forwards = BTreeMap<u16, SocketAddr>;
 
 #[derive(Clone)]
-pub(super) struct ForwardsFile {
+pub struct ForwardsFile {
     /// The job can read this folder, but not change it.
-    folder: PathBuf,
+    pub folder: PathBuf,
 }
 
 impl ForwardsFile {
@@ -27,7 +27,7 @@ impl ForwardsFile {
     }
 
     /// Replaces the list in one step, because the init reads it for each connection. Blocking.
-    pub(super) fn write(&self, forwards: &Forwards) -> io::Result<()> {
+    pub fn write(&self, forwards: &Forwards) -> io::Result<()> {
         let file = self.folder.join(FORWARDS_FILE);
         let new = file.with_extension("new");
         fs::create_dir_all(&self.folder)?;
@@ -39,7 +39,7 @@ impl ForwardsFile {
     }
 
     /// Writes the `current` addresses. The `unknown` ports keep theirs, unless another service has it now. Blocking.
-    pub(super) fn update(&self, current: Forwards, unknown: &[u16]) -> io::Result<()> {
+    pub fn update(&self, current: Forwards, unknown: &[u16]) -> io::Result<()> {
         let earlier = match fs::read_to_string(self.folder.join(FORWARDS_FILE)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
             read => read?,
@@ -49,21 +49,5 @@ impl ForwardsFile {
             .retain(|port, to| unknown.contains(port) && current.values().all(|taken| taken.ip() != to.ip()));
         forwards.extend(current);
         self.write(&forwards)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn service_of_unknown_address_keeps_its_last_one_unless_another_has_it() -> io::Result<()> {
-        let dir = tempfile::tempdir()?;
-        let file = ForwardsFile { folder: dir.path().join("mounted") };
-        let at = |host| SocketAddr::from(([127, 0, 0, host], 80));
-        file.write(&Forwards::from([(1, at(1)), (2, at(2)), (3, at(3)), (4, at(4))]))?;
-        file.update(Forwards::from([(3, at(2))]), &[1, 2])?;
-        assert_eq!(fs::read_to_string(file.folder.join(FORWARDS_FILE))?, "1 127.0.0.1:80\n3 127.0.0.2:80\n");
-        Ok(())
     }
 }

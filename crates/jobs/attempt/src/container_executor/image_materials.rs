@@ -17,7 +17,7 @@ fn is_same_image(found: &ImageIdentity, pinned: &Material) -> bool {
 }
 
 /// Removes the tag and the digest from the name of an image.
-fn repository(image: &str) -> &str {
+pub fn repository(image: &str) -> &str {
     let name = image.split('@').next().unwrap_or(image);
     name.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).map_or(name, |(repository, _)| repository)
 }
@@ -92,14 +92,5 @@ impl ContainerExecutor {
             .record(attempt, material)
             .await
             .map_err(|error| Error::Machine { action: "start a container", why: error.into() })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn port_of_a_registry_is_no_tag() {
-        let names = ["a", "a:1", "host:5000/a", "host:5000/a:1@sha256:00"];
-        assert_eq!(names.map(super::repository), ["a", "a", "host:5000/a", "host:5000/a"]);
     }
 }

@@ -47,7 +47,7 @@ pub(super) struct LayerCache {
 }
 
 /// The stamp follows the prefix, so that new layers replace those of an earlier day or secret.
-fn key_prefix(workflow: &str, job: &str) -> String {
+pub fn key_prefix(workflow: &str, job: &str) -> String {
     let mut hash = Sha256::new();
     for part in [workflow, job, std::env::consts::ARCH] {
         hash.update(part);
@@ -134,17 +134,5 @@ impl LayerCache {
         node.storage.add_cache(self.access.repo(), entry, node.caches_quota()).await?;
         self.used.lock().has_saved = true;
         Ok(blob.size)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn key_names_its_job_and_leaves_room_for_stamp_and_attempt() {
-        assert!(key_prefix("a/ci.yml", "build").starts_with("docker-layers/ci.yml/build/"));
-        let long = "𝔞".repeat(500);
-        assert!(key_prefix(&long, &long).len() + "-rootful".len() + 75 < domain::limits::MAX_NAME_BYTES);
     }
 }

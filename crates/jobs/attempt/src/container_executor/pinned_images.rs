@@ -6,11 +6,11 @@ use parking_lot::Mutex;
 
 /// The images of attempts that have no container yet. They must not be evicted.
 #[derive(Debug, Default)]
-pub(crate) struct PinnedImages(Mutex<Vec<Weak<str>>>);
+pub struct PinnedImages(Mutex<Vec<Weak<str>>>);
 
 impl PinnedImages {
     /// Protects an image from eviction until the returned value is dropped.
-    pub(crate) fn pin(&self, image: &str) -> Arc<str> {
+    pub fn pin(&self, image: &str) -> Arc<str> {
         let pin = Arc::from(image);
         let mut pins = self.0.lock();
         pins.retain(|pin| pin.strong_count() > 0);
@@ -18,24 +18,8 @@ impl PinnedImages {
         pin
     }
 
-    pub(crate) fn names(&self) -> Vec<String> {
+    pub fn names(&self) -> Vec<String> {
         let pins = self.0.lock();
         pins.iter().filter_map(Weak::upgrade).map(|image| image.to_string()).collect()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn image_is_pinned_until_its_last_attempt_lets_go() {
-        let pinned = PinnedImages::default();
-        let first = pinned.pin("a:1");
-        let second = pinned.pin("a:1");
-        drop(first);
-        assert_eq!(pinned.names(), ["a:1"]);
-        drop(second);
-        assert!(pinned.names().is_empty());
     }
 }

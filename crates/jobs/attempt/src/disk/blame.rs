@@ -9,21 +9,21 @@ const EXHAUSTED_DIVISOR: u64 = 16;
 
 /// What one attempt takes of whatever the disk is short of. Inodes count as bytes here.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Consumer {
-    pub(super) used: u64,
+pub struct Consumer {
+    pub used: u64,
     /// The growth of `used` since the disk was last measured with enough room.
-    pub(super) grown: u64,
+    pub grown: u64,
     /// What its job has asked for.
-    pub(super) reserved: u64,
+    pub reserved: u64,
     /// The part of `used` that is its log, or will be.
-    pub(super) output: u64,
+    pub output: u64,
 }
 
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Room {
-    pub(super) free: u64,
+pub struct Room {
+    pub free: u64,
     /// `raft.min_free_mib`, in bytes.
-    pub(super) min_free: u64,
+    pub min_free: u64,
 }
 
 impl Room {
@@ -49,7 +49,7 @@ impl Room {
 
 /// Returns the indexes of the attempts that fill the disk, the fastest first. `shrinkage` is the space that the disk
 /// has lost while they have grown.
-pub(super) fn find_suspects(all: &[Consumer], room: Room, shrinkage: u64) -> Vec<usize> {
+pub fn find_suspects(all: &[Consumer], room: Room, shrinkage: u64) -> Vec<usize> {
     let indexes = 0..all.len();
     if !room.is_short() {
         let fills = |one: &Consumer| {
@@ -70,45 +70,4 @@ pub(super) fn find_suspects(all: &[Consumer], room: Room, shrinkage: u64) -> Vec
     let mut suspects = Vec::from_iter(indexes.filter(|index| fills(&all[*index])));
     suspects.sort_by_key(|index| Reverse(all[*index].grown));
     suspects
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn files(used: u64, grown: u64) -> Consumer {
-        Consumer { used, grown, ..Consumer::default() }
-    }
-
-    fn suspects(all: &[Consumer], free: u64, shrinkage: u64) -> Vec<usize> {
-        find_suspects(all, Room { free, min_free: 100 }, shrinkage)
-    }
-
-    #[test]
-    fn attempt_that_grows_is_blamed_rather_than_the_largest() {
-        let all = [files(5000, 10), files(300, 300)];
-        assert_eq!(suspects(&all, 49, 310), [1]);
-        assert!(suspects(&all, 50, 310).is_empty(), "running work may finish");
-        assert_eq!(suspects(&[files(200, 200), files(300, 300)], 0, 500), [1, 0]);
-    }
-
-    #[test]
-    fn nobody_is_blamed_for_what_others_write_or_within_a_reservation() {
-        assert!(suspects(&[files(5000, 10)], 0, 1000).is_empty());
-        assert!(suspects(&[files(5000, 0)], 0, 0).is_empty());
-        assert!(suspects(&[files(5000, 1), files(49, 49)], 0, 50).is_empty());
-        let within = Consumer { reserved: 1000, ..files(900, 900) };
-        assert_eq!(suspects(&[within, files(60, 60)], 0, 960), [1]);
-    }
-
-    #[test]
-    fn log_is_blamed_while_it_can_still_be_sealed() {
-        let talker = Consumer { output: 400, ..files(410, 410) };
-        assert!(suspects(&[talker], 500, 410).is_empty());
-        assert_eq!(suspects(&[talker], 499, 410), [0]);
-        assert!(suspects(&[talker, files(2000, 2000)], 499, 2410).is_empty(), "the files take more");
-        assert_eq!(suspects(&[talker, files(2000, 10)], 499, 420), [0]);
-        let quiet = Consumer { grown: 0, ..talker };
-        assert!(suspects(&[quiet, files(2000, 0)], 499, 0).is_empty());
-    }
 }

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use crate::metrics::{ENGINE_BUDGET, ENGINE_USED};
 
 #[derive(Debug, Default)]
-pub(crate) struct BudgetShares {
+pub struct BudgetShares {
     engine: Mutex<Option<Usage>>,
     mirror_bytes: Mutex<u64>,
 }
@@ -18,11 +18,11 @@ impl BudgetShares {
         *self.engine.lock()
     }
 
-    pub(crate) fn mirror_bytes(&self) -> u64 {
+    pub fn mirror_bytes(&self) -> u64 {
         *self.mirror_bytes.lock()
     }
 
-    pub(crate) fn set_engine(&self, usage: Usage) {
+    pub fn set_engine(&self, usage: Usage) {
         *self.engine.lock() = Some(usage);
         self.publish(usage.budget);
     }

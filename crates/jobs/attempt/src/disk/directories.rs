@@ -14,10 +14,9 @@ use std::time::Duration;
 use common::error::with_context;
 use containers::Mount;
 use domain::{AttemptId, Fence};
-use job_protocol::docker_wire;
 use job_protocol::permit::{self, Permit};
-use job_protocol::trace;
 use job_protocol::wire::{Order, TOOLKIT};
+use job_protocol::{docker_wire, trace};
 use rustix::fs::{FileType, Mode, OFlags};
 use storage::artifacts::UPLOAD_RECORD_FILE;
 use storage::logs::LogStore;
@@ -54,23 +53,23 @@ const PAUSE_FILE: &str = "paused";
 
 /// An attempt's pause times. Stored where the job cannot write, so that a restarted node can recover them.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct PauseRecord {
+pub struct PauseRecord {
     /// When the container was paused, in time since boot. Zero while it runs.
-    pub(crate) since: Duration,
+    pub since: Duration,
     /// Total time of earlier pauses.
-    pub(crate) total: Duration,
+    pub total: Duration,
 }
 
 /// The paths of an attempt's files on the node.
 #[derive(Debug, Clone)]
-pub(crate) struct AttemptDirectory {
-    pub(crate) root: PathBuf,
-    pub(crate) control: PathBuf,
+pub struct AttemptDirectory {
+    pub root: PathBuf,
+    pub control: PathBuf,
     /// Kept outside of the control directory, but mounted into it for the init.
     pub(crate) permit: PathBuf,
     pub(crate) event: PathBuf,
     pub(crate) temp: PathBuf,
-    pub(crate) workspace: PathBuf,
+    pub workspace: PathBuf,
     /// The job sees this directory as its workspace's parent. The node never reads its contents.
     pub(crate) workspace_parent: PathBuf,
     pub(crate) staging: PathBuf,
@@ -82,11 +81,11 @@ pub(crate) struct AttemptDirectory {
     pub(crate) engine: PathBuf,
     /// Files of the job's cache and artifact services, which start before the other directories are prepared.
     pub(crate) toolkit: PathBuf,
-    pub(crate) spool: PathBuf,
+    pub spool: PathBuf,
 }
 
 impl AttemptDirectory {
-    pub(crate) fn new(root: PathBuf) -> Self {
+    pub fn new(root: PathBuf) -> Self {
         let control = root.join("control");
         Self {
             workspace: root.join("workspace"),
@@ -128,7 +127,7 @@ impl AttemptDirectory {
     }
 
     /// Creates the attempt's directory, which no other user of this machine may enter. Blocking.
-    pub(crate) fn create_root(&self) -> io::Result<()> {
+    pub fn create_root(&self) -> io::Result<()> {
         fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.root)?;
         fs::set_permissions(&self.root, Permissions::from_mode(0o700))
     }
@@ -139,7 +138,7 @@ impl AttemptDirectory {
     }
 
     /// Creates everything that a new container needs. Removes what an earlier try left. Blocking.
-    pub(crate) fn prepare(
+    pub fn prepare(
         &self,
         attempt: AttemptId,
         fence: Fence,
@@ -280,7 +279,7 @@ impl AttemptDirectory {
     }
 
     /// Returns whether the init has started, judging by whether its spool exists.
-    pub(crate) fn init_has_started(&self) -> bool {
+    pub fn init_has_started(&self) -> bool {
         fs::symlink_metadata(&self.spool).is_ok()
     }
 
@@ -315,13 +314,13 @@ impl AttemptDirectory {
     }
 
     /// Stores the pause times, so that they survive a node restart. Blocking.
-    pub(crate) fn write_pause_record(&self, record: PauseRecord) -> io::Result<()> {
+    pub fn write_pause_record(&self, record: PauseRecord) -> io::Result<()> {
         let PauseRecord { since, total } = record;
         fs::write(self.root.join(PAUSE_FILE), format!("{} {}", since.as_millis(), total.as_millis()))
     }
 
     /// Reads the stored pause times. Returns the default if the file is missing or invalid. Blocking.
-    pub(crate) fn read_pause_record(&self) -> PauseRecord {
+    pub fn read_pause_record(&self) -> PauseRecord {
         let text = fs::read_to_string(self.root.join(PAUSE_FILE)).unwrap_or_default();
         let mut millis = text.split(' ').map(|word| word.parse().map(Duration::from_millis));
         match (millis.next(), millis.next()) {
@@ -331,7 +330,7 @@ impl AttemptDirectory {
     }
 
     /// Sends a line to the init. Blocks only while the FIFO is opened.
-    pub(crate) fn send_to_init(&self, line: &str) -> io::Result<()> {
+    pub fn send_to_init(&self, line: &str) -> io::Result<()> {
         // Open for reading too, so that this succeeds before the init has opened the FIFO.
         let flags = OFlags::RDWR | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
         let mut fifo = File::from(rustix::fs::open(self.control.join("control"), flags, Mode::empty())?);
@@ -343,7 +342,7 @@ impl AttemptDirectory {
 }
 
 /// Lists the attempts that were prepared on this node, from their directories. Blocking.
-pub(crate) fn list_prepared(root: &Path) -> io::Result<Vec<(AttemptId, Fence)>> {
+pub fn list_prepared(root: &Path) -> io::Result<Vec<(AttemptId, Fence)>> {
     let entries = match fs::read_dir(root) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         entries => entries?,
@@ -378,7 +377,7 @@ pub(crate) fn discard(root: &Path, fence: Fence, trash: &Trash) -> io::Result<bo
 }
 
 /// Removes an attempt's files, except its log and any unreported result. Blocking.
-pub(crate) fn clear(root: &Path, fence: Fence, trash: &Trash) -> io::Result<()> {
+pub fn clear(root: &Path, fence: Fence, trash: &Trash) -> io::Result<()> {
     if !discard(root, fence, trash)? {
         return Ok(());
     }
@@ -407,84 +406,5 @@ fn remove_file(path: &Path) -> io::Result<()> {
     match fs::remove_file(path) {
         Err(e) if e.kind() != io::ErrorKind::NotFound => Err(e),
         _ => Ok(()),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use domain::{JobId, RunId};
-    use std::io::Read;
-
-    const PERMIT: Permit = Permit { until_ms: 5, paused_ms: 0 };
-    const ATTEMPT: AttemptId = AttemptId { job: JobId { run: RunId(9), index: 3 }, number: 2 };
-
-    fn entries(path: &Path) -> io::Result<Vec<String>> {
-        let names = fs::read_dir(path)?.map(|e| Ok(e?.file_name().to_string_lossy().into_owned()));
-        let mut names: Vec<String> = names.collect::<io::Result<_>>()?;
-        names.sort();
-        Ok(names)
-    }
-
-    #[test]
-    fn prepared_attempts_are_listed_and_cleared_except_for_the_log() -> io::Result<()> {
-        let root = tempfile::tempdir()?;
-        assert!(list_prepared(&root.path().join("none"))?.is_empty());
-        let all = AttemptDirectory::new(root.path().join("a"));
-        all.prepare(ATTEMPT, Fence(7), b"plan", PERMIT, "{}")?;
-        fs::write(all.root.join("log"), "kept")?;
-        fs::write(all.workspace.join("left"), "over")?;
-        fs::write(all.root.join(VARIABLES), "[]")?;
-        assert!(!all.init_has_started());
-        assert_eq!(all.read_pause_record(), PauseRecord::default());
-        let record = PauseRecord { since: Duration::from_millis(7), total: Duration::from_secs(3600) };
-        all.write_pause_record(record)?;
-        assert_eq!(all.read_pause_record(), record);
-        assert_eq!(list_prepared(root.path())?, [(ATTEMPT, Fence(7))]);
-        // Preparing again removes everything of the first try.
-        all.prepare(ATTEMPT, Fence(7), b"plan", PERMIT, "{}")?;
-        assert!(entries(&all.workspace)?.is_empty());
-        let trash = Trash::new(root.path(), containers::eviction::Budget::default());
-        clear(&all.root, Fence(6), &trash)?;
-        assert!(all.control.exists(), "an older fence must not clear it");
-        clear(&all.root, Fence(7), &trash)?;
-        clear(&all.root, Fence(7), &trash)?;
-        assert_eq!(entries(&all.root)?, ["log"]);
-        Ok(())
-    }
-
-    #[test]
-    fn init_is_told_and_a_link_in_place_of_the_fifo_is_not_followed() -> io::Result<()> {
-        let root = tempfile::tempdir()?;
-        let all = AttemptDirectory::new(root.path().join("a"));
-        all.prepare(ATTEMPT, Fence(7), b"plan", PERMIT, "{}")?;
-        let path = all.control.join("control");
-        let mut reader = File::options().read(true).write(true).open(&path)?;
-        all.send_to_init("host 0 1")?;
-        let mut line = [0; 9];
-        reader.read_exact(&mut line)?;
-        assert_eq!(&line, b"host 0 1\n");
-        let victim = root.path().join("victim");
-        fs::write(&victim, "untouched")?;
-        fs::remove_file(&path)?;
-        std::os::unix::fs::symlink(&victim, &path)?;
-        assert!(all.send_to_init("cancel").is_err());
-        fs::remove_file(&path)?;
-        fs::write(&path, "")?;
-        assert!(all.send_to_init("cancel").is_err());
-        assert_eq!(fs::read_to_string(&victim)?, "untouched");
-        Ok(())
-    }
-
-    #[test]
-    fn attempt_directory_is_private_even_if_it_existed() -> io::Result<()> {
-        let dir = tempfile::tempdir()?;
-        let root = dir.path().join("attempt");
-        fs::create_dir(&root)?;
-        fs::set_permissions(&root, Permissions::from_mode(0o755))?;
-        let directories = AttemptDirectory::new(root.clone());
-        directories.create_root()?;
-        assert_eq!(fs::metadata(&root)?.permissions().mode() & 0o777, 0o700);
-        Ok(())
     }
 }

@@ -13,13 +13,13 @@
 //!
 //! Only `log` remains after the attempt. The directories go to the trash, which is emptied in the background.
 
-mod blame;
+pub(crate) mod blame;
 pub(crate) mod budget;
 pub(crate) mod checked_out;
 pub(crate) mod directories;
 pub(crate) mod guard;
 pub(crate) mod hashes;
 pub(crate) mod stored;
-mod symlinks;
+pub(crate) mod symlinks;
 pub(crate) mod trash;
 pub(crate) mod watched;

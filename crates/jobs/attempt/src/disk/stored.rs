@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 
 /// Files in the attempt's directory, where the job cannot write. They hold the `vars` context and the forge
 /// token.
-pub(crate) const VARIABLES: &str = "variables.json";
+pub const VARIABLES: &str = "variables.json";
 pub(crate) const TOKEN: &str = "token.json";
 /// All forge tokens that the job has got, and the checkouts that may hold one.
 pub(crate) const RENEWED_TOKENS: &str = "tokens.json";
@@ -51,30 +51,10 @@ fn write_temporary<T: Serialize>(attempt: &Path, value: &T) -> io::Result<tempfi
 }
 
 /// Returns the stored value. If there is none, stores and returns `now`.
-pub(crate) fn read_or_write<T: Serialize + DeserializeOwned>(
-    attempt: &Path,
-    file: &str,
-    now: T,
-) -> io::Result<T> {
+pub fn read_or_write<T: Serialize + DeserializeOwned>(attempt: &Path, file: &str, now: T) -> io::Result<T> {
     if let Some(stored) = read(attempt, file)? {
         return Ok(stored);
     }
     write(attempt, file, &now)?;
     Ok(now)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_attempt_goes_on_with_the_variables_that_it_began_with() -> io::Result<()> {
-        let dir = tempfile::tempdir()?;
-        let of = |value: &str| vec![("DEPLOY".to_owned(), value.to_owned())];
-        assert_eq!(read_or_write(dir.path(), VARIABLES, of("yes"))?, of("yes"));
-        assert_eq!(read_or_write(dir.path(), VARIABLES, of("no"))?, of("yes"));
-        fs::write(dir.path().join(VARIABLES), "{")?;
-        assert!(read_or_write(dir.path(), VARIABLES, of("no")).is_err());
-        Ok(())
-    }
 }

@@ -16,7 +16,7 @@ const MAX_LINKS: usize = 40;
 
 /// Resolves all symlinks in `path` and returns the result relative to `root`. Returns `None` if the path does
 /// not exist or leaves the workspace, which the job sees at `path_in_job`.
-pub(super) fn resolve(root: BorrowedFd<'_>, path: &Path, path_in_job: &Path) -> Option<PathBuf> {
+pub fn resolve(root: BorrowedFd<'_>, path: &Path, path_in_job: &Path) -> Option<PathBuf> {
     let mut remaining = components(path)?;
     let mut at = PathBuf::new();
     let mut links = 0;
@@ -71,40 +71,5 @@ fn read_link(root: BorrowedFd<'_>, directory: &Path, name: &OsStr) -> io::Result
         Ok(target) => Ok(Some(PathBuf::from(OsString::from_vec(target.into_bytes())))),
         Err(Errno::INVAL) => Ok(None),
         Err(error) => Err(error.into()),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::os::unix::fs::symlink;
-
-    use super::*;
-
-    #[test]
-    fn a_link_is_followed_as_the_job_sees_it_and_never_out_of_the_workspace() -> io::Result<()> {
-        let dir = tempfile::tempdir()?;
-        let at = |path: &str| dir.path().join(path);
-        std::fs::create_dir_all(at("a/b"))?;
-        std::fs::write(at("a/b/file"), "")?;
-        for (target, link) in [
-            ("a/b", "short"),
-            ("/workspace/a/b/file", "absolute"),
-            ("../short/file", "a/up"),
-            ("../outside", "out"),
-            ("/etc/passwd", "other"),
-            ("loop", "loop"),
-            ("a/none", "dangling"),
-        ] {
-            symlink(target, at(link))?;
-        }
-        let root = safe_fs::open_root(dir.path())?;
-        let real = |path: &str| resolve(root.as_fd(), Path::new(path), Path::new("/workspace"));
-        for path in ["a/b/file", "short/file", "absolute", "a/up"] {
-            assert_eq!(real(path), Some(PathBuf::from("a/b/file")), "{path}");
-        }
-        for path in ["out", "other", "loop", "dangling"] {
-            assert_eq!(real(path), None, "{path}");
-        }
-        Ok(())
     }
 }

@@ -38,7 +38,7 @@ pub(super) fn choose(state: &JobView, job: JobId, spec: &JobSpec) -> Option<Stri
 }
 
 /// Single objects serve what a directory does not. A fork finds no directory of a branch, so pushes store both.
-fn with_directories(names: Vec<&'static str>, steps: &[StepSpec], event: &Event) -> Vec<&'static str> {
+pub fn with_directories(names: Vec<&'static str>, steps: &[StepSpec], event: &Event) -> Vec<&'static str> {
     let own = Vec::from_iter(steps.iter().flat_map(|step| step.action.cached_tools()));
     Vec::from_iter(names.into_iter().flat_map(|name| match (name, own.contains(&name)) {
         ("go", true) if event.is_proposal() && event.warm_up.is_none() => vec!["go-additions", "go-fallback"],
@@ -49,17 +49,4 @@ fn with_directories(names: Vec<&'static str>, steps: &[StepSpec], event: &Event)
         ("cargo", true) | (_, false) => vec![name],
         (_, true) => Vec::new(),
     }))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn fork_gets_the_single_objects_of_a_push() {
-        let tools = |event: &Event| with_directories(vec!["go", "cargo"], &[], event).join(",");
-        assert_eq!(tools(&Event::new(EventKind::Push)), "go,go-directory,go-sharing,cargo,cargo-directory");
-        let fork = Event { from_fork: true, ..Event::new(EventKind::PullRequest) };
-        assert_eq!(tools(&fork), "go,cargo,cargo-directory");
-    }
 }

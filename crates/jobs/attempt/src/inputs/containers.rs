@@ -15,15 +15,15 @@ use crate::machine::workspace::Workspace;
 
 /// The containers of a job as its workflow describes them. Pure.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct JobContainers {
+pub struct JobContainers {
     /// Options and volumes of the job's own container.
-    pub(crate) extras: ContainerExtras,
+    pub extras: ContainerExtras,
     /// Additional mounts of the workspace in the job's own container.
     pub(crate) folders: Vec<WorkspaceVolume>,
     /// The limits of the job's own container, and of each container step.
-    pub(crate) resources: Resources,
+    pub resources: Resources,
     /// Credentials for the image of the job's own container.
-    pub(crate) credentials: Option<(String, String)>,
+    pub credentials: Option<(String, String)>,
     /// None for ad hoc jobs and for those that build a snapshot.
     pub(crate) docker: Option<DockerAccess>,
     /// A rootful Docker engine for the job alone.
@@ -32,27 +32,27 @@ pub(crate) struct JobContainers {
     pub(crate) temporary_volumes: BTreeSet<String>,
     /// Where the named volumes come from. None for an ad hoc job.
     pub(crate) volume_set: Option<VolumeSet>,
-    pub(crate) services: Vec<ServiceContainer>,
+    pub services: Vec<ServiceContainer>,
     /// True if the job names no container. Its services must then be reachable at `localhost`, as if the job
     /// ran on the Docker host.
     pub(crate) is_on_host: bool,
 }
 
 #[derive(Debug, Clone)]
-pub(crate) struct ServiceContainer {
+pub struct ServiceContainer {
     pub(crate) name: String,
     pub(crate) container: Container,
     pub(crate) extras: ContainerExtras,
     pub(crate) folders: Vec<WorkspaceVolume>,
     pub(crate) resources: Resources,
     /// Each service port, paired with the `localhost` port at which the job reaches it.
-    pub(crate) ports: Vec<(ServicePort, u16)>,
+    pub ports: Vec<(ServicePort, u16)>,
 }
 
 impl JobContainers {
     /// Builds a job's containers from definitions whose expressions are already evaluated. Skips services
     /// without an image.
-    pub(crate) fn new(
+    pub fn new(
         own: &Container,
         services: &[Service],
         size: JobSize,
@@ -177,7 +177,7 @@ impl JobContainers {
         matches!(self.docker, Some(DockerAccess::Rootful | DockerAccess::Rootless))
     }
 
-    pub(crate) fn has_services(&self) -> bool {
+    pub fn has_services(&self) -> bool {
         !self.services.is_empty()
     }
 }
@@ -309,102 +309,4 @@ impl JobEngine {
 pub(crate) fn remove_socket_volume(container: &mut Container) {
     let same = format!("{DEFAULT_SOCKET}:{DEFAULT_SOCKET}");
     container.volumes.retain(|volume| *volume != same);
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const JOB: Resources = Resources { cpu_millis: 500, memory_mib: 100 };
-
-    fn service(name: &str, image: &str, options: &str) -> Service {
-        let container =
-            Container { image: image.to_owned(), options: options.to_owned(), ..Container::default() };
-        Service { name: name.to_owned(), container }
-    }
-
-    #[test]
-    fn a_job_and_its_services_are_read_whole_or_refused_by_name() -> Result<(), InputsError> {
-        const SIZE: JobSize = JobSize {
-            limits: JOB,
-            reserved_cpu_millis: 1000,
-            is_unsized: false,
-            is_divided: false,
-            idle_memory_mib: 0,
-            memory_option: None,
-        };
-        let workspace = Workspace { system: Default::default(), path: "/w".to_owned(), github_folder: None };
-        let own = Container {
-            volumes: vec!["data:/data".to_owned()],
-            credentials: ("me".to_owned(), "secret".to_owned()),
-            ..Container::default()
-        };
-        let services = [service("db", "postgres", "--memory 30m"), service("none", "", "--privileged")];
-        let found = JobContainers::new(
-            &own,
-            &services,
-            SIZE,
-            &workspace,
-            Some((RepoId(1), VolumeSet { scope: VolumeScope::Branches, generation: 0 })),
-            false,
-        )?;
-        assert!(found.has_services() && found.services.len() == 1, "one without an image is none");
-        assert_eq!(found.resources.memory_mib, 100, "a service takes only what it uses");
-        assert_eq!((found.extras.volumes.len(), found.credentials.is_some()), (1, true));
-        let sharing = [Service {
-            name: "db".to_owned(),
-            container: Container { image: "x".to_owned(), ..own.clone() },
-        }];
-        let of_fork =
-            JobContainers::new(&own, &sharing, SIZE, &workspace, Some((RepoId(1), VolumeSet::OF_JOB)), false);
-        assert!(of_fork.is_err_and(|error| error.to_string().contains("cannot share a volume")));
-        let bad = |service: Service| {
-            JobContainers::new(&Container::default(), &[service], SIZE, &workspace, None, false)
-                .err()
-                .map(|error| error.to_string())
-                .unwrap_or_default()
-        };
-        let of_ports =
-            Container { image: "x".to_owned(), ports: vec!["x".to_owned()], ..Container::default() };
-        for (service, words) in [
-            (service("db", "x", "--privileged"), "services.db: "),
-            (service("db", "x", "--memory 101m"), "services.db: "),
-            (service("a b", "x", ""), "services.a b: "),
-            (Service { name: "web".to_owned(), container: of_ports }, "services.web: "),
-        ] {
-            let why = bad(service);
-            assert!(why.starts_with(words), "{why}");
-        }
-        let with_ports = |name: &str, ports: &[&str]| {
-            let mut service = service(name, "x", "");
-            service.container.ports = ports.iter().map(|port| (*port).to_owned()).collect();
-            service
-        };
-        let two =
-            [with_ports("a", &["5432", "8080:80"]), with_ports("b", &["5432:5432", "8080:80", "53/udp"])];
-        let found = JobContainers::new(&Container::default(), &two, SIZE, &workspace, None, false)?;
-        let at = |n: usize| {
-            found.services[n].ports.iter().map(|(port, at)| (port.container, *at)).collect::<Vec<_>>()
-        };
-        assert_eq!((at(0), at(1)), (vec![(5432, 5433), (80, 8080)], vec![(5432, 5432), (80, 80), (53, 53)]));
-        let mounting = |volumes: &[&str]| {
-            let mut service = service("db", "x", "");
-            service.container.volumes = volumes.iter().map(|volume| (*volume).to_owned()).collect();
-            service
-        };
-        assert_eq!(bad(mounting(&["/w/a:/a", "/w/b/./c:/b:ro", "/w/b/c/d:/d"])), "");
-        assert!(
-            bad(mounting(&["/w/a:/a", "/w/a/b:/b"])).contains("another folder that a service can change")
-        );
-        assert!(bad(mounting(&["/w/../etc:/a"])).contains("directories of the host cannot be mounted"));
-        assert!(bad(mounting(&["/w/a:/troupe"])).contains("nothing can be mounted there"));
-        let part = JobContainers::new(&mounting(&["/w/a:/a"]).container, &[], SIZE, &workspace, None, false);
-        assert!(part.is_err_and(|error| error.to_string().contains("only services")));
-        let own = Container { options: "--pid host".to_owned(), ..Container::default() };
-        assert!(
-            JobContainers::new(&own, &[], SIZE, &workspace, None, false)
-                .is_err_and(|error| error.to_string().starts_with("container: "))
-        );
-        Ok(())
-    }
 }

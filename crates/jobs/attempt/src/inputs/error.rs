@@ -7,7 +7,7 @@ use workflow::steps::{FieldError, ServicesError};
 
 /// The message may quote values that were computed from secrets.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum InputsError {
+pub enum InputsError {
     #[error("job {0} is not in this node's state")]
     UnknownJob(JobId),
     #[error("cannot read the specification of job {job}: {source}")]

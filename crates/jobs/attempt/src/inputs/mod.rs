@@ -1,7 +1,7 @@
 //! What a job gets when it starts: containers, variables, secrets and tokens.
 
 pub(crate) mod api_route;
-mod compiler_caches;
+pub(crate) mod compiler_caches;
 pub(crate) mod containers;
 pub(crate) mod error;
 pub(crate) mod folders;
@@ -13,7 +13,7 @@ pub(crate) mod listing;
 pub(crate) mod network;
 pub(crate) mod notices;
 pub(crate) mod plan;
-mod reads;
+pub(crate) mod reads;
 mod setup;
 pub(crate) mod tokens;
 pub(crate) mod variables;

@@ -27,7 +27,7 @@ pub(crate) fn init_plan(spec: &JobSpec, workspace: String, grace: Duration) -> w
 }
 
 /// Returns the most frames that a well-behaved init can write for this job, not counting output and files.
-pub(crate) fn max_events(spec: &JobSpec) -> usize {
+pub fn max_events(spec: &JobSpec) -> usize {
     let late = if may_have_action(&spec.steps, &|_| false) { MAX_LATE_STEPS } else { 0 };
     (count_steps(&spec.steps) + late) * MAX_ORDERS_PER_STEP * MAX_EVENTS_PER_ORDER + 1
 }

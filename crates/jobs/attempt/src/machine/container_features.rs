@@ -66,7 +66,7 @@ pub(crate) struct ContainerStep {
 
 /// The replay log stores this, so do not reorder its fields.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct ContainerStepOutput {
+pub struct ContainerStepOutput {
     pub(crate) exit_code: i32,
     /// What the step wrote into the files of [`job_protocol::wire::FILES`], in that order.
     pub(crate) files: [Vec<u8>; 5],
@@ -75,7 +75,7 @@ pub(crate) struct ContainerStepOutput {
 }
 
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum ContainerStepError {
+pub enum ContainerStepError {
     #[error("this node runs jobs as plain processes, so it cannot run container steps")]
     NoContainers,
     #[error(

@@ -134,7 +134,7 @@ pub(crate) struct CheckoutPlan {
 }
 
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum FilesError {
+pub enum FilesError {
     #[error(transparent)]
     Machine(#[from] MachineError),
     #[error(transparent)]

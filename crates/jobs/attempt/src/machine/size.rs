@@ -4,19 +4,19 @@ use common::size::MIB;
 use domain::{Capacity, JobDefinition, Resources};
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct JobSize {
+pub struct JobSize {
     /// The combined limits of all the job's containers. 0 means no limit.
-    pub(crate) limits: Resources,
+    pub limits: Resources,
     /// The CPU share that the job is guaranteed when all CPUs are busy.
-    pub(crate) reserved_cpu_millis: u32,
+    pub reserved_cpu_millis: u32,
     /// Whether the job states no resources, so that the queue's policy decides them.
-    pub(crate) is_unsized: bool,
+    pub is_unsized: bool,
     /// Whether each container has a fixed part of the memory, as before edition 0.5.
-    pub(crate) is_divided: bool,
+    pub is_divided: bool,
     /// What the job may use beyond its limit, while no other job needs it.
-    pub(crate) idle_memory_mib: u32,
+    pub idle_memory_mib: u32,
     /// The bytes to which `--memory` limits the job's own container.
-    pub(crate) memory_option: Option<u64>,
+    pub memory_option: Option<u64>,
 }
 
 impl JobSize {
@@ -52,7 +52,7 @@ impl JobSize {
     }
 
     /// Explains a kill by the kernel, and names the setting that gives the job more.
-    pub(crate) fn out_of_memory_message(self) -> String {
+    pub fn out_of_memory_message(self) -> String {
         format!("out of memory: the kernel killed a process; {}", self.describe_memory_limit())
     }
 

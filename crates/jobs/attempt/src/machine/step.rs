@@ -14,7 +14,7 @@ use super::workspace::Workspace;
 use crate::node::services::NodeServices;
 
 /// Evaluated inputs of an action, by name.
-pub(crate) type RawInputs = BTreeMap<String, String>;
+pub type RawInputs = BTreeMap<String, String>;
 
 /// The job data and node services available to a built-in action or a container step.
 #[derive(Clone)]

@@ -7,12 +7,12 @@ use job_context::contexts::urls;
 
 /// A job finds its workspace at [`WORKSPACE`], and perhaps also at the path that GitHub's runners use.
 #[derive(Debug, Clone)]
-pub(crate) struct Workspace {
+pub struct Workspace {
     /// The value of `GITHUB_WORKSPACE`, in its portable form.
-    pub(crate) path: String,
-    pub(crate) system: System,
+    pub path: String,
+    pub system: System,
     /// The `NAME` in `/home/runner/work/NAME/NAME`, if the workspace is there too.
-    pub(crate) github_folder: Option<String>,
+    pub github_folder: Option<String>,
 }
 
 /// Returns the value of [`Workspace::github_folder`] for the jobs of a run.
@@ -27,7 +27,7 @@ impl Workspace {
 
     /// Converts each line of a list of paths or globs to the portable form, and replaces the prefix [`WORKSPACE`] with
     /// [`Self::path`].
-    pub(crate) fn translate_paths(&self, paths: &str) -> String {
+    pub fn translate_paths(&self, paths: &str) -> String {
         let translate = |line: &str| {
             let (sign, path) = line.trim().strip_prefix('!').map_or(("", line.trim()), |path| ("!", path));
             match path.strip_prefix(WORKSPACE).filter(|rest| rest.is_empty() || rest.starts_with('/')) {
@@ -44,25 +44,8 @@ impl Workspace {
 
 /// Returns `NAME` from `OWNER/NAME` with unsafe characters replaced, because the name comes from a URL and
 /// ends up in a mount specification.
-fn folder_name(repository: &str) -> String {
+pub fn folder_name(repository: &str) -> String {
     let name = repository.rsplit('/').next().unwrap_or_default();
     let name = name.replace(|c: char| !c.is_ascii_alphanumeric() && !"-_.".contains(c), "-");
     if name.trim_matches('.').is_empty() { "repository".to_owned() } else { name }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn old_paths_are_respelled_and_odd_names_are_made_plain() {
-        let workspace = Workspace {
-            system: Default::default(),
-            path: "/w/a/a".to_owned(),
-            github_folder: Some("a".to_owned()),
-        };
-        let paths = "/workspace\n !/workspace/b\n/workspaces\nworkspace/c";
-        assert_eq!(workspace.translate_paths(paths), "/w/a/a\n!/w/a/a/b\n/workspaces\nworkspace/c");
-        assert_eq!(["team/my.app", "team/..", "a:b"].map(folder_name), ["my.app", "repository", "a-b"]);
-    }
 }

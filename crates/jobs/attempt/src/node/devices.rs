@@ -17,7 +17,7 @@ pub struct DeviceKind {
 }
 
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum DeviceError {
+pub enum DeviceError {
     #[error("cannot use the device {id:?}: node.devices.{kind} no longer lists it")]
     Removed { kind: Arc<str>, id: Arc<str> },
     #[error(

@@ -13,7 +13,7 @@ pub(crate) const JOB_CONTAINER: &str = "job";
 pub(crate) const MASK: &str = "***";
 
 /// Returns whether masking secrets in `name` can give `recorded`. A rebuild does not know the secrets.
-fn may_stand_for(recorded: &str, name: &str) -> bool {
+pub fn may_stand_for(recorded: &str, name: &str) -> bool {
     let mut parts = Vec::from_iter(recorded.split(MASK)).into_iter();
     let Some((first, last)) = parts.next().zip(parts.next_back()) else { return false };
     let middle = name.strip_prefix(first).and_then(|rest| rest.strip_suffix(last));
@@ -34,17 +34,5 @@ impl NodeServices {
         let state = self.replica.view();
         let all = state.pinned_materials(attempt.job.run)?;
         all.find(kind, name).or_else(|| all.of_kind(kind).find(|one| may_stand_for(&one.name, name))).cloned()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn masked_name_matches_its_original() {
-        let recorded = ["***/lib@v1", "a***/***@v1", "***", "***/app@v1", "***@***/***", "acme"];
-        assert_eq!(
-            recorded.map(|one| super::may_stand_for(one, "acme/lib@v1")),
-            [true, true, true, false, false, false]
-        );
     }
 }

@@ -55,7 +55,7 @@ pub(crate) async fn keep_within_budget(node: &NodeServices) -> Infallible {
 }
 
 /// Returns how long saved commits stay. A single node and a worker have no `agreed_hours`.
-fn commit_retention(own: Retention, agreed_hours: Option<u64>, is_alone: bool) -> Duration {
+pub fn commit_retention(own: Retention, agreed_hours: Option<u64>, is_alone: bool) -> Duration {
     // Several peers delete no runs until they agree.
     let fallback_hours = if is_alone { 0 } else { Retention::default().longest_run_hours() };
     let run_hours = own.run_hours.max(agreed_hours.unwrap_or(fallback_hours));
@@ -76,7 +76,7 @@ async fn pack_mirrors(mirrors: &Mirrors, min_free: u64, retention: Duration) -> 
 
 /// Evicts the least recently used mirrors while there is pressure, except those of the `needed` repositories. Goes on after
 /// an error, and returns the first.
-async fn evict_mirrors(
+pub async fn evict_mirrors(
     mirrors: &Mirrors,
     budget: Budget,
     shares: &BudgetShares,
@@ -118,54 +118,4 @@ async fn evict_mirrors(
 /// Some file systems of virtual machines report no size.
 fn measure_disk(mirrors: &Mirrors) -> Option<DiskSpace> {
     DiskSpace::measure(mirrors.root()).ok().filter(|disk| disk.total > 0)
-}
-
-#[cfg(test)]
-mod tests {
-    use fixtures::{GitServer, Result};
-    use git::{CloneUrl, Source};
-
-    use super::*;
-
-    #[tokio::test]
-    async fn pressure_evicts_the_oldest_mirrors_that_no_run_needs() -> Result {
-        let server = GitServer::start("on: push\n")?;
-        let directory = tempfile::tempdir()?;
-        let mirrors = Mirrors::new(directory.path().to_owned(), Duration::from_secs(60));
-        let repos = [1, 2, 3].map(RepoId);
-        for repo in repos {
-            let url = CloneUrl::parse(&server.url())?;
-            mirrors
-                .ensure_commit(&Source { repo, url, git_ref: String::new(), commit: String::new() })
-                .await?;
-        }
-        let shares = BudgetShares::default();
-        let left_after = async |budget| {
-            evict_mirrors(&mirrors, budget, &shares, || [RepoId(1)].into()).await.unwrap();
-            repos.map(|repo| mirrors.has_mirror(repo))
-        };
-        let ample = Budget { low: Some(0), grace: Duration::ZERO, ..Budget::default() };
-        let low = Budget { low: Some(u64::MAX), ..ample };
-        assert_eq!(left_after(ample).await, [true; 3]);
-        assert_eq!(left_after(Budget { grace: Duration::MAX, ..low }).await, [true; 3]);
-        shares.set_engine(Usage { bytes: 1, budget: shares.mirror_bytes() });
-        assert_eq!(left_after(ample).await, [true, false, true]);
-        assert_eq!(left_after(low).await, [true, false, false]);
-        Ok(())
-    }
-
-    #[test]
-    fn saved_commits_stay_for_the_longer_of_the_own_and_the_agreed_retention() {
-        for (run_hours, agreed, is_alone, hours) in [
-            (0, None, true, 9600),
-            (5, None, true, 5),
-            (5, None, false, 9600),
-            (20_000, None, false, 20_000),
-            (0, Some(720), false, 720),
-            (900, Some(720), false, 900),
-        ] {
-            let own = Retention { run_hours, ..Retention::default() };
-            assert_eq!(commit_retention(own, agreed, is_alone).as_secs(), hours * 3600);
-        }
-    }
 }

@@ -11,20 +11,20 @@ use parking_lot::Mutex;
 
 use crate::shortcuts::{self, ChangedFiles, Churn, Denial, Loss, Payoff, Shortcut, Usage};
 
-const MEASURED: [Shortcut; 3] = [Shortcut::Setup, Shortcut::Compilers, Shortcut::Layers];
+pub const MEASURED: [Shortcut; 3] = [Shortcut::Setup, Shortcut::Compilers, Shortcut::Layers];
 const MAX_JOBS: usize = 4096;
 
 #[derive(Default)]
-struct JobPayoffs {
+pub struct JobPayoffs {
     /// One for each of [`MEASURED`].
-    times: [Payoff; MEASURED.len()],
+    pub times: [Payoff; MEASURED.len()],
     churn: Churn,
 }
 
 type SharedPayoffs = Arc<Mutex<JobPayoffs>>;
 
 #[derive(Default)]
-pub(crate) struct NodePayoffs {
+pub struct NodePayoffs {
     hasher: RandomState,
     /// The job that ran last comes first.
     jobs: Mutex<VecDeque<(u64, SharedPayoffs)>>,
@@ -32,10 +32,10 @@ pub(crate) struct NodePayoffs {
 
 /// What was decided when an attempt began. The default drops nothing and records nothing.
 #[derive(Clone, Default)]
-pub(crate) struct AttemptPayoffs {
-    shared: SharedPayoffs,
+pub struct AttemptPayoffs {
+    pub shared: SharedPayoffs,
     /// The shortcuts that the rule allows, each with the reason to drop it.
-    allowed: Vec<(Shortcut, Option<Loss>)>,
+    pub allowed: Vec<(Shortcut, Option<Loss>)>,
 }
 
 impl NodePayoffs {
@@ -57,7 +57,7 @@ impl NodePayoffs {
         Some(AttemptPayoffs { shared, allowed: allowed.collect() })
     }
 
-    fn find_or_add(&self, key: u64) -> SharedPayoffs {
+    pub fn find_or_add(&self, key: u64) -> SharedPayoffs {
         let mut jobs = self.jobs.lock();
         let index = jobs.iter().position(|(known, _)| *known == key);
         let (_, shared) = index.and_then(|index| jobs.remove(index)).unwrap_or_default();
@@ -83,7 +83,7 @@ impl AttemptPayoffs {
     }
 
     /// Call only for an attempt that has succeeded.
-    pub(crate) fn record(&self, details: &AttemptDetails, steps: &[StepResult]) {
+    pub fn record(&self, details: &AttemptDetails, steps: &[StepResult]) {
         let mut payoffs = self.shared.lock();
         for (shortcut, payoff) in MEASURED.into_iter().zip(&mut payoffs.times) {
             let usage = match self.allowed.iter().find(|(known, _)| *known == shortcut) {
@@ -131,28 +131,4 @@ fn measure(shortcut: Shortcut, details: &AttemptDetails, steps: &[StepResult]) -
         return setup.saturating_add(phase(Phase::Snapshot));
     }
     phase(Phase::Steps).saturating_sub(setup) + phase(Phase::PostSteps) + phase(Phase::Results)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn time_of_saving_counts_against_the_shortcuts_that_save() {
-        let node = NodePayoffs::default();
-        let attempt = AttemptPayoffs {
-            shared: node.find_or_add(1),
-            allowed: MEASURED.map(|shortcut| (shortcut, None)).to_vec(),
-        };
-        let phases = vec![(Phase::Steps, 8000), (Phase::Results, 3000)];
-        let mut details = AttemptDetails { phases, ..AttemptDetails::default() };
-        details.build_cache.stored = 1;
-        for hits in 0..6 {
-            details.build_cache.hits = hits;
-            attempt.record(&details, &[]);
-        }
-        let dropped =
-            |key| node.find_or_add(key).lock().times.each_ref().map(|payoff| payoff.loss().is_some());
-        assert_eq!([1, 2].map(dropped), [[false, true, true], [false; 3]]);
-    }
 }

@@ -57,7 +57,7 @@ impl JobPermissions {
 }
 
 /// Fills in the defaults, and lets runs of a low trust level only read.
-fn for_event(stated: Option<Permissions>, event: &Event) -> Permissions {
+pub fn for_event(stated: Option<Permissions>, event: &Event) -> Permissions {
     let mut permissions = stated.unwrap_or_else(|| {
         let limited = workflow::model::Permissions::restricted_default();
         limited
@@ -74,32 +74,4 @@ fn for_event(stated: Option<Permissions>, event: &Event) -> Permissions {
 
 fn only_read(permissions: &mut Permissions) {
     permissions.values_mut().for_each(|level| "read".clone_into(level));
-}
-
-#[cfg(test)]
-mod tests {
-    use domain::EventKind;
-
-    use super::*;
-
-    #[test]
-    fn forks_only_read_and_files_decide_otherwise() {
-        let push = Event::new(EventKind::Push);
-        let fork = Event { from_fork: true, ..Event::new(EventKind::PullRequest) };
-        let of = |stated: Option<&[(&str, &str)]>, event: &Event| {
-            let owned = |(name, level): &(&str, &str)| ((*name).to_owned(), (*level).to_owned());
-            for_event(stated.map(|all| all.iter().map(owned).collect()), event)
-                .into_iter()
-                .map(|(name, level)| format!("{name}:{level}"))
-                .collect::<Vec<_>>()
-        };
-        assert_eq!(of(None, &push), ["contents:read", "packages:read"]);
-        assert_eq!(of(None, &fork), ["contents:read", "packages:read"]);
-        let writing = Some(&[("contents", "write")][..]);
-        assert_eq!(
-            (of(writing, &push), of(writing, &fork)),
-            (vec!["contents:write".to_owned()], vec!["contents:read".to_owned()])
-        );
-        assert!(of(Some(&[]), &push).is_empty());
-    }
 }

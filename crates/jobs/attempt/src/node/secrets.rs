@@ -37,7 +37,7 @@ pub(crate) fn origin(state: &JobView, job: JobId) -> Option<(RepoId, &Event)> {
 
 /// Replaces each secret in `text` with `***`. Searches only the original text, because a secret `*` would
 /// otherwise match the replacements too.
-pub(crate) fn mask_secrets(text: &str, secrets: &[String]) -> String {
+pub fn mask_secrets(text: &str, secrets: &[String]) -> String {
     let mut is_secret = vec![false; text.len()];
     for secret in secrets {
         text.match_indices(secret.as_str())
@@ -52,16 +52,4 @@ pub(crate) fn mask_secrets(text: &str, secrets: &[String]) -> String {
         }
     }
     shown
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn secrets_are_replaced_once_also_if_they_overlap_or_are_stars() {
-        let mut secrets = ["", "äb", "bc", "b"].map(str::to_owned).to_vec();
-        secrets.extend(vec!["*".to_owned(); 40]);
-        assert_eq!(mask_secrets("b: xäbcy ö", &secrets), "***: x***y ö");
-    }
 }

@@ -16,7 +16,7 @@ use crate::shells::{InputResult, ShellEvent, ShellInput};
 /// How long this node may need to apply the entry that allows a shell.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// The length of every queue. It limits the memory that a slow reader or program takes.
-const QUEUE_LENGTH: usize = 8;
+pub const QUEUE_LENGTH: usize = 8;
 
 /// Asks an attempt to open a shell that this node's state allows.
 pub(crate) struct ShellRequest {
@@ -32,7 +32,7 @@ struct InputQueue {
 
 /// An entry is over once its receiver is dropped, and is removed when the next one is added.
 #[derive(Default)]
-pub(crate) struct ShellRegistry {
+pub struct ShellRegistry {
     attempts: Mutex<HashMap<AttemptId, mpsc::Sender<ShellRequest>>>,
     inputs: Mutex<HashMap<ShellId, InputQueue>>,
 }
@@ -46,7 +46,7 @@ impl ShellRegistry {
         receiver
     }
 
-    pub(crate) fn add_session(&self, id: ShellId) -> mpsc::Receiver<ShellInput> {
+    pub fn add_session(&self, id: ShellId) -> mpsc::Receiver<ShellInput> {
         let (sender, receiver) = mpsc::channel(QUEUE_LENGTH);
         let mut all = self.inputs.lock();
         all.retain(|_, queue| !queue.sender.is_closed());
@@ -92,7 +92,7 @@ impl ShellRegistry {
         stream::once(ask).flatten().boxed()
     }
 
-    pub(crate) fn write(&self, id: ShellId, input: ShellInput) -> InputResult {
+    pub fn write(&self, id: ShellId, input: ShellInput) -> InputResult {
         let mut all = self.inputs.lock();
         let sequence = Some(input.sequence);
         let Some(queue) = all.get_mut(&id) else { return InputResult::Ended };
@@ -117,29 +117,4 @@ async fn wait_for_record(replica: &JobReplica, attempt: AttemptId, id: ShellId) 
     let wait = async { while find().is_none() && applied.changed().await.is_ok() {} };
     let _elapsed = tokio::time::timeout(APPLY_TIMEOUT, wait).await;
     find()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn input_is_taken_once_and_waits_for_a_slow_program() {
-        let registry = ShellRegistry::default();
-        let id = ShellId(1);
-        let write = |sequence| {
-            registry.write(id, ShellInput { sequence, size: None, bytes: vec![1], is_last: false })
-        };
-        assert_eq!(write(0), InputResult::Ended);
-        let mut inputs = registry.add_session(id);
-        let full = QUEUE_LENGTH as u64;
-        for sequence in 0..full {
-            assert_eq!([write(sequence), write(sequence)], [InputResult::Taken; 2]);
-        }
-        assert_eq!(write(full), InputResult::Busy);
-        assert_eq!(inputs.try_recv().map(|input| input.sequence), Ok(0));
-        assert_eq!(write(full), InputResult::Taken);
-        drop(inputs);
-        assert_eq!(write(full + 1), InputResult::Ended);
-    }
 }

@@ -2,7 +2,7 @@
 //! download.
 
 mod download;
-mod lists;
+pub(crate) mod lists;
 mod unpack;
 
 use std::collections::HashMap;

@@ -21,20 +21,20 @@ const LAST_LINES: usize = 3;
 
 /// The failed tests of an attempt.
 #[derive(Default)]
-pub(super) struct TestTexts<'a> {
-    pub(super) names: Vec<&'a str>,
+pub struct TestTexts<'a> {
+    pub names: Vec<&'a str>,
     /// One for each test, and then the lines of their reports.
-    pub(super) messages: Vec<&'a str>,
+    pub messages: Vec<&'a str>,
     /// False if a later step has failed for another reason.
-    pub(super) are_cause: bool,
+    pub are_cause: bool,
 }
 
 /// Parts of the failed step's output.
 #[derive(Default)]
-pub(super) struct StepOutput {
+pub struct StepOutput {
     /// Empty if no line stands out.
-    from_error: Vec<Line>,
-    last: Vec<Line>,
+    pub from_error: Vec<Line>,
+    pub last: Vec<Line>,
 }
 
 pub(super) async fn read_output(
@@ -58,7 +58,7 @@ pub(super) async fn read_output(
 }
 
 /// Returns None if there is nothing to quote.
-pub(super) fn excerpt(tests: &TestTexts<'_>, output: &StepOutput) -> Option<Box<FailureExcerpt>> {
+pub fn excerpt(tests: &TestTexts<'_>, output: &StepOutput) -> Option<Box<FailureExcerpt>> {
     let from_error = || output.from_error.iter().map(|line| line.text.as_str());
     let mut quoted = Vec::new();
     // The lines around a failed test name tests that have passed.
@@ -95,28 +95,4 @@ fn distinct_lines(all: &[&str], max_bytes: usize) -> String {
         }
     }
     text
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn excerpt_of_many_long_failures_stays_within_its_limit() {
-        let texts = |start| Vec::from_iter((0..1000).map(|at| format!("{start} {at} {}", "𝄞".repeat(at))));
-        let names = texts("test");
-        let messages = texts("message");
-        let tests = TestTexts {
-            names: names.iter().map(String::as_str).collect(),
-            messages: messages.iter().rev().map(String::as_str).collect(),
-            are_cause: true,
-        };
-        let from_error = texts("error:").iter().map(|text| Line::new(1, text.as_bytes())).collect();
-        let found = excerpt(&tests, &StepOutput { from_error, last: Vec::new() }).unwrap();
-        assert!(found.bytes() <= FailureExcerpt::MAX_BYTES && found.error.starts_with("message 999"));
-        for part in ["test 20 ", "message 999 ", "error: 20 "] {
-            assert!(found.text.contains(part), "{part}");
-        }
-        assert_eq!(excerpt(&TestTexts::default(), &StepOutput::default()), None);
-    }
 }

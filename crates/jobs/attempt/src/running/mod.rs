@@ -1,6 +1,6 @@
 //! Runs an attempt: starts it ([`start`]), follows it ([`follow`]), and stores its results ([`results`]).
 
-mod failure_excerpt;
+pub(crate) mod failure_excerpt;
 mod follow;
 mod full_disk;
 mod job_server;
@@ -9,17 +9,17 @@ mod lack_search;
 mod lookups;
 mod materials;
 mod network_record;
-mod node_steps;
+pub(crate) mod node_steps;
 mod open;
 mod pausing;
-mod resource_use;
+pub(crate) mod resource_use;
 mod results;
 mod reused_steps;
 mod shell_session;
 mod shells;
 mod start;
 mod test_results;
-mod test_tally;
+pub(crate) mod test_tally;
 mod token_renewal;
 
 use std::sync::Arc;

@@ -11,7 +11,7 @@ use super::RunningAttempt;
 /// A job of a week writes a tenth of this.
 const MAX_FILE_BYTES: u64 = 512 * 1024;
 /// The job can write the readings itself, so they are cut to the longest job (7 days) and the largest node.
-const MAX_MILLIS: u64 = 7 * 24 * 3600 * 1000;
+pub const MAX_MILLIS: u64 = 7 * 24 * 3600 * 1000;
 const MAX_CPUS: u64 = 1024;
 /// A sample covers at least this long, unless the job is shorter.
 const MIN_SAMPLE_MILLIS: u64 = 1000;
@@ -37,7 +37,7 @@ pub(super) async fn collect(running: &RunningAttempt, was_oom_killed: bool) -> O
     summarize(&readings, size.limits).map(Box::new)
 }
 
-fn summarize(readings: &[Reading], limits: Resources) -> Option<ResourceUse> {
+pub fn summarize(readings: &[Reading], limits: Resources) -> Option<ResourceUse> {
     let last = readings.last()?;
     let millis = last.millis.clamp(1, MAX_MILLIS);
     let count = (millis / MIN_SAMPLE_MILLIS).clamp(1, ResourceUse::MAX_SAMPLES as u64);
@@ -61,26 +61,4 @@ fn summarize(readings: &[Reading], limits: Resources) -> Option<ResourceUse> {
     }
     let processor_millis = last.processor_millis.min(millis * MAX_CPUS);
     Some(ResourceUse { millis, processor_millis, limits, samples: samples.into() })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn summary(text: &str) -> ResourceUse {
-        summarize(&Vec::from_iter(text.lines().filter_map(Reading::decode)), Resources::default()).unwrap()
-    }
-
-    #[test]
-    fn sample_has_the_average_of_the_cpus_and_the_peak_of_the_memory() {
-        let used = summary("500 1000 9437184\n1000 1500 1048576\nnoise\n3100 1710 2097152");
-        let samples = Vec::from_iter(used.samples.iter().map(|one| (one.cpu_millis, one.memory_mib)));
-        assert_eq!((used.processor_millis, samples), (1710, vec![(1500, 9), (0, 1), (100, 2)]));
-    }
-
-    #[test]
-    fn readings_that_a_job_has_made_up_stay_within_bounds() {
-        let used = summary(&format!("9 9 9\n1 0 0\n{0} {0} {0}", u64::MAX));
-        assert_eq!((used.millis, used.samples.len()), (MAX_MILLIS, ResourceUse::MAX_SAMPLES));
-    }
 }

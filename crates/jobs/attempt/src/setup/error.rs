@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 /// How a job's set-up differs from that of a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Difference {
+pub enum Difference {
     /// Holds a path, or the name of a fact such as "the script".
     #[error("{0} has changed")]
     Changed(String),
@@ -28,7 +28,7 @@ pub(crate) enum Difference {
 
 /// What a set-up has done that a snapshot cannot repeat. Completes the sentence "no snapshot: ...".
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Obstacle {
+pub enum Obstacle {
     #[error("it removes a problem matcher")]
     RemovesMatcher,
     #[error("an install adds a problem matcher for the rest of its script")]

@@ -28,23 +28,9 @@ pub(crate) fn check(workspace: &Folder, path: &Path, token_variables: &[String])
     }
 }
 
-fn named_variable<'a>(text: &'a [u8], token_variables: &[String]) -> Option<&'a str> {
+pub fn named_variable<'a>(text: &'a [u8], token_variables: &[String]) -> Option<&'a str> {
     let words = text.split(|byte| !byte.is_ascii_alphanumeric() && *byte != b'_');
     let is_missing =
         |word: &&str| workflow::setup::names_run(word) || token_variables.iter().any(|name| name == word);
     words.filter_map(|word| std::str::from_utf8(word).ok()).find(is_missing)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_whole_names_of_a_run_are_found() {
-        let named_variable = |text: &'static [u8]| named_variable(text, &["GH_TOKEN".to_owned()]);
-        assert_eq!(named_variable(b"_authToken=${GH_TOKEN}"), Some("GH_TOKEN"));
-        assert_eq!(named_variable(b"\xff process.env.GITHUB_REF_NAME||'dev'"), Some("GITHUB_REF_NAME"));
-        assert_eq!(named_variable(b"echo ${GITHUB_SHA:-dev}"), Some("GITHUB_SHA"));
-        assert_eq!(named_variable(b"$GITHUB_WORKSPACE MY_GITHUB_SHA GITHUB_SHARD"), None);
-    }
 }

@@ -3,10 +3,10 @@
 //! [`check`] says whether a job may take a shortcut at all. Its [`Stamp`] says whose work it then finds. Its
 //! [`Payoff`] says whether that is worth the time.
 
-mod churn;
-mod payoff;
-mod rule;
-mod stamp;
+pub(crate) mod churn;
+pub(crate) mod payoff;
+pub(crate) mod rule;
+pub(crate) mod stamp;
 
 pub(crate) use churn::{ChangedFiles, Churn};
 pub(crate) use payoff::{Loss, Payoff, Usage};

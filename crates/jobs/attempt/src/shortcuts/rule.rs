@@ -5,7 +5,7 @@ use domain::{Event, EventKind, JobId, Resource, TrustLevel, WarmUpWork};
 use job_context::contexts;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Shortcut {
+pub enum Shortcut {
     Setup,
     /// Includes the downloads of package managers.
     Compilers,
@@ -17,7 +17,7 @@ pub(crate) enum Shortcut {
 
 /// Why a job does the work itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Denial {
+pub enum Denial {
     #[error("the job has no repository")]
     NoRepository,
     #[error("reuse was turned off")]
@@ -68,13 +68,13 @@ pub(crate) fn check_may_keep(state: &JobView, job: JobId, shortcut: Shortcut) ->
 
 /// All that the rule knows of a job.
 #[derive(Clone, Copy)]
-struct Situation<'a> {
-    event: &'a Event,
-    has_reuse_on: bool,
-    is_side_run: bool,
-    has_environment: bool,
-    restores_caches: bool,
-    is_fresh_rerun: bool,
+pub struct Situation<'a> {
+    pub event: &'a Event,
+    pub has_reuse_on: bool,
+    pub is_side_run: bool,
+    pub has_environment: bool,
+    pub restores_caches: bool,
+    pub is_fresh_rerun: bool,
 }
 
 impl<'a> Situation<'a> {
@@ -90,7 +90,7 @@ impl<'a> Situation<'a> {
         })
     }
 
-    fn check(self, shortcut: Shortcut) -> Result<(), Denial> {
+    pub fn check(self, shortcut: Shortcut) -> Result<(), Denial> {
         self.check_may_keep(shortcut)?;
         if self.is_fresh_rerun {
             Err(Denial::FreshRerun)
@@ -101,7 +101,7 @@ impl<'a> Situation<'a> {
         }
     }
 
-    fn check_may_keep(self, shortcut: Shortcut) -> Result<(), Denial> {
+    pub fn check_may_keep(self, shortcut: Shortcut) -> Result<(), Denial> {
         let event = self.event;
         Err(match shortcut {
             Shortcut::Setup | Shortcut::Compilers if !self.has_reuse_on => Denial::TurnedOff,
@@ -114,55 +114,5 @@ impl<'a> Situation<'a> {
             Shortcut::Tools if !event.may_use(Resource::ToolCopies) => Denial::Trust(event.trust()),
             _ => return Ok(()),
         })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::Shortcut::{Compilers, Layers, PulledImages, Setup, Tools};
-    use super::*;
-
-    fn usual(event: &Event) -> Situation<'_> {
-        Situation {
-            event,
-            has_reuse_on: true,
-            is_side_run: false,
-            has_environment: false,
-            restores_caches: true,
-            is_fresh_rerun: false,
-        }
-    }
-
-    fn allowed(job: Situation<'_>) -> Vec<Shortcut> {
-        [Setup, Compilers, Layers, PulledImages, Tools]
-            .into_iter()
-            .filter(|one| job.check(*one).is_ok())
-            .collect()
-    }
-
-    #[test]
-    fn job_that_may_ship_or_asks_to_be_fresh_takes_no_shortcut() {
-        let push = Event::new(EventKind::Push);
-        assert_eq!(allowed(usual(&push)).len(), 5);
-        assert_eq!(allowed(usual(&Event { git_ref: "refs/tags/v1".into(), ..push.clone() })), []);
-        for kind in
-            [EventKind::Schedule, EventKind::Release, EventKind::Deployment, EventKind::WorkflowDispatch]
-        {
-            assert_eq!(allowed(usual(&Event::new(kind))), [], "{kind:?}");
-        }
-        assert_eq!(allowed(Situation { has_environment: true, ..usual(&push) }), []);
-        assert_eq!(allowed(Situation { is_side_run: true, ..usual(&push) }), []);
-        assert_eq!(allowed(Situation { restores_caches: false, ..usual(&push) }), []);
-        let rerun = Situation { is_fresh_rerun: true, ..usual(&push) };
-        assert_eq!(allowed(rerun), []);
-        assert_eq!(rerun.check_may_keep(Layers), Ok(()));
-    }
-
-    #[test]
-    fn switch_and_trust_level_each_take_some_shortcuts_away() {
-        let push = Event::new(EventKind::Push);
-        assert_eq!(allowed(Situation { has_reuse_on: false, ..usual(&push) }), [Layers, PulledImages, Tools]);
-        let fork = Event { from_fork: true, ..Event::new(EventKind::PullRequest) };
-        assert_eq!(allowed(usual(&fork)), [Setup, Compilers, PulledImages]);
     }
 }

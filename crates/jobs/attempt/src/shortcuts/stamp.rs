@@ -16,7 +16,7 @@ use super::rule::Denial;
 /// Jobs add to the layers, objects and tools that they got, and keep them again, so the time of saving says nothing about
 /// their age. The stamp therefore changes once in each lifetime, and nothing passes from one period to the next.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Stamp(String);
+pub struct Stamp(pub String);
 
 impl Stamp {
     /// `secrets` are those that the job can read. `has_identity` says whether it asks for identity tokens.
@@ -37,7 +37,7 @@ impl Stamp {
         Self::new(period_start(repo.created_at, began, lifetime), secrets, identity)
     }
 
-    fn new(period_start: i128, secrets: &JobSecrets, identity: &str) -> Result<Self, Denial> {
+    pub fn new(period_start: i128, secrets: &JobSecrets, identity: &str) -> Result<Self, Denial> {
         let mut hash = Sha256::new_with_prefix(format!("{period_start}\0{identity}\0"));
         for name in secrets.all().keys() {
             hash.update(secrets.versions.get(name).ok_or(Denial::UnknownSecrets)?);
@@ -46,7 +46,7 @@ impl Stamp {
     }
 
     /// Returns the stamp for a job with these rules.
-    pub(crate) fn under(self, rules: &NetworkRules) -> Self {
+    pub fn under(self, rules: &NetworkRules) -> Self {
         let Some(hosts) = allowed_hosts(rules) else { return self };
         Self(hex::encode(&Sha256::digest(format!("{}\0{hosts}", self.0))[..12]))
     }
@@ -73,7 +73,7 @@ pub(crate) fn allowed_hosts(rules: &NetworkRules) -> Option<String> {
 }
 
 /// Periods count from the repository's registration, so that not all repositories start empty at once.
-fn period_start(registered: Timestamp, now: Timestamp, lifetime: Duration) -> i128 {
+pub fn period_start(registered: Timestamp, now: Timestamp, lifetime: Duration) -> i128 {
     let now = i128::from(now.0);
     now - (now - i128::from(registered.0)).rem_euclid(lifetime.as_millis().max(1) as i128)
 }
@@ -82,50 +82,4 @@ fn period_start(registered: Timestamp, now: Timestamp, lifetime: Duration) -> i1
 /// dated by a wrong clock.
 pub(crate) fn is_expired(made: Timestamp, now: Timestamp, lifetime: Duration) -> bool {
     Duration::from_millis(now.0.abs_diff(made.0)) >= lifetime
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn period_lasts_one_lifetime_also_before_the_registration() {
-        let start = |now| period_start(Timestamp(25), Timestamp(now), Duration::from_millis(10));
-        assert_eq!([14, 15, 24, 25, 34, 35].map(start), [5, 15, 15, 25, 25, 35]);
-    }
-
-    #[test]
-    fn stamp_changes_only_with_the_hosts_of_lists_that_block() {
-        use domain::ListMode::{Block, Warn};
-        use domain::NetworkRuleSource::{Prefix, PrivateAddresses, Repo};
-
-        let plain = Stamp("plain".to_owned());
-        let under = |source: fn(String) -> domain::NetworkRuleSource, mode, host: &str| {
-            let list = domain::HostList { mode, hosts: Vec::from_iter(host.parse().ok()) };
-            plain
-                .clone()
-                .under(&NetworkRules(vec![domain::NetworkRule { source: source(String::new()), list }]))
-        };
-        assert_eq!(under(Repo, Warn, "a"), plain);
-        assert_eq!(under(PrivateAddresses, Block, "a"), plain);
-        assert_eq!(under(Repo, Block, "a"), under(Prefix, Block, "a"));
-        assert_ne!(under(Repo, Block, "a"), under(Repo, Block, "b"));
-        assert_ne!(under(Repo, Block, ""), plain);
-    }
-
-    #[test]
-    fn stamp_depends_on_the_version_of_a_secret_but_not_on_its_value() {
-        let with = |value: &str, version: Option<u8>| {
-            let mut secrets = JobSecrets::default();
-            secrets.repository.insert("KEY".to_owned(), Ok(value.to_owned()));
-            secrets.versions.extend(version.map(|byte| ("KEY".to_owned(), [byte; 32])));
-            Stamp::new(0, &secrets, "")
-        };
-        let without = |identity| Stamp::new(0, &JobSecrets::default(), identity);
-        assert_eq!(with("a", Some(1)), with("b", Some(1)));
-        assert_ne!(with("a", Some(1)), with("a", Some(2)));
-        assert_ne!(with("a", Some(1)), without(""));
-        assert_ne!(without("refs/heads/main"), without("refs/heads/side"));
-        assert_eq!(with("a", None), Err(Denial::UnknownSecrets));
-    }
 }

@@ -37,14 +37,14 @@ const MAX_NAME_CHARS: usize = 100;
 const MAX_SUMMARY_BYTES: usize = 4 * 1024 * 1024;
 
 /// The state of an attempt's steps.
-pub(crate) struct StepDriver {
+pub struct StepDriver {
     /// Progress to report to the cluster.
     pub(crate) progress: AttemptProgress,
     /// How the job ended. None until all steps are done.
     pub(crate) end: Option<JobResult>,
     pub(crate) summaries: Vec<(u16, Vec<u8>)>,
     /// Loose files that actions have uploaded. Packed artifacts are in the replicated state.
-    pub(crate) uploaded: Vec<Artifact>,
+    pub uploaded: Vec<Artifact>,
     pub(crate) setup: Option<Box<SetupDecision>>,
     /// Set in an attempt that builds a snapshot.
     pub(crate) recorder: Option<Recorder>,
@@ -83,7 +83,7 @@ pub(crate) struct StepDriver {
 
 impl StepDriver {
     /// Creates the driver for a job that has not started yet.
-    pub(crate) fn new(inputs: SequencerInput) -> Self {
+    pub fn new(inputs: SequencerInput) -> Self {
         let steps = vec![NOT_STARTED; inputs.spec.steps.len()];
         let limit_ms = u64::from(inputs.spec.timeout_seconds) * 1000;
         Self {

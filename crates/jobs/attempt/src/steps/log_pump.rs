@@ -15,7 +15,7 @@ use super::replay::ReplayEntry;
 use crate::work::AttemptProgress;
 
 /// The only writer of an attempt's log. The log can be sealed once this writer is dropped.
-pub(crate) struct LogPump {
+pub struct LogPump {
     attempt: AttemptId,
     logs: LogStore,
     // None only during a blocking call, or after one panicked.
@@ -38,10 +38,10 @@ struct PumpState {
 }
 
 /// The parts of an attempt's result that are known once its log is closed.
-pub(crate) struct LogSummary {
-    pub(crate) steps: Vec<StepResult>,
-    pub(crate) log_bytes: u64,
-    pub(crate) annotations: Vec<Annotation>,
+pub struct LogSummary {
+    pub steps: Vec<StepResult>,
+    pub log_bytes: u64,
+    pub annotations: Vec<Annotation>,
 }
 
 impl Drop for LogPump {
@@ -134,7 +134,7 @@ impl PumpState {
 impl LogPump {
     /// Opens the log. After a restart, continues the existing log and replays its events to restore the state
     /// of the steps.
-    pub(crate) async fn open(
+    pub async fn open(
         logs: &LogStore,
         attempt: AttemptId,
         spool: &Path,
@@ -170,7 +170,7 @@ impl LogPump {
     }
 
     /// Copies up to 1 MiB of new data from the spool to the log. Returns false if there was none.
-    pub(crate) async fn pump(&mut self) -> Result<bool, Error> {
+    pub async fn pump(&mut self) -> Result<bool, Error> {
         let progressed = self
             .with_state(|state| {
                 let pumped = state.copier.pump()?;
@@ -202,13 +202,13 @@ impl LogPump {
     }
 
     /// Returns the next order for the init. Each order is returned only once.
-    pub(crate) fn take_next_order(&mut self) -> Option<(u32, wire::Order)> {
+    pub fn take_next_order(&mut self) -> Option<(u32, wire::Order)> {
         let expressions = self.expressions;
         self.state.as_mut()?.driver.take_next_order(expressions)
     }
 
     /// Returns the step driver, or `None` after a write has panicked.
-    pub(crate) fn driver(&self) -> Option<&StepDriver> {
+    pub fn driver(&self) -> Option<&StepDriver> {
         self.state.as_ref().map(|state| &state.driver)
     }
 
@@ -260,7 +260,7 @@ impl LogPump {
     }
 
     /// Replaces each secret in `message` with `***`.
-    pub(crate) fn masked(&self, message: &str) -> String {
+    pub fn masked(&self, message: &str) -> String {
         self.state.as_ref().map_or_else(|| message.to_owned(), |state| state.copier.masked(message))
     }
 
@@ -280,7 +280,7 @@ impl LogPump {
     }
 
     /// Syncs and closes the log. Returns the final step results and annotations.
-    pub(crate) async fn close(mut self, outcome: Outcome) -> LogSummary {
+    pub async fn close(mut self, outcome: Outcome) -> LogSummary {
         if let Err(error) = self.with_state(|state| state.copier.sync()).await {
             tracing::warn!(attempt = %self.attempt, %error, "cannot sync the log of an attempt; a power failure could damage it");
         }

@@ -6,5 +6,5 @@ pub(crate) mod lookup;
 pub(crate) mod outcome;
 pub(crate) mod replay;
 pub(crate) mod results;
-mod shell_place;
+pub(crate) mod shell_place;
 mod wire_orders;

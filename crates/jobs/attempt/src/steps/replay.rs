@@ -44,7 +44,7 @@ impl SetupDecision {
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) enum NodeStepOutput {
+pub enum NodeStepOutput {
     Native(BuiltinOutput),
     Docker(ContainerStepOutput),
 }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 /// The result of a built-in action.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct BuiltinOutput {
+pub struct BuiltinOutput {
     pub(crate) outputs: BTreeMap<String, String>,
     /// The action's post step, if it has one.
     pub(crate) post: Option<PostStep>,

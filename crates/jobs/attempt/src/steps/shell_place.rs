@@ -7,7 +7,7 @@ use workflow::steps::{StepOrder, StepWork};
 
 /// Remembers the orders that a shell may stand in for.
 #[derive(Default)]
-pub(super) struct ShellPlaces {
+pub struct ShellPlaces {
     latest: Option<StepOrder>,
     /// The last order that was given while the job was succeeding. In a failed job, that is the failed one.
     decisive: Option<StepOrder>,
@@ -17,7 +17,7 @@ pub(super) struct ShellPlaces {
 }
 
 impl ShellPlaces {
-    pub(super) fn order_given(&mut self, order: &StepOrder, is_succeeding: bool) {
+    pub fn order_given(&mut self, order: &StepOrder, is_succeeding: bool) {
         if let StepWork::Run { path, .. } | StepWork::Docker { path, .. } = &order.what {
             self.path.clone_from(path);
         }
@@ -31,13 +31,13 @@ impl ShellPlaces {
         }
     }
 
-    pub(super) fn order_ended(&mut self, outcome: Outcome) {
+    pub fn order_ended(&mut self, outcome: Outcome) {
         self.has_decisive_failed |= self.latest.is_none() && outcome.is_failure();
     }
 
     /// Returns the step that is running, or the one that failed if the job `has_ended`, and how to run the program
     /// there.
-    pub(super) fn place(&self, program: &ShellProgram, has_ended: bool, system: System) -> (u16, wire::Run) {
+    pub fn place(&self, program: &ShellProgram, has_ended: bool, system: System) -> (u16, wire::Run) {
         let order = self.latest.as_ref().filter(|_| !has_ended).or(self.decisive.as_ref());
         let mut run = wire::Run { argv: program.command.clone(), ..wire::Run::default() };
         (run.cwd, run.env, run.path) = match order.map(|order| order.what.clone()) {
@@ -54,41 +54,5 @@ impl ShellPlaces {
         let kind = program.terminal.iter().map(|terminal| &terminal.kind).filter(|kind| !kind.is_empty());
         run.env.extend(kind.map(|kind| ("TERM".to_owned(), kind.clone())));
         (order.map_or(0, |order| order.step), run)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use workflow::steps::Mode;
-
-    use super::*;
-
-    #[test]
-    fn shell_gets_the_running_order_and_in_the_end_the_one_that_failed_the_job() {
-        let mut places = ShellPlaces::default();
-        for (step, cwd, is_succeeding, outcome) in [
-            (0, "may fail", true, Outcome::Failed),
-            (1, "passes", true, Outcome::Succeeded),
-            (1, "fails", true, Outcome::Failed),
-            (1, "cleans up in the action", true, Outcome::Succeeded),
-            (2, "cleans up and fails", false, Outcome::Failed),
-        ] {
-            let (argv, script, env, path) = Default::default();
-            let what = StepWork::Run { argv, script, cwd: cwd.to_owned(), env, path };
-            let order = StepOrder {
-                number: 1,
-                step,
-                stopping: false,
-                timeout_ms: 0,
-                last: false,
-                mode: Mode::Foreground,
-                what,
-            };
-            places.order_given(&order, is_succeeding);
-            assert_eq!(places.place(&ShellProgram::default(), false, System::Linux).1.cwd, cwd);
-            places.order_ended(outcome);
-        }
-        let (step, run) = places.place(&ShellProgram::default(), true, System::Linux);
-        assert_eq!((step, run.cwd.as_str()), (1, "fails"));
     }
 }

@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::{fs, io};
 
-use crate::node::activity::Activity;
 use containers::eviction::{Budget, DiskSpace};
 use domain::{Blob, Digest, JobId, RepoId};
 use parking_lot::Mutex;
@@ -21,6 +20,7 @@ use tokio::sync::Notify;
 
 use super::{count_request, set_ready};
 use crate::disk::trash::Trash;
+use crate::node::activity::Activity;
 
 /// Next to the attempts' directories, so that spares can be renamed into them.
 const DIRECTORY: &str = "spares";
@@ -34,7 +34,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 /// How to make a spare.
 #[derive(Debug, Clone)]
-pub(crate) enum Recipe {
+pub enum Recipe {
     Checkout {
         repo: RepoId,
         commit: String,
@@ -57,7 +57,7 @@ pub(crate) enum Recipe {
 }
 
 /// Spares with the same key can stand in for each other.
-type Key = (&'static str, RepoId, Digest, Option<(u32, u32)>);
+pub type Key = (&'static str, RepoId, Digest, Option<(u32, u32)>);
 
 impl Recipe {
     fn min_bytes(&self) -> u64 {
@@ -68,7 +68,7 @@ impl Recipe {
         }
     }
 
-    fn key(&self) -> Key {
+    pub fn key(&self) -> Key {
         match *self {
             Self::Checkout { repo, .. } => ("checkout", repo, Digest::default(), None),
             Self::Cache { repo, blob, owner, .. } => ("cache", repo, blob.digest, owner),
@@ -86,19 +86,19 @@ pub(crate) enum Again {
 }
 
 /// A prepared directory. Whoever takes it must move it away.
-pub(crate) struct Spare {
-    pub(crate) directory: PathBuf,
-    pub(crate) recipe: Recipe,
+pub struct Spare {
+    pub directory: PathBuf,
+    pub recipe: Recipe,
 }
 
-struct Demand {
-    recipe: Recipe,
+pub struct Demand {
+    pub recipe: Recipe,
     /// The number of requests, each weighted by its age at `asked_at`.
-    score: f64,
-    asked_at: Instant,
+    pub score: f64,
+    pub asked_at: Instant,
     /// The size of the last spare. A lower bound before the first.
-    bytes: u64,
-    ready: Option<Spare>,
+    pub bytes: u64,
+    pub ready: Option<Spare>,
 }
 
 impl Demand {
@@ -252,7 +252,7 @@ impl Spares {
 
 /// Gives the budget to the demands with the highest scores. Returns the first of them that has no spare, and the
 /// directories of the others' spares.
-fn plan(demands: &mut HashMap<Key, Demand>, mut bytes_left: u64) -> (Option<Recipe>, Vec<PathBuf>) {
+pub fn plan(demands: &mut HashMap<Key, Demand>, mut bytes_left: u64) -> (Option<Recipe>, Vec<PathBuf>) {
     let mut ranked = Vec::from_iter(demands.drain().map(|(key, demand)| (demand.score(), key, demand)));
     ranked.sort_by(|one, other| other.0.total_cmp(&one.0));
     let mut next = None;
@@ -288,32 +288,4 @@ async fn measure(directory: PathBuf) -> io::Result<u64> {
         walked.map(|()| blocks as u64 * 512).map_err(io::Error::other)
     });
     measured.await
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn demand(repo: u128, score: f64, bytes: u64, is_ready: bool) -> (Key, Demand) {
-        let recipe = Recipe::Checkout { repo: RepoId(repo), commit: String::new() };
-        let ready = is_ready.then(|| Spare { directory: repo.to_string().into(), recipe: recipe.clone() });
-        (recipe.key(), Demand { recipe, score, asked_at: Instant::now(), bytes, ready })
-    }
-
-    #[test]
-    fn busiest_repositories_get_the_budget() {
-        let all = [
-            demand(1, 9.0, 60, true),
-            demand(2, 8.0, 50, true),
-            demand(3, 7.0, 30, false),
-            demand(4, 0.01, 1, true),
-        ];
-        let mut demands = HashMap::from(all);
-        let (next, unwanted) = plan(&mut demands, 100);
-        assert_eq!(next.map(|recipe| recipe.key().1), Some(RepoId(3)));
-        assert_eq!(unwanted, ["2", "4"].map(PathBuf::from));
-        assert_eq!(demands.len(), 3);
-        let (next, unwanted) = plan(&mut demands, 0);
-        assert!(next.is_none() && unwanted == [PathBuf::from("1")]);
-    }
 }

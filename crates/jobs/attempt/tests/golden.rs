@@ -5,6 +5,12 @@ use std::path::Path;
 use std::time::Duration;
 use std::{fs, io};
 
+use attempt::internals::directories::{AttemptDirectory, PauseRecord, list_prepared};
+use attempt::internals::driver::StepDriver;
+use attempt::internals::log_pump::LogPump;
+use attempt::internals::plan::max_events;
+use attempt::internals::stored::{VARIABLES, read_or_write};
+use attempt::work::AttemptProgress;
 use domain::{AttemptId, Fence, JobSpec, Outcome};
 use fixtures::golden::{self, file};
 use job_protocol::permit::Permit;
@@ -13,13 +19,6 @@ use storage::artifacts::recorded_uploads;
 use storage::logs::{self, Content, FilterSettings, LogStore};
 use tokio::sync::watch;
 use workflow::steps;
-
-use crate::disk::directories::{AttemptDirectory, PauseRecord, list_prepared};
-use crate::disk::stored;
-use crate::inputs::plan;
-use crate::steps::driver::StepDriver;
-use crate::steps::log_pump::LogPump;
-use crate::work::AttemptProgress;
 
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 
@@ -41,7 +40,7 @@ fn lay_out(root: &Path) -> io::Result<AttemptDirectory> {
 
 async fn take_up(root: &Path, directories: &AttemptDirectory) -> std::result::Result<LogPump, logs::Error> {
     let spec: JobSpec = codec::decode(&file("spec").expect("a file"), 1 << 20).expect("a specification");
-    let events = plan::max_events(&spec);
+    let events = max_events(&spec);
     let given = steps::SequencerInput {
         system: Default::default(),
         spec: spec.into(),
@@ -120,8 +119,7 @@ fn attempt_files_of_the_first_release_are_read() -> Result {
     let root = tempfile::tempdir()?;
     let directories = lay_out(root.path())?;
     assert_eq!(list_prepared(root.path())?, [(attempt(), Fence(9))]);
-    let variables: Vec<(String, String)> =
-        stored::read_or_write(&directories.root, stored::VARIABLES, Vec::new())?;
+    let variables: Vec<(String, String)> = read_or_write(&directories.root, VARIABLES, Vec::new())?;
     assert_eq!(variables, [("GREETING".to_owned(), "hello".to_owned())]);
     assert_eq!(recorded_uploads(root.path())?.len(), 1);
     let permit = Permit::decode(file("permit")?.as_slice().try_into()?);
