@@ -13,7 +13,7 @@ use storage::caches::Paths;
 use super::machine::ContainerMachine;
 use super::{container_files, container_step, snapshot_files, spare_files};
 use crate::machine::container_features::{
-    ContainerFeatures, ContainerStep, ContainerStepError, ContainerStepOutput,
+    ContainerFeatures, ContainerStep, ContainerStepError, ContainerStepOutput, NameLookup,
 };
 use crate::machine::files::FilesError;
 use crate::machine::step::StepContext;
@@ -28,6 +28,11 @@ impl ContainerFeatures for ContainerMachine {
         let has_room = github_folder.is_some_and(|name| name != "_temp");
         let wants_githubs = self.is_isolated() && has_room && edition.has(NewDefault::OneFileSystem);
         self.folders.choose_temp_path(&self.directories, wants_githubs);
+    }
+
+    fn names(&self, slot: u16) -> Option<NameLookup<'_>> {
+        let sidecars = self.executor.engine.sidecars()?;
+        Some(Box::new(move |role| sidecars.names(self.attempt, role, slot)))
     }
 
     fn expected_owner(&self) -> Option<(u32, u32)> {

@@ -302,9 +302,8 @@ impl JobInputs {
         inputs.restriction_notices.extend(inputs.containers.temporary_volumes.iter().map(temporary));
         inputs.restriction_notices.extend(inputs.containers.option_warnings());
         inputs.size.memory_option = inputs.containers.extras.options.memory;
-        let engine = machine.containers().map(|containers| containers.engine());
-        if let Some(sidecars) = engine.as_ref().and_then(|engine| engine.sidecars()) {
-            let context = inputs.containers.job_context(|role| sidecars.names(own_attempt, role, slot));
+        if let Some(names) = machine.containers().and_then(|containers| containers.names(slot)) {
+            let context = inputs.containers.job_context(names);
             contexts::extend_job_context(&mut inputs.contexts, &context);
         }
         inputs.image = match container.image.is_empty() {

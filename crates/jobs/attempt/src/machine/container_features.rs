@@ -3,7 +3,8 @@
 use std::io;
 use std::sync::Arc;
 
-use containers::{ContainerEngine, Error as MachineError};
+use containers::sidecar::ContainerNames;
+use containers::{ContainerEngine, ContainerRole, Error as MachineError};
 use domain::{Blob, Edition, RepoId};
 use futures::future::BoxFuture;
 use git::Checkout;
@@ -15,10 +16,15 @@ use super::files::FilesError;
 use super::step::{RawInputs, StepContext};
 use crate::node::devices::DeviceError;
 
+/// Returns the names of the attempt's container with this role.
+pub(crate) type NameLookup<'a> = Box<dyn Fn(&ContainerRole) -> ContainerNames + 'a>;
+
 pub(crate) trait ContainerFeatures: Send + Sync {
     fn engine(&self) -> Arc<dyn ContainerEngine>;
     /// Call before the job's paths are taken from [`super::Machine::layout`].
     fn choose_temp_path(&self, github_folder: Option<&str>, edition: Edition);
+    /// Returns None if this node runs jobs as plain processes.
+    fn names(&self, slot: u16) -> Option<NameLookup<'_>>;
     /// Returns the ids of the job's user, for files that the node writes before the init has started.
     fn expected_owner(&self) -> Option<(u32, u32)>;
     /// Returns a step's home directory without a trailing slash, or None if this node runs jobs as plain processes.
@@ -68,7 +74,7 @@ pub(crate) struct ContainerStep {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ContainerStepOutput {
     pub(crate) exit_code: i32,
-    /// What the step wrote into the files of [`job_protocol::wire::FILES`], in that order.
+    /// What the step wrote into the files of [`job_protocol::wire::COMMAND_FILES`], in that order.
     pub(crate) files: [Vec<u8>; 5],
     /// A bit mask of the entries in `files` that were too large or unreadable.
     pub(crate) bad_files: u8,

@@ -1,5 +1,5 @@
 //! What attempts ask a peer for, because it takes the cluster's keys or more of the state than a job may see. A peer
-//! answers its own attempts ([`super::local_peer`]), and a worker asks the peer to which it is linked.
+//! answers its own attempts ([`crate::local_peer`]), and a worker asks the peer to which it is linked.
 
 use std::collections::BTreeSet;
 
