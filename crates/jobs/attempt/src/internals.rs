@@ -127,7 +127,7 @@ pub mod plan {
 }
 
 pub mod reads {
-    pub use crate::inputs::reads::add_passed_secrets;
+    pub use crate::node::reads::add_passed_secrets;
 }
 
 pub mod replay {

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use containers::prepared::snapshot_image;
 use domain::Blob;
-use futures::{TryStreamExt, stream};
+use futures::{StreamExt, TryStreamExt, stream};
 use safe_fs::Folder;
 use storage::caches::CHUNK_BYTES;
 use storage::snapshots::{self, Tree};

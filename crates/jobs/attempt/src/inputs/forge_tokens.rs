@@ -19,10 +19,10 @@ use tokio::time::Instant;
 use workflow::steps::{Args, StepWork};
 
 use super::plan::may_have_action;
-use super::reads::job_reads;
 use crate::disk::stored;
 use crate::node::peer::{IssuedToken, PeerError, PeerServices, TokenAnswer};
 use crate::node::permissions::JobPermissions;
+use crate::node::reads::job_reads;
 
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
 /// GitHub's longest rate limit ends after an hour.

@@ -13,7 +13,6 @@ pub(crate) mod listing;
 pub(crate) mod network;
 pub(crate) mod notices;
 pub(crate) mod plan;
-pub(crate) mod reads;
 mod setup;
 pub(crate) mod tokens;
 pub(crate) mod variables;

@@ -7,7 +7,7 @@ use domain::{JobId, Material, MaterialKind, Variables};
 use job_context::contexts::needs;
 use sha2::{Digest, Sha256};
 
-use super::reads::job_reads;
+use crate::node::reads::job_reads;
 
 /// Of a longer value only the digest is recorded.
 const MAX_VALUE_BYTES: usize = 1024;

@@ -8,6 +8,7 @@ pub(crate) mod options;
 pub(crate) mod payoffs;
 pub(crate) mod peer;
 pub(crate) mod permissions;
+pub(crate) mod reads;
 pub(crate) mod replica;
 pub(crate) mod run_commits;
 pub(crate) mod secrets;

@@ -19,7 +19,7 @@ pub(crate) fn commit_source(node: &NodeServices, run: RunId) -> Option<Source> {
 }
 
 /// Takes any answer to a job of the run `reader`. A commit that cannot be fetched keeps only its id and title.
-pub(super) async fn describe_commits(
+pub(crate) async fn describe_commits(
     node: &NodeServices,
     reader: RunId,
     answer: &mut Value,

@@ -7,7 +7,7 @@ use domain::{Event, JobId, JobSpec, RepoId, Resource};
 use job_context::contexts::TOKEN;
 use job_context::job_secrets::JobSecrets;
 
-use crate::inputs::reads::job_reads;
+use super::reads::job_reads;
 
 /// The secret that turns debug logging on, as on GitHub.
 pub(crate) const STEP_DEBUG: &str = "ACTIONS_STEP_DEBUG";

@@ -6,7 +6,7 @@ use serde_json::Value;
 use workflow::ContextReads;
 
 /// What cannot be decoded reads nothing: such a job fails before its first step.
-pub(super) fn job_reads(state: &JobView, job: JobId) -> ContextReads {
+pub(crate) fn job_reads(state: &JobView, job: JobId) -> ContextReads {
     let spec = state.job_spec::<JobSpec>(job).ok().flatten();
     let mut reads = spec.as_ref().map(ContextReads::from_job).unwrap_or_default();
     if let Some(contexts) =
