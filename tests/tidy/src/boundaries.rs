@@ -127,13 +127,13 @@ const CONFINED: &[Confined] = &[
     Confined {
         krate: "crates/jobs/attempt",
         pattern: r"\bClusterState\b|\.\s*state\s*\(\s*\)",
-        places: &["node/local_peer.rs", "node/replica.rs"],
+        places: &["local_peer.rs", "node/replica.rs"],
         why: "a worker lacks most of the state; read the `JobView`, or ask `PeerServices`",
     },
     Confined {
         krate: "crates/jobs/attempt",
         pattern: r"\bMount\b|\.\s*(sidecars|preparing)\s*\(|\bdirectories\s*\.\s*(workspace|control|temp|staging|actions|runtimes|engine)\b",
-        places: &["agent_executor/", "container_executor/", "disk/", "golden.rs", "job_files/"],
+        places: &["agent_executor/", "container_executor/", "disk/", "job_files/"],
         why: "a machine may share no files with the node; use `Machine` and `JobFiles`",
     },
 ];
@@ -227,7 +227,7 @@ mod tests {
             !confined(&File::sample(&format!("crates/jobs/attempt/src/{path}"), code)).is_empty()
         };
         for code in ["node.storage.parts().replica.state()", "fn f(state: &ClusterState) {}"] {
-            assert!(is_reported("running/a.rs", code) && !is_reported("node/local_peer.rs", code), "{code}");
+            assert!(is_reported("running/a.rs", code) && !is_reported("local_peer.rs", code), "{code}");
         }
         for code in ["Mount::writable(a, b)", "engine.sidecars()", "running.directories.workspace.clone()"] {
             assert!(

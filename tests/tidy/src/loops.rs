@@ -14,11 +14,11 @@ const REPORTED_ELSEWHERE: &[&str] = &[
     "node/src/cli/",
     // The loop serves one attempt, which fails or times out.
     "actors/src/runner/execution.rs",
+    "crates/jobs/attempt/src/container_executor/adopt.rs",
     "crates/jobs/attempt/src/container_executor/docker_server.rs",
     "crates/jobs/attempt/src/container_executor/machine.rs",
     "crates/jobs/attempt/src/container_executor/requests.rs",
     "crates/jobs/attempt/src/container_executor/services.rs",
-    "crates/jobs/attempt/src/container_executor/start.rs",
     "crates/jobs/attempt/src/container_executor/work_link.rs",
     "crates/jobs/attempt/src/disk/guard.rs",
     "crates/jobs/attempt/src/inputs/",
