@@ -9,21 +9,21 @@ use domain::LogIndex;
 
 /// Hashes are kept at multiples of these numbers. A small stride detects divergence quickly; a large stride
 /// allows comparing with nodes that lag behind.
-const STRIDES: [u64; 3] = [16, 256, 4096];
-const KEPT_PER_STRIDE: usize = 3;
+pub const STRIDES: [u64; 3] = [16, 256, 4096];
+pub const KEPT_PER_STRIDE: usize = 3;
 
 /// Hashes of the state by log index.
 pub type StateHashes = BTreeMap<LogIndex, u64>;
 
 #[derive(Debug, Default)]
-pub(crate) struct Checkpoints([VecDeque<(LogIndex, u64)>; STRIDES.len()]);
+pub struct Checkpoints([VecDeque<(LogIndex, u64)>; STRIDES.len()]);
 
 impl Checkpoints {
-    pub(crate) fn is_due(index: LogIndex) -> bool {
+    pub fn is_due(index: LogIndex) -> bool {
         index.is_multiple_of(STRIDES[0])
     }
 
-    pub(crate) fn record(&mut self, index: LogIndex, state: &ClusterState) {
+    pub fn record(&mut self, index: LogIndex, state: &ClusterState) {
         let hash = state.hash();
         for (kept, _) in self.0.iter_mut().zip(STRIDES).filter(|(_, stride)| index.is_multiple_of(*stride)) {
             if kept.len() == KEPT_PER_STRIDE {
@@ -33,27 +33,7 @@ impl Checkpoints {
         }
     }
 
-    pub(crate) fn all(&self) -> StateHashes {
+    pub fn all(&self) -> StateHashes {
         self.0.iter().flatten().copied().collect()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn nodes_that_are_thousands_of_entries_apart_have_a_common_checkpoint() {
-        let up_to = |last: u64| {
-            let mut checkpoints = Checkpoints::default();
-            for index in (1..=last).filter(|index| Checkpoints::is_due(*index)) {
-                checkpoints.record(index, &ClusterState::default());
-            }
-            checkpoints.all()
-        };
-        let ahead = up_to(30_000);
-        let behind = up_to(22_000);
-        assert!(ahead.len() <= STRIDES.len() * KEPT_PER_STRIDE);
-        assert!(ahead.keys().any(|index| behind.contains_key(index)), "{ahead:?} {behind:?}");
     }
 }

@@ -35,7 +35,7 @@ const MIN_NETWORK_BYTES_PER_SECOND: u64 = 1024 * 1024;
 
 /// Opens Raft links and introduces this node to the peer with its node id and cluster id.
 #[derive(Debug, Clone)]
-pub(crate) struct Connector {
+pub struct Connector {
     pub transport: Arc<dyn Transport>,
     pub disk: SharedDisk,
     pub from: u64,
@@ -56,7 +56,7 @@ impl Connector {
     }
 
     /// Opens a link and exchanges the greeting. If `target` (id and name) is set, the peer must be that node.
-    pub(crate) async fn open(&self, addr: &str, target: Option<(u64, &str)>) -> io::Result<Channel> {
+    pub async fn open(&self, addr: &str, target: Option<(u64, &str)>) -> io::Result<Channel> {
         let name = target.map(|(_, name)| name);
         let found = target.and_then(|(id, _)| self.addresses.find(id));
         let addr = found.as_deref().unwrap_or(addr);

@@ -21,7 +21,7 @@ use crate::wire::AppendAnswer;
 
 /// A record that decodes, but that no node writes.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum InvalidRecord {
+pub enum InvalidRecord {
     #[error("the stored vote names no node")]
     VoteWithoutNode,
     #[error(transparent)]
@@ -29,7 +29,7 @@ pub(crate) enum InvalidRecord {
 }
 
 /// Converts an openraft type to and from Troupe's stable format.
-pub(crate) trait Encodable: Sized {
+pub trait Encodable: Sized {
     /// The form that is serialised. It borrows commands, because one append may write thousands of them.
     type Encoded<'a>: Serialize
     where
@@ -68,7 +68,7 @@ impl<T: Encodable> Encodable for Option<T> {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(crate) struct LogId {
+pub struct LogId {
     term: u64,
     index: u64,
 }
@@ -87,11 +87,11 @@ impl Encodable for LogIdOf<TypeConfig> {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Vote {
-    term: u64,
+pub struct Vote {
+    pub term: u64,
     /// Always `Some`. The `Option` is part of the stored format.
-    voted_for: Option<u64>,
-    committed: bool,
+    pub voted_for: Option<u64>,
+    pub committed: bool,
 }
 
 impl Encodable for VoteOf<TypeConfig> {
@@ -111,10 +111,10 @@ impl Encodable for VoteOf<TypeConfig> {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Membership {
+pub struct Membership {
     /// One set of voters; two during a membership change.
-    voters: Vec<BTreeSet<u64>>,
-    nodes: BTreeMap<u64, NodeAddress>,
+    pub voters: Vec<BTreeSet<u64>>,
+    pub nodes: BTreeMap<u64, NodeAddress>,
 }
 
 impl Encodable for RaftMembership<u64, NodeAddress> {
@@ -132,7 +132,7 @@ impl Encodable for RaftMembership<u64, NodeAddress> {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(crate) struct StoredMembership {
+pub struct StoredMembership {
     log_id: Option<LogId>,
     membership: Membership,
 }
@@ -153,7 +153,7 @@ impl Encodable for StoredMembershipOf<TypeConfig> {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(crate) struct SnapshotMeta {
+pub struct SnapshotMeta {
     last_log_id: Option<LogId>,
     last_membership: StoredMembership,
     /// Always empty. The field is part of the stored format.
@@ -182,7 +182,7 @@ impl Encodable for SnapshotMetaOf<TypeConfig> {
 
 /// A log entry. `P` is its command: borrowed for writing, owned for reading.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Entry<P> {
+pub struct Entry<P> {
     log_id: LogId,
     payload: Payload<P>,
 }
@@ -218,7 +218,7 @@ impl Encodable for EntryOf<TypeConfig> {
 }
 
 /// Serialises entries one by one, without copying them.
-pub(crate) struct Entries<'a>(&'a [EntryOf<TypeConfig>]);
+pub struct Entries<'a>(&'a [EntryOf<TypeConfig>]);
 
 impl Serialize for Entries<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
@@ -227,7 +227,7 @@ impl Serialize for Entries<'_> {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Append<E> {
+pub struct Append<E> {
     vote: Vote,
     previous: Option<LogId>,
     entries: E,
@@ -260,7 +260,7 @@ impl Encodable for AppendEntriesRequest<TypeConfig> {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(crate) enum AppendResult {
+pub enum AppendResult {
     Success,
     PartialSuccess(Option<LogId>),
     Conflict,
@@ -291,7 +291,7 @@ impl Encodable for AppendAnswer {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(crate) struct EncodedVoteRequest {
+pub struct EncodedVoteRequest {
     vote: Vote,
     last_log_id: Option<LogId>,
     leadership_transfer: bool,
@@ -321,7 +321,7 @@ impl Encodable for VoteRequest<TypeConfig> {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(crate) struct EncodedVoteResponse {
+pub struct EncodedVoteResponse {
     vote: Vote,
     granted: bool,
     last_log_id: Option<LogId>,
@@ -349,7 +349,7 @@ impl Encodable for VoteResponse<TypeConfig> {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(crate) struct TransferRequest {
+pub struct TransferRequest {
     from: Vote,
     to: u64,
     last_log_id: Option<LogId>,
@@ -372,7 +372,7 @@ impl Encodable for TransferLeaderRequest<TypeConfig> {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(crate) enum TransferFailure {
+pub enum TransferFailure {
     VoteChanged { expected: Vote, actual: Vote },
     LogNotFlushed { expected: Option<LogId>, actual: Option<LogId> },
 }
@@ -422,6 +422,3 @@ impl Encodable for SnapshotResponse<TypeConfig> {
         Ok(Self::new(Encodable::from_encoded(vote)?))
     }
 }
-
-#[cfg(test)]
-pub(crate) mod tests;

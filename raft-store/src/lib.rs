@@ -14,6 +14,8 @@ pub mod disk;
 mod disk_space;
 mod encoding;
 pub mod identity;
+#[doc(hidden)]
+pub mod internals;
 mod log;
 mod markers;
 mod members;

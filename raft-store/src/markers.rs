@@ -11,12 +11,12 @@ use std::path::Path;
 use crate::disk::{Disk, atomic_file};
 use crate::quarantine::REPAIR_HINT;
 
-const FOUNDERS_FILE: &str = "begins";
+pub const FOUNDERS_FILE: &str = "begins";
 const MEMBER_FILE: &str = "member";
 
 /// Reads the ids of the nodes with which this node may form a cluster. Returns an empty list if the node has
 /// not seen a complete set yet. Blocking.
-pub(crate) fn load_founders(disk: &dyn Disk, data_dir: &Path) -> io::Result<Vec<u64>> {
+pub fn load_founders(disk: &dyn Disk, data_dir: &Path) -> io::Result<Vec<u64>> {
     let Some(bytes) = read(disk, &data_dir.join(FOUNDERS_FILE))? else { return Ok(Vec::new()) };
     let bad = |_| {
         io::Error::new(
@@ -28,18 +28,18 @@ pub(crate) fn load_founders(disk: &dyn Disk, data_dir: &Path) -> io::Result<Vec<
 }
 
 /// Writes the founding nodes' ids to disk atomically. Blocking.
-pub(crate) fn save_founders(disk: &dyn Disk, data_dir: &Path, nodes: &[u64]) -> io::Result<()> {
+pub fn save_founders(disk: &dyn Disk, data_dir: &Path, nodes: &[u64]) -> io::Result<()> {
     let text: String = nodes.iter().map(|id| format!("{id:016x}\n")).collect();
     atomic_file::write(disk, &data_dir.join(FOUNDERS_FILE), text.as_bytes())
 }
 
 /// Whether this node ever had a log. Blocking.
-pub(crate) fn is_marked_as_member(disk: &dyn Disk, data_dir: &Path) -> io::Result<bool> {
+pub fn is_marked_as_member(disk: &dyn Disk, data_dir: &Path) -> io::Result<bool> {
     read(disk, &data_dir.join(MEMBER_FILE)).map(|mark| mark.is_some())
 }
 
 /// Records that this node has a log. Blocking.
-pub(crate) fn mark_as_member(disk: &dyn Disk, data_dir: &Path) -> io::Result<()> {
+pub fn mark_as_member(disk: &dyn Disk, data_dir: &Path) -> io::Result<()> {
     if is_marked_as_member(disk, data_dir)? {
         return Ok(());
     }
@@ -51,31 +51,5 @@ fn read(disk: &dyn Disk, path: &Path) -> io::Result<Option<Vec<u8>>> {
         Ok(bytes) => Ok(Some(bytes)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::disk::LocalDisk;
-
-    #[test]
-    fn what_was_seen_is_remembered() -> io::Result<()> {
-        let dir = tempfile::tempdir()?;
-        assert_eq!(
-            (load_founders(&LocalDisk, dir.path())?, is_marked_as_member(&LocalDisk, dir.path())?),
-            (vec![], false)
-        );
-        save_founders(&LocalDisk, dir.path(), &[1, u64::MAX])?;
-        assert_eq!(load_founders(&LocalDisk, dir.path())?, [1, u64::MAX]);
-        mark_as_member(&LocalDisk, dir.path())?;
-        mark_as_member(&LocalDisk, dir.path())?;
-        assert_eq!(
-            (load_founders(&LocalDisk, dir.path())?, is_marked_as_member(&LocalDisk, dir.path())?),
-            (vec![1, u64::MAX], true)
-        );
-        std::fs::write(dir.path().join(FOUNDERS_FILE), "x\n")?;
-        assert!(load_founders(&LocalDisk, dir.path()).is_err());
-        Ok(())
     }
 }

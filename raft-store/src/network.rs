@@ -28,7 +28,7 @@ use crate::wire::{AppendAnswer, Request, Response};
 use acknowledged::AcknowledgedEntry;
 
 #[derive(Debug)]
-pub(crate) struct Network {
+pub struct Network {
     caller: Connector,
     quarantine: Quarantine,
     losses: Arc<AtomicU64>,
@@ -46,7 +46,7 @@ struct Peer {
 }
 
 impl Network {
-    pub(crate) fn new(caller: Connector, quarantine: Quarantine) -> Self {
+    pub fn new(caller: Connector, quarantine: Quarantine) -> Self {
         Self { caller, quarantine, losses: Arc::default(), peers: BTreeMap::new() }
     }
 
@@ -75,7 +75,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 }
 
 #[derive(Debug)]
-pub(crate) struct Client {
+pub struct Client {
     replication: Connection,
     peer: Arc<Peer>,
     quarantine: Quarantine,
@@ -191,6 +191,3 @@ impl RaftNetworkV2<TypeConfig> for Client {
         }
     }
 }
-
-#[cfg(test)]
-mod tests;

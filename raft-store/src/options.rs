@@ -129,7 +129,7 @@ pub enum OpenError {
 }
 
 /// Builds openraft's configuration. docs/adr/0001 explains the settings that differ from the defaults.
-pub(crate) fn config(timings: Timings, compaction: Compaction) -> Result<Config, OpenError> {
+pub fn config(timings: Timings, compaction: Compaction) -> Result<Config, OpenError> {
     let millis = |time: Duration| time.as_millis() as u64;
     let config = Config {
         cluster_name: "troupe".to_owned(),
@@ -155,28 +155,4 @@ pub(crate) fn config(timings: Timings, compaction: Compaction) -> Result<Config,
         ..Config::default()
     };
     config.validate().map_err(|e| OpenError::Settings { why: e.into() })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn silent_leader_is_replaced_after_the_election_time() -> Result<(), OpenError> {
-        for (heartbeat, election) in [(150, 600), (10, 30), (60, 300), (1000, 3000)] {
-            let timings = Timings {
-                heartbeat: Duration::from_millis(heartbeat),
-                election: Duration::from_millis(election),
-                ..Timings::default()
-            };
-            let config = config(timings, Compaction::default())?;
-            // A follower waits for the lease, which is the upper bound, and then for a time between the
-            // bounds.
-            let min = config.election_timeout_min;
-            let lease = config.election_timeout_max;
-            assert_eq!(lease + min, election);
-            assert!(lease + lease <= election * 6 / 5 && min > heartbeat, "{min} {lease}");
-        }
-        Ok(())
-    }
 }

@@ -35,7 +35,7 @@ use crate::types::{NodeAddress, Proposal};
 use crate::wire::{ProposalResult, Request, Response};
 
 /// The maximum number of commands in a batch.
-pub(crate) const MAX_BATCH: usize = 1024;
+pub const MAX_BATCH: usize = 1024;
 /// The approximate size limit of a batch. It is far below the frame limit, so the estimate need not be exact.
 const BATCH_BYTES: u64 = 2 * 1024 * 1024;
 /// Limits the batches in flight. Further commands wait and form larger batches.
@@ -49,7 +49,7 @@ const LARGE_BATCH: usize = 256;
 const GATHER_ROUNDS: usize = 8;
 
 /// The capacity of the proposal queue. Callers wait while it is full.
-const MAX_PENDING: usize = 8192;
+pub const MAX_PENDING: usize = 8192;
 /// Retries stop this long before the caller's timeout, so that the caller gets `Unavailable` instead of
 /// `Unknown`.
 const REPLY_MARGIN: Duration = Duration::from_millis(500);
@@ -304,7 +304,7 @@ impl Proposer {
 /// Yields briefly to collect commands from tasks that are ready to run. A finished batch wakes many callers
 /// at once. Without the yield, the first caller would get a batch of its own and the rest would wait behind
 /// it.
-async fn gather<T>(pending: &mut mpsc::Receiver<T>, batch: &mut Vec<T>) {
+pub async fn gather<T>(pending: &mut mpsc::Receiver<T>, batch: &mut Vec<T>) {
     for _ in 0..GATHER_ROUNDS {
         tokio::task::yield_now().await;
         let before = batch.len();
@@ -458,30 +458,4 @@ fn expire(batch: Vec<PendingProposal>) -> Vec<PendingProposal> {
         drop(pending.answer.send(Err(ProposeError::Unavailable)));
     }
     rest
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn batch_gathers_the_commands_of_ready_tasks() {
-        let (sender, mut pending) = mpsc::channel(MAX_PENDING);
-        let mut batch = vec![0];
-        let mut callers = JoinSet::new();
-        for (number, sender) in (1..100).zip(std::iter::repeat(sender)) {
-            callers.spawn(async move { sender.send(number).await });
-        }
-        gather(&mut pending, &mut batch).await;
-        assert_eq!(batch, (0..100).collect::<Vec<_>>());
-    }
-
-    #[tokio::test]
-    async fn full_batch_leaves_further_commands_pending() {
-        let (sender, mut pending) = mpsc::channel(MAX_PENDING);
-        let mut batch = vec![0];
-        assert!((1..=MAX_BATCH).all(|number| sender.try_send(number).is_ok()));
-        gather(&mut pending, &mut batch).await;
-        assert_eq!((batch.len(), pending.try_recv()), (MAX_BATCH, Ok(MAX_BATCH)));
-    }
 }

@@ -29,11 +29,11 @@ use crate::types::TypeConfig;
 use crate::wire::{self, Clocks, Frame, Hello, Probe, RaftStatus, Request, Response, Welcome};
 
 /// The timeout for receiving a peer's greeting or a snapshot chunk, and for sending a response.
-const PEER_TIMEOUT: Duration = Duration::from_secs(10);
+pub const PEER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A link is closed after this long without a request. Callers stop reusing a link sooner
 /// ([`crate::connection::MAX_IDLE_REUSE`]), so that no request races with the close.
-pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+pub const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) struct Server {
     pub raft: RaftHandle,
@@ -261,16 +261,3 @@ mod admission;
 mod receive;
 use admission::is_allowed_for_guests;
 pub(crate) use receive::SnapshotReceiver;
-
-#[cfg(test)]
-mod access;
-#[cfg(test)]
-pub(crate) mod alone;
-#[cfg(test)]
-mod claims;
-#[cfg(test)]
-mod hostile;
-#[cfg(test)]
-mod releases;
-#[cfg(test)]
-mod tests;

@@ -34,7 +34,7 @@ pub struct SnapshotFile {
 }
 
 /// A snapshot's decoded metadata and state, with all checksums verified.
-pub(crate) struct Content {
+pub struct Content {
     pub meta: SnapshotMetaOf<TypeConfig>,
     pub state: ClusterState,
 }
@@ -50,7 +50,8 @@ impl std::fmt::Debug for SnapshotFile {
 }
 
 impl SnapshotFile {
-    pub(crate) fn open(disk: &dyn Disk, path: &Path) -> Result<Self, SnapshotError> {
+    #[doc(hidden)]
+    pub fn open(disk: &dyn Disk, path: &Path) -> Result<Self, SnapshotError> {
         let file = disk.open(path).map_err(|source| SnapshotError::Io {
             action: "open",
             path: path.to_owned(),
@@ -61,7 +62,8 @@ impl SnapshotFile {
 
     /// Returns the decoded content. The first call reads and verifies the whole file, which blocks. Later
     /// calls, and clones made afterwards, reuse the result.
-    pub(crate) fn content(&mut self) -> Result<Arc<Content>, SnapshotError> {
+    #[doc(hidden)]
+    pub fn content(&mut self) -> Result<Arc<Content>, SnapshotError> {
         if let Some(content) = &self.content {
             return Ok(Arc::clone(content));
         }
@@ -71,7 +73,8 @@ impl SnapshotFile {
     }
 
     /// Reads the metadata from the file's header, without verifying the rest. Blocking.
-    pub(crate) fn meta(&self) -> Result<SnapshotMetaOf<TypeConfig>, SnapshotError> {
+    #[doc(hidden)]
+    pub fn meta(&self) -> Result<SnapshotMetaOf<TypeConfig>, SnapshotError> {
         let mut head = Vec::new();
         let mut input = Cursor::new(Arc::clone(&self.file)).take(HEAD_BYTES);
         input.read_to_end(&mut head).map_err(|source| SnapshotError::Io {

@@ -20,16 +20,16 @@ use crate::members::{MembersReply, MembersRequest};
 use crate::types::{NodeAddress, TypeConfig};
 
 /// The maximum size of a frame, in bytes.
-pub(crate) const MAX_FRAME: usize = codec::MAX_BYTES;
+pub const MAX_FRAME: usize = codec::MAX_BYTES;
 const LENGTH_PREFIX_BYTES: usize = size_of::<u32>();
 /// A frame buffer shrinks to this capacity before reuse, so that one large frame does not pin memory.
 const MAX_RETAINED_FRAME_BYTES: usize = 256 * 1024;
 /// Snapshots are sent as raw frames of this size.
-pub(crate) const SNAPSHOT_CHUNK_BYTES: usize = 1024 * 1024;
+pub const SNAPSHOT_CHUNK_BYTES: usize = 1024 * 1024;
 
 /// The first message of the dialling side.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Hello {
+pub struct Hello {
     /// The sender's cluster. None before it has joined one.
     pub cluster: Option<ClusterId>,
     /// The sender's node id.
@@ -43,14 +43,14 @@ pub(crate) struct Hello {
 
 /// The answer to [`Hello`]. Holds the reason if the link is refused.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Welcome {
+pub struct Welcome {
     pub refused: Option<String>,
     /// The receiver's node id and process. Only for a sender that has named its own.
     pub process: SinceFormat<4, Option<(u64, BootId)>>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Request {
+pub enum Request {
     Append(#[serde(with = "crate::encoding")] AppendEntriesRequest<TypeConfig>),
     Vote(#[serde(with = "crate::encoding")] VoteRequest<TypeConfig>),
     PreVote(#[serde(with = "crate::encoding")] VoteRequest<TypeConfig>),
@@ -83,7 +83,7 @@ pub(crate) enum Request {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Response {
+pub enum Response {
     Append(#[serde(with = "crate::encoding")] AppendAnswer),
     Vote(#[serde(with = "crate::encoding")] VoteResponse<TypeConfig>),
     TransferLeader(#[serde(with = "crate::encoding")] openraft::raft::TransferLeaderResponse<TypeConfig>),
@@ -106,7 +106,7 @@ pub(crate) enum Response {
 
 /// A follower's answer to an append. It leaves out the log ids that the leader knows from its request.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum AppendAnswer {
+pub enum AppendAnswer {
     Success,
     /// Only the entries up to this one were appended. No release sends this, but all can read it.
     PartialSuccess(Option<LogIdOf<TypeConfig>>),
@@ -125,7 +125,7 @@ impl From<AppendResult<TypeConfig>> for AppendAnswer {
 }
 
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-pub(crate) struct Clocks {
+pub struct Clocks {
     pub machine: Timestamp,
     /// None until the node has compared its clock.
     pub cluster: Option<Timestamp>,
@@ -133,7 +133,7 @@ pub(crate) struct Clocks {
 
 /// The result of one forwarded command.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) enum ProposalResult {
+pub enum ProposalResult {
     Committed {
         index: LogIndex,
         reply: Reply,
@@ -157,7 +157,7 @@ pub(crate) enum ProposalResult {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Probe {
+pub struct Probe {
     pub node: u64,
     pub name: String,
     pub cluster_addr: String,
@@ -171,7 +171,7 @@ pub(crate) struct Probe {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct RaftStatus {
+pub struct RaftStatus {
     pub term: u64,
     pub leader: Option<(u64, NodeAddress)>,
     pub applied: LogIndex,
@@ -216,23 +216,23 @@ impl Frame {
     }
 }
 
-pub(crate) async fn send<T: Serialize>(stream: &mut (impl AsyncWrite + Unpin), value: &T) -> io::Result<()> {
+pub async fn send<T: Serialize>(stream: &mut (impl AsyncWrite + Unpin), value: &T) -> io::Result<()> {
     let mut frame = Frame::default();
     frame.put(value)?;
     frame.send(stream).await
 }
 
-pub(crate) async fn send_raw(stream: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<()> {
+pub async fn send_raw(stream: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<()> {
     stream.write_all(&(bytes.len() as u32).to_le_bytes()).await?;
     stream.write_all(bytes).await?;
     stream.flush().await
 }
 
-pub(crate) async fn receive<T: DeserializeOwned>(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<T> {
+pub async fn receive<T: DeserializeOwned>(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<T> {
     Frame::default().receive(stream).await
 }
 
-pub(crate) async fn receive_raw(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
+pub async fn receive_raw(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     read(stream, &mut bytes).await?;
     Ok(bytes)
@@ -252,22 +252,4 @@ async fn read(stream: &mut (impl AsyncRead + Unpin), bytes: &mut Vec<u8>) -> io:
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn malformed_and_truncated_frames_are_errors() {
-        let mut false_length: &[u8] = &u32::MAX.to_le_bytes();
-        assert_eq!(
-            receive_raw(&mut false_length).await.map_err(|e| e.kind()),
-            Err(io::ErrorKind::InvalidData)
-        );
-        let mut cut: &[u8] = &[9, 0, 0, 0, 1, 2];
-        assert_eq!(receive_raw(&mut cut).await.map_err(|e| e.kind()), Err(io::ErrorKind::UnexpectedEof));
-        let mut garbage: &[u8] = &[2, 0, 0, 0, 1, 250];
-        assert!(receive::<Request>(&mut garbage).await.is_err());
-    }
 }

@@ -4,3 +4,4 @@ mod cluster;
 mod golden;
 mod golden_files;
 mod storage;
+mod unit;

@@ -9,7 +9,7 @@
 
 /// The first bytes of each frame. The last byte is the format version.
 const MAGIC: [u8; 4] = *b"TRL1";
-const HEADER_BYTES: usize = 24;
+pub const HEADER_BYTES: usize = 24;
 /// The last byte of a frame. It is not zero, so that a partial write is recognised.
 const END: u8 = 0x7e;
 pub(super) const OVERHEAD_BYTES: usize = HEADER_BYTES + 1;
@@ -18,7 +18,7 @@ const SECTOR: u64 = 512;
 
 /// Appends a frame to `out`, to be stored at log position `at`. `encode` writes the body. Returns the frame's
 /// size in bytes. On failure, `out` is left unchanged.
-pub(super) fn put<E>(
+pub fn put<E>(
     out: &mut Vec<u8>,
     at: u64,
     synced: u64,
@@ -75,7 +75,7 @@ fn is_newer_version(head: &[u8], at: u64) -> bool {
     has_newer_magic && FrameHeader::read(&bytes, at).is_none()
 }
 
-fn header_crc(bytes: &[u8], at: u64) -> u32 {
+pub fn header_crc(bytes: &[u8], at: u64) -> u32 {
     let mut crc = crc32fast::Hasher::new();
     crc.update(&at.to_le_bytes());
     crc.update(bytes);
@@ -84,7 +84,7 @@ fn header_crc(bytes: &[u8], at: u64) -> u32 {
 
 /// The result of examining one position in a log file.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum FrameScan<'a> {
+pub enum FrameScan<'a> {
     Frame {
         /// How far the log was known to be synced when this frame was written.
         synced: u64,
@@ -102,7 +102,7 @@ pub(super) enum FrameScan<'a> {
 
 /// Classifies the frame at `offset` in a log file. `start` is the log position where the file begins. `bytes`
 /// must hold the file's content from `offset` to its end.
-pub(super) fn scan(bytes: &[u8], start: u64, offset: u64) -> FrameScan<'_> {
+pub fn scan(bytes: &[u8], start: u64, offset: u64) -> FrameScan<'_> {
     let (head, rest) = bytes.split_at(HEADER_BYTES.min(bytes.len()));
     if is_zeros(head) {
         return FrameScan::Nothing;
@@ -145,7 +145,7 @@ fn has_zeroed_sector(frame: &[u8], offset: u64) -> bool {
 
 /// Searches `bytes` for intact frames and returns their highest `synced` position. Recovery uses this on the
 /// data after an invalid frame. `bytes` begins at `offset` in the file that starts at log position `start`.
-pub(super) fn highest_synced(bytes: &[u8], start: u64, offset: u64) -> u64 {
+pub fn highest_synced(bytes: &[u8], start: u64, offset: u64) -> u64 {
     let mut highest = 0;
     let mut at = 0;
     while let Some(next) = bytes.get(at..).and_then(|rest| rest.windows(4).position(|four| four == MAGIC)) {
@@ -159,94 +159,4 @@ pub(super) fn highest_synced(bytes: &[u8], start: u64, offset: u64) -> u64 {
         }
     }
     highest
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn push(bytes: &mut Vec<u8>, at: u64, synced: u64, body: &[u8]) {
-        let before = bytes.len();
-        let put = put(bytes, at, synced, |out| {
-            out.extend_from_slice(body);
-            Ok::<_, ()>(())
-        });
-        assert_eq!(put, Ok((bytes.len() - before) as u32));
-    }
-
-    fn frame(at: u64, body: &[u8]) -> Vec<u8> {
-        let mut bytes = Vec::new();
-        push(&mut bytes, at, 77, body);
-        bytes
-    }
-
-    #[test]
-    fn failed_encoding_appends_nothing() {
-        let mut bytes = frame(0, b"before it");
-        let before = bytes.clone();
-        let put = put(&mut bytes, before.len() as u64, 0, |out| {
-            out.push(1);
-            Err("half-way")
-        });
-        assert_eq!((put, bytes), (Err("half-way"), before));
-    }
-
-    #[test]
-    fn frame_is_valid_only_in_its_own_place() {
-        let bytes = frame(1000, b"body");
-        assert_eq!(scan(&bytes, 900, 100), FrameScan::Frame { synced: 77, body: b"body" });
-        assert_eq!(scan(&bytes, 900, 101), FrameScan::Damaged);
-    }
-
-    #[test]
-    fn a_frame_of_a_later_version_is_no_damage() {
-        let mut bytes = frame(100, &[7; 3000]);
-        bytes[3] = b'2';
-        let crc = header_crc(&bytes[..20], 100);
-        bytes[20..HEADER_BYTES].copy_from_slice(&crc.to_le_bytes());
-        assert_eq!(scan(&bytes, 0, 100), FrameScan::Later);
-    }
-
-    #[test]
-    fn every_flipped_bit_is_damage() {
-        let good = frame(100, &[7; 3000]);
-        for bit in 0..good.len() * 8 {
-            let mut bad = good.clone();
-            bad[bit / 8] ^= 1 << (bit % 8);
-            assert_eq!(scan(&bad, 0, 100), FrameScan::Damaged, "bit {bit}");
-        }
-    }
-
-    #[test]
-    fn every_sector_that_is_missing_and_every_cut_is_a_torn_write() {
-        let good = frame(500, &[7; 3000]);
-        let offset = 500_u64;
-        for cut in 1..good.len() {
-            assert_eq!(scan(&good[..cut], 0, offset), FrameScan::Torn, "cut at {cut}");
-            // The same cut in a file that already has its full length.
-            let mut short = good.clone();
-            short[cut..].fill(0);
-            assert_eq!(scan(&short, 0, offset), FrameScan::Torn, "zeros from {cut}");
-        }
-        for sector in 0..7 {
-            let mut holed = good.clone();
-            let from = (sector * 512_usize).saturating_sub(500).min(good.len());
-            let to = ((sector + 1) * 512_usize).saturating_sub(500).min(good.len());
-            holed[from..to].fill(0);
-            if from < to {
-                assert_ne!(scan(&holed, 0, offset), FrameScan::Damaged, "sector {sector}");
-            }
-        }
-        assert_eq!(scan(&[], 0, 0), FrameScan::Nothing);
-        assert_eq!(scan(&[0; 4096], 0, 0), FrameScan::Nothing);
-    }
-
-    #[test]
-    fn frames_behind_a_bad_place_are_found() {
-        let mut bytes = vec![1, 2, 3, b'T', b'R', b'L', b'1', 0, 0];
-        let at = bytes.len() as u64;
-        push(&mut bytes, 10_000 + at, 9_000, b"behind it");
-        assert_eq!(highest_synced(&bytes, 10_000, 0), 9_000);
-        assert_eq!(highest_synced(&bytes, 10_001, 0), 0);
-    }
 }

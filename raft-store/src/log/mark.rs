@@ -20,7 +20,7 @@ use crate::types::TypeConfig;
 
 const MARK_FILE: &str = "mark";
 /// The mark file's fixed size. It fits in one sector, so a write cannot be torn.
-const MARK_BYTES: usize = 256;
+pub const MARK_BYTES: usize = 256;
 
 /// Why a log may lack entries or a vote that its node has acknowledged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,15 +61,15 @@ impl fmt::Display for LogDoubt {
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-struct Mark {
+pub struct Mark {
     /// The [`DiskFile::identity`] of the mark file when it was written. A copied file has a different
     /// identity.
-    file: u64,
+    pub file: u64,
     /// The log was synced up to this position. `summary` describes it at that point.
-    synced: u64,
-    summary: LogSummary,
+    pub synced: u64,
+    pub summary: LogSummary,
     /// Why the log may be incomplete. Persists across restarts until the node has caught up.
-    doubt: Option<LogDoubt>,
+    pub doubt: Option<LogDoubt>,
 }
 
 impl Mark {
@@ -169,25 +169,5 @@ impl MarkFile {
     /// Makes the last written mark durable. Blocking.
     pub(super) fn sync(&self) -> io::Result<()> {
         self.file.sync()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use openraft::LogId;
-    use openraft::alias::VoteOf;
-
-    use super::*;
-
-    #[test]
-    fn largest_mark_fits() -> Result<(), codec::Error> {
-        let id = Some(LogId::new_term_index(u64::MAX, u64::MAX));
-        let vote = Some(VoteOf::<TypeConfig>::new(u64::MAX, u64::MAX));
-        let summary = LogSummary { vote, committed: id, purged: id, last: id };
-        let mark =
-            Mark { file: u64::MAX, synced: u64::MAX, summary, doubt: Some(LogDoubt::Shortened { had: id }) };
-        let bytes = frame::put(&mut Vec::new(), 0, 0, |out| codec::encode_into(&mark, out))?;
-        assert!(bytes as usize <= MARK_BYTES, "{bytes}");
-        Ok(())
     }
 }

@@ -6,11 +6,11 @@
 //! finds no disk space is no such error: it waits. See docs/adr/0008.
 
 mod cache;
-mod frame;
+pub(crate) mod frame;
 mod index;
 mod journal;
-mod mark;
-mod record;
+pub(crate) mod mark;
+pub(crate) mod record;
 mod recover;
 mod spare;
 

@@ -10,7 +10,7 @@ use codec::{self, Error};
 
 /// The vote, the commit index and the log's first and last entry ids.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct LogSummary {
+pub struct LogSummary {
     #[serde(with = "encoding")]
     pub vote: Option<VoteOf<TypeConfig>>,
     #[serde(with = "encoding")]
@@ -24,7 +24,7 @@ pub(super) struct LogSummary {
 }
 
 #[derive(Debug)]
-pub(super) enum Record {
+pub enum Record {
     /// The first record of each file. Summarises all earlier files, so that they can be deleted.
     LogSummary(LogSummary),
     Entry(EntryOf<TypeConfig>),
@@ -61,7 +61,7 @@ fn decode<T: Encodable>(bytes: &[u8]) -> Result<T, Error> {
 const RECORD_DESCRIPTION: &str = "a record of the log";
 
 impl Record {
-    pub(super) fn encode(&self, out: &mut Vec<u8>) -> Result<(), Error> {
+    pub fn encode(&self, out: &mut Vec<u8>) -> Result<(), Error> {
         match self {
             Self::LogSummary(summary) => {
                 out.push(SUMMARY);
@@ -75,7 +75,7 @@ impl Record {
         }
     }
 
-    pub(super) fn decode(bytes: &[u8]) -> Result<Self, Error> {
+    pub fn decode(bytes: &[u8]) -> Result<Self, Error> {
         let (kind, value) = bytes.split_first().ok_or(Error::Empty { what: RECORD_DESCRIPTION })?;
         Ok(match *kind {
             SUMMARY => Self::LogSummary(codec::decode(value, codec::MAX_BYTES)?),
@@ -93,6 +93,3 @@ impl Record {
         })
     }
 }
-
-#[cfg(test)]
-mod tests;

@@ -11,7 +11,7 @@ use crate::types::NodeAddress;
 
 /// Member addresses by node id. Clones share the same data.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct AddressBook(Arc<Mutex<Addresses>>);
+pub struct AddressBook(Arc<Mutex<Addresses>>);
 
 #[derive(Debug, Default)]
 struct Addresses {
@@ -26,7 +26,7 @@ struct Addresses {
 impl AddressBook {
     /// Replaces the recorded addresses with those in Raft's membership. Forgets an announced address once it
     /// is recorded, or once its node has left the cluster.
-    pub(crate) fn set_recorded<'a>(&self, members: impl Iterator<Item = (&'a u64, &'a NodeAddress)>) {
+    pub fn set_recorded<'a>(&self, members: impl Iterator<Item = (&'a u64, &'a NodeAddress)>) {
         let mut table = self.0.lock();
         table.recorded = members.map(|(id, node)| (*id, node.cluster_addr.clone())).collect();
         let Addresses { recorded, announced, refusals } = &mut *table;
@@ -36,7 +36,7 @@ impl AddressBook {
 
     /// Records the address that a member announced. Ignores nodes that are not members. Returns whether the address
     /// is new.
-    pub(crate) fn announce(&self, id: u64, addr: &str) -> bool {
+    pub fn announce(&self, id: u64, addr: &str) -> bool {
         let mut table = self.0.lock();
         match table.recorded.get(&id) {
             Some(known) if known == addr => table.announced.remove(&id).is_some(),
@@ -46,7 +46,7 @@ impl AddressBook {
     }
 
     /// Returns the announced addresses that are not in Raft's membership yet.
-    pub(crate) fn announced(&self) -> BTreeMap<u64, String> {
+    pub fn announced(&self) -> BTreeMap<u64, String> {
         self.0.lock().announced.clone()
     }
 
@@ -63,36 +63,8 @@ impl AddressBook {
     }
 
     /// Returns a member's address, preferring an announced address to the recorded one.
-    pub(crate) fn find(&self, id: u64) -> Option<String> {
+    pub fn find(&self, id: u64) -> Option<String> {
         let table = self.0.lock();
         table.announced.get(&id).or_else(|| table.recorded.get(&id)).cloned()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn announced_address_counts_until_the_membership_has_it() {
-        let addresses = AddressBook::default();
-        let members = |addr: &str| {
-            BTreeMap::from([(1, NodeAddress { name: "n".to_owned(), cluster_addr: addr.to_owned() })])
-        };
-        addresses.announce(1, "new");
-        assert_eq!(addresses.find(1), None);
-        addresses.set_recorded(members("old").iter());
-        assert_eq!(addresses.find(1).as_deref(), Some("old"));
-        addresses.announce(1, "new");
-        assert_eq!((addresses.find(1).as_deref(), addresses.announced().len()), (Some("new"), 1));
-        addresses.set_recorded(members("old").iter());
-        assert_eq!(addresses.find(1).as_deref(), Some("new"));
-        addresses.set_recorded(members("new").iter());
-        assert_eq!((addresses.find(1).as_deref(), addresses.announced().len()), (Some("new"), 0));
-        addresses.announce(1, "old");
-        addresses.announce(1, "new");
-        assert_eq!(addresses.announced().len(), 0);
-        addresses.set_recorded(BTreeMap::new().iter());
-        assert_eq!(addresses.find(1), None);
     }
 }

@@ -30,17 +30,17 @@ const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Serialize, Deserialize)]
-struct JoinRequest {
-    secret: String,
-    node: NodeId,
-    name: String,
-    cluster_addr: String,
-    csr_pem: String,
-    wants_keys: SinceFormat<3, bool>,
+pub struct JoinRequest {
+    pub secret: String,
+    pub node: NodeId,
+    pub name: String,
+    pub cluster_addr: String,
+    pub csr_pem: String,
+    pub wants_keys: SinceFormat<3, bool>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-enum JoinReply {
+pub enum JoinReply {
     Admitted(JoinCredentials),
     /// The token or the node was rejected, so retrying cannot help.
     Refused(String),
@@ -375,7 +375,7 @@ impl Members {
     }
 
     /// Signs a certificate, but only if the state has admitted the node with exactly this request.
-    pub(super) async fn sign(&self, node: NodeId, csr_pem: &str) -> Result<(String, String), MembersError> {
+    pub(crate) async fn sign(&self, node: NodeId, csr_pem: &str) -> Result<(String, String), MembersError> {
         let refused =
             |why: String| MembersError::Refused { what: "cannot sign the certificate".to_owned(), why };
         let signer = self.signer.get().ok_or_else(|| refused("cluster.ca_key is not set here".to_owned()))?;
@@ -404,6 +404,3 @@ impl Members {
         Ok((certificate, signer.bundle().to_owned()))
     }
 }
-
-#[cfg(test)]
-mod tests;

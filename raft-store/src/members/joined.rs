@@ -13,7 +13,7 @@ const FILE: &str = "joined";
 
 /// The cluster that a node joined with a token, if any.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) struct JoinedCluster(pub Option<ClusterId>);
+pub struct JoinedCluster(pub Option<ClusterId>);
 
 impl JoinedCluster {
     /// Reads the `joined` file, which is absent on nodes that did not join with a token. Blocking.

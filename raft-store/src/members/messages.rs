@@ -6,7 +6,7 @@ use domain::NodeId;
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) enum MembersRequest {
+pub enum MembersRequest {
     List,
     /// Remove a member permanently.
     Remove(NodeId),
@@ -26,7 +26,7 @@ pub(crate) enum MembersRequest {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum MembersReply {
+pub enum MembersReply {
     Members(Vec<Member>),
     Done,
     /// The node that leads after a leadership transfer.
@@ -42,7 +42,7 @@ pub(crate) enum MembersReply {
 
 /// The answer to a node that asks whether it is still a member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum MembershipStatus {
+pub enum MembershipStatus {
     Member,
     /// The answering member does not know the node, perhaps because its own log is behind.
     Unknown,

@@ -2,23 +2,23 @@
 //!
 //! Only this module changes Raft's membership, and it makes one change at a time.
 
-mod address_book;
+pub(crate) mod address_book;
 mod agreement;
 mod copies;
-mod failed_join;
+pub(crate) mod failed_join;
 mod hand_over;
-mod join;
-mod join_token;
-mod joined;
+pub(crate) mod join;
+pub(crate) mod join_token;
+pub(crate) mod joined;
 mod link_filter;
 mod manager;
-mod messages;
+pub(crate) mod messages;
 mod removal;
 mod requests;
-mod rules;
+pub(crate) mod rules;
 mod standing;
 mod store;
-mod timekeeper;
+pub(crate) mod timekeeper;
 mod vouch;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -11,7 +11,7 @@ use domain::settings::{DEAD_AFTER_MS, MAX_VOTERS};
 use crate::types::NodeAddress;
 
 /// A learner counts as caught up when it is at most this many entries behind the leader.
-const MAX_CAUGHT_UP_LAG: u64 = 1000;
+pub const MAX_CAUGHT_UP_LAG: u64 = 1000;
 /// With this many voters or fewer, a dead voter is demoted only if a learner can replace it. Demoting alone
 /// gains nothing: two voters tolerate no more failures than three with one dead.
 const MIN_FAULT_TOLERANT_VOTERS: usize = 3;
@@ -34,7 +34,7 @@ impl Default for Voting {
 
 /// The limits and timeouts by which the leader promotes and demotes members.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct VotingRules {
+pub struct VotingRules {
     pub max_voters: usize,
     /// Surplus voters are demoted only down to this number, because some member is configured with a higher
     /// `max_voters` than the cluster's agreed value.
@@ -49,7 +49,7 @@ pub(crate) struct VotingRules {
 impl VotingRules {
     /// Builds the rules from this node's settings. `reachable_within` and `settle` are multiples of
     /// `heartbeat`.
-    pub(crate) fn new(voting: Voting, heartbeat: Duration) -> Self {
+    pub fn new(voting: Voting, heartbeat: Duration) -> Self {
         let Voting { max_voters, dead_after } = voting;
         let reachable_within = heartbeat * 5;
         let settle = heartbeat * 20;
@@ -57,7 +57,7 @@ impl VotingRules {
     }
 
     /// Applies the cluster-wide settings, so that one node's configuration cannot cause a voter's demotion.
-    pub(crate) fn with_cluster_settings(self, state: &ClusterState) -> Self {
+    pub fn with_cluster_settings(self, state: &ClusterState) -> Self {
         let agreed = state.agreed_setting(&MAX_VOTERS);
         let largest = self.max_voters.max(state.largest_setting(&MAX_VOTERS) as usize);
         Self {
@@ -70,7 +70,7 @@ impl VotingRules {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Peer {
+pub struct Peer {
     pub address: NodeAddress,
     /// The time since the leader last heard from the member. Zero for the leader itself.
     pub silent: Duration,
@@ -86,7 +86,7 @@ pub(crate) struct Peer {
 
 /// What the leader knows about the members: the input for deciding on a membership change.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct LeaderView {
+pub struct LeaderView {
     pub me: u64,
     /// The voter sets: normally one, and two during joint consensus.
     pub configs: Vec<BTreeSet<u64>>,
@@ -103,7 +103,7 @@ pub(crate) struct LeaderView {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Change {
+pub enum Change {
     /// Completes a joint consensus change that an earlier leader left unfinished.
     Flatten,
     Readdress(u64, NodeAddress),
@@ -118,7 +118,7 @@ pub(crate) enum Change {
 }
 
 /// Returns the next membership change. Returns None if none is needed or the last one is still uncommitted.
-pub(crate) fn decide(observed: &LeaderView, rules: &VotingRules) -> Option<Change> {
+pub fn decide(observed: &LeaderView, rules: &VotingRules) -> Option<Change> {
     if !observed.settled {
         return None;
     }
@@ -257,7 +257,7 @@ pub(crate) fn is_caught_up(peer: &Peer, rules: &VotingRules) -> bool {
     peer.silent <= rules.reachable_within && peer.behind <= MAX_CAUGHT_UP_LAG
 }
 
-fn is_reachable(observed: &LeaderView, rules: &VotingRules, id: u64) -> bool {
+pub fn is_reachable(observed: &LeaderView, rules: &VotingRules, id: u64) -> bool {
     id == observed.me || observed.peers.get(&id).is_some_and(|peer| peer.silent <= rules.reachable_within)
 }
 
@@ -280,13 +280,13 @@ fn voter_change_if_safe(
 }
 
 /// Whether more than half of these voters are reachable.
-fn has_quorum(observed: &LeaderView, rules: &VotingRules, voters: &BTreeSet<u64>) -> bool {
+pub fn has_quorum(observed: &LeaderView, rules: &VotingRules, voters: &BTreeSet<u64>) -> bool {
     voters.iter().filter(|id| is_reachable(observed, rules, **id)).count() > voters.len() / 2
 }
 
 /// Picks the next leader: the reachable voter with the most complete log, excluding this node and removed
 /// members.
-pub(crate) fn successor(observed: &LeaderView, rules: &VotingRules) -> Option<u64> {
+pub fn successor(observed: &LeaderView, rules: &VotingRules) -> Option<u64> {
     let voters: BTreeSet<u64> = observed.configs.iter().flatten().copied().collect();
     let fit = voters.iter().filter(|id| {
         **id != observed.me && !observed.removed.contains(id) && is_reachable(observed, rules, **id)
@@ -295,7 +295,7 @@ pub(crate) fn successor(observed: &LeaderView, rules: &VotingRules) -> Option<u6
 }
 
 /// Returns why removing the member now would leave the cluster without a quorum. None if the removal is safe.
-pub(crate) fn removal_objection(observed: &LeaderView, rules: &VotingRules, id: u64) -> Option<String> {
+pub fn removal_objection(observed: &LeaderView, rules: &VotingRules, id: u64) -> Option<String> {
     let voters: BTreeSet<u64> = observed.configs.iter().flatten().copied().collect();
     if !voters.contains(&id) {
         return None;
@@ -321,6 +321,3 @@ pub(crate) fn removal_objection(observed: &LeaderView, rules: &VotingRules, id: 
         missing.join(", ")
     ))
 }
-
-#[cfg(test)]
-mod tests;

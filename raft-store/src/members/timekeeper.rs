@@ -107,7 +107,7 @@ async fn read_clock(connection: &mut Connection, wanted: fn(Clocks) -> Option<Ti
 
 /// Returns the cluster's time, given what the machines' clocks show, the leader's first. Without a majority for one
 /// time, the clock that is nearest to the time `so_far` wins. None if no majority of the `voters` has answered.
-fn choose(times: &[Timestamp], voters: usize, so_far: Timestamp) -> Option<Timestamp> {
+pub fn choose(times: &[Timestamp], voters: usize, so_far: Timestamp) -> Option<Timestamp> {
     if planted::is(Bug::LeadByOwnClock) {
         return times.first().copied();
     }
@@ -117,34 +117,4 @@ fn choose(times: &[Timestamp], voters: usize, so_far: Timestamp) -> Option<Times
     let support = |time: Timestamp| times.iter().filter(|other| agree(time, **other)).count();
     let of_majority = times.iter().find(|time| support(**time) * 2 > times.len().max(voters));
     of_majority.or_else(|| times.iter().min_by_key(|time| time.0.abs_diff(so_far.0))).copied()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn chosen(hours: &[u64], voters: usize, so_far: u64) -> Option<u64> {
-        const HOUR: u64 = 3600 * 1000;
-        let times = Vec::from_iter(hours.iter().map(|hour| Timestamp(hour * HOUR)));
-        choose(&times, voters, Timestamp(so_far * HOUR)).map(|time| time.0 / HOUR)
-    }
-
-    #[test]
-    fn majority_outvotes_the_leader_and_the_stored_time() {
-        assert_eq!(chosen(&[9000, 100, 100], 3, 9000), Some(100));
-        assert_eq!(chosen(&[1, 100, 100, 100, 1], 5, 1), Some(100));
-    }
-
-    #[test]
-    fn without_a_majority_the_clock_that_has_not_jumped_wins() {
-        assert_eq!(chosen(&[9000, 100], 3, 99), Some(100));
-        assert_eq!(chosen(&[9000, 100], 1, 99), Some(100), "a learner is a witness");
-        assert_eq!(chosen(&[9000, 9000, 100], 5, 99), Some(100), "two of five are no majority");
-    }
-
-    #[test]
-    fn only_a_sole_voter_sets_the_time_alone() {
-        assert_eq!(chosen(&[9000], 3, 99), None);
-        assert_eq!(chosen(&[9000], 1, 99), Some(9000));
-    }
 }

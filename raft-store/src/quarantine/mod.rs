@@ -6,7 +6,7 @@
 //! quarantine ends when its own log reaches that entry.
 
 mod inquiry;
-mod rules;
+pub(crate) mod rules;
 
 use std::sync::Arc;
 
@@ -28,7 +28,7 @@ pub(crate) const REPAIR_HINT: &str = "To repair this node, run `troupe cluster r
 
 /// Decides which Raft requests this node may send and accept. Clones share the same state.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Quarantine(Arc<Mutex<Inner>>);
+pub struct Quarantine(Arc<Mutex<Inner>>);
 
 #[derive(Debug, Default)]
 struct Inner {
@@ -64,7 +64,7 @@ impl Quarantine {
 
     /// Whether this node may vote for a candidate whose log ends at `candidate`. Also applies to its own
     /// candidacy.
-    pub(crate) fn may_elect(&self, candidate: LastEntry) -> bool {
+    pub fn may_elect(&self, candidate: LastEntry) -> bool {
         let inner = self.0.lock();
         match inner.stage {
             Some((_, Stage::Asking(_))) => false,
@@ -73,7 +73,7 @@ impl Quarantine {
         }
     }
 
-    pub(crate) fn note_committed(&self, committed: LastEntry) {
+    pub fn note_committed(&self, committed: LastEntry) {
         let mut inner = self.0.lock();
         inner.committed = inner.committed.max(committed);
     }
@@ -107,22 +107,5 @@ impl Quarantine {
 
     fn end(&self) {
         self.0.lock().stage = None;
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use openraft::LogId;
-
-    use super::*;
-
-    #[test]
-    fn no_node_helps_a_candidate_that_lacks_an_entry_known_to_be_committed() {
-        let quarantine = Quarantine::default();
-        let entry = |term, index| Some(LogId::new_term_index(term, index));
-        quarantine.note_committed(entry(2, 9));
-        quarantine.note_committed(entry(1, 3));
-        let candidates = [entry(1, 20), entry(2, 8), entry(2, 9), entry(3, 10)];
-        assert_eq!(candidates.map(|candidate| quarantine.may_elect(candidate)), [false, false, true, true]);
     }
 }

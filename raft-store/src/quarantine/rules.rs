@@ -10,7 +10,7 @@ use crate::types::TypeConfig;
 
 /// The vote and the last log entry of another node.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct VoterStatus {
+pub struct VoterStatus {
     pub vote: VoteOf<TypeConfig>,
     pub last: LastEntry,
     /// False if the answering node is also in quarantine.
@@ -20,24 +20,20 @@ pub(super) struct VoterStatus {
 /// The term and the log entry that a quarantined node must reach. They are upper bounds on the terms it voted
 /// in and the entries it helped to commit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct RecoveryTarget {
+pub struct RecoveryTarget {
     pub term: u64,
     pub last: LastEntry,
 }
 
 /// Returns the learners that must answer in addition to the voters. They matter only if this node is the sole
 /// voter: it commits alone, so any learner may hold an entry that this node has lost.
-pub(super) fn needed_learners(
-    me: u64,
-    voters: &BTreeSet<u64>,
-    members: impl Iterator<Item = u64>,
-) -> Vec<u64> {
+pub fn needed_learners(me: u64, voters: &BTreeSet<u64>, members: impl Iterator<Item = u64>) -> Vec<u64> {
     let is_only_voter = voters.iter().all(|id| *id == me);
     members.filter(|id| is_only_voter && *id != me).collect()
 }
 
 /// Computes the term and entry that this node must reach. Returns None while more answers are needed.
-pub(super) fn recovery_target(
+pub fn recovery_target(
     me: u64,
     voters: &BTreeSet<u64>,
     answers: &BTreeMap<u64, VoterStatus>,
@@ -56,60 +52,4 @@ pub(super) fn recovery_target(
         term: answers.values().map(|answer| answer.vote.leader_id.term).max().unwrap_or(0),
         last: answers.values().map(|answer| answer.last).max().flatten(),
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use openraft::LogId;
-
-    use super::*;
-
-    const ME: u64 = 1;
-
-    /// The bound when these nodes answer. All follow `leader` in term 4, and node N has N entries.
-    fn bound_of(voters: u64, leader: u64, sound: &[u64], unsound: &[u64]) -> Option<u64> {
-        let answer = |id: &u64| {
-            let vote = VoteOf::<TypeConfig>::new_committed(4, leader);
-            (
-                *id,
-                VoterStatus {
-                    vote,
-                    last: Some(LogId::new_term_index(4, *id)),
-                    is_healthy: sound.contains(id),
-                },
-            )
-        };
-        let found =
-            recovery_target(ME, &(1..=voters).collect(), &sound.iter().chain(unsound).map(answer).collect())?;
-        assert_eq!(found.term, 4);
-        found.last.map(|last| last.index)
-    }
-
-    #[test]
-    fn majority_does_not_count_this_node_or_others_in_quarantine() {
-        assert_eq!(bound_of(3, 2, &[2], &[]), None);
-        assert_eq!(bound_of(3, 2, &[2, 3], &[]), Some(3));
-        assert_eq!(bound_of(5, 2, &[2, 3], &[4]), None);
-        assert_eq!(bound_of(5, 2, &[2, 3, 4], &[]), Some(4));
-        // Node 9 is a learner.
-        assert_eq!(bound_of(3, 2, &[2, 9], &[]), None);
-    }
-
-    #[test]
-    fn majority_must_include_its_leader() {
-        assert_eq!(bound_of(5, 5, &[2, 3, 4], &[]), None);
-        assert_eq!(bound_of(5, ME, &[2, 3, 4], &[]), Some(4));
-    }
-
-    #[test]
-    fn only_voter_needs_all_learners() {
-        assert_eq!(needed_learners(ME, &[ME].into(), 1..=3), [2, 3]);
-        assert_eq!(needed_learners(ME, &[ME, 2, 3].into(), 1..=4), [0; 0]);
-    }
-
-    #[test]
-    fn answers_of_all_voters_are_enough() {
-        assert_eq!(bound_of(3, 2, &[], &[2, 3]), Some(3));
-        assert_eq!(bound_of(2, ME, &[2], &[]), Some(2));
-    }
 }

@@ -1,7 +1,9 @@
 //! Tests that the bytes of the log's records never change.
 
-use super::*;
-use crate::encoding::tests::{assert_as_ever, entries, log_id, vote};
+use codec::Error;
+use raft_store::internals::log::{LogSummary, Record};
+
+use super::encoding::{assert_as_ever, entries, log_id, vote};
 
 #[test]
 fn records_are_stored_as_ever() -> Result<(), Error> {

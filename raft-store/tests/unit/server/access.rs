@@ -6,16 +6,17 @@ use std::sync::Arc;
 
 use cluster_state::ClusterState;
 use domain::{NodeId, Right, RunId, TokenId};
+use raft_store::Bearer;
+use raft_store::internals::join::hash;
+use raft_store::internals::members::{MembersReply, MembersRequest};
+use raft_store::internals::network::{Connector, PEER_TIMEOUT};
+use raft_store::internals::wire::{self, ProposalResult, Request, Response};
+use raft_store::transport::Channel;
 use state_machine::Command;
 use tokio::io::AsyncReadExt;
 use transport::{Dialer, Identity, Protocol, ca};
 
 use super::alone::{Alone, ME, Result, caller, identity, register, report};
-use super::*;
-use crate::authorization::Bearer;
-use crate::connection::Connector;
-use crate::members::{MembersReply, MembersRequest, hash};
-use crate::wire::ProposalResult;
 
 const PEER: u64 = ME + 1;
 const ADMIN: &str = "troupe_admin";

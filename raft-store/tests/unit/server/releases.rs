@@ -2,12 +2,12 @@
 //! a store that knows of the old node, nor a caller that does not.
 
 use domain::{Refusal, Release, Reply, RepoId, Sealed};
+use raft_store::ProposeError;
+use raft_store::internals::network::PEER_TIMEOUT;
+use raft_store::internals::wire::{self, ProposalResult, Request, Response};
 use state_machine::{Command, Reseal};
 
 use super::alone::{Alone, ME, Result, caller, register};
-use super::*;
-use crate::ProposeError;
-use crate::wire::ProposalResult;
 
 const SECOND: Release = Release { major: 0, minor: 2 };
 

@@ -1,21 +1,25 @@
 //! Tests heartbeats and votes on links that open or answer more slowly than openraft waits.
 
+use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use openraft::Vote;
+use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
+use openraft::raft::{AppendEntriesRequest, VoteRequest, VoteResponse};
 use parking_lot::Mutex;
+use raft_store::disk::LocalDisk;
+use raft_store::internals::members::{AddressBook, JoinedCluster};
+use raft_store::internals::network::{Connector, Network};
+use raft_store::internals::quarantine::Quarantine;
+use raft_store::internals::wire::{self, AppendAnswer, Hello, Request, Response, Welcome};
+use raft_store::transport::{Channel, Transport};
+use raft_store::{NodeAddress, StateMachine};
 use tokio::io::DuplexStream;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
-
-use super::*;
-use crate::disk::LocalDisk;
-use crate::members::{AddressBook, JoinedCluster};
-use crate::state_machine::StateMachine;
-use crate::transport::{Channel, Transport};
-use crate::wire::{self, Hello, Welcome};
 
 /// The time limit of each call.
 const INTERVAL: Duration = Duration::from_millis(150);

@@ -1,17 +1,23 @@
-//! Tests that the bytes of Raft's records never change on the wire. `log/record/tests.rs` tests the stored
+//! Tests that the bytes of Raft's records never change on the wire. `log_record.rs` tests the stored
 //! ones with samples from here.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use domain::{RunId, Timestamp};
+use openraft::alias::{EntryOf, LogIdOf, SnapshotMetaOf, StoredMembershipOf, VoteOf};
+use openraft::raft::{
+    AppendEntriesRequest, SnapshotResponse, TransferLeaderError, TransferLeaderRequest, VoteRequest,
+    VoteResponse,
+};
+use openraft::{EntryPayload, Membership as RaftMembership};
+use raft_store::internals::encoding::{Encodable, Membership, Vote};
+use raft_store::internals::wire::{AppendAnswer, Request, Response};
+use raft_store::{NodeAddress, Proposal, TypeConfig};
 use state_machine::{Command, Entry};
 
-use super::*;
-use crate::wire::{Request, Response};
-
 /// Lines of `NAME HEX`.
-const GOLDEN: &str = include_str!("../../tests/golden/raft.txt");
+const GOLDEN: &str = include_str!("../golden/raft.txt");
 
 /// Compares an encoding with the golden one of the same name.
 pub(crate) fn assert_as_ever(name: &str, bytes: &[u8]) {
@@ -38,7 +44,8 @@ pub(crate) fn vote() -> VoteOf<TypeConfig> {
 pub(crate) fn membership() -> RaftMembership<u64, NodeAddress> {
     let node = |id: u64| NodeAddress { name: format!("n{id}"), cluster_addr: format!("h{id}:1") };
     let voters = vec![BTreeSet::from([1, 2]), BTreeSet::from([2, 300])];
-    RaftMembership::new(voters, BTreeMap::from([1, 2, 4, 300].map(|id| (id, node(id))))).unwrap()
+    RaftMembership::new(voters, BTreeMap::from([1, 2, 4, 300].map(|id| (id, node(id)))))
+        .expect("every voter has an address")
 }
 
 /// One entry of each kind.

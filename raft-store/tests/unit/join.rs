@@ -1,12 +1,16 @@
 //! Tests what a machine without a certificate may send to a real port: its size is limited, bad requests are
 //! refused with a reason, and they change nothing.
 
-use domain::TokenId;
+use std::time::Duration;
+
 use domain::limits::MAX_ADDRESS_BYTES;
+use domain::{NodeId, TokenId};
+use raft_store::internals::join::{JoinReply, JoinRequest, sign};
+use raft_store::{JoinError, JoinTicket, JoiningNode};
+use state_machine::Command;
 use transport::ca;
 
-use super::*;
-use crate::server::alone::{Alone, Result};
+use super::server::alone::{Alone, Result};
 
 const PATIENCE: Duration = Duration::from_secs(20);
 
@@ -55,8 +59,10 @@ async fn invalid_join_requests_are_refused_with_the_reason() -> Result {
     let good = newcomer(1, "one")?;
     let long = "x".repeat(MAX_ADDRESS_BYTES + 1);
     let large = "x".repeat(ca::MAX_REQUEST_BYTES + 1);
+    let token = ticket.to_string();
+    let secret = token.split('.').nth(1).ok_or("the token has no secret")?;
     let join_request = |name: &str, cluster_addr: &str, csr_pem: &str| {
-        let secret = ticket.secret().to_owned();
+        let secret = secret.to_owned();
         let node = NodeId(1);
         let name = name.to_owned();
         let cluster_addr = cluster_addr.to_owned();
@@ -101,9 +107,8 @@ async fn a_member_signs_for_whom_the_state_has_let_in_and_for_that_request_alone
             other => return Err(format!("{other:?}").into()),
         }
     }
-    let members = alone.store.membership();
     for (node, request) in [(NodeId(2), &second), (NodeId(1), &second)] {
-        let refused = members.sign(node, &request.csr_pem).await.err().ok_or("signed")?;
+        let refused = sign(&alone.store, node, &request.csr_pem).await.err().ok_or("signed")?;
         assert!(refused.to_string().contains("was not admitted with this request"), "{refused}");
     }
     // An invalid request admits nobody and does not use up the token.

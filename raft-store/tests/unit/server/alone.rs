@@ -4,19 +4,16 @@ use std::path::Path;
 use std::sync::Arc;
 
 use domain::{AttemptId, BootId, Capacity, Fence, JobId, NodeId, Resources, RunId, Timestamp, TokenId};
+use raft_store::clock::SystemClock;
+use raft_store::disk::LocalDisk;
+use raft_store::internals::members::{AddressBook, JoinedCluster};
+use raft_store::internals::network::{Connector, PEER_TIMEOUT};
+use raft_store::{Compaction, LogSizes, Options, StateMachine, Store, Timings, Voting};
 use state_machine::{AttemptReport, Command, NodeRegistration, Progress};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use transport::{Dialer, Identity, Limits, Link, Port, Protocol, ca};
-
-use super::PEER_TIMEOUT;
-use crate::clock::SystemClock;
-use crate::connection::Connector;
-use crate::disk::LocalDisk;
-use crate::members::{AddressBook, JoinedCluster};
-use crate::state_machine::StateMachine;
-use crate::{Compaction, LogSizes, Options, Store, Timings, Voting};
 
 pub(crate) type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error>>;
 

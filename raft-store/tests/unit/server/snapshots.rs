@@ -1,21 +1,23 @@
 //! Tests snapshots over a real link, good and bad ones. A bad snapshot is answered with an error, is not
 //! installed, and does not stop the node.
 
+use std::sync::Arc;
+
 use domain::{ClusterId, Timestamp, TokenId};
 use openraft::alias::{EntryOf, SnapshotMetaOf, VoteOf};
 use openraft::entry::RaftEntry;
 use openraft::storage::RaftStateMachine;
 use openraft::{EntryPayload, LogId, RaftSnapshotBuilder};
+use raft_store::disk::LocalDisk;
+use raft_store::internals::markers;
+use raft_store::internals::network::{Connector, PEER_TIMEOUT};
+use raft_store::internals::wire::{self, Request, Response, SNAPSHOT_CHUNK_BYTES};
+use raft_store::transport::Channel;
+use raft_store::{Proposal, StateMachine, TypeConfig};
 use state_machine::{Command, Entry};
+use tokio::io::AsyncWriteExt;
 
 use super::alone::{Alone, ME, Result, caller, identity};
-use super::*;
-use crate::Proposal;
-use crate::StateMachine;
-use crate::connection::Connector;
-use crate::disk::LocalDisk;
-use crate::markers;
-use crate::wire::SNAPSHOT_CHUNK_BYTES;
 
 const LEADER: u64 = 77;
 

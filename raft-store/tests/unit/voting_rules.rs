@@ -1,6 +1,15 @@
 //! Tests each rule alone, then all rules on every small cluster.
 
-use super::*;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use cluster_state::ClusterState;
+use domain::settings::MAX_VOTERS;
+use raft_store::internals::voting::{
+    Change, LeaderView, MAX_CAUGHT_UP_LAG, Peer, VotingRules, decide, has_quorum, is_reachable,
+    removal_objection, successor,
+};
+use raft_store::{NodeAddress, Voting};
 
 const ME: u64 = 1;
 

@@ -5,12 +5,12 @@
 use std::sync::Arc;
 
 use domain::{NodeId, Reply};
-use tokio::io::AsyncReadExt;
+use raft_store::internals::network::{Connector, IDLE_TIMEOUT, PEER_TIMEOUT};
+use raft_store::internals::wire::{self, MAX_FRAME, ProposalResult, Request, Response};
+use raft_store::transport::Channel;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::alone::{Alone, ME, Result, caller, identity, register, report};
-use super::*;
-use crate::connection::Connector;
-use crate::wire::{MAX_FRAME, ProposalResult};
 
 /// A node that leads its own cluster, and another member that calls it.
 struct Rig {
