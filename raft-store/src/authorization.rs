@@ -1,4 +1,6 @@
 //! Checks each proposed command against the token of its sender.
+//!
+//! The leader makes this check before it appends a command, whichever node has received the command first.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -25,11 +27,12 @@ impl Bearer {
         Self { secret: secret.into(), address: None.into() }
     }
 
-    /// Adds the client's address. Nodes before release 0.3 cannot read it, so it is left out until `release` says
-    /// that there are none.
+    /// Adds the client's address, if the cluster's agreed `release` allows it. Nodes before release 0.3
+    /// cannot read the address.
     #[must_use]
     pub fn with_address(self, address: Option<IpAddr>, release: Release) -> Self {
-        Self { address: address.filter(|_| release.has(Capability::AuditLog)).into(), ..self }
+        let address = address.filter(|_| release.has(Capability::AuditLog));
+        Self { address: address.into(), ..self }
     }
 
     #[must_use]
@@ -49,6 +52,7 @@ impl fmt::Debug for Bearer {
     }
 }
 
+/// A command that the leader has not checked yet.
 #[derive(Debug, Clone)]
 pub(crate) struct PendingCommand {
     pub command: Arc<Command>,
@@ -70,10 +74,11 @@ pub(crate) fn group(pending: Vec<PendingCommand>) -> Vec<CommandGroup> {
     let mut groups: Vec<CommandGroup> = Vec::new();
     for PendingCommand { command, bearer } in pending {
         match groups.last_mut() {
-            Some((last, commands)) if *last == bearer => commands.push(command),
+            Some((last_bearer, commands)) if *last_bearer == bearer => commands.push(command),
             _ => groups.push((bearer, vec![command])),
         }
     }
+
     groups
 }
 
@@ -88,8 +93,12 @@ pub(crate) enum CommandOrigin {
     Guest,
 }
 
-/// The token that allows a command, and the address that it came from.
-pub(crate) type Sender = (TokenId, Option<IpAddr>);
+/// The token that allows a command, and the address of the client that presented it.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Sender {
+    pub token: TokenId,
+    pub address: Option<IpAddr>,
+}
 
 /// A command and its authorisation result: its sender if it needs a token, or a denial.
 pub(crate) type CheckedCommand = (Arc<Command>, Result<Option<Sender>, Denial>);
@@ -97,35 +106,45 @@ pub(crate) type CheckedCommand = (Arc<Command>, Result<Option<Sender>, Denial>);
 impl CommandOrigin {
     /// Checks whether the sender may propose each command. Returns the results in the original order.
     pub(crate) fn authorize(self, state: &ClusterState, groups: Vec<CommandGroup>) -> Vec<CheckedCommand> {
+        let member = match self {
+            Self::Member(node) => Some(node),
+            Self::Here | Self::Guest => None,
+        };
+
         let mut checked = Vec::new();
         for (bearer, commands) in groups {
-            let member = match self {
-                Self::Member(node) => Some(node),
-                Self::Here | Self::Guest => None,
-            };
-            let asker = state.requester(member, bearer.as_ref().map(Bearer::hash));
+            let requester = state.requester(member, bearer.as_ref().map(Bearer::hash));
             let address = bearer.as_ref().and_then(|bearer| *bearer.address);
-            let authorize = |command: &Command| {
-                let needs_token = matches!(command.authority(), Authority::Person(..));
-                if self == Self::Here && !(needs_token && bearer.is_some()) {
-                    return Ok(None);
+
+            for command in commands {
+                if self.is_trusted(&command, bearer.as_ref()) {
+                    checked.push((command, Ok(None)));
+                    continue;
                 }
-                match state_machine::authorise(state, &asker, command) {
+
+                let sender = match state_machine::authorise(state, &requester, &command) {
+                    Ok(Some(token)) if state.forwards_tokens() => Ok(Some(Sender { token, address })),
+                    // Either no token is needed, or older nodes remain that cannot decode an entry with a
+                    // token id.
+                    Ok(_) => Ok(None),
                     // Nodes of release 0.1 forward commands without a token.
                     Err(Denial::NoToken(_) | Denial::NoJoinToken)
                         if member.is_some() && !state.forwards_tokens() =>
                     {
                         Ok(None)
                     }
-                    // Omit the token id while older nodes remain: they cannot decode entries that have one.
-                    checked => Ok(checked?.filter(|_| state.forwards_tokens()).map(|token| (token, address))),
-                }
-            };
-            checked.extend(commands.into_iter().map(|command| {
-                let allowed = authorize(&command);
-                (command, allowed)
-            }));
+                    Err(denial) => Err(denial),
+                };
+                checked.push((command, sender));
+            }
         }
+
         checked
+    }
+
+    /// Whether the command needs no check: it comes from the leader's own process, and not from a person.
+    fn is_trusted(self, command: &Command, bearer: Option<&Bearer>) -> bool {
+        let is_from_person = matches!(command.authority(), Authority::Person(..)) && bearer.is_some();
+        self == Self::Here && !is_from_person
     }
 }

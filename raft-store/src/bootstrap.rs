@@ -33,10 +33,12 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(200);
 /// The name of the file in the first leader's data directory that receives the initial admin token.
 pub const TOKEN_FILE: &str = "admin-token";
 
+/// What a node needs to form a cluster with its seeds.
 pub(crate) struct Bootstrap {
     pub store: WeakStore,
     pub raft: RaftHandle,
-    pub caller: Connector,
+    pub connector: Connector,
+    /// What this node says about itself when it is probed.
     pub me: Probe,
     pub clock: SharedClock,
     pub disk: SharedDisk,
@@ -50,38 +52,76 @@ pub(crate) struct Bootstrap {
 }
 
 /// Forms a cluster with the seeds if this node is new. Returns once the cluster has an id.
-pub(crate) async fn run(plan: Bootstrap) {
+pub(crate) async fn run(bootstrap: Bootstrap) {
     // A node that joined with a token must not form a cluster. It waits for the leader to contact it.
-    let may_found = plan.caller.joined.0.is_none();
-    let mut errors = ErrorLog::default();
-    while !plan.raft.is_initialized().await.unwrap_or(true) {
+    let may_found = bootstrap.connector.joined.0.is_none();
+
+    let mut errors = LastError::default();
+
+    while !bootstrap.raft.is_initialized().await.unwrap_or(true) {
         if !may_found {
             tokio::time::sleep(PROBE_INTERVAL).await;
             continue;
         }
-        match plan.find_founding_members(&mut errors).await {
+
+        match bootstrap.find_founding_members(&mut errors).await {
             Some(members) => {
-                let first = members.keys().next() == Some(&plan.me.node);
-                if first && let Err(error) = plan.initialize(members).await {
+                let has_lowest_id = members.keys().next() == Some(&bootstrap.me.node);
+                if has_lowest_id && let Err(error) = bootstrap.initialize(members).await {
                     tracing::error!(%error, "failed to initialise the cluster");
                 }
             }
-            None => tracing::debug!(expect = plan.me.expect, "waiting for the other nodes of a new cluster"),
+            None => {
+                tracing::debug!(expect = bootstrap.me.expect, "waiting for the other nodes of a new cluster")
+            }
         }
         tokio::time::sleep(PROBE_INTERVAL).await;
     }
-    plan.record_membership().await;
+
+    bootstrap.record_membership().await;
     if may_found {
-        plan.commit_cluster_id().await;
+        bootstrap.commit_cluster_id().await;
     }
 }
 
 impl Bootstrap {
     /// Probes the seeds. Returns the new cluster's members if exactly the expected number answer, all are
     /// new, and all see the same set of nodes.
-    async fn find_founding_members(&self, errors: &mut ErrorLog) -> Option<BTreeMap<u64, NodeAddress>> {
+    async fn find_founding_members(&self, errors: &mut LastError) -> Option<BTreeMap<u64, NodeAddress>> {
+        let NewNodes { found, views } = self.probe_seeds(errors).await?;
+        let ids: Vec<u64> = found.keys().copied().collect();
+        let is_complete = ids.len() as u64 == self.me.expect;
+
+        if is_complete && *self.founders.borrow() != ids {
+            if let Err(error) = self.save_founders(ids.clone()).await {
+                errors.log_once(format!("cannot write in {}: {error}", self.data_dir.display()));
+                return None;
+            }
+            self.founders.send_replace(ids.clone());
+        }
+        self.visible_nodes.send_replace(ids.clone());
+
+        if ids.len() as u64 > self.me.expect {
+            errors.log_once(format!(
+                "found {} new nodes, but cluster.bootstrap_expect is {}: no cluster is formed until the \
+                 numbers match",
+                ids.len(),
+                self.me.expect
+            ));
+        } else {
+            *errors = LastError::default();
+        }
+
+        let all_agree = is_complete && views.iter().all(|view| *view == ids);
+        (planted::is(Bug::BeginWithFewer) || all_agree).then_some(found)
+    }
+
+    /// Probes each seed once, and skips those that do not answer. Returns None if an answer shows that this
+    /// node must not form a cluster now.
+    async fn probe_seeds(&self, errors: &mut LastError) -> Option<NewNodes> {
         let mut found = BTreeMap::from([(self.me.node, address(&self.me))]);
         let mut views = Vec::new();
+
         for seed in self.seeds.iter().filter(|seed| **seed != self.me.cluster_addr) {
             let probe = match self.probe(seed).await {
                 Ok(probe) => probe,
@@ -95,10 +135,12 @@ impl Bootstrap {
                     continue;
                 }
             };
+
             // The seed is this node itself, under a different address.
             if (probe.node, &probe.name) == (self.me.node, &self.me.name) {
                 continue;
             }
+
             if probe.initialized && self.founders.borrow().contains(&probe.node) {
                 // The seed has already formed a cluster that includes this node, and will contact it soon.
                 return None;
@@ -113,6 +155,7 @@ impl Bootstrap {
                 ));
                 return None;
             }
+
             if probe.expect != self.me.expect {
                 errors.log_once(format!(
                     "{} at {seed} expects {} nodes for a new cluster, this node expects {}: \
@@ -121,9 +164,9 @@ impl Bootstrap {
                 ));
                 return None;
             }
-            if let Some(duplicate) =
-                found.insert(probe.node, address(&probe)).filter(|duplicate| duplicate.name != probe.name)
-            {
+
+            let same_id = found.insert(probe.node, address(&probe));
+            if let Some(duplicate) = same_id.filter(|other| other.name != probe.name) {
                 errors.log_once(format!(
                     "{duplicate} and {} at {seed} have the same node id: a data directory was copied; empty one \
                      of the two",
@@ -133,32 +176,14 @@ impl Bootstrap {
             }
             views.push(probe.visible_nodes);
         }
-        let ids: Vec<u64> = found.keys().copied().collect();
-        if ids.len() as u64 == self.me.expect && *self.founders.borrow() != ids {
-            let disk = Arc::clone(&self.disk);
-            let data_dir = self.data_dir.clone();
-            let nodes = ids.clone();
-            let save_founders = move || markers::save_founders(&*disk, &data_dir, &nodes);
-            if let Err(error) = disk::blocking(&*self.disk, save_founders).await {
-                errors.log_once(format!("cannot write in {}: {error}", self.data_dir.display()));
-                return None;
-            }
-            self.founders.send_replace(ids.clone());
-        }
-        self.visible_nodes.send_replace(ids.clone());
-        if ids.len() as u64 > self.me.expect {
-            errors.log_once(format!(
-                "found {} new nodes, but cluster.bootstrap_expect is {}: no cluster is formed until the \
-                 numbers match",
-                ids.len(),
-                self.me.expect
-            ));
-        } else {
-            *errors = ErrorLog::default();
-        }
-        let agreed = planted::is(Bug::BeginWithFewer)
-            || ids.len() as u64 == self.me.expect && views.iter().all(|view| *view == ids);
-        agreed.then_some(found)
+
+        Some(NewNodes { found, views })
+    }
+
+    async fn save_founders(&self, ids: Vec<u64>) -> io::Result<()> {
+        let disk = Arc::clone(&self.disk);
+        let data_dir = self.data_dir.clone();
+        disk::blocking(&*self.disk, move || markers::save_founders(&*disk, &data_dir, &ids)).await
     }
 
     /// Marks the data directory as a member's, because other nodes now rely on this node's votes and entries.
@@ -172,12 +197,13 @@ impl Bootstrap {
     }
 
     async fn probe(&self, seed: &str) -> io::Result<Probe> {
-        let mut link = self.caller.open(seed, None).await?;
+        let mut link = self.connector.open(seed, None).await?;
         let ask = async {
             wire::send(&mut link.stream, &Request::Probe).await?;
             wire::receive(&mut link.stream).await
         };
-        match tokio::time::timeout(self.caller.connect_timeout, ask).await {
+
+        match tokio::time::timeout(self.connector.connect_timeout, ask).await {
             Ok(Ok(Response::Probe(probe))) => Ok(probe),
             Ok(Ok(other)) => Err(io::Error::other(format!("unexpected response: {other:?}"))),
             Ok(Err(error)) => Err(error),
@@ -191,6 +217,7 @@ impl Bootstrap {
     ) -> Result<(), RaftError<TypeConfig, InitializeError<TypeConfig>>> {
         tracing::info!(members = members.len(), "initialising a new cluster");
         match self.raft.initialize(members).await {
+            // Another node has initialised this one in the meantime.
             Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
             other => other,
         }
@@ -204,6 +231,7 @@ impl Bootstrap {
             if store.state().cluster.is_some() {
                 return;
             }
+
             let leads = store.leadership().borrow().is_me;
             if leads {
                 match self.try_commit(&store).await {
@@ -211,25 +239,30 @@ impl Bootstrap {
                     Err(error) => tracing::warn!(%error, "failed to commit the cluster id; retrying"),
                 }
             }
+
             drop(store);
             tokio::time::sleep(PROBE_INTERVAL).await;
         }
     }
 
+    /// Proposes the cluster's id and its first token.
     async fn try_commit(&self, store: &Store) -> io::Result<()> {
         let path = self.data_dir.join(TOKEN_FILE);
         let disk = Arc::clone(&self.disk);
         let file = path.clone();
         let secret = disk::blocking(&*self.disk, move || load_or_create_secret(&*disk, &file)).await?;
+
         let token_hash: [u8; 32] = Sha256::digest(&secret).into();
         let at = self.clock.now();
         let command = Command::from(state_machine::InitCluster {
-            cluster: ClusterId::from_parts(at, random()),
-            token: TokenId::from_parts(at, random()),
+            cluster: ClusterId::from_parts(at, random_u128()),
+            token: TokenId::from_parts(at, random_u128()),
             token_hash,
         });
         let committed = store.propose(command).await.map_err(io::Error::other)?;
+
         match committed.reply {
+            // Another leader's token was committed first, so the secret in this node's file is useless.
             Reply::Refused(_) if store.state().find_token(&token_hash).is_none() => self.disk.remove(&path),
             _ => {
                 tracing::info!(path = %path.display(), "formed a cluster; its admin token is in this file");
@@ -239,11 +272,19 @@ impl Bootstrap {
     }
 }
 
+/// The result of one round of probes.
+struct NewNodes {
+    /// The new nodes that have answered, and this node.
+    found: BTreeMap<u64, NodeAddress>,
+    /// For each answer, the ids of the new nodes that its sender can reach.
+    views: Vec<Vec<u64>>,
+}
+
 /// Remembers the last logged error, so that every probe round does not repeat it.
 #[derive(Debug, Default)]
-struct ErrorLog(String);
+struct LastError(String);
 
-impl ErrorLog {
+impl LastError {
     fn log_once(&mut self, why: String) {
         if self.0 != why {
             tracing::error!("{why}");
@@ -256,12 +297,12 @@ fn address(probe: &Probe) -> NodeAddress {
     NodeAddress { name: probe.name.clone(), cluster_addr: probe.cluster_addr.clone() }
 }
 
-fn random() -> u128 {
+fn random_u128() -> u128 {
     u128::from(Random.next_u64()) << 64 | u128::from(Random.next_u64())
 }
 
 fn new_secret() -> String {
-    format!("troupe_{:032x}{:032x}", random(), random())
+    format!("troupe_{:032x}{:032x}", random_u128(), random_u128())
 }
 
 /// Returns the admin token's secret from the file, or creates the file. An existing secret is reused, because

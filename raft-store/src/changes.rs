@@ -8,6 +8,7 @@ use domain::{Change, ChangeId, LogIndex};
 
 /// The oldest changes are evicted when the ring holds this many.
 pub const CAPACITY: usize = 65_536;
+// A full ring takes at most 4 MiB.
 const _: () = assert!(CAPACITY * size_of::<Change>() <= 4 << 20);
 
 /// The result of [`crate::Store::changes_after`].
@@ -35,13 +36,15 @@ impl ChangeRing {
         Self { horizon: ChangeId::end_of(index), changes: VecDeque::new() }
     }
 
+    /// Appends changes, and evicts the oldest ones to make room.
     pub fn extend(&mut self, batch: &[Change]) {
         // Allocate the full capacity once. The operating system commits the pages only when they are written.
         self.changes.reserve_exact(CAPACITY - self.changes.len());
+
         for part in batch.chunks(CAPACITY) {
             let excess = (self.changes.len() + part.len()).saturating_sub(CAPACITY);
-            if let Some(last) = self.changes.drain(..excess).next_back() {
-                self.horizon = last.id;
+            if let Some(newest_evicted) = self.changes.drain(..excess).next_back() {
+                self.horizon = newest_evicted.id;
             }
             self.changes.extend(part);
         }
@@ -51,10 +54,14 @@ impl ChangeRing {
         self.changes.back().map_or(self.horizon, |change| change.id)
     }
 
+    /// Returns up to `limit` changes that follow `id`.
     pub fn after(&self, id: ChangeId, limit: usize) -> Changes {
         let first = self.changes.partition_point(|change| change.id <= id);
         let items: Vec<_> = self.changes.range(first..).take(limit).copied().collect();
+
+        let gap = (id < self.horizon).then_some(self.horizon);
+        // An empty result still moves the reader past the gap, so that the gap is reported once.
         let next = items.last().map_or(id.max(self.horizon), |change| change.id);
-        Changes { gap: (id < self.horizon).then_some(self.horizon), items, next }
+        Changes { gap, items, next }
     }
 }

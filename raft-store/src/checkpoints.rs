@@ -15,17 +15,23 @@ pub const KEPT_PER_STRIDE: usize = 3;
 /// Hashes of the state by log index.
 pub type StateHashes = BTreeMap<LogIndex, u64>;
 
+/// For each stride, the latest log indexes with their state hashes, oldest first.
 #[derive(Debug, Default)]
 pub struct Checkpoints([VecDeque<(LogIndex, u64)>; STRIDES.len()]);
 
 impl Checkpoints {
+    /// Whether a hash is kept at this index. The smallest stride divides the others.
     pub fn is_due(index: LogIndex) -> bool {
         index.is_multiple_of(STRIDES[0])
     }
 
     pub fn record(&mut self, index: LogIndex, state: &ClusterState) {
         let hash = state.hash();
-        for (kept, _) in self.0.iter_mut().zip(STRIDES).filter(|(_, stride)| index.is_multiple_of(*stride)) {
+
+        for (kept, stride) in self.0.iter_mut().zip(STRIDES) {
+            if !index.is_multiple_of(stride) {
+                continue;
+            }
             if kept.len() == KEPT_PER_STRIDE {
                 kept.pop_front();
             }

@@ -58,7 +58,7 @@ pub struct Client {
     bearer: Bearer,
     proposals: Proposals,
     leadership: watch::Receiver<Leadership>,
-    standings: watch::Receiver<Vec<NodeRaftStatus>>,
+    statuses: watch::Receiver<Vec<NodeRaftStatus>>,
     shutdown: CancellationToken,
     tasks: TaskTracker,
 }
@@ -69,7 +69,7 @@ impl Client {
     pub fn open(options: ClientOptions) -> Self {
         // Use a random id, because nodes refuse a caller that uses a member's id with another certificate.
         let from = rand::random();
-        let caller = Connector {
+        let connector = Connector {
             transport: options.transport,
             disk: Arc::new(LocalDisk),
             from,
@@ -80,36 +80,44 @@ impl Client {
             connect_timeout: REQUEST_TIMEOUT,
             guest: true,
         };
+
         let tasks = TaskTracker::new();
         let shutdown = CancellationToken::new();
-        let (leaders, leadership) = watch::channel(Leadership::default());
+
+        let (leadership_sender, leadership) = watch::channel(Leadership::default());
         let silent = |addr: &String| NodeRaftStatus { addr: addr.clone(), leader: None, applied: 0 };
-        let (all, standings) = watch::channel(options.nodes.iter().map(silent).collect());
-        let leaders = Arc::new(leaders);
-        let all = Arc::new(all);
-        for (number, addr) in options.nodes.into_iter().enumerate() {
-            let ask = poll_leader(caller.clone(), addr, number, Arc::clone(&leaders), Arc::clone(&all));
+        let (status_sender, statuses) = watch::channel(options.nodes.iter().map(silent).collect());
+        for (position, addr) in options.nodes.into_iter().enumerate() {
+            let poll = poll_node(
+                connector.clone(),
+                addr,
+                position,
+                leadership_sender.clone(),
+                status_sender.clone(),
+            );
             let shutdown = shutdown.clone();
             tasks.spawn(async move {
                 tokio::select! {
                     () = shutdown.cancelled() => {}
-                    () = ask => {}
+                    () = poll => {}
                 }
             });
         }
+
         let (proposals, pending) = Proposals::channel(options.propose);
         let proposer = Proposer {
             raft: None,
             // Unused: the leader timestamps the commands.
             clock: Arc::new(ClusterClock::new(Arc::new(SystemClock))),
-            caller,
+            connector,
             leadership: leadership.clone(),
             // Free space on this machine does not matter: the leader checks its own disk.
             space: watch::channel(Space::default()).1,
             forward_timeout: options.propose,
         };
         tasks.spawn(proposer.run(pending, shutdown.clone()));
-        Self { bearer: options.bearer, proposals, leadership, standings, shutdown, tasks }
+
+        Self { bearer: options.bearer, proposals, leadership, statuses, shutdown, tasks }
     }
 
     /// Proposes a command with the client's token, as [`crate::AuthorizedStore::propose`] does.
@@ -127,9 +135,10 @@ impl Client {
         self.leadership.clone()
     }
 
+    /// Watches what each node last reported, in the order of [`ClientOptions::nodes`].
     #[must_use]
     pub fn node_statuses(&self) -> watch::Receiver<Vec<NodeRaftStatus>> {
-        self.standings.clone()
+        self.statuses.clone()
     }
 
     /// Stops all tasks and closes the links. Later proposals through any clone are refused.
@@ -140,19 +149,20 @@ impl Client {
     }
 }
 
-/// Polls one node for its Raft status, and publishes the status and the leader. Never returns.
-async fn poll_leader(
-    caller: Connector,
+/// Polls one node for its Raft status, and publishes the status and the leader. Never returns. `position` is
+/// the node's place in `statuses`.
+async fn poll_node(
+    connector: Connector,
     addr: String,
-    number: usize,
-    leaders: Arc<watch::Sender<Leadership>>,
-    standings: Arc<watch::Sender<Vec<NodeRaftStatus>>>,
+    position: usize,
+    leadership: watch::Sender<Leadership>,
+    statuses: watch::Sender<Vec<NodeRaftStatus>>,
 ) {
-    let mut connection = Connection::to_any(caller, addr);
+    let mut connection = Connection::to_any(connector, addr);
     loop {
-        let next = Instant::now() + LEADER_POLL_INTERVAL;
+        let next_poll = Instant::now() + LEADER_POLL_INTERVAL;
         let answer = match connection.call(&Request::Standing, REQUEST_TIMEOUT).await {
-            Ok(Response::Standing(standing)) => Some(standing),
+            Ok(Response::Standing(status)) => Some(status),
             Ok(other) => {
                 tracing::debug!(?other, "unexpected response to a request for the leader");
                 None
@@ -162,31 +172,40 @@ async fn poll_leader(
                 None
             }
         };
-        publish(&leaders, answer.as_ref());
-        standings.send_if_modified(|all| update_status(&mut all[number], answer.as_ref()));
-        tokio::time::sleep_until(next).await;
+
+        if let Some(status) = &answer {
+            publish_leader(&leadership, status);
+        }
+        statuses.send_if_modified(|all| update_status(&mut all[position], answer.as_ref()));
+
+        tokio::time::sleep_until(next_poll).await;
     }
 }
 
-fn publish(leaders: &watch::Sender<Leadership>, answer: Option<&RaftStatus>) {
-    let Some((standing, leader)) = answer.and_then(|standing| Some((standing, standing.leader.clone()?)))
-    else {
-        return;
-    };
-    leaders.send_if_modified(|known| {
-        let newer = standing.term > known.term || known.leader.is_none();
-        if newer {
-            *known = Leadership { term: standing.term, leader: Some(leader), is_me: false };
+/// Publishes the leader that a node has reported, if it is the first one or belongs to a later term.
+fn publish_leader(leadership: &watch::Sender<Leadership>, status: &RaftStatus) {
+    let Some(leader) = status.leader.clone() else { return };
+
+    leadership.send_if_modified(|known| {
+        let is_newer = status.term > known.term || known.leader.is_none();
+        if is_newer {
+            *known = Leadership { term: status.term, leader: Some(leader), is_me: false };
         }
-        newer
+        is_newer
     });
 }
 
-fn update_status(standing: &mut NodeRaftStatus, answer: Option<&RaftStatus>) -> bool {
-    let leader =
-        answer.and_then(|now| now.leader.as_ref().map(|(_, leader)| (now.term, leader.name.clone())));
-    let applied = answer.map_or(standing.applied, |now| now.applied);
-    let changed = (&standing.leader, standing.applied) != (&leader, applied);
-    (standing.leader, standing.applied) = (leader, applied);
+/// Records a node's answer, and returns whether it differs from the last one. A silent node keeps its applied
+/// index.
+fn update_status(known: &mut NodeRaftStatus, answer: Option<&RaftStatus>) -> bool {
+    let leader = answer.and_then(|status| {
+        let (_, address) = status.leader.as_ref()?;
+        Some((status.term, address.name.clone()))
+    });
+    let applied = answer.map_or(known.applied, |status| status.applied);
+
+    let changed = known.leader != leader || known.applied != applied;
+    known.leader = leader;
+    known.applied = applied;
     changed
 }

@@ -45,10 +45,12 @@ impl Reading {
         Self { time, at: Instant::now() }
     }
 
-    /// Dates an answer that has just arrived for a question sent at `asked`. None if it took too long to be of use.
+    /// Dates an answer that has just arrived for a question sent at `asked`. None if it took too long to be
+    /// of use.
     #[must_use]
     pub fn from_answer(time: Timestamp, asked: Instant) -> Option<Self> {
         let took = asked.elapsed();
+        // The other clock was most likely read half-way between question and answer.
         (took <= MAX_READING_TIME).then_some(Self { time, at: asked + took / 2 })
     }
 
@@ -59,12 +61,15 @@ impl Reading {
     }
 }
 
-/// The cluster's time. It is the machine's as long as the two agree. Otherwise it runs on steadily from the last
-/// comparison, so a jump of the machine's clock has no effect until the voters confirm it.
+/// The cluster's time, as this node knows it.
+///
+/// The node compares its clock with the other nodes' at intervals. While the machine's clock agrees with the
+/// last comparison, it is used as it is. Otherwise the time is counted on from that comparison, so a jump of
+/// the machine's clock has no effect until the voters confirm it.
 #[derive(Debug)]
 pub struct ClusterClock {
     machine: SharedClock,
-    /// None until the first comparison.
+    /// The cluster's time at the last comparison. None until the first one.
     confirmed: watch::Sender<Option<Reading>>,
 }
 
@@ -74,11 +79,12 @@ impl ClusterClock {
         Self { machine, confirmed: watch::Sender::new(None) }
     }
 
-    /// Takes a reading for the cluster's time.
+    /// Records the result of a comparison. Logs when the machine's clock becomes wrong, or right again.
     pub fn set(&self, reading: Reading) {
-        let was_wrong = self.confirmed_error().is_some();
+        let was_wrong = self.skew_millis().is_some();
         self.confirmed.send_replace(Some(reading));
-        match self.confirmed_error() {
+
+        match self.skew_millis() {
             Some(ahead_millis) if !was_wrong => {
                 tracing::warn!(
                     ahead_millis,
@@ -90,19 +96,22 @@ impl ClusterClock {
         }
     }
 
-    /// Returns by how many milliseconds the machine's clock is ahead of the cluster's time, or 0 if they agree.
+    /// Returns by how many milliseconds the machine's clock is ahead of the cluster's time, or 0 if they
+    /// agree.
     #[must_use]
     pub fn error_millis(&self) -> i64 {
-        self.confirmed_error().unwrap_or(0)
+        self.skew_millis().unwrap_or(0)
     }
 
-    /// Converts a recent time that another process on this machine has read. The machine's clock may have been right
-    /// then.
+    /// Converts a recent time from this machine's clock, read by another process, to the cluster's time.
     #[must_use]
     pub fn correct(&self, at: Timestamp) -> Timestamp {
-        let Some(error) = self.confirmed_error() else { return at };
-        let is_wrong = at.0.abs_diff(self.machine_time().0) < error.unsigned_abs() / 2;
-        if is_wrong { Timestamp(at.0.saturating_add_signed(-error)) } else { at }
+        let Some(error) = self.skew_millis() else { return at };
+
+        // The clock may have jumped after `at` was read. Then `at` is far from what it shows now, and needs
+        // no change.
+        let was_read_after_jump = at.0.abs_diff(self.machine_time().0) < error.unsigned_abs() / 2;
+        if was_read_after_jump { Timestamp(at.0.saturating_add_signed(-error)) } else { at }
     }
 
     #[must_use]
@@ -113,9 +122,9 @@ impl ClusterClock {
     /// Returns the cluster's time, or None before the first comparison.
     #[must_use]
     pub fn confirmed_time(&self) -> Option<Timestamp> {
-        let steady = self.confirmed.borrow().map(Reading::now)?;
+        let cluster = self.confirmed.borrow().map(Reading::now)?;
         let machine = self.machine_time();
-        Some(if agree(machine, steady) { machine } else { steady })
+        Some(if agree(machine, cluster) { machine } else { cluster })
     }
 
     /// Waits for the first comparison.
@@ -126,10 +135,12 @@ impl ClusterClock {
         }
     }
 
-    fn confirmed_error(&self) -> Option<i64> {
-        let steady = self.confirmed.borrow().map(Reading::now)?;
+    /// Returns how far the machine's clock is ahead of the cluster's time. None if they agree or were never
+    /// compared.
+    fn skew_millis(&self) -> Option<i64> {
+        let cluster = self.confirmed.borrow().map(Reading::now)?;
         let machine = self.machine_time();
-        (!agree(machine, steady)).then(|| machine.0.wrapping_sub(steady.0).cast_signed())
+        (!agree(machine, cluster)).then(|| machine.0.wrapping_sub(cluster.0).cast_signed())
     }
 }
 

@@ -1,4 +1,7 @@
-//! A connection to another node. It is opened when first needed and dropped after any error.
+//! Opens links to other nodes and sends requests over them.
+//!
+//! A [`Connector`] dials and greets. A [`Connection`] keeps a link to one node: it opens the link when it is
+//! first needed, and drops it after any error.
 
 use std::fmt;
 use std::future::Future;
@@ -32,12 +35,15 @@ const MIN_INSTALL_BYTES_PER_SECOND: u64 = 8 * 1024 * 1024;
 const MIN_APPEND_TIMEOUT: Duration = Duration::from_secs(2);
 /// The slowest expected network speed. Used to scale an append's timeout with its size.
 const MIN_NETWORK_BYTES_PER_SECOND: u64 = 1024 * 1024;
+/// From this version of the protocol on, a greeting names the sender's process.
+const FIRST_VERSION_WITH_BOOT: u16 = 2;
 
 /// Opens Raft links and introduces this node to the peer with its node id and cluster id.
 #[derive(Debug, Clone)]
 pub struct Connector {
     pub transport: Arc<dyn Transport>,
     pub disk: SharedDisk,
+    /// This node's id.
     pub from: u64,
     /// None for a caller that is not a node's process.
     pub boot: Option<BootId>,
@@ -51,6 +57,7 @@ pub struct Connector {
 }
 
 impl Connector {
+    /// Returns the id of this node's cluster, if it knows one yet.
     pub(crate) fn cluster(&self) -> Option<ClusterId> {
         self.view.current().state.cluster.or(self.joined.0)
     }
@@ -58,17 +65,23 @@ impl Connector {
     /// Opens a link and exchanges the greeting. If `target` (id and name) is set, the peer must be that node.
     pub async fn open(&self, addr: &str, target: Option<(u64, &str)>) -> io::Result<Channel> {
         let name = target.map(|(_, name)| name);
-        let found = target.and_then(|(id, _)| self.addresses.find(id));
-        let addr = found.as_deref().unwrap_or(addr);
+        // The member may have moved since `addr` was recorded.
+        let latest_addr = target.and_then(|(id, _)| self.addresses.find(id));
+        let addr = latest_addr.as_deref().unwrap_or(addr);
+
+        // A greeting without a target id is what marks this side as a guest.
         let target_id = target.map(|(id, _)| id).filter(|_| !self.guest);
-        let record_refusal = |why: Option<String>| target_id.map(|id| self.addresses.set_refusal(id, why));
-        let mut link = self
-            .transport
-            .dial(addr, name, self.connect_timeout)
-            .await
-            .inspect_err(|_| _ = record_refusal(None))?;
+        let record_refusal = |why: Option<String>| {
+            if let Some(id) = target_id {
+                self.addresses.set_refusal(id, why);
+            }
+        };
+
+        let dialled = self.transport.dial(addr, name, self.connect_timeout).await;
+        let mut link = dialled.inspect_err(|_| record_refusal(None))?;
         let welcome = self.greet(&mut link, target_id).await?;
         record_refusal(welcome.refused.clone());
+
         match welcome.refused {
             None => Ok(link),
             Some(why) => Err(io::Error::new(
@@ -78,9 +91,11 @@ impl Connector {
         }
     }
 
+    /// Sends the greeting on a new link, and returns the answer, which may be a refusal.
     pub(crate) async fn greet(&self, link: &mut Channel, target: Option<u64>) -> io::Result<Welcome> {
-        let boot = self.boot.filter(|_| link.version >= 2).into();
+        let boot = self.boot.filter(|_| link.version >= FIRST_VERSION_WITH_BOOT).into();
         let hello = Hello { cluster: self.cluster(), from: self.from, target, boot };
+
         let greet = async {
             wire::send(&mut link.stream, &hello).await?;
             wire::receive(&mut link.stream).await
@@ -100,7 +115,7 @@ pub(crate) async fn with_timeout<T>(
 /// A connection to one node. It is opened again after an error.
 #[derive(Debug)]
 pub(crate) struct Connection {
-    caller: Connector,
+    connector: Connector,
     /// The id of the node to connect to. None accepts any node at the address.
     target: Option<u64>,
     address: NodeAddress,
@@ -109,22 +124,45 @@ pub(crate) struct Connection {
     frame: Frame,
 }
 
-/// An open link and the time of its last use.
-type IdleLink = (Channel, Instant);
+/// An open link with no request in progress.
+#[derive(Debug)]
+struct IdleLink {
+    link: Channel,
+    last_used: Instant,
+}
 
-/// An in-progress connect or request that outlives the call that started it. A vote or a heartbeat is abandoned after
-/// one interval, but on a slow network or a busy machine the exchange can take several. If each call started
-/// over with a new link, no heartbeat would ever succeed.
+impl IdleLink {
+    /// Returns the link unless it has been idle too long or is closed.
+    fn into_reusable(mut self) -> Option<Channel> {
+        if self.last_used.elapsed() >= MAX_IDLE_REUSE {
+            return None;
+        }
+
+        // No response is pending, so a read that is ready at once means that the peer has closed the link.
+        let mut byte = [0];
+        let read = self.link.stream.read(&mut byte).now_or_never();
+        read.is_none().then_some(self.link)
+    }
+}
+
+/// An in-progress connect or request that outlives the call that started it. A vote or a heartbeat is
+/// abandoned after one interval, but on a slow network or a busy machine the exchange can take several. If
+/// each call started over with a new link, no heartbeat would ever succeed.
+///
+/// The mutex is never locked. It only makes this type `Sync`.
 #[derive(Default)]
 struct PendingExchange(Mutex<Option<BoxFuture<'static, io::Result<IdleLink>>>>);
 
 impl PendingExchange {
+    /// Runs `work` to its end. If this call is dropped first, [`Self::resume`] goes on with the work.
     async fn run(
         &mut self,
         work: impl Future<Output = io::Result<Channel>> + Send + 'static,
     ) -> io::Result<IdleLink> {
-        let started = Instant::now();
-        let done = self.slot().insert(async move { Ok((work.await?, started)) }.boxed()).await;
+        let last_used = Instant::now();
+        let exchange = async move { Ok(IdleLink { link: work.await?, last_used }) };
+
+        let done = self.slot().insert(exchange.boxed()).await;
         *self.slot() = None;
         done
     }
@@ -164,39 +202,49 @@ impl CallError {
 }
 
 impl Connection {
-    pub(crate) fn new(caller: Connector, target: u64, address: NodeAddress) -> Self {
-        let (pending, frame) = Default::default();
-        Self { caller, target: Some(target), address, link: None, pending, frame }
+    pub(crate) fn new(connector: Connector, target: u64, address: NodeAddress) -> Self {
+        Self::with_target(connector, Some(target), address)
     }
 
     /// Creates a guest connection to whichever node listens at the address. Used for status queries.
-    pub(crate) fn to_any(caller: Connector, cluster_addr: String) -> Self {
-        let address = NodeAddress { name: String::new(), cluster_addr };
-        let (pending, frame) = Default::default();
-        Self { caller, target: None, address, link: None, pending, frame }
+    pub(crate) fn to_any(connector: Connector, cluster_addr: String) -> Self {
+        Self::with_target(connector, None, NodeAddress { name: String::new(), cluster_addr })
+    }
+
+    fn with_target(connector: Connector, target: Option<u64>, address: NodeAddress) -> Self {
+        Self {
+            connector,
+            target,
+            address,
+            link: None,
+            pending: PendingExchange::default(),
+            frame: Frame::default(),
+        }
     }
 
     /// Returns the cached link or opens a new one. The caller owns the link, so a cancelled call drops it
     /// instead of leaving a half-read response in the cache.
     async fn take_link(&mut self) -> io::Result<Channel> {
         let cached = self.pending.resume().await.or_else(|| self.link.take());
-        if let Some(link) = cached.and_then(if_reusable) {
+        if let Some(link) = cached.and_then(IdleLink::into_reusable) {
             return Ok(link);
         }
-        let caller = self.caller.clone();
+
+        let connector = self.connector.clone();
         let target = self.target;
         let address = self.address.clone();
+
         let open = async move {
             let target = target.map(|id| (id, address.name.as_str()));
-            caller.open(&address.cluster_addr, target).await
+            connector.open(&address.cluster_addr, target).await
         };
-        Ok(self.pending.run(open).await?.0)
+        Ok(self.pending.run(open).await?.link)
     }
 
     /// Sends one request and waits at most `limit` for the response.
     pub(crate) async fn call(&mut self, request: &Request, limit: Duration) -> Result<Response, CallError> {
         self.frame.put(request).map_err(CallError::NotSent)?;
-        self.exchange(limit).await
+        self.exchange_frame(limit).await
     }
 
     /// Like [`Self::call`], but keeps the link open after a timeout. The next call first waits for the late
@@ -209,6 +257,7 @@ impl Connection {
         let mut frame = Frame::default();
         frame.put(request)?;
         let mut link = self.take_link().await?;
+
         let (respond, response) = oneshot::channel();
         let exchange = async move {
             frame.send(&mut link.stream).await?;
@@ -216,7 +265,9 @@ impl Connection {
             let _ = respond.send(frame.receive(&mut link.stream).await?);
             Ok(link)
         };
-        let exchange = with_timeout(self.caller.connect_timeout.max(limit), exchange);
+
+        // The exchange has the longer timeout, so that it can go on after this call has given up.
+        let exchange = with_timeout(self.connector.connect_timeout.max(limit), exchange);
         self.link = Some(with_timeout(limit, self.pending.run(exchange)).await?);
         response.await.map_err(io::Error::other)
     }
@@ -229,23 +280,26 @@ impl Connection {
         interval: Duration,
     ) -> io::Result<Response> {
         let bytes = self.frame.put(request)? as u64;
-        let limit = interval.max(MIN_APPEND_TIMEOUT)
-            + Duration::from_micros(bytes * 1_000_000 / MIN_NETWORK_BYTES_PER_SECOND);
-        self.exchange(limit).await.map_err(CallError::into_io)
+        let transfer_time = Duration::from_micros(bytes * 1_000_000 / MIN_NETWORK_BYTES_PER_SECOND);
+        let limit = interval.max(MIN_APPEND_TIMEOUT) + transfer_time;
+        self.exchange_frame(limit).await.map_err(CallError::into_io)
     }
 
     /// Sends the request that is already encoded in `self.frame`, and waits for the response.
-    async fn exchange(&mut self, limit: Duration) -> Result<Response, CallError> {
+    async fn exchange_frame(&mut self, limit: Duration) -> Result<Response, CallError> {
         let mut link = self.take_link().await.map_err(CallError::NotSent)?;
+
         let exchange = async {
             self.frame.send(&mut link.stream).await?;
             self.frame.receive::<Response>(&mut link.stream).await
         };
         let response = with_timeout(limit, exchange).await.map_err(CallError::NoAnswer)?;
-        self.link = Some((link, Instant::now()));
+
+        self.link = Some(IdleLink { link, last_used: Instant::now() });
         Ok(response)
     }
 
+    /// Sends a snapshot in chunks, starting after the part that the receiver already has.
     pub(crate) async fn send_snapshot(
         &mut self,
         vote: VoteOf<TypeConfig>,
@@ -254,38 +308,32 @@ impl Connection {
     ) -> io::Result<Response> {
         let file = snapshot.snapshot.file;
         let bytes = file.size()?;
+
         let mut link = self.take_link().await?;
         wire::send(&mut link.stream, &Request::Snapshot { vote, meta: snapshot.meta, bytes }).await?;
-        let mut at = match with_timeout(limit, wire::receive(&mut link.stream)).await? {
-            Response::SnapshotFrom(at) if at <= bytes => at,
+        let mut offset = match with_timeout(limit, wire::receive(&mut link.stream)).await? {
+            Response::SnapshotFrom(offset) if offset <= bytes => offset,
             other => return Err(unexpected(other)),
         };
-        while at < bytes {
+
+        while offset < bytes {
             let file = Arc::clone(&file);
-            let mut chunk = vec![0; SNAPSHOT_CHUNK_BYTES.min((bytes - at) as usize)];
-            let read = move || file.read_exact_at(&mut chunk, at).map(|()| chunk);
-            let chunk = blocking(&*self.caller.disk, read).await?;
+            let mut chunk = vec![0; SNAPSHOT_CHUNK_BYTES.min((bytes - offset) as usize)];
+            let read = move || file.read_exact_at(&mut chunk, offset).map(|()| chunk);
+            let chunk = blocking(&*self.connector.disk, read).await?;
+
             // The timeout applies to each chunk, not to the whole transfer.
             with_timeout(limit, wire::send_raw(&mut link.stream, &chunk)).await?;
-            at += chunk.len() as u64;
+            offset += chunk.len() as u64;
         }
+
         // Allow extra time, because the member verifies and installs the snapshot before it answers.
         let limit = limit + Duration::from_secs(bytes / MIN_INSTALL_BYTES_PER_SECOND);
         with_timeout(limit, wire::receive(&mut link.stream)).await
     }
 }
 
-/// Returns the link unless it has been idle too long or is closed. No response is pending, so a readable link
-/// means that the peer has closed it.
-fn if_reusable((mut link, used): IdleLink) -> Option<Channel> {
-    if used.elapsed() >= MAX_IDLE_REUSE {
-        return None;
-    }
-    let mut byte = [0];
-    let read = link.stream.read(&mut byte).now_or_never();
-    read.is_none().then_some(link)
-}
-
+/// Turns a response that does not fit the request into an error.
 pub(crate) fn unexpected(response: Response) -> io::Error {
     match response {
         Response::Failed(why) => io::Error::other(why),

@@ -1,6 +1,8 @@
-//! Watches the free bytes and inodes of the disk. When they are low, new work is refused, so that running work
-//! can finish. Results and cancels are accepted even on a full disk, until the log's reserved space is nearly
-//! used up. Votes and purges of the log get the rest of it.
+//! Watches the free bytes and inodes of the disk, and decides which commands still fit.
+//!
+//! When space is low, new work is refused, so that running work can finish. Results and cancels are accepted
+//! even on a full disk, because the log has reserved space for itself. When little of that reserve is left,
+//! they are refused too. The rest of the reserve is kept for votes and purges.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -21,19 +23,22 @@ pub enum Space {
     Enough,
     /// Free space is below the configured minimum. Commands that add work are refused.
     Low,
-    /// Free space is below a quarter of the minimum, and the log has little reserved space. All new log entries are refused.
+    /// Free space is below a quarter of the minimum, and the log has little reserved space. All new log
+    /// entries are refused.
     Full,
 }
 
 impl Space {
-    /// Classifies the free space. `min_free` is the configured minimum, in bytes. `has_reserve` says whether the
-    /// log can take entries without free space.
+    /// Classifies the free space. `min_free` is the configured minimum, in bytes. `has_reserve` says whether
+    /// the log can take entries without free space.
     #[must_use]
     pub fn from_free_bytes(free: u64, min_free: u64, has_reserve: bool) -> Self {
-        match free {
-            _ if free >= min_free => Self::Enough,
-            _ if free >= min_free / 4 || has_reserve => Self::Low,
-            _ => Self::Full,
+        if free >= min_free {
+            Self::Enough
+        } else if free >= min_free / 4 || has_reserve {
+            Self::Low
+        } else {
+            Self::Full
         }
     }
 
@@ -48,15 +53,16 @@ impl Space {
     }
 }
 
-struct Reading {
+struct FreeSpace {
     free: u64,
     /// Less than `free` if inodes are scarcer than bytes.
     usable: u64,
+    /// Such a file system needs free space even to write into the log's reserve.
     copies_on_write: bool,
 }
 
-impl Reading {
-    fn take(disk: &dyn Disk, dir: &Path, min_free: u64) -> io::Result<Self> {
+impl FreeSpace {
+    fn measure(disk: &dyn Disk, dir: &Path, min_free: u64) -> io::Result<Self> {
         let free = disk.free_bytes(dir)?;
         let usable = disk.inodes(dir)?.limit(free, min_free);
         Ok(Self { free, usable, copies_on_write: disk.copies_on_write(dir)? })
@@ -74,28 +80,34 @@ pub(crate) async fn watch(
 ) {
     while !sender.is_closed() {
         let task_disk = SharedDisk::clone(&disk);
-        let at = dir.clone();
-        let reading = tasks
-            .watch(Task::DiskSpace, blocking(&*disk, move || Reading::take(&*task_disk, &at, min_free)))
-            .await;
+        let task_dir = dir.clone();
+        let measure = move || FreeSpace::measure(&*task_disk, &task_dir, min_free);
+        let reading = tasks.watch(Task::DiskSpace, blocking(&*disk, measure)).await;
         tasks.record(Task::DiskSpace, &reading);
-        if let Ok(Reading { free, usable, copies_on_write }) = reading {
+
+        if let Ok(FreeSpace { free, usable, copies_on_write }) = reading {
             metrics::gauge!(crate::metrics::DISK_FREE).set(crate::metrics::to_f64(free));
-            let space = Space::from_free_bytes(usable, min_free, log.has_reserve() && !copies_on_write);
+            let has_reserve = log.has_reserve() && !copies_on_write;
+            let space = Space::from_free_bytes(usable, min_free, has_reserve);
             publish(&sender, space, free, min_free, &dir);
             log.retry_preallocation(free);
         }
+
         tokio::time::sleep(CHECK_INTERVAL).await;
     }
 }
 
+/// Publishes `space`, and logs it if it has changed.
 fn publish(sender: &watch::Sender<Space>, space: Space, free: u64, min_free: u64, dir: &Path) {
     let changed = sender.send_if_modified(|before| std::mem::replace(before, space) != space);
+    if !changed {
+        return;
+    }
+
     let dir = dir.display();
     let free_mib = free >> 20;
     let least_mib = min_free >> 20;
     match space {
-        _ if !changed => {}
         Space::Enough => tracing::info!(%dir, free_mib, "the disk has room again"),
         Space::Low => {
             tracing::error!(%dir, free_mib, least_mib, "the disk has few free bytes or inodes: no new work is accepted")

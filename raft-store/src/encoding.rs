@@ -4,6 +4,9 @@
 //! [`Encodable`] converts each openraft type to and from its format. Use it on a field with
 //! `#[serde(with = "crate::encoding")]`. These formats belong to format version 1 and must never change:
 //! `tests/golden/raft.txt` pins their bytes.
+//!
+//! The rest of this file is a list of pairs: a format, then its conversion. The order of fields and variants
+//! is part of each format.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,25 +33,27 @@ pub enum InvalidRecord {
 
 /// Converts an openraft type to and from Troupe's stable format.
 pub trait Encodable: Sized {
-    /// The form that is serialised. It borrows commands, because one append may write thousands of them.
+    /// The form that is serialised. It borrows commands, because one append may carry thousands of them.
     type Encoded<'a>: Serialize
     where
         Self: 'a;
     /// The owned form that is deserialised.
-    type Read: DeserializeOwned;
+    type Decoded: DeserializeOwned;
 
     fn to_encoded(&self) -> Self::Encoded<'_>;
 
     /// Converts the deserialised form back to the openraft type.
-    fn from_encoded(encoded: Self::Read) -> Result<Self, InvalidRecord>;
+    fn from_encoded(encoded: Self::Decoded) -> Result<Self, InvalidRecord>;
 }
 
+/// Called by serde for a field with `#[serde(with = "crate::encoding")]`, like [`deserialize`].
 pub(crate) fn serialize<T: Encodable, S: Serializer>(value: &T, serializer: S) -> Result<S::Ok, S::Error> {
     value.to_encoded().serialize(serializer)
 }
 
 pub(crate) fn deserialize<'de, T: Encodable, D: Deserializer<'de>>(deserializer: D) -> Result<T, D::Error> {
-    T::from_encoded(T::Read::deserialize(deserializer)?).map_err(de::Error::custom)
+    let decoded = T::Decoded::deserialize(deserializer)?;
+    T::from_encoded(decoded).map_err(de::Error::custom)
 }
 
 impl<T: Encodable> Encodable for Option<T> {
@@ -56,13 +61,13 @@ impl<T: Encodable> Encodable for Option<T> {
         = Option<T::Encoded<'a>>
     where
         Self: 'a;
-    type Read = Option<T::Read>;
+    type Decoded = Option<T::Decoded>;
 
     fn to_encoded(&self) -> Self::Encoded<'_> {
         self.as_ref().map(T::to_encoded)
     }
 
-    fn from_encoded(encoded: Self::Read) -> Result<Self, InvalidRecord> {
+    fn from_encoded(encoded: Self::Decoded) -> Result<Self, InvalidRecord> {
         encoded.map(T::from_encoded).transpose()
     }
 }
@@ -75,7 +80,7 @@ pub struct LogId {
 
 impl Encodable for LogIdOf<TypeConfig> {
     type Encoded<'a> = LogId;
-    type Read = LogId;
+    type Decoded = LogId;
 
     fn to_encoded(&self) -> LogId {
         LogId { term: self.leader_id.term, index: self.index }
@@ -96,7 +101,7 @@ pub struct Vote {
 
 impl Encodable for VoteOf<TypeConfig> {
     type Encoded<'a> = Vote;
-    type Read = Vote;
+    type Decoded = Vote;
 
     fn to_encoded(&self) -> Vote {
         let term = self.leader_id.term;
@@ -119,7 +124,7 @@ pub struct Membership {
 
 impl Encodable for RaftMembership<u64, NodeAddress> {
     type Encoded<'a> = Membership;
-    type Read = Membership;
+    type Decoded = Membership;
 
     fn to_encoded(&self) -> Membership {
         let nodes = self.nodes().map(|(id, address)| (*id, address.clone())).collect();
@@ -139,7 +144,7 @@ pub struct StoredMembership {
 
 impl Encodable for StoredMembershipOf<TypeConfig> {
     type Encoded<'a> = StoredMembership;
-    type Read = StoredMembership;
+    type Decoded = StoredMembership;
 
     fn to_encoded(&self) -> StoredMembership {
         StoredMembership { log_id: self.log_id().to_encoded(), membership: self.membership().to_encoded() }
@@ -162,7 +167,7 @@ pub struct SnapshotMeta {
 
 impl Encodable for SnapshotMetaOf<TypeConfig> {
     type Encoded<'a> = SnapshotMeta;
-    type Read = SnapshotMeta;
+    type Decoded = SnapshotMeta;
 
     fn to_encoded(&self) -> SnapshotMeta {
         let last_log_id = self.last_log_id.to_encoded();
@@ -196,7 +201,7 @@ enum Payload<P> {
 
 impl Encodable for EntryOf<TypeConfig> {
     type Encoded<'a> = Entry<&'a Proposal>;
-    type Read = Entry<Proposal>;
+    type Decoded = Entry<Proposal>;
 
     fn to_encoded(&self) -> Entry<&Proposal> {
         let payload = match &self.payload {
@@ -226,6 +231,7 @@ impl Serialize for Entries<'_> {
     }
 }
 
+/// An append request. `E` is its list of entries: borrowed for writing, owned for reading.
 #[derive(Serialize, Deserialize)]
 pub struct Append<E> {
     vote: Vote,
@@ -236,7 +242,7 @@ pub struct Append<E> {
 
 impl Encodable for AppendEntriesRequest<TypeConfig> {
     type Encoded<'a> = Append<Entries<'a>>;
-    type Read = Append<Vec<Entry<Proposal>>>;
+    type Decoded = Append<Vec<Entry<Proposal>>>;
 
     fn to_encoded(&self) -> Append<Entries<'_>> {
         Append {
@@ -248,7 +254,7 @@ impl Encodable for AppendEntriesRequest<TypeConfig> {
     }
 
     fn from_encoded(
-        Append { vote, previous, entries, committed }: Self::Read,
+        Append { vote, previous, entries, committed }: Self::Decoded,
     ) -> Result<Self, InvalidRecord> {
         Ok(Self {
             vote: Encodable::from_encoded(vote)?,
@@ -269,7 +275,7 @@ pub enum AppendResult {
 
 impl Encodable for AppendAnswer {
     type Encoded<'a> = AppendResult;
-    type Read = AppendResult;
+    type Decoded = AppendResult;
 
     fn to_encoded(&self) -> AppendResult {
         match self {
@@ -299,7 +305,7 @@ pub struct EncodedVoteRequest {
 
 impl Encodable for VoteRequest<TypeConfig> {
     type Encoded<'a> = EncodedVoteRequest;
-    type Read = EncodedVoteRequest;
+    type Decoded = EncodedVoteRequest;
 
     fn to_encoded(&self) -> EncodedVoteRequest {
         let vote = self.vote.to_encoded();
@@ -314,7 +320,8 @@ impl Encodable for VoteRequest<TypeConfig> {
         Ok(Self {
             vote,
             last_log_id: Encodable::from_encoded(last_log_id)?,
-            // The format does not name the leader that hands over. `Server::name_previous_leader` puts it in.
+            // The format only says whether a leader hands over, so the candidate's own vote is a placeholder.
+            // `Server::name_previous_leader` replaces it with that leader's vote.
             leadership_transfer_from: leadership_transfer.then_some(vote),
         })
     }
@@ -329,7 +336,7 @@ pub struct EncodedVoteResponse {
 
 impl Encodable for VoteResponse<TypeConfig> {
     type Encoded<'a> = EncodedVoteResponse;
-    type Read = EncodedVoteResponse;
+    type Decoded = EncodedVoteResponse;
 
     fn to_encoded(&self) -> EncodedVoteResponse {
         let vote = self.vote.to_encoded();
@@ -357,7 +364,7 @@ pub struct TransferRequest {
 
 impl Encodable for TransferLeaderRequest<TypeConfig> {
     type Encoded<'a> = TransferRequest;
-    type Read = TransferRequest;
+    type Decoded = TransferRequest;
 
     fn to_encoded(&self) -> TransferRequest {
         let last_log_id = self.last_log_id().map(Encodable::to_encoded);
@@ -379,7 +386,7 @@ pub enum TransferFailure {
 
 impl Encodable for TransferLeaderResponse<TypeConfig> {
     type Encoded<'a> = Result<(), TransferFailure>;
-    type Read = Result<(), TransferFailure>;
+    type Decoded = Result<(), TransferFailure>;
 
     fn to_encoded(&self) -> Result<(), TransferFailure> {
         self.as_ref().copied().map_err(|why| match why {
@@ -412,7 +419,7 @@ impl Encodable for TransferLeaderResponse<TypeConfig> {
 
 impl Encodable for SnapshotResponse<TypeConfig> {
     type Encoded<'a> = Vote;
-    type Read = Vote;
+    type Decoded = Vote;
 
     fn to_encoded(&self) -> Vote {
         self.vote.to_encoded()

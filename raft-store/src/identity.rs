@@ -30,28 +30,32 @@ pub enum Error {
 /// cases, because the existing log belongs to the old id.
 pub fn load_or_create(disk: &dyn Disk, data_dir: &Path) -> Result<NodeId, Error> {
     let path = data_dir.join(FILE);
-    let failed = |action: &'static str| {
-        let path = path.clone();
-        move |source| Error::Io { action, path, source }
+    let bytes = match atomic_file::read(disk, &path) {
+        Ok(bytes) => bytes,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return create(disk, data_dir, path),
+        Err(source) => return Err(Error::Io { action: "read", path, source }),
     };
-    match atomic_file::read(disk, &path) {
-        Ok(bytes) => {
-            let text = std::str::from_utf8(&bytes).ok();
-            text.and_then(|text| text.trim().parse().ok()).ok_or(Error::Damaged { path })
-        }
-        Err(e) if e.kind() == io::ErrorKind::NotFound => {
-            if disk.list(&data_dir.join("log")).is_ok_and(|files| !files.is_empty()) {
-                return Err(Error::Missing { path });
-            }
-            let random = NodeId(Random.next_u64() >> 1);
-            let id = if planted::is(Bug::ReuseId) { id_from_path(data_dir) } else { random };
-            atomic_file::make_dir(disk, data_dir).map_err(failed("create"))?;
-            // Write atomically, so that a crash cannot leave a partial id.
-            atomic_file::write(disk, &path, format!("{id}\n").as_bytes()).map_err(failed("write"))?;
-            Ok(id)
-        }
-        Err(source) => Err(failed("read")(source)),
+
+    let text = std::str::from_utf8(&bytes).ok();
+    text.and_then(|text| text.trim().parse().ok()).ok_or(Error::Damaged { path })
+}
+
+/// Generates an id and writes it to `path`, unless the data directory already has a log.
+fn create(disk: &dyn Disk, data_dir: &Path, path: PathBuf) -> Result<NodeId, Error> {
+    let has_log = disk.list(&data_dir.join("log")).is_ok_and(|files| !files.is_empty());
+    if has_log {
+        return Err(Error::Missing { path });
     }
+
+    let random = NodeId(Random.next_u64() >> 1);
+    let id = if planted::is(Bug::ReuseId) { id_from_path(data_dir) } else { random };
+
+    let failed = |action, source| Error::Io { action, path: path.clone(), source };
+    atomic_file::make_dir(disk, data_dir).map_err(|source| failed("create", source))?;
+    // Write atomically, so that a crash cannot leave a partial id.
+    atomic_file::write(disk, &path, format!("{id}\n").as_bytes())
+        .map_err(|source| failed("write", source))?;
+    Ok(id)
 }
 
 /// Always returns the same id for a directory. Only [`Bug::ReuseId`] uses it.

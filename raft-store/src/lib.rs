@@ -1,6 +1,16 @@
 //! Consensus and storage: openraft with our own log store, state machine adapter and snapshots.
 //!
-//! The `state-machine` crate defines what a command means.
+//! Other crates use [`Store`]. The `state-machine` crate defines what a command means. A command takes this
+//! path:
+//!
+//! 1. `proposer` puts it into a batch, and forwards the batch if another node leads.
+//! 2. The leader checks it (`authorization`), and openraft appends it to the `log`.
+//! 3. `network` sends the entry to the other members, whose `server` receives it.
+//! 4. Once a quorum has synced the entry, `state_machine` applies it on every node.
+//!
+//! `bootstrap` forms a new cluster, and `members` changes who belongs to it. `quarantine`, [`recovery`] and
+//! [`backup`] deal with lost data. [`disk`], [`transport`], [`clock`] and [`random`] are the ways to the
+//! outside, which a simulation replaces.
 
 mod authorization;
 pub mod backup;

@@ -17,14 +17,18 @@ const MEMBER_FILE: &str = "member";
 /// Reads the ids of the nodes with which this node may form a cluster. Returns an empty list if the node has
 /// not seen a complete set yet. Blocking.
 pub fn load_founders(disk: &dyn Disk, data_dir: &Path) -> io::Result<Vec<u64>> {
-    let Some(bytes) = read(disk, &data_dir.join(FOUNDERS_FILE))? else { return Ok(Vec::new()) };
-    let bad = |_| {
+    let Some(bytes) = read_if_present(disk, &data_dir.join(FOUNDERS_FILE))? else { return Ok(Vec::new()) };
+
+    let invalid = |_| {
         io::Error::new(
             io::ErrorKind::InvalidData,
             format!("invalid node id in {FOUNDERS_FILE}. {REPAIR_HINT}"),
         )
     };
-    String::from_utf8_lossy(&bytes).lines().map(|line| u64::from_str_radix(line, 16).map_err(bad)).collect()
+    String::from_utf8_lossy(&bytes)
+        .lines()
+        .map(|line| u64::from_str_radix(line, 16).map_err(invalid))
+        .collect()
 }
 
 /// Writes the founding nodes' ids to disk atomically. Blocking.
@@ -35,7 +39,7 @@ pub fn save_founders(disk: &dyn Disk, data_dir: &Path, nodes: &[u64]) -> io::Res
 
 /// Whether this node ever had a log. Blocking.
 pub fn is_marked_as_member(disk: &dyn Disk, data_dir: &Path) -> io::Result<bool> {
-    read(disk, &data_dir.join(MEMBER_FILE)).map(|mark| mark.is_some())
+    read_if_present(disk, &data_dir.join(MEMBER_FILE)).map(|mark| mark.is_some())
 }
 
 /// Records that this node has a log. Blocking.
@@ -46,7 +50,7 @@ pub fn mark_as_member(disk: &dyn Disk, data_dir: &Path) -> io::Result<()> {
     atomic_file::write(disk, &data_dir.join(MEMBER_FILE), b"this node has a log and a vote\n")
 }
 
-fn read(disk: &dyn Disk, path: &Path) -> io::Result<Option<Vec<u8>>> {
+fn read_if_present(disk: &dyn Disk, path: &Path) -> io::Result<Option<Vec<u8>>> {
     match atomic_file::read(disk, path) {
         Ok(bytes) => Ok(Some(bytes)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),

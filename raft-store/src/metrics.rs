@@ -57,16 +57,19 @@ pub fn describe() {
         Unit::Seconds,
         "On the leader: time until a member has answered a heartbeat"
     );
+
     describe_counter!(
         REFUSED_PROPOSALS,
         "Forwarded commands that were refused because their sender lacked the right"
     );
     counter!(REFUSED_PROPOSALS).increment(0);
+
     describe_gauge!(
         DISK_FREE,
         Unit::Bytes,
         "Bytes that can still be written to the disk of the data directory"
     );
+
     describe_gauge!(TERM, "Raft's term, as this node knows it");
     describe_gauge!(LEADER, "1 on the node that leads a majority, 0 on the others");
     describe_gauge!(VOTERS, "Members that vote, as this node knows them");
@@ -76,6 +79,7 @@ pub fn describe() {
     describe_gauge!(LAG, "On the leader: entries that a member is behind");
 }
 
+/// Sets the gauges that follow Raft's status.
 pub(crate) fn record(status: &Status, me: domain::NodeId) {
     gauge!(TERM).set(to_f64(status.leadership.term));
     gauge!(VOTERS).set(to_f64(status.voters.len() as u64));

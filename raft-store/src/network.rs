@@ -27,10 +27,12 @@ use crate::types::{NodeAddress, TypeConfig};
 use crate::wire::{AppendAnswer, Request, Response};
 use acknowledged::AcknowledgedEntry;
 
+/// Creates openraft's clients for the other nodes.
 #[derive(Debug)]
 pub struct Network {
-    caller: Connector,
+    connector: Connector,
     quarantine: Quarantine,
+    /// See [`Network::losses`].
     losses: Arc<AtomicU64>,
     peers: BTreeMap<u64, Arc<Peer>>,
 }
@@ -46,8 +48,8 @@ struct Peer {
 }
 
 impl Network {
-    pub fn new(caller: Connector, quarantine: Quarantine) -> Self {
-        Self { caller, quarantine, losses: Arc::default(), peers: BTreeMap::new() }
+    pub fn new(connector: Connector, quarantine: Quarantine) -> Self {
+        Self { connector, quarantine, losses: Arc::default(), peers: BTreeMap::new() }
     }
 
     /// Returns the shared counter of times that a member had lost entries after acknowledging them.
@@ -60,7 +62,8 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     type Network = Client;
 
     async fn new_client(&mut self, target: u64, node: &NodeAddress) -> Client {
-        let connection = || Connection::new(self.caller.clone(), target, node.clone());
+        // A node that has moved gets a new `Peer`, because the vote connection goes to the old address.
+        let connection = || Connection::new(self.connector.clone(), target, node.clone());
         let peer = match self.peers.get(&target) {
             Some(peer) if peer.address == *node => Arc::clone(peer),
             _ => Arc::new(Peer {
@@ -69,11 +72,13 @@ impl RaftNetworkFactory<TypeConfig> for Network {
                 acknowledged: AcknowledgedEntry::new(node.clone(), self.losses()),
             }),
         };
+
         self.peers.insert(target, Arc::clone(&peer));
         Client { replication: connection(), peer, quarantine: self.quarantine.clone() }
     }
 }
 
+/// Sends openraft's requests to one node.
 #[derive(Debug)]
 pub struct Client {
     replication: Connection,
@@ -86,7 +91,7 @@ fn unreachable(error: &io::Error) -> RPCError<TypeConfig> {
 }
 
 /// Unwraps the expected response variant. Any other response or error is reported as an unreachable node.
-macro_rules! expect {
+macro_rules! expect_response {
     ($result:expr, $answer:path) => {
         match $result {
             Ok($answer(response)) => Ok(response),
@@ -97,19 +102,23 @@ macro_rules! expect {
 }
 
 impl Client {
+    /// Sends a vote or a pre-vote request, as `into_request` chooses.
     async fn ask_for_vote(
         &self,
         rpc: VoteRequest<TypeConfig>,
-        kind: fn(VoteRequest<TypeConfig>) -> Request,
+        into_request: fn(VoteRequest<TypeConfig>) -> Request,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         if !self.quarantine.may_elect(rpc.last_log_id) {
             return Err(unreachable(&io::Error::other("this node lacks entries, so it asks for no votes")));
         }
-        let ask =
-            async { self.peer.votes.lock().await.call_and_keep_link(&kind(rpc), option.hard_ttl()).await };
-        // Openraft never drops a vote. Without this limit, those of past elections would queue up for a silent node.
-        expect!(with_timeout(option.hard_ttl(), ask).await, Response::Vote)
+
+        let ask = async {
+            self.peer.votes.lock().await.call_and_keep_link(&into_request(rpc), option.hard_ttl()).await
+        };
+        // Openraft never cancels a vote request. Without this timeout, the requests of past elections would
+        // queue up for a silent node.
+        expect_response!(with_timeout(option.hard_ttl(), ask).await, Response::Vote)
     }
 }
 
@@ -125,6 +134,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         let is_heartbeat = rpc.entries.is_empty();
         let sent = self.peer.acknowledged.on_send(&rpc);
         let previous = rpc.prev_log_id;
+
         let request = Request::Append(rpc);
         let interval = option.hard_ttl();
         let result = if is_heartbeat {
@@ -132,15 +142,19 @@ impl RaftNetworkV2<TypeConfig> for Client {
         } else {
             self.replication.send_entries(&request, interval).await
         };
-        let answer = expect!(result, Response::Append)?;
+
+        let answer = expect_response!(result, Response::Append)?;
         self.peer.acknowledged.on_response(&sent, &answer);
+
         // Record heartbeats separately: they carry no entries, so their latency excludes the disk.
         let name = if is_heartbeat { HEARTBEAT_SECONDS } else { REPLICATE_SECONDS };
         metrics::histogram!(name).record(since.elapsed());
+
         Ok(match answer {
             AppendAnswer::Success => Ok(sent.last),
             AppendAnswer::PartialSuccess(last) => Ok(last),
             AppendAnswer::Conflict => {
+                // Only a request with a previous entry can conflict.
                 let log_id = previous.ok_or_else(|| unreachable(&unexpected(Response::Append(answer))))?;
                 Err(AppendError::Conflict { log_id, hint: None })
             }
@@ -170,7 +184,7 @@ impl RaftNetworkV2<TypeConfig> for Client {
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
         let result = self.replication.call(&Request::TransferLeader(request), option.hard_ttl()).await;
-        expect!(result.map_err(CallError::into_io), Response::TransferLeader)
+        expect_response!(result.map_err(CallError::into_io), Response::TransferLeader)
     }
 
     async fn full_snapshot(
@@ -180,13 +194,13 @@ impl RaftNetworkV2<TypeConfig> for Client {
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        let network = |error: io::Error| StreamingError::Network(NetworkError::new(&error));
+        let failed = |error: io::Error| StreamingError::Network(NetworkError::new(&error));
         tokio::select! {
             biased;
             closed = cancel => Err(StreamingError::Closed(closed)),
-            sent = self.replication.send_snapshot(vote, snapshot, option.hard_ttl()) => match sent.map_err(network)? {
+            sent = self.replication.send_snapshot(vote, snapshot, option.hard_ttl()) => match sent.map_err(failed)? {
                 Response::Snapshot(response) => Ok(response),
-                other => Err(network(unexpected(other))),
+                other => Err(failed(unexpected(other))),
             },
         }
     }

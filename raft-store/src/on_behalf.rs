@@ -31,23 +31,18 @@ impl AuthorizedStore<'_> {
 
     /// Like [`Store::remove_member`], but the token must have the admin right.
     pub async fn remove_member(&self, node: NodeId) -> Result<(), MembersError> {
-        self.store
-            .membership()
-            .request_change(MembersRequest::Remove(node), Some(self.bearer))
-            .await
-            .map(drop)
+        self.request_change(MembersRequest::Remove(node)).await.map(drop)
     }
 
     /// Like [`Store::transfer_leader`], but the token must have the admin right.
     pub async fn transfer_leader(&self, to: Option<NodeId>) -> Result<NodeId, MembersError> {
-        match self
-            .store
-            .membership()
-            .request_change(MembersRequest::TransferLeader(to), Some(self.bearer))
-            .await?
-        {
+        match self.request_change(MembersRequest::TransferLeader(to)).await? {
             MembersReply::Leader(leader) => Ok(leader),
             _ => Err(MembersError::Unknown),
         }
+    }
+
+    async fn request_change(&self, request: MembersRequest) -> Result<MembersReply, MembersError> {
+        self.store.membership().request_change(request, Some(self.bearer)).await
     }
 }

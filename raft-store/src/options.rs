@@ -16,6 +16,7 @@ use crate::quarantine::REPAIR_HINT;
 use crate::transport::{Listener, Transport};
 use crate::{LogDoubt, LogSizes};
 
+/// The intervals and timeouts of Raft.
 #[derive(Debug, Clone, Copy)]
 pub struct Timings {
     /// How often the leader sends heartbeats.
@@ -53,30 +54,31 @@ impl Default for Compaction {
     }
 }
 
+/// What [`crate::Store::open`] needs.
 #[derive(Debug)]
 pub struct Options {
     pub data_dir: PathBuf,
     /// This node's id, as loaded by [`crate::identity`].
     pub node: NodeId,
-    /// Must differ from that of every other process of this node.
+    /// The id of this process. It must be new at every start of the node.
     pub boot: BootId,
     /// Must match the node's certificate.
     pub name: NodeName,
     /// The address at which other nodes reach this node's cluster port.
     pub cluster_addr: String,
-    /// The cluster addresses of the nodes that form a new cluster, and at which members that have moved are found.
-    /// May include this node's own address.
+    /// The cluster addresses of other nodes, and possibly of this one. A new node forms a cluster with them.
+    /// A member uses them to find members that have moved.
     pub seeds: Vec<String>,
     /// A new cluster is formed when exactly this many new nodes see each other.
     pub bootstrap_expect: usize,
-    /// Takes the results of the store's background tasks.
+    /// Where the store's background tasks record their results.
     pub tasks: TaskBoard,
     pub transport: Arc<dyn Transport>,
     /// Accepts the links that other nodes open.
     pub incoming: Box<dyn Listener>,
     /// The file system for the log and the snapshots.
     pub disk: SharedDisk,
-    /// Timestamps commands while this node leads.
+    /// This machine's wall clock, from which the cluster's time is derived.
     pub clock: SharedClock,
     pub timings: Timings,
     pub voting: Voting,
@@ -154,5 +156,6 @@ pub fn config(timings: Timings, compaction: Compaction) -> Result<Config, OpenEr
         allow_log_reversion: Some(true),
         ..Config::default()
     };
-    config.validate().map_err(|e| OpenError::Settings { why: e.into() })
+
+    config.validate().map_err(|error| OpenError::Settings { why: error.into() })
 }

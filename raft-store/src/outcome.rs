@@ -34,6 +34,7 @@ pub enum ProposeError {
     Denied { why: String },
 }
 
+/// A command that is in the log and has been applied by the leader.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Committed {
     /// The state machine's reply. It may be a refusal, although the entry is committed.

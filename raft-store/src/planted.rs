@@ -35,6 +35,7 @@ pub enum Bug {
     LeadByOwnClock,
 }
 
+/// Whether this bug is active. Without the feature, none ever is.
 #[cfg(not(feature = "planted-bugs"))]
 pub(crate) const fn is(_: Bug) -> bool {
     false
@@ -68,6 +69,7 @@ mod planting {
         Bug::LeadByOwnClock,
     ];
 
+    /// The number of the active bug, or 0 for none.
     static PLANTED: AtomicU8 = AtomicU8::new(0);
 
     /// Activates a bug for the whole process until it ends.

@@ -3,6 +3,10 @@
 //!
 //! A command that may have reached the log is reported as `Unknown` and is never retried here. A command that
 //! certainly did not reach the log is retried until its deadline.
+//!
+//! Callers put commands into a queue, [`Proposals`]. The [`Proposer`] task takes batches from it, and starts
+//! a [`BatchSender`] for each. On the leader, every batch ends in [`write()`], whether it is local or was
+//! forwarded.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -53,6 +57,8 @@ pub const MAX_PENDING: usize = 8192;
 /// Retries stop this long before the caller's timeout, so that the caller gets `Unavailable` instead of
 /// `Unknown`.
 const REPLY_MARGIN: Duration = Duration::from_millis(500);
+/// The longest pause before a retry. It is short, because the same leader may become reachable again.
+const MAX_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// A command in flight and the channel for its answer.
 pub(crate) struct PendingProposal {
@@ -86,25 +92,23 @@ impl Proposals {
         release: domain::Release,
     ) -> Result<Committed, ProposeError> {
         let size = codec::size_of(&command);
-        let limit = match command {
-            Command::ExpandDelivery(_) | Command::DecideJob(_) | Command::AcceptTrial(_) => {
-                2 * limits::spec_bytes(release)
-            }
-            Command::ArchiveRuns(_) | Command::RestoreRuns(_) => limits::MAX_HISTORY_COMMAND_BYTES,
-            _ => limits::MAX_COMMAND_BYTES,
-        };
+        let limit = size_limit(&command, release);
         if size > limit as u64 {
             return Err(ProposeError::TooLarge { size: size as usize, limit });
         }
+
         let (answer, committed) = oneshot::channel();
         let since = Instant::now();
         let deadline = since + self.timeout;
         let request = PendingCommand { command: Arc::new(command), bearer };
         let pending = PendingProposal { request, size, deadline: deadline - REPLY_MARGIN, answer };
+
+        // If the queue stays full until the deadline, the command has certainly not reached the log.
         tokio::time::timeout_at(deadline, self.pending.send(pending))
             .await
             .map_err(|_| ProposeError::Unavailable)?
             .map_err(|_| ProposeError::Stopped)?;
+
         let result = match tokio::time::timeout_at(deadline, committed).await {
             Ok(Ok(result)) => result,
             // The command may be in flight, so its outcome is unknown.
@@ -115,6 +119,17 @@ impl Proposals {
     }
 }
 
+/// Returns the largest encoded size that this kind of command may have, in bytes.
+fn size_limit(command: &Command, release: domain::Release) -> usize {
+    match command {
+        Command::ExpandDelivery(_) | Command::DecideJob(_) | Command::AcceptTrial(_) => {
+            2 * limits::spec_bytes(release)
+        }
+        Command::ArchiveRuns(_) | Command::RestoreRuns(_) => limits::MAX_HISTORY_COMMAND_BYTES,
+        _ => limits::MAX_COMMAND_BYTES,
+    }
+}
+
 /// Appends the commands that pass the authorisation, release and disk space checks, if this node leads.
 /// Returns one result per command, in order.
 pub(crate) async fn write(
@@ -122,16 +137,18 @@ pub(crate) async fn write(
     view: &View,
     clock: &ClusterClock,
     space: Space,
-    source: CommandOrigin,
+    origin: CommandOrigin,
     groups: Vec<CommandGroup>,
     deadline: Instant,
 ) -> Vec<ProposalResult> {
     let mut admitted = Vec::new();
+    // One element for each command: its rejection, or None if it is admitted.
     let mut rejections = Vec::new();
     let is_current = is_current_leader(raft);
+
     {
         let state = &view.current().state;
-        for checked in source.authorize(state, groups) {
+        for checked in origin.authorize(state, groups) {
             match check_admission(state, space, checked) {
                 Ok(allowed) => {
                     admitted.push(allowed);
@@ -146,11 +163,13 @@ pub(crate) async fn write(
             }
         }
     }
-    let mut answers = append(raft, clock, admitted, deadline).await.into_iter();
-    let answer = |rejections: Option<_>| {
-        rejections.unwrap_or_else(|| answers.next().unwrap_or(ProposalResult::Unknown))
-    };
-    rejections.into_iter().map(answer).collect()
+
+    // Put the results of the admitted commands into the gaps between the rejections.
+    let mut appended = append(raft, clock, admitted, deadline).await.into_iter();
+    rejections
+        .into_iter()
+        .map(|rejection| rejection.or_else(|| appended.next()).unwrap_or(ProposalResult::Unknown))
+        .collect()
 }
 
 /// Whether this node leads and has applied everything that earlier leaders committed. Only then may it refuse
@@ -158,8 +177,8 @@ pub(crate) async fn write(
 fn is_current_leader(raft: &RaftHandle) -> bool {
     let metrics = raft.metrics();
     let now = metrics.borrow_watched();
-    let applied = now.last_applied.as_ref().map(|last| last.leader_id.term);
-    now.state == ServerState::Leader && applied == Some(now.current_term)
+    let applied_term = now.last_applied.as_ref().map(|last| last.leader_id.term);
+    now.state == ServerState::Leader && applied_term == Some(now.current_term)
 }
 
 /// A command that passed all checks, and who sent it.
@@ -175,6 +194,7 @@ fn check_admission(
 ) -> Result<AuthorizedCommand, ProposalResult> {
     state_machine::check_release(state, &command)
         .map_err(|(needed, release)| ProposalResult::NotYet { needed, release })?;
+
     match checked {
         Err(denial) => Err(ProposalResult::Denied(denial.to_string())),
         Ok(_) if !space.allows(&command) => Err(ProposalResult::NoSpace),
@@ -182,6 +202,8 @@ fn check_admission(
     }
 }
 
+/// Timestamps the commands, appends them to the log, and waits until they are applied. Returns one result for
+/// each.
 async fn append(
     raft: &RaftHandle,
     clock: &ClusterClock,
@@ -192,17 +214,21 @@ async fn append(
     if count == 0 {
         return Vec::new();
     }
+
     // A node that has just started must not date entries by its own clock alone.
     if clock.confirmed_time().is_none()
         && tokio::time::timeout(MAX_READING_TIME, clock.until_confirmed()).await.is_err()
     {
         return vec![ProposalResult::NotLeader; count];
     }
+
     let at = clock.now();
     let proposals = commands.into_iter().map(|(command, sender)| {
-        let (by, from) = sender.unzip();
-        Proposal::new(Entry { at, command, by: by.into(), from: from.flatten().into() })
+        let by = sender.map(|sender| sender.token);
+        let from = sender.and_then(|sender| sender.address);
+        Proposal::new(Entry { at, command, by: by.into(), from: from.into() })
     });
+
     let mut answers = Vec::with_capacity(count);
     let since = Instant::now();
     if let Ok(mut results) = raft.client_write_many(proposals, WriteOption::default()).await {
@@ -213,6 +239,7 @@ async fn append(
             let done = |n| ProposalResult::Committed { index: last + n, reply: Reply::Done };
             return (1..=count as u64).map(done).collect();
         }
+
         // A leader without a quorum never answers, so commands still pending at the deadline get `Unknown`.
         while let Ok(Some(result)) = tokio::time::timeout_at(deadline, results.next()).await {
             answers.push(match result {
@@ -225,8 +252,10 @@ async fn append(
                 Ok(Err(_)) | Err(_) => ProposalResult::Unknown,
             });
         }
+
         metrics::histogram!(WRITE_SECONDS).record(since.elapsed());
     }
+
     answers.resize(count, ProposalResult::Unknown);
     answers
 }
@@ -236,6 +265,7 @@ pub(crate) async fn read_index(raft: &RaftHandle) -> Result<LogIndex, String> {
     if planted::is(Bug::StaleRead) {
         return Ok(0);
     }
+
     let (read, _) = raft.get_read_log_id(ReadPolicy::ReadIndex).await.map_err(|e| e.to_string())?;
     Ok(read.log_id().index)
 }
@@ -245,7 +275,7 @@ pub(crate) struct Proposer {
     /// None in a client outside the cluster, which forwards every command to the leader.
     pub raft: Option<RaftHandle>,
     pub clock: Arc<ClusterClock>,
-    pub caller: Connector,
+    pub connector: Connector,
     pub leadership: watch::Receiver<Leadership>,
     /// Whether this node's disk has room for new commands. Checked only while this node leads.
     pub space: watch::Receiver<Space>,
@@ -257,23 +287,26 @@ impl Proposer {
     /// Runs until `shutdown`, or until every sender of proposals is dropped.
     pub(crate) async fn run(self, mut pending: mpsc::Receiver<PendingProposal>, shutdown: CancellationToken) {
         let mut in_flight = JoinSet::new();
-        let mut last = Instant::now();
-        let mut idle: Vec<(u64, Connection)> = Vec::new();
+        let mut last_sent = Instant::now();
+        let mut idle_connections: Vec<LeaderConnection> = Vec::new();
         let mut batch = Vec::new();
+
         loop {
-            let paced = !in_flight.is_empty() && batch.len() < LARGE_BATCH;
+            let must_wait = !in_flight.is_empty() && batch.len() < LARGE_BATCH;
             let capacity = MAX_BATCH - batch.len();
             let due = async {
-                if paced {
-                    tokio::time::sleep_until(last + MIN_BATCH_INTERVAL).await;
+                if must_wait {
+                    tokio::time::sleep_until(last_sent + MIN_BATCH_INTERVAL).await;
                 }
             };
+
+            // Only the branch `due` goes on to send the batch. The others end the loop or begin it again.
             tokio::select! {
                 biased;
                 () = shutdown.cancelled() => return,
                 Some(done) = in_flight.join_next() => {
                     // Keep a working connection for later batches.
-                    idle.extend(done.ok().flatten());
+                    idle_connections.extend(done.ok().flatten());
                     continue;
                 }
                 () = due, if !batch.is_empty() && in_flight.len() < MAX_IN_FLIGHT => {}
@@ -284,18 +317,20 @@ impl Proposer {
                     continue;
                 }
             }
+
             gather(&mut pending, &mut batch).await;
-            last = Instant::now();
-            for part in split(std::mem::take(&mut batch)) {
-                let route = BatchSender {
+            last_sent = Instant::now();
+
+            for part in split_by_size(std::mem::take(&mut batch)) {
+                let sender = BatchSender {
                     clock: self.clock.clone(),
-                    caller: self.caller.clone(),
+                    connector: self.connector.clone(),
                     leadership: self.leadership.clone(),
                     space: self.space.clone(),
-                    connection: idle.pop(),
+                    connection: idle_connections.pop(),
                     timeout: self.forward_timeout,
                 };
-                in_flight.spawn(route.deliver(self.raft.clone(), part));
+                in_flight.spawn(sender.deliver(self.raft.clone(), part));
             }
         }
     }
@@ -307,20 +342,29 @@ impl Proposer {
 pub async fn gather<T>(pending: &mut mpsc::Receiver<T>, batch: &mut Vec<T>) {
     for _ in 0..GATHER_ROUNDS {
         tokio::task::yield_now().await;
+
         let before = batch.len();
-        batch.extend(std::iter::from_fn(|| pending.try_recv().ok()).take(MAX_BATCH - before));
+        let ready = std::iter::from_fn(|| pending.try_recv().ok());
+        batch.extend(ready.take(MAX_BATCH - before));
         if batch.len() == before || batch.len() >= LARGE_BATCH {
             return;
         }
     }
 }
 
+/// A connection to the node that led when the connection was last used.
+struct LeaderConnection {
+    leader: u64,
+    connection: Connection,
+}
+
+/// Brings one batch to the leader.
 struct BatchSender {
     clock: Arc<ClusterClock>,
-    caller: Connector,
+    connector: Connector,
     space: watch::Receiver<Space>,
     leadership: watch::Receiver<Leadership>,
-    connection: Option<(u64, Connection)>,
+    connection: Option<LeaderConnection>,
     timeout: Duration,
 }
 
@@ -331,25 +375,28 @@ impl BatchSender {
         mut self,
         raft: Option<RaftHandle>,
         mut batch: Vec<PendingProposal>,
-    ) -> Option<(u64, Connection)> {
+    ) -> Option<LeaderConnection> {
         loop {
             // Fail the commands that are past their deadline. None of them has reached the log.
-            batch = expire(batch);
+            batch = fail_expired(batch);
             if batch.is_empty() {
                 return self.connection;
             }
+
             let leadership = self.leadership.borrow_and_update().clone();
             let groups = group(batch.iter().map(|pending| pending.request.clone()).collect());
-            let answers = match (&leadership.leader, raft.as_ref().filter(|_| leadership.is_me)) {
-                (_, Some(raft)) => {
-                    let space = *self.space.borrow();
-                    let view = &self.caller.view;
-                    let clock = &*self.clock;
-                    write(raft, view, clock, space, CommandOrigin::Here, groups, last_deadline(&batch)).await
-                }
-                (Some((leader, address)), None) => self.forward(*leader, address.clone(), groups).await,
-                (None, None) => vec![ProposalResult::NotLeader; batch.len()],
+            let own_raft = raft.as_ref().filter(|_| leadership.is_me);
+            let answers = if let Some(raft) = own_raft {
+                let space = *self.space.borrow();
+                let view = &self.connector.view;
+                write(raft, view, &self.clock, space, CommandOrigin::Here, groups, last_deadline(&batch))
+                    .await
+            } else if let Some((leader, address)) = &leadership.leader {
+                self.forward(*leader, address.clone(), groups).await
+            } else {
+                vec![ProposalResult::NotLeader; batch.len()]
             };
+
             batch = send_answers(batch, answers);
             if let Some(deadline) = batch.iter().map(|pending| pending.deadline).min() {
                 wait_for_leader(&mut self.leadership, deadline).await;
@@ -357,6 +404,7 @@ impl BatchSender {
         }
     }
 
+    /// Sends the commands to another node that leads. Returns one result for each command.
     async fn forward(
         &mut self,
         leader: u64,
@@ -365,19 +413,21 @@ impl BatchSender {
     ) -> Vec<ProposalResult> {
         let count = groups.iter().map(|(_, commands)| commands.len()).sum();
         let mut connection = match self.connection.take() {
-            Some((node, connection)) if node == leader => connection,
-            _ => Connection::new(self.caller.clone(), leader, address),
+            Some(kept) if kept.leader == leader => kept.connection,
+            _ => Connection::new(self.connector.clone(), leader, address),
         };
+
         // Nodes of release 0.1 accept only commands without a token.
-        let sends_tokens = self.caller.guest || self.caller.view.current().state.forwards_tokens();
+        let sends_tokens = self.connector.guest || self.connector.view.current().state.forwards_tokens();
         let request = if sends_tokens {
             Request::ProposeFor(groups)
         } else {
             Request::Propose(groups.into_iter().flat_map(|(_, commands)| commands).collect())
         };
+
         match connection.call(&request, self.timeout).await {
             Ok(Response::ProposalResult(answers)) if answers.len() == count => {
-                self.connection = Some((leader, connection));
+                self.connection = Some(LeaderConnection { leader, connection });
                 answers
             }
             Ok(other) => {
@@ -399,10 +449,10 @@ impl BatchSender {
     }
 }
 
-/// Pauses before a retry until the leader changes, but for at most 100 ms and never past `deadline`. The
-/// pause is short because the same leader may become reachable again.
+/// Pauses before a retry until the leader changes, but for at most [`MAX_RETRY_DELAY`] and never past
+/// `deadline`.
 pub(crate) async fn wait_for_leader(leadership: &mut watch::Receiver<Leadership>, deadline: Instant) {
-    let until = deadline.min(Instant::now() + Duration::from_millis(100));
+    let until = deadline.min(Instant::now() + MAX_RETRY_DELAY);
     // The channel closes when the store shuts down. Sleep anyway, so that the caller does not spin.
     if let Ok(Err(_)) = tokio::time::timeout_at(until, leadership.changed()).await {
         tokio::time::sleep_until(until).await;
@@ -410,19 +460,21 @@ pub(crate) async fn wait_for_leader(leadership: &mut watch::Receiver<Leadership>
 }
 
 /// Splits a batch into parts of about [`BATCH_BYTES`].
-fn split(batch: Vec<PendingProposal>) -> Vec<Vec<PendingProposal>> {
-    let mut parts = vec![Vec::new()];
-    let mut bytes = 0;
+fn split_by_size(batch: Vec<PendingProposal>) -> Vec<Vec<PendingProposal>> {
+    let mut parts = Vec::new();
+    let mut part = Vec::new();
+    let mut part_bytes = 0;
+
     for pending in batch {
-        bytes += pending.size;
-        if bytes > BATCH_BYTES && parts.last().is_some_and(|part: &Vec<_>| !part.is_empty()) {
-            bytes = pending.size;
-            parts.push(Vec::new());
+        if part_bytes + pending.size > BATCH_BYTES && !part.is_empty() {
+            parts.push(std::mem::take(&mut part));
+            part_bytes = 0;
         }
-        if let Some(part) = parts.last_mut() {
-            part.push(pending);
-        }
+        part_bytes += pending.size;
+        part.push(pending);
     }
+
+    parts.push(part);
     parts
 }
 
@@ -451,7 +503,8 @@ fn send_answers(batch: Vec<PendingProposal>, answers: Vec<ProposalResult>) -> Ve
     retries
 }
 
-fn expire(batch: Vec<PendingProposal>) -> Vec<PendingProposal> {
+/// Answers the commands that are past their deadline with `Unavailable`, and returns the others.
+fn fail_expired(batch: Vec<PendingProposal>) -> Vec<PendingProposal> {
     let now = Instant::now();
     let (expired, rest): (Vec<_>, Vec<_>) = batch.into_iter().partition(|pending| pending.deadline <= now);
     for pending in expired {

@@ -23,6 +23,7 @@ pub fn seed_thread(seed: u64) {
 pub struct Random;
 
 impl Random {
+    /// Calls `draw` with the thread's seeded generator, or with the system's.
     fn draw<T>(draw: impl FnOnce(&mut dyn Rng) -> T) -> T {
         SEEDED.with_borrow_mut(|seeded| match seeded {
             Some(seeded) => draw(seeded),

@@ -84,45 +84,30 @@ impl Recovery {
     /// The caller must hold the data directory's lock.
     pub async fn open(data_dir: &Path) -> Result<Self, RecoverError> {
         let failed = |action| failed(data_dir, action);
-        let nothing = |why| RecoverError::NoClusterData { path: data_dir.to_owned(), why };
+        let no_data = |why| RecoverError::NoClusterData { path: data_dir.to_owned(), why };
         for (file, why) in [("node-id", "there is no node id"), ("log", "there is no log")] {
             if !data_dir.join(file).exists() {
-                return Err(nothing(why));
+                return Err(no_data(why));
             }
         }
+
         let node = identity::load_or_create(&LocalDisk, data_dir)?;
         let disk: SharedDisk = Arc::new(LocalDisk);
         let mut log = LogStore::open(Arc::clone(&disk), &data_dir.join("log"), LogSizes::default())
             .map_err(failed("cannot open the log"))?;
         let mut machine =
             StateMachine::open(disk, &data_dir.join("state")).map_err(failed("cannot open the state"))?;
-        let state = log.get_log_state().await.map_err(failed("cannot read the log"))?;
+
+        let log_state = log.get_log_state().await.map_err(failed("cannot read the log"))?;
         let committed = log.read_committed().await.map_err(failed("cannot read the log"))?;
-        let end = state.last_log_id.map_or(0, |last| last.index + 1);
-        loop {
-            let (applied, _) = machine.applied_state().await.map_err(failed("cannot read the state"))?;
-            let from = applied.map_or(0, |id| id.index + 1);
-            if from >= end {
-                break;
-            }
-            let entries = log
-                .try_get_log_entries(from..end.min(from + REPLAY_BATCH_ENTRIES))
-                .await
-                .map_err(failed("cannot read the log"))?;
-            if entries.is_empty() {
-                let why = io::Error::new(
-                    io::ErrorKind::InvalidData,
-                    format!("entry {from} is missing. {REPAIR_HINT}"),
-                );
-                return Err(failed("cannot read the log")(why));
-            }
-            let entries = stream::iter(entries.into_iter().map(|entry| Ok((entry, None))));
-            machine.apply(entries).await.map_err(failed("cannot apply the log"))?;
-        }
+        let end = log_state.last_log_id.map_or(0, |last| last.index + 1);
+        apply_log(data_dir, &mut log, &mut machine, end).await?;
+
         let (applied, membership) = machine.applied_state().await.map_err(failed("cannot read the state"))?;
-        let last = applied.ok_or_else(|| nothing("the log and the state are empty"))?;
+        let last = applied.ok_or_else(|| no_data("the log and the state are empty"))?;
         let state = machine.view().current().state.clone();
-        let cluster = state.cluster.ok_or_else(|| nothing("the cluster was never formed"))?;
+        let cluster = state.cluster.ok_or_else(|| no_data("the cluster was never formed"))?;
+
         let found = StoredCluster {
             cluster,
             term: last.leader_id.term,
@@ -133,6 +118,7 @@ impl Recovery {
             at: state.now,
             doubt: log.doubt(),
         };
+
         Ok(Self { data_dir: data_dir.to_owned(), node, log, machine, last, found })
     }
 
@@ -156,22 +142,49 @@ impl Recovery {
     /// interruption leaves either the old or the new cluster intact. Each call creates a different cluster.
     pub async fn recover(self, me: NodeAddress, at: Timestamp) -> Result<ClusterId, RecoverError> {
         let cluster = new_cluster_id(at);
-        let others: Vec<(NodeId, NodeName)> = self
-            .found
-            .members
-            .iter()
-            .filter_map(|(id, address, _)| Some((*id, address.name.parse().ok()?)))
-            .collect();
+        let old_members = member_names(&self.found.members);
+
         // The recovery takes the next log index, so the new snapshot supersedes the whole old log.
         let last = LogId { index: self.last.index + 1, ..self.last };
         let mut state = (*self.machine.view().current().state).clone();
-        state_machine::recover(&mut state, last.index, at, cluster, self.node, &others);
+        state_machine::recover(&mut state, last.index, at, cluster, self.node, &old_members);
+
+        // If this node joined with a token, its `joined` file still names the old cluster.
         let data_dir = &self.data_dir;
         if joined_cluster(data_dir).map_err(failed(data_dir, "cannot read the mark"))?.is_some() {
             mark_joined(data_dir, cluster).map_err(failed(data_dir, "cannot write the mark"))?;
         }
+
         become_sole_member(data_dir, self.log, self.machine, last, self.node, me, &state).await?;
         Ok(cluster)
+    }
+}
+
+/// Applies the entries before index `end` that the state does not have yet, whether or not they are
+/// committed.
+async fn apply_log(
+    data_dir: &Path,
+    log: &mut LogStore,
+    machine: &mut StateMachine,
+    end: LogIndex,
+) -> Result<(), RecoverError> {
+    let failed = |action| failed(data_dir, action);
+    loop {
+        let (applied, _) = machine.applied_state().await.map_err(failed("cannot read the state"))?;
+        let from = applied.map_or(0, |id| id.index + 1);
+        if from >= end {
+            return Ok(());
+        }
+
+        let batch = from..end.min(from + REPLAY_BATCH_ENTRIES);
+        let entries = log.try_get_log_entries(batch).await.map_err(failed("cannot read the log"))?;
+        if entries.is_empty() {
+            let why = format!("entry {from} is missing. {REPAIR_HINT}");
+            return Err(failed("cannot read the log")(io::Error::new(io::ErrorKind::InvalidData, why)));
+        }
+
+        let without_responders = stream::iter(entries.into_iter().map(|entry| Ok((entry, None))));
+        machine.apply(without_responders).await.map_err(failed("cannot apply the log"))?;
     }
 }
 
@@ -180,6 +193,7 @@ pub(crate) fn new_cluster_id(at: Timestamp) -> ClusterId {
     ClusterId::from_parts(at, u128::from(random.next_u64()) << 64 | u128::from(random.next_u64()))
 }
 
+/// Returns a function for `map_err` that adds the directory and the failed action to an I/O error.
 pub(crate) fn failed(
     data_dir: &Path,
     action: &'static str,
@@ -198,18 +212,22 @@ pub(crate) async fn become_sole_member(
     me: NodeAddress,
     state: &ClusterState,
 ) -> Result<(), RecoverError> {
-    let alone = Membership::new(vec![BTreeSet::from([node.0])], BTreeMap::from([(node.0, me)]));
-    let alone = alone.map_err(|e| failed(data_dir, "cannot make the membership")(io::Error::other(e)))?;
+    let voters = vec![BTreeSet::from([node.0])];
+    let alone = Membership::new(voters, BTreeMap::from([(node.0, me)]))
+        .map_err(io::Error::other)
+        .map_err(failed(data_dir, "cannot make the membership"))?;
     let meta = SnapshotMetaOf::<TypeConfig> {
         last_log_id: Some(last),
         last_membership: StoredMembershipOf::<TypeConfig>::new(Some(last), alone),
     };
+
     // Writing the snapshot commits the recovery. If the next steps are interrupted, the node purges the old
     // log when it starts.
     let written = machine.snapshots().write(&meta, state);
-    written.map_err(|e| failed(data_dir, "cannot write the snapshot")(e.into()))?;
+    written.map_err(io::Error::from).map_err(failed(data_dir, "cannot write the snapshot"))?;
     log.purge(last).await.map_err(failed(data_dir, "cannot purge the log"))?;
     log.clear_doubt().await.map_err(failed(data_dir, "cannot write the mark of the log"))?;
+
     let mut open = log.watch_open();
     drop((log, machine));
     // Wait until background work has released the log, so that the node can be started safely.
@@ -217,6 +235,12 @@ pub(crate) async fn become_sole_member(
     Ok(())
 }
 
+/// Returns the id and name of each member whose name is valid.
+pub(crate) fn member_names(members: &[(NodeId, NodeAddress, bool)]) -> Vec<(NodeId, NodeName)> {
+    members.iter().filter_map(|(id, address, _)| Some((*id, address.name.parse().ok()?))).collect()
+}
+
+/// Returns each member's id and address, and whether it votes.
 pub(crate) fn members(membership: &StoredMembershipOf<TypeConfig>) -> Vec<(NodeId, NodeAddress, bool)> {
     let voters: BTreeSet<u64> = membership.voter_ids().collect();
     membership.nodes().map(|(id, node)| (NodeId(*id), node.clone(), voters.contains(id))).collect()

@@ -13,20 +13,28 @@ use crate::Store;
 use crate::clock::MAX_READING_TIME;
 pub use crate::{Leadership, NodeAddress, ProposeError};
 
+/// One copy of the replicated state.
 pub trait Replica: Send + Sync + 'static {
     /// Proposes a command and waits until the leader has applied it or the proposal has failed. This node's
     /// own state may not include the command yet.
     fn propose(&self, command: Command) -> BoxFuture<'_, Result<Reply, ProposeError>>;
+
     /// Returns this node's current state, without copying it.
     fn state(&self) -> Arc<ClusterState>;
+
     /// Watches the index of the last entry that this node has applied.
     fn applied(&self) -> watch::Receiver<LogIndex>;
+
     /// Subscribes to the effects of applied entries. Only the leader acts on them, and they may be lost.
     fn effects(&self) -> broadcast::Receiver<(LogIndex, Effect)>;
+
     /// Succeeds if a quorum confirms this node's leadership after the call starts.
     fn confirm(&self) -> BoxFuture<'_, Result<(), ProposeError>>;
+
     /// Waits until this node has applied everything that was committed before the call.
     fn current(&self) -> BoxFuture<'_, Result<(), ProposeError>>;
+
+    /// Watches who leads.
     fn leadership(&self) -> watch::Receiver<Leadership>;
 }
 
@@ -53,19 +61,22 @@ impl Replica for Store {
     /// in the same term before and after the read.
     fn confirm(&self) -> BoxFuture<'_, Result<(), ProposeError>> {
         Box::pin(async move {
-            let term = || {
+            let own_term = || {
                 let leadership = Store::leadership(self);
                 let now = leadership.borrow();
                 now.is_me.then_some(now.term)
             };
-            let before = term().ok_or(ProposeError::Unavailable)?;
+
+            let term_before = own_term().ok_or(ProposeError::Unavailable)?;
             self.linearizable().await?;
-            // The leader's timers must not run by this machine's clock alone.
+
+            // A leader must not start its timers before it has compared its clock with the other voters'.
             let clock = self.clock();
             tokio::time::timeout(MAX_READING_TIME, clock.until_confirmed())
                 .await
                 .map_err(|_| ProposeError::Unavailable)?;
-            if term() == Some(before) { Ok(()) } else { Err(ProposeError::Unavailable) }
+
+            if own_term() == Some(term_before) { Ok(()) } else { Err(ProposeError::Unavailable) }
         })
     }
 

@@ -1,4 +1,10 @@
 //! Serves links of the protocol `troupe-raft` that other nodes open to this node.
+//!
+//! A link begins with a greeting, which `admission` accepts or refuses. Requests then follow one at a time,
+//! and `Server::answer` dispatches them.
+
+mod admission;
+mod receive;
 
 use std::io;
 use std::sync::Arc;
@@ -6,6 +12,7 @@ use std::time::Duration;
 
 use domain::NodeId;
 use openraft::Snapshot;
+use openraft::alias::{SnapshotMetaOf, VoteOf};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::{VoteRequest, VoteResponse};
 use tokio::io::AsyncWriteExt;
@@ -27,6 +34,8 @@ use crate::state_machine::{RaftHandle, View};
 use crate::transport::{Channel, Listener};
 use crate::types::TypeConfig;
 use crate::wire::{self, Clocks, Frame, Hello, Probe, RaftStatus, Request, Response, Welcome};
+use admission::is_allowed_for_guests;
+pub(crate) use receive::SnapshotReceiver;
 
 /// The timeout for receiving a peer's greeting or a snapshot chunk, and for sending a response.
 pub const PEER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -38,6 +47,7 @@ pub const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) struct Server {
     pub raft: RaftHandle,
     pub view: View,
+    /// What this node says about itself when it is probed.
     pub me: Probe,
     /// The new nodes that this node can reach while forming a cluster. Reported in probe replies.
     pub visible_nodes: watch::Receiver<Vec<u64>>,
@@ -72,6 +82,7 @@ impl Server {
                 link = incoming.accept() => link,
             };
             let Some(link) = link else { return };
+
             let server = Arc::clone(&self);
             let shutdown = shutdown.clone();
             tasks.spawn(async move {
@@ -88,20 +99,30 @@ impl Server {
         }
     }
 
+    /// Answers the greeting, and then the requests until the link ends.
     async fn serve(&self, mut link: Channel) -> io::Result<()> {
         let hello: Hello = tokio::time::timeout(PEER_TIMEOUT, wire::receive(&mut link.stream))
             .await
             .map_err(|_| peer_timeout("greeting"))??;
+
         let refused = self.refusal_reason(&hello, &link).await;
-        let refuse = refused.is_some();
+        let is_refused = refused.is_some();
         if let Some(why) = &refused {
             tracing::warn!(peer = %link.peer, remote = %link.remote, %why, "refused a raft link");
         }
-        let process = hello.boot.and(self.members.caller.boot).map(|boot| (self.me.node, boot)).into();
+
+        // A caller that sends no boot id may be of a release that cannot decode one.
+        let own_boot = self.members.connector.boot.filter(|_| hello.boot.is_some());
+        let process = own_boot.map(|boot| (self.me.node, boot)).into();
         wire::send(&mut link.stream, &Welcome { refused, process }).await?;
-        if refuse {
+        if is_refused {
             return link.stream.shutdown().await;
         }
+
+        self.serve_requests(&hello, link).await
+    }
+
+    async fn serve_requests(&self, hello: &Hello, mut link: Channel) -> io::Result<()> {
         let mut frame = Frame::default();
         loop {
             // Close the link if the peer is idle or stalls in the middle of a frame, so that it does not
@@ -113,14 +134,16 @@ impl Server {
                 Ok(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(()),
                 Ok(Err(error)) => return Err(error),
             };
+
             let is_guest = hello.target.is_none();
             let response = if is_guest && !is_allowed_for_guests(&request) {
                 Response::Failed("this link is for probes only".to_owned())
             } else if !is_guest && self.was_removed(hello.from) {
                 Response::Failed(format!("node {:016x} was removed from this cluster", hello.from))
             } else {
-                self.answer(request, &hello, &mut link).await?
+                self.answer(request, hello, &mut link).await?
             };
+
             frame.put(&response)?;
             let sent = frame.send(&mut link.stream);
             tokio::time::timeout(PEER_TIMEOUT, sent)
@@ -129,9 +152,9 @@ impl Server {
         }
     }
 
+    /// Answers one request. An error ends the link; a request that merely fails gets [`Response::Failed`].
     async fn answer(&self, request: Request, hello: &Hello, link: &mut Channel) -> io::Result<Response> {
         let from = hello.from;
-        let failed = |error: &dyn std::fmt::Display| Response::Failed(error.to_string());
         Ok(match request {
             Request::Append(_) | Request::Snapshot { .. } | Request::TransferLeader(_)
                 if !self.quarantine.may_accept_leader() =>
@@ -145,54 +168,30 @@ impl Server {
             Request::Append(rpc) => {
                 self.leader_contact.send_replace(Instant::now());
                 self.quarantine.note_committed(rpc.leader_commit);
-                self.raft
-                    .append_entries(rpc)
-                    .await
-                    .map_or_else(|e| failed(&e), |result| Response::Append(result.into()))
+                let appended = self.raft.append_entries(rpc).await;
+                appended.map_or_else(failed, |result| Response::Append(result.into()))
             }
             Request::Vote(rpc) | Request::PreVote(rpc)
                 if quarantine::is_status_query(&rpc) || !self.quarantine.may_elect(rpc.last_log_id) =>
             {
                 self.withhold_vote(&rpc).await
             }
-            Request::Vote(rpc) => self
-                .raft
-                .vote(self.name_previous_leader(rpc))
-                .await
-                .map_or_else(|e| failed(&e), Response::Vote),
-            Request::PreVote(rpc) => {
-                self.raft.pre_vote(rpc).await.map_or_else(|e| failed(&e), Response::Vote)
+            Request::Vote(rpc) => {
+                self.raft.vote(self.name_previous_leader(rpc)).await.map_or_else(failed, Response::Vote)
             }
-            Request::TransferLeader(rpc) => self
-                .raft
-                .handle_transfer_leader(rpc)
-                .await
-                .map_or_else(|e| failed(&e), Response::TransferLeader),
-            Request::Snapshot { vote, meta, bytes } => {
-                let received = self.receiver.receive(&meta, bytes, link).await?;
-                // Check the snapshot before Raft sees it: an error during the installation would stop this
-                // node for good.
-                let mut file = SnapshotFile::open(&**self.snapshots.disk(), &received.path)?;
-                let check = move || Ok(file.content().map(|content| (file, content)));
-                let file = match blocking(&**self.snapshots.disk(), check).await? {
-                    Ok((file, content)) if content.meta == meta => file,
-                    Ok((_, content)) => {
-                        let found = &content.meta;
-                        return Ok(failed(&format!("the snapshot is of {found:?}, not {meta:?}")));
-                    }
-                    Err(error) => return Ok(failed(&error)),
-                };
-                let snapshot = Snapshot { meta, snapshot: file };
-                let installed = self.raft.install_full_snapshot(vote, snapshot).await;
-                installed.map_or_else(|e| failed(&e), Response::Snapshot)
+            Request::PreVote(rpc) => self.raft.pre_vote(rpc).await.map_or_else(failed, Response::Vote),
+            Request::TransferLeader(rpc) => {
+                self.raft.handle_transfer_leader(rpc).await.map_or_else(failed, Response::TransferLeader)
             }
+            Request::Snapshot { vote, meta, bytes } => self.install_snapshot(vote, meta, bytes, link).await?,
             Request::Propose(commands) => {
                 Response::ProposalResult(self.propose_without_token(from, commands, link).await)
             }
             Request::ProposeFor(groups) => {
-                let source =
-                    hello.target.map_or(CommandOrigin::Guest, |_| CommandOrigin::Member(NodeId(from)));
-                Response::ProposalResult(self.propose(source, groups, link).await)
+                let is_guest = hello.target.is_none();
+                let origin =
+                    if is_guest { CommandOrigin::Guest } else { CommandOrigin::Member(NodeId(from)) };
+                Response::ProposalResult(self.propose(origin, groups, link).await)
             }
             Request::Standing => Response::Standing(self.raft_status()),
             Request::Clocks => Response::Clocks(Clocks {
@@ -200,16 +199,17 @@ impl Server {
                 cluster: self.clock.confirmed_time(),
             }),
             Request::ReadIndex => Response::ReadIndex(proposer::read_index(&self.raft).await),
-            Request::Members(MembersRequest::Standing { cluster_addr }) => Response::Members(
-                MembersReply::Standing(self.members.membership_status(hello, &cluster_addr).await),
-            ),
+            Request::Members(MembersRequest::Standing { cluster_addr }) => {
+                let status = self.members.membership_status(hello, &cluster_addr).await;
+                Response::Members(MembersReply::Standing(status))
+            }
             Request::Members(MembersRequest::ConfirmCopy) => {
                 self.members.note_refused_copy(NodeId(from), &link.remote);
                 Response::Members(MembersReply::Done)
             }
-            Request::Members(ask) => Response::Members(self.members.answer(ask, from, None).await),
-            Request::MembersFor(bearer, ask) => {
-                Response::Members(self.members.answer(ask, from, Some(&bearer)).await)
+            Request::Members(request) => Response::Members(self.members.answer(request, from, None).await),
+            Request::MembersFor(bearer, request) => {
+                Response::Members(self.members.answer(request, from, Some(&bearer)).await)
             }
             Request::Probe => {
                 let initialized = self.raft.is_initialized().await.map_err(io::Error::other)?;
@@ -219,12 +219,46 @@ impl Server {
         })
     }
 
-    /// Completes the request of a candidate to which a leader hands over. That leader's term is the one before the
-    /// candidate's, so a hand-over that arrives late cannot unseat a later leader.
+    /// Receives an announced snapshot of `bytes` bytes, verifies it, and hands it to Raft.
+    async fn install_snapshot(
+        &self,
+        vote: VoteOf<TypeConfig>,
+        meta: SnapshotMetaOf<TypeConfig>,
+        bytes: u64,
+        link: &mut Channel,
+    ) -> io::Result<Response> {
+        let received = self.receiver.receive(&meta, bytes, link).await?;
+
+        // Check the snapshot before Raft sees it: an error during the installation would stop this node for
+        // good.
+        let disk = &**self.snapshots.disk();
+        let mut file = SnapshotFile::open(disk, &received.path)?;
+        let check = move || Ok(file.content().map(|content| (file, content)));
+        let file = match blocking(disk, check).await? {
+            Ok((file, content)) if content.meta == meta => file,
+            Ok((_, content)) => {
+                let found = &content.meta;
+                return Ok(failed(format!("the snapshot is of {found:?}, not {meta:?}")));
+            }
+            Err(error) => return Ok(failed(error)),
+        };
+
+        let snapshot = Snapshot { meta, snapshot: file };
+        let installed = self.raft.install_full_snapshot(vote, snapshot).await;
+        Ok(installed.map_or_else(failed, Response::Snapshot))
+    }
+
+    /// Adds the vote of the leader that hands over to a candidate's request, because the wire format leaves
+    /// it out.
+    ///
+    /// That leader's term is the one just before the candidate's. If this node is in any other term, the
+    /// request becomes an ordinary one, so that a hand-over that arrives late cannot unseat a later leader.
     fn name_previous_leader(&self, request: VoteRequest<TypeConfig>) -> VoteRequest<TypeConfig> {
-        let followed = self.raft.metrics().borrow_watched().vote;
-        let is_previous = request.vote.leader_id.term.checked_sub(1) == Some(followed.leader_id.term);
-        let leadership_transfer_from = request.leadership_transfer_from.and(is_previous.then_some(followed));
+        let own_vote = self.raft.metrics().borrow_watched().vote;
+        let is_hand_over = request.leadership_transfer_from.is_some();
+        let is_previous_term = request.vote.leader_id.term.checked_sub(1) == Some(own_vote.leader_id.term);
+
+        let leadership_transfer_from = (is_hand_over && is_previous_term).then_some(own_vote);
         VoteRequest { leadership_transfer_from, ..request }
     }
 
@@ -232,11 +266,14 @@ impl Server {
     async fn withhold_vote(&self, request: &VoteRequest<TypeConfig>) -> Response {
         // Check the quarantine before reading the log id. If the quarantine ended in between, an incomplete
         // log would be reported as complete.
+
         let is_quarantined = self.quarantine.is_on() && quarantine::is_status_query(request);
+
+        // This pre-vote changes nothing. It only makes Raft tell its vote and last log id.
         match self.raft.pre_vote(quarantine::status_query()).await {
             Ok(own) if is_quarantined => Response::InQuarantine(own),
             Ok(own) => Response::Vote(VoteResponse { vote_granted: false, ..own }),
-            Err(error) => Response::Failed(error.to_string()),
+            Err(error) => failed(error),
         }
     }
 
@@ -253,11 +290,10 @@ impl Server {
     }
 }
 
+fn failed(error: impl ToString) -> Response {
+    Response::Failed(error.to_string())
+}
+
 fn peer_timeout(what: &str) -> io::Error {
     io::Error::new(io::ErrorKind::TimedOut, format!("timed out waiting for the other side: {what}"))
 }
-
-mod admission;
-mod receive;
-use admission::is_allowed_for_guests;
-pub(crate) use receive::SnapshotReceiver;

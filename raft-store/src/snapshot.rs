@@ -8,17 +8,21 @@ use std::io::{self, BufReader, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::disk::atomic_file::Cursor;
-use crate::disk::{Disk, DiskFile};
-use crate::quarantine::REPAIR_HINT;
-use crate::types::TypeConfig;
 use cluster_state::ClusterState;
 use domain::SinceFormat;
 use openraft::alias::SnapshotMetaOf;
 use serde::{Deserialize, Serialize};
 
+use crate::disk::atomic_file::Cursor;
+use crate::disk::{Disk, DiskFile};
+use crate::quarantine::REPAIR_HINT;
+use crate::types::TypeConfig;
+
+/// The first bytes of the file. The last byte is the format version.
 const MAGIC: &[u8; 8] = b"TROUPES1";
-const MAX_RECORD: usize = codec::MAX_BYTES;
+const MAX_RECORD_BYTES: usize = codec::MAX_BYTES;
+/// The size of a record's length and checksum.
+const RECORD_PREFIX_BYTES: usize = 8;
 const BUFFER_BYTES: usize = 1024 * 1024;
 /// How much of the file is read to get the metadata. The magic and the header record must fit.
 const HEAD_BYTES: u64 = 1024 * 1024;
@@ -67,6 +71,7 @@ impl SnapshotFile {
         if let Some(content) = &self.content {
             return Ok(Arc::clone(content));
         }
+
         let content = Arc::new(read(&self.file, &self.path)?);
         self.content = Some(Arc::clone(&content));
         Ok(content)
@@ -82,7 +87,8 @@ impl SnapshotFile {
             path: self.path.clone(),
             source,
         })?;
-        Ok(Reader::new(&head[..], &self.path).head()?.meta)
+
+        Ok(Reader::new(&head[..], &self.path).read_header()?.meta)
     }
 }
 
@@ -102,7 +108,8 @@ pub enum SnapshotError {
 impl From<SnapshotError> for io::Error {
     fn from(error: SnapshotError) -> Self {
         match &error {
-            // The builder of snapshots waits for space only if it sees this kind.
+            // Keep the kind of the error, because `SnapshotBuilder` retries only if it sees that the disk is
+            // full.
             SnapshotError::Io { source, .. } if crate::disk::is_out_of_space(source) => {
                 io::Error::new(source.kind(), error)
             }
@@ -113,6 +120,9 @@ impl From<SnapshotError> for io::Error {
 
 /// Declares the snapshot's record types, with one variant per state table. Each row is a separate record, so
 /// the file can be streamed.
+///
+/// `cluster_state::tables!` calls this macro with its list of tables. Only each table's field, variant, key
+/// and value are used here.
 macro_rules! records {
     ($($(#[$doc:meta])* $table:ident: $variant:ident($key:ty => $value:ty) of $owner:ident $(naming $named:ident)?,)*) => {
         #[derive(Serialize, Deserialize)]
@@ -130,11 +140,14 @@ macro_rules! records {
         }
 
         impl RecordRef<'_> {
-            /// Calls `take` for every record of the state. Equal states yield the same order.
-            fn for_each_record(state: &ClusterState, mut take: impl FnMut(&RecordRef<'_>) -> Result<(), SnapshotError>) -> Result<(), SnapshotError> {
-                take(&RecordRef::Scalars(Scalars::from_state(state)))?;
+            /// Calls `visit` for every record of the state. Equal states yield the same order.
+            fn for_each_record(
+                state: &ClusterState,
+                mut visit: impl FnMut(&RecordRef<'_>) -> Result<(), SnapshotError>,
+            ) -> Result<(), SnapshotError> {
+                visit(&RecordRef::Scalars(Scalars::from_state(state)))?;
                 $(for (key, value) in state.$table.iter() {
-                    take(&RecordRef::$variant(key, value))?;
+                    visit(&RecordRef::$variant(key, value))?;
                 })*
                 Ok(())
             }
@@ -149,7 +162,7 @@ macro_rules! records {
                     Record::Run(key, value) => state.put_run(key, value),
                     Record::Job(key, value) => state.put_job(key, value),
                     Record::KeyAge(key, value) => state.put_key_age(key, value),
-                    $(#[allow(unreachable_patterns, reason = "those above")]
+                    $(#[allow(unreachable_patterns, reason = "four of the tables are matched above")]
                     Record::$variant(key, value) => drop(state.$table.insert(key, value)),)*
                 }
             }
@@ -158,6 +171,7 @@ macro_rules! records {
 }
 cluster_state::tables!(records);
 
+/// The state's fields that are not tables.
 #[derive(Serialize, Deserialize)]
 struct Scalars {
     cluster: Option<domain::ClusterId>,
@@ -175,11 +189,15 @@ impl Scalars {
 
     fn store_in(self, state: &mut ClusterState) {
         let Self { cluster, now, ad_hoc_number, open_jobs, release } = self;
-        (state.cluster, state.now, state.release) = (cluster, now, *release);
-        (state.ad_hoc_number, state.open_jobs) = (ad_hoc_number, open_jobs);
+        state.cluster = cluster;
+        state.now = now;
+        state.ad_hoc_number = ad_hoc_number;
+        state.open_jobs = open_jobs;
+        state.release = *release;
     }
 }
 
+/// The first record.
 #[derive(Serialize, Deserialize)]
 struct Header {
     #[serde(with = "crate::encoding")]
@@ -189,6 +207,7 @@ struct Header {
     state_hash: u64,
 }
 
+/// The last record: how many records precede it, and the checksum of all bytes before it.
 #[derive(Serialize, Deserialize)]
 struct End {
     records: u64,
@@ -209,11 +228,14 @@ pub(crate) fn write(
         records: 0,
         path,
     };
-    writer.record(&Header { meta: meta.clone(), state_hash: state.hash() })?;
-    RecordRef::for_each_record(state, |record| writer.record(record))?;
+
+    writer.write_record(&Header { meta: meta.clone(), state_hash: state.hash() })?;
+    RecordRef::for_each_record(state, |record| writer.write_record(record))?;
     writer.flush()?;
+
+    // The flush above has added every record to the checksum.
     let end = End { records: writer.records, crc: writer.crc.clone().finalize() };
-    writer.record(&end)?;
+    writer.write_record(&end)?;
     writer.flush()
 }
 
@@ -221,24 +243,29 @@ pub(crate) fn write(
 pub(crate) fn read(file: &Arc<dyn DiskFile>, path: &Path) -> Result<Content, SnapshotError> {
     let input = BufReader::with_capacity(BUFFER_BYTES, Cursor::new(Arc::clone(file)));
     let mut reader = Reader::new(input, path);
-    let header = reader.head()?;
+    let header = reader.read_header()?;
+
     let mut state = ClusterState::default();
+    // The header is the first record.
     let mut records = 1;
     loop {
-        let crc = reader.crc.clone().finalize();
-        reader.next_body()?;
+        let crc_before = reader.crc.clone().finalize();
+        reader.read_record()?;
+
         // A record is the end record only if it decodes as one and both the count and the checksum match.
-        if let Ok(end) = codec::decode::<End>(&reader.body, MAX_RECORD)
+        if let Ok(end) = codec::decode::<End>(&reader.body, MAX_RECORD_BYTES)
             && end.records == records
-            && end.crc == crc
+            && end.crc == crc_before
         {
             break;
         }
+
         let record: Record =
-            codec::decode(&reader.body, MAX_RECORD).map_err(|_| reader.newer_format_error())?;
+            codec::decode(&reader.body, MAX_RECORD_BYTES).map_err(|_| reader.newer_format_error())?;
         record.store_in(&mut state);
         records += 1;
     }
+
     reader.expect_end()?;
     state.recount();
     Ok(Content { meta: header.meta, state })
@@ -262,18 +289,21 @@ impl<W: Write> Writer<'_, W> {
         Ok(())
     }
 
-    fn record(&mut self, record: &impl Serialize) -> Result<(), SnapshotError> {
-        let failed = |e: codec::Error| SnapshotError::Io {
+    fn write_record(&mut self, record: &impl Serialize) -> Result<(), SnapshotError> {
+        let failed = |error: codec::Error| SnapshotError::Io {
             action: "encode",
             path: self.path.to_owned(),
-            source: e.into(),
+            source: error.into(),
         };
+
+        // The prefix needs the body's length and checksum, so it is filled in afterwards.
         let start = self.buffer.len();
-        self.buffer.extend_from_slice(&[0; 8]);
+        self.buffer.extend_from_slice(&[0; RECORD_PREFIX_BYTES]);
         codec::encode_into(record, &mut self.buffer).map_err(failed)?;
-        let (head, body) = self.buffer[start..].split_at_mut(8);
-        head[..4].copy_from_slice(&(body.len() as u32).to_le_bytes());
-        head[4..].copy_from_slice(&crc32fast::hash(body).to_le_bytes());
+        let (prefix, body) = self.buffer[start..].split_at_mut(RECORD_PREFIX_BYTES);
+        prefix[..4].copy_from_slice(&(body.len() as u32).to_le_bytes());
+        prefix[4..].copy_from_slice(&crc32fast::hash(body).to_le_bytes());
+
         self.records += 1;
         if self.buffer.len() >= BUFFER_BYTES { self.flush() } else { Ok(()) }
     }
@@ -281,6 +311,7 @@ impl<W: Write> Writer<'_, W> {
 
 struct Reader<'a, R> {
     input: R,
+    /// The checksum of all bytes read so far.
     crc: crc32fast::Hasher,
     path: &'a Path,
     /// The body of the last record. The buffer is reused, because there are millions of records.
@@ -292,46 +323,48 @@ impl<'a, R: Read> Reader<'a, R> {
         Self { input, crc: crc32fast::Hasher::new(), path, body: Vec::new() }
     }
 
-    fn read_checked(&mut self, bytes: &mut [u8]) -> Result<(), SnapshotError> {
+    fn read_hashed(&mut self, bytes: &mut [u8]) -> Result<(), SnapshotError> {
         self.input.read_exact(bytes).map_err(|source| self.read_error(source))?;
         self.crc.update(bytes);
         Ok(())
     }
 
-    fn head(&mut self) -> Result<Header, SnapshotError> {
+    /// Checks the magic and decodes the first record.
+    fn read_header(&mut self) -> Result<Header, SnapshotError> {
         let mut magic = [0; 8];
-        self.read_checked(&mut magic)?;
+        self.read_hashed(&mut magic)?;
         if magic != *MAGIC {
             let has_newer_magic = magic[..7] == MAGIC[..7] && magic[7] > MAGIC[7];
-            return Err(match has_newer_magic {
-                true => self.newer_format_error(),
-                false => self.damaged("it does not begin like a snapshot"),
-            });
+            if has_newer_magic {
+                return Err(self.newer_format_error());
+            }
+            return Err(self.damaged("it does not begin like a snapshot"));
         }
-        self.decode()
+
+        self.read_record()?;
+        codec::decode(&self.body, MAX_RECORD_BYTES).map_err(|_| self.newer_format_error())
     }
 
-    fn next_body(&mut self) -> Result<(), SnapshotError> {
+    /// Reads the next record into `self.body`, and verifies its checksum.
+    fn read_record(&mut self) -> Result<(), SnapshotError> {
         let mut length = [0; 4];
         let mut crc = [0; 4];
-        self.read_checked(&mut length)?;
-        self.read_checked(&mut crc)?;
+        self.read_hashed(&mut length)?;
+        self.read_hashed(&mut crc)?;
+
         let length = u32::from_le_bytes(length) as usize;
-        if length > MAX_RECORD {
-            return Err(self.damaged(format!("a record of {length} bytes, the limit is {MAX_RECORD}")));
+        if length > MAX_RECORD_BYTES {
+            return Err(self.damaged(format!("a record of {length} bytes, the limit is {MAX_RECORD_BYTES}")));
         }
+
         self.body.resize(length, 0);
         self.input.read_exact(&mut self.body).map_err(|source| self.read_error(source))?;
         self.crc.update(&self.body);
+
         if crc32fast::hash(&self.body) != u32::from_le_bytes(crc) {
             return Err(self.damaged("the checksum of a record does not match"));
         }
         Ok(())
-    }
-
-    fn decode<T: serde::de::DeserializeOwned>(&mut self) -> Result<T, SnapshotError> {
-        self.next_body()?;
-        codec::decode(&self.body, MAX_RECORD).map_err(|_| self.newer_format_error())
     }
 
     fn expect_end(&mut self) -> Result<(), SnapshotError> {

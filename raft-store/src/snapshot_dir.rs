@@ -24,7 +24,7 @@ pub struct SnapshotDir {
     dir: PathBuf,
     /// The number for the next temporary file's name. It can start at 0, because `open` removes leftover
     /// files.
-    next: AtomicU64,
+    next_number: AtomicU64,
     /// Held while the current snapshot is replaced, so that an older one never replaces a newer one.
     replace_lock: Mutex<()>,
 }
@@ -56,9 +56,14 @@ impl SnapshotDir {
     /// Blocking.
     pub fn open(disk: SharedDisk, dir: &Path) -> io::Result<Self> {
         disk.make_dir(dir)?;
-        let opened =
-            Self { disk, dir: dir.to_owned(), next: AtomicU64::new(0), replace_lock: Mutex::default() };
-        let current = opened.path();
+        let opened = Self {
+            disk,
+            dir: dir.to_owned(),
+            next_number: AtomicU64::new(0),
+            replace_lock: Mutex::default(),
+        };
+
+        let current = opened.current_path();
         for file in opened.disk.list(dir)? {
             if file == current {
                 // A killed process may have left the snapshot unsynced. Sync it now, because the log entries
@@ -68,6 +73,7 @@ impl SnapshotDir {
                 opened.disk.remove(&file)?;
             }
         }
+
         opened.disk.sync_dir(dir)?;
         Ok(opened)
     }
@@ -76,20 +82,20 @@ impl SnapshotDir {
         &self.disk
     }
 
-    fn path(&self) -> PathBuf {
+    fn current_path(&self) -> PathBuf {
         self.dir.join("current.snapshot")
     }
 
     /// Creates a file into which a snapshot is written or received. Blocking.
     pub fn temporary(&self) -> io::Result<TemporarySnapshot> {
-        let path = self.dir.join(format!("new-{}", self.next.fetch_add(1, Ordering::Relaxed)));
+        let path = self.dir.join(format!("new-{}", self.next_number.fetch_add(1, Ordering::Relaxed)));
         let file = self.disk.create(&path)?;
         Ok(TemporarySnapshot { disk: Arc::clone(&self.disk), path, file })
     }
 
     /// Opens the current snapshot, if there is one. Blocking.
     pub fn current(&self) -> Result<Option<SnapshotFile>, SnapshotError> {
-        match SnapshotFile::open(&*self.disk, &self.path()) {
+        match SnapshotFile::open(&*self.disk, &self.current_path()) {
             Ok(file) => Ok(Some(file)),
             Err(SnapshotError::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(error),
@@ -104,45 +110,50 @@ impl SnapshotDir {
         meta: &SnapshotMetaOf<TypeConfig>,
         state: &ClusterState,
     ) -> Result<SnapshotFile, SnapshotError> {
-        let path = self.path();
+        let path = self.current_path();
         let temporary = self.temporary().map_err(failed("create", &path))?;
         snapshot::write(&temporary.file, &path, meta, state)?;
         if !planted::is(Bug::SkipSnapshotSync) {
             temporary.file.sync().map_err(failed("sync", &path))?;
         }
+
         let _guard = self.replace_lock.lock();
         if let Some(current) = self.current()?
             && current.meta()?.last_log_id > meta.last_log_id
         {
             return Ok(current);
         }
+
         self.disk.rename(&temporary.path, &path).map_err(failed("rename", &path))?;
-        self.sync()?;
+        self.sync_dir()?;
         SnapshotFile::open(&*self.disk, &path)
     }
 
     /// Makes a received and checked file the current snapshot. Blocking.
     pub fn adopt(&self, received: &SnapshotFile) -> Result<(), SnapshotError> {
-        let path = self.path();
+        let path = self.current_path();
         if received.path == path {
             return Ok(());
         }
+
         if !planted::is(Bug::SkipSnapshotSync) {
             received.file.sync().map_err(failed("sync", &received.path))?;
         }
+
         let _guard = self.replace_lock.lock();
         self.disk.rename(&received.path, &path).map_err(failed("rename", &path))?;
-        self.sync()
+        self.sync_dir()
     }
 
-    fn sync(&self) -> Result<(), SnapshotError> {
+    fn sync_dir(&self) -> Result<(), SnapshotError> {
         if planted::is(Bug::SkipNameSync) {
             return Ok(());
         }
-        self.disk.sync_dir(&self.dir).map_err(failed("sync the directory of", &self.path()))
+        self.disk.sync_dir(&self.dir).map_err(failed("sync the directory of", &self.current_path()))
     }
 }
 
+/// Returns a function for `map_err` that adds the path and the failed action to an I/O error.
 fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> SnapshotError {
     let path = path.to_owned();
     move |source| SnapshotError::Io { action, path, source }

@@ -7,30 +7,35 @@
 
 use cluster_state::ClusterState;
 use domain::LogIndex;
+use openraft::alias::LogIdOf;
 use openraft::async_runtime::watch::WatchReceiver;
 
 use crate::state_machine::{RaftHandle, View};
+use crate::types::TypeConfig;
 
 /// Triggers snapshots, at least `min_entries` entries apart, until Raft stops.
 pub(crate) async fn run(raft: RaftHandle, view: View, min_entries: u64) {
     let mut metrics = raft.metrics();
-    // The current snapshot's index at the last request. Prevents another request until that snapshot is
-    // replaced.
+    // The index of the snapshot that was current at the last request. While it is still current, the
+    // requested one is being written.
     let mut requested_after = None;
+
     loop {
         let (applied, snapshot) = {
             let metrics = metrics.borrow_watched();
-            let index = |id: Option<openraft::alias::LogIdOf<crate::TypeConfig>>| id.map_or(0, |id| id.index);
+            let index = |id: Option<LogIdOf<TypeConfig>>| id.map_or(0, |id| id.index);
             (index(metrics.last_applied), index(metrics.snapshot))
         };
-        if requested_after != Some(snapshot) && is_due(applied, snapshot, min_entries, &view.current().state)
-        {
+
+        let is_being_written = requested_after == Some(snapshot);
+        if !is_being_written && is_due(applied, snapshot, min_entries, &view.current().state) {
             requested_after = Some(snapshot);
             if let Err(error) = raft.trigger().snapshot().await {
                 tracing::debug!(%error, "stopped requesting snapshots: raft has ended");
                 return;
             }
         }
+
         if metrics.changed().await.is_err() {
             return;
         }

@@ -18,8 +18,7 @@ use openraft::entry::EntryPayload;
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{OptionalSend, RaftSnapshotBuilder, Snapshot};
 use parking_lot::{Mutex, MutexGuard};
-use state_machine::Apply;
-use state_machine::Effect;
+use state_machine::{Apply, Effect, Entry};
 use tokio::sync::{broadcast, watch};
 
 use crate::changes::ChangeRing;
@@ -40,6 +39,7 @@ const MAX_RETAINED_CHANGES: usize = 4096;
 
 pub(crate) type RaftHandle = openraft::Raft<TypeConfig, StateMachine>;
 
+/// The state after one log entry.
 #[derive(Debug, Clone, Default)]
 pub struct AppliedState {
     /// The index of the last applied entry. 0 before the first one.
@@ -107,14 +107,15 @@ impl View {
 
     /// Publishes the state, then the changes, then the index. A reader that wakes on the index therefore sees
     /// the matching state and changes.
-    fn publish(&self, applied: AppliedState, record: impl FnOnce(&mut ChangeRing)) {
+    fn publish(&self, applied: AppliedState, update_changes: impl FnOnce(&mut ChangeRing)) {
         let index = applied.index;
         self.current.store(Arc::new(applied));
-        record(&mut self.changes());
+        update_changes(&mut self.changes());
         self.index.send_replace(index);
     }
 }
 
+/// Owns the state that openraft applies entries to. Everything else reads it through a [`View`].
 #[derive(Debug)]
 pub struct StateMachine {
     snapshots: Arc<SnapshotDir>,
@@ -148,6 +149,7 @@ impl StateMachine {
             changes: Vec::new(),
             tasks: TaskBoard::default(),
         };
+
         if let Some(mut current) = current {
             machine.restore(&*current.content()?);
             machine.check_release()?;
@@ -164,11 +166,13 @@ impl StateMachine {
         Arc::clone(&self.snapshots)
     }
 
+    /// Replaces the state with a snapshot's, and publishes it.
     fn restore(&mut self, content: &Content) {
         self.last_applied = content.meta.last_log_id;
         self.membership = content.meta.last_membership.clone();
         *self.state = content.state.clone();
         *self.view.checkpoints() = Checkpoints::default();
+
         if planted::is(Bug::ForgetKeys) {
             (self.state.keys, self.state.key_ages) = Default::default();
         }
@@ -177,6 +181,7 @@ impl StateMachine {
         {
             last.index -= 1;
         }
+
         self.publish(|ring| *ring = ChangeRing::after_snapshot(self.index()));
     }
 
@@ -184,26 +189,51 @@ impl StateMachine {
     /// differently from the other nodes.
     fn check_release(&self) -> io::Result<()> {
         let agreed = self.state.release;
-        let present = Release::current();
-        if agreed <= present {
+        let own = Release::current();
+        if agreed <= own {
             return Ok(());
         }
+
         let why = format!(
-            "this cluster uses release {agreed}, but this is release {present}; start release {agreed} or a \
+            "this cluster uses release {agreed}, but this is release {own}; start release {agreed} or a \
              later one"
         );
         Err(io::Error::other(why))
+    }
+
+    /// Applies one command to the state, and returns its reply. Adds its effects to `effects`.
+    fn apply_command(
+        &mut self,
+        index: LogIndex,
+        entry: &Entry,
+        effects: &mut Vec<(LogIndex, Effect)>,
+    ) -> io::Result<Reply> {
+        let before = cfg!(debug_assertions).then(|| self.state.clone());
+        if planted::is(Bug::TrustClock) {
+            self.state.now = domain::Timestamp(0);
+        }
+
+        let release_before = self.state.release;
+        let (reply, new_effects) = self.state.apply_with_changes(index, entry, &mut self.changes);
+        if self.state.release != release_before {
+            self.check_release()?;
+        }
+        debug_assert_eq!(
+            before.map_or(Ok(()), |before| check_invariants(index, &before, &self.state)),
+            Ok(())
+        );
+
+        effects.extend(new_effects.into_iter().map(|effect| (index, effect)));
+        Ok(reply)
     }
 
     fn index(&self) -> LogIndex {
         self.last_applied.map_or(0, |id| id.index)
     }
 
-    fn publish(&self, record: impl FnOnce(&mut ChangeRing)) {
-        self.view.publish(
-            AppliedState { index: self.index(), state: Arc::new(ClusterState::clone(&self.state)) },
-            record,
-        );
+    fn publish(&self, update_changes: impl FnOnce(&mut ChangeRing)) {
+        let state = Arc::new(ClusterState::clone(&self.state));
+        self.view.publish(AppliedState { index: self.index(), state }, update_changes);
     }
 }
 
@@ -211,15 +241,17 @@ impl StateMachine {
 const CHECKED_JOBS_PER_ENTRY: u64 = 50;
 
 /// Checks the invariants of docs/internals/invariants.md. Runs in every debug build, for example in
-/// `tests/chaos`. A large state is checked as a whole only now and then, because replaying a log would otherwise
-/// take quadratic time.
+/// `tests/chaos`. A large state is checked as a whole only now and then, because replaying a log would
+/// otherwise take quadratic time.
 fn check_invariants(
     index: u64,
     before: &ClusterState,
     after: &ClusterState,
 ) -> Result<(), cluster_state::invariants::Violation> {
     cluster_state::invariants::check_step(before, after)?;
-    if index.is_multiple_of(after.jobs().len() as u64 / CHECKED_JOBS_PER_ENTRY + 1) {
+
+    let interval = after.jobs().len() as u64 / CHECKED_JOBS_PER_ENTRY + 1;
+    if index.is_multiple_of(interval) {
         cluster_state::invariants::check_state(after)?;
     }
     Ok(())
@@ -241,6 +273,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     {
         let mut answers = Vec::new();
         let mut effects = Vec::new();
+
         while let Some(next) = entries.next().await {
             let (entry, responder) = next?;
             let index = entry.log_id.index;
@@ -251,34 +284,23 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                     Reply::Done
                 }
                 EntryPayload::Normal(proposal) => {
-                    let before = cfg!(debug_assertions).then(|| self.state.clone());
-                    if planted::is(Bug::TrustClock) {
-                        self.state.now = domain::Timestamp(0);
-                    }
-                    let agreed = self.state.release;
-                    let (reply, new) =
-                        self.state.apply_with_changes(index, proposal.entry(), &mut self.changes);
-                    if self.state.release != agreed {
-                        self.check_release()?;
-                    }
-                    debug_assert_eq!(
-                        before.map_or(Ok(()), |before| check_invariants(index, &before, &self.state)),
-                        Ok(())
-                    );
-                    effects.extend(new.into_iter().map(|effect| (index, effect)));
-                    reply
+                    self.apply_command(index, proposal.entry(), &mut effects)?
                 }
             };
+
             self.last_applied = Some(entry.log_id);
             if Checkpoints::is_due(index) {
                 self.view.checkpoints().record(index, &self.state);
             }
+            // Only the leader has responders, for the entries that it has proposed.
             answers.extend(responder.map(|responder| (responder, reply)));
         }
+
         // Publish before answering, so that a caller who has the answer also sees the change.
         self.publish(|ring| ring.extend(&self.changes));
         self.changes.clear();
         self.changes.shrink_to(MAX_RETAINED_CHANGES);
+
         for (responder, reply) in answers {
             responder.send(reply);
         }
@@ -316,11 +338,14 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 let why = format!("received a snapshot of {found:?}, but {announced:?} was announced");
                 return Err(io::Error::other(why));
             }
+
             snapshots.adopt(&received)?;
             Ok(content)
         };
+
         let disk = Arc::clone(self.snapshots.disk());
         let content = blocking(&*disk, install).await?;
+
         let before = self.state.clone();
         self.restore(&content);
         // Dropping a large state takes time. Do it in the background.
@@ -357,6 +382,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
                 let file = snapshots.write(&meta, &state)?;
                 Ok(Snapshot { meta: file.meta()?, snapshot: file })
             };
+
             let written = self.tasks.watch(Task::Snapshots, blocking(&**self.snapshots.disk(), write)).await;
             self.tasks.record(Task::Snapshots, &written);
             match written {

@@ -38,14 +38,17 @@ pub struct Status {
 impl Status {
     pub(crate) fn from_metrics(metrics: &RaftMetrics<TypeConfig>, me: u64) -> Self {
         let membership = metrics.membership_config.membership();
-        let address = |id: u64| membership.get_node(&id).cloned().unwrap_or_default();
+        let address_of = |id: u64| membership.get_node(&id).cloned().unwrap_or_default();
         let last_log = metrics.last_log_index.unwrap_or(0);
-        let behind = |index: Option<u64>| last_log.saturating_sub(index.unwrap_or(0));
-        let replication = metrics.replication.iter().flatten();
+        let lag = metrics.replication.iter().flatten().map(|(id, last_replicated)| {
+            let replicated = last_replicated.map_or(0, |last| last.index);
+            (NodeId(*id), last_log.saturating_sub(replicated))
+        });
+
         Self {
             leadership: Leadership {
                 term: metrics.current_term,
-                leader: metrics.current_leader.map(|id| (id, address(id))),
+                leader: metrics.current_leader.map(|id| (id, address_of(id))),
                 is_me: metrics.current_leader == Some(me) && metrics.state == ServerState::Leader,
             },
             last_log,
@@ -54,7 +57,7 @@ impl Status {
             voters: membership.voter_ids().map(NodeId).collect(),
             changing: membership.get_joint_config().len() > 1,
             learners: membership.non_write_voter_ids().map(NodeId).collect(),
-            lag: replication.map(|(id, at)| (NodeId(*id), behind(at.map(|at| at.index)))).collect(),
+            lag: lag.collect(),
             fatal: metrics.running_state.as_ref().err().map(ToString::to_string),
         }
     }

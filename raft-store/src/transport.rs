@@ -16,6 +16,7 @@ pub trait Stream: AsyncRead + AsyncWrite + Debug + Send + Sync + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Debug + Send + Sync + Unpin> Stream for T {}
 
+/// An open, authenticated link to another node.
 #[derive(Debug)]
 pub struct Channel {
     /// Dropping the stream closes the channel.
@@ -28,6 +29,7 @@ pub struct Channel {
     pub version: u16,
 }
 
+/// Opens channels to other nodes.
 pub trait Transport: Debug + Send + Sync {
     /// Opens a channel to `addr` within `timeout`. If `expect` is set, the peer must have that name.
     fn dial<'a>(

@@ -38,6 +38,7 @@ impl fmt::Debug for Proposal {
     }
 }
 
+/// What Raft's membership records about a member, besides its id.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeAddress {
     /// The name in the member's certificate.

@@ -1,5 +1,7 @@
 //! The messages on a `troupe-raft` link: a greeting, then one request and its response at a time. Each
 //! message is a frame `[length u32 little endian][encoded value]`.
+//!
+//! Variants and fields are encoded by position, so their order must not change, and new ones go at the end.
 
 use std::io;
 use std::sync::Arc;
@@ -45,7 +47,7 @@ pub struct Hello {
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Welcome {
     pub refused: Option<String>,
-    /// The receiver's node id and process. Only for a sender that has named its own.
+    /// The receiver's node id and boot id. Only sent if the greeting had a boot id.
     pub process: SinceFormat<4, Option<(u64, BootId)>>,
 }
 
@@ -124,10 +126,12 @@ impl From<AppendResult<TypeConfig>> for AppendAnswer {
     }
 }
 
+/// What a node's two clocks show.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct Clocks {
+    /// The machine's own wall clock.
     pub machine: Timestamp,
-    /// None until the node has compared its clock.
+    /// The cluster's time. None until the node has compared its clock.
     pub cluster: Option<Timestamp>,
 }
 
@@ -156,6 +160,7 @@ pub enum ProposalResult {
     Denied(String),
 }
 
+/// What a node says about itself while a cluster is being formed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Probe {
     pub node: u64,
@@ -170,6 +175,7 @@ pub struct Probe {
     pub visible_nodes: Vec<u64>,
 }
 
+/// A node's answer to [`Request::Standing`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RaftStatus {
     pub term: u64,
@@ -189,6 +195,7 @@ impl Frame {
         let bytes = self.cleared_buffer();
         bytes.extend_from_slice(&[0; LENGTH_PREFIX_BYTES]);
         codec::encode_into(value, bytes)?;
+
         let length = (bytes.len() - LENGTH_PREFIX_BYTES) as u32;
         bytes[..LENGTH_PREFIX_BYTES].copy_from_slice(&length.to_le_bytes());
         Ok(bytes.len())
@@ -216,22 +223,26 @@ impl Frame {
     }
 }
 
+/// Sends one value as a frame.
 pub async fn send<T: Serialize>(stream: &mut (impl AsyncWrite + Unpin), value: &T) -> io::Result<()> {
     let mut frame = Frame::default();
     frame.put(value)?;
     frame.send(stream).await
 }
 
+/// Sends bytes as a frame, without encoding them.
 pub async fn send_raw(stream: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<()> {
     stream.write_all(&(bytes.len() as u32).to_le_bytes()).await?;
     stream.write_all(bytes).await?;
     stream.flush().await
 }
 
+/// Receives one frame and decodes it.
 pub async fn receive<T: DeserializeOwned>(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<T> {
     Frame::default().receive(stream).await
 }
 
+/// Receives one frame without decoding it.
 pub async fn receive_raw(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     read(stream, &mut bytes).await?;
@@ -245,10 +256,11 @@ async fn read(stream: &mut (impl AsyncRead + Unpin), bytes: &mut Vec<u8>) -> io:
         let why = format!("frame too large: {length} bytes, the limit is {MAX_FRAME}");
         return Err(io::Error::new(io::ErrorKind::InvalidData, why));
     }
+
     // The buffer grows only as data arrives, so a false length wastes no memory.
     bytes.reserve(length.min(64 * 1024));
-    let got = (&mut *stream).take(length as u64).read_to_end(bytes).await?;
-    if got < length {
+    let received = (&mut *stream).take(length as u64).read_to_end(bytes).await?;
+    if received < length {
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
     Ok(())

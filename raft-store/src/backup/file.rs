@@ -16,14 +16,16 @@ use crate::disk::DiskFile;
 const MAGIC: &[u8; 8] = b"TROUPEBK";
 /// The format version that this build writes, and the newest that it can read.
 const FORMAT: u32 = 1;
-const HEAD_BYTES: u64 = 12;
-const FRAME_HEAD: usize = 5;
+/// The size of the magic and the format version.
+const FILE_HEADER_BYTES: u64 = 12;
+/// The size of a frame's kind and length.
+const FRAME_HEADER_BYTES: usize = 5;
 /// The maximum size of a frame's body, in bytes.
-const MAX_FRAME: usize = 1024 * 1024;
+const MAX_FRAME_BYTES: usize = 1024 * 1024;
 /// Parts whose names have this suffix are short texts, which the reader keeps in memory.
 const TEXT_SUFFIX: &str = ".json";
 /// The maximum size of a text part, in bytes.
-const MAX_TEXT: usize = 16 * 1024 * 1024;
+const MAX_TEXT_BYTES: usize = 16 * 1024 * 1024;
 
 const PART_FRAME: u8 = 1;
 const DATA_FRAME: u8 = 2;
@@ -39,31 +41,33 @@ pub struct Writer<W> {
 impl<W: Write> Writer<W> {
     pub fn new(out: W) -> io::Result<Self> {
         let mut writer = Self { out, checksum: Sha256::new() };
-        writer.put(MAGIC)?;
-        writer.put(&FORMAT.to_le_bytes())?;
+        writer.write_hashed(MAGIC)?;
+        writer.write_hashed(&FORMAT.to_le_bytes())?;
         Ok(writer)
     }
 
     /// Starts a new part, which receives all bytes written until the next part starts.
     pub fn part(&mut self, name: &str) -> io::Result<()> {
-        self.frame(PART_FRAME, name.as_bytes())
+        self.write_frame(PART_FRAME, name.as_bytes())
     }
 
     /// Writes the final checksum frame. Readers reject a file without it as damaged.
     pub fn end(mut self) -> io::Result<()> {
         let checksum = self.checksum.clone().finalize();
-        self.frame(END_FRAME, &checksum)?;
+        self.write_frame(END_FRAME, &checksum)?;
         self.out.flush()
     }
 
-    fn frame(&mut self, kind: u8, body: &[u8]) -> io::Result<()> {
-        let mut head = [kind; FRAME_HEAD];
-        head[1..].copy_from_slice(&(body.len() as u32).to_le_bytes());
-        self.put(&head)?;
-        self.put(body)
+    fn write_frame(&mut self, kind: u8, body: &[u8]) -> io::Result<()> {
+        let mut header = [0; FRAME_HEADER_BYTES];
+        header[0] = kind;
+        header[1..].copy_from_slice(&(body.len() as u32).to_le_bytes());
+
+        self.write_hashed(&header)?;
+        self.write_hashed(body)
     }
 
-    fn put(&mut self, bytes: &[u8]) -> io::Result<()> {
+    fn write_hashed(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.checksum.update(bytes);
         self.out.write_all(bytes)
     }
@@ -71,9 +75,9 @@ impl<W: Write> Writer<W> {
 
 impl<W: Write> Write for Writer<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let taken = &bytes[..bytes.len().min(MAX_FRAME)];
+        let taken = &bytes[..bytes.len().min(MAX_FRAME_BYTES)];
         if !taken.is_empty() {
-            self.frame(DATA_FRAME, taken)?;
+            self.write_frame(DATA_FRAME, taken)?;
         }
         Ok(taken.len())
     }
@@ -83,79 +87,124 @@ impl<W: Write> Write for Writer<W> {
     }
 }
 
+/// A named part of a backup, as found by reading the file.
 #[derive(Debug, Clone, Default)]
 pub struct Part {
     pub name: String,
     /// The size of the part's content in bytes, excluding frame headers.
     pub size: u64,
-    /// For each data frame: the offset of its first byte within the part, and within the backup file.
-    pieces: Vec<(u64, u64)>,
+    /// Where the part's bytes are in the file: one piece for each data frame, in order.
+    pieces: Vec<Piece>,
     /// The content of a `.json` part. Empty for other parts.
     pub(super) text: Vec<u8>,
 }
 
+/// The position of one data frame's first byte.
+#[derive(Debug, Clone, Copy)]
+struct Piece {
+    part_offset: u64,
+    file_offset: u64,
+}
+
+impl Part {
+    /// Adds the body of a data frame that begins at `file_offset`.
+    fn add_piece(&mut self, body: &[u8], file_offset: u64) -> Result<(), BackupError> {
+        self.pieces.push(Piece { part_offset: self.size, file_offset });
+        self.size += body.len() as u64;
+
+        if self.name.ends_with(TEXT_SUFFIX) {
+            self.text.extend_from_slice(body);
+        }
+        if self.text.len() > MAX_TEXT_BYTES {
+            return Err(damaged("a text part is too long"));
+        }
+        Ok(())
+    }
+}
+
 /// Reads a whole backup and verifies its checksum. Returns the list of parts and the file size. Only text
 /// parts are kept in memory.
-pub(super) fn read(mut input: impl Read) -> Result<(Vec<Part>, u64), BackupError> {
-    let mut checksum = Sha256::new();
-    let mut at = HEAD_BYTES;
+pub(super) fn read(input: impl Read) -> Result<(Vec<Part>, u64), BackupError> {
+    let mut reader = Reader { input, checksum: Sha256::new() };
+    reader.check_file_header()?;
+
     let mut parts = Vec::<Part>::new();
-    let mut take = |bytes: &mut [u8], checksum: &mut Sha256| -> Result<(), BackupError> {
-        input.read_exact(bytes).map_err(read_error)?;
-        checksum.update(bytes);
-        Ok(())
-    };
-    let mut magic = [0; 8];
-    let mut format = [0; 4];
-    take(&mut magic, &mut checksum).and_then(|()| take(&mut format, &mut checksum)).map_err(|error| {
-        match error {
-            BackupError::Damaged { .. } => BackupError::NotABackup,
-            error => error,
-        }
-    })?;
-    let format = u32::from_le_bytes(format);
-    match (magic == *MAGIC, format) {
-        (true, 1..=FORMAT) => {}
-        (true, FORMAT..) => return Err(BackupError::NewerFormat { found: format, known: FORMAT }),
-        _ => return Err(BackupError::NotABackup),
-    }
+    let mut offset = FILE_HEADER_BYTES;
     let mut body = Vec::new();
     loop {
-        let before = checksum.clone();
-        let mut head = [0; FRAME_HEAD];
-        take(&mut head, &mut checksum)?;
-        let length = u32::from_le_bytes([head[1], head[2], head[3], head[4]]) as usize;
-        if length > MAX_FRAME {
-            return Err(damaged("a frame is too long"));
-        }
-        body.resize(length, 0);
-        take(&mut body, &mut checksum)?;
-        at += FRAME_HEAD as u64;
-        match (head[0], parts.last_mut()) {
+        // The checksum in the end frame does not cover that frame itself.
+        let checksum_before = reader.checksum.clone();
+        let kind = reader.read_frame(&mut body)?;
+        let body_offset = offset + FRAME_HEADER_BYTES as u64;
+        offset = body_offset + body.len() as u64;
+
+        match (kind, parts.last_mut()) {
             (PART_FRAME, _) => {
                 let name =
                     std::str::from_utf8(&body).map_err(|_| damaged("the name of a part is not UTF-8"))?;
                 parts.push(Part { name: name.to_owned(), ..Part::default() });
             }
-            (DATA_FRAME, Some(part)) => {
-                part.pieces.push((part.size, at));
-                part.size += length as u64;
-                if part.name.ends_with(TEXT_SUFFIX) {
-                    part.text.extend_from_slice(&body);
-                }
-                if part.text.len() > MAX_TEXT {
-                    return Err(damaged("a text part is too long"));
-                }
-            }
-            (END_FRAME, _) if *body == *before.finalize() => break,
+            (DATA_FRAME, Some(part)) => part.add_piece(&body, body_offset)?,
+            (END_FRAME, _) if *body == *checksum_before.finalize() => break,
             (END_FRAME, _) => return Err(damaged("its checksum does not match")),
             _ => return Err(damaged("a frame has an unknown kind")),
         }
-        at += length as u64;
     }
-    match input.read(&mut [0]).map_err(BackupError::Read)? {
-        0 => Ok((parts, at + 32)),
+
+    match reader.input.read(&mut [0]).map_err(BackupError::Read)? {
+        0 => Ok((parts, offset)),
         _ => Err(damaged("there is data after its end")),
+    }
+}
+
+/// Reads a backup file, and keeps the checksum of all that it has read.
+struct Reader<R> {
+    input: R,
+    checksum: Sha256,
+}
+
+impl<R: Read> Reader<R> {
+    /// Checks the magic and the format version.
+    fn check_file_header(&mut self) -> Result<(), BackupError> {
+        let mut header = [0; FILE_HEADER_BYTES as usize];
+        match self.read_hashed(&mut header) {
+            // The file is shorter than a header.
+            Err(BackupError::Damaged { .. }) => return Err(BackupError::NotABackup),
+            read => read?,
+        }
+
+        let [magic @ .., a, b, c, d] = header;
+        if magic != *MAGIC {
+            return Err(BackupError::NotABackup);
+        }
+
+        match u32::from_le_bytes([a, b, c, d]) {
+            0 => Err(BackupError::NotABackup),
+            found if found > FORMAT => Err(BackupError::NewerFormat { found, known: FORMAT }),
+            _ => Ok(()),
+        }
+    }
+
+    /// Reads the next frame's body into `body`, and returns the frame's kind.
+    fn read_frame(&mut self, body: &mut Vec<u8>) -> Result<u8, BackupError> {
+        let mut header = [0; FRAME_HEADER_BYTES];
+        self.read_hashed(&mut header)?;
+
+        let [kind, length @ ..] = header;
+        let length = u32::from_le_bytes(length) as usize;
+        if length > MAX_FRAME_BYTES {
+            return Err(damaged("a frame is too long"));
+        }
+
+        body.resize(length, 0);
+        self.read_hashed(body)?;
+        Ok(kind)
+    }
+
+    fn read_hashed(&mut self, bytes: &mut [u8]) -> Result<(), BackupError> {
+        self.input.read_exact(bytes).map_err(read_error)?;
+        self.checksum.update(bytes);
+        Ok(())
     }
 }
 
@@ -183,17 +232,24 @@ impl DiskFile for PartFile {
     }
 
     fn read_exact_at(&self, mut bytes: &mut [u8], mut offset: u64) -> io::Result<()> {
+        let pieces = &self.part.pieces;
         while !bytes.is_empty() {
-            let next = self.part.pieces.partition_point(|(first, _)| *first <= offset);
-            let end = self.part.pieces.get(next).map_or(self.part.size, |(first, _)| *first);
-            let (first, file_offset) = self.part.pieces[..next].last().ok_or(io::ErrorKind::UnexpectedEof)?;
-            let count = bytes.len().min(end.saturating_sub(offset) as usize);
+            // Find the piece that holds `offset`. It ends where the next piece begins.
+            let next = pieces.partition_point(|piece| piece.part_offset <= offset);
+            let piece = pieces[..next].last().ok_or(io::ErrorKind::UnexpectedEof)?;
+            let piece_end = pieces.get(next).map_or(self.part.size, |next| next.part_offset);
+
+            let count = bytes.len().min(piece_end.saturating_sub(offset) as usize);
             if count == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
-            let (now, rest) = bytes.split_at_mut(count);
-            std::os::unix::fs::FileExt::read_exact_at(&*self.backup, now, file_offset + offset - first)?;
-            (bytes, offset) = (rest, offset + count as u64);
+
+            let (from_this_piece, rest) = bytes.split_at_mut(count);
+            let file_offset = piece.file_offset + offset - piece.part_offset;
+            std::os::unix::fs::FileExt::read_exact_at(&*self.backup, from_this_piece, file_offset)?;
+
+            bytes = rest;
+            offset += count as u64;
         }
         Ok(())
     }

@@ -19,6 +19,7 @@ pub use state::CapturedState;
 
 /// The name of the part that holds the backup's metadata as JSON.
 const ABOUT: &str = "about.json";
+/// The name of the part that holds the cluster's state, as a snapshot.
 const STATE: &str = "state";
 
 #[derive(Debug, thiserror::Error)]
@@ -66,6 +67,7 @@ pub struct BackupInfo {
     pub version: String,
 }
 
+/// The table of contents of a backup file.
 #[derive(Debug, Clone)]
 pub struct Contents {
     pub about: BackupInfo,
@@ -79,9 +81,13 @@ impl Contents {
     /// Reads a whole backup and verifies its checksum. Blocking.
     pub fn read(input: impl Read) -> Result<Self, BackupError> {
         let (parts, size) = file::read(input)?;
-        let about = parts.iter().find(|part| part.name == ABOUT);
-        let about = about.ok_or_else(|| file::damaged("about.json is missing"))?;
-        let about = serde_json::from_slice(&about.text).map_err(file::damaged)?;
+
+        let about_part = parts
+            .iter()
+            .find(|part| part.name == ABOUT)
+            .ok_or_else(|| file::damaged("about.json is missing"))?;
+        let about = serde_json::from_slice(&about_part.text).map_err(file::damaged)?;
+
         Ok(Self { about, parts, size })
     }
 

@@ -1,4 +1,6 @@
 //! Restores a backup into an unused data directory, which becomes the first node of a new cluster.
+//!
+//! The steps are [`Backup::open`], [`Backup::claim`] and [`Backup::restore`].
 
 use std::fs::File;
 use std::io::{BufReader, Read};
@@ -6,7 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use cluster_state::ClusterState;
-use domain::{ClusterId, NodeId, NodeName, Release};
+use domain::{ClusterId, NodeId, Release};
 use openraft::LogId;
 use state_machine::RestoreOptions;
 
@@ -26,7 +28,8 @@ pub const NODE_FILES: [&str; 7] = ["node-id", "member", "begins", "joined", "joi
 pub struct Backup {
     file: Arc<File>,
     contents: Contents,
-    content: Content,
+    /// The decoded part that holds the state.
+    snapshot: Content,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,21 +46,29 @@ impl Backup {
     pub fn open(path: &Path) -> Result<Self, BackupError> {
         let file = Arc::new(File::open(path).map_err(BackupError::Read)?);
         let contents = Contents::read(BufReader::with_capacity(1024 * 1024, &*file))?;
-        let part = contents.parts.iter().find(|part| part.name == STATE);
-        let part = part.ok_or_else(|| file::damaged("the state is missing"))?.clone();
-        let state: Arc<dyn DiskFile> = Arc::new(PartFile { backup: Arc::clone(&file), part });
+
+        let part = contents
+            .parts
+            .iter()
+            .find(|part| part.name == STATE)
+            .ok_or_else(|| file::damaged("the state is missing"))?;
+        let state_file: Arc<dyn DiskFile> =
+            Arc::new(PartFile { backup: Arc::clone(&file), part: part.clone() });
+
         let unreadable =
             |why: &str| BackupError::State { why: why.to_owned(), version: contents.about.version.clone() };
-        let content = snapshot::read(&state, path).map_err(|error| match error {
+        let snapshot = snapshot::read(&state_file, path).map_err(|error| match error {
             SnapshotError::Io { source, .. } => BackupError::Read(source),
             SnapshotError::Damaged { why, .. } => unreadable(&why),
             SnapshotError::NewerFormat { .. } => unreadable("a later release wrote it"),
         })?;
-        let agreed = content.state.release;
+
+        let agreed = snapshot.state.release;
         if agreed > Release::current() {
             return Err(unreadable(&format!("its cluster uses release {agreed}")));
         }
-        Ok(Self { file, contents, content })
+
+        Ok(Self { file, contents, snapshot })
     }
 
     #[must_use]
@@ -68,9 +79,10 @@ impl Backup {
     /// Returns the cluster state at the time of the backup.
     #[must_use]
     pub fn state(&self) -> &ClusterState {
-        &self.content.state
+        &self.snapshot.state
     }
 
+    /// Returns a reader for the content of one part.
     #[must_use]
     pub fn bytes(&self, part: &Part) -> impl Read + use<> {
         let part = PartFile { backup: Arc::clone(&self.file), part: part.clone() };
@@ -93,7 +105,9 @@ impl Backup {
     /// Fails with [`RecoverError::NotEmpty`] if the directory already holds a node's data, and on I/O errors.
     pub fn claim(data_dir: &Path) -> Result<NodeId, RecoverError> {
         Self::check_empty(data_dir)?;
+
         let node = identity::load_or_create(&LocalDisk, data_dir)?;
+        // A member without a log does not start, so an interrupted restore cannot come up as an empty node.
         markers::mark_as_member(&LocalDisk, data_dir)
             .map_err(recovery::failed(data_dir, "cannot write the mark"))?;
         Ok(node)
@@ -109,23 +123,23 @@ impl Backup {
         options: &RestoreOptions,
     ) -> Result<RestoreSummary, RecoverError> {
         let cluster = recovery::new_cluster_id(options.at);
-        let Content { meta, state: before } = &self.content;
-        let others: Vec<(NodeId, NodeName)> = recovery::members(&meta.last_membership)
-            .iter()
-            .filter_map(|(id, address, _)| Some((*id, address.name.parse().ok()?)))
-            .collect();
+        let Content { meta, state: before } = &self.snapshot;
+        let old_members = recovery::member_names(&recovery::members(&meta.last_membership));
+
         // Continue from the backup's log index, because fences and removals are ordered by index. Raft terms
         // restart at 0.
         let last = LogId::new_term_index(0, self.contents.about.index + 1);
         let mut state = before.clone();
         state_machine::prepare_restore(&mut state, self.contents.about.index, node, options);
-        state_machine::recover(&mut state, last.index, options.at, cluster, node, &others);
+        state_machine::recover(&mut state, last.index, options.at, cluster, node, &old_members);
+
         let disk: SharedDisk = Arc::new(LocalDisk);
         let log = LogStore::open(Arc::clone(&disk), &data_dir.join("log"), LogSizes::default())
             .map_err(recovery::failed(data_dir, "cannot make the log"))?;
         let machine = StateMachine::open(disk, &data_dir.join("state"))
             .map_err(recovery::failed(data_dir, "cannot make the state"))?;
         recovery::become_sole_member(data_dir, log, machine, last, node, me, &state).await?;
+
         Ok(RestoreSummary { cluster, interrupted: before.held.len(), dropped: before.outbox.len() })
     }
 }

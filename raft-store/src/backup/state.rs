@@ -44,11 +44,13 @@ impl CapturedState {
             runs: applied.state.runs.len() as u64 + applied.state.count_archived_runs(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
         };
+
         let meta = SnapshotMetaOf::<TypeConfig> {
             // The term does not matter, because a cluster restored from the backup starts its own terms.
             last_log_id: Some(LogId::new_term_index(0, applied.index)),
             last_membership: members,
         };
+
         Self { about, applied, meta }
     }
 
@@ -67,26 +69,34 @@ impl CapturedState {
         let mut writer = Writer::new(out)?;
         writer.part(ABOUT)?;
         writer.write_all(&serde_json::to_vec(&self.about)?)?;
+
         writer.part(STATE)?;
-        let stream = Arc::new(Stream(Mutex::new(Some((writer, 0)))));
-        let file: Arc<dyn DiskFile> = Arc::clone(&stream) as _;
+        let sequential = Arc::new(SequentialFile(Mutex::new(Some(Output { writer, written: 0 }))));
+        let file: Arc<dyn DiskFile> = Arc::clone(&sequential) as _;
         snapshot::write(&file, Path::new("the backup"), &self.meta, &self.applied.state)?;
-        let ended = stream.0.lock().take();
-        ended.map(|(writer, _)| writer).ok_or_else(|| io::ErrorKind::BrokenPipe.into())
+
+        let output = sequential.0.lock().take().ok_or(io::ErrorKind::BrokenPipe)?;
+        Ok(output.writer)
     }
 }
 
 /// Adapts a backup writer to the [`DiskFile`] that [`snapshot::write`] expects. Supports only sequential
-/// writes.
-struct Stream<W>(Mutex<Option<(Writer<W>, u64)>>);
+/// writes. Holds None once the writer has been taken back.
+struct SequentialFile<W>(Mutex<Option<Output<W>>>);
 
-impl<W> fmt::Debug for Stream<W> {
+struct Output<W> {
+    writer: Writer<W>,
+    /// The bytes of the snapshot so far. The next write must have this offset.
+    written: u64,
+}
+
+impl<W> fmt::Debug for SequentialFile<W> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Stream").finish_non_exhaustive()
+        f.debug_struct("SequentialFile").finish_non_exhaustive()
     }
 }
 
-impl<W: Write + Send> DiskFile for Stream<W> {
+impl<W: Write + Send> DiskFile for SequentialFile<W> {
     fn size(&self) -> io::Result<u64> {
         Err(io::ErrorKind::Unsupported.into())
     }
@@ -97,8 +107,8 @@ impl<W: Write + Send> DiskFile for Stream<W> {
 
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         match &mut *self.0.lock() {
-            Some((writer, at)) if *at == offset => {
-                *at += bytes.len() as u64;
+            Some(Output { writer, written }) if *written == offset => {
+                *written += bytes.len() as u64;
                 writer.write_all(bytes)
             }
             _ => Err(io::ErrorKind::NotSeekable.into()),

@@ -13,7 +13,7 @@ use common::disk::Inodes;
 use super::{Disk, DiskFile, Job};
 
 /// The magic numbers of Btrfs, ZFS and bcachefs.
-const COPYING_FILE_SYSTEMS: [u32; 3] = [0x9123_683e, 0x2fc1_2fc1, 0xca45_1a4e];
+const COPY_ON_WRITE_FILE_SYSTEMS: [u32; 3] = [0x9123_683e, 0x2fc1_2fc1, 0xca45_1a4e];
 
 /// The real file system. [`Disk::spawn_blocking`] needs a tokio runtime.
 #[derive(Debug, Clone, Copy, Default)]
@@ -32,6 +32,7 @@ impl Disk for LocalDisk {
                 files.push(entry.path());
             }
         }
+
         files.sort();
         Ok(files)
     }
@@ -43,7 +44,8 @@ impl Disk for LocalDisk {
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
         // The log, snapshots and the first token hold secrets: only this user may read them.
         let mut options = OpenOptions::new();
-        Ok(Arc::new(options.read(true).write(true).create_new(true).mode(0o600).open(path)?))
+        options.read(true).write(true).create_new(true).mode(0o600);
+        Ok(Arc::new(options.open(path)?))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -59,17 +61,18 @@ impl Disk for LocalDisk {
     }
 
     fn free_bytes(&self, dir: &Path) -> io::Result<u64> {
-        let found = rustix::fs::statvfs(dir)?;
-        Ok(found.f_bavail.saturating_mul(found.f_frsize))
+        let stats = rustix::fs::statvfs(dir)?;
+        Ok(stats.f_bavail.saturating_mul(stats.f_frsize))
     }
 
     fn inodes(&self, dir: &Path) -> io::Result<Inodes> {
-        let found = rustix::fs::statvfs(dir)?;
-        Ok(Inodes { total: found.f_files, free: found.f_favail })
+        let stats = rustix::fs::statvfs(dir)?;
+        Ok(Inodes { total: stats.f_files, free: stats.f_favail })
     }
 
     fn copies_on_write(&self, dir: &Path) -> io::Result<bool> {
-        Ok(COPYING_FILE_SYSTEMS.contains(&(rustix::fs::statfs(dir)?.f_type as u32)))
+        let magic = rustix::fs::statfs(dir)?.f_type as u32;
+        Ok(COPY_ON_WRITE_FILE_SYSTEMS.contains(&magic))
     }
 
     fn spawn_blocking(&self, job: Job) {
@@ -109,6 +112,10 @@ impl DiskFile for File {
     fn identity(&self) -> io::Result<u64> {
         let metadata = self.metadata()?;
         let created = metadata.created().ok().and_then(|at| at.duration_since(UNIX_EPOCH).ok());
-        Ok(created.filter(|at| !at.is_zero()).map_or(metadata.ino(), |at| at.as_nanos() as u64))
+
+        match created {
+            Some(since_epoch) if !since_epoch.is_zero() => Ok(since_epoch.as_nanos() as u64),
+            _ => Ok(metadata.ino()),
+        }
     }
 }

@@ -51,7 +51,8 @@ pub trait Disk: Debug + Send + Sync {
         Ok(Inodes::default())
     }
 
-    /// Returns whether the file system that holds `dir` needs free space even for a write into reserved space.
+    /// Returns whether the file system that holds `dir` needs free space even for a write into reserved
+    /// space.
     fn copies_on_write(&self, _dir: &Path) -> io::Result<bool> {
         Ok(false)
     }
@@ -103,5 +104,6 @@ pub(crate) async fn blocking<T: Send + 'static>(
     let (sender, done) = tokio::sync::oneshot::channel();
     // Ignore a send error: it only means that the caller stopped waiting.
     disk.spawn_blocking(Box::new(move || drop(sender.send(work()))));
+
     done.await.map_err(|_| io::Error::other("disk operation ended without a result"))?
 }

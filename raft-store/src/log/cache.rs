@@ -6,12 +6,20 @@ use openraft::alias::{EntryOf, LogIdOf};
 
 use crate::types::TypeConfig;
 
-/// The newest entries of the log, without gaps, each with its size on disk.
+/// The newest entries of the log, without gaps.
 #[derive(Debug)]
 pub(super) struct Cache {
-    entries: VecDeque<(EntryOf<TypeConfig>, u64)>,
+    entries: VecDeque<CachedEntry>,
+    /// The sum of the entries' sizes.
     bytes: u64,
     limit: u64,
+}
+
+#[derive(Debug)]
+struct CachedEntry {
+    entry: EntryOf<TypeConfig>,
+    /// The entry's size on disk.
+    bytes: u64,
 }
 
 impl Cache {
@@ -20,19 +28,21 @@ impl Cache {
         Self { entries: VecDeque::new(), bytes: 0, limit }
     }
 
-    fn first(&self) -> Option<u64> {
-        self.entries.front().map(|(entry, _)| entry.log_id.index)
+    fn first_index(&self) -> Option<u64> {
+        self.entries.front().map(|cached| cached.entry.log_id.index)
     }
 
     pub(super) fn get(&self, index: u64) -> Option<EntryOf<TypeConfig>> {
-        let at = index.checked_sub(self.first()?)?;
-        self.entries.get(usize::try_from(at).ok()?).map(|(entry, _)| entry.clone())
+        let offset = index.checked_sub(self.first_index()?)?;
+        let cached = self.entries.get(usize::try_from(offset).ok()?)?;
+        Some(cached.entry.clone())
     }
 
     /// Appends an entry, and evicts the oldest entries while the cache exceeds its limit.
     pub(super) fn push(&mut self, entry: EntryOf<TypeConfig>, bytes: u64) {
         self.bytes += bytes;
-        self.entries.push_back((entry, bytes));
+        self.entries.push_back(CachedEntry { entry, bytes });
+
         while self.bytes > self.limit {
             self.pop_first();
         }
@@ -40,25 +50,23 @@ impl Cache {
 
     fn pop_first(&mut self) {
         match self.entries.pop_front() {
-            Some((_, bytes)) => self.bytes -= bytes,
+            Some(oldest) => self.bytes -= oldest.bytes,
             None => self.bytes = 0,
         }
     }
 
-    /// Drops the entries after `last`.
+    /// Drops the entries after `last`, or all entries if it is None.
     pub(super) fn truncate_after(&mut self, last: Option<LogIdOf<TypeConfig>>) {
-        while self
-            .entries
-            .back()
-            .is_some_and(|(entry, _)| last.is_none_or(|last| entry.log_id.index > last.index))
-        {
-            self.bytes -= self.entries.pop_back().map_or(0, |(_, bytes)| bytes);
+        let is_dropped =
+            |cached: &CachedEntry| last.is_none_or(|last| cached.entry.log_id.index > last.index);
+        while self.entries.back().is_some_and(is_dropped) {
+            self.bytes -= self.entries.pop_back().map_or(0, |newest| newest.bytes);
         }
     }
 
     /// Drops the entries up to and including `index`.
     pub(super) fn purge(&mut self, index: u64) {
-        while self.first().is_some_and(|first| first <= index) {
+        while self.first_index().is_some_and(|first| first <= index) {
             self.pop_first();
         }
     }

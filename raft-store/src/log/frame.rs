@@ -25,14 +25,16 @@ pub fn put<E>(
     encode: impl FnOnce(&mut Vec<u8>) -> Result<(), E>,
 ) -> Result<u32, E> {
     let start = out.len();
+    // The header needs the body's length and checksum, so it is filled in afterwards.
     out.extend_from_slice(&[0; HEADER_BYTES]);
     if let Err(error) = encode(out) {
         out.truncate(start);
         return Err(error);
     }
+
     let body = &out[start + HEADER_BYTES..];
-    let head = FrameHeader { length: body.len() as u32, synced, body_crc: crc32fast::hash(body) };
-    out[start..start + HEADER_BYTES].copy_from_slice(&head.bytes(at));
+    let header = FrameHeader { length: body.len() as u32, synced, body_crc: crc32fast::hash(body) };
+    out[start..start + HEADER_BYTES].copy_from_slice(&header.encode(at));
     out.push(END);
     Ok((out.len() - start) as u32)
 }
@@ -44,21 +46,27 @@ struct FrameHeader {
 }
 
 impl FrameHeader {
-    fn bytes(&self, at: u64) -> [u8; HEADER_BYTES] {
+    fn encode(&self, at: u64) -> [u8; HEADER_BYTES] {
         let mut bytes = [0; HEADER_BYTES];
         bytes[..4].copy_from_slice(&MAGIC);
         bytes[4..8].copy_from_slice(&self.length.to_le_bytes());
         bytes[8..16].copy_from_slice(&self.synced.to_le_bytes());
         bytes[16..20].copy_from_slice(&self.body_crc.to_le_bytes());
+
         let crc = header_crc(&bytes[..20], at);
         bytes[20..].copy_from_slice(&crc.to_le_bytes());
         bytes
     }
 
-    fn read(bytes: &[u8], at: u64) -> Option<Self> {
+    /// Returns None unless `bytes` begins with an intact header that was written for log position `at`.
+    fn decode(bytes: &[u8], at: u64) -> Option<Self> {
         let bytes: &[u8; HEADER_BYTES] = bytes.first_chunk()?;
         let crc = u32::from_le_bytes(bytes[20..].try_into().ok()?);
-        (bytes[..4] == MAGIC && crc == header_crc(&bytes[..20], at)).then_some(Self {
+        if bytes[..4] != MAGIC || crc != header_crc(&bytes[..20], at) {
+            return None;
+        }
+
+        Some(Self {
             length: u32::from_le_bytes(bytes[4..8].try_into().ok()?),
             synced: u64::from_le_bytes(bytes[8..16].try_into().ok()?),
             body_crc: u32::from_le_bytes(bytes[16..20].try_into().ok()?),
@@ -66,13 +74,14 @@ impl FrameHeader {
     }
 }
 
-/// Whether the header has a later format version's magic. Returns false if the header is valid for this
-/// version apart from a damaged version byte.
-fn is_newer_version(head: &[u8], at: u64) -> bool {
-    let Some(mut bytes) = head.first_chunk::<HEADER_BYTES>().copied() else { return false };
+/// Whether a later version of the format has written this header.
+fn is_newer_version(header_bytes: &[u8], at: u64) -> bool {
+    let Some(mut bytes) = header_bytes.first_chunk::<HEADER_BYTES>().copied() else { return false };
     let has_newer_magic = bytes[..3] == MAGIC[..3] && (MAGIC[3] + 1..=b'9').contains(&bytes[3]);
+
+    // If the header is intact once the version byte is put back, that byte was damaged.
     bytes[3] = MAGIC[3];
-    has_newer_magic && FrameHeader::read(&bytes, at).is_none()
+    has_newer_magic && FrameHeader::decode(&bytes, at).is_none()
 }
 
 pub fn header_crc(bytes: &[u8], at: u64) -> u32 {
@@ -97,32 +106,33 @@ pub enum FrameScan<'a> {
     /// The frame was written completely, but its bytes have changed since.
     Damaged,
     /// A frame written in a newer format version.
-    Later,
+    NewerFormat,
 }
 
 /// Classifies the frame at `offset` in a log file. `start` is the log position where the file begins. `bytes`
 /// must hold the file's content from `offset` to its end.
 pub fn scan(bytes: &[u8], start: u64, offset: u64) -> FrameScan<'_> {
-    let (head, rest) = bytes.split_at(HEADER_BYTES.min(bytes.len()));
-    if is_zeros(head) {
+    let (header_bytes, rest) = bytes.split_at(HEADER_BYTES.min(bytes.len()));
+    if is_zeros(header_bytes) {
         return FrameScan::Nothing;
     }
-    let Some(found) = FrameHeader::read(head, start + offset) else {
-        if is_newer_version(head, start + offset) {
-            return FrameScan::Later;
+
+    let Some(header) = FrameHeader::decode(header_bytes, start + offset) else {
+        if is_newer_version(header_bytes, start + offset) {
+            return FrameScan::NewerFormat;
         }
         // A complete frame has a non-zero end byte, so only zeros after the header mean a torn write.
-        return if is_zeros(rest) || has_zeroed_sector(head, offset) {
-            FrameScan::Torn
-        } else {
-            FrameScan::Damaged
-        };
+        let is_torn = is_zeros(rest) || has_zeroed_sector(header_bytes, offset);
+        return if is_torn { FrameScan::Torn } else { FrameScan::Damaged };
     };
-    let length = found.length as usize;
-    let (Some(body), Some(end)) = (rest.get(..length), rest.get(length)) else { return FrameScan::Torn };
-    if *end == END && crc32fast::hash(body) == found.body_crc {
-        FrameScan::Frame { synced: found.synced, body }
-    } else if *end == 0 || has_zeroed_sector(&bytes[..OVERHEAD_BYTES + length], offset) {
+
+    let length = header.length as usize;
+    let Some(&end_byte) = rest.get(length) else { return FrameScan::Torn };
+    let body = &rest[..length];
+
+    if end_byte == END && crc32fast::hash(body) == header.body_crc {
+        FrameScan::Frame { synced: header.synced, body }
+    } else if end_byte == 0 || has_zeroed_sector(&bytes[..OVERHEAD_BYTES + length], offset) {
         FrameScan::Torn
     } else {
         FrameScan::Damaged
@@ -138,9 +148,10 @@ pub(super) fn is_zeros(bytes: &[u8]) -> bool {
 /// Whether one sector of the frame is all zeros. New files are filled with zeros, so such a sector never
 /// reached the disk.
 fn has_zeroed_sector(frame: &[u8], offset: u64) -> bool {
-    let first = (SECTOR - offset % SECTOR) as usize;
-    let (head, rest) = frame.split_at(first.min(frame.len()));
-    std::iter::once(head).chain(rest.chunks(SECTOR as usize)).any(is_zeros)
+    // A frame can begin in the middle of a sector.
+    let bytes_to_boundary = (SECTOR - offset % SECTOR) as usize;
+    let (first_sector, rest) = frame.split_at(bytes_to_boundary.min(frame.len()));
+    is_zeros(first_sector) || rest.chunks(SECTOR as usize).any(is_zeros)
 }
 
 /// Searches `bytes` for intact frames and returns their highest `synced` position. Recovery uses this on the
@@ -148,8 +159,8 @@ fn has_zeroed_sector(frame: &[u8], offset: u64) -> bool {
 pub fn highest_synced(bytes: &[u8], start: u64, offset: u64) -> u64 {
     let mut highest = 0;
     let mut at = 0;
-    while let Some(next) = bytes.get(at..).and_then(|rest| rest.windows(4).position(|four| four == MAGIC)) {
-        at += next;
+    while let Some(distance) = bytes.get(at..).and_then(find_magic) {
+        at += distance;
         match scan(&bytes[at..], start, offset + at as u64) {
             FrameScan::Frame { synced, body } => {
                 highest = highest.max(synced);
@@ -159,4 +170,8 @@ pub fn highest_synced(bytes: &[u8], start: u64, offset: u64) -> u64 {
         }
     }
     highest
+}
+
+fn find_magic(bytes: &[u8]) -> Option<usize> {
+    bytes.windows(MAGIC.len()).position(|window| window == MAGIC)
 }

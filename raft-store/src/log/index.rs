@@ -1,4 +1,4 @@
-//! Knows where in the journal each entry is. Pure.
+//! Maps the index of each log entry to its place in the journal. This file does no I/O.
 
 use std::collections::VecDeque;
 
@@ -9,7 +9,9 @@ use crate::types::TypeConfig;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct FramePosition {
+    /// The frame's log position: a byte offset across all of the journal's files.
     pub at: u64,
+    /// The size of the whole frame.
     pub bytes: u32,
 }
 
@@ -32,6 +34,7 @@ impl JournalIndex {
         self.summary.last = Some(id);
     }
 
+    /// Whether an entry with this index may be appended next.
     pub(super) fn follows(&self, index: u64) -> bool {
         self.summary.last.is_none_or(|last| last.index + 1 == index)
     }
@@ -45,9 +48,10 @@ impl JournalIndex {
 
     /// Drops the entries up to and including `id`, which may lie beyond the end of the log.
     pub(super) fn purge(&mut self, id: LogIdOf<TypeConfig>) {
-        let gone = (id.index + 1).saturating_sub(self.first).min(self.positions.len() as u64);
-        self.positions.drain(..usize::try_from(gone).unwrap_or(usize::MAX));
+        let purged_count = (id.index + 1).saturating_sub(self.first).min(self.positions.len() as u64);
+        self.positions.drain(..usize::try_from(purged_count).unwrap_or(usize::MAX));
         self.first = self.first.max(id.index + 1);
+
         self.summary.purged = Some(id);
         if self.summary.last.is_none_or(|last| last.index < id.index) {
             self.summary.last = Some(id);
@@ -55,7 +59,8 @@ impl JournalIndex {
     }
 
     pub(super) fn position(&self, index: u64) -> Option<FramePosition> {
-        self.positions.get(usize::try_from(index.checked_sub(self.first)?).ok()?).copied()
+        let offset = index.checked_sub(self.first)?;
+        self.positions.get(usize::try_from(offset).ok()?).copied()
     }
 
     /// Returns the indexes of the stored entries.

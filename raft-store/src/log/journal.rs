@@ -1,7 +1,11 @@
 //! The journal: the append-only files that hold the Raft log and vote. Writes are synchronous but reach only
 //! the page cache. The caller makes them durable by running the result of [`Journal::begin_sync`].
 //!
-//! Space is allocated before each write. So a full disk refuses a write as a whole, and the journal stays open.
+//! Each file is a *segment*. A *log position* is a byte offset across all segments. The *spare* is an empty
+//! file whose space is already allocated, and which becomes the next segment.
+//!
+//! Space is allocated before each write. So a full disk refuses a write as a whole, and the journal stays
+//! open.
 
 use std::collections::VecDeque;
 use std::io;
@@ -20,6 +24,16 @@ use crate::disk::{DiskFile, SharedDisk, is_out_of_space};
 use crate::quarantine::REPAIR_HINT;
 use crate::types::TypeConfig;
 
+/// The size of a segment, divided by this, is the space that entries must leave free for votes and purges.
+const VOTE_RESERVE_DIVISOR: u64 = 16;
+/// The size of a segment, divided by this, is the least allocated space with which a node on a full disk
+/// still accepts entries. The entries that it has accepted already need that space.
+const MIN_RESERVE_DIVISOR: u64 = 4;
+/// A larger append buffer is freed after use, so that one big batch does not pin memory.
+const MAX_RETAINED_BUFFER_BYTES: usize = 1024 * 1024;
+/// Lets a record use up the space that is reserved for votes and purges.
+const KEEP_NOTHING_FREE: u64 = 0;
+
 #[derive(Debug, Clone)]
 pub(super) struct Segment {
     /// The log position of the file's first byte, which is also the file's name.
@@ -32,6 +46,7 @@ pub(super) struct Segment {
 pub(super) struct Journal {
     disk: SharedDisk,
     dir: PathBuf,
+    /// The normal size of a segment.
     segment_bytes: u64,
     contents: JournalIndex,
     /// The journal's files, oldest first. Frames are appended to the last file.
@@ -63,7 +78,9 @@ pub(super) struct Journal {
 pub(super) struct PendingSync {
     disk: SharedDisk,
     files: Vec<Arc<dyn DiskFile>>,
+    /// The log's directory, if it needs a sync too.
     dir: Option<PathBuf>,
+    /// The log position up to which the sync makes the log durable.
     up_to: u64,
     mark: MarkFile,
 }
@@ -77,6 +94,7 @@ impl PendingSync {
         if let Some(dir) = &self.dir {
             self.disk.sync_dir(dir)?;
         }
+
         match self.mark.write() {
             // Some file systems need free space even to overwrite a file. A stale mark is harmless.
             Err(error) if is_out_of_space(&error) => Ok(()),
@@ -108,15 +126,8 @@ impl ObsoleteSegments {
     }
 }
 
-/// Entries leave this part of a segment to votes and purges.
-const VOTE_SHARE: u64 = 16;
-/// With less than this part of a segment allocated, a full disk admits no further entries. Those that were
-/// admitted already need the rest.
-const ADMISSION_SHARE: u64 = 4;
-/// A larger append buffer is freed after use, so that one big batch does not pin memory.
-const MAX_RETAINED_BUFFER_BYTES: usize = 1024 * 1024;
-
 impl Journal {
+    /// Recovers the journal in `dir`, or creates an empty one. Blocking.
     pub(super) fn open(
         disk: SharedDisk,
         dir: &Path,
@@ -127,11 +138,15 @@ impl Journal {
         let end = recovered.end;
         let summary = &recovered.contents.summary;
         let doubt = mark::check(&*disk, dir, end, summary)?;
+
         // A killed process or a failed sync may have left unsynced writes in the page cache. They were never
         // acknowledged, but recovery has just made them part of the log, so sync them first.
-        recovered.segments.iter().try_for_each(|segment| segment.file.sync())?;
+        for segment in &recovered.segments {
+            segment.file.sync()?;
+        }
         disk.sync_dir(dir)?;
         let mark = MarkFile::renew(&*disk, dir, end, summary, doubt)?;
+
         let allocated = recovered.segments.back().map_or(Ok(0), |last| last.file.size())?;
         let mut journal = Self {
             disk,
@@ -151,6 +166,7 @@ impl Journal {
             buffer: Vec::new(),
             failed: None,
         };
+
         if journal.segments.is_empty() {
             if !journal.begin_segment()? {
                 return Err(io::ErrorKind::StorageFull.into());
@@ -158,9 +174,13 @@ impl Journal {
             journal.begin_sync().run()?;
             journal.synced = journal.end;
         }
-        // The log works without a spare, and its owner tries again and logs why it has none.
-        journal.spare =
-            Spare::recover(&*journal.disk, dir, segment_bytes)?.or_else(|| journal.make_spare()().ok());
+
+        journal.spare = Spare::recover(&*journal.disk, dir, segment_bytes)?;
+        if journal.spare.is_none() {
+            // The log works without a spare. After a failure, `LogStore` tries again and reports the error.
+            let create_spare = journal.make_spare();
+            journal.spare = create_spare().ok();
+        }
         Ok(journal)
     }
 
@@ -168,8 +188,8 @@ impl Journal {
         self.mark.doubt()
     }
 
-    /// Clears the possible-data-loss flag in memory. The next log sync writes it to the mark file. Returns
-    /// the mark file, which the caller must sync afterwards.
+    /// Forgets that the log may be incomplete. The next log sync writes this to the mark file. Returns the
+    /// mark file, which the caller must sync afterwards.
     pub(super) fn clear_doubt(&mut self) -> MarkFile {
         self.mark.clear_doubt();
         self.mark.clone()
@@ -191,22 +211,33 @@ impl Journal {
         limit: u64,
     ) -> io::Result<Vec<EntryOf<TypeConfig>>> {
         let mut bytes = 0;
-        let mut fits = |index: &u64| {
-            bytes += self.contents.position(*index).map_or(0, |position| u64::from(position.bytes));
-            *index == range.start || bytes <= limit
-        };
-        let count = range.clone().take_while(|index| fits(index)).count() as u64;
-        self.read(range.start..range.start + count)
+        let mut end = range.start;
+        for index in range.clone() {
+            bytes += self.contents.position(index).map_or(0, |position| u64::from(position.bytes));
+            if index != range.start && bytes > limit {
+                break;
+            }
+            end = index + 1;
+        }
+
+        self.read(range.start..end)
     }
 
     /// Reads the entries in the range. Indexes outside the stored log are skipped.
     pub(super) fn read(&self, range: std::ops::Range<u64>) -> io::Result<Vec<EntryOf<TypeConfig>>> {
-        let here = self.contents.range();
-        let range = range.start.max(here.start)..range.end.min(here.end);
-        range.map(|index| self.cache.get(index).map_or_else(|| self.read_one(index), Ok)).collect()
+        let stored = self.contents.range();
+
+        let mut entries = Vec::new();
+        for index in range.start.max(stored.start)..range.end.min(stored.end) {
+            entries.push(match self.cache.get(index) {
+                Some(entry) => entry,
+                None => self.read_from_disk(index)?,
+            });
+        }
+        Ok(entries)
     }
 
-    fn read_one(&self, index: u64) -> io::Result<EntryOf<TypeConfig>> {
+    fn read_from_disk(&self, index: u64) -> io::Result<EntryOf<TypeConfig>> {
         let damaged = |why: &str| {
             let why = format!(
                 "entry {index} of the log in {} is damaged: {why}. {REPAIR_HINT}",
@@ -214,15 +245,18 @@ impl Journal {
             );
             io::Error::new(io::ErrorKind::InvalidData, why)
         };
+
         let position = self.contents.position(index).ok_or_else(|| damaged("its position is unknown"))?;
         let segment = self
             .segments
             .iter()
             .rfind(|segment| segment.start <= position.at)
             .ok_or_else(|| damaged("its file is missing"))?;
+
         let mut bytes = vec![0; position.bytes as usize];
         let offset = position.at - segment.start;
         segment.file.read_exact_at(&mut bytes, offset)?;
+
         match frame::scan(&bytes, segment.start, offset) {
             frame::FrameScan::Frame { body, .. } => match Record::decode(body)? {
                 Record::Entry(entry) if entry.log_id.index == index => Ok(entry),
@@ -232,22 +266,29 @@ impl Journal {
         }
     }
 
-    /// Moves entries to the log, usually with a single write. After an error, `entries` has those that are left.
+    /// Moves entries to the log, usually with a single write. After an error, `entries` has those that are
+    /// left.
     pub(super) fn append(&mut self, entries: &mut VecDeque<EntryOf<TypeConfig>>) -> io::Result<()> {
         self.check_writable()?;
         self.check_order(entries)?;
+
         let mut buffer = std::mem::take(&mut self.buffer);
         while !entries.is_empty() {
             let mut positions = self.frame_entries(&mut buffer, entries.iter())?;
-            if self.make_room(buffer.len(), self.vote_bytes())? {
+            let began_segment = self.make_room(buffer.len(), self.vote_reserve())?;
+            if began_segment {
+                // A frame is valid only at its own log position, which the new segment's first record has
+                // moved.
                 positions = self.frame_entries(&mut buffer, entries.iter().take(positions.len()))?;
             }
+
             self.write(&buffer)?;
             for (entry, position) in entries.drain(..positions.len()).zip(positions) {
                 self.contents.push(entry.log_id, position);
                 self.cache.push(entry, u64::from(position.bytes));
             }
         }
+
         // Keep the buffer for the next append, unless an unusually large batch made it grow.
         if buffer.capacity() <= MAX_RETAINED_BUFFER_BYTES {
             self.buffer = buffer;
@@ -255,6 +296,7 @@ impl Journal {
         Ok(())
     }
 
+    /// Checks that the entries continue the log without a gap.
     fn check_order(&self, entries: &VecDeque<EntryOf<TypeConfig>>) -> io::Result<()> {
         let mut next = self.contents.summary.last.map(|last| last.index + 1);
         for index in entries.iter().map(|entry| entry.log_id.index) {
@@ -276,33 +318,37 @@ impl Journal {
     ) -> io::Result<Vec<FramePosition>> {
         let mut positions = Vec::new();
         buffer.clear();
+
         for entry in entries {
             let before = buffer.len();
-            let position = self.frame(buffer, |out| encode_entry(entry, out))?;
-            if before > 0 && self.is_full(buffer.len()) {
+            let position = self.put_frame(buffer, |out| encode_entry(entry, out))?;
+
+            let is_first = positions.is_empty();
+            if !is_first && self.needs_new_segment(buffer.len()) {
                 buffer.truncate(before);
                 break;
             }
+
             positions.push(position);
         }
         Ok(positions)
     }
 
     pub(super) fn save_vote(&mut self, vote: VoteOf<TypeConfig>) -> io::Result<()> {
-        self.write_record(&Record::Vote(vote), 0)?;
+        self.write_record(&Record::Vote(vote), KEEP_NOTHING_FREE)?;
         self.contents.summary.vote = Some(vote);
         Ok(())
     }
 
     pub(super) fn save_committed(&mut self, committed: LogIdOf<TypeConfig>) -> io::Result<()> {
-        self.write_record(&Record::Committed(committed), self.vote_bytes())?;
+        self.write_record(&Record::Committed(committed), self.vote_reserve())?;
         self.contents.summary.committed = Some(committed);
         Ok(())
     }
 
     /// Removes the entries after `last`. `last` itself stays.
     pub(super) fn truncate_after(&mut self, last: Option<LogIdOf<TypeConfig>>) -> io::Result<()> {
-        self.write_record(&Record::Truncate(last), 0)?;
+        self.write_record(&Record::Truncate(last), KEEP_NOTHING_FREE)?;
         self.last_shrink = self.end;
         self.contents.truncate_after(last);
         self.cache.truncate_after(last);
@@ -312,7 +358,7 @@ impl Journal {
     /// Purges the entries up to and including `id`. After the next sync, [`Journal::take_obsolete`] returns
     /// the files that can be deleted.
     pub(super) fn purge(&mut self, id: LogIdOf<TypeConfig>) -> io::Result<()> {
-        self.write_record(&Record::Purge(id), 0)?;
+        self.write_record(&Record::Purge(id), KEEP_NOTHING_FREE)?;
         self.last_shrink = self.end;
         self.contents.purge(id);
         self.cache.purge(id.index);
@@ -325,12 +371,16 @@ impl Journal {
         if self.synced < self.last_shrink {
             return None;
         }
-        let needed =
-            self.contents.positions.front().map_or(self.synced, |position| position.at.min(self.synced));
+
+        let first_entry = self.contents.positions.front();
+        let needed_from = first_entry.map_or(self.synced, |position| position.at.min(self.synced));
+
+        // A segment ends where the next one starts. The last segment always stays.
         let mut files = VecDeque::new();
-        while self.segments.get(1).is_some_and(|next| next.start < needed) {
+        while self.segments.get(1).is_some_and(|next| next.start < needed_from) {
             files.extend(self.segments.pop_front());
         }
+
         let disk = Arc::clone(&self.disk);
         let dir = self.dir.clone();
         (!files.is_empty()).then_some(ObsoleteSegments { disk, dir, files })
@@ -342,19 +392,24 @@ impl Journal {
         self.segments = obsolete.files;
     }
 
+    /// Writes one record, if `keep_free` bytes of allocated space remain after it.
     fn write_record(&mut self, record: &Record, keep_free: u64) -> io::Result<()> {
         self.check_writable()?;
+
         let mut buffer = Vec::new();
-        self.frame(&mut buffer, |out| record.encode(out))?;
-        if self.make_room(buffer.len(), keep_free)? {
+        self.put_frame(&mut buffer, |out| record.encode(out))?;
+        let began_segment = self.make_room(buffer.len(), keep_free)?;
+        if began_segment {
+            // The record's log position has moved, so its frame must be encoded again.
             buffer.clear();
-            self.frame(&mut buffer, |out| record.encode(out))?;
+            self.put_frame(&mut buffer, |out| record.encode(out))?;
         }
+
         self.write(&buffer)
     }
 
     /// Appends a frame to `buffer`, which will be written at the end of the journal.
-    fn frame(
+    fn put_frame(
         &self,
         buffer: &mut Vec<u8>,
         encode: impl FnOnce(&mut Vec<u8>) -> Result<(), codec::Error>,
@@ -366,24 +421,25 @@ impl Journal {
 
     /// Whether writing `more` bytes requires a new segment. While no spare file is ready, the current segment
     /// may grow to twice the normal size.
-    fn is_full(&self, more: usize) -> bool {
+    fn needs_new_segment(&self, more: usize) -> bool {
         let length = self.last_segment_bytes() + more as u64;
-        length > self.segment_bytes && (self.spare.is_some() || length > 2 * self.segment_bytes)
+        let limit = if self.spare.is_some() { self.segment_bytes } else { 2 * self.segment_bytes };
+        length > limit
     }
 
     fn last_segment_bytes(&self) -> u64 {
         self.segments.back().map_or(0, |last| self.end - last.start)
     }
 
-    fn vote_bytes(&self) -> u64 {
-        self.segment_bytes / VOTE_SHARE
+    fn vote_reserve(&self) -> u64 {
+        self.segment_bytes / VOTE_RESERVE_DIVISOR
     }
 
     /// Returns whether the allocated space allows more entries, even on a full disk.
     pub(super) fn has_reserve(&self) -> bool {
-        let spare = self.spare.as_ref().map_or(0, |spare| spare.bytes);
-        self.allocated.saturating_sub(self.last_segment_bytes()) + spare
-            >= self.segment_bytes / ADMISSION_SHARE
+        let in_spare = self.spare.as_ref().map_or(0, |spare| spare.bytes);
+        let in_last_segment = self.allocated.saturating_sub(self.last_segment_bytes());
+        in_last_segment + in_spare >= self.segment_bytes / MIN_RESERVE_DIVISOR
     }
 
     /// Returns whether `error` only means that a change has to wait for disk space.
@@ -394,20 +450,32 @@ impl Journal {
     /// Allocates space for `more` bytes, with `keep_free` bytes after them. Returns whether a new segment has
     /// begun, which changes the position of the next frame.
     fn make_room(&mut self, more: usize, keep_free: u64) -> io::Result<bool> {
-        let mut has_begun = self.is_full(more) && self.begin_segment()?;
-        while !self.allocate(more as u64 + if self.spare.is_some() { 0 } else { keep_free }) {
+        let mut began_segment = self.needs_new_segment(more) && self.begin_segment()?;
+
+        loop {
+            // A spare has room for votes, so nothing else needs to be kept free.
+            let extra = if self.spare.is_some() { 0 } else { keep_free };
+            if self.allocate(more as u64 + extra) {
+                return Ok(began_segment);
+            }
+
+            // The disk is full. Only the spare still has space.
             if self.spare.is_none() || !self.begin_segment()? {
                 return Err(io::ErrorKind::StorageFull.into());
             }
-            has_begun = true;
+            began_segment = true;
         }
-        Ok(has_begun)
     }
 
-    /// Returns false if the disk has no space for `more` bytes in the last segment.
+    /// Extends the last segment by `more` bytes, unless they are allocated already. Returns false if the disk
+    /// is full.
     fn allocate(&mut self, more: u64) -> bool {
         let needed = self.last_segment_bytes() + more;
-        let Some(last) = self.segments.back().filter(|_| needed > self.allocated) else { return true };
+        if needed <= self.allocated {
+            return true;
+        }
+
+        let Some(last) = self.segments.back() else { return true };
         match last.file.reserve(self.allocated..needed) {
             Ok(()) => self.allocated = needed,
             Err(error) if is_out_of_space(&error) => return false,
@@ -423,21 +491,24 @@ impl Journal {
         let Some(segment) = self.segments.back() else {
             return Err(io::Error::other("the journal has no open file"));
         };
+
         if let Err(error) = segment.file.write_all_at(buffer, self.end - segment.start) {
             self.fail(&error);
             return Err(error);
         }
+
         self.end += buffer.len() as u64;
         Ok(())
     }
 
-    /// Starts a new segment, and writes the current log summary as its first record. Returns false if the disk
-    /// has no space for that.
+    /// Starts a new segment, and writes the current log summary as its first record. Returns false if the
+    /// disk has no space for that.
     fn begin_segment(&mut self) -> io::Result<bool> {
         let path = self.dir.join(file_name(self.end));
         let summary = Record::LogSummary(self.contents.summary.clone());
         let mut buffer = Vec::new();
-        self.frame(&mut buffer, |out| summary.encode(out))?;
+        self.put_frame(&mut buffer, |out| summary.encode(out))?;
+
         let created = match &self.spare {
             Some(spare) => spare.rename(&*self.disk, &path),
             None => self.create_segment(&path, buffer.len() as u64),
@@ -446,20 +517,29 @@ impl Journal {
             Err(error) if is_out_of_space(&error) => return Ok(false),
             created => created.inspect_err(|error| self.fail(error))?,
         };
+
         self.spare = None;
         self.allocated = file.size().inspect_err(|error| self.fail(error))?;
         self.unsynced.extend(self.segments.back().map(|last| Arc::clone(&last.file)));
         self.directory_changed = true;
         self.segments.push_back(Segment { start: self.end, path, file });
-        self.write(&buffer).map(|()| true)
+
+        self.write(&buffer)?;
+        Ok(true)
     }
 
-    /// Creates a file with space for its first record, and for the votes that the last segment had space for.
-    fn create_segment(&self, path: &Path, first_bytes: u64) -> io::Result<Arc<dyn DiskFile>> {
+    /// Creates a segment when there is no spare. Allocates space for its first record. If it follows another
+    /// segment, it also gets that one's reserve for votes.
+    fn create_segment(&self, path: &Path, first_record_bytes: u64) -> io::Result<Arc<dyn DiskFile>> {
         let file = self.disk.create(path)?;
-        let votes = if self.segments.is_empty() { 0 } else { self.vote_bytes() };
-        match file.reserve(0..first_bytes + votes) {
-            Err(error) if is_out_of_space(&error) => self.disk.remove(path).and(Err(error)),
+
+        let for_votes = if self.segments.is_empty() { 0 } else { self.vote_reserve() };
+        match file.reserve(0..first_record_bytes + for_votes) {
+            Err(error) if is_out_of_space(&error) => {
+                self.disk.remove(path)?;
+                Err(error)
+            }
+            // Other errors are ignored, as in `allocate`.
             _ => Ok(file),
         }
     }
@@ -469,6 +549,7 @@ impl Journal {
         let mut files = std::mem::take(&mut self.unsynced);
         files.extend(self.segments.back().map(|last| Arc::clone(&last.file)));
         let dir = std::mem::take(&mut self.directory_changed).then(|| self.dir.clone());
+
         let mark = self.mark.updated(self.end, &self.contents.summary);
         PendingSync { disk: Arc::clone(&self.disk), files, dir, up_to: self.end, mark }
     }
@@ -502,6 +583,7 @@ impl Journal {
         self.segment_bytes
     }
 
+    /// Closes the journal for writing.
     fn fail(&mut self, error: &io::Error) {
         self.failed.get_or_insert_with(|| error.to_string());
     }

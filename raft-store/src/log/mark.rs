@@ -73,15 +73,18 @@ pub struct Mark {
 }
 
 impl Mark {
-    /// Compares the mark with the recovered log, and returns why the log may be incomplete, if it may be.
-    fn compare(&self, file: u64, end: u64, found: &LogSummary) -> Option<LogDoubt> {
+    /// Returns why the recovered log may be incomplete, or None if it matches this mark. `identity` is that
+    /// of the mark file now, `end` is the log's last position, and `found` is its summary.
+    fn compare(&self, identity: u64, end: u64, found: &LogSummary) -> Option<LogDoubt> {
         // Only votes and entries are acknowledged, so losing a commit or purge record is harmless.
-        let differs = (found.vote, found.last) != (self.summary.vote, self.summary.last);
+        let differs = found.vote != self.summary.vote || found.last != self.summary.last;
         if end < self.synced && differs {
-            let had = self.summary.last.max(self.doubt.and_then(LogDoubt::last_known_entry));
-            return Some(LogDoubt::Shortened { had });
+            let had_earlier = self.doubt.and_then(LogDoubt::last_known_entry);
+            return Some(LogDoubt::Shortened { had: self.summary.last.max(had_earlier) });
         }
-        self.doubt.or((file != self.file).then_some(LogDoubt::Copied))
+
+        let is_copy = identity != self.file;
+        self.doubt.or(is_copy.then_some(LogDoubt::Copied))
     }
 }
 
@@ -98,16 +101,20 @@ pub(super) fn check(
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         read => read?,
     };
+
     let FrameScan::Frame { body, .. } = frame::scan(&bytes, 0, 0) else { return Ok(Some(LogDoubt::BadMark)) };
     let Ok(mark) = codec::decode::<Mark>(body, MARK_BYTES) else { return Ok(Some(LogDoubt::BadMark)) };
-    Ok(mark.compare(disk.open(&path)?.identity()?, end, found))
+
+    let identity = disk.open(&path)?.identity()?;
+    Ok(mark.compare(identity, end, found))
 }
 
-/// Replaces the mark file with a copy, so that the next start finds [`LogDoubt::Copied`]. A copy of a whole disk keeps
-/// the identities of its files. Blocking.
+/// Replaces the mark file with a copy, so that the next start finds [`LogDoubt::Copied`]. This is needed for
+/// a copy of a whole disk, whose files keep their identities. Blocking.
 pub(crate) fn mark_as_copy(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     let path = dir.join(MARK_FILE);
-    atomic_file::write(disk, &path, &atomic_file::read(disk, &path)?)
+    let bytes = atomic_file::read(disk, &path)?;
+    atomic_file::write(disk, &path, &bytes)
 }
 
 /// The open mark file, and the content that the next log sync writes to it.
@@ -133,12 +140,15 @@ impl MarkFile {
             let filled = Self { file: Arc::clone(file), mark };
             filled.write().map(|()| filled)
         };
+
         let path = dir.join(MARK_FILE);
         match atomic_file::replace(disk, &path, fill) {
             // The node must be able to start on a full disk, so overwrite the existing file instead.
             Err(full) if is_out_of_space(&full) => {
-                let filled = fill(&disk.open(&path).map_err(|_| full)?)?;
-                filled.file.sync().map(|()| filled)
+                let existing = disk.open(&path).map_err(|_| full)?;
+                let filled = fill(&existing)?;
+                filled.file.sync()?;
+                Ok(filled)
             }
             replaced => replaced,
         }

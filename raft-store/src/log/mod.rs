@@ -4,6 +4,10 @@
 //! Entries and votes share one journal, so all writes that arrive during a sync share the next sync. A write
 //! or sync error is passed to openraft, which then stops. Failed syncs are never retried. A change that
 //! finds no disk space is no such error: it waits. See docs/adr/0008.
+//!
+//! - `journal` appends to the files. It uses `index`, `cache` and `spare`.
+//! - `record` is what is written, and `frame` is how it is checksummed.
+//! - `recover` replays the files at startup, and `mark` then finds out whether the log has lost its end.
 
 mod cache;
 pub(crate) mod frame;
@@ -75,14 +79,15 @@ struct LogInner {
     disk: SharedDisk,
     journal: Journal,
     /// A sync is running. Writes that arrive now wait for the next one.
-    syncing: bool,
+    is_syncing: bool,
+    /// The writes that the next sync will cover.
     waiting: Vec<Waiter>,
     /// A background task is preallocating the next segment file.
-    preparing: bool,
+    is_creating_spare: bool,
     /// The last preallocation has failed. Only [`LogStore::retry_preallocation`] tries again.
-    has_failed_to_prepare: bool,
+    spare_has_failed: bool,
     /// A background task is deleting obsolete segment files.
-    removing: bool,
+    is_removing: bool,
     tasks: TaskBoard,
 }
 
@@ -95,16 +100,18 @@ impl LogStore {
     /// to get its data from its peers.
     pub fn open(disk: SharedDisk, dir: &Path, sizes: LogSizes) -> io::Result<Self> {
         let journal = Journal::open(Arc::clone(&disk), dir, sizes.segment, sizes.cache)?;
+
         let shared = LogInner {
             disk,
             journal,
-            syncing: false,
+            is_syncing: false,
             waiting: Vec::new(),
-            preparing: false,
-            has_failed_to_prepare: false,
-            removing: false,
+            is_creating_spare: false,
+            spare_has_failed: false,
+            is_removing: false,
             tasks: TaskBoard::default(),
         };
+
         let store = Self { shared: Arc::new(Mutex::new(shared)), open: watch::channel(()).0, shutdown: None };
         store.prepare_spare(&mut store.shared.lock());
         Ok(store)
@@ -147,7 +154,9 @@ impl LogStore {
             let mut shared = self.shared.lock();
             (shared.journal.clear_doubt(), Arc::clone(&shared.disk))
         };
-        self.change_and_sync(|_| Ok(())).await?;
+
+        // An empty change still causes a sync of the log, which rewrites the mark.
+        self.write_and_sync(|_| Ok(())).await?;
         blocking(&*disk, move || mark.sync()).await
     }
 
@@ -157,7 +166,7 @@ impl LogStore {
     }
 
     /// Applies `change` to the journal, and repeats it while the disk has no space for it.
-    async fn change(&self, mut change: impl FnMut(&mut Journal) -> io::Result<()>) -> io::Result<()> {
+    async fn write(&self, mut change: impl FnMut(&mut Journal) -> io::Result<()>) -> io::Result<()> {
         let mut has_waited = false;
         loop {
             let error = {
@@ -167,35 +176,45 @@ impl LogStore {
                     done => return done,
                 }
             };
+
             let Some(shutdown) = &self.shutdown else { return Err(error) };
-            if !std::mem::replace(&mut has_waited, true) {
+            if !has_waited {
+                has_waited = true;
                 tracing::error!("the log has used up its reserved space, and waits until the disk has some");
             }
-            shutdown.run_until_cancelled(tokio::time::sleep(SPACE_RETRY_DELAY)).await.ok_or(error)?;
+
+            let slept = shutdown.run_until_cancelled(tokio::time::sleep(SPACE_RETRY_DELAY)).await;
+            if slept.is_none() {
+                return Err(error);
+            }
         }
     }
 
     /// Applies `change` to the journal and waits until it is durable.
-    async fn change_and_sync(&self, change: impl FnMut(&mut Journal) -> io::Result<()>) -> io::Result<()> {
+    async fn write_and_sync(&self, change: impl FnMut(&mut Journal) -> io::Result<()>) -> io::Result<()> {
         let (sender, synced) = oneshot::channel();
-        self.change(change).await?;
+        self.write(change).await?;
+
         {
             let mut shared = self.shared.lock();
             shared.waiting.push(Waiter::Change(sender));
-            self.sync(&mut shared);
+            self.start_sync(&mut shared);
         }
+
         synced.await.map_err(|_| io::Error::other("the log was closed before it was synced"))?
     }
 
     /// Starts one sync for all waiting writes. If a sync is already running, the next starts when it
     /// finishes.
-    fn sync(&self, shared: &mut LogInner) {
-        if shared.syncing || shared.waiting.is_empty() {
+    fn start_sync(&self, shared: &mut LogInner) {
+        if shared.is_syncing || shared.waiting.is_empty() {
             return;
         }
-        shared.syncing = true;
+
+        shared.is_syncing = true;
         let waiting = std::mem::take(&mut shared.waiting);
         let sync = shared.journal.begin_sync();
+
         let store = self.clone();
         shared.disk.spawn_blocking(Box::new(move || {
             let since = Instant::now();
@@ -203,30 +222,34 @@ impl LogStore {
             if since.elapsed() >= SLOW_SYNC_THRESHOLD {
                 tracing::warn!(took = ?since.elapsed(), "slow disk: a sync of the log took too long");
             }
+
             {
                 let mut shared = store.shared.lock();
                 shared.journal.end_sync(&sync, &result);
-                shared.syncing = false;
+                shared.is_syncing = false;
                 // Start the next sync before notifying the callers, to keep the disk busy.
-                store.sync(&mut shared);
+                store.start_sync(&mut shared);
             }
+
             notify_waiters(waiting, &result);
         }));
     }
 
     /// Creates the next file in advance, so that its space is reserved before it is needed.
     fn prepare_spare(&self, shared: &mut LogInner) {
-        if shared.preparing || shared.has_failed_to_prepare || !shared.journal.wants_spare() {
+        if shared.is_creating_spare || shared.spare_has_failed || !shared.journal.wants_spare() {
             return;
         }
-        shared.preparing = true;
+
+        shared.is_creating_spare = true;
         let make = shared.journal.make_spare();
         let store = self.clone();
         shared.disk.spawn_blocking(Box::new(move || {
             let created = make();
+
             let mut shared = store.shared.lock();
-            shared.preparing = false;
-            shared.has_failed_to_prepare = created.is_err();
+            shared.is_creating_spare = false;
+            shared.spare_has_failed = created.is_err();
             shared.tasks.record_for(Task::LogFiles, "space for the next file", &created);
             if let Ok(spare) = created {
                 shared.journal.put_spare(spare);
@@ -234,12 +257,12 @@ impl LogStore {
         }));
     }
 
-    /// Preallocates the next segment file if an earlier try failed, and it fits into `free_bytes`. A try that
-    /// fails would take the rest of the disk from others for a moment.
+    /// Tries again to preallocate the next segment file, but only if it fits into `free_bytes`. A try that is
+    /// bound to fail would fill the disk for a moment, and make the writes of others fail.
     pub(crate) fn retry_preallocation(&self, free_bytes: u64) {
         let mut shared = self.shared.lock();
         if free_bytes > shared.journal.segment_bytes() {
-            shared.has_failed_to_prepare = false;
+            shared.spare_has_failed = false;
             self.prepare_spare(&mut shared);
         }
     }
@@ -247,16 +270,18 @@ impl LogStore {
     /// Deletes obsolete segment files in the background. Only one deletion runs at a time: concurrent
     /// deletions could remove a newer file before an older one, and a log with a gap cannot be opened.
     fn remove_obsolete(&self, shared: &mut LogInner) {
-        if shared.removing {
+        if shared.is_removing {
             return;
         }
         let Some(mut obsolete) = shared.journal.take_obsolete() else { return };
-        shared.removing = true;
+
+        shared.is_removing = true;
         let store = self.clone();
         shared.disk.spawn_blocking(Box::new(move || {
             let removed = obsolete.remove();
+
             let mut shared = store.shared.lock();
-            shared.removing = false;
+            shared.is_removing = false;
             shared.tasks.record_for(Task::LogFiles, "removal of old files", &removed);
             match removed {
                 Ok(()) => store.remove_obsolete(&mut shared),
@@ -282,6 +307,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
             Bound::Excluded(index) => *index,
             Bound::Unbounded => u64::MAX,
         };
+
         self.shared.lock().journal.read(from..to)
     }
 
@@ -315,21 +341,23 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         if planted::is(Bug::LoseVote) {
             return Ok(());
         }
-        self.change_and_sync(|journal| journal.save_vote(*vote)).await
+        self.write_and_sync(|journal| journal.save_vote(*vote)).await
     }
 
     async fn save_committed(&mut self, committed: Option<LogIdOf<TypeConfig>>) -> io::Result<()> {
         // No sync is needed here: after a crash, an older value only means that more entries are applied
         // again.
         let mut shared = self.shared.lock();
-        match committed {
-            Some(committed) if shared.journal.summary().last.is_some_and(|last| committed <= last) => {
-                match shared.journal.save_committed(committed) {
-                    Err(error) if shared.journal.may_retry(&error) => Ok(()),
-                    saved => saved,
-                }
-            }
-            _ => Ok(()),
+        let Some(committed) = committed else { return Ok(()) };
+        let is_in_log = shared.journal.summary().last.is_some_and(|last| committed <= last);
+        if !is_in_log {
+            return Ok(());
+        }
+
+        match shared.journal.save_committed(committed) {
+            // For the same reason, the record is skipped on a full disk.
+            Err(error) if shared.journal.may_retry(&error) => Ok(()),
+            saved => saved,
         }
     }
 
@@ -343,31 +371,34 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I::IntoIter: OptionalSend,
     {
         let since = Instant::now();
-        let mut waiting = VecDeque::from_iter(entries);
-        let entries = waiting.len() as u32;
-        self.change(|journal| journal.append(&mut waiting)).await?;
+        let mut unwritten = VecDeque::from_iter(entries);
+        let count = unwritten.len() as u32;
+        self.write(|journal| journal.append(&mut unwritten)).await?;
+
         let mut shared = self.shared.lock();
-        let waiter = Waiter::Append { callback, since, entries };
+        let waiter = Waiter::Append { callback, since, entries: count };
         if planted::is(Bug::AnswerBeforeSync) {
             notify_waiters(vec![waiter], &Ok(()));
         } else {
             shared.waiting.push(waiter);
         }
-        self.sync(&mut shared);
+
+        self.start_sync(&mut shared);
         self.prepare_spare(&mut shared);
         Ok(())
     }
 
     async fn truncate_after(&mut self, last: Option<LogIdOf<TypeConfig>>) -> io::Result<()> {
-        let from = last.map_or(0, |last| last.index + 1);
-        if self.shared.lock().journal.range().end <= from {
+        let first_removed = last.map_or(0, |last| last.index + 1);
+        if self.shared.lock().journal.range().end <= first_removed {
             return Ok(());
         }
-        self.change_and_sync(|journal| journal.truncate_after(last)).await
+
+        self.write_and_sync(|journal| journal.truncate_after(last)).await
     }
 
     async fn purge(&mut self, up_to: LogIdOf<TypeConfig>) -> io::Result<()> {
-        self.change_and_sync(|journal| journal.purge(up_to)).await?;
+        self.write_and_sync(|journal| journal.purge(up_to)).await?;
         self.remove_obsolete(&mut self.shared.lock());
         Ok(())
     }
@@ -376,11 +407,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 /// A caller that waits for its write to be synced.
 enum Waiter {
     /// Appended entries, with openraft's callback.
-    Append {
-        callback: IOFlushed<TypeConfig>,
-        since: Instant,
-        entries: u32,
-    },
+    Append { callback: IOFlushed<TypeConfig>, since: Instant, entries: u32 },
+    /// A vote, a truncation or a purge.
     Change(oneshot::Sender<io::Result<()>>),
 }
 
@@ -397,23 +425,26 @@ impl Debug for Waiter {
 
 /// Sends the sync's result to each waiter, in arrival order.
 fn notify_waiters(waiting: Vec<Waiter>, result: &io::Result<()>) {
-    let copy = || match result {
+    // `io::Error` cannot be cloned.
+    let copy_result = || match result {
         Ok(()) => Ok(()),
         Err(error) => Err(io::Error::new(error.kind(), error.to_string())),
     };
-    let mut synced = 0;
+
+    let mut synced_entries = 0;
     for waiter in waiting {
         match waiter {
             Waiter::Append { callback, since, entries } => {
-                synced += entries;
+                synced_entries += entries;
                 metrics::histogram!(APPEND_SECONDS).record(since.elapsed());
-                callback.io_completed(copy());
+                callback.io_completed(copy_result());
             }
             // Ignore a send error: it only means that the caller stopped waiting.
-            Waiter::Change(sender) => drop(sender.send(copy())),
+            Waiter::Change(sender) => drop(sender.send(copy_result())),
         }
     }
-    if synced > 0 {
-        metrics::histogram!(SYNC_ENTRIES).record(synced);
+
+    if synced_entries > 0 {
+        metrics::histogram!(SYNC_ENTRIES).record(synced_entries);
     }
 }

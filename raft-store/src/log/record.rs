@@ -1,12 +1,15 @@
 //! The records in the log's files: a journal of changes. Replaying it yields the log, the vote and the commit
 //! index.
 
+use codec::{self, Error};
 use openraft::alias::{EntryOf, LogIdOf, VoteOf};
 use serde::{Deserialize, Serialize};
 
 use crate::encoding::{self, Encodable};
 use crate::types::TypeConfig;
-use codec::{self, Error};
+
+/// What error messages call a record.
+const RECORD_DESCRIPTION: &str = "a record of the log";
 
 /// The vote, the commit index and the log's first and last entry ids.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,6 +39,7 @@ pub enum Record {
     Purge(LogIdOf<TypeConfig>),
 }
 
+// A stored record is one of these bytes, followed by its encoded value.
 const SUMMARY: u8 = 1;
 const ENTRY: u8 = 2;
 const VOTE: u8 = 3;
@@ -43,6 +47,7 @@ const COMMITTED: u8 = 4;
 const TRUNCATE: u8 = 5;
 const PURGE: u8 = 6;
 
+/// Encodes a [`Record::Entry`] from a borrowed entry.
 pub(super) fn encode_entry(entry: &EntryOf<TypeConfig>, out: &mut Vec<u8>) -> Result<(), Error> {
     encode(ENTRY, entry, out)
 }
@@ -57,8 +62,6 @@ fn decode<T: Encodable>(bytes: &[u8]) -> Result<T, Error> {
     T::from_encoded(encoded)
         .map_err(|error| Error::Malformed { what: RECORD_DESCRIPTION, why: error.to_string() })
 }
-
-const RECORD_DESCRIPTION: &str = "a record of the log";
 
 impl Record {
     pub fn encode(&self, out: &mut Vec<u8>) -> Result<(), Error> {
@@ -77,6 +80,7 @@ impl Record {
 
     pub fn decode(bytes: &[u8]) -> Result<Self, Error> {
         let (kind, value) = bytes.split_first().ok_or(Error::Empty { what: RECORD_DESCRIPTION })?;
+
         Ok(match *kind {
             SUMMARY => Self::LogSummary(codec::decode(value, codec::MAX_BYTES)?),
             ENTRY => Self::Entry(decode(value)?),

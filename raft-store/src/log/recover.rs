@@ -32,7 +32,7 @@ enum RecoveryError {
         "the log in {dir} was written by a later release, and this one cannot read all of it ({file}, byte {offset}). Nothing \
          was changed: start that release again, or a later one"
     )]
-    Later { dir: String, file: String, offset: u64 },
+    NewerFormat { dir: String, file: String, offset: u64 },
 }
 
 impl From<RecoveryError> for io::Error {
@@ -43,6 +43,7 @@ impl From<RecoveryError> for io::Error {
 
 /// The place where replay stopped because it found no valid frame.
 struct BadFrame {
+    /// The file's place in the list of segments.
     segment: usize,
     offset: u64,
     why: String,
@@ -54,65 +55,86 @@ struct BadFrame {
 pub(super) fn recover(disk: &SharedDisk, dir: &Path) -> io::Result<RecoveredJournal> {
     disk.make_dir(dir)?;
     let segments = open_segments(disk, dir)?;
-    let mut found = RecoveredJournal {
+
+    let mut recovered = RecoveredJournal {
         end: segments.first().map_or(0, |first| first.start),
         ..RecoveredJournal::default()
     };
-    let mut bad = None;
-    for (number, segment) in segments.iter().enumerate() {
-        let bytes = read_all(segment)?;
-        match replay(&mut found, segment, &bytes, number == 0) {
-            // This file is complete: the next one begins where it ends.
-            (offset, FrameScan::Nothing)
-                if segments.get(number + 1).is_some_and(|next| next.start == segment.start + offset) => {}
-            // The normal end of the log.
-            (offset, FrameScan::Nothing)
-                if number + 1 == segments.len() && offset > 0 && is_zeros(&bytes[offset as usize..]) => {}
-            (offset, at) => {
-                let (why, is_damage) = match at {
-                    FrameScan::Later => return Err(newer_format_error(dir, segment, offset)),
-                    // The checksum is valid but the record cannot be decoded, so a later release wrote it.
-                    FrameScan::Frame { body, .. } if Record::decode(body).is_err() => {
-                        return Err(newer_format_error(dir, segment, offset));
-                    }
-                    FrameScan::Nothing => ("data is missing".to_owned(), false),
-                    FrameScan::Torn => ("a frame is incomplete".to_owned(), false),
-                    FrameScan::Damaged => ("the checksum does not match".to_owned(), true),
-                    FrameScan::Frame { body, .. } => (describe_mismatch(&found.contents, body), true),
-                };
-                bad = Some(BadFrame { segment: number, offset, why, is_damage });
-                break;
-            }
+
+    match replay_all(&mut recovered, &segments, dir)? {
+        None => recovered.segments = segments.into(),
+        Some(bad) => {
+            check_torn_write(&segments, dir, &bad)?;
+            truncate_torn_end(disk, dir, &segments, &bad, &mut recovered)?;
         }
     }
-    if let Some(bad) = bad {
-        check_torn_write(&segments, dir, bad)
-            .and_then(|bad| truncate_torn_end(disk, dir, &segments, &bad, &mut found))?;
-    } else {
-        found.segments = segments.into();
-    }
-    check_complete(&found.contents).map_err(|missing| {
+
+    check_complete(&recovered.contents).map_err(|missing| {
         let dir = dir.display().to_string();
         RecoveryError::Damaged { dir, file: "all files".to_owned(), offset: 0, why: missing.to_string() }
     })?;
-    Ok(found)
+    Ok(recovered)
+}
+
+/// Replays the segments in order. Returns the first bad frame, or None if the log ends cleanly.
+fn replay_all(
+    recovered: &mut RecoveredJournal,
+    segments: &[Segment],
+    dir: &Path,
+) -> io::Result<Option<BadFrame>> {
+    for (number, segment) in segments.iter().enumerate() {
+        let bytes = read_all(segment)?;
+        let (offset, stopped_at) = replay_segment(recovered, segment, &bytes, number == 0);
+
+        let ends_cleanly = stopped_at == FrameScan::Nothing
+            && match segments.get(number + 1) {
+                Some(next) => next.start == segment.start + offset,
+                // The last file has at least its summary record, and only unused space after its records.
+                None => offset > 0 && is_zeros(&bytes[offset as usize..]),
+            };
+        if ends_cleanly {
+            continue;
+        }
+
+        let torn = |why: &str| BadFrame { segment: number, offset, why: why.to_owned(), is_damage: false };
+        let damaged = |why: &str| BadFrame { is_damage: true, ..torn(why) };
+        let bad = match stopped_at {
+            FrameScan::NewerFormat => return Err(newer_format_error(dir, segment, offset)),
+            // The checksum is valid but the record cannot be decoded, so a later release wrote it.
+            FrameScan::Frame { body, .. } if Record::decode(body).is_err() => {
+                return Err(newer_format_error(dir, segment, offset));
+            }
+            FrameScan::Nothing => torn("data is missing"),
+            FrameScan::Torn => torn("a frame is incomplete"),
+            FrameScan::Damaged => damaged("the checksum does not match"),
+            FrameScan::Frame { body, .. } => damaged(&describe_mismatch(&recovered.contents, body)),
+        };
+        return Ok(Some(bad));
+    }
+
+    Ok(None)
 }
 
 /// Opens the journal's segment files in order.
 fn open_segments(disk: &SharedDisk, dir: &Path) -> io::Result<Vec<Segment>> {
     let mut segments = Vec::new();
     for path in disk.list(dir)? {
-        let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        let name = base_name(&path);
         if name.ends_with(".wal") {
             return Err(RecoveryError::OldFormat { dir: dir.display().to_string(), file: name }.into());
-        } else if let Some(start) =
-            name.strip_suffix(".log").and_then(|start| u64::from_str_radix(start, 16).ok())
-        {
+        }
+
+        let start = name.strip_suffix(".log").and_then(|hex| u64::from_str_radix(hex, 16).ok());
+        if let Some(start) = start {
             let file = disk.open(&path)?;
             segments.push(Segment { start, path, file });
         }
     }
     Ok(segments)
+}
+
+fn base_name(path: &Path) -> String {
+    path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
 fn read_all(segment: &Segment) -> io::Result<Vec<u8>> {
@@ -121,40 +143,48 @@ fn read_all(segment: &Segment) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Applies a segment's records to `found`. Returns the offset where replay stopped and the scan result there.
-fn replay<'a>(
-    found: &mut RecoveredJournal,
+/// Applies a segment's records to `recovered`. Returns the offset where replay stopped and the scan result
+/// there.
+fn replay_segment<'a>(
+    recovered: &mut RecoveredJournal,
     segment: &Segment,
     bytes: &'a [u8],
-    first: bool,
+    is_first_segment: bool,
 ) -> (u64, FrameScan<'a>) {
     let mut offset = 0;
     loop {
-        let at = frame::scan(&bytes[offset as usize..], segment.start, offset);
-        let FrameScan::Frame { body, .. } = &at else { return (offset, at) };
+        let scanned = frame::scan(&bytes[offset as usize..], segment.start, offset);
+        let FrameScan::Frame { body, .. } = &scanned else { return (offset, scanned) };
+        let Ok(record) = Record::decode(body) else { return (offset, scanned) };
+
         let position =
             FramePosition { at: segment.start + offset, bytes: (OVERHEAD_BYTES + body.len()) as u32 };
-        let applied = match Record::decode(body) {
-            Ok(record) => apply_record(&mut found.contents, record, position, first && offset == 0),
-            Err(_) => false,
-        };
-        if !applied {
-            return (offset, at);
+        let is_first_record = is_first_segment && offset == 0;
+        if !apply_record(&mut recovered.contents, record, position, is_first_record) {
+            return (offset, scanned);
         }
+
         offset += u64::from(position.bytes);
-        found.end = segment.start + offset;
+        recovered.end = segment.start + offset;
     }
 }
 
 /// Applies a record to the index. Returns false if the record is inconsistent with earlier records.
-fn apply_record(contents: &mut JournalIndex, record: Record, position: FramePosition, first: bool) -> bool {
+fn apply_record(
+    contents: &mut JournalIndex,
+    record: Record,
+    position: FramePosition,
+    is_first: bool,
+) -> bool {
     match record {
-        Record::LogSummary(summary) if first => {
+        // The journal's first record stands for the files that were deleted.
+        Record::LogSummary(summary) if is_first => {
             contents.first = summary.last.map_or(0, |last| last.index + 1);
             contents.summary = summary;
         }
+        // The summary of each later file must match what the replay has reached.
         Record::LogSummary(summary) => return summary == contents.summary,
-        _ if first => return false,
+        _ if is_first => return false,
         Record::Entry(entry) if contents.follows(entry.log_id.index) => contents.push(entry.log_id, position),
         Record::Entry(_) => return false,
         Record::Vote(vote) => contents.summary.vote = Some(vote),
@@ -166,10 +196,11 @@ fn apply_record(contents: &mut JournalIndex, record: Record, position: FramePosi
 }
 
 fn newer_format_error(dir: &Path, segment: &Segment, offset: u64) -> io::Error {
-    let file = segment.path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-    RecoveryError::Later { dir: dir.display().to_string(), file, offset }.into()
+    let file = base_name(&segment.path);
+    RecoveryError::NewerFormat { dir: dir.display().to_string(), file, offset }.into()
 }
 
+/// Says why an intact record does not fit the records before it.
 fn describe_mismatch(contents: &JournalIndex, body: &[u8]) -> String {
     match Record::decode(body) {
         Ok(Record::Entry(entry)) => {
@@ -181,26 +212,27 @@ fn describe_mismatch(contents: &JournalIndex, body: &[u8]) -> String {
     }
 }
 
-/// Returns `bad` if it can be a torn write that was never synced. Otherwise fails, because the log is
-/// damaged.
-fn check_torn_write(segments: &[Segment], dir: &Path, bad: BadFrame) -> io::Result<BadFrame> {
+/// Succeeds if `bad` can be a torn write that was never synced. Otherwise the log is damaged.
+fn check_torn_write(segments: &[Segment], dir: &Path, bad: &BadFrame) -> io::Result<()> {
     let segment = &segments[bad.segment];
+
+    // Intact frames after the bad one tell how far the log was once synced.
     let mut synced = 0;
-    for file in &segments[bad.segment..] {
-        let bytes = read_all(file)?;
-        let from = if file.start == segment.start { bad.offset } else { 0 };
-        synced = synced.max(frame::highest_synced(&bytes[from as usize..], file.start, from));
+    for later in &segments[bad.segment..] {
+        let bytes = read_all(later)?;
+        let from = if later.start == segment.start { bad.offset } else { 0 };
+        synced = synced.max(frame::highest_synced(&bytes[from as usize..], later.start, from));
     }
+
+    let was_synced = synced > segment.start + bad.offset;
     // Older files are deleted only after the next file's first frame is synced, so that frame cannot be torn.
-    let first = bad.segment == 0 && bad.offset == 0 && segment.start > 0;
-    if bad.is_damage || first || synced > segment.start + bad.offset {
-        let file = segment.path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+    let follows_deleted_file = bad.segment == 0 && bad.offset == 0 && segment.start > 0;
+    if bad.is_damage || follows_deleted_file || was_synced {
+        let file = base_name(&segment.path);
         let dir = dir.display().to_string();
-        let offset = bad.offset;
-        let why = bad.why;
-        return Err(RecoveryError::Damaged { dir, file, offset, why }.into());
+        return Err(RecoveryError::Damaged { dir, file, offset: bad.offset, why: bad.why.clone() }.into());
     }
-    Ok(bad)
+    Ok(())
 }
 
 /// Cuts off a torn end. Removes the newest file first, so that an interruption leaves no gap.
@@ -209,7 +241,7 @@ fn truncate_torn_end(
     dir: &Path,
     segments: &[Segment],
     bad: &BadFrame,
-    found: &mut RecoveredJournal,
+    recovered: &mut RecoveredJournal,
 ) -> io::Result<()> {
     // Remove a file without a valid frame as well, because each file must begin with a summary record.
     let kept = if bad.offset == 0 { bad.segment } else { bad.segment + 1 };
@@ -217,6 +249,7 @@ fn truncate_torn_end(
         disk.remove(&segment.path)?;
         disk.sync_dir(dir)?;
     }
+
     if bad.offset > 0 {
         let segment = &segments[bad.segment];
         let length = segment.file.size()?;
@@ -226,6 +259,7 @@ fn truncate_torn_end(
             why = bad.why,
             "cutting off an incomplete write at the end of the log"
         );
+
         segment.file.set_len(bad.offset)?;
         // If this fails, the journal allocates space before each write.
         if let Err(error) = segment.file.reserve(bad.offset..length) {
@@ -233,7 +267,8 @@ fn truncate_torn_end(
         }
         segment.file.sync()?;
     }
-    found.segments = segments[..kept].iter().cloned().collect();
+
+    recovered.segments = segments[..kept].iter().cloned().collect();
     Ok(())
 }
 
@@ -248,13 +283,14 @@ enum MissingEntries {
 /// Checks that the files hold every entry between the last purged entry and the end of the log.
 fn check_complete(contents: &JournalIndex) -> Result<(), MissingEntries> {
     let summary = &contents.summary;
-    let range = contents.range();
-    let first = summary.purged.map(|purged| purged.index + 1);
-    match (first, summary.last) {
-        (Some(first), Some(last)) if last.index + 1 > first && range.start > first => {
-            Err(MissingEntries::Between { first, last: range.start - 1 })
+    let stored = contents.range();
+    let first_needed = summary.purged.map(|purged| purged.index + 1);
+
+    match (first_needed, summary.last) {
+        (Some(first), Some(last)) if last.index >= first && stored.start > first => {
+            Err(MissingEntries::Between { first, last: stored.start - 1 })
         }
-        (None, Some(last)) if range.is_empty() => Err(MissingEntries::UpTo { last: last.index }),
+        (None, Some(last)) if stored.is_empty() => Err(MissingEntries::UpTo { last: last.index }),
         _ => Ok(()),
     }
 }

@@ -1,5 +1,5 @@
-//! The spare file, which becomes the journal's next segment. It holds the blocks and the inode with which the
-//! log goes on when the disk is full. Every function blocks.
+//! The spare: an empty file with allocated space, which becomes the journal's next segment. It reserves the
+//! blocks and the inode that the log needs to go on when the disk is full. Every function blocks.
 
 use std::io;
 use std::path::Path;
@@ -20,39 +20,52 @@ impl Spare {
     pub(super) fn create(disk: &dyn Disk, dir: &Path, bytes: u64) -> io::Result<Self> {
         let path = dir.join(SPARE_FILE);
         let file = disk.create(&path)?;
+
         if let Err(error) = file.reserve(0..bytes).and_then(|()| file.sync()) {
             disk.remove(&path)?;
             return Err(error);
         }
+
         Ok(Self { file, bytes })
     }
 
-    /// Takes over the file of an earlier process, because a full disk would not give its space back. Removes a
-    /// file that is incomplete, or that has records because a crash has undone its rename.
+    /// Takes over the spare of an earlier process. If it were deleted on a full disk, others could take its
+    /// space.
+    ///
+    /// Removes a spare that is incomplete. Also removes one that has records, which happens if a crash has
+    /// undone its rename.
     pub(super) fn recover(disk: &dyn Disk, dir: &Path, bytes: u64) -> io::Result<Option<Self>> {
         let path = dir.join(SPARE_FILE);
         let file = match disk.open(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             opened => opened?,
         };
-        // A copy of the file may have holes.
+
+        // Allocate again, because a spare that was copied from another disk may have holes.
         let is_allocated = file.reserve(0..bytes).is_ok();
         let size = file.size()?;
-        if size > 0 && (size == bytes || !is_allocated) && is_blank(&*file, size)? {
+        // A spare of another size is still better than none, if there is no space for a full one.
+        let has_usable_size = size > 0 && (size == bytes || !is_allocated);
+        if has_usable_size && is_blank(&*file, size)? {
             return Ok(Some(Self { file, bytes: size }));
         }
-        disk.remove(&path).map(|()| None)
+
+        disk.remove(&path)?;
+        Ok(None)
     }
 
     /// Gives the file the name of a segment.
     pub(super) fn rename(&self, disk: &dyn Disk, to: &Path) -> io::Result<Arc<dyn DiskFile>> {
-        disk.rename(&to.with_file_name(SPARE_FILE), to).map(|()| Arc::clone(&self.file))
+        disk.rename(&to.with_file_name(SPARE_FILE), to)?;
+        Ok(Arc::clone(&self.file))
     }
 }
 
+/// Whether the file holds only zeros.
 fn is_blank(file: &dyn DiskFile, size: u64) -> io::Result<bool> {
     let zeros = vec![0; READ_BYTES];
     let mut bytes = zeros.clone();
+
     for offset in (0..size).step_by(READ_BYTES) {
         let length = (size - offset).min(READ_BYTES as u64) as usize;
         file.read_exact_at(&mut bytes[..length], offset)?;

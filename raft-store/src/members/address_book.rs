@@ -29,20 +29,25 @@ impl AddressBook {
     pub fn set_recorded<'a>(&self, members: impl Iterator<Item = (&'a u64, &'a NodeAddress)>) {
         let mut table = self.0.lock();
         table.recorded = members.map(|(id, node)| (*id, node.cluster_addr.clone())).collect();
+
         let Addresses { recorded, announced, refusals } = &mut *table;
         refusals.retain(|id, _| recorded.contains_key(id));
-        announced.retain(|id, addr| recorded.get(id).is_some_and(|known| known != addr));
+        announced.retain(|id, addr| recorded.get(id).is_some_and(|recorded_addr| recorded_addr != addr));
     }
 
-    /// Records the address that a member announced. Ignores nodes that are not members. Returns whether the address
-    /// is new.
+    /// Records the address that a member announced. Ignores nodes that are not members. Returns whether this
+    /// changes the address at which the member is called.
     pub fn announce(&self, id: u64, addr: &str) -> bool {
         let mut table = self.0.lock();
-        match table.recorded.get(&id) {
-            Some(known) if known == addr => table.announced.remove(&id).is_some(),
-            Some(_) => table.announced.insert(id, addr.to_owned()).is_none_or(|earlier| earlier != addr),
-            None => false,
+        let Some(recorded) = table.recorded.get(&id) else { return false };
+
+        if recorded == addr {
+            // The member is at its recorded address, perhaps again.
+            return table.announced.remove(&id).is_some();
         }
+
+        let earlier = table.announced.insert(id, addr.to_owned());
+        earlier.as_deref() != Some(addr)
     }
 
     /// Returns the announced addresses that are not in Raft's membership yet.

@@ -1,8 +1,6 @@
 //! Lets the leader commit what the members agree on: the release that they all support, and the values of
 //! cluster-wide settings.
 
-use std::collections::BTreeSet;
-
 use common::tasks::Task;
 use domain::{NodeId, Reply};
 use state_machine::{AdoptSettings, Command, Entry, RaiseRelease};
@@ -17,12 +15,14 @@ impl Members {
     pub(super) async fn raise_release(&self) {
         let metrics = self.metrics();
         let state = self.view.current().state.clone();
-        let mut members = metrics.membership_config.nodes().map(|(id, _)| NodeId(*id));
+        let Some(to) = state.next_release() else { return };
+
         // Wait while any member is lost or unregistered, because it may come back with an older build.
-        let mut is_here = |id| state.nodes.get(&id).is_some_and(|node| !node.lost);
-        let Some(to) = state.next_release().filter(|_| members.all(&mut is_here)) else {
+        let is_present = |id: u64| state.nodes.get(&NodeId(id)).is_some_and(|node| !node.lost);
+        if !metrics.membership_config.nodes().all(|(id, _)| is_present(*id)) {
             return;
-        };
+        }
+
         if self.commit_command(RaiseRelease { to }.into()).await {
             tracing::info!(%to, "raised the release");
         }
@@ -30,15 +30,17 @@ impl Members {
 
     /// Makes a setting's value cluster-wide once all voters have announced the same value.
     pub(super) async fn adopt_settings(&self, observed: &LeaderView) {
-        let voters: BTreeSet<u64> = observed.configs.iter().flatten().copied().collect();
+        let voters = observed.voters();
         // A sole voter does not decide alone: the learners must agree, too.
         let deciding = observed.peers.keys().filter(|id| voters.len() == 1 || voters.contains(id));
         let nodes: Vec<_> = deciding.copied().map(NodeId).collect();
+
         let state = self.view.current().state.clone();
         let due = state.settings_to_adopt(&nodes);
         if due.is_empty() || !self.commit_command(AdoptSettings { nodes }.into()).await {
             return;
         }
+
         if state.settings.is_empty() {
             tracing::info!(settings = due.len(), "the voters have agreed on their settings");
         }
@@ -54,6 +56,7 @@ impl Members {
     pub(super) async fn commit_command(&self, command: Command) -> bool {
         self.clock.until_confirmed().await;
         let entry = Entry::new(self.clock.now(), command);
+
         let mut leadership = self.leadership.clone();
         tokio::select! {
             biased;

@@ -1,5 +1,8 @@
-//! Tells a second running copy of a member from a restart or a move (docs/adr/0056). The member is the process that
-//! answers at its known address.
+//! Detects that two processes run as the same member, for example after a machine was cloned (docs/adr/0056).
+//!
+//! Each process has a random boot id, which it sends in its greeting. A new boot id can mean a restart, a
+//! move or a copy. To tell them apart, the receiver calls the member's known address. If another process
+//! answers there, that one is the *first*, and the caller is a *copy*, which must end.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,13 +21,14 @@ use crate::wire::Hello;
 
 /// How long a refused copy is reported.
 const REPORT_TIME: Duration = Duration::from_secs(24 * 3600);
-/// Keeps a checkup within the size of a message.
+/// The most copies that are reported, so that a node's health report fits into one message.
 const MAX_REPORTED: usize = 100;
 
 /// Tells the process that another one runs as this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CopyNotice {
     pub name: String,
+    /// The address of the process that keeps running.
     pub first_addr: String,
 }
 
@@ -37,10 +41,12 @@ pub struct RefusedCopy {
     pub age: Duration,
 }
 
+/// Why a process may not act as its node.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Objection {
     #[error("another process runs as this node at {first_addr}")]
     Copy { first_addr: String },
+    /// No other process answers, but the earlier one has jobs and a lease. It may only be cut off.
     #[error(transparent)]
     Busy(#[from] Refusal),
 }
@@ -48,10 +54,11 @@ pub(crate) enum Objection {
 /// What this node knows about its own process and those of the others.
 #[derive(Debug, Default)]
 pub(crate) struct Processes {
-    /// None until the others have been asked.
+    /// Whether this process is the first of its node (`Ok`) or a copy. None until the others have been asked.
     own: watch::Sender<Option<Result<(), CopyNotice>>>,
-    /// The process of each member whose links need no further check.
+    /// For each member, the process that has passed the check. Its further links are not checked again.
     admitted: Mutex<BTreeMap<u64, BootId>>,
+    /// For each node, when a copy of it was last refused, and the address from which that copy called.
     refused: Mutex<BTreeMap<NodeId, (Instant, String)>>,
 }
 
@@ -62,33 +69,49 @@ impl Processes {
 
     /// Lets the node start, unless it is known to be a copy.
     pub(super) fn assume_first(&self) {
-        self.own.send_if_modified(|own| own.is_none() && own.replace(Ok(())).is_none());
+        self.own.send_if_modified(|own| {
+            let is_undecided = own.is_none();
+            if is_undecided {
+                *own = Some(Ok(()));
+            }
+            is_undecided
+        });
     }
 }
 
 impl Members {
-    /// Like [`Self::check_process`], but only for the first link of a process that has not registered. The first link
-    /// between two followers often carries a vote, which must not wait.
+    /// Like [`Self::check_process`], but skips a process that has registered or has passed before. The check
+    /// takes time, and the first link between two followers often carries a vote, which must not wait.
     pub(crate) async fn check_link(&self, hello: &Hello) -> Result<(), Objection> {
+        let boot = *hello.boot;
         let registered = self.view.current().state.nodes.get(&NodeId(hello.from)).map(|node| node.boot);
-        if registered == *hello.boot || self.processes.admitted.lock().get(&hello.from) == hello.boot.as_ref()
-        {
+        if registered == boot {
             return Ok(());
         }
+
+        let admitted = self.processes.admitted.lock().get(&hello.from).copied();
+        if admitted == boot {
+            return Ok(());
+        }
+
         self.check_process(hello).await
     }
 
-    /// Looks for another process of the caller's node.
+    /// Checks that no other process runs as the caller's node, and remembers the result.
     pub(super) async fn check_process(&self, hello: &Hello) -> Result<(), Objection> {
         let Some(boot) = *hello.boot else { return Ok(()) };
+
         let checked = match self.find_process(hello.from).await {
             Some((first_addr, running)) if running != boot => Err(Objection::Copy { first_addr }),
-            // Only a leader can end the earlier lease, and electing one may need the caller's vote.
+            // Nobody answers at the known address, but the earlier process may still hold its lease. Without
+            // a leader the lease is ignored: only a leader can end it, and electing one may need the caller's
+            // vote.
             None if self.hears_leader() => {
                 self.view.current().state.check_takeover(NodeId(hello.from), boot).map_err(Objection::from)
             }
             _ => Ok(()),
         };
+
         let mut admitted = self.processes.admitted.lock();
         if checked.is_ok() {
             admitted.insert(hello.from, boot);
@@ -101,25 +124,36 @@ impl Members {
     /// Returns a member's address, and the process that answers there.
     async fn find_process(&self, node: u64) -> Option<(String, BootId)> {
         if node == self.id() {
-            return Some((self.me.cluster_addr.clone(), self.caller.boot?));
+            return Some((self.me.cluster_addr.clone(), self.connector.boot?));
         }
+
         self.update_addresses();
-        let addr = self.caller.addresses.find(node)?;
-        let limit = self.caller.connect_timeout;
-        // A guest's greeting is not checked in this way, so two members never wait for each other.
+        let addr = self.connector.addresses.find(node)?;
+
+        let limit = self.connector.connect_timeout;
+        // Greet as a guest. The other side does not check a guest's process, so two members never wait for
+        // each other.
         let greet = async {
-            let mut link = self.caller.transport.dial(&addr, None, limit).await?;
-            self.caller.greet(&mut link, None).await
+            let mut link = self.connector.transport.dial(&addr, None, limit).await?;
+            self.connector.greet(&mut link, None).await
         };
+
         let welcome = tokio::time::timeout(limit, greet).await.ok()?.ok()?;
-        let (found, boot) = welcome.process.filter(|_| welcome.refused.is_none())?;
-        (found == node).then_some((addr, boot))
+
+        if welcome.refused.is_some() {
+            return None;
+        }
+        let (answering_node, boot) = (*welcome.process)?;
+        (answering_node == node).then_some((addr, boot))
     }
 
+    /// Logs a refused copy, and keeps it for [`Store::refused_copies`].
     pub(crate) fn note_refused_copy(&self, node: NodeId, remote: &str) {
         let name = self.view.current().state.member_name(node).cloned();
         let Some(name) = name else { return };
+
         tracing::warn!(%name, remote, "refused a second running copy of a node");
+
         let mut refused = self.processes.refused.lock();
         refused.insert(node, (Instant::now(), remote.to_owned()));
         if refused.len() > MAX_REPORTED {
@@ -128,14 +162,16 @@ impl Members {
         }
     }
 
-    /// The other process goes on voting under this id, so this log may start again only in quarantine.
+    /// Tells this process that it is a copy. First marks its log, so that the log can start again only in
+    /// quarantine: the first process goes on voting under the same id.
     pub(super) async fn publish_copy(&self, first_addr: String) {
-        let disk = Arc::clone(&self.caller.disk);
+        let disk = Arc::clone(&self.connector.disk);
         let dir = self.data_dir.join("log");
         let mark = move || crate::log::mark_as_copy(&*disk, &dir);
-        if let Err(error) = blocking(&*self.caller.disk, mark).await {
+        if let Err(error) = blocking(&*self.connector.disk, mark).await {
             tracing::error!(%error, "cannot mark this node's log as a copy; do not start it again");
         }
+
         self.processes.own.send_replace(Some(Err(CopyNotice { name: self.me.name.clone(), first_addr })));
     }
 }
@@ -147,7 +183,8 @@ impl Store {
     /// Fails if another process runs as this node. This one must then end.
     pub async fn ensure_first(&self) -> Result<(), CopyNotice> {
         let mut own = self.membership().processes.own.subscribe();
-        own.wait_for(Option::is_some).await.ok().and_then(|own| own.clone()).unwrap_or(Ok(()))
+        let decided = own.wait_for(Option::is_some).await.ok().and_then(|own| own.clone());
+        decided.unwrap_or(Ok(()))
     }
 
     /// Waits until this node learns that another process has its place. This one must then end.
@@ -165,6 +202,7 @@ impl Store {
         self.membership().note_refused_copy(node, remote);
     }
 
+    /// Returns the copies that this node has refused within the last day.
     #[must_use]
     pub fn refused_copies(&self) -> Vec<RefusedCopy> {
         let refused = self.membership().processes.refused.lock();

@@ -14,11 +14,10 @@ impl Members {
     /// Removes at most one member that was admitted but never started, which frees its name.
     pub(super) async fn remove_absent_joiner(&self, observed: &LeaderView) {
         let state = self.view.current().state.clone();
-        let Some(node) =
-            find_absent_joiner(observed, &self.effective_rules(), &state, self.clock.now().max(state.now))
-        else {
-            return;
-        };
+        let rules = self.effective_rules();
+        let now = self.clock.now().max(state.now);
+        let Some(node) = find_absent_joiner(observed, &rules, &state, now) else { return };
+
         let removed = self.remove(node, None).await;
         self.tasks.record_for(
             Task::Membership,
@@ -40,12 +39,20 @@ pub fn find_absent_joiner(
     state: &ClusterState,
     now: Timestamp,
 ) -> Option<NodeId> {
-    let votes = |id: &u64| observed.configs.iter().any(|voters| voters.contains(id));
-    let silent = observed.peers.iter().filter(|(id, peer)| !votes(id) && peer.silent >= rules.dead_after);
-    let mut silent = silent.map(|(id, _)| NodeId(*id));
-    let may_still_join = |node: NodeId| {
-        let mut used = state.join_tokens.iter().filter_map(|(_, token)| Some((token, token.used.as_ref()?)));
-        used.any(|(token, used)| used.node == node && token.expires_at.plus_millis(KEY_WINDOW_MILLIS) > now)
-    };
-    silent.find(|node| state.admitted.contains(node) && !state.nodes.contains(node) && !may_still_join(*node))
+    let voters = observed.voters();
+    let dead_learners =
+        observed.peers.iter().filter(|(id, peer)| !voters.contains(id) && peer.silent >= rules.dead_after);
+
+    dead_learners.map(|(id, _)| NodeId(*id)).find(|node| {
+        let never_registered = state.admitted.contains(node) && !state.nodes.contains(node);
+        never_registered && !may_still_join(state, *node, now)
+    })
+}
+
+/// Whether the node has used a join token that expired less than a day ago, or has not expired.
+fn may_still_join(state: &ClusterState, node: NodeId, now: Timestamp) -> bool {
+    state.join_tokens.iter().any(|(_, token)| {
+        let used_by_node = token.used.as_ref().is_some_and(|used| used.node == node);
+        used_by_node && token.expires_at.plus_millis(KEY_WINDOW_MILLIS) > now
+    })
 }

@@ -1,6 +1,5 @@
 //! Hands leadership over to another voter: before the leader stops, before it is removed, or on request.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,7 +7,7 @@ use domain::NodeId;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::rules::successor;
+use super::rules::{LeaderView, successor};
 use super::{Members, MembersError};
 use crate::disk_space::Space;
 use crate::status::Leadership;
@@ -17,51 +16,62 @@ impl Members {
     /// Transfers leadership to `to`, or by default to the voter with the most complete log. Returns the new
     /// leader. This node continues as a follower.
     pub(crate) async fn hand_over(&self, to: Option<NodeId>) -> Result<NodeId, MembersError> {
-        let refused =
-            |why: String| MembersError::Refused { what: "cannot hand over leadership".to_owned(), why };
         let Some((observed, _)) = self.leader_view() else { return Err(MembersError::Unavailable) };
-        let voters: BTreeSet<u64> = observed.configs.iter().flatten().copied().collect();
         let target = match to {
-            Some(NodeId(id)) if id == observed.me => return Ok(NodeId(id)),
-            Some(NodeId(id)) => {
-                let peer = observed.peers.get(&id).ok_or(MembersError::NotFound { node: NodeId(id) })?;
-                if !voters.contains(&id) {
-                    return Err(refused(format!("{} does not vote; only voters lead", peer.address.name)));
-                }
-                if peer.silent > self.rules.reachable_within {
-                    let name = &peer.address.name;
-                    return Err(refused(format!(
-                        "{name} was not heard for {}",
-                        common::duration::format(peer.silent.as_millis() as u64)
-                    )));
-                }
-                id
+            Some(node) if node.0 == observed.me => return Ok(node),
+            Some(node) => {
+                self.check_can_lead(&observed, node)?;
+                node.0
             }
-            None => successor(&observed, &self.rules)
-                .ok_or_else(|| refused("no other voter can be reached".to_owned()))?,
+            None => {
+                successor(&observed, &self.rules).ok_or_else(|| refused("no other voter can be reached"))?
+            }
         };
+
         let since = Instant::now();
         let mut leadership = self.leadership.clone();
-        let stopped = |error: &dyn std::fmt::Display| refused(error.to_string());
-        self.raft.trigger().transfer_leader(target).await.map_err(|e| stopped(&e))?;
-        let other = leadership.wait_for(|now| now.leader.as_ref().is_some_and(|(id, _)| *id != observed.me));
-        let leader = match tokio::time::timeout(self.hand_over_timeout(), other).await {
+        self.raft.trigger().transfer_leader(target).await.map_err(refused)?;
+
+        // Another voter than the target may win the election.
+        let other_leads =
+            leadership.wait_for(|now| now.leader.as_ref().is_some_and(|(id, _)| *id != observed.me));
+        let leader = match tokio::time::timeout(self.hand_over_timeout(), other_leads).await {
             Ok(Ok(now)) => now.leader.as_ref().map_or(target, |(id, _)| *id),
-            Ok(Err(error)) => return Err(stopped(&error)),
+            Ok(Err(closed)) => return Err(refused(closed)),
             Err(_) => {
                 let timeout = common::duration::format(self.hand_over_timeout().as_millis() as u64);
                 return Err(refused(format!("nobody took over within {timeout}; an election follows")));
             }
         };
+
         let millis = since.elapsed().as_millis() as u64;
         tracing::info!(leader = %NodeId(leader), millis, "handed over leadership");
         Ok(NodeId(leader))
+    }
+
+    /// Checks that `node` is a reachable voter.
+    fn check_can_lead(&self, observed: &LeaderView, node: NodeId) -> Result<(), MembersError> {
+        let peer = observed.peers.get(&node.0).ok_or(MembersError::NotFound { node })?;
+        let name = &peer.address.name;
+
+        if !observed.voters().contains(&node.0) {
+            return Err(refused(format!("{name} does not vote; only voters lead")));
+        }
+        if peer.silent > self.rules.reachable_within {
+            let silent = common::duration::format(peer.silent.as_millis() as u64);
+            return Err(refused(format!("{name} was not heard for {silent}")));
+        }
+        Ok(())
     }
 
     /// Returns a timeout that is long enough to cover the election after a failed hand-over.
     fn hand_over_timeout(&self) -> Duration {
         self.timings.election * 4
     }
+}
+
+fn refused(why: impl ToString) -> MembersError {
+    MembersError::Refused { what: "cannot hand over leadership".to_owned(), why: why.to_string() }
 }
 
 /// The pause between hand-overs. The other nodes may be low on space too, and could pass leadership back.
@@ -75,7 +85,8 @@ pub(crate) async fn hand_over_on_low_disk(
     members: Arc<Members>,
 ) {
     loop {
-        if *space.borrow_and_update() != Space::Enough && leadership.borrow_and_update().is_me {
+        let is_low = *space.borrow_and_update() != Space::Enough;
+        if is_low && leadership.borrow_and_update().is_me {
             match members.hand_over(None).await {
                 Ok(leader) => tracing::warn!(%leader, "the disk is nearly full: handed over leadership"),
                 Err(error) => {
@@ -84,6 +95,7 @@ pub(crate) async fn hand_over_on_low_disk(
             }
             tokio::time::sleep(RETRY_DELAY).await;
         }
+
         let changed = tokio::select! {
             biased;
             changed = space.changed() => changed,

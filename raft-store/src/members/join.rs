@@ -3,11 +3,13 @@
 //!
 //! The signing member trusts only the replicated state, so another member cannot make it sign for a node that
 //! was not admitted.
+//!
+//! The joining machine's side is [`JoinTicket::join`]. The member's side begins at [`Store::accept_joins`].
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use domain::{ClusterId, NewDefault, NodeId, NodeName, Refusal, Reply, SinceFormat};
+use domain::{ClusterId, LogIndex, NewDefault, NodeId, NodeName, Refusal, Reply, SinceFormat};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use state_machine::Command;
@@ -29,6 +31,7 @@ const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a joining machine waits for one member, from connecting to the reply.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// A [`JoiningNode`] and its token's secret, as they are sent to a member.
 #[derive(Serialize, Deserialize)]
 pub struct JoinRequest {
     pub secret: String,
@@ -58,8 +61,8 @@ pub struct JoinCredentials {
     pub ca: String,
     /// Only for a node that has asked for them.
     pub keys: SinceFormat<3, Option<ClusterKeys>>,
-    /// Whether the cluster has [`NewDefault::SlotsFollowMachine`]. Only for a peer, which starts before it has the
-    /// cluster's state. A worker may be of a release that cannot read this field.
+    /// Whether the cluster has [`NewDefault::SlotsFollowMachine`]. A peer needs this to start, before it has
+    /// the cluster's state. Never set for a worker, whose release may be unable to read the field.
     pub slots_follow_machine: SinceFormat<5, bool>,
 }
 
@@ -82,6 +85,7 @@ impl std::fmt::Debug for ClusterKeys {
 /// Reads this node's keys, or says why it hands out none.
 pub type KeySource = Arc<dyn Fn() -> Result<ClusterKeys, String> + Send + Sync>;
 
+/// What a machine tells a member in order to join.
 #[derive(Debug, Clone)]
 pub struct JoiningNode {
     /// The id stored in the node's data directory.
@@ -91,6 +95,7 @@ pub struct JoiningNode {
     pub cluster_addr: String,
     /// The certificate signing request. A repeated join must send the same request.
     pub csr_pem: String,
+    /// Whether the reply should include the [`ClusterKeys`].
     pub wants_keys: bool,
 }
 
@@ -140,11 +145,11 @@ fn list_failures(failures: &[(String, Option<MembersError>)]) -> String {
 impl JoinTicket {
     /// Asks the token's members in turn to admit the node. The request is idempotent, so an interrupted join
     /// can be repeated.
-    pub async fn join(&self, newcomer: &JoiningNode) -> Result<JoinCredentials, JoinError> {
+    pub async fn join(&self, node: &JoiningNode) -> Result<JoinCredentials, JoinError> {
         let mut failures = Vec::new();
         for addr in &self.addrs {
-            match self.ask(addr, newcomer).await {
-                Ok(JoinReply::Admitted(papers)) => return Ok(papers),
+            match self.ask(addr, node).await {
+                Ok(JoinReply::Admitted(credentials)) => return Ok(credentials),
                 Ok(JoinReply::Refused(why)) => return Err(JoinError::Refused(why)),
                 Ok(JoinReply::TryAgain(why)) => failures.push(format!("{addr}: {why}")),
                 Err(error) => failures.push(error.to_string()),
@@ -153,18 +158,21 @@ impl JoinTicket {
         Err(JoinError::Unavailable(failures.join("; ")))
     }
 
-    async fn ask(&self, addr: &str, newcomer: &JoiningNode) -> Result<JoinReply, AskError> {
+    async fn ask(&self, addr: &str, node: &JoiningNode) -> Result<JoinReply, AskError> {
         let mut connection = transport::join::dial(addr, self.fingerprint, JOIN_TIMEOUT).await?;
-        let join_request = JoinRequest {
+
+        let request = JoinRequest {
             secret: self.secret().to_owned(),
-            node: newcomer.node,
-            name: newcomer.name.to_string(),
-            cluster_addr: newcomer.cluster_addr.clone(),
-            csr_pem: newcomer.csr_pem.clone(),
-            wants_keys: newcomer.wants_keys.into(),
+            node: node.node,
+            name: node.name.to_string(),
+            cluster_addr: node.cluster_addr.clone(),
+            csr_pem: node.csr_pem.clone(),
+            wants_keys: node.wants_keys.into(),
         };
-        let frame = codec::encode(&join_request).map_err(AskError::Encode)?;
+
+        let frame = codec::encode(&request).map_err(AskError::Encode)?;
         connection.send(&frame).await?;
+
         let answer = connection.receive().await?;
         codec::decode(&answer, transport::join::MAX_FRAME)
             .map_err(|error| AskError::Decode { addr: addr.to_owned(), error })
@@ -172,7 +180,8 @@ impl JoinTicket {
 }
 
 impl Store {
-    /// Signs the request with which a worker has joined once more. Returns its certificate and the CA's.
+    /// Issues a new certificate to a worker, for the request with which it joined. Returns that certificate
+    /// and the CA's.
     pub async fn renew_certificate(
         &self,
         worker: NodeId,
@@ -185,28 +194,29 @@ impl Store {
     /// the CA's key.
     pub fn accept_joins(
         &self,
-        mut strangers: mpsc::Receiver<JoinConnection>,
+        mut connections: mpsc::Receiver<JoinConnection>,
         signer: Option<Signer>,
         keys: KeySource,
     ) {
         if let Some(signer) = signer {
-            // Keep the first signer if this is called twice: its files are read again for each certificate.
             let clock = self.clock();
             let now = move || std::time::UNIX_EPOCH + Duration::from_millis(clock.now().0);
+            // Keep the first signer if this is called twice: its files are read again for each certificate.
             let _ = self.membership().signer.set(signer.with_clock(now));
         }
+
         let store = self.downgrade();
         let tasks = self.tasks().clone();
         let shutdown = self.shutdown_token();
         self.tasks().spawn(async move {
-            while let Some(Some(connection)) = shutdown.run_until_cancelled(strangers.recv()).await {
+            while let Some(Some(connection)) = shutdown.run_until_cancelled(connections.recv()).await {
                 let store = store.clone();
                 let shutdown = shutdown.clone();
                 let keys = Arc::clone(&keys);
                 tasks.spawn(async move {
                     let Some(store) = crate::store::upgrade(&store) else { return };
                     let remote = connection.remote();
-                    let reply = shutdown.run_until_cancelled(receive(&store, connection, &keys)).await;
+                    let reply = shutdown.run_until_cancelled(serve(&store, connection, &keys)).await;
                     if let Some(Err(error)) = reply {
                         tracing::debug!(%remote, %error, "join request failed");
                     }
@@ -216,7 +226,8 @@ impl Store {
     }
 }
 
-async fn receive(
+/// Reads one join request from the connection, and replies to it.
+async fn serve(
     store: &Store,
     mut connection: JoinConnection,
     keys: &KeySource,
@@ -224,15 +235,21 @@ async fn receive(
     let frame = connection.receive().await?;
     let remote = connection.remote();
     let reply = match codec::decode::<JoinRequest>(&frame, transport::join::MAX_FRAME) {
-        Ok(join_request) => answer(store, &join_request, keys).await,
+        Ok(request) => match admit(store, &request, keys).await {
+            Ok(credentials) => JoinReply::Admitted(credentials),
+            Err(NotAdmitted::Refused(why)) => JoinReply::Refused(why),
+            Err(NotAdmitted::TryAgain(why)) => JoinReply::TryAgain(why),
+        },
         Err(error) => JoinReply::Refused(error.to_string()),
     };
+
     match &reply {
         JoinReply::Admitted(_) => tracing::info!(%remote, "admitted a node"),
         JoinReply::Refused(why) | JoinReply::TryAgain(why) => {
             tracing::warn!(%remote, %why, "refused to admit a node")
         }
     }
+
     if let Ok(frame) = codec::encode(&reply) {
         connection.send(&frame).await?;
         connection.close().await;
@@ -240,89 +257,130 @@ async fn receive(
     Ok(())
 }
 
-async fn answer(store: &Store, join_request: &JoinRequest, keys: &KeySource) -> JoinReply {
-    let name: NodeName = match join_request.name.parse() {
-        Ok(name) => name,
-        Err(error) => return JoinReply::Refused(format!("node.name: {error}")),
+/// The ways in which a join fails. Each becomes the [`JoinReply`] of the same name.
+enum NotAdmitted {
+    Refused(String),
+    TryAgain(String),
+}
+
+/// Checks the request, commits the node's admission, and gets its certificate.
+async fn admit(
+    store: &Store,
+    request: &JoinRequest,
+    keys: &KeySource,
+) -> Result<JoinCredentials, NotAdmitted> {
+    let name: NodeName =
+        request.name.parse().map_err(|error| NotAdmitted::Refused(format!("node.name: {error}")))?;
+    let is_worker = token_admits_workers(store, request).await?;
+    check_request(store, request, &name, is_worker)?;
+
+    // Read the keys before the token is used up. If that fails, the token is still good at another member.
+    let keys = if *request.wants_keys { Some(keys().map_err(NotAdmitted::TryAgain)?) } else { None };
+
+    let index = commit_admission(store, request, name).await?;
+    let mut applied = store.applied();
+    if tokio::time::timeout(APPLY_TIMEOUT, applied.wait_for(|now| *now >= index)).await.is_err() {
+        return Err(NotAdmitted::TryAgain("this member is behind; run the same command again".to_owned()));
+    }
+
+    let Some(cluster) = store.state().cluster else {
+        return Err(NotAdmitted::TryAgain("the cluster is still being formed".to_owned()));
     };
-    let token_hash = hash(&join_request.secret);
-    // Check the token before proposing, so that requests with unknown tokens cannot grow the log.
+    let slots_follow_machine = !is_worker && store.state().cluster_has(NewDefault::SlotsFollowMachine);
+
+    let signed = store.membership().obtain_certificate(request.node, &request.csr_pem).await;
+    let (certificate, ca) = signed.map_err(|error| NotAdmitted::TryAgain(error.to_string()))?;
+    Ok(JoinCredentials {
+        cluster,
+        certificate,
+        ca,
+        keys: keys.into(),
+        slots_follow_machine: slots_follow_machine.into(),
+    })
+}
+
+/// Returns whether the request's token is for workers or for peers. Fails if the token is unknown, so that
+/// such requests are never proposed and cannot grow the log.
+async fn token_admits_workers(store: &Store, request: &JoinRequest) -> Result<bool, NotAdmitted> {
+    let token_hash = hash(&request.secret);
     let mut is_worker = store.state().admits_workers(&token_hash);
+    // The token may be so new that this member has not applied it yet.
     if is_worker.is_none() && store.linearizable().await.is_ok() {
         is_worker = store.state().admits_workers(&token_hash);
     }
-    let Some(is_worker) = is_worker else {
-        return match store.leadership().borrow().leader {
-            Some(_) => JoinReply::Refused(format!(
-                "unknown token: it was revoked, expired more than a day ago, or belongs to another \
-                 cluster; {}",
-                new_token_hint(join_request)
-            )),
-            None => JoinReply::TryAgain("this member has no leader at the moment".to_owned()),
-        };
-    };
-    if is_worker && (*join_request.wants_keys || !join_request.cluster_addr.is_empty()) {
-        return JoinReply::Refused("this token admits only workers".to_owned());
+
+    is_worker.ok_or_else(|| match store.leadership().borrow().leader {
+        Some(_) => NotAdmitted::Refused(format!(
+            "unknown token: it was revoked, expired more than a day ago, or belongs to another \
+             cluster; {}",
+            new_token_hint(request)
+        )),
+        None => NotAdmitted::TryAgain("this member has no leader at the moment".to_owned()),
+    })
+}
+
+/// Makes the checks that the state machine cannot make when it applies the admission.
+fn check_request(
+    store: &Store,
+    request: &JoinRequest,
+    name: &NodeName,
+    is_worker: bool,
+) -> Result<(), NotAdmitted> {
+    if is_worker {
+        let asks_as_peer = *request.wants_keys || !request.cluster_addr.is_empty();
+        if asks_as_peer {
+            return Err(NotAdmitted::Refused("this token admits only workers".to_owned()));
+        }
+
+        // Look in Raft's membership, because it has a founding peer before the state does.
+        let peers = store.known_members();
+        if peers.iter().any(|peer| peer.id == request.node || peer.name == name.as_str()) {
+            return Err(NotAdmitted::Refused(format!(
+                "a peer has the name {name} or this id; give this worker another name with --name"
+            )));
+        }
     }
-    // Raft knows a founding peer before the state does.
-    if is_worker
-        && store.known_members().iter().any(|peer| peer.id == join_request.node || peer.name == name.as_str())
-    {
-        return JoinReply::Refused(format!(
-            "a peer has the name {name} or this id; give this worker another name with --name"
-        ));
+
+    // Without this check, the cluster could admit a node that can never get a certificate.
+    transport::ca::check_request(&request.csr_pem)
+        .map_err(|error| NotAdmitted::Refused(error.to_string()))?;
+
+    // A used token may repeat an interrupted join. But once the node has started, it has no need for the keys
+    // again.
+    if *request.wants_keys && store.state().nodes.contains(&request.node) {
+        return Err(NotAdmitted::Refused("this node has joined already".to_owned()));
     }
-    // Validate the certificate request first. Otherwise the cluster would admit a node that can never get a
-    // certificate.
-    if let Err(error) = transport::ca::check_request(&join_request.csr_pem) {
-        return JoinReply::Refused(error.to_string());
-    }
-    // A used token repeats an interrupted join. Once the node has started, nobody needs its keys again.
-    if *join_request.wants_keys && store.state().nodes.contains(&join_request.node) {
-        return JoinReply::Refused("this node has joined already".to_owned());
-    }
-    // Before the token is used up, so that it stays good for another member.
-    let keys = match join_request.wants_keys.then(|| keys()).transpose() {
-        Ok(keys) => keys.into(),
-        Err(why) => return JoinReply::TryAgain(why),
-    };
-    let request = Sha256::digest(&join_request.csr_pem).into();
-    let cluster_addr = join_request.cluster_addr.clone();
+    Ok(())
+}
+
+/// Proposes the entry that admits the node and uses up its token. Returns the entry's index.
+async fn commit_admission(
+    store: &Store,
+    request: &JoinRequest,
+    name: NodeName,
+) -> Result<LogIndex, NotAdmitted> {
     let join = Command::from(state_machine::Join {
-        token_hash,
-        node: join_request.node,
-        name: name.clone(),
-        cluster_addr,
-        request,
+        token_hash: hash(&request.secret),
+        node: request.node,
+        name,
+        cluster_addr: request.cluster_addr.clone(),
+        request: Sha256::digest(&request.csr_pem).into(),
     });
-    let index = match store.propose_as(Some(Bearer::new(&join_request.secret)), join).await {
+
+    match store.propose_as(Some(Bearer::new(&request.secret)), join).await {
         Ok(committed) => match committed.reply {
-            Reply::Refused(refusal) => return JoinReply::Refused(describe_refusal(&refusal, join_request)),
-            _ => committed.index,
+            Reply::Refused(refusal) => Err(NotAdmitted::Refused(describe_refusal(&refusal, request))),
+            _ => Ok(committed.index),
         },
         Err(ProposeError::TooLarge { size, limit }) => {
-            return JoinReply::Refused(format!("request too large: {size} bytes, the limit is {limit}"));
+            Err(NotAdmitted::Refused(format!("request too large: {size} bytes, the limit is {limit}")))
         }
-        Err(error) => return JoinReply::TryAgain(error.to_string()),
-    };
-    let mut applied = store.applied();
-    if tokio::time::timeout(APPLY_TIMEOUT, applied.wait_for(|now| *now >= index)).await.is_err() {
-        return JoinReply::TryAgain("this member is behind; run the same command again".to_owned());
-    }
-    let Some(cluster) = store.state().cluster else {
-        return JoinReply::TryAgain("the cluster is still being formed".to_owned());
-    };
-    let slots_follow_machine =
-        (!is_worker && store.state().cluster_has(NewDefault::SlotsFollowMachine)).into();
-    match store.membership().obtain_certificate(join_request.node, &join_request.csr_pem).await {
-        Ok((certificate, ca)) => {
-            JoinReply::Admitted(JoinCredentials { cluster, certificate, ca, keys, slots_follow_machine })
-        }
-        Err(error) => JoinReply::TryAgain(error.to_string()),
+        Err(error) => Err(NotAdmitted::TryAgain(error.to_string())),
     }
 }
 
-/// A worker must not be told to get a peer's token, with which it would receive all keys.
+/// Says how to get a new token. A worker must not be told to get a peer's token, with which it would receive
+/// all keys.
 fn new_token_hint(request: &JoinRequest) -> String {
     let right = if request.cluster_addr.is_empty() { "worker" } else { "join" };
     format!("`troupe token create NAME --right {right}` makes a new one")
@@ -331,7 +389,7 @@ fn new_token_hint(request: &JoinRequest) -> String {
 /// Formats a refusal, with a hint on how to resolve it where one is known.
 fn describe_refusal(refusal: &Refusal, request: &JoinRequest) -> String {
     let name = &request.name;
-    let what = match refusal {
+    let hint = match refusal {
         Refusal::NameTaken { .. } => {
             return format!(
                 "the name {name} is taken; give this node another name with --name or node.name. If it replaces that node, first run `troupe cluster remove {name}`"
@@ -341,7 +399,7 @@ fn describe_refusal(refusal: &Refusal, request: &JoinRequest) -> String {
         Refusal::WrongState { .. } => "empty this node's data directory, so that it is a new node".to_owned(),
         _ => return refusal.to_string(),
     };
-    format!("{refusal}; {what}")
+    format!("{refusal}; {hint}")
 }
 
 impl Members {
@@ -355,13 +413,14 @@ impl Members {
         if self.signer.get().is_some() {
             return self.sign(node, csr_pem).await.map_err(CertificateError::Signing);
         }
+
         let metrics = self.metrics();
         let others = metrics.membership_config.nodes().filter(|(id, _)| **id != self.id());
         let mut failures = Vec::new();
         for (id, address) in others {
-            let mut connection = Connection::new(self.caller.clone(), *id, address.clone());
-            let ask = Request::Members(MembersRequest::Sign { node, csr_pem: csr_pem.to_owned() });
-            match connection.call(&ask, APPLY_TIMEOUT * 2).await {
+            let mut connection = Connection::new(self.connector.clone(), *id, address.clone());
+            let request = Request::Members(MembersRequest::Sign { node, csr_pem: csr_pem.to_owned() });
+            match connection.call(&request, APPLY_TIMEOUT * 2).await {
                 Ok(Response::Members(MembersReply::Signed { certificate, ca })) => {
                     return Ok((certificate, ca));
                 }
@@ -371,6 +430,7 @@ impl Members {
                 Ok(_) | Err(_) => failures.push((address.name.clone(), None)),
             }
         }
+
         Err(CertificateError::NoSigner { failures })
     }
 
@@ -380,27 +440,42 @@ impl Members {
             |why: String| MembersError::Refused { what: "cannot sign the certificate".to_owned(), why };
         let signer = self.signer.get().ok_or_else(|| refused("cluster.ca_key is not set here".to_owned()))?;
         let signer = signer.reload().map_err(|error| refused(error.to_string()))?;
-        let request: [u8; 32] = Sha256::digest(csr_pem).into();
+
+        // The member that asks may have applied the admission before this one.
+        let request_hash: [u8; 32] = Sha256::digest(csr_pem).into();
         let mut applied = self.view.index();
-        let view = &self.view;
-        // A worker's certificate has its id, so it is of no use to a later worker of the same name.
-        let admitted = || {
-            let state = &view.current().state;
-            let peer = state.admitted.get(&node).filter(|peer| peer.request == request);
-            let worker = state.workers.get(&node).filter(|worker| worker.request == request);
-            worker.map(|_| (node.to_string(), true)).or(peer.map(|peer| (peer.name.to_string(), false)))
-        };
+        let admitted = || self.find_admitted(node, request_hash);
         if tokio::time::timeout(APPLY_TIMEOUT, applied.wait_for(|_| admitted().is_some())).await.is_err() {
             return Err(refused(format!("node {node} was not admitted with this request")));
         }
-        let (name, is_worker) = admitted().ok_or_else(|| refused(format!("node {node} was removed")))?;
-        let name = name.parse().map_err(|e: transport::InvalidPeerName| refused(e.to_string()))?;
-        let signed = if is_worker {
+        let subject = admitted().ok_or_else(|| refused(format!("node {node} was removed")))?;
+
+        let name =
+            subject.name.parse().map_err(|error: transport::InvalidPeerName| refused(error.to_string()))?;
+        let signed = if subject.is_worker {
             signer.sign_worker(csr_pem, &name)
         } else {
             signer.sign(csr_pem, &name, CERTIFICATE_DAYS)
         };
-        let certificate = signed.map_err(|e| refused(e.to_string()))?;
+        let certificate = signed.map_err(|error| refused(error.to_string()))?;
         Ok((certificate, signer.bundle().to_owned()))
     }
+
+    /// Finds the worker or peer that the state has admitted with this certificate request.
+    fn find_admitted(&self, node: NodeId, request_hash: [u8; 32]) -> Option<CertificateSubject> {
+        let state = &self.view.current().state;
+        if state.workers.get(&node).is_some_and(|worker| worker.request == request_hash) {
+            // A worker's certificate names its id, so it is of no use to a later worker of the same name.
+            return Some(CertificateSubject { name: node.to_string(), is_worker: true });
+        }
+
+        let peer = state.admitted.get(&node).filter(|peer| peer.request == request_hash)?;
+        Some(CertificateSubject { name: peer.name.to_string(), is_worker: false })
+    }
+}
+
+/// Whom a certificate is for.
+struct CertificateSubject {
+    name: String,
+    is_worker: bool,
 }

@@ -21,7 +21,8 @@ pub struct JoinTicket {
     pub fingerprint: [u8; 32],
     /// The cluster addresses (`host:port`) of 1 to 5 members.
     pub addrs: Vec<String>,
-    /// Tells the joining machine what to become. The cluster goes by its own record of the token.
+    /// Tells the joining machine whether to become a worker. The cluster ignores this, and uses its own
+    /// record of the token.
     pub is_for_workers: bool,
 }
 
@@ -64,6 +65,7 @@ impl JoinTicket {
     }
 }
 
+/// Returns the hash under which the cluster stores a token's secret.
 pub fn hash(secret: &str) -> [u8; 32] {
     Sha256::digest(secret).into()
 }
@@ -76,16 +78,23 @@ fn hex(bytes: &[u8]) -> String {
     })
 }
 
+/// Decodes exactly 64 hexadecimal digits in lower case.
 fn unhex(text: &str) -> Option<[u8; 32]> {
-    let mut bytes = [0; 32];
-    if text.len() != 64 || !text.bytes().all(|digit| digit.is_ascii_digit() || (b'a'..=b'f').contains(&digit))
-    {
+    let is_digit = |digit: u8| matches!(digit, b'0'..=b'9' | b'a'..=b'f');
+    if text.len() != 64 || !text.bytes().all(is_digit) {
         return None;
     }
+
+    let mut bytes = [0; 32];
     for (byte, at) in bytes.iter_mut().zip((0..64).step_by(2)) {
         *byte = u8::from_str_radix(text.get(at..at + 2)?, 16).ok()?;
     }
     Some(bytes)
+}
+
+fn is_host_and_port(addr: &str) -> bool {
+    let Some((host, port)) = addr.rsplit_once(':') else { return false };
+    !host.is_empty() && port.parse::<u16>().is_ok_and(|port| port > 0)
 }
 
 impl fmt::Display for JoinTicket {
@@ -97,30 +106,33 @@ impl fmt::Display for JoinTicket {
 
 impl FromStr for JoinTicket {
     type Err = InvalidJoinTicket;
+
     fn from_str(text: &str) -> Result<Self, InvalidJoinTicket> {
         if text.len() > MAX_BYTES {
             return Err(InvalidJoinTicket("it is too long"));
         }
+
         let mut parts = text.trim().splitn(4, '.');
         let is_for_workers = match parts.next() {
             Some(PREFIX) => false,
             Some(WORKER_PREFIX) => true,
             _ => return Err(InvalidJoinTicket("it does not begin with troupe-join or troupe-worker")),
         };
-        let secret = parts.next().filter(|part| unhex(part).is_some());
-        let secret = secret.ok_or(InvalidJoinTicket("its secret is not 64 hexadecimal digits"))?.to_owned();
+
+        let secret = parts
+            .next()
+            .filter(|part| unhex(part).is_some())
+            .ok_or(InvalidJoinTicket("its secret is not 64 hexadecimal digits"))?;
         let fingerprint = parts
             .next()
             .and_then(unhex)
             .ok_or(InvalidJoinTicket("its fingerprint is not 64 hexadecimal digits"))?;
+
         let addrs: Vec<String> = parts.next().unwrap_or_default().split(',').map(str::to_owned).collect();
-        let is_addr = |addr: &String| {
-            let port = addr.rsplit_once(':').filter(|(host, _)| !host.is_empty());
-            port.is_some_and(|(_, port)| port.parse::<u16>().is_ok_and(|port| port > 0))
-        };
-        if addrs.len() > MAX_ADDRS || !addrs.iter().all(is_addr) {
+        if addrs.len() > MAX_ADDRS || !addrs.iter().all(|addr| is_host_and_port(addr)) {
             return Err(InvalidJoinTicket("it does not end with one to five addresses HOST:PORT"));
         }
-        Ok(Self { secret, fingerprint, addrs, is_for_workers })
+
+        Ok(Self { secret: secret.to_owned(), fingerprint, addrs, is_for_workers })
     }
 }

@@ -18,25 +18,24 @@ pub struct JoinedCluster(pub Option<ClusterId>);
 impl JoinedCluster {
     /// Reads the `joined` file, which is absent on nodes that did not join with a token. Blocking.
     pub(crate) fn read(disk: &dyn Disk, data_dir: &Path) -> io::Result<Self> {
-        let path = file(data_dir);
-        match atomic_file::read(disk, &path) {
-            Ok(bytes) => {
-                String::from_utf8_lossy(&bytes).trim().parse().map(|cluster| Self(Some(cluster))).map_err(
-                    |_| {
-                        let why = format!("invalid cluster id in {}. {REPAIR_HINT}", path.display());
-                        io::Error::new(io::ErrorKind::InvalidData, why)
-                    },
-                )
-            }
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Self(None)),
-            Err(error) => Err(error),
-        }
+        let path = joined_path(data_dir);
+        let bytes = match atomic_file::read(disk, &path) {
+            Ok(bytes) => bytes,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Self(None)),
+            Err(error) => return Err(error),
+        };
+
+        let Ok(cluster) = String::from_utf8_lossy(&bytes).trim().parse() else {
+            let why = format!("invalid cluster id in {}. {REPAIR_HINT}", path.display());
+            return Err(io::Error::new(io::ErrorKind::InvalidData, why));
+        };
+        Ok(Self(Some(cluster)))
     }
 }
 
 /// Records durably that this node joined `cluster`, so that it never forms a cluster of its own. Blocking.
 pub fn mark_joined(data_dir: &Path, cluster: ClusterId) -> io::Result<()> {
-    atomic_file::write(&LocalDisk, &file(data_dir), format!("{cluster}\n").as_bytes())
+    atomic_file::write(&LocalDisk, &joined_path(data_dir), format!("{cluster}\n").as_bytes())
 }
 
 /// Returns the cluster that this data directory's node joined with a token, if any. Blocking.
@@ -44,12 +43,17 @@ pub fn joined_cluster(data_dir: &Path) -> io::Result<Option<ClusterId>> {
     JoinedCluster::read(&LocalDisk, data_dir).map(|joined| joined.0)
 }
 
-/// Removes a removed worker's id and its mark. A peer's log must never get another id. Blocking.
+/// Deletes the id and the `joined` file of a worker that was removed, so that it can join as a new node.
+/// Never call this for a peer, whose log belongs to its id. Blocking.
 pub fn forget_join(data_dir: &Path) -> io::Result<()> {
-    let files = [data_dir.join(crate::identity::FILE), file(data_dir)];
-    files.iter().filter(|path| path.exists()).try_for_each(std::fs::remove_file)
+    for path in [data_dir.join(crate::identity::FILE), joined_path(data_dir)] {
+        if path.exists() {
+            std::fs::remove_file(path)?;
+        }
+    }
+    Ok(())
 }
 
-fn file(data_dir: &Path) -> PathBuf {
+fn joined_path(data_dir: &Path) -> PathBuf {
     data_dir.join(FILE)
 }

@@ -20,52 +20,60 @@ impl Store {
     /// removed.
     #[must_use]
     pub fn members_only(&self, mut incoming: mpsc::Receiver<Link>) -> mpsc::Receiver<Link> {
-        let (passed, links) = mpsc::channel(incoming.max_capacity());
+        let (accepted, links) = mpsc::channel(incoming.max_capacity());
         let store = self.downgrade();
         let shutdown = self.shutdown_token();
+
         self.tasks().spawn(async move {
+            // Dropping a guard closes its link.
             let mut open = Vec::<(PeerName, LinkGuard)>::new();
-            let mut unknown = JoinSet::new();
+            // Links from unknown peers wait here while this node catches up with the leader.
+            let mut rechecks = JoinSet::new();
             let mut check_interval = tokio::time::interval(MEMBERSHIP_CHECK_INTERVAL);
+
             loop {
-                let link = tokio::select! {
+                let mut link = tokio::select! {
                     biased;
                     () = shutdown.cancelled() => return,
                     link = incoming.recv() => match link {
                         Some(link) => link,
                         None => return,
                     },
-                    Some(Ok(Some(link))) = unknown.join_next() => link,
+                    Some(Ok(Some(link))) = rechecks.join_next() => link,
                     _ = check_interval.tick() => {
                         let Some(store) = upgrade(&store) else { return };
-                        open.retain(|(peer, hold)| !hold.is_closed() && store.membership().is_member_name(peer));
+                        let members = store.membership();
+                        open.retain(|(peer, guard)| !guard.is_closed() && members.is_member_name(peer));
                         continue;
                     }
                 };
+
                 let Some(store) = upgrade(&store) else { return };
                 if !store.membership().is_member_name(&link.peer) {
-                    unknown.spawn(recheck_membership(store, link));
+                    rechecks.spawn(recheck_membership(store, link));
                     continue;
                 }
-                let mut link = link;
+
                 open.push((link.peer.clone(), link.stream.hold()));
                 // Drop the link if the receiver is gone or its queue is full.
-                drop(passed.try_send(link));
+                drop(accepted.try_send(link));
             }
         });
+
         links
     }
 }
 
 /// Catches up with the leader, then returns the link if its peer is a member. The peer may have just joined.
 async fn recheck_membership(store: Store, link: Link) -> Option<Link> {
-    let current = store.linearizable().await;
+    let caught_up = store.linearizable().await;
     if store.membership().is_member_name(&link.peer) {
         return Some(link);
     }
+
     let peer = &link.peer;
     let remote = &link.remote;
-    match current {
+    match caught_up {
         Ok(_) => {
             tracing::warn!(%peer, %remote, "refused a link: its certificate names no member of this cluster")
         }
@@ -86,6 +94,7 @@ impl Members {
         if peer.as_str().parse().is_ok_and(in_state) {
             return true;
         }
+
         // A founding node that has not registered yet appears only in Raft's membership.
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();

@@ -13,14 +13,18 @@ use super::Members;
 use super::rules::{Change, LeaderView, decide};
 use crate::types::{NodeAddress, TypeConfig};
 
+/// Checks the members periodically, and makes at most one change each time. Does nothing on a follower.
 pub(crate) async fn run(members: Arc<Members>) {
-    let mut silent = BTreeSet::new();
+    let mut unreachable = BTreeSet::new();
     let mut tick = tokio::time::interval(members.timings.heartbeat * 2);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+
     loop {
         tick.tick().await;
         members.update_addresses();
-        // The copy of an only voter would record its own address, and never find the first process again.
+
+        // A copy must not act as leader. A copy of the only voter would record its own address as the node's,
+        // and could then never find the first process.
         if !members.processes.is_first() {
             continue;
         }
@@ -28,10 +32,13 @@ pub(crate) async fn run(members: Arc<Members>) {
         if members.view.current().state.cluster.is_none() {
             continue;
         }
+
         let Some((observed, based_on)) = members.leader_view() else { continue };
-        log_reachability(&mut silent, &observed, members.rules.reachable_within);
+        log_reachability(&mut unreachable, &observed, members.rules.reachable_within);
+
         match decide(&observed, &members.effective_rules()) {
             Some(change) => members.apply_change(change, based_on).await,
+            // The membership is as it should be, which leaves time for less urgent work.
             None => {
                 members.remove_absent_joiner(&observed).await;
                 members.raise_release().await;
@@ -41,21 +48,23 @@ pub(crate) async fn run(members: Arc<Members>) {
     }
 }
 
-/// Logs when a member becomes unreachable, and when it is back.
-fn log_reachability(silent: &mut BTreeSet<u64>, observed: &LeaderView, reachable_within: Duration) {
+/// Logs when a member becomes unreachable, and when it is back. `unreachable` keeps the ids between calls.
+fn log_reachability(unreachable: &mut BTreeSet<u64>, observed: &LeaderView, reachable_within: Duration) {
     for (id, peer) in &observed.peers {
         let node = &peer.address;
         if peer.silent <= reachable_within {
-            if silent.remove(id) {
+            if unreachable.remove(id) {
                 tracing::info!(%node, "member is reachable again");
             }
-        } else if silent.insert(*id) {
+        } else if unreachable.insert(*id) {
             tracing::warn!(%node, "member is unreachable");
         }
     }
 }
 
 impl Members {
+    /// Carries out a change and waits for it. `based_on` is the log id of the membership that the decision
+    /// has seen.
     async fn apply_change(&self, change: Change, based_on: Option<LogIdOf<TypeConfig>>) {
         tracing::info!(?change, "changing the members");
         let update: ChangeMembers<u64, NodeAddress> = match change {
@@ -75,12 +84,14 @@ impl Members {
             Change::Voters(voters) => ChangeMembers::ReplaceAllVoters(voters),
             Change::Drop(id) => ChangeMembers::RemoveNodes(BTreeSet::from([id])),
         };
+
         // Apply the change only if the membership has not changed since the decision.
         let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: based_on };
+        let keep_demoted_as_learners = true;
         let mut leadership = self.leadership.clone();
         tokio::select! {
             biased;
-            changed = self.raft.change_membership_if(update, true, [unchanged]) => {
+            changed = self.raft.change_membership_if(update, keep_demoted_as_learners, [unchanged]) => {
                 self.tasks.record(Task::Membership, &changed);
                 if let Ok(done) = changed {
                     tracing::info!(index = done.log_id.index, "changed the members");

@@ -1,4 +1,5 @@
-//! The membership requests and replies that nodes send each other.
+//! The membership requests and replies that nodes send each other. Variants and fields are encoded by
+//! position, so their order must not change.
 
 use std::time::Duration;
 
@@ -21,7 +22,8 @@ pub enum MembersRequest {
         node: NodeId,
         csr_pem: String,
     },
-    /// Follows [`MembershipStatus::Copy`]. Without it, the question may have come from a process that has ended since.
+    /// Confirm that the sender has received [`MembershipStatus::Copy`]. Only then is the copy reported,
+    /// because the question may have come from a process that has ended since.
     ConfirmCopy,
 }
 
@@ -48,10 +50,12 @@ pub enum MembershipStatus {
     Unknown,
     /// The node was removed. Holds the node's former name.
     Removed(String),
-    /// Another process runs as this node, at this address. Only for a caller that has named its process.
+    /// Another process runs as this node. Holds its address. Only sent to a caller whose greeting has a boot
+    /// id.
     Copy(String),
 }
 
+/// One member in the list of members.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
     pub id: NodeId,

@@ -1,6 +1,11 @@
 //! Manages who belongs to the cluster and who votes: joins, removals, promotions and leadership hand-overs.
 //!
 //! Only this module changes Raft's membership, and it makes one change at a time.
+//!
+//! A *voter* takes part in elections and commits. A *learner* only receives the log. The leader runs
+//! `manager`, which builds a view of the members here and lets `rules` decide on the next change. Every node
+//! runs `removal`, to learn that it must end, and `timekeeper`. The other files add methods to [`Members`]
+//! and to the store.
 
 pub(crate) mod address_book;
 mod agreement;
@@ -32,7 +37,6 @@ use openraft::alias::{LogIdOf, StoredMembershipOf};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{RaftMetrics, ServerState};
 use parking_lot::{Mutex, MutexGuard};
-
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use transport::ca::Signer;
@@ -68,7 +72,7 @@ use rules::{LeaderView, Peer};
 pub(crate) struct Members {
     pub raft: RaftHandle,
     pub view: View,
-    pub caller: Connector,
+    pub connector: Connector,
     pub clock: Arc<ClusterClock>,
     pub tasks: TaskBoard,
     pub leadership: watch::Receiver<Leadership>,
@@ -86,11 +90,13 @@ pub(crate) struct Members {
     pub confirmed_callers: tokio::sync::Mutex<BTreeSet<(u64, String)>>,
     /// Signs certificates for admitted nodes. Set only if this node has the CA's key.
     pub signer: OnceLock<Signer>,
-    /// Addresses at which members may be, if all have moved.
+    /// The configured addresses of other nodes. They help to find members that have all moved.
     pub seeds: Vec<String>,
     pub data_dir: PathBuf,
+    /// Tells copies of a node from the node itself.
     pub processes: Processes,
-    /// Notified when a member announces a new address. It may not know this node's either.
+    /// Notified when a member announces a new address. This node then announces its own, which may be new as
+    /// well.
     pub has_new_address: Notify,
 }
 
@@ -99,22 +105,24 @@ pub(crate) struct Members {
 pub(crate) struct TermObservations {
     term: u64,
     /// When this leader first saw each member in the membership.
-    first: BTreeMap<u64, Instant>,
+    first_seen: BTreeMap<u64, Instant>,
     /// Since when each member has been reachable and caught up.
-    caught_up_for: BTreeMap<u64, Instant>,
+    caught_up_since: BTreeMap<u64, Instant>,
     /// A term whose leader reported that it has no quorum. See [`crate::Store::set_quorumless_term`].
-    powerless_term: Option<u64>,
+    quorumless_term: Option<u64>,
 }
 
 impl Members {
+    /// Returns this node's id.
     fn id(&self) -> u64 {
-        self.caller.from
+        self.connector.from
     }
 
     fn observations(&self) -> MutexGuard<'_, TermObservations> {
         self.observations.lock()
     }
 
+    /// Returns this node's voting rules, combined with the cluster's settings.
     fn effective_rules(&self) -> VotingRules {
         self.rules.with_cluster_settings(&self.view.current().state)
     }
@@ -123,8 +131,9 @@ impl Members {
         self.raft.metrics().borrow_watched().clone()
     }
 
+    /// Copies the addresses of Raft's membership into the address book.
     fn update_addresses(&self) {
-        self.caller.addresses.set_recorded(self.metrics().membership_config.nodes());
+        self.connector.addresses.set_recorded(self.metrics().membership_config.nodes());
     }
 
     /// Returns the leader's view of the members and the log id of the last membership change. Returns None on
@@ -135,39 +144,46 @@ impl Members {
         if metrics.state != ServerState::Leader || metrics.current_leader != Some(me) {
             return None;
         }
+
         let now = Instant::now();
         let state = self.view.current().state.clone();
         let mut observations = self.observations();
         if observations.term != metrics.current_term {
             *observations = TermObservations { term: metrics.current_term, ..TermObservations::default() };
         }
+
         let membership = &metrics.membership_config;
         let mut peers = BTreeMap::new();
         for (id, address) in membership.nodes() {
-            let first = *observations.first.entry(*id).or_insert(now);
-            let mut peer = peer(*id, address, &metrics, now.duration_since(first));
+            let first_seen = *observations.first_seen.entry(*id).or_insert(now);
+            let mut peer = peer_from_metrics(*id, address, &metrics, now.duration_since(first_seen));
             if *id == me {
-                (peer.silent, peer.behind) = (Duration::ZERO, 0);
+                peer.silent = Duration::ZERO;
+                peer.behind = 0;
             }
-            let replicated = metrics.replication.iter().flatten().find(|(other, _)| *other == id);
-            let index = replicated.and_then(|(_, at)| *at).map_or(0, |at| at.index);
+
+            let removal = state.removed.get(&NodeId(*id));
             peer.knows_removal =
-                state.removed.get(&NodeId(*id)).is_some_and(|removed| index >= removed.index);
+                removal.is_some_and(|removal| replicated_index(&metrics, *id) >= removal.index);
+
             if rules::is_caught_up(&peer, &self.rules) {
-                peer.caught_up_for =
-                    now.duration_since(*observations.caught_up_for.entry(*id).or_insert(now));
+                let since = *observations.caught_up_since.entry(*id).or_insert(now);
+                peer.caught_up_for = now.duration_since(since);
             } else {
-                observations.caught_up_for.remove(id);
+                observations.caught_up_since.remove(id);
             }
             peers.insert(*id, peer);
         }
-        observations.first.retain(|id, _| peers.contains_key(id));
-        observations.caught_up_for.retain(|id, _| peers.contains_key(id));
+
+        // Forget the nodes that have left.
+        observations.first_seen.retain(|id, _| peers.contains_key(id));
+        observations.caught_up_since.retain(|id, _| peers.contains_key(id));
+
         let observed = LeaderView {
             me,
             configs: membership.get_joint_config().clone(),
             settled: is_settled(&metrics.committed_membership_config, membership),
-            admitted: self.admitted(&peers.keys().copied().collect()),
+            admitted: self.admitted_outside(&peers.keys().copied().collect()),
             announced_addresses: self.announced_addresses(),
             removed: peers.keys().copied().filter(|id| state.removed.contains(&NodeId(*id))).collect(),
             peers,
@@ -177,23 +193,24 @@ impl Members {
 
     /// Returns the addresses that members have announced, plus this node's own address.
     fn announced_addresses(&self) -> BTreeMap<u64, String> {
-        let mut announced_addresses = self.caller.addresses.announced();
+        let mut announced_addresses = self.connector.addresses.announced();
         announced_addresses.insert(self.id(), self.me.cluster_addr.clone());
         announced_addresses
     }
 
-    /// Returns the admitted nodes that are not yet in Raft's membership, which is given as `members`.
-    fn admitted(&self, members: &BTreeSet<u64>) -> BTreeMap<u64, NodeAddress> {
+    /// Returns the admitted nodes that are not among `members`, the ids in Raft's membership.
+    fn admitted_outside(&self, members: &BTreeSet<u64>) -> BTreeMap<u64, NodeAddress> {
         let state = self.view.current().state.clone();
         let address = |admission: &domain::Admission| NodeAddress {
             name: admission.name.to_string(),
             cluster_addr: admission.cluster_addr.clone(),
         };
-        let new = state.admitted.iter().filter(|(id, _)| !members.contains(&id.0));
-        new.map(|(id, admission)| (id.0, address(admission))).collect()
+        let outside = state.admitted.iter().filter(|(id, _)| !members.contains(&id.0));
+        outside.map(|(id, admission)| (id.0, address(admission))).collect()
     }
 }
 
+/// Whether the membership that is in effect is also committed.
 fn is_settled(
     committed: &StoredMembershipOf<TypeConfig>,
     effective: &StoredMembershipOf<TypeConfig>,
@@ -201,16 +218,28 @@ fn is_settled(
     committed.log_id() == effective.log_id()
 }
 
-fn peer(id: u64, address: &NodeAddress, metrics: &RaftMetrics<TypeConfig>, known_for: Duration) -> Peer {
-    let leader_contact =
-        metrics.heartbeat.as_ref().and_then(|leader_contact| leader_contact.get(&id).copied().flatten());
-    let silent = leader_contact.map_or(known_for, |at| openraft::Instant::elapsed(&at.into_inner()));
-    let at = metrics.replication.as_ref().and_then(|at| at.get(&id).copied().flatten());
-    let behind = metrics.last_log_index.unwrap_or(0).saturating_sub(at.map_or(0, |at| at.index));
+/// Returns the index of the last entry that the leader knows the member to have, or 0.
+fn replicated_index(metrics: &RaftMetrics<TypeConfig>, id: u64) -> u64 {
+    let last = metrics.replication.as_ref().and_then(|by_member| by_member.get(&id).copied().flatten());
+    last.map_or(0, |last| last.index)
+}
+
+/// Fills in what Raft's metrics say about a member. One that has never answered counts as silent for
+/// `known_for`.
+fn peer_from_metrics(
+    id: u64,
+    address: &NodeAddress,
+    metrics: &RaftMetrics<TypeConfig>,
+    known_for: Duration,
+) -> Peer {
+    let last_answer = metrics.heartbeat.as_ref().and_then(|by_member| by_member.get(&id).copied().flatten());
+    let silent = last_answer.map_or(known_for, |at| openraft::Instant::elapsed(&at.into_inner()));
+    let behind = metrics.last_log_index.unwrap_or(0).saturating_sub(replicated_index(metrics, id));
+
     Peer {
         address: address.clone(),
         silent,
-        has_answered: leader_contact.is_some(),
+        has_answered: last_answer.is_some(),
         behind,
         caught_up_for: Duration::ZERO,
         knows_removal: false,

@@ -1,5 +1,5 @@
-//! Detects that this node was removed from the cluster, or is a copy. The node checks its replicated state, and asks
-//! the other members at its start and when it no longer hears from a leader.
+//! Detects that this node was removed from the cluster, or is a copy. The node checks its replicated state,
+//! and asks the other members at its start and when it no longer hears from a leader.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -29,6 +29,8 @@ pub(crate) async fn run(members: Arc<Members>) {
         Some(Dismissal::Copy(first_addr)) => members.publish_copy(first_addr).await,
         None => {}
     }
+
+    // `Store::ensure_first` must not wait for ever if no answer has decided it.
     members.processes.assume_first();
 }
 
@@ -36,26 +38,29 @@ pub(crate) async fn run(members: Arc<Members>) {
 async fn wait_for_dismissal(members: &Members) -> Option<Dismissal> {
     // Always ask once at startup, to announce this node's address in case it changed.
     let mut must_announce = true;
-    let mut hints = BTreeSet::new();
+    let mut learned_addresses = BTreeSet::new();
     let mut applied = members.view.index();
     let pause = members.silent_after();
     let mut leadership = members.leadership.clone();
+
     loop {
         if let Some(name) = members.removal_in_state() {
             return Some(Dismissal::Removed(name));
         }
+
         // A leader without a quorum also counts as cut off. A later leader may have removed it, in which case
         // no member answers its Raft requests.
-        let silent = members.is_cut_off();
-        let belongs = members.raft.is_initialized().await.unwrap_or(false);
-        if belongs && (silent || must_announce) {
+        let is_cut_off = members.is_cut_off();
+        let is_initialized = members.raft.is_initialized().await.unwrap_or(false);
+        if is_initialized && (is_cut_off || must_announce) {
             must_announce = false;
-            if let Some(dismissal) = members.ask_for_standing(&mut hints).await {
+            if let Some(dismissal) = members.ask_if_dismissed(&mut learned_addresses).await {
                 return Some(dismissal);
             }
         }
         members.processes.assume_first();
-        let wait = async {
+
+        let next_entry = async {
             // Check again after each applied entry, which may have removed this node. Wait one heartbeat
             // first, because the voter list is updated slightly later.
             let _ = applied.changed().await;
@@ -64,7 +69,7 @@ async fn wait_for_dismissal(members: &Members) -> Option<Dismissal> {
         tokio::select! {
             biased;
             () = members.has_new_address.notified() => must_announce = true,
-            () = wait => {}
+            () = next_entry => {}
             changed = leadership.changed() => if changed.is_err() {
                 return None;
             },
@@ -74,6 +79,7 @@ async fn wait_for_dismissal(members: &Members) -> Option<Dismissal> {
 }
 
 impl Members {
+    /// Returns how long a node may go without contact before it counts as cut off.
     pub(super) fn silent_after(&self) -> Duration {
         self.timings.election * CUT_OFF_ELECTION_TIMEOUTS
     }
@@ -84,7 +90,8 @@ impl Members {
         self.leader_contact.borrow().elapsed() >= limit && !self.has_quorum_ack(limit)
     }
 
-    /// Whether a leader was at work within the last election timeout.
+    /// Whether this node has heard from a leader, or has led a quorum itself, within the last election
+    /// timeout.
     pub(super) fn hears_leader(&self) -> bool {
         let recent = self.timings.election;
         self.leader_contact.borrow().elapsed() < recent || self.has_quorum_ack(recent)
@@ -92,9 +99,9 @@ impl Members {
 
     /// Whether this node is the leader and a quorum has acknowledged it within the given time.
     pub(super) fn has_quorum_ack(&self, within: Duration) -> bool {
-        let acknowledged =
+        let since_ack =
             self.metrics().last_quorum_acked.map(|at| openraft::Instant::elapsed(&at.into_inner()));
-        self.leadership.borrow().is_me && acknowledged.is_some_and(|ago| ago < within)
+        self.leadership.borrow().is_me && since_ack.is_some_and(|since_ack| since_ack < within)
     }
 
     /// Returns this node's name if the state lists it as removed and it no longer votes. A removed node must

@@ -5,25 +5,30 @@ use std::sync::Arc;
 use cluster_state::Denial;
 use domain::{NodeId, NodeName, Reply, Right};
 use state_machine::Command;
-
 use tokio::time::Instant;
 
 use super::rules::{LeaderView, Peer, removal_objection};
-
 use super::{Member, Members, MembersError, MembersReply, MembersRequest, Role};
 use crate::authorization::{Bearer, CommandOrigin};
-use crate::connection::Connection;
+use crate::connection::{CallError, Connection};
 use crate::disk_space::Space;
 use crate::proposer;
 use crate::status::Leadership;
 use crate::wire::{ProposalResult, Request, Response};
+
+/// Whether a list of members has each member's lag and time since last contact.
+#[derive(Clone, Copy)]
+enum Progress {
+    Include,
+    Omit,
+}
 
 impl Members {
     /// Answers a membership request from another node. `bearer` is the user's token, if the node acts for a
     /// user.
     pub(crate) async fn answer(
         &self,
-        ask: MembersRequest,
+        request: MembersRequest,
         from: u64,
         bearer: Option<&Bearer>,
     ) -> MembersReply {
@@ -31,7 +36,9 @@ impl Members {
         let refused = |what: &str, why: String| {
             MembersReply::Failed(MembersError::Refused { what: what.to_owned(), why })
         };
-        match ask {
+
+        match request {
+            // The server answers these itself, unless they come with a token.
             MembersRequest::Standing { .. } | MembersRequest::ConfirmCopy => {
                 refused("cannot answer", "a node asks this for itself, without a token".to_owned())
             }
@@ -41,10 +48,10 @@ impl Members {
                 Err(error) => MembersReply::Failed(error),
             },
             MembersRequest::List => {
-                self.answer_as_leader(ask, bearer).await.unwrap_or_else(MembersReply::Failed)
+                self.answer_as_leader(request, bearer).await.unwrap_or_else(MembersReply::Failed)
             }
             MembersRequest::Remove(_) | MembersRequest::TransferLeader(_) => match self.may_change(bearer) {
-                Ok(()) => self.answer_as_leader(ask, bearer).await.unwrap_or_else(MembersReply::Failed),
+                Ok(()) => self.answer_as_leader(request, bearer).await.unwrap_or_else(MembersReply::Failed),
                 // The sender's state is behind, so it did not send the token yet. `Unavailable` makes it
                 // retry.
                 Err(Denial::NoToken(_)) => MembersReply::Failed(MembersError::Unavailable),
@@ -72,14 +79,15 @@ impl Members {
     /// that the leader requires the token.
     pub(crate) async fn request_change(
         &self,
-        ask: MembersRequest,
+        request: MembersRequest,
         bearer: Option<&Bearer>,
     ) -> Result<MembersReply, MembersError> {
         let deadline = Instant::now() + self.timings.propose;
         let mut leadership = self.leadership.clone();
+
         loop {
             let current = leadership.borrow_and_update().clone();
-            match self.ask_leader(current, ask.clone(), bearer).await {
+            match self.ask_leader(current, request.clone(), bearer).await {
                 Err(MembersError::Unavailable) if Instant::now() < deadline => {
                     proposer::wait_for_leader(&mut leadership, deadline).await;
                 }
@@ -92,39 +100,41 @@ impl Members {
     pub(super) async fn ask_leader(
         &self,
         leadership: Leadership,
-        ask: MembersRequest,
+        request: MembersRequest,
         bearer: Option<&Bearer>,
     ) -> Result<MembersReply, MembersError> {
-        let (leader, address) = match (leadership.leader, leadership.is_me) {
-            (_, true) => return self.answer_as_leader(ask, bearer).await,
-            (Some(leader), false) => leader,
-            (None, false) => return Err(MembersError::Unavailable),
+        if leadership.is_me {
+            return self.answer_as_leader(request, bearer).await;
+        }
+        let Some((leader, address)) = leadership.leader else { return Err(MembersError::Unavailable) };
+
+        let changes_members = !matches!(request, MembersRequest::List);
+        let mut connection = Connection::new(self.connector.clone(), leader, address);
+        // Nodes of release 0.1 cannot decode a request with a token.
+        let message = match bearer.filter(|_| self.view.current().state.forwards_tokens()) {
+            Some(bearer) => Request::MembersFor(bearer.clone(), request),
+            None => Request::Members(request),
         };
-        let changes = !matches!(ask, MembersRequest::List);
-        let mut connection = Connection::new(self.caller.clone(), leader, address);
-        let request = match bearer.filter(|_| self.view.current().state.forwards_tokens()) {
-            Some(bearer) => Request::MembersFor(bearer.clone(), ask),
-            None => Request::Members(ask),
-        };
-        match connection.call(&request, self.timings.propose).await {
+
+        match connection.call(&message, self.timings.propose).await {
             Ok(Response::Members(MembersReply::Failed(error))) => Err(error),
             Ok(Response::Members(reply)) => Ok(reply),
             Ok(other) => {
                 tracing::warn!(?other, "unexpected response of the leader to a request about members");
                 Err(MembersError::Unavailable)
             }
-            Err(crate::connection::CallError::NoAnswer(_)) if changes => Err(MembersError::Unknown),
+            Err(CallError::NoAnswer(_)) if changes_members => Err(MembersError::Unknown),
             Err(_) => Err(MembersError::Unavailable),
         }
     }
 
     async fn answer_as_leader(
         &self,
-        ask: MembersRequest,
+        request: MembersRequest,
         bearer: Option<&Bearer>,
     ) -> Result<MembersReply, MembersError> {
-        match ask {
-            MembersRequest::List => Ok(MembersReply::Members(self.list(true))),
+        match request {
+            MembersRequest::List => Ok(MembersReply::Members(self.list_with_progress())),
             MembersRequest::Remove(node) => self.remove(node, bearer).await.map(|()| MembersReply::Done),
             MembersRequest::TransferLeader(to) => self.hand_over(to).await.map(MembersReply::Leader),
             MembersRequest::Standing { .. } | MembersRequest::Sign { .. } | MembersRequest::ConfirmCopy => {
@@ -133,34 +143,53 @@ impl Members {
         }
     }
 
-    /// Lists the members that this node knows. If `as_leader` is set and this node leads, includes each
-    /// member's lag and time since last contact.
-    pub(crate) fn list(&self, as_leader: bool) -> Vec<Member> {
+    /// Lists the members that this node knows, sorted by role and name.
+    pub(crate) fn list(&self) -> Vec<Member> {
+        self.build_list(Progress::Omit)
+    }
+
+    /// Like [`Self::list`]. If this node leads, also includes each member's lag and time since last contact.
+    pub(crate) fn list_with_progress(&self) -> Vec<Member> {
+        self.build_list(Progress::Include)
+    }
+
+    fn build_list(&self, progress: Progress) -> Vec<Member> {
         let metrics = self.metrics();
         let state = self.view.current().state.clone();
-        let observed = if as_leader { self.leader_view().map(|(observed, _)| observed) } else { None };
+        let observed = match progress {
+            Progress::Include => self.leader_view().map(|(observed, _)| observed),
+            Progress::Omit => None,
+        };
         let membership = &metrics.membership_config;
         let voters: Vec<u64> = membership.voter_ids().collect();
+
         let mut members: Vec<Member> = Vec::new();
         for (id, address) in membership.nodes() {
-            let role = match (metrics.current_leader == Some(*id), voters.contains(id)) {
-                (true, _) => Role::Leader,
-                (false, true) => Role::Voter,
-                (false, false) => Role::Learner,
+            let role = if metrics.current_leader == Some(*id) {
+                Role::Leader
+            } else if voters.contains(id) {
+                Role::Voter
+            } else {
+                Role::Learner
             };
             let peer = observed.as_ref().and_then(|observed| observed.peers.get(id));
             members.push(Member {
                 id: NodeId(*id),
                 name: address.name.clone(),
-                cluster_addr: self.caller.addresses.find(*id).unwrap_or_else(|| address.cluster_addr.clone()),
+                cluster_addr: self
+                    .connector
+                    .addresses
+                    .find(*id)
+                    .unwrap_or_else(|| address.cluster_addr.clone()),
                 role,
                 leaving: state.removed.contains(&NodeId(*id)),
                 behind: peer.map(|peer| peer.behind),
                 silent: peer.map(|peer| peer.silent),
             });
         }
-        let known = members.iter().map(|member| member.id.0).collect();
-        members.extend(self.admitted(&known).into_iter().map(|(id, address)| Member {
+
+        let in_raft = members.iter().map(|member| member.id.0).collect();
+        members.extend(self.admitted_outside(&in_raft).into_iter().map(|(id, address)| Member {
             id: NodeId(id),
             name: address.name,
             cluster_addr: address.cluster_addr,
@@ -169,6 +198,7 @@ impl Members {
             behind: None,
             silent: None,
         }));
+
         members.sort_by(|a, b| (a.role, &a.name).cmp(&(b.role, &b.name)));
         members
     }
@@ -179,9 +209,11 @@ impl Members {
         let began = Instant::now();
         loop {
             let (observed, _) = self.leader_view()?;
-            let is_open =
+
+            // Such a member has not answered since the wait began, but still counts as reachable.
+            let is_undecided =
                 |peer: &Peer| peer.silent > began.elapsed() && peer.silent <= self.rules.reachable_within;
-            if !observed.peers.iter().any(|(id, peer)| *id != except.0 && is_open(peer)) {
+            if !observed.peers.iter().any(|(id, peer)| *id != except.0 && is_undecided(peer)) {
                 return Some(observed);
             }
             tokio::time::sleep(self.timings.heartbeat / 2).await;
@@ -196,7 +228,9 @@ impl Members {
         if state.removed.contains(&node) {
             return Ok(());
         }
+
         let refused = |why| MembersError::Refused { what: format!("cannot remove node {node}"), why };
+        // A founding node that has not registered yet has its name only in Raft's membership.
         let raft_name =
             || observed.peers.get(&node.0).and_then(|peer| peer.address.name.parse::<NodeName>().ok());
         let name =
@@ -204,14 +238,24 @@ impl Members {
         if let Some(why) = removal_objection(&observed, &self.effective_rules(), node.0) {
             return Err(refused(why));
         }
+
         let command = Command::from(state_machine::RemoveMember { node, name });
+        // Time out before the node that forwarded the request does, so that it still receives the result.
         let deadline = Instant::now() + self.timings.propose * 9 / 10;
-        let view = &self.view;
-        let clock = &*self.clock;
         let groups = vec![(bearer.cloned(), vec![Arc::new(command)])];
-        let answers =
-            proposer::write(&self.raft, view, clock, Space::Enough, CommandOrigin::Here, groups, deadline)
-                .await;
+        // A removal is not refused for lack of disk space.
+        let space = Space::Enough;
+        let answers = proposer::write(
+            &self.raft,
+            &self.view,
+            &self.clock,
+            space,
+            CommandOrigin::Here,
+            groups,
+            deadline,
+        )
+        .await;
+
         match answers.into_iter().next() {
             Some(ProposalResult::Committed { reply: Reply::Refused(refusal), .. }) => {
                 Err(refused(refusal.to_string()))

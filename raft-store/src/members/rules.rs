@@ -1,6 +1,7 @@
 //! Decides the next membership change, as a pure function of the leader's view of the members.
 //!
-//! See docs/adr/0010.
+//! [`decide`] tries the rules in order of urgency, and the first that finds a change wins. Every change of
+//! voters must pass [`voter_change_if_safe`]. See docs/adr/0010.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -36,8 +37,8 @@ impl Default for Voting {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct VotingRules {
     pub max_voters: usize,
-    /// Surplus voters are demoted only down to this number, because some member is configured with a higher
-    /// `max_voters` than the cluster's agreed value.
+    /// Surplus voters are demoted only down to this number: the highest `max_voters` that any member is
+    /// configured with. So voters are demoted only when all members ask for fewer.
     pub spared_voters: usize,
     pub dead_after: Duration,
     /// A member counts as reachable if the leader heard from it within this time.
@@ -60,8 +61,10 @@ impl VotingRules {
     pub fn with_cluster_settings(self, state: &ClusterState) -> Self {
         let agreed = state.agreed_setting(&MAX_VOTERS);
         let largest = self.max_voters.max(state.largest_setting(&MAX_VOTERS) as usize);
+
         Self {
             max_voters: agreed.map_or(largest, |agreed| agreed as usize),
+            // Demote nobody until the cluster has agreed on a value.
             spared_voters: if agreed.is_some() { largest } else { usize::MAX },
             dead_after: self.dead_after.max(Duration::from_millis(state.largest_setting(&DEAD_AFTER_MS))),
             ..self
@@ -69,6 +72,7 @@ impl VotingRules {
     }
 }
 
+/// What the leader knows about one member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Peer {
     pub address: NodeAddress,
@@ -102,10 +106,19 @@ pub struct LeaderView {
     pub removed: BTreeSet<u64>,
 }
 
+impl LeaderView {
+    /// Returns every node that votes. During joint consensus, these are the old voters and the new ones.
+    pub(crate) fn voters(&self) -> BTreeSet<u64> {
+        self.configs.iter().flatten().copied().collect()
+    }
+}
+
+/// One step towards the membership that the cluster should have.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Change {
     /// Completes a joint consensus change that an earlier leader left unfinished.
     Flatten,
+    /// Records a member's new address.
     Readdress(u64, NodeAddress),
     /// Adds a learner.
     Add(u64, NodeAddress),
@@ -122,7 +135,9 @@ pub fn decide(observed: &LeaderView, rules: &VotingRules) -> Option<Change> {
     if !observed.settled {
         return None;
     }
+
     let [voters] = &observed.configs[..] else { return Some(Change::Flatten) };
+
     readdress(observed)
         .or_else(|| drop_removed(observed, rules, voters))
         .or_else(|| add(observed))
@@ -140,15 +155,17 @@ fn readdress(observed: &LeaderView) -> Option<Change> {
 /// Drops a removed learner once it has received its removal entry, so that it can stop by itself. An
 /// unreachable learner is dropped without waiting.
 fn drop_removed(observed: &LeaderView, rules: &VotingRules, voters: &BTreeSet<u64>) -> Option<Change> {
-    let learners =
-        observed.peers.iter().filter(|(id, _)| !voters.contains(id) && observed.removed.contains(id));
-    let mut ready = learners.filter(|(_, peer)| peer.knows_removal || peer.silent > rules.reachable_within);
-    ready.next().map(|(id, _)| Change::Drop(*id))
+    let is_removed_learner = |id: &u64| !voters.contains(id) && observed.removed.contains(id);
+    let may_drop = |peer: &Peer| peer.knows_removal || peer.silent > rules.reachable_within;
+
+    let (id, _) = observed.peers.iter().find(|(id, peer)| is_removed_learner(id) && may_drop(peer))?;
+    Some(Change::Drop(*id))
 }
 
+/// Adds an admitted node as a learner.
 fn add(observed: &LeaderView) -> Option<Change> {
-    let new = |id: &&u64| !observed.peers.contains_key(id) && !observed.removed.contains(id);
-    let (id, address) = observed.admitted.iter().find(|(id, _)| new(id))?;
+    let is_new = |id: &u64| !observed.peers.contains_key(id) && !observed.removed.contains(id);
+    let (id, address) = observed.admitted.iter().find(|(id, _)| is_new(id))?;
     Some(Change::Add(*id, address.clone()))
 }
 
@@ -162,20 +179,24 @@ fn change_voters(observed: &LeaderView, rules: &VotingRules, voters: &BTreeSet<u
 
 /// Returns the voters other than the leader, with the longest time since last contact first.
 fn voters_by_silence<'a>(observed: &'a LeaderView, voters: &'a BTreeSet<u64>) -> Vec<(u64, &'a Peer)> {
-    let others = voters.iter().filter(|id| **id != observed.me);
-    let mut others: Vec<_> = others.filter_map(|id| Some((*id, observed.peers.get(id)?))).collect();
+    let other_ids = voters.iter().filter(|id| **id != observed.me);
+    let mut others: Vec<_> = other_ids.filter_map(|id| Some((*id, observed.peers.get(id)?))).collect();
     others.sort_by_key(|(id, peer)| std::cmp::Reverse((peer.silent, *id)));
     others
 }
 
+/// Takes the vote from a removed member other than the leader.
 fn demote_removed(observed: &LeaderView, rules: &VotingRules, voters: &BTreeSet<u64>) -> Option<Change> {
-    let leaving =
+    let mut leaving =
         voters_by_silence(observed, voters).into_iter().filter(|(id, _)| observed.removed.contains(id));
-    leaving
-        .map(|(id, _)| voters_without(observed, rules, voters, id))
-        .find_map(|rest| voter_change_if_safe(observed, rules, voters, rest))
+
+    leaving.find_map(|(id, _)| {
+        let remaining = voters_without(observed, rules, voters, id);
+        voter_change_if_safe(observed, rules, voters, remaining)
+    })
 }
 
+/// Lets a removed leader hand over. Its successor then demotes it.
 fn replace_removed_leader(
     observed: &LeaderView,
     rules: &VotingRules,
@@ -184,45 +205,57 @@ fn replace_removed_leader(
     if !observed.removed.contains(&observed.me) {
         return None;
     }
+
     if successor(observed, rules).is_some() {
         return Some(Change::HandOver);
     }
+
     // No other voter can take over as leader, so promote a learner first.
-    let spare = promotable_learners(observed, rules, voters).first().copied()?;
-    voter_change_if_safe(observed, rules, voters, voters.iter().copied().chain([spare]).collect())
+    let learner = promotable_learners(observed, rules, voters).first().copied()?;
+    let mut extended = voters.clone();
+    extended.insert(learner);
+    voter_change_if_safe(observed, rules, voters, extended)
 }
 
+/// Replaces a dead voter by a learner. If none is ready, demotes it only if there are voters to spare.
 fn replace_dead(observed: &LeaderView, rules: &VotingRules, voters: &BTreeSet<u64>) -> Option<Change> {
-    let dead =
+    let mut dead =
         voters_by_silence(observed, voters).into_iter().filter(|(_, peer)| peer.silent >= rules.dead_after);
-    let rests = dead.map(|(id, _)| voters_without(observed, rules, voters, id));
-    rests
-        .filter(|rest| rest.len() == voters.len() || voters.len() > MIN_FAULT_TOLERANT_VOTERS)
-        .find_map(|rest| voter_change_if_safe(observed, rules, voters, rest))
+
+    dead.find_map(|(id, _)| {
+        let remaining = voters_without(observed, rules, voters, id);
+        let has_replacement = remaining.len() == voters.len();
+        if !has_replacement && voters.len() <= MIN_FAULT_TOLERANT_VOTERS {
+            return None;
+        }
+        voter_change_if_safe(observed, rules, voters, remaining)
+    })
 }
 
+/// Demotes the voter that has been silent longest, if there are too many voters.
 fn demote_surplus(observed: &LeaderView, rules: &VotingRules, voters: &BTreeSet<u64>) -> Option<Change> {
     if voters.len() <= rules.max_voters.max(rules.spared_voters) {
         return None;
     }
-    let (worst, _) = *voters_by_silence(observed, voters).first()?;
-    voter_change_if_safe(observed, rules, voters, voters.iter().copied().filter(|id| *id != worst).collect())
+
+    let (most_silent, _) = *voters_by_silence(observed, voters).first()?;
+    let mut remaining = voters.clone();
+    remaining.remove(&most_silent);
+    voter_change_if_safe(observed, rules, voters, remaining)
 }
 
 /// Promotes one or two learners, so that the number of voters is odd. Four voters tolerate no more failures
 /// than three.
 fn promote(observed: &LeaderView, rules: &VotingRules, voters: &BTreeSet<u64>) -> Option<Change> {
-    let wanted = 1 + voters.len() % 2;
-    let chosen = promotable_learners(observed, rules, voters);
-    if chosen.len() < wanted || voters.len() + wanted > rules.max_voters {
+    let wanted = if voters.len().is_multiple_of(2) { 1 } else { 2 };
+    let learners = promotable_learners(observed, rules, voters);
+    if learners.len() < wanted || voters.len() + wanted > rules.max_voters {
         return None;
     }
-    voter_change_if_safe(
-        observed,
-        rules,
-        voters,
-        voters.iter().copied().chain(chosen.into_iter().take(wanted)).collect(),
-    )
+
+    let mut extended = voters.clone();
+    extended.extend(&learners[..wanted]);
+    voter_change_if_safe(observed, rules, voters, extended)
 }
 
 /// Returns the voters without `id`, plus a replacement learner if one is ready and `max_voters` allows it.
@@ -232,24 +265,26 @@ fn voters_without(
     voters: &BTreeSet<u64>,
     id: u64,
 ) -> BTreeSet<u64> {
-    let mut rest: BTreeSet<u64> = voters.iter().copied().filter(|voter| *voter != id).collect();
-    if rest.len() < rules.max_voters {
-        rest.extend(promotable_learners(observed, rules, voters).first());
+    let mut remaining: BTreeSet<u64> = voters.iter().copied().filter(|voter| *voter != id).collect();
+    if remaining.len() < rules.max_voters {
+        remaining.extend(promotable_learners(observed, rules, voters).first());
     }
-    rest
+
+    remaining
 }
 
 /// Returns the learners that have been caught up long enough to vote, with the most complete log first.
 fn promotable_learners(observed: &LeaderView, rules: &VotingRules, voters: &BTreeSet<u64>) -> Vec<u64> {
-    let fit = |(id, peer): &(&u64, &Peer)| {
+    let is_promotable = |(id, peer): &(&u64, &Peer)| {
         !voters.contains(id)
             && !observed.removed.contains(id)
             && peer.caught_up_for >= rules.settle
             && is_caught_up(peer, rules)
     };
-    let mut promotable_learners: Vec<_> = observed.peers.iter().filter(fit).collect();
-    promotable_learners.sort_by_key(|(id, peer)| (peer.behind, **id));
-    promotable_learners.into_iter().map(|(id, _)| *id).collect()
+
+    let mut learners: Vec<_> = observed.peers.iter().filter(is_promotable).collect();
+    learners.sort_by_key(|(id, peer)| (peer.behind, **id));
+    learners.into_iter().map(|(id, _)| *id).collect()
 }
 
 /// Whether the member is reachable and near the end of the log.
@@ -261,63 +296,76 @@ pub fn is_reachable(observed: &LeaderView, rules: &VotingRules, id: u64) -> bool
     id == observed.me || observed.peers.get(&id).is_some_and(|peer| peer.silent <= rules.reachable_within)
 }
 
+/// Returns the change from the `old` voters to the `new` ones, if the leader stays a voter and both sets have
+/// a quorum. Joint consensus needs both quorums to commit.
 fn voter_change_if_safe(
     observed: &LeaderView,
     rules: &VotingRules,
     old: &BTreeSet<u64>,
     new: BTreeSet<u64>,
 ) -> Option<Change> {
-    let safe = *old != new && new.contains(&observed.me);
-    // A new leader takes its dead predecessor for reachable at first. A change that needs that voter would stop the cluster.
+    if *old == new || !new.contains(&observed.me) {
+        return None;
+    }
+
+    // At first a new leader counts every member as reachable, even its dead predecessor. A change that relied
+    // on that voter would stop the cluster. So wait until each voter has answered or counts as unreachable.
     let is_undecided = |id: &u64| {
         *id != observed.me
             && is_reachable(observed, rules, *id)
             && observed.peers.get(id).is_some_and(|peer| !peer.has_answered)
     };
-    let is_known = !old.union(&new).any(is_undecided);
-    (safe && is_known && has_quorum(observed, rules, old) && has_quorum(observed, rules, &new))
-        .then_some(Change::Voters(new))
+    if old.union(&new).any(is_undecided) {
+        return None;
+    }
+
+    let both_have_quorum = has_quorum(observed, rules, old) && has_quorum(observed, rules, &new);
+    both_have_quorum.then_some(Change::Voters(new))
 }
 
 /// Whether more than half of these voters are reachable.
 pub fn has_quorum(observed: &LeaderView, rules: &VotingRules, voters: &BTreeSet<u64>) -> bool {
-    voters.iter().filter(|id| is_reachable(observed, rules, **id)).count() > voters.len() / 2
+    let reachable = voters.iter().filter(|id| is_reachable(observed, rules, **id)).count();
+    reachable > voters.len() / 2
 }
 
 /// Picks the next leader: the reachable voter with the most complete log, excluding this node and removed
 /// members.
 pub fn successor(observed: &LeaderView, rules: &VotingRules) -> Option<u64> {
-    let voters: BTreeSet<u64> = observed.configs.iter().flatten().copied().collect();
-    let fit = voters.iter().filter(|id| {
-        **id != observed.me && !observed.removed.contains(id) && is_reachable(observed, rules, **id)
-    });
-    fit.min_by_key(|id| (observed.peers.get(id).map_or(u64::MAX, |peer| peer.behind), **id)).copied()
+    let can_lead =
+        |id: &u64| *id != observed.me && !observed.removed.contains(id) && is_reachable(observed, rules, *id);
+    let lag = |id: &u64| observed.peers.get(id).map_or(u64::MAX, |peer| peer.behind);
+
+    observed.voters().into_iter().filter(can_lead).min_by_key(|id| (lag(id), *id))
 }
 
 /// Returns why removing the member now would leave the cluster without a quorum. None if the removal is safe.
 pub fn removal_objection(observed: &LeaderView, rules: &VotingRules, id: u64) -> Option<String> {
-    let voters: BTreeSet<u64> = observed.configs.iter().flatten().copied().collect();
+    let voters = observed.voters();
     if !voters.contains(&id) {
         return None;
     }
-    let rest = voters_without(observed, rules, &voters, id);
-    if rest.is_empty() {
+
+    let remaining = voters_without(observed, rules, &voters, id);
+    if remaining.is_empty() {
         return Some("it is the only voter, and a cluster needs at least one".to_owned());
     }
-    if has_quorum(observed, rules, &rest) {
+    if has_quorum(observed, rules, &remaining) {
         return None;
     }
-    let there = rest.iter().filter(|id| is_reachable(observed, rules, **id)).count();
-    let missing: Vec<_> = rest
+
+    let reachable = remaining.iter().filter(|id| is_reachable(observed, rules, **id)).count();
+    let missing: Vec<_> = remaining
         .iter()
         .filter(|id| !is_reachable(observed, rules, **id))
         .filter_map(|id| observed.peers.get(id))
         .map(|peer| peer.address.name.clone())
         .collect();
+
     Some(format!(
-        "only {there} of the {} remaining voters can be reached, which is not a majority; bring {} back, or \
+        "only {reachable} of the {} remaining voters can be reached, which is not a majority; bring {} back, or \
          remove it first",
-        rest.len(),
+        remaining.len(),
         missing.join(", ")
     ))
 }

@@ -1,5 +1,7 @@
-//! Asks and answers whether a process is a member. The question carries the process's address, and also goes to the
-//! seeds, so members find each other after any of them, or all, have moved.
+//! Asks and answers the question "am I still a member?". The answer is the node's *standing*.
+//!
+//! The question carries the asker's current address, and is sent to the seeds as well as to the known
+//! members. So members find each other again after some of them, or all, have moved.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -32,7 +34,7 @@ pub(super) enum Dismissal {
     Copy(String),
 }
 
-/// What a cluster says about an identity that a machine has on its disk.
+/// What a cluster says about the node id and certificate that a machine has on its disk.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Standing {
     Member,
@@ -41,50 +43,67 @@ pub enum Standing {
     Copy,
     /// The cluster has no record of it, as after a restore from an earlier backup.
     Stranger,
+    /// No member was reached.
     NoAnswer,
 }
 
-/// Returns the name of the node at `addr`, and its answer. An empty `own_addr` announces nothing.
-async fn ask(caller: &Connector, addr: &str, own_addr: &str) -> io::Result<(String, MembershipStatus)> {
-    let mut link = caller.open(addr, None).await?;
+/// Asks the node at `addr` for the caller's status, and announces `own_addr` unless it is empty. Returns that
+/// node's name and its answer.
+async fn ask_status(
+    connector: &Connector,
+    addr: &str,
+    own_addr: &str,
+) -> io::Result<(String, MembershipStatus)> {
+    let mut link = connector.open(addr, None).await?;
     let exchange = async {
         let standing = MembersRequest::Standing { cluster_addr: own_addr.to_owned() };
         wire::send(&mut link.stream, &Request::Members(standing)).await?;
         wire::receive(&mut link.stream).await
     };
-    // The other node first waits for an answer from this node's earlier address.
-    let status = match tokio::time::timeout(caller.connect_timeout * 2, exchange).await?? {
+    // Allow twice the timeout: before it answers, the other node calls this node's earlier address to look
+    // for a copy.
+    let status = match tokio::time::timeout(connector.connect_timeout * 2, exchange).await?? {
         Response::Members(MembersReply::Standing(status)) => status,
         other => return Err(unexpected(other)),
     };
+
     if matches!(status, MembershipStatus::Copy(_)) {
         let confirm = async {
             wire::send(&mut link.stream, &Request::Members(MembersRequest::ConfirmCopy)).await?;
             wire::receive::<Response>(&mut link.stream).await
         };
-        // The answer stands, even if the other node cannot show this copy in its health.
-        drop(tokio::time::timeout(caller.connect_timeout, confirm).await);
+        // The confirmation only lets the other node report the copy. The status holds even if it fails.
+        drop(tokio::time::timeout(connector.connect_timeout, confirm).await);
     }
+
     Ok((link.peer, status))
 }
 
 impl Members {
-    /// Asks every node that may be a member. `hints` keeps the addresses that other members have named.
-    pub(super) async fn ask_for_standing(&self, hints: &mut BTreeSet<String>) -> Option<Dismissal> {
-        // One member's word must not end a process that works with the leader.
+    /// Asks every node that may be a member whether this process must end. `learned_addresses` keeps the
+    /// addresses that other members have reported, from one call to the next.
+    pub(super) async fn ask_if_dismissed(
+        &self,
+        learned_addresses: &mut BTreeSet<String>,
+    ) -> Option<Dismissal> {
+        // A process that is confirmed and hears the leader does not end because a single member calls it a
+        // copy.
         let may_be_copy = !self.processes.is_first() || self.is_cut_off();
         if self.is_cut_off() {
-            *hints = self.addresses_known_to_others().await;
+            *learned_addresses = self.addresses_known_to_others().await;
         }
         self.update_addresses();
-        // A copy finds the first process at this node's recorded or advertised address.
+
+        // Include this node's own addresses: if this process is a copy, the first one answers there.
         let mut addresses = BTreeSet::from([self.me.cluster_addr.clone()]);
-        addresses.extend(self.list(false).into_iter().map(|member| member.cluster_addr));
-        addresses.extend(self.seeds.iter().chain(hints.iter()).cloned());
+        addresses.extend(self.list().into_iter().map(|member| member.cluster_addr));
+        addresses.extend(self.seeds.iter().chain(learned_addresses.iter()).cloned());
+
         let asks = addresses.iter().map(|addr| async move {
-            let answer = ask(&self.caller, addr, &self.me.cluster_addr).await;
+            let answer = ask_status(&self.connector, addr, &self.me.cluster_addr).await;
             answer.inspect_err(|error| tracing::debug!(addr, %error, "failed to ask for this node's status"))
         });
+
         let mut answers = FuturesUnordered::from_iter(asks);
         while let Some(answer) = answers.next().await {
             match answer {
@@ -92,7 +111,8 @@ impl Members {
                 Ok((_, MembershipStatus::Copy(first_addr))) if may_be_copy => {
                     return Some(Dismissal::Copy(first_addr));
                 }
-                // The start need not wait for members that are away.
+                // One other member's confirmation lets the node start, so that it does not wait for absent
+                // members.
                 Ok((name, MembershipStatus::Member)) if name != self.me.name => self.processes.assume_first(),
                 _ => {}
             }
@@ -100,24 +120,29 @@ impl Members {
         None
     }
 
+    /// Whether Raft's membership has another address for this node than it has now.
     pub(crate) fn has_moved(&self) -> bool {
         let metrics = self.metrics();
         let recorded = metrics.membership_config.membership().get_node(&self.id());
         recorded.is_some_and(|recorded| recorded.cluster_addr != self.me.cluster_addr)
     }
 
-    /// With these, one seed is enough for all members to find each other.
+    /// Asks the other members for the addresses that they know. So one seed is enough for all members to find
+    /// each other.
     async fn addresses_known_to_others(&self) -> BTreeSet<String> {
         let metrics = self.metrics();
         let others = metrics.membership_config.nodes().filter(|(id, _)| **id != self.id());
         let lists = others.map(|(id, address)| async {
-            let mut connection = Connection::new(self.caller.clone(), *id, address.clone());
-            match connection.call(&Request::Members(MembersRequest::List), self.caller.connect_timeout).await
+            let mut connection = Connection::new(self.connector.clone(), *id, address.clone());
+            match connection
+                .call(&Request::Members(MembersRequest::List), self.connector.connect_timeout)
+                .await
             {
                 Ok(Response::Members(MembersReply::Members(members))) => members,
                 _ => Vec::new(),
             }
         });
+
         let members = join_all(lists).await.into_iter().flatten();
         members.filter(|member| member.id.0 != self.id()).map(|member| member.cluster_addr).collect()
     }
@@ -127,24 +152,25 @@ impl Members {
         let state = self.view.current().state.clone();
         let metrics = self.metrics();
         let votes = metrics.membership_config.voter_ids().any(|id| id == hello.from);
+        // A removed node must keep running while it still votes.
         if let Some(removed) = state.removed.get(&NodeId(hello.from)).filter(|_| !votes) {
             return MembershipStatus::Removed(removed.name.to_string());
         }
         if metrics.membership_config.membership().get_node(&hello.from).is_none() {
             return MembershipStatus::Unknown;
         }
+
         let may_move = match self.check_process(hello).await {
-            // A process of an earlier release can only come from an old copy of the disk.
+            // Once every member sends a boot id, a process without one can only come from an old copy of the
+            // disk.
             Ok(()) => hello.boot.is_some() || !state.release.has(Capability::OneProcessPerNode),
             Err(Objection::Busy(_)) => false,
             Err(Objection::Copy { first_addr }) => return MembershipStatus::Copy(first_addr),
         };
-        let fits = (1..=domain::limits::MAX_ADDRESS_BYTES).contains(&cluster_addr.len());
-        if may_move
-            && fits
-            && hello.from != self.id()
-            && self.caller.addresses.announce(hello.from, cluster_addr)
-        {
+
+        let is_valid_addr = (1..=domain::limits::MAX_ADDRESS_BYTES).contains(&cluster_addr.len());
+        let may_announce = may_move && is_valid_addr && hello.from != self.id();
+        if may_announce && self.connector.addresses.announce(hello.from, cluster_addr) {
             self.has_new_address.notify_one();
         }
         MembershipStatus::Member
@@ -160,14 +186,15 @@ impl Store {
 }
 
 impl JoinTicket {
-    /// Asks the token's members about a peer's identity. Without `boot`, they look for no other process.
+    /// Asks the token's members for the standing of a peer. They check whether it is a copy only if `boot` is
+    /// set.
     pub async fn standing_of(
         &self,
         node: NodeId,
         boot: Option<BootId>,
         transport: Arc<dyn Transport>,
     ) -> Standing {
-        let caller = Connector {
+        let connector = Connector {
             transport,
             disk: Arc::new(LocalDisk),
             from: node.0,
@@ -178,14 +205,16 @@ impl JoinTicket {
             connect_timeout: JOIN_STEP_TIMEOUT,
             guest: true,
         };
-        let mut answers = FuturesUnordered::from_iter(self.addrs.iter().map(|addr| ask(&caller, addr, "")));
+
+        let mut answers =
+            FuturesUnordered::from_iter(self.addrs.iter().map(|addr| ask_status(&connector, addr, "")));
         let mut standing = Standing::NoAnswer;
         while let Some(answer) = answers.next().await {
             match answer {
                 Ok((_, MembershipStatus::Member)) => return Standing::Member,
                 Ok((_, MembershipStatus::Removed(_))) => return Standing::Removed,
                 Ok((_, MembershipStatus::Copy(_))) => return Standing::Copy,
-                // This member may only be behind the others.
+                // Keep waiting for other answers, because this member may just be behind.
                 Ok((_, MembershipStatus::Unknown)) => standing = Standing::Stranger,
                 Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
                     standing = Standing::Stranger

@@ -13,19 +13,24 @@ impl Store {
         let members = self.membership();
         let leader = {
             let leadership = members.leadership.borrow();
-            let leader = leadership.leader.as_ref().map(|(id, _)| NodeId(*id));
-            leader.filter(|_| {
-                leadership.is_me || members.observations().powerless_term != Some(leadership.term)
-            })
+            let (leader, _) = leadership.leader.as_ref()?;
+            let is_quorumless =
+                !leadership.is_me && members.observations().quorumless_term == Some(leadership.term);
+            if is_quorumless {
+                return None;
+            }
+            NodeId(*leader)
         };
+
         // A sole voter is its own quorum, so it is never cut off.
-        leader.filter(|_| !members.is_cut_off() || self.status().voters == [NodeId(members.id())])
+        let is_in_contact = !members.is_cut_off() || self.status().voters == [NodeId(members.id())];
+        is_in_contact.then_some(leader)
     }
 
     /// Records that the leader of `term` reported having no quorum. None clears the record. Such a leader
     /// still sends heartbeats, so its followers cannot detect the problem themselves.
     pub fn set_quorumless_term(&self, term: Option<u64>) {
-        self.membership().observations().powerless_term = term;
+        self.membership().observations().quorumless_term = term;
     }
 
     /// Fetches the member list from the leader. Falls back to this node's own list if no leader answers.
@@ -37,8 +42,14 @@ impl Store {
         {
             return members;
         }
-        let mut members = self.membership().list(false);
-        members.iter_mut().for_each(|member| member.role = member.role.max(Role::Voter));
+
+        // No leader has answered, so the last known one is listed as an ordinary voter.
+        let mut members = self.membership().list();
+        for member in &mut members {
+            if member.role == Role::Leader {
+                member.role = Role::Voter;
+            }
+        }
         members.sort_by(|a, b| (a.role, &a.name).cmp(&(b.role, &b.name)));
         members
     }
@@ -47,13 +58,13 @@ impl Store {
     /// leader.
     #[must_use]
     pub fn known_members(&self) -> Vec<Member> {
-        self.membership().list(self.is_leader())
+        if self.is_leader() { self.membership().list_with_progress() } else { self.membership().list() }
     }
 
     /// Returns the reason that `node` gave for refusing this node's last link, if it did.
     #[must_use]
     pub fn refusal_by(&self, node: NodeId) -> Option<String> {
-        self.membership().caller.addresses.refusal(node.0)
+        self.membership().connector.addresses.refusal(node.0)
     }
 
     /// Returns how long a node may go without contact before it counts as cut off.
@@ -99,6 +110,7 @@ impl Store {
         if !self.leadership().borrow().is_me {
             return;
         }
+
         if let Err(error) = self.membership().hand_over(None).await {
             tracing::info!(%error, "failed to hand over leadership before stopping");
         }

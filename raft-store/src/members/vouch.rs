@@ -18,18 +18,26 @@ impl Members {
         let has_leader = self.hears_leader();
         // Do not wait for the lock: the member being asked may not know this node either, and its own query
         // back would deadlock.
-        let Ok(mut known) = self.confirmed_callers.try_lock() else { return false };
-        let caller = (node, name.to_owned());
+        let Ok(mut confirmed) = self.confirmed_callers.try_lock() else { return false };
+
+        let claim = (node, name.to_owned());
         // Accept confirmed callers even once there is a leader. A new leader opens several links, and this
         // node already has leader contact after the first.
-        if known.contains(&caller) || has_leader {
-            return known.contains(&caller);
+        if confirmed.contains(&claim) {
+            return true;
         }
+        // With a leader, this node learns of new members from the log.
+        if has_leader {
+            return false;
+        }
+
         let metrics = self.raft.metrics().borrow_watched().clone();
         let others = metrics.membership_config.nodes().filter(|(id, _)| ![self.id(), node].contains(id));
         let asks = others.map(|(id, address)| async {
-            let mut connection = Connection::new(self.caller.clone(), *id, address.clone());
-            match connection.call(&Request::Members(MembersRequest::List), self.caller.connect_timeout).await
+            let mut connection = Connection::new(self.connector.clone(), *id, address.clone());
+            match connection
+                .call(&Request::Members(MembersRequest::List), self.connector.connect_timeout)
+                .await
             {
                 Ok(Response::Members(MembersReply::Members(members))) => {
                     members.iter().any(|member| member.id.0 == node && member.name == name && !member.leaving)
@@ -37,11 +45,13 @@ impl Members {
                 _ => false,
             }
         });
+
         // One confirmation is enough, because the other members may be offline.
-        let vouched = asks.collect::<FuturesUnordered<_>>().any(|knows| async move { knows }).await;
+        let vouched = asks.collect::<FuturesUnordered<_>>().any(std::future::ready).await;
         if vouched {
-            known.insert(caller);
+            confirmed.insert(claim);
         }
+
         tracing::info!(name, vouched, "checked an unknown caller that claims to be a member");
         vouched
     }

@@ -11,14 +11,25 @@ use parking_lot::Mutex;
 use crate::types::{NodeAddress, TypeConfig};
 use crate::wire::AppendAnswer;
 
-/// The leader's vote at the time of an acknowledgement, and the id of the acknowledged entry.
-type LastAck = Option<(VoteOf<TypeConfig>, LogIdOf<TypeConfig>)>;
+/// An entry that a member has acknowledged.
+#[derive(Debug, Clone, Copy)]
+struct Ack {
+    /// The leader's vote at the time.
+    vote: VoteOf<TypeConfig>,
+    entry: LogIdOf<TypeConfig>,
+}
+
+impl Ack {
+    fn is_older_than(self, other: Self) -> bool {
+        self.vote < other.vote || (self.vote == other.vote && self.entry < other.entry)
+    }
+}
 
 /// Tracks the last entry that one member has acknowledged, across all connections to that member.
 #[derive(Debug)]
 pub(super) struct AcknowledgedEntry {
     member: NodeAddress,
-    last: Mutex<LastAck>,
+    last: Mutex<Option<Ack>>,
     /// Counts detected losses of acknowledged entries. Shared by all members.
     losses: Arc<AtomicU64>,
 }
@@ -39,34 +50,39 @@ impl AcknowledgedEntry {
         Self { member, last: Mutex::default(), losses }
     }
 
+    /// Records what is known about the member before `request` is sent.
     pub(super) fn on_send(&self, request: &AppendEntriesRequest<TypeConfig>) -> SentAppend {
-        let before = self
-            .last
-            .lock()
-            .filter(|(vote, last)| *vote == request.vote && request.prev_log_id <= Some(*last));
+        let known = *self.last.lock();
+        let covering = known.filter(|ack| ack.vote == request.vote && request.prev_log_id <= Some(ack.entry));
+
         let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
-        SentAppend { vote: request.vote, last, promised: before.map(|(_, last)| last) }
+        SentAppend { vote: request.vote, last, promised: covering.map(|ack| ack.entry) }
     }
 
+    /// Records a new acknowledgement, or reports a loss if the member denies an earlier one.
     pub(super) fn on_response(&self, sent: &SentAppend, response: &AppendAnswer) {
         let mut known = self.last.lock();
-        match (response, sent.last, sent.promised) {
-            (AppendAnswer::Success, Some(last), _)
-                if known
-                    .is_none_or(|(vote, before)| vote < sent.vote || vote == sent.vote && before < last) =>
-            {
-                *known = Some((sent.vote, last));
+        match response {
+            AppendAnswer::Success => {
+                let Some(entry) = sent.last else { return };
+                let ack = Ack { vote: sent.vote, entry };
+                if known.is_none_or(|known| known.is_older_than(ack)) {
+                    *known = Some(ack);
+                }
             }
-            // Clear the acknowledgement, so that concurrent requests report the same loss only once.
-            (AppendAnswer::Conflict, _, Some(promised)) if known.take().is_some() => {
-                self.losses.fetch_add(1, Ordering::Relaxed);
-                tracing::error!(
-                    node = %self.member,
-                    acknowledged = promised.index,
-                    "a member has lost entries that it had acknowledged; sending them again. Check its disk"
-                );
+            AppendAnswer::Conflict => {
+                let Some(promised) = sent.promised else { return };
+                // Clear the acknowledgement, so that concurrent requests report the same loss only once.
+                if known.take().is_some() {
+                    self.losses.fetch_add(1, Ordering::Relaxed);
+                    tracing::error!(
+                        node = %self.member,
+                        acknowledged = promised.index,
+                        "a member has lost entries that it had acknowledged; sending them again. Check its disk"
+                    );
+                }
             }
-            _ => {}
+            AppendAnswer::PartialSuccess(_) | AppendAnswer::HigherVote(_) => {}
         }
     }
 }

@@ -43,6 +43,8 @@ pub(crate) async fn run(quarantine: Quarantine, doubt: LogDoubt, members: Arc<Me
             tokio::time::sleep(members.timings.election * REMINDER_ELECTION_TIMEOUTS).await;
         }
     };
+
+    // `remind` never ends. It repeats the error in the log for as long as the inquiry takes.
     let inquiry = Inquiry { quarantine: &quarantine, members: &members, log: &log };
     tokio::select! {
         biased;
@@ -64,58 +66,72 @@ impl Inquiry<'_> {
     async fn run(&self, doubt: LogDoubt) -> io::Result<()> {
         let raft = &self.members.raft;
         let timings = self.members.timings;
+
         // This node may have cast a vote and lost the record. Wait until that election must have ended.
         tokio::time::sleep(timings.election).await;
-        let bound = self.find_target().await;
-        self.adopt_term(bound.term).await?;
-        let needed = bound.last.max(doubt.last_known_entry());
+        let target = self.find_target().await;
+        self.adopt_term(target.term).await?;
+
+        let needed = target.last.max(doubt.last_known_entry());
         self.quarantine.enter(Stage::CatchingUp(needed));
         while self.log.last() < needed {
             tokio::time::sleep(timings.heartbeat).await;
         }
+
         self.log.clear_doubt().await?;
         self.quarantine.end();
         raft.runtime_config().elect(true);
         Ok(())
     }
 
+    /// Asks the other nodes for their term and last entry, until enough of them have answered.
     async fn find_target(&self) -> RecoveryTarget {
-        let me = self.members.caller.from;
-        let own = Arc::clone(&self.members.raft.metrics().borrow_watched().membership_config);
-        let mut nodes: BTreeMap<_, _> = own.nodes().map(|(id, node)| (*id, node.clone())).collect();
+        let me = self.members.connector.from;
+        let own_membership = Arc::clone(&self.members.raft.metrics().borrow_watched().membership_config);
+        let mut nodes: BTreeMap<_, _> =
+            own_membership.nodes().map(|(id, node)| (*id, node.clone())).collect();
+
         loop {
             let others = nodes.iter().filter(|(id, _)| **id != me);
-            let asks = others.map(|(id, node)| async move { Some((*id, self.ask(*id, node).await?)) });
+            let asks = others.map(|(id, node)| async move { Some((*id, self.ask_status(*id, node).await?)) });
             let answers: BTreeMap<_, _> =
                 futures::future::join_all(asks).await.into_iter().flatten().collect();
+
             // The lost entries may have changed the voters, so use the voter list of the most complete log.
-            let best = answers.iter().max_by_key(|(_, answer)| answer.last);
-            let voters = match best.filter(|(_, answer)| answer.last > self.log.last()) {
+            let most_complete = answers.iter().max_by_key(|(_, answer)| answer.last);
+            let voters = match most_complete.filter(|(_, answer)| answer.last > self.log.last()) {
                 Some((id, _)) => self.voters_known_to(*id, &mut nodes).await,
-                None => Some(own.voter_ids().collect()),
+                None => Some(own_membership.voter_ids().collect()),
             };
+
             if let Some(voters) = voters {
                 let learners = needed_learners(me, &voters, nodes.keys().copied());
-                if let Some(bound) = recovery_target(me, &voters, &answers)
+                if let Some(target) = recovery_target(me, &voters, &answers)
                     && learners.iter().all(|id| answers.contains_key(id))
                 {
-                    return bound;
+                    return target;
                 }
+
                 let silent =
                     voters.iter().chain(&learners).filter(|id| **id != me && !answers.contains_key(id));
                 let names = silent.filter_map(|id| nodes.get(id)).map(|node| node.name.clone());
                 self.quarantine.enter(Stage::Asking(names.collect()));
             }
+
             tokio::time::sleep(self.members.timings.election).await;
         }
     }
 
+    /// Sends one request on a new link. Returns None after any error.
     async fn call(&self, id: u64, node: &NodeAddress, request: &Request) -> Option<Response> {
-        let caller = &self.members.caller;
-        Connection::new(caller.clone(), id, node.clone()).call(request, caller.connect_timeout).await.ok()
+        let connector = &self.members.connector;
+        Connection::new(connector.clone(), id, node.clone())
+            .call(request, connector.connect_timeout)
+            .await
+            .ok()
     }
 
-    async fn ask(&self, id: u64, node: &NodeAddress) -> Option<VoterStatus> {
+    async fn ask_status(&self, id: u64, node: &NodeAddress) -> Option<VoterStatus> {
         let (response, is_healthy) = match self.call(id, node, &Request::PreVote(status_query())).await? {
             Response::Vote(response) => (response, true),
             Response::InQuarantine(response) => (response, false),
@@ -132,8 +148,10 @@ impl Inquiry<'_> {
     ) -> Option<BTreeSet<u64>> {
         let response = self.call(id, nodes.get(&id)?, &Request::Members(MembersRequest::List)).await?;
         let Response::Members(MembersReply::Members(members)) = response else { return None };
+
         let mut voters = BTreeSet::new();
-        for member in members.into_iter().filter(|member| matches!(member.role, Role::Leader | Role::Voter)) {
+        let voting = members.into_iter().filter(|member| matches!(member.role, Role::Leader | Role::Voter));
+        for member in voting {
             voters.insert(member.id.0);
             nodes.insert(member.id.0, NodeAddress { name: member.name, cluster_addr: member.cluster_addr });
         }

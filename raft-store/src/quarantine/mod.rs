@@ -18,6 +18,7 @@ pub(crate) use inquiry::{is_status_query, run, status_query};
 use crate::log::LogDoubt;
 use crate::types::TypeConfig;
 
+/// The id of a log's last entry, or None for an empty log. A greater value means a more complete log.
 type LastEntry = Option<LogIdOf<TypeConfig>>;
 
 /// Repair instructions that are appended to every error about damaged node data.
@@ -32,6 +33,7 @@ pub struct Quarantine(Arc<Mutex<Inner>>);
 
 #[derive(Debug, Default)]
 struct Inner {
+    /// Why the node is in quarantine, and how far it has come. None if it is not in quarantine.
     stage: Option<(LogDoubt, Stage)>,
     /// The highest commit index that a leader has sent. Every valid candidate has that entry, so requiring it
     /// is safe, and it protects a node that has not noticed its own data loss.
@@ -73,16 +75,18 @@ impl Quarantine {
         }
     }
 
+    /// Records the commit index of a leader's append request.
     pub fn note_committed(&self, committed: LastEntry) {
         let mut inner = self.0.lock();
         inner.committed = inner.committed.max(committed);
     }
 
     /// Returns a message for operators that says why this node is in quarantine and what to do. None if it is
-    /// not.
+    /// not. `has_moved` says whether this node's address has changed.
     pub(crate) fn explain(&self, has_moved: bool) -> Option<String> {
         let inner = self.0.lock();
         let (doubt, stage) = inner.stage.as_ref()?;
+
         let waits_for = match stage {
             Stage::Asking(silent) if silent.is_empty() => "the other voters".to_owned(),
             Stage::Asking(silent) => format!("an answer from {}", silent.join(", ")),
@@ -90,15 +94,18 @@ impl Quarantine {
                 format!("a leader to send it entry {}", needed.map_or(0, |needed| needed.index))
             }
         };
+
         let advice = if has_moved && matches!(stage, Stage::Asking(_)) {
             "This node has a new address; if the others have new ones too, list those in cluster.seeds"
         } else {
             "If that never comes, run `troupe cluster reseed --config FILE` here, or `troupe cluster recover --config \
              FILE` if the cluster has no leader"
         };
+
         Some(format!("this node is in quarantine: {doubt}. It waits for {waits_for}. {advice}"))
     }
 
+    /// Moves on to another stage, unless the quarantine has ended.
     fn enter(&self, next: Stage) {
         if let Some((_, stage)) = &mut self.0.lock().stage {
             *stage = next;

@@ -40,16 +40,26 @@ pub fn recovery_target(
 ) -> Option<RecoveryTarget> {
     // If every voter has answered, no information is missing.
     let all_answered = voters.iter().all(|id| *id == me || answers.contains_key(id));
+
     // A majority of healthy voters overlaps every quorum that this node was part of.
-    let sound = voters.iter().filter(|id| answers.get(id).is_some_and(|answer| answer.is_healthy));
-    let has_majority = sound.count() > voters.len() / 2;
+    let healthy = voters.iter().filter(|id| answers.get(id).is_some_and(|answer| answer.is_healthy));
+    let has_majority = healthy.count() > voters.len() / 2;
+
     // The leader must answer too: it may still count this node's acknowledgement of entries that no other
     // follower has.
-    let elected = answers.values().filter(|answer| answer.vote.committed).map(|answer| answer.vote.leader_id);
-    let leader = elected.max_by_key(|leader| leader.term).map(|leader| leader.voted_for);
-    let has_leader = leader.is_none_or(|leader| leader == me || answers.contains_key(&leader));
-    (all_answered || has_majority && has_leader).then(|| RecoveryTarget {
+    let leader_answered =
+        latest_leader(answers).is_none_or(|leader| leader == me || answers.contains_key(&leader));
+
+    let is_enough = all_answered || (has_majority && leader_answered);
+    is_enough.then(|| RecoveryTarget {
         term: answers.values().map(|answer| answer.vote.leader_id.term).max().unwrap_or(0),
         last: answers.values().map(|answer| answer.last).max().flatten(),
     })
+}
+
+/// Returns the leader of the highest term among the answers. A vote is `committed` once its candidate has
+/// won.
+fn latest_leader(answers: &BTreeMap<u64, VoterStatus>) -> Option<u64> {
+    let elected = answers.values().filter(|answer| answer.vote.committed).map(|answer| answer.vote.leader_id);
+    elected.max_by_key(|leader| leader.term).map(|leader| leader.voted_for)
 }

@@ -33,19 +33,22 @@ impl Server {
     pub(super) async fn refusal_reason(&self, hello: &Hello, link: &Channel) -> Option<String> {
         let from = hello.from;
         let peer = &link.peer;
-        let refusal = self.check_greeting(hello, peer);
-        if refusal.is_some() {
-            return refusal;
+        if let Some(refusal) = self.check_greeting(hello, peer) {
+            return Some(refusal);
         }
+
         // Look for a member with the caller's name but another id. The caller may have replaced that member
         // while this node was offline.
         let same_name = self.find_member(|id, name| id != from && name == peer);
-        if hello.target.is_none() {
+        let is_guest = hello.target.is_none();
+        if is_guest {
             return same_name.map(|(id, name)| identity_mismatch(from, peer, id, &name));
         }
+
         if self.is_known_member(from, peer) || self.members.is_confirmed_member(from, peer).await {
             return self.members.check_link(hello).await.err().map(|objection| objection.to_string());
         }
+
         let who = match same_name {
             Some((id, _)) => format!(
                 "you are node {from:016x} with the certificate of {peer}, but {peer} is node {id:016x}"
@@ -63,7 +66,7 @@ impl Server {
     /// Returns a refusal if the greeting names the wrong cluster or target, comes from a removed node, or
     /// uses another member's id.
     fn check_greeting(&self, hello: &Hello, peer: &str) -> Option<String> {
-        if let (Some(theirs), Some(ours)) = (hello.cluster, self.members.caller.cluster())
+        if let (Some(theirs), Some(ours)) = (hello.cluster, self.members.connector.cluster())
             && theirs != ours
         {
             return Some(format!(
@@ -71,9 +74,11 @@ impl Server {
                  `troupe cluster reseed --config FILE` on each node of the old cluster"
             ));
         }
+
         if let Some(target) = hello.target.filter(|target| *target != self.me.node) {
             return Some(format!("this is node {:016x}, not node {target:016x}", self.me.node));
         }
+
         // A node without a log accepts only its fellow founders, or the cluster that admitted it. A call from
         // any other cluster means that a node with this id once had a log and lost it.
         let is_new = {
@@ -83,19 +88,22 @@ impl Server {
             let metrics = metrics.borrow_watched();
             metrics.last_log_index.is_none() && metrics.current_term == 0
         };
-        if is_new && hello.cluster.is_some() && hello.target.is_some() && !self.expects_caller(hello.from) {
+        let calls_as_member = hello.cluster.is_some() && hello.target.is_some();
+        if is_new && calls_as_member && !self.expects_caller(hello.from) {
             return Some(format!(
                 "this node, {:016x}, is new and has no log; if it had one it may not come back under its id: \
                  `troupe cluster remove {}`, then there `troupe node --join TOKEN` with an empty data directory",
                 self.me.node, self.me.name
             ));
         }
+
         // A removed node may still connect as a guest (without a target) to learn of its removal.
         if hello.target.is_some() && self.was_removed(hello.from) {
             return Some(format!("node {:016x} was removed from this cluster", hello.from));
         }
-        let other = self.find_member(|id, name| id == hello.from && name != peer);
-        other.map(|(id, name)| identity_mismatch(hello.from, peer, id, &name))
+
+        let same_id = self.find_member(|id, name| id == hello.from && name != peer);
+        same_id.map(|(id, name)| identity_mismatch(hello.from, peer, id, &name))
     }
 
     /// Returns the id and name of the first Raft member or admitted node that matches.
@@ -103,8 +111,10 @@ impl Server {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let state = &self.view.current().state;
+
         let in_raft = metrics.membership_config.nodes().map(|(id, node)| (*id, node.name.as_str()));
         let admitted = state.admitted.iter().map(|(id, admission)| (id.0, admission.name.as_str()));
+
         in_raft.chain(admitted).find(|(id, name)| matches(*id, name)).map(|(id, name)| (id, name.to_owned()))
     }
 
@@ -121,47 +131,52 @@ impl Server {
         let metrics = metrics.borrow_watched();
         let membership = metrics.membership_config.membership();
         let state = &self.view.current().state;
+
         let in_raft = membership.get_node(&from).is_some_and(|node| node.name == peer);
         let admitted = || state.admitted.get(&NodeId(from)).is_some_and(|node| node.name.as_str() == peer);
+
         // A node that is catching up may have only early entries, from before the caller became a member.
         // Accept expected callers until this node's own admission has arrived.
         let me = self.me.node;
         let knows_itself = membership.get_node(&me).is_some() || state.admitted.contains(&NodeId(me));
+
         in_raft || admitted() || (!knows_itself && self.expects_caller(from))
     }
 
     /// Whether a node without a log should accept the caller. It accepts fellow founders. After joining with
     /// a token it accepts any caller, because it does not know the members yet.
     fn expects_caller(&self, from: u64) -> bool {
-        self.members.caller.joined.0.is_some() || self.founders.borrow().contains(&from)
+        self.members.connector.joined.0.is_some() || self.founders.borrow().contains(&from)
     }
 
     /// Proposes commands that another node or client forwarded. Logs and counts the denied commands.
     pub(super) async fn propose(
         &self,
-        source: CommandOrigin,
+        origin: CommandOrigin,
         groups: Vec<CommandGroup>,
         link: &Channel,
     ) -> Vec<ProposalResult> {
         // Time out before the sender does, so that the sender still receives the results.
         let deadline = Instant::now() + self.propose_timeout * 9 / 10;
         let space = *self.space.borrow();
-        let raft = &self.raft;
-        let view = &self.view;
-        let clock = &*self.clock;
-        let answers = proposer::write(raft, view, clock, space, source, groups, deadline).await;
-        let denied = answers.iter().filter_map(|answer| match answer {
-            ProposalResult::Denied(why) => Some(why),
-            _ => None,
-        });
-        let count = denied.clone().count() as u64;
-        if let Some(why) = denied.into_iter().next() {
+        let answers =
+            proposer::write(&self.raft, &self.view, &self.clock, space, origin, groups, deadline).await;
+
+        let mut denials = Vec::new();
+        for answer in &answers {
+            if let ProposalResult::Denied(why) = answer {
+                denials.push(why);
+            }
+        }
+        if let Some(&why) = denials.first() {
+            let count = denials.len() as u64;
             metrics::counter!(REFUSED_PROPOSALS).increment(count);
             tracing::warn!(
                 peer = %link.peer, remote = %link.remote, count, why,
                 "refused commands of another process"
             );
         }
+
         answers
     }
 
@@ -173,8 +188,9 @@ impl Server {
         commands: Vec<Arc<Command>>,
         link: &Channel,
     ) -> Vec<ProposalResult> {
-        let mut answers =
-            self.propose(CommandOrigin::Member(NodeId(from)), vec![(None, commands)], link).await;
+        let groups = vec![(None, commands)];
+        let mut answers = self.propose(CommandOrigin::Member(NodeId(from)), groups, link).await;
+
         for answer in &mut answers {
             if matches!(answer, ProposalResult::Denied(_)) {
                 *answer = ProposalResult::NotLeader;

@@ -16,11 +16,14 @@ use crate::transport::Channel;
 use crate::types::TypeConfig;
 use crate::wire::{self, Response};
 
+/// A snapshot whose transfer has begun.
 struct PartialSnapshot {
     meta: SnapshotMetaOf<TypeConfig>,
+    /// The announced size of the whole file.
     bytes: u64,
     file: TemporarySnapshot,
-    got: u64,
+    /// How many bytes have been written to the file.
+    received: u64,
 }
 
 /// Receives snapshots, and keeps at most one partial file for resuming an interrupted transfer.
@@ -46,14 +49,17 @@ impl SnapshotReceiver {
         bytes: u64,
         link: &mut Channel,
     ) -> io::Result<TemporarySnapshot> {
-        let same = |partial: &PartialSnapshot| partial.meta == *meta && partial.bytes == bytes;
-        let mut partial = match self.replace_partial(None).filter(same) {
+        let is_same = |partial: &PartialSnapshot| partial.meta == *meta && partial.bytes == bytes;
+        let mut partial = match self.replace_partial(None).filter(is_same) {
             Some(partial) => partial,
-            None => PartialSnapshot { meta: meta.clone(), bytes, file: self.snapshots.temporary()?, got: 0 },
+            None => {
+                PartialSnapshot { meta: meta.clone(), bytes, file: self.snapshots.temporary()?, received: 0 }
+            }
         };
-        if partial.got > 0 {
-            tracing::info!(got = partial.got, bytes, "resuming an interrupted snapshot transfer");
+        if partial.received > 0 {
+            tracing::info!(got = partial.received, bytes, "resuming an interrupted snapshot transfer");
         }
+
         match self.fill(&mut partial, link).await {
             Ok(()) => Ok(partial.file),
             Err(error) => {
@@ -63,20 +69,24 @@ impl SnapshotReceiver {
         }
     }
 
+    /// Receives the missing chunks into the file.
     async fn fill(&self, partial: &mut PartialSnapshot, link: &mut Channel) -> io::Result<()> {
-        wire::send(&mut link.stream, &Response::SnapshotFrom(partial.got)).await?;
-        while partial.got < partial.bytes {
+        wire::send(&mut link.stream, &Response::SnapshotFrom(partial.received)).await?;
+
+        while partial.received < partial.bytes {
             let chunk = tokio::time::timeout(PEER_TIMEOUT, wire::receive_raw(&mut link.stream))
                 .await
                 .map_err(|_| peer_timeout("rest of the snapshot"))??;
-            let file = Arc::clone(&partial.file.file);
-            let at = partial.got;
+
+            let offset = partial.received;
             let length = chunk.len() as u64;
-            if length == 0 || length > partial.bytes - at {
+            if length == 0 || length > partial.bytes - offset {
                 return Err(io::Error::other("the snapshot is longer than announced"));
             }
-            blocking(&**self.snapshots.disk(), move || file.write_all_at(&chunk, at)).await?;
-            partial.got += length;
+
+            let file = Arc::clone(&partial.file.file);
+            blocking(&**self.snapshots.disk(), move || file.write_all_at(&chunk, offset)).await?;
+            partial.received += length;
         }
         Ok(())
     }

@@ -41,7 +41,7 @@ fn a_frame_of_a_later_version_is_no_damage() {
     bytes[3] = b'2';
     let crc = header_crc(&bytes[..20], 100);
     bytes[20..HEADER_BYTES].copy_from_slice(&crc.to_le_bytes());
-    assert_eq!(scan(&bytes, 0, 100), FrameScan::Later);
+    assert_eq!(scan(&bytes, 0, 100), FrameScan::NewerFormat);
 }
 
 #[test]
