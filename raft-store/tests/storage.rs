@@ -187,7 +187,11 @@ async fn a_flipped_byte_before_the_tail_is_refused() -> Result {
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
     fs::write(&chunk, bytes)?;
-    assert!(open(&flipped).is_err(), "a damaged log was opened");
+
+    let error = open(&flipped).err().ok_or("a damaged log was opened")?;
+    assert_eq!(error.kind(), std::io::ErrorKind::InvalidData, "{error}");
+    let message = error.to_string();
+    assert!(message.contains("is damaged") && message.contains("the checksum does not match"), "{message}");
     Ok(())
 }
 
@@ -231,7 +235,9 @@ async fn a_snapshot_brings_the_state_back_and_to_another_node() -> Result {
         last_log_id: Some(LogId::new_term_index(1, 19)),
         ..snapshot.meta.clone()
     };
-    assert!(other.install_snapshot(&announced, snapshot.snapshot.clone()).await.is_err());
+    let installed = other.install_snapshot(&announced, snapshot.snapshot.clone()).await;
+    let error = installed.err().ok_or("another snapshot than the announced one was installed")?;
+    assert!(error.to_string().ends_with("was announced"), "{error}");
     assert!(other.get_current_snapshot().await?.is_none());
     assert_eq!(other.view().current().index, 0);
     other.install_snapshot(&snapshot.meta, snapshot.snapshot).await?;
@@ -257,10 +263,12 @@ async fn no_byte_of_a_snapshot_can_change_unnoticed() -> Result {
     }
     for cut in (0..good.len()).step_by(7) {
         fs::write(&snapshot.snapshot.path, &good[..cut])?;
-        assert!(StateMachine::open(disk(), dir.path()).is_err(), "cut at {cut} unnoticed");
+        let error = StateMachine::open(disk(), dir.path()).err().ok_or(format!("cut at {cut} unnoticed"))?;
+        assert!(error.to_string().contains("is damaged: unexpected end of file"), "cut at {cut}: {error}");
     }
     fs::write(&snapshot.snapshot.path, [&good[..], b"x"].concat())?;
-    assert!(StateMachine::open(disk(), dir.path()).is_err(), "a byte behind the end unnoticed");
+    let error = StateMachine::open(disk(), dir.path()).err().ok_or("a byte behind the end unnoticed")?;
+    assert!(error.to_string().contains("is damaged: there is data after its end"), "{error}");
     fs::write(&snapshot.snapshot.path, good)?;
     StateMachine::open(disk(), dir.path())?;
     Ok(())

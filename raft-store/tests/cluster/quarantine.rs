@@ -4,8 +4,8 @@ use std::fs::{self, OpenOptions};
 use std::path::Path;
 
 use domain::{Timestamp, TokenId};
-use raft_store::NodeAddress;
 use raft_store::recovery::Recovery;
+use raft_store::{NodeAddress, ProposeError};
 
 use super::nodes::{Nodes, Result};
 use super::token;
@@ -99,7 +99,7 @@ async fn elects_no_leader_without_the_entries(lose: fn(&Path, &Path) -> Result, 
     let explains =
         |said: String| said.contains(why) && said.contains(&waits) && said.contains("troupe cluster");
     nodes.sees(loser, "whom it needs", |store| store.quarantine().is_some_and(explains)).await?;
-    assert!(nodes.store(behind).propose(token(1)).await.is_err());
+    assert_eq!(nodes.store(behind).propose(token(1)).await, Err(ProposeError::Unavailable));
     assert!(nodes.stores().all(|store| !store.leadership().borrow().is_me));
     nodes.start(holder).await?;
     until_released(&nodes, loser).await?;

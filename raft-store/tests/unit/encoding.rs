@@ -11,7 +11,7 @@ use openraft::raft::{
     VoteResponse,
 };
 use openraft::{EntryPayload, Membership as RaftMembership};
-use raft_store::internals::encoding::{Encodable, Membership, Vote};
+use raft_store::internals::encoding::{Encodable, InvalidRecord, Membership, Vote};
 use raft_store::internals::wire::{AppendAnswer, Request, Response};
 use raft_store::{NodeAddress, Proposal, TypeConfig};
 use state_machine::{Command, Entry};
@@ -135,6 +135,7 @@ fn what_cannot_be_is_refused() {
         codec::decode::<Membership>(&bytes, 100).map(RaftMembership::from_encoded)
     };
     let nobody = Membership { voters: vec![BTreeSet::from([1])], nodes: BTreeMap::new() };
-    assert!(matches!(read(&nobody), Ok(Err(_))), "a voter without an address");
-    assert!(VoteOf::<TypeConfig>::from_encoded(Vote { term: 1, voted_for: None, committed: false }).is_err());
+    assert!(matches!(read(&nobody), Ok(Err(InvalidRecord::Membership(_)))), "a voter without an address");
+    let vote = VoteOf::<TypeConfig>::from_encoded(Vote { term: 1, voted_for: None, committed: false });
+    assert!(matches!(vote, Err(InvalidRecord::VoteWithoutNode)), "{vote:?}");
 }

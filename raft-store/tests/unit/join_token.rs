@@ -13,20 +13,21 @@ fn join_token_round_trips_and_garbage_is_refused() {
     assert!(!format!("{ticket:?}").contains("0707"));
     let long = format!("{text},{}", "x".repeat(MAX_BYTES));
     let many = format!("{text},a:1,b:1,c:1,d:1");
-    for bad in [
-        "",
-        "troupe_0123",
-        "troupe-join",
-        "troupe-join.07.ab.h:1",
-        &text[..text.len() - 30],
-        &text.replace("07", "zz"),
-        &text.replace("abab", "ab"),
-        &text.replace(":7071", ""),
-        &text.replace(":7071", ":0"),
-        &long,
-        &many,
-        "troupe-join.ü.ü.h:1",
+    for (bad, why) in [
+        ("", "does not begin"),
+        ("troupe_0123", "does not begin"),
+        ("troupe-join", "its secret"),
+        ("troupe-join.07.ab.h:1", "its secret"),
+        (&text[..text.len() - 30], "its fingerprint"),
+        (&text.replace("07", "zz"), "its secret"),
+        (&text.replace("abab", "ab"), "its fingerprint"),
+        (&text.replace(":7071", ""), "one to five addresses"),
+        (&text.replace(":7071", ":0"), "one to five addresses"),
+        (&long, "too long"),
+        (&many, "one to five addresses"),
+        ("troupe-join.ü.ü.h:1", "its secret"),
     ] {
-        assert!(bad.parse::<JoinTicket>().is_err(), "{bad}");
+        let error = bad.parse::<JoinTicket>().expect_err(bad);
+        assert!(error.to_string().contains(why), "{bad}: {error}");
     }
 }

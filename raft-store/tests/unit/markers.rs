@@ -23,6 +23,7 @@ fn what_was_seen_is_remembered() -> io::Result<()> {
         (vec![1, u64::MAX], true)
     );
     std::fs::write(dir.path().join(FOUNDERS_FILE), "x\n")?;
-    assert!(load_founders(&LocalDisk, dir.path()).is_err());
+    let error = load_founders(&LocalDisk, dir.path()).expect_err("x is no id");
+    assert!(error.to_string().starts_with("invalid node id in begins"), "{error}");
     Ok(())
 }

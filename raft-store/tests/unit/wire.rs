@@ -11,5 +11,8 @@ async fn malformed_and_truncated_frames_are_errors() {
     let mut cut: &[u8] = &[9, 0, 0, 0, 1, 2];
     assert_eq!(receive_raw(&mut cut).await.map_err(|e| e.kind()), Err(io::ErrorKind::UnexpectedEof));
     let mut garbage: &[u8] = &[2, 0, 0, 0, 1, 250];
-    assert!(receive::<Request>(&mut garbage).await.is_err());
+    assert_eq!(
+        receive::<Request>(&mut garbage).await.err().map(|e| e.kind()),
+        Some(io::ErrorKind::InvalidData)
+    );
 }

@@ -1,6 +1,7 @@
 //! Tests snapshots over a real link, good and bad ones. A bad snapshot is answered with an error, is not
 //! installed, and does not stop the node.
 
+use std::io::ErrorKind;
 use std::sync::Arc;
 
 use domain::{ClusterId, Timestamp, TokenId};
@@ -63,6 +64,14 @@ impl Receiver {
         assert_eq!(self.node.store.state().tokens.iter().count(), 0);
         assert_eq!(self.node.store.status().fatal, None);
     }
+}
+
+/// Checks that the other side closes the link without an answer.
+async fn expect_closed(link: &mut Channel) -> Result {
+    let end = tokio::time::timeout(PEER_TIMEOUT, wire::receive_raw(&mut link.stream)).await?;
+    let error = end.err().ok_or("an answer to an incomplete snapshot")?;
+    assert!(matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset), "{error}");
+    Ok(())
 }
 
 /// A snapshot made by another node, of a cluster with one token.
@@ -133,8 +142,7 @@ async fn a_snapshot_goes_on_where_its_link_broke_off() -> Result {
     wire::send_raw(&mut link.stream, &good[..half]).await?;
     link.stream.shutdown().await?;
     // Once the other side closes the link, it has noticed the end and kept what it received.
-    let end = tokio::time::timeout(PEER_TIMEOUT, wire::receive_raw(&mut link.stream)).await?;
-    assert!(end.is_err(), "an answer to half a snapshot");
+    expect_closed(&mut link).await?;
 
     // Another snapshot starts from the beginning and replaces the incomplete one.
     let other =
@@ -142,13 +150,13 @@ async fn a_snapshot_goes_on_where_its_link_broke_off() -> Result {
     let (mut link, from) = receiver.announce(&other, bytes).await?;
     assert_eq!(from, 0);
     link.stream.shutdown().await?;
-    assert!(tokio::time::timeout(PEER_TIMEOUT, wire::receive_raw(&mut link.stream)).await?.is_err());
+    expect_closed(&mut link).await?;
 
     let (mut link, from) = receiver.announce(&meta, bytes).await?;
     assert_eq!(from, 0);
     wire::send_raw(&mut link.stream, &good[..half]).await?;
     link.stream.shutdown().await?;
-    assert!(tokio::time::timeout(PEER_TIMEOUT, wire::receive_raw(&mut link.stream)).await?.is_err());
+    expect_closed(&mut link).await?;
     let (mut link, from) = receiver.announce(&meta, bytes).await?;
     assert_eq!(from, half as u64);
     wire::send_raw(&mut link.stream, &good[half..]).await?;
