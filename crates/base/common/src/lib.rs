@@ -10,6 +10,7 @@ pub mod path;
 pub mod pattern;
 pub mod resolv_conf;
 pub mod retry_after;
+pub mod shell;
 pub mod size;
 pub mod system;
 pub mod tasks;
