@@ -200,6 +200,7 @@ impl Class {
 #[cfg(test)]
 mod tests {
     use super::Dialect::{Owner, Prefix, Ref, Workflow};
+    use super::Error;
 
     #[test]
     fn each_dialect_has_its_own_special_characters() {
@@ -222,8 +223,18 @@ mod tests {
 
     #[test]
     fn invalid_pattern_is_refused_and_matches_nothing() {
-        for pattern in ["+", "a??", "*+", "a[b", "[]", "[é]", "[z-a]", "a\\"] {
-            assert!(Workflow.check(pattern).is_err() && !Workflow.matches(pattern, pattern), "{pattern}");
+        for (pattern, error) in [
+            ("+", Error::NothingToRepeat('+')),
+            ("a??", Error::NothingToRepeat('?')),
+            ("*+", Error::NothingToRepeat('+')),
+            ("a[b", Error::UnclosedSet),
+            ("[]", Error::InvalidSet),
+            ("[é]", Error::InvalidSet),
+            ("[z-a]", Error::ReversedRange),
+            ("a\\", Error::TrailingEscape),
+        ] {
+            assert_eq!(Workflow.check(pattern), Err(error), "{pattern}");
+            assert!(!Workflow.matches(pattern, pattern), "{pattern}");
         }
     }
 

@@ -33,7 +33,8 @@ async fn read_is_conditional_for_the_token_that_has_the_answer() -> Result {
         server.set("GET /user", 304, &[], &json!({}));
         assert_eq!(api.account().await?.name, name);
     }
-    assert!(ForgeApi { token: "second", ..api }.account().await.is_err());
+    let unknown = ForgeApi { token: "second", ..api }.account().await;
+    assert!(matches!(&unknown, Err(Error::Invalid(why)) if why.contains("answered 304")), "{unknown:?}");
     server.set("GET /user", 401, &[], &json!({}));
     assert!(matches!(api.account().await, Err(Error::Rejected(_))));
     assert_eq!(server.sent_etags(), ["", "ann", "ann", "renamed", "", "renamed"]);

@@ -270,23 +270,24 @@ mod tests {
 
     #[test]
     fn dangerous_urls_are_refused() {
-        for bad in [
-            "ext::sh -c touch% /tmp/x",
-            "ext::sh",
-            "file:///etc/passwd",
-            "/srv/git/x",
-            "-oProxyCommand=x",
-            "--upload-pack=x",
-            "ssh://-oProxyCommand=x/y",
-            "ssh://-l@host/y",
-            "https://host/-x",
-            "ftp://host/x",
-            "https://",
-            "https://host/x\n",
-            "fd::17",
-            "https://host/x?y=1",
+        for (bad, reason) in [
+            ("ext::sh -c touch% /tmp/x", "its text contains spaces"),
+            ("ext::sh", "the scheme \"ext::\""),
+            ("file:///etc/passwd", "the scheme \"file\""),
+            ("/srv/git/x", "not a URL"),
+            ("-oProxyCommand=x", "its text begins with -"),
+            ("--upload-pack=x", "its text begins with -"),
+            ("ssh://-oProxyCommand=x/y", "its host or user begins with -"),
+            ("ssh://-l@host/y", "its host or user begins with -"),
+            ("https://host/-x", "its path begins with -"),
+            ("ftp://host/x", "the scheme \"ftp\""),
+            ("https://", "not a URL"),
+            ("https://host/x\n", "its text contains spaces or control characters"),
+            ("fd::17", "the scheme \"fd::\""),
+            ("https://host/x?y=1", "its query is not allowed"),
         ] {
-            assert!(CloneUrl::parse(bad).is_err(), "{bad:?} was accepted");
+            let error = CloneUrl::parse(bad).expect_err(bad).to_string();
+            assert!(error.starts_with(reason), "{bad:?}: {error}");
         }
     }
 
@@ -323,7 +324,8 @@ mod tests {
             assert!(error.contains("scheme") && !error.contains("t0k"), "{error}");
         }
         for url in ["https://h/o/r", "git://h/o/r"] {
-            assert!(CloneUrl::parse(url)?.with_key("k").is_err(), "{url}");
+            let refused = CloneUrl::parse(url)?.with_key("k");
+            assert!(matches!(refused, Err(InvalidCloneUrl::Part { part: "scheme", .. })), "{url}");
         }
         let url = CloneUrl::parse("git@h:o/r.git")?.with_key("a\r\nb")?;
         assert!(matches!(url.credentials(), Credentials::Key(key) if key == "a\nb\n"));

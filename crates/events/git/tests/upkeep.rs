@@ -161,7 +161,8 @@ async fn outage_and_false_alarm_leave_a_mirror_whole() -> Result {
     server.stop()?;
     // Git calls a commit that was never fetched a bad object.
     assert!(!node.mirrors.was_tip_of(REPO, &known, &unknown).await);
-    assert!(build(&node, &server, &unknown).await.is_err());
+    let outage = build(&node, &server, &unknown).await.err().ok_or("the server must be down")?;
+    assert!(outage.to_string().starts_with("git fetch failed"), "{outage}");
     assert_eq!(build(&node, &server, &known).await?, "known");
     Ok(())
 }
@@ -188,6 +189,7 @@ async fn eviction_spares_a_mirror_in_use_and_keeps_orphans_until_they_expire() -
 
     evict().await?;
     node.mirrors.expire_saved_commits(&only_mirror(&node).await?, Duration::ZERO).await?;
-    assert!(build(&node, &server, &orphan).await.is_err(), "the server must not have the orphan");
+    let lost = build(&node, &server, &orphan).await.err().ok_or("the server must not have the orphan")?;
+    assert!(lost.to_string().starts_with(&format!("{orphan} was not found")), "{lost}");
     Ok(())
 }

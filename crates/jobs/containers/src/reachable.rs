@@ -56,7 +56,8 @@ mod tests {
             assert_eq!(text.parse::<Reachable>().map(|found| found.to_string()), Ok(text.to_owned()));
         }
         for bad in ["", ":", ":0", "5000", "localhost", "10.0.0.0/8", ":x", "10.0.0.1:70000", "10.0.0.1:0"] {
-            assert!(bad.parse::<Reachable>().is_err(), "{bad}");
+            let why = bad.parse::<Reachable>().expect_err(bad);
+            assert!(why.starts_with(&format!("{bad:?}: expected :PORT")), "{why}");
         }
     }
 }

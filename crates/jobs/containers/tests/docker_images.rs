@@ -83,7 +83,7 @@ async fn build_has_a_network_of_its_own_that_is_removed_with_the_slots() -> Resu
     bench.executor.forget_slots(1).await?;
     said(&["network", "inspect", &network])?;
     bench.executor.forget_slots(0).await?;
-    assert!(said(&["network", "inspect", &network]).is_err());
+    assert_removed("network", &network)?;
     Ok(())
 }
 
@@ -167,8 +167,16 @@ async fn files_of_an_image_are_found_before_it_runs() -> Result {
     for (path, has) in [("/bin/sh", true), ("/lib/ld-musl-x86_64.so.1", false), ("/usr/bin/env", true)] {
         assert_eq!(bench.executor.image_has(&image, path).await?, has, "{path}");
     }
-    assert!(said(&["container", "inspect", &left]).is_err(), "the last look has left its container");
+    assert_removed("container", &left)?;
     let absent = bench.executor.image_has("troupe/never-there:local", "/bin/sh").await;
     assert!(matches!(&absent, Err(Error::ImageGone(why)) if why.contains("No such image")), "{absent:?}");
+    Ok(())
+}
+
+/// Asserts that the engine does not know an object. Its words for that differ between versions.
+fn assert_removed(kind: &str, name: &str) -> Result {
+    let refusal = said(&[kind, "inspect", name]).err().ok_or(format!("the {kind} {name} is still there"))?;
+    let refusal = refusal.to_string().to_lowercase();
+    assert!(refusal.contains("no such") || refusal.contains("not found"), "{refusal}");
     Ok(())
 }

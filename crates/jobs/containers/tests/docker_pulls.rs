@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use containers::{ContainerEngine, DockerEngine, DockerOptions, Registry, SidecarEngine};
+use containers::{ContainerEngine, DockerEngine, DockerOptions, Error, Registry, SidecarEngine};
 
 use crate::container::{Bench, IMAGE, Result, said};
 
@@ -34,7 +34,8 @@ async fn moved_tag_is_pulled_again_and_the_copy_serves_while_the_registry_is_dow
     said(&["kill", &server])?;
     bench.executor.ensure_image(&kept).await?;
     bench.executor.ensure_image_as(&kept, Some(&credentials("right"))).await?;
-    assert!(bench.executor.ensure_image_as(&kept, Some(&credentials("other"))).await.is_err());
+    let refused = bench.executor.ensure_image_as(&kept, Some(&credentials("other"))).await;
+    assert!(matches!(refused, Err(Error::ImageMissing { .. })), "{refused:?}");
     Ok(())
 }
 

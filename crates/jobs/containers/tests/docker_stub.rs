@@ -243,11 +243,11 @@ fn lease() -> Lease {
 #[tokio::test]
 async fn private_image_is_not_given_to_jobs_without_credentials() -> Result {
     let stub = Stub::new(LONG)?;
-    let beside = stub.executor.sidecars().ok_or("the engine runs containers beside others")?;
+    let sidecars = stub.executor.sidecars().ok_or("the engine runs sidecars")?;
     let own = ("me".to_owned(), "secret".to_owned());
     stub.says(Method::POST, "fromImage=team", Say::This(200, "{}"));
     stub.says(Method::GET, "/images/team/private:1/json", Say::This(200, r#"{"Id":"sha256:new"}"#));
-    beside.ensure_image_as("team/private:1", Some(&own)).await?;
+    sidecars.ensure_image_as("team/private:1", Some(&own)).await?;
     let refused = r#"{"errorDetail":{"message":"pull access denied"},"error":"pull access denied"}"#;
     stub.says(Method::POST, "fromImage=team", Say::This(200, refused));
     let had = stub.executor.ensure_image("team/private:1").await;
@@ -256,7 +256,8 @@ async fn private_image_is_not_given_to_jobs_without_credentials() -> Result {
     assert!(matches!(&error, Error::ImageMissing { why, .. } if is_told(why)), "{error:?}");
     // Its id does not give access either.
     stub.says(Method::GET, "/images/sha256:new/json", Say::This(200, r#"{"Id":"sha256:new"}"#));
-    assert!(stub.executor.ensure_image("sha256:new").await.is_err());
+    let by_id = stub.executor.ensure_image("sha256:new").await;
+    assert!(matches!(&by_id, Err(Error::Refused { why, .. }) if why.contains("id of an image")), "{by_id:?}");
     // Once the registry gives the image to anyone, every job may use it.
     stub.says(Method::POST, "fromImage=team", Say::This(200, "{}"));
     stub.executor.ensure_image("team/private:1").await?;
@@ -269,10 +270,10 @@ async fn private_image_is_not_given_to_jobs_without_credentials() -> Result {
 #[tokio::test]
 async fn failed_build_is_blamed_on_the_dockerfile_the_machine_or_the_engine() -> Result {
     let stub = Stub::new(LONG)?;
-    let beside = stub.executor.sidecars().ok_or("the engine builds images")?;
+    let sidecars = stub.executor.sidecars().ok_or("the engine builds images")?;
     let dir = directory("FROM here:1")?;
     let most = Resources { cpu_millis: 500, memory_mib: 4096 };
-    let build = || beside.build_image(spec().attempt, dir.path(), "Dockerfile", most, &|_| {});
+    let build = || sidecars.build_image(spec().attempt, dir.path(), "Dockerfile", most, &|_| {});
     stub.says(Method::GET, "/images/here:1/json", Say::This(200, r#"{"Id":"sha256:a"}"#));
     stub.creates_network("-build-0");
     for said in [Say::Cut("{\"stream\":\"Step 1/2\"}\n"), Say::This(200, "{\"stream\":\"Step 1/2\"}\n")] {
@@ -302,10 +303,10 @@ fn directory(dockerfile: &str) -> Result<tempfile::TempDir> {
 #[tokio::test]
 async fn build_uses_only_base_images_that_jobs_can_use() -> Result {
     let stub = Stub::new(LONG)?;
-    let beside = stub.executor.sidecars().ok_or("the engine builds images")?;
+    let sidecars = stub.executor.sidecars().ok_or("the engine builds images")?;
     stub.says(Method::POST, "fromImage=team", Say::This(200, "{}"));
     stub.says(Method::GET, "/images/team/private:1/json", Say::This(200, r#"{"Id":"sha256:new"}"#));
-    beside.ensure_image_as("team/private:1", Some(&("me".to_owned(), "secret".to_owned()))).await?;
+    sidecars.ensure_image_as("team/private:1", Some(&("me".to_owned(), "secret".to_owned()))).await?;
     stub.says(Method::POST, "fromImage=team", Say::This(500, r#"{"message":"pull access denied"}"#));
     let adds = r#"{"Id":"sha256:b","Config":{"OnBuild":["ADD http://192.0.2.1/ /x"]}}"#;
     stub.says(Method::GET, "/images/adds:1/json", Say::This(200, adds));
@@ -319,8 +320,9 @@ async fn build_uses_only_base_images_that_jobs_can_use() -> Result {
         ("FROM troupe.invalid/action:1", "for an action"),
     ] {
         let dir = directory(dockerfile)?;
-        let built =
-            beside.build_image(spec().attempt, dir.path(), "Dockerfile", Resources::default(), &|_| {}).await;
+        let built = sidecars
+            .build_image(spec().attempt, dir.path(), "Dockerfile", Resources::default(), &|_| {})
+            .await;
         let error = built.err().ok_or(dockerfile)?.to_string();
         assert!(error.contains(words), "{dockerfile}: {error}");
     }
@@ -331,7 +333,7 @@ async fn build_uses_only_base_images_that_jobs_can_use() -> Result {
 #[tokio::test]
 async fn images_of_others_are_not_found_by_id_or_built_name() -> Result {
     let stub = Stub::new(LONG)?;
-    let beside = stub.executor.sidecars().ok_or("the engine runs containers beside others")?;
+    let sidecars = stub.executor.sidecars().ok_or("the engine runs sidecars")?;
     let own = ("me".to_owned(), "secret".to_owned());
     for (image, end) in [
         ("abc12", "/images/abc12/json"),
@@ -339,7 +341,8 @@ async fn images_of_others_are_not_found_by_id_or_built_name() -> Result {
         ("troupe.invalid/action:1", "/images/troupe.invalid/action:1/json"),
     ] {
         stub.says(Method::GET, end, Say::This(200, r#"{"Id":"sha256:abc123","RepoTags":["x:1"]}"#));
-        for had in [stub.executor.ensure_image(image).await, beside.ensure_image_as(image, Some(&own)).await]
+        for had in
+            [stub.executor.ensure_image(image).await, sidecars.ensure_image_as(image, Some(&own)).await]
         {
             assert!(matches!(&had, Err(Error::Refused { .. })), "{image}: {had:?}");
         }
@@ -354,18 +357,18 @@ async fn images_of_others_are_not_found_by_id_or_built_name() -> Result {
 #[tokio::test]
 async fn what_an_image_has_is_remembered_until_it_changes() -> Result {
     let stub = Stub::new(LONG)?;
-    let beside = stub.executor.sidecars().ok_or("the engine looks into images")?;
+    let sidecars = stub.executor.sidecars().ok_or("the engine looks into images")?;
     stub.says(Method::DELETE, "-look", Say::This(204, ""));
     stub.says(Method::POST, "/containers/create", Say::This(201, r#"{"Id":"c1","Warnings":[]}"#));
     for (image, looks) in [(r#"{"Id":"sha256:a"}"#, 1), (r#"{"Id":"sha256:b"}"#, 2)] {
         stub.says(Method::GET, "/images/here:1/json", Say::This(200, image));
         for _ in 0..2 {
-            assert!(!beside.image_has(IMAGE, "/lib/ld-musl-x86_64.so.1").await?);
+            assert!(!sidecars.image_has(IMAGE, "/lib/ld-musl-x86_64.so.1").await?);
         }
         assert_eq!(stub.count("HEAD"), looks);
     }
     stub.says(Method::HEAD, "/archive", Say::This(500, ""));
-    let error = beside.image_has(IMAGE, "/other").await.err().ok_or("it was found")?;
+    let error = sidecars.image_has(IMAGE, "/other").await.err().ok_or("it was found")?;
     assert!(matches!(&error, Error::Unreachable(_)), "{error:?}");
     Ok(())
 }

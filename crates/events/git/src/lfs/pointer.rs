@@ -65,14 +65,22 @@ mod tests {
         for other in ["", "x", "version https://git-lfs.github.com/spec/v2\n"] {
             assert_eq!(Object::parse_pointer(other.as_bytes()), Ok(None), "{other:?}");
         }
-        for bad in [
-            format!("oid sha256:{oid}\nsize -1\n"),
-            format!("oid sha256:{oid}\n"),
-            "oid sha256:../../x\nsize 1\n".to_owned(),
-            format!("oid md5:{oid}\nsize 1\n"),
-            format!("ext-0-x sha256:{oid}\noid sha256:{oid}\nsize 1\n"),
+        let extension = format!("ext-0-x sha256:{oid}");
+        for (bad, error) in [
+            (format!("oid sha256:{oid}\nsize -1\n"), PointerError::Incomplete),
+            (format!("oid sha256:{oid}\n"), PointerError::Incomplete),
+            ("oid sha256:../../x\nsize 1\n".to_owned(), PointerError::Incomplete),
+            (format!("oid md5:{oid}\nsize 1\n"), PointerError::Incomplete),
+            (
+                format!("{extension}\noid sha256:{oid}\nsize 1\n"),
+                PointerError::UnknownLine { line: extension },
+            ),
         ] {
-            assert!(Object::parse_pointer(format!("{FIRST_LINE}\n{bad}").as_bytes()).is_err(), "{bad:?}");
+            assert_eq!(
+                Object::parse_pointer(format!("{FIRST_LINE}\n{bad}").as_bytes()),
+                Err(error),
+                "{bad:?}"
+            );
         }
     }
 }

@@ -272,7 +272,8 @@ mod tests {
         ] {
             Dockerfile::read(&format!("FROM a\n{valid}"))?;
         }
-        assert!(Dockerfile::read("# escape=`\nFROM a").is_err());
+        let why = Dockerfile::read("# escape=`\nFROM a").err().ok_or("another escape character")?;
+        assert!(why.starts_with("line 1: the escape character"), "{why}");
         Ok(())
     }
 
@@ -290,17 +291,18 @@ mod tests {
              FROM scratch\nCOPY --from=0 /a  /a\nCOPY --from=two /a /a\n\
              COPY --chown=1:1 --from=<three:3> [\"a  b\", \"/a\"]\nFROM TWO\n";
         assert_eq!(read.render(&ids), expected);
-        for bad in [
-            "FROM $NONE",
-            "ARG X\nFROM a:$X",
-            "FROM a\nARG X=1\nFROM b:$X",
-            "FROM",
-            "FROM a\\b",
-            "FROM a\nCOPY --from=$X a b",
-            "FROM a\nCOPY --from=0 --from=b a b",
-            "FROM a\nCOPY --fr\\om=b a b",
+        for (bad, reason) in [
+            ("FROM $NONE", UNKNOWN_FROM_ERROR),
+            ("ARG X\nFROM a:$X", UNKNOWN_FROM_ERROR),
+            ("FROM a\nARG X=1\nFROM b:$X", UNKNOWN_FROM_ERROR),
+            ("FROM", UNKNOWN_FROM_ERROR),
+            ("FROM a\\b", UNKNOWN_FROM_ERROR),
+            ("FROM a\nCOPY --from=$X a b", UNKNOWN_COPY_ERROR),
+            ("FROM a\nCOPY --from=0 --from=b a b", UNKNOWN_COPY_ERROR),
+            ("FROM a\nCOPY --fr\\om=b a b", UNKNOWN_COPY_ERROR),
         ] {
-            assert!(Dockerfile::read(bad).is_err(), "{bad}");
+            let why = Dockerfile::read(bad).err().ok_or(bad)?;
+            assert!(why.ends_with(reason), "{bad}: {why}");
         }
         Ok(())
     }
@@ -315,8 +317,14 @@ mod tests {
 
     #[test]
     fn instructions_of_base_images_are_checked() {
-        for bad in ["ADD http://x/y /y", "COPY --from=x a b", "ADD \\\n  x /", "\u{feff}ADD http://x/y /y"] {
-            assert!(check_trigger(bad).is_err(), "{bad}");
+        for (bad, reason) in [
+            ("ADD http://x/y /y", REMOTE_ADD_ERROR),
+            ("COPY --from=x a b", "neither COPY with --from"),
+            ("ADD \\\n  x /", REMOTE_ADD_ERROR),
+            ("\u{feff}ADD http://x/y /y", "not ASCII"),
+        ] {
+            let why = check_trigger(bad).expect_err(bad);
+            assert!(why.contains(reason), "{bad}: {why}");
         }
         for valid in ["ADD . /app", "COPY --from=0 a b", "COPY . /app", "RUN curl http://x"] {
             assert_eq!(check_trigger(valid), Ok(()), "{valid}");

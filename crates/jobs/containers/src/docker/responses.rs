@@ -46,7 +46,8 @@ mod tests {
     use super::*;
 
     fn parsed<T: DeserializeOwned>(contents: &str) -> Result<T, Bollard> {
-        assert!(serde_json::from_str::<T>(contents).is_err(), "the library reads it now");
+        let strict = serde_json::from_str::<T>(contents);
+        assert!(strict.is_err_and(|error| error.is_data()), "the library reads it now");
         parse_leniently(Err(Bollard::JsonDataError {
             message: String::new(),
             contents: contents.to_owned(),
@@ -60,7 +61,8 @@ mod tests {
         assert_eq!(image.id.as_deref(), Some("sha256:1"));
         let all: Vec<ContainerSummary> = parsed(r#"[{"State": "stopped"}]"#)?;
         assert_eq!(all[0].state, Some(ContainerSummaryStateEnum::EXITED));
-        assert!(parsed::<Vec<ContainerSummary>>(r#"[{"State": "asleep"}]"#).is_err());
+        let unknown = parsed::<Vec<ContainerSummary>>(r#"[{"State": "asleep"}]"#);
+        assert!(matches!(unknown, Err(Bollard::JsonDataError { .. })), "{unknown:?}");
         Ok(())
     }
 }
