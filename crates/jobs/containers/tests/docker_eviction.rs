@@ -180,7 +180,7 @@ async fn volumes_count_with_their_content_and_stay_while_a_container_has_them() 
     bench.restart(room_for(2))?;
     for (step, name) in (0..).zip(["kept", "old", "new"]) {
         let fill = format!("head -c {SIZE} /dev/zero >/data/file");
-        let mut spec = bench.beside(ContainerRole::Step(step), &["sh", "-c", &fill], "")?;
+        let mut spec = bench.sidecar_spec(ContainerRole::Step(step), &["sh", "-c", &fill], "")?;
         spec.extras.volumes = vec![Volume::parse(&format!("{name}:/data"), Some(RepoId(1)))?];
         let (id, _) = bench.executor.start_sidecar(spec, false).await?;
         assert_eq!(bench.executor.wait(&id).await?.code, 0);

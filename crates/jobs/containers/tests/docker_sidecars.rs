@@ -1,4 +1,4 @@
-//! Tests containers beside the job's own, with a real engine (bad-input row 37): services, container steps, volumes,
+//! Tests sidecars with a real engine (bad-input row 37): services, container steps, volumes,
 //! and copying files.
 
 use std::fs;
@@ -28,7 +28,7 @@ impl Bench {
         Ok(fs::write(self.dir.path().join(permit::FILE), permit.encode())?)
     }
 
-    pub fn beside(&self, part: ContainerRole, command: &[&str], options: &str) -> Result<SidecarSpec> {
+    pub fn sidecar_spec(&self, part: ContainerRole, command: &[&str], options: &str) -> Result<SidecarSpec> {
         self.permit(u64::MAX)?;
         Ok(SidecarSpec {
             attempt: self.attempt,
@@ -49,17 +49,21 @@ impl Bench {
         })
     }
 
-    async fn until(&self, id: &ContainerId, holds: impl Fn(&ServiceHealth) -> bool) -> Result<ServiceHealth> {
-        let looked = async {
+    async fn wait_for_health(
+        &self,
+        id: &ContainerId,
+        holds: impl Fn(&ServiceHealth) -> bool,
+    ) -> Result<ServiceHealth> {
+        let polling = async {
             loop {
-                let standing = self.executor.service_health(id).await?;
-                if holds(&standing) {
-                    return Ok::<_, Error>(standing);
+                let health = self.executor.service_health(id).await?;
+                if holds(&health) {
+                    return Ok::<_, Error>(health);
                 }
                 tokio::task::yield_now().await;
             }
         };
-        Ok(tokio::time::timeout(PATIENCE, looked).await??)
+        Ok(tokio::time::timeout(PATIENCE, polling).await??)
     }
 }
 
@@ -70,16 +74,16 @@ fn service(name: &str) -> ContainerRole {
 #[tokio::test]
 async fn service_is_reachable_by_name_and_listed_with_its_attempt() -> Result {
     let bench = Bench::new(21, DockerOptions::default())?;
-    let health =
+    let health_check =
         "--health-cmd 'test -e /tmp/up' --health-interval 100ms --health-retries 600 --network-alias other";
     let script = "echo $WHO > /tmp/who; httpd -p 8080 -h /tmp; until test -e /tmp/go; do sleep 0.1; done; touch /tmp/up; sleep 600";
-    let spec = bench.beside(service("web"), &["sh", "-c", script], health)?;
+    let spec = bench.sidecar_spec(service("web"), &["sh", "-c", script], health_check)?;
     let (web, _) = bench.executor.start_sidecar(spec.clone(), false).await?;
     assert_eq!(bench.executor.service_health(&web).await?, ServiceHealth::Starting);
     // A restarted node asks again and gets the same container.
     assert_eq!(bench.executor.start_sidecar(spec, false).await?.0, web);
     assert!(Command::new("docker").args(["exec", &web.0, "touch", "/tmp/go"]).status()?.success());
-    bench.until(&web, |standing| *standing == ServiceHealth::Healthy).await?;
+    bench.wait_for_health(&web, |health| *health == ServiceHealth::Healthy).await?;
     bench.plan("wget -qO- http://web:8080/who http://other:8080/who > got", 500)?;
     let own = bench.executor.start(bench.spec(IMAGE, 0)).await?;
     assert_eq!(bench.executor.wait(&own).await?.code, 0);
@@ -100,7 +104,7 @@ async fn service_is_reachable_by_name_and_listed_with_its_attempt() -> Result {
 async fn step_output_is_read_again_from_the_start_after_a_node_restart() -> Result {
     let bench = Bench::new(28, DockerOptions::default())?;
     let script = "echo one; until test -e /tmp/go; do sleep 0.05; done; echo two >&2; exit 3";
-    let spec = bench.beside(ContainerRole::Step(4), &["sh", "-c", script], "")?;
+    let spec = bench.sidecar_spec(ContainerRole::Step(4), &["sh", "-c", script], "")?;
     let (id, mut output) = bench.executor.start_sidecar(spec.clone(), true).await?;
     assert_eq!(output.next().await.transpose()?.as_deref(), Some(&b"one\n"[..]));
     drop(output);
@@ -121,7 +125,8 @@ async fn step_output_is_read_again_from_the_start_after_a_node_restart() -> Resu
 #[tokio::test]
 async fn service_ends_with_the_permit_of_its_job() -> Result {
     let bench = Bench::new(22, DockerOptions::default())?;
-    let spec = bench.beside(service("db"), &["sh", "-c", "setsid sleep 600 & echo up; sleep 600"], "")?;
+    let spec =
+        bench.sidecar_spec(service("db"), &["sh", "-c", "setsid sleep 600 & echo up; sleep 600"], "")?;
     let (db, output) = bench.executor.start_sidecar(spec, true).await?;
     // The output starts with its first byte.
     let mut output = output;
@@ -129,7 +134,7 @@ async fn service_ends_with_the_permit_of_its_job() -> Result {
     let file = fs::OpenOptions::new().write(true).open(bench.dir.path().join(permit::FILE))?;
     std::os::unix::fs::FileExt::write_all_at(&file, &Permit { until_ms: 1, paused_ms: 0 }.encode(), 0)?;
     let ServiceHealth::Ended(exit) =
-        bench.until(&db, |standing| matches!(standing, ServiceHealth::Ended(_))).await?
+        bench.wait_for_health(&db, |health| matches!(health, ServiceHealth::Ended(_))).await?
     else {
         return Err("it did not end".into());
     };
@@ -141,17 +146,17 @@ async fn service_ends_with_the_permit_of_its_job() -> Result {
 async fn unhealthy_or_ended_service_is_reported_with_its_last_output() -> Result {
     let bench = Bench::new(23, DockerOptions::default())?;
     let ill = "--health-cmd 'echo no way; exit 1' --health-interval 50ms --health-retries 2";
-    let spec = bench.beside(service("ill"), &["sleep", "600"], ill)?;
+    let spec = bench.sidecar_spec(service("ill"), &["sleep", "600"], ill)?;
     let (id, _) = bench.executor.start_sidecar(spec, false).await?;
-    let standing = bench.until(&id, |standing| *standing != ServiceHealth::Starting).await?;
-    assert_eq!(standing, ServiceHealth::Unhealthy("no way".to_owned()));
-    let spec = bench.beside(service("dead"), &["sh", "-c", "echo one; echo two >&2; exit 3"], "")?;
+    let health = bench.wait_for_health(&id, |health| *health != ServiceHealth::Starting).await?;
+    assert_eq!(health, ServiceHealth::Unhealthy("no way".to_owned()));
+    let spec = bench.sidecar_spec(service("dead"), &["sh", "-c", "echo one; echo two >&2; exit 3"], "")?;
     let (id, _) = bench.executor.start_sidecar(spec, false).await?;
-    let standing = bench.until(&id, |standing| matches!(standing, ServiceHealth::Ended(_))).await?;
-    assert!(matches!(&standing, ServiceHealth::Ended(exit) if exit.code == 3), "{standing:?}");
+    let health = bench.wait_for_health(&id, |health| matches!(health, ServiceHealth::Ended(_))).await?;
+    assert!(matches!(&health, ServiceHealth::Ended(exit) if exit.code == 3), "{health:?}");
     let last = String::from_utf8(bench.executor.last_output(&id, 100).await?)?;
     assert!(last.contains("one\n") && last.contains("two\n"), "{last}");
-    let absent = bench.beside(service("absent"), &["/no/such/program"], "")?;
+    let absent = bench.sidecar_spec(service("absent"), &["/no/such/program"], "")?;
     let (id, output) = bench.executor.start_sidecar(absent, true).await?;
     let output: Vec<_> = output.try_collect().await?;
     let said = String::from_utf8(output.concat())?;
@@ -167,7 +172,7 @@ async fn service_options_apply_and_cannot_exceed_the_limits() -> Result {
                    --ulimit nofile=77:78 --memory 32m --cpus 0.25 --label a=b --read-only -e X='1 2'";
     let script =
         "hostname; id -u; id -g; pwd; ulimit -n; echo \"$X\"; touch /nowhere 2>/dev/null || echo read-only";
-    let spec = bench.beside(service("db"), &["sh", "-c", script], options)?;
+    let spec = bench.sidecar_spec(service("db"), &["sh", "-c", script], options)?;
     let (id, output) = bench.executor.start_sidecar(spec, true).await?;
     let said: Vec<_> = output.try_collect().await?;
     let said = String::from_utf8(said.concat())?;
@@ -186,7 +191,7 @@ async fn service_options_apply_and_cannot_exceed_the_limits() -> Result {
     assert_eq!((&labels["a"], &labels["troupe.part"]), (&"b".into(), &"service:db".into()));
     assert_eq!(container::networks(&seen[0]), [format!("troupe-{}-slot-0", bench.node)]);
     for greedy in ["--memory 65m", "--cpus 0.6"] {
-        let spec = bench.beside(service("greedy"), &["true"], greedy)?;
+        let spec = bench.sidecar_spec(service("greedy"), &["true"], greedy)?;
         let error = bench.executor.start_sidecar(spec, false).await.err().ok_or(greedy)?;
         assert!(
             matches!(&error, Error::NotAllowed { why, .. } if why.contains("exceeds the limit")),
@@ -204,7 +209,7 @@ async fn harmless_options_reach_the_container() -> Result {
                    --sysctl net.core.somaxconn=777 --mount type=tmpfs,destination=/data,tmpfs-size=1m";
     let script = "cat /etc/hosts /etc/resolv.conf; id -G; grep CapBnd /proc/self/status; grep /data /proc/mounts; \
                   echo backlog $(cat /proc/sys/net/core/somaxconn)";
-    let spec = bench.beside(ContainerRole::Step(0), &["sh", "-c", script], options)?;
+    let spec = bench.sidecar_spec(ContainerRole::Step(0), &["sh", "-c", script], options)?;
     let (id, output) = bench.executor.start_sidecar(spec, true).await?;
     let said: Vec<_> = output.try_collect().await?;
     bench.executor.remove(&id).await?;
@@ -227,7 +232,7 @@ async fn harmless_options_reach_the_container() -> Result {
 async fn volume_outlives_its_container_and_belongs_to_one_repository() -> Result {
     let bench = Bench::new(25, DockerOptions::default())?;
     let run = async |step: u16, repo: u128, script: &str| -> Result<String> {
-        let mut spec = bench.beside(ContainerRole::Step(step), &["sh", "-c", script], "")?;
+        let mut spec = bench.sidecar_spec(ContainerRole::Step(step), &["sh", "-c", script], "")?;
         spec.extras.volumes = vec![Volume::parse("data:/data", Some(RepoId(repo)))?];
         let (id, output) = bench.executor.start_sidecar(spec, true).await?;
         let said: Vec<_> = output.try_collect().await?;
@@ -251,7 +256,7 @@ async fn volume_outlives_its_container_and_belongs_to_one_repository() -> Result
 #[tokio::test]
 async fn files_are_copied_from_and_to_a_container() -> Result {
     let bench = Bench::new(26, DockerOptions::default())?;
-    let spec = bench.beside(
+    let spec = bench.sidecar_spec(
         ContainerRole::Step(0),
         &["sh", "-c", "mkdir -p /srv/.x; echo hello > /srv/.x/y; echo up; sleep 600"],
         "",
