@@ -3,66 +3,26 @@
 //! An action's mirror has only the commits that were asked for, without their history.
 
 use std::ffi::OsString;
-use std::fs::{self, Permissions};
-use std::io;
-use std::os::unix::fs::{PermissionsExt, lchown};
+use std::fs;
+use std::os::unix::fs::lchown;
 use std::path::{Component, Path, PathBuf};
 use std::time::Instant;
 
-use domain::RepoId;
-use sha2::{Digest, Sha256};
-use tokio::sync::OwnedMutexGuard;
-
+use super::action_repository::{NO_COMMIT_MESSAGE, NO_REPOSITORY_MESSAGES, add_context, missing};
 use super::checkout::{change_owner, components, move_into_workspace};
-use super::clone_url::Credentials;
 use super::fetch::Wanted;
 use super::git::Git;
-use super::mirror::is_commit_id;
 use super::remote::Remote;
 use super::remote_refs::HEAD;
 use super::staging::{self, Commit};
+use super::text::contains_any;
 use super::upkeep::remove_stale_locks;
-use super::{CloneUrl, Error, Mirrors, ResolvedRef, Source, check_ref};
-use egress::Trust;
+use super::{ActionRepository, Error, Mirrors, ResolvedRef, Source, blocking, check_ref, is_commit_id};
 
-/// The directory for action mirrors, next to the repository mirrors. Its name is not a valid repository id.
-pub(super) const ACTIONS: &str = "actions";
 /// The mode that git gives to symbolic links.
 const SYMLINK_MODE: &str = "120000";
 /// Maximum length of a chain of symbolic links when reading a file.
 const MAX_LINKS: usize = 8;
-/// Fragments of git's error output that mean the repository is missing. A private repository looks the same,
-/// or makes the server ask for a password.
-const NO_REPOSITORY_MESSAGES: [&str; 7] = [
-    "Repository not found",
-    "/' not found",
-    "repository not exported",
-    "does not appear to be a git repository",
-    "could not read Username",
-    "Authentication failed",
-    // A redirect: the repository has moved, and git is not allowed to follow redirects.
-    "returned error: 30",
-];
-/// The git server's error text for a missing commit.
-const NO_COMMIT_MESSAGE: &str = "not our ref";
-
-/// A repository that contains actions. `trust` says whether the URL came from the configuration or from a
-/// workflow file.
-#[derive(Debug, Clone)]
-pub struct ActionRepository {
-    pub url: CloneUrl,
-    pub trust: Trust,
-    /// Set for a run's own repository. Its files come from its usual mirror, which must have the commit: the server
-    /// lacks those of trials and of some merges.
-    pub own: Option<RepoId>,
-}
-
-impl ActionRepository {
-    #[must_use]
-    pub fn new(url: CloneUrl, trust: Trust) -> Self {
-        Self { url, trust, own: None }
-    }
-}
 
 impl Mirrors {
     /// Resolves a branch, tag or commit id to a commit and fetches it. As on GitHub, a tag wins over a branch
@@ -274,33 +234,6 @@ impl Mirrors {
         .await
     }
 
-    /// Returns the path of a repository's action mirror. Fetches with and without credentials use separate
-    /// mirrors.
-    pub(super) fn action_mirror(&self, repository: &ActionRepository) -> PathBuf {
-        let trust = match repository.trust {
-            Trust::Registered => "registered",
-            Trust::Others => "others",
-        };
-        let credentials_tag = match repository.url.credentials() {
-            Credentials::Nobody => "",
-            Credentials::Basic(..) | Credentials::Key(_) | Credentials::Relayed(_) => "as given",
-        };
-        let name = Sha256::digest(format!("{trust} {} {credentials_tag}", repository.url.redacted()));
-        self.root.join(ACTIONS).join(&hex::encode(name)[..40])
-    }
-
-    /// Like [`Mirrors::open`], for a mirror that all repositories share.
-    pub(super) async fn open_action_mirror(&self, mirror: &Path) -> Result<OwnedMutexGuard<()>, Error> {
-        let all = self.root.join(ACTIONS);
-        blocking("make the directory of actions", move || {
-            fs::create_dir_all(&all)?;
-            // The mirrors may hold private repositories, so no other user may list or read them.
-            fs::set_permissions(&all, Permissions::from_mode(0o700))
-        })
-        .await?;
-        self.open(mirror).await
-    }
-
     /// Resolves a branch or tag on the server. For a full commit id, only checks access to the repository.
     async fn look_up_action(
         &self,
@@ -401,11 +334,6 @@ impl Mirrors {
     }
 }
 
-async fn blocking(action: &str, work: impl FnOnce() -> io::Result<()> + Send + 'static) -> Result<(), Error> {
-    let done = tokio::task::spawn_blocking(work).await.unwrap_or_else(|join| Err(io::Error::other(join)));
-    done.map_err(|source| Error::Io { action: action.to_owned(), source })
-}
-
 /// Resolves the target of the symbolic link at `from`. Returns None if the target is outside the repository.
 fn link_target(from: Vec<String>, target: &[u8]) -> Option<Vec<String>> {
     let mut parts = from;
@@ -419,30 +347,4 @@ fn link_target(from: Vec<String>, target: &[u8]) -> Option<Vec<String>> {
         }
     }
     Some(parts)
-}
-
-pub(super) fn contains_any(stderr: &str, words: &[&str]) -> bool {
-    words.iter().any(|words| stderr.contains(words))
-}
-
-pub(super) fn missing(repository: &ActionRepository, wanted: &str) -> Error {
-    Error::NoSuchCommit { wanted: Some(wanted.to_owned()), url: repository.url.redacted() }
-}
-
-/// Adds the repository and ref to an error. Maps a missing repository or commit to `NoSuchCommit`, because
-/// retrying cannot help.
-pub(super) fn add_context(error: Error, repository: &ActionRepository, git_ref: &str) -> Error {
-    let named = |action: String| format!("{action} for {git_ref} of {}", repository.url);
-    match error {
-        Error::Failed { stderr, .. } if contains_any(&stderr, &[NO_COMMIT_MESSAGE]) => {
-            missing(repository, git_ref)
-        }
-        Error::Failed { stderr, .. } if contains_any(&stderr, &NO_REPOSITORY_MESSAGES) => {
-            Error::NoSuchCommit { wanted: None, url: repository.url.redacted() }
-        }
-        Error::Failed { action, stderr } => Error::Failed { action: named(action), stderr },
-        Error::TimedOut { action, seconds } => Error::TimedOut { action: named(action), seconds },
-        Error::Io { action, source } => Error::Io { action: named(action), source },
-        error => error,
-    }
 }

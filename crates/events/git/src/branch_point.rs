@@ -2,7 +2,7 @@
 
 use domain::RepoId;
 
-use super::mirror::Mirrors;
+use super::Mirrors;
 
 impl Mirrors {
     /// Returns the newest commit of `base_ref` that `commit` contains. None if they share no commit, or if the mirror

@@ -6,9 +6,8 @@ use std::path::Path;
 use domain::RepoId;
 
 use super::git::Git;
-use super::mirror::Mirrors;
 use super::object_format::ObjectFormat;
-use super::{Error, check_ref};
+use super::{Error, Mirrors, check_ref};
 
 /// Maximum number of changed paths that filters see. Later paths, in git's sort order, count as unchanged.
 /// GitHub's limit is 300.

@@ -5,22 +5,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::Error;
+use super::config_file_error::{ConfigFileError, MAX_BYTES};
 use super::git::Git;
-
-/// Maximum size of `.gitmodules` or `.lfsconfig`.
-const MAX_BYTES: u64 = 1024 * 1024;
-
-/// Why a commit's `.gitmodules` or `.lfsconfig` cannot be read.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum ConfigFileError {
-    /// The facts are as `git ls-tree` prints them, so the size of a directory is `-`.
-    #[error(
-        "expected a regular file of at most {MAX_BYTES} bytes, found a {kind} of mode {mode} and {size} bytes"
-    )]
-    NotSmallFile { kind: String, mode: String, size: String },
-    #[error("{stderr}")]
-    Syntax { stderr: String },
-}
 
 /// Returns the file's (key, value) pairs in order, as `git config --list` prints them. A missing file gives
 /// an empty list. The inner error describes an invalid file.

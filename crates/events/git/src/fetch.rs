@@ -1,7 +1,7 @@
 //! Fetches a repository's branches and tags into a mirror. The caller must hold the mirror's lock.
 
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use egress::Trust;
 
@@ -9,9 +9,6 @@ use super::git::Git;
 use super::remote::Remote;
 use super::upkeep::remove_stale_locks;
 use super::{CloneUrl, Error, Mirrors, Source, check_ref, is_commit_id};
-
-/// Exceeds the longest wait for a mirror's lock.
-const MAX_REMEMBERED_AGE: Duration = Duration::from_secs(3600);
 
 /// What a fetch must bring. The ref and the commit may be empty.
 pub(super) struct Wanted<'a> {
@@ -116,22 +113,6 @@ impl Mirrors {
             self.note_fetch(&key, begun);
         }
         Ok(())
-    }
-
-    /// Returns whether a successful fetch began after `since`. `key` is a mirror, or some of its refs.
-    pub(super) fn has_fetched(&self, key: &Path, since: Instant) -> bool {
-        self.fetched.lock().get(key).is_some_and(|at| *at >= since)
-    }
-
-    /// Call before a mirror is emptied.
-    pub(super) fn forget_fetches(&self, mirror: &Path) {
-        self.fetched.lock().retain(|key, _| !key.starts_with(mirror));
-    }
-
-    fn note_fetch(&self, key: &Path, begun: Instant) {
-        let mut fetched = self.fetched.lock();
-        fetched.retain(|_, at| at.elapsed() < MAX_REMEMBERED_AGE);
-        fetched.insert(key.to_owned(), begun);
     }
 
     /// Fetches a single refspec, and returns whether that worked. A failure is only logged, because the server may not

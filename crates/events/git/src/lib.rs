@@ -3,12 +3,19 @@
 //!
 //! Git runs in a restricted setup (see the `git` module), and only in mirrors and staging directories, which
 //! jobs cannot write to.
+//!
+//! The modules form layers, from the bottom:
+//! 1. plain values and names: `clone_url`, `error`, `layout`, `source`;
+//! 2. running git: `remote`, `git`;
+//! 3. the mirrors: `store` has the type, `upkeep` keeps them sound, `fetch` and `mirror` fill them;
+//! 4. what is made from mirrors: `checkout`, `merge`, `actions`.
 
 use std::io;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 mod access_error;
+mod action_repository;
 mod actions;
 mod branch_point;
 mod changes;
@@ -17,9 +24,13 @@ mod clone_url;
 mod commit_files;
 mod commit_range;
 mod config_file;
+mod config_file_error;
+mod error;
 mod fetch;
+mod format_switch;
 mod git;
 mod index;
+mod layout;
 mod lfs;
 mod listing;
 mod merge;
@@ -31,32 +42,37 @@ mod relay;
 mod relay_server;
 mod remote;
 mod remote_refs;
+mod source;
 mod spare;
 mod staging;
+mod store;
 mod submodule_checkout;
 mod submodule_error;
 mod submodules;
+mod text;
 mod tree_merge;
 mod trial;
 mod tunnel;
 mod upkeep;
 
 pub use access_error::{AccessError, CredentialCheckError};
-pub use actions::ActionRepository;
+pub use action_repository::ActionRepository;
 pub use changes::MAX_CHANGED_PATHS;
 pub use checkout::{Checkout, checkout};
 pub use clone_url::CloneUrl;
 pub use commit_files::{CommitFacts, MAX_TOTAL_WORKFLOW_BYTES, MAX_WORKFLOW_BYTES, MAX_WORKFLOW_FILES};
 pub use commit_range::{CommitLine, CommitRange};
-pub use git::Error;
+pub use common::text::is_commit_id;
+pub use error::Error;
 pub use git_url::InvalidCloneUrl;
 pub use lfs::{LargeFiles, LfsError};
 pub use listing::{Listing, TrackedKind};
 pub use merge::{MergeConflict, MergeResult};
-pub use mirror::{Mirrors, ResolvedRef, Source, is_commit_id};
 pub use relay::{Relay, RelayRequest, RelayStream, RelayedObject};
+pub use source::{ResolvedRef, Source};
 pub use spare::Spare;
 pub use staging::Sparse;
+pub use store::Mirrors;
 pub use submodule_checkout::Submodules;
 pub use submodule_error::SubmoduleError;
 pub use upkeep::{StoredMirror, UpkeepError};
@@ -77,9 +93,10 @@ pub fn check_ref(git_ref: &str) -> Result<(), Error> {
     if ok { Ok(()) } else { Err(Error::BadRef { found: git_ref.chars().take(80).collect() }) }
 }
 
-/// Truncates and escapes an untrusted path for use in a message.
-fn quote_path(path: &str) -> String {
-    path.chars().take(80).flat_map(char::escape_debug).collect()
+/// Runs `work` on a thread that may block. `action` says in an error what was tried.
+async fn blocking(action: &str, work: impl FnOnce() -> io::Result<()> + Send + 'static) -> Result<(), Error> {
+    let done = tokio::task::spawn_blocking(work).await.unwrap_or_else(|join| Err(io::Error::other(join)));
+    done.map_err(|source| Error::Io { action: action.to_owned(), source })
 }
 
 /// Removes the files in `directory` that have not been modified within `max_age`. Ignores subdirectories.

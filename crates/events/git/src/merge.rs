@@ -11,9 +11,9 @@ use domain::Merge;
 use egress::Trust;
 
 use super::git::Git;
-use super::mirror::is_commit_id;
+use super::text::quote_path;
 use super::tree_merge::{TreeMerge, merge_trees};
-use super::{Error, Mirrors, Source, check_ref, quote_path};
+use super::{Error, Mirrors, Source, check_ref, is_commit_id};
 
 /// Maximum number of paths listed in a merge conflict message.
 const MAX_LISTED_CONFLICTS: usize = 10;

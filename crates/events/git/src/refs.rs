@@ -76,7 +76,7 @@ impl Mirrors {
     }
 
     /// Resolves a full ref or a short name in the mirror. For a short name, a branch wins over a tag.
-    pub(super) async fn find(&self, dir: &Path, name: &str) -> Option<ResolvedRef> {
+    pub(super) async fn find_ref(&self, dir: &Path, name: &str) -> Option<ResolvedRef> {
         let full = if name.starts_with("refs/") {
             vec![name.to_owned()]
         } else {

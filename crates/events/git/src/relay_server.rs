@@ -5,6 +5,7 @@ use std::io;
 use std::process::Stdio;
 use std::sync::Arc;
 
+use common::shell;
 use domain::{Event, Repo};
 use egress::Trust;
 use http_body_util::BodyExt as _;
@@ -18,7 +19,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use crate::clone_url::{Credentials, percent_decode};
 use crate::lfs::{self, ConnectionError, Server};
 use crate::relay::{Relay, RelayRequest, RelayStream};
-use crate::remote::{Remote, shell_quote};
+use crate::remote::Remote;
 use crate::tunnel::error_packet;
 use crate::{CloneUrl, Mirrors};
 
@@ -92,7 +93,7 @@ impl Mirrors {
             .args(["-c", r#"eval "exec $GIT_SSH_COMMAND"' "$@"'"#, "ssh", "-oSendEnv=GIT_PROTOCOL"])
             .args((!user.is_empty()).then(|| format!("-l{user}")))
             .args([&format!("-p{}", url.port()), "--", url.host().trim_matches(['[', ']'])])
-            .arg(format!("git-upload-pack {}", shell_quote(path)))
+            .arg(format!("git-upload-pack {}", shell::quote(path)))
             .envs(remote.env.clone())
             .env("GIT_PROTOCOL", "version=2")
             .stdin(Stdio::piped())

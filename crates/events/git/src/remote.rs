@@ -9,18 +9,17 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use common::shell;
 use tempfile::NamedTempFile;
 
 use super::clone_url::Credentials;
+use super::layout::KNOWN_HOSTS;
 use super::tunnel::Tunnel;
 use super::{CloneUrl, Error, remove_old_files};
 use egress::{Route, Trust, network, resolve};
 
 /// The directory for temporary SSH key files, next to the mirrors.
 const KEYS: &str = ".keys";
-/// The file of known SSH host keys. Servers that an administrator registered share one file. Any other server
-/// gets a file in its own mirror, so that nobody can plant a host key for another repository.
-pub(super) const KNOWN_HOSTS: &str = "known_hosts";
 /// A git credential helper that reads the user and password from environment variables.
 const CREDENTIAL_HELPER: &str = r#"!f() { test "$1" = get && printf 'username=%s\npassword=%s\n' "$TROUPE_GIT_USER" "$TROUPE_GIT_PASSWORD"; }; f"#;
 
@@ -143,7 +142,7 @@ impl Remote {
             "LogLevel=ERROR".to_owned(),
         ];
         let options: Vec<String> =
-            options.iter().map(|option| format!("-o{}", shell_quote(option))).collect();
+            options.iter().map(|option| format!("-o{}", shell::quote(option))).collect();
         self.env.push(("GIT_SSH_COMMAND".to_owned(), format!("ssh -F /dev/null {}", options.join(" "))));
         self._file = key;
         Ok(())
@@ -201,11 +200,6 @@ fn bracketed(address: SocketAddr) -> String {
 /// Quotes a path for an ssh option, in which `%` is special.
 fn option_path(path: &Path) -> String {
     format!("\"{}\"", path.display().to_string().replace('%', "%%"))
-}
-
-/// Quotes an argument for the shell that runs `GIT_SSH_COMMAND`.
-pub(super) fn shell_quote(text: &str) -> String {
-    format!("'{}'", text.replace('\'', r"'\''"))
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use egress::Trust;
 
-use super::actions::{add_context, missing};
+use super::action_repository::{add_context, missing};
 use super::clone_url::Credentials;
 use super::git::Git;
 use super::remote::Remote;

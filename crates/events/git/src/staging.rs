@@ -5,6 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::git::Git;
+use super::layout::ALTERNATES;
 use super::object_format::ObjectFormat;
 use super::{Error, check_ref};
 
@@ -12,7 +13,6 @@ use super::{Error, check_ref};
 /// keep the number of calls low for a long history.
 const MAX_COMMITS_QUERIED: usize = 1000;
 const MAX_COMMITS_LISTED: usize = 10_000;
-pub(super) const ALTERNATES: &str = ".git/objects/info/alternates";
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Commit<'a> {

@@ -10,11 +10,11 @@ use domain::{RepoId, names};
 use super::clone_url::Credentials;
 use super::config_file::read_config_file;
 use super::git::Git;
-use super::mirror::{Mirrors, is_commit_id};
 use super::staging::{self, Commit};
 use super::submodule_error::{ScopeHint, SubmoduleError};
 use super::submodules::{MAX_SUBMODULES, Submodule, parse_submodules};
-use super::{CloneUrl, Error, quote_path};
+use super::text::quote_path;
+use super::{CloneUrl, Error, Mirrors, is_commit_id};
 use egress::Trust;
 
 /// Maximum nesting depth of submodules.
@@ -230,9 +230,12 @@ mod tests {
         std::fs::write(at("file"), "")?;
         assert_eq!(is_empty_directory(dir.path(), "lib/empty").await.ok(), Some(true));
         assert_eq!(is_empty_directory(dir.path(), "lib/absent").await.ok(), Some(false));
-        for bad in ["link", "link/empty", "file", "file/x", "lib/full"] {
-            assert!(is_empty_directory(dir.path(), bad).await.is_err(), "{bad}");
+        for bad in ["link", "link/empty", "file", "file/x"] {
+            let refused = is_empty_directory(dir.path(), bad).await;
+            assert!(matches!(refused, Err(SubmoduleError::NotDirectory)), "{bad}: {refused:?}");
         }
+        let full = is_empty_directory(dir.path(), "lib/full").await;
+        assert!(matches!(full, Err(SubmoduleError::NotEmpty)), "{full:?}");
         Ok(())
     }
 }

@@ -4,7 +4,7 @@ use std::{fmt, io};
 
 use tokio::task::JoinError;
 
-use crate::config_file::ConfigFileError;
+use crate::config_file_error::ConfigFileError;
 use crate::{Error, InvalidCloneUrl};
 
 /// No message shows credentials.

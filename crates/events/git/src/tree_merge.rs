@@ -10,10 +10,9 @@ use std::{fs, io};
 
 use tempfile::TempDir;
 
-use super::Error;
 use super::git::Git;
-use super::mirror::is_commit_id;
 use super::object_format::ObjectFormat;
+use super::{Error, is_commit_id};
 
 /// `git merge` wants an author, although it makes no commit here.
 const CONFIG: &str =

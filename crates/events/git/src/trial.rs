@@ -5,10 +5,9 @@ use std::path::{Path, PathBuf};
 use domain::{Event, RepoId};
 
 use super::git::Git;
+use super::layout::TRIAL_MARKERS;
 use super::{Error, Mirrors, Source};
 
-/// The directory of the markers, below the mirror.
-pub(super) const MARKERS: &str = "trials";
 /// A marker is empty until all objects of its trial are in the mirror.
 const COMPLETE: &[u8] = b"complete";
 /// Keeps git from holding a large file in memory.
@@ -24,7 +23,7 @@ fn io_error(source: std::io::Error) -> Error {
 
 /// Returns whether `commit` is that of a trial whose unpacking was interrupted. Blocking.
 pub(super) fn is_incomplete(mirror: &Path, commit: &str) -> bool {
-    std::fs::read(mirror.join(MARKERS).join(commit)).is_ok_and(|text| text != COMPLETE)
+    std::fs::read(mirror.join(TRIAL_MARKERS).join(commit)).is_ok_and(|text| text != COMPLETE)
 }
 
 impl Mirrors {
@@ -58,7 +57,7 @@ impl Mirrors {
         }
         let lock = self.lock(&dir);
         let _guard = lock.lock().await;
-        tokio::fs::create_dir_all(dir.join(MARKERS)).await.map_err(io_error)?;
+        tokio::fs::create_dir_all(dir.join(TRIAL_MARKERS)).await.map_err(io_error)?;
         let temporary = tempfile::tempdir_in(&dir).map_err(io_error)?;
         let checked = self.check_pack(&dir, temporary.path(), pack, &event.commit).await?;
         tokio::fs::write(&marker, "").await.map_err(io_error)?;
@@ -77,7 +76,7 @@ impl Mirrors {
     }
 
     fn trial_marker(&self, repo: RepoId, commit: &str) -> PathBuf {
-        self.dir(repo).join(MARKERS).join(commit)
+        self.dir(repo).join(TRIAL_MARKERS).join(commit)
     }
 
     /// Completes a thin pack in `temporary`, and returns its path. Fails unless its objects are well-formed and

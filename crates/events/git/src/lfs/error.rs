@@ -5,13 +5,13 @@ use std::{fmt, io};
 use reqwest::{StatusCode, Url};
 use tokio::task::JoinError;
 
+use super::limits::{MAX_ANSWER_BYTES, MAX_BYTES, MAX_FILES, MAX_REDIRECTS};
 use super::pointer::PointerError;
-use super::server::{MAX_ANSWER_BYTES, MAX_REDIRECTS};
-use super::{MAX_BYTES, MAX_FILES};
+use crate::InvalidCloneUrl;
 use crate::clone_url::Credentials;
-use crate::config_file::ConfigFileError;
+use crate::config_file_error::ConfigFileError;
 use crate::submodule_error::ScopeHint;
-use crate::{InvalidCloneUrl, quote_path};
+use crate::text::quote_path;
 
 #[derive(Debug, thiserror::Error)]
 pub enum LfsError {

@@ -3,6 +3,7 @@
 //! The files are cached beside the mirror, named by digest.
 
 mod error;
+mod limits;
 mod pointer;
 mod server;
 mod store;
@@ -17,6 +18,7 @@ use std::time::Duration;
 pub(crate) use error::ConnectionError;
 pub use error::LfsError;
 use futures::{StreamExt, TryStreamExt};
+use limits::{MAX_BYTES, MAX_FILES};
 use pointer::Object;
 pub(crate) use server::Server;
 use server::{Link, MAX_BATCH_OBJECTS};
@@ -28,13 +30,7 @@ use super::git::Git;
 use super::submodule_checkout::credential_scope_hint;
 use super::{CloneUrl, Error};
 
-/// Maximum number of large files in one checkout.
-const MAX_FILES: usize = 20_000;
-/// Maximum total size of the large files in one checkout.
-const MAX_BYTES: u64 = 32 * 1024 * 1024 * 1024;
 const MAX_CONCURRENT_DOWNLOADS: usize = 8;
-/// Has both caches, below the mirror.
-pub(super) const DIRECTORY: &str = "lfs";
 /// The cache's directory, below the mirror.
 const OBJECTS: &str = "lfs/objects";
 /// The separate cache directory for files that were fetched without credentials.

@@ -19,6 +19,7 @@ use tokio::sync::Mutex;
 use tokio_util::io::ReaderStream;
 
 use super::error::{ConnectionError, LfsError, MaskedError, ServerError};
+use super::limits::{MAX_ANSWER_BYTES, MAX_REDIRECTS};
 use super::pointer::Object;
 use crate::CloneUrl;
 use crate::clone_url::Credentials;
@@ -29,11 +30,8 @@ use egress::http::CheckedClient;
 /// Maximum number of objects in one batch API request.
 pub(super) const MAX_BATCH_OBJECTS: usize = 100;
 const MEDIA_TYPE: &str = "application/vnd.git-lfs+json";
-/// Maximum size of a batch API response.
-pub(super) const MAX_ANSWER_BYTES: usize = 4 * 1024 * 1024;
 /// Server messages are truncated to this length when quoted in errors.
 const MAX_QUOTED_CHARS: usize = 200;
-pub(super) const MAX_REDIRECTS: usize = 3;
 const MAX_RATE_LIMIT_WAITS: usize = 2;
 const MAX_RATE_LIMIT_WAIT: Duration = Duration::from_secs(60);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);

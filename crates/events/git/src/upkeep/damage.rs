@@ -6,8 +6,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::actions::contains_any;
-use crate::staging::ALTERNATES;
+use crate::layout::ALTERNATES;
+use crate::text::contains_any;
 
 /// An empty file in a mirror that must be checked before its next use.
 pub(super) const SUSPECT_MARKER: &str = "suspect";

@@ -5,7 +5,8 @@ use std::time::Duration;
 use super::files::{self, ORPHANS, PACKS, SALVAGED, in_thread};
 use super::inventory::last_use;
 use super::{StoredMirror, UpkeepError};
-use crate::{Error, Mirrors, lfs, remove_old_files};
+use crate::layout::LARGE_FILES;
+use crate::{Error, Mirrors, remove_old_files};
 
 impl Mirrors {
     /// Removes a mirror with its large files, except for commits that are on no branch or tag of a repository. Returns
@@ -26,7 +27,7 @@ impl Mirrors {
             return Ok(None);
         }
         // Large files go first, because saving the orphans needs room.
-        in_thread("remove", &path.join(lfs::DIRECTORY), safe_fs::remove_tree).await?;
+        in_thread("remove", &path.join(LARGE_FILES), safe_fs::remove_tree).await?;
         if mirror.owner.is_some_and(|repo| self.dir(repo) == *path) {
             guard = self.repair(path, guard).await?;
             self.save_orphans(path).await?;

@@ -5,6 +5,7 @@ use std::{fs, io};
 
 use super::damage::SUSPECT_MARKER;
 use crate::Error;
+use crate::layout::{KNOWN_HOSTS, LARGE_FILES, TRIAL_MARKERS};
 
 pub(super) const PACKS: &str = "objects/pack";
 /// Has the packs of a damaged mirror until its next fetch.
@@ -12,7 +13,7 @@ pub(super) const SALVAGED: &str = "salvaged";
 /// Has packs with those commits of an evicted mirror that are on no branch or tag.
 pub(super) const ORPHANS: &str = "orphans";
 /// No fetch would bring these back.
-const IRREPLACEABLE: [&str; 4] = [SALVAGED, ORPHANS, crate::trial::MARKERS, crate::remote::KNOWN_HOSTS];
+const IRREPLACEABLE: [&str; 4] = [SALVAGED, ORPHANS, TRIAL_MARKERS, KNOWN_HOSTS];
 
 /// Runs blocking `work` on a path. `action` says in an error what was tried.
 pub(super) async fn in_thread<T: Send + 'static>(
@@ -62,8 +63,7 @@ pub(super) fn remove_repository(mirror: &Path) -> io::Result<()> {
             "objects" if path.is_dir() => {
                 entries(&path)?.iter().try_for_each(|inner| safe_fs::remove_tree(inner))?;
             }
-            name if [crate::lfs::DIRECTORY, SUSPECT_MARKER].contains(&name)
-                || IRREPLACEABLE.contains(&name) => {}
+            name if [LARGE_FILES, SUSPECT_MARKER].contains(&name) || IRREPLACEABLE.contains(&name) => {}
             _ => safe_fs::remove_tree(&path)?,
         }
     }

@@ -9,8 +9,7 @@ use domain::RepoId;
 use super::UpkeepError;
 use super::files::{entries, name};
 use crate::Mirrors;
-use crate::actions::ACTIONS;
-use crate::mirror::SUBMODULES;
+use crate::layout::{ACTIONS, SUBMODULES};
 
 #[derive(Debug, Clone)]
 pub struct StoredMirror {

@@ -4,9 +4,11 @@ pub(crate) mod damage;
 mod eviction;
 mod files;
 mod inventory;
+mod operations;
 mod packing;
 mod repair;
 mod saved_packs;
+mod unused;
 pub(crate) mod usage;
 
 use std::io;

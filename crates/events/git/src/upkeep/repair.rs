@@ -8,8 +8,8 @@ use tokio::sync::OwnedMutexGuard;
 
 use super::damage::{SUSPECT_MARKER, is_initialized, is_suspect};
 use super::files::{self, PACKS, in_thread};
+use super::unused::mark_as_used;
 use crate::git::Git;
-use crate::mirror::mark_as_used;
 use crate::{Error, Mirrors};
 
 type WriteGuard = OwnedMutexGuard<()>;
