@@ -4,7 +4,6 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use common::error::ErrorMessage;
 use egress::Trust;
 use egress::http::{CheckedClient, read_body_prefix, root_cause};
 use forge::Forge;
@@ -12,8 +11,8 @@ use forge::status::{Request, RetryDecision, classify_response, is_commit_missing
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::Error;
-use crate::github::KnownInstallations;
+use crate::ForgeResponse;
+use crate::github::installations::KnownInstallations;
 use crate::github::rate_limits::{RateLimits, RequestKey};
 
 /// Maximum bytes to read from the response to a commit status update. Enough for an error message.
@@ -27,40 +26,6 @@ pub struct ForgeClient {
     client: CheckedClient,
     rate_limits: Arc<Mutex<RateLimits>>,
     pub(crate) installations: Arc<Mutex<KnownInstallations>>,
-}
-
-#[derive(Debug)]
-pub struct ForgeResponse {
-    /// Whether the request succeeded, should be retried or has failed for good.
-    pub next: RetryDecision,
-    /// The failure reason to report if `next` asks for a retry.
-    pub why: String,
-    /// The status code. 0 if the forge did not answer.
-    pub code: u16,
-    /// The `Link` header, which points to the next page of a list.
-    pub link: Option<String>,
-    /// The `X-Total-Count` header: the length of the whole list on Gitea.
-    pub total: Option<usize>,
-    /// Whether the forge answered 404 because it lacks the commit.
-    pub lacks_commit: bool,
-    /// Why no answer came. It lacks the URL, which may hold a secret.
-    pub(crate) cause: Option<Arc<reqwest::Error>>,
-}
-
-impl ForgeResponse {
-    /// The result of a request that was not sent or not answered.
-    pub(crate) fn unanswered(next: RetryDecision, why: String) -> Self {
-        Self { next, why, code: 0, link: None, total: None, lacks_commit: false, cause: None }
-    }
-
-    /// Returns [`Error::Unavailable`]. If the request has failed in the network, that failure is its source.
-    #[must_use]
-    pub fn unavailable(&self, message: String) -> Error {
-        match &self.cause {
-            Some(cause) => Error::Unavailable(ErrorMessage::new(message, Arc::clone(cause))),
-            None => Error::unavailable(message),
-        }
-    }
 }
 
 impl ForgeClient {

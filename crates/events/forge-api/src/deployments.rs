@@ -3,23 +3,8 @@
 use forge::Forge;
 use forge::status::State;
 
-use crate::platform::platform;
-use crate::{FailedCall, ForgeApi};
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Deployment {
-    /// The repository's name on the forge.
-    pub repository: String,
-    pub environment: String,
-    /// The full name of the ref.
-    pub git_ref: String,
-    pub commit: String,
-    /// The id of the job, which tells this deployment from others of the same commit.
-    pub job: String,
-    pub state: State,
-    pub log_url: String,
-    pub environment_url: Option<String>,
-}
+use crate::forges::platform;
+use crate::{Deployment, FailedCall, ForgeApi};
 
 /// Returns whether the forge is to hear of a deployment in this state.
 #[must_use]

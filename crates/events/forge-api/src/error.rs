@@ -1,5 +1,6 @@
 //! Why a call to a forge or an identity provider failed.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use common::error::ErrorMessage;
@@ -35,6 +36,17 @@ impl Error {
     #[must_use]
     pub fn unavailable(message: String) -> Self {
         Self::Unavailable(message.into())
+    }
+}
+
+impl ForgeResponse {
+    /// Returns [`Error::Unavailable`]. If the request has failed in the network, that failure is its source.
+    #[must_use]
+    pub fn unavailable(&self, message: String) -> Error {
+        match &self.cause {
+            Some(cause) => Error::Unavailable(ErrorMessage::new(message, Arc::clone(cause))),
+            None => Error::unavailable(message),
+        }
     }
 }
 

@@ -8,10 +8,6 @@ use serde_json::Value;
 use crate::request::Call;
 use crate::{Error, ForgeApi, ForgeRepo, OpenPullRequest};
 
-pub(crate) fn repo_path(full_name: &str) -> Option<String> {
-    (full_name.matches('/').count() == 1).then(|| format!("/repos/{}", encode_path(full_name)))
-}
-
 pub(crate) fn branch_path(repo_path: &str, branch: &str) -> String {
     format!("{repo_path}/branches/{}", encode_path(branch))
 }

@@ -7,6 +7,7 @@ use common::Backoff;
 use forge::missed::{DeliveryHistory, MissedEvent, find_own_hook, next_page};
 use serde_json::json;
 
+use crate::conventions::DeliveryEndpoints;
 use crate::request::Call;
 use crate::{Error, FailedCall, ForgeApi};
 
@@ -14,16 +15,6 @@ use crate::{Error, FailedCall, ForgeApi};
 const MAX_HISTORY_PAGES: usize = 20;
 /// Limits the requests of one check. The next check continues.
 const MAX_REQUESTS: usize = 100;
-
-/// How a forge names the deliveries of a webhook.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct DeliveryEndpoints {
-    /// The segment after the webhook's path.
-    pub list: &'static str,
-    pub page_size: usize,
-    /// The segment after a delivery's path.
-    pub resend: &'static str,
-}
 
 /// The place in a forge's API that lists and resends the deliveries of one webhook.
 #[derive(Debug)]
@@ -49,7 +40,7 @@ impl ForgeApi<'_> {
         name_in_url: &str,
         base_url: &str,
     ) -> Result<Option<DeliveryLog>, FailedCall> {
-        let Some(endpoints) = self.platform()?.conventions().deliveries else { return Ok(None) };
+        let Some(endpoints) = self.conventions()?.deliveries else { return Ok(None) };
         let purpose = format!("manage the webhooks of {full_name}");
         let hooks = format!("{}/hooks", self.repo_path(full_name)?);
         let list = self.send_keeping_response(Call::get(&purpose, &format!("{hooks}?per_page=100"))).await?;

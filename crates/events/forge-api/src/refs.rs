@@ -5,34 +5,16 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::request::{Call, if_allowed, if_found};
-use crate::{Error, ForgeApi, ForgeRepo};
+use crate::{Error, ForgeApi, ForgeRef, ForgeRepo, OpenPullRequest};
 
 /// A name that only a rule for all branches matches.
 const UNUSED_BRANCH: &str = "zz-no-such-branch";
 
-/// A branch or a tag.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ForgeRef {
-    /// The full name.
-    pub git_ref: String,
-    pub commit: String,
-    pub is_protected: bool,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct OpenPullRequest {
-    /// The ref from which git fetches its head.
-    pub git_ref: String,
-    pub commit: String,
-    /// The field `pull_request` of a webhook from GitHub.
-    pub description: Value,
-}
-
 #[derive(Deserialize)]
-pub(crate) struct Listed {
+struct Listed {
     #[serde(default)]
     name: String,
-    pub commit: Commit,
+    commit: Commit,
     #[serde(default)]
     protected: bool,
     /// Only on GitHub: the branch's classic protection, as opposed to rulesets.
@@ -46,15 +28,15 @@ impl Listed {
 }
 
 #[derive(Deserialize)]
-pub(crate) struct Commit {
+struct Commit {
     #[serde(alias = "sha")]
-    pub id: String,
+    id: String,
 }
 
 impl ForgeApi<'_> {
     /// Returns the branches. Also returns the tags of a forge that can lose their pushes for good.
     pub async fn refs(&self, repo: &ForgeRepo) -> Result<Vec<ForgeRef>, Error> {
-        let conventions = self.platform()?.conventions();
+        let conventions = self.conventions()?;
         let base = self.repo_path(&repo.full_name)?;
         let purpose = format!("list the branches and tags of {}", repo.full_name);
         let mut all = Vec::new();
@@ -70,6 +52,14 @@ impl ForgeApi<'_> {
             }));
         }
         Ok(all)
+    }
+
+    /// Returns the commit of a branch. None if there is no such branch, as in an empty repository.
+    pub async fn branch_head(&self, repo: &ForgeRepo, branch: &str) -> Result<Option<String>, Error> {
+        let path = self.platform()?.branch_path(&self.repo_path(&repo.full_name)?, branch);
+        let purpose = format!("read the branch {branch:?} of {}", repo.full_name);
+        let found: Option<Listed> = if_found(self.json(Call::get(&purpose, &path)).await)?;
+        Ok(found.map(|branch| branch.commit.id))
     }
 
     /// GitHub calls every branch protected once a ruleset covers them all, even one that only checks their names.

@@ -6,12 +6,12 @@ use forge::status::{Request, RetryDecision};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::platform::{Platform, platform};
+use crate::api::conventions;
+use crate::conventions::PAGE_SIZE;
 use crate::{Error, FailedCall, ForgeApi, ForgeResponse};
 
 /// Bounds every list: 20,000 entries on GitHub and GitLab, and 10,000 with Gitea's default page size.
 const MAX_PAGES: usize = 200;
-pub(crate) const PAGE_SIZE: usize = 100;
 const MAX_QUOTED_CHARS: usize = 200;
 
 /// What to ask of a forge.
@@ -109,7 +109,7 @@ impl<'a> Pages<'a> {
             )).into());
         }
         let separator = if path.contains('?') { '&' } else { '?' };
-        let size = api.platform()?.conventions().page_size_parameter;
+        let size = api.conventions()?.page_size_parameter;
         let path = format!("{path}{separator}{size}={PAGE_SIZE}{position}");
         let reply =
             api.send_keeping_response(Call { login: self.login, ..Call::get(purpose, &path) }).await?;
@@ -139,7 +139,7 @@ impl<'a> Pages<'a> {
 
 impl<'a> ForgeApi<'a> {
     pub(crate) fn pages(&'a self, purpose: &'a str, path: &'a str) -> Pages<'a> {
-        let first = platform(self.forge).map_or("", |platform| platform.conventions().first_page);
+        let first = conventions(self.forge).map_or("", |known| known.first_page);
         let next = Some(first.to_owned());
         Pages { api: self, purpose, path, field: None, login: None, pages_read: 0, entries_read: 0, next }
     }
@@ -181,7 +181,7 @@ impl<'a> ForgeApi<'a> {
         if segments.any(|segment| ["", ".", ".."].contains(&segment)) {
             return invalid("the name is not valid");
         }
-        let conventions = self.platform()?.conventions();
+        let conventions = self.conventions()?;
         let mut headers = vec![
             ("accept", conventions.accept.to_owned()),
             ("content-type", "application/json".to_owned()),
@@ -203,9 +203,8 @@ impl<'a> ForgeApi<'a> {
         let code = reply.head.code;
         let message = reply.message();
         let is_transient = matches!(reply.head.next, RetryDecision::Retry { .. });
-        let is_dead_account = platform(self.forge).is_some_and(|platform| {
-            platform.conventions().dead_account_messages.iter().any(|part| message.contains(part))
-        });
+        let is_dead_account = conventions(self.forge)
+            .is_some_and(|known| known.dead_account_messages.iter().any(|part| message.contains(part)));
         let (kind, cause): (fn(String) -> Error, &str) = match code {
             0 => {
                 return match &reply.head.next {
@@ -262,7 +261,7 @@ impl<'a> ForgeApi<'a> {
     }
 
     fn forge_name(&self) -> &'static str {
-        platform(self.forge).map_or(self.forge.as_str(), Platform::title)
+        conventions(self.forge).map_or(self.forge.as_str(), |known| known.title)
     }
 }
 

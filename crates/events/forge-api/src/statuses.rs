@@ -1,31 +1,31 @@
-//! Reports how a run or job stands to any forge: as a commit status, or as an App's check.
+//! Reports the state of a run or job to a forge.
+//!
+//! Every forge takes a commit status: a state, a line of text and a link. A GitHub App can send a check instead, which
+//! also has annotations and a button to run it again.
 
-use domain::Annotation;
 use forge::status::{self, RetryDecision, Status};
 
-use crate::github::{KnownCheck, status_checks};
-use crate::{ForgeClient, ForgeResponse};
-
-/// What a check has beyond a commit status.
-#[derive(Debug)]
-pub struct CheckDetails<'a> {
-    /// The id of the run or job. The forge sends it back when somebody presses the check's rerun button.
-    pub external_id: &'a str,
-    pub annotations: &'a [Annotation],
-    pub known: &'a mut KnownCheck,
-}
+use crate::github::status_checks;
+use crate::{CheckDetails, ForgeClient, ForgeResponse};
 
 impl ForgeClient {
-    /// Sends a status once. With `check`, it becomes a check, and its token must be that of an App.
+    /// Sends `status` as a commit status, or as a check if `check` is given. For a check, `status.token` must be that of
+    /// a GitHub App.
+    ///
+    /// Does not retry. The response says whether the caller should.
     pub async fn send_status(&self, status: &Status<'_>, check: Option<CheckDetails<'_>>) -> ForgeResponse {
-        // Building the request also validates the status, which a check needs as well.
-        match (status::request(status), check) {
-            (Ok(_), Some(check)) => status_checks::send(self, status, check).await,
-            (Ok(request), None) => self.send(status.forge, request).await,
-            (Err(unsendable), _) => ForgeResponse::unanswered(
-                RetryDecision::GiveUp { why: unsendable.to_string() },
-                String::new(),
-            ),
+        // A check does not use this request. It is built anyway, because that validates the status.
+        let request = match status::request(status) {
+            Ok(request) => request,
+            Err(invalid) => {
+                let give_up = RetryDecision::GiveUp { why: invalid.to_string() };
+                return ForgeResponse::unanswered(give_up, String::new());
+            }
+        };
+
+        match check {
+            Some(details) => status_checks::send(self, status, details).await,
+            None => self.send(status.forge, request).await,
         }
     }
 }

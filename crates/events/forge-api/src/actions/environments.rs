@@ -5,7 +5,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::ActionsValues;
-use crate::platform::OwnCi;
+use crate::conventions::OwnCi;
 use crate::request::{Call, if_found};
 use crate::{Error, ForgeApi, ForgeRepo};
 

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 pub use self::environments::{ForgeEnvironment, RefRule, Reviewer};
 pub use self::runs::ForgeRun;
-use crate::platform::OwnCi;
+use crate::conventions::OwnCi;
 use crate::request::{Call, if_found};
 use crate::{Error, ForgeApi, ForgeRepo};
 
@@ -46,7 +46,7 @@ struct Named {
 
 impl ForgeApi<'_> {
     fn own_ci(&self) -> Result<OwnCi, Error> {
-        Ok(self.platform()?.conventions().own_ci)
+        Ok(self.conventions()?.own_ci)
     }
 
     /// Returns a repository's values, with those that its organization gives it.

@@ -5,7 +5,7 @@ use forge::status::encode_segment;
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::platform::OwnCi;
+use crate::conventions::OwnCi;
 use crate::request::{Call, if_found};
 use crate::{Error, ForgeApi, ForgeRepo};
 

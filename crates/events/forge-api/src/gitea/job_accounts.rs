@@ -6,7 +6,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::job_tokens::denied_writes;
+use crate::model::denied_writes;
 use crate::request::{Call, if_found};
 use crate::{Error, ForgeApi, JobAccount, JobToken, JobTokenRequest};
 

@@ -1,6 +1,7 @@
 //! The API of Gitea and Forgejo.
 
 mod activity_feed;
+pub(crate) mod conventions;
 mod job_accounts;
 
 use domain::Right;
@@ -10,7 +11,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::github_format::{self, Repository};
-use crate::platform::{ApiFuture, Conventions, OAuthEndpoints, OwnCi, Platform};
+use crate::platform::{ApiFuture, Platform};
 use crate::request::{if_allowed, if_permitted};
 use crate::{Error, ForgeApi, ForgeRepo, JobAccount, JobToken, JobTokenRequest, MissedPush};
 
@@ -18,53 +19,10 @@ use crate::{Error, ForgeApi, ForgeRepo, JobAccount, JobToken, JobTokenRequest, M
 const WEBHOOK_EVENTS: [&str; 10] =
     ["push", "create", "delete", "pull_request", "issues", "release", "fork", "wiki", "package", "status"];
 
-const CONVENTIONS: Conventions = Conventions {
-    default_web_url: None,
-    api_path: "/api/v1",
-    accept: "application/json",
-    token_scheme: "token",
-    page_size_parameter: "limit",
-    // Gitea ignores the page size in some lists unless the page is named.
-    first_page: "&page=1",
-    repos_by_id: "/repositories",
-    branches: "branches",
-    tags: None,
-    dead_account_messages: &[
-        "prohibited from signing in",
-        "account is not activated",
-        "must change your password",
-    ],
-    own_ci: OwnCi::GiteaActions,
-    oauth: OAuthEndpoints {
-        authorize_path: "login/oauth/authorize",
-        token_path: "login/oauth/access_token",
-        // Gitea refuses everybody who once agreed to another scope, until they revoke the application.
-        scope: Some("read:user read:organization read:repository"),
-    },
-    deliveries: None,
-};
-
 /// Gitea or Forgejo, which have the same API.
-pub(crate) struct Gitea {
-    title: &'static str,
-}
-
-pub(crate) const GITEA: Gitea = Gitea { title: "Gitea" };
-pub(crate) const FORGEJO: Gitea = Gitea { title: "Forgejo" };
+pub(crate) struct Gitea;
 
 impl Platform for Gitea {
-    fn title(&self) -> &'static str {
-        self.title
-    }
-
-    fn conventions(&self) -> &'static Conventions {
-        &CONVENTIONS
-    }
-
-    fn repo_path(&self, full_name: &str) -> Option<String> {
-        github_format::repo_path(full_name)
-    }
-
     fn branch_path(&self, repo_path: &str, branch: &str) -> String {
         github_format::branch_path(repo_path, branch)
     }

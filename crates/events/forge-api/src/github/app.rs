@@ -7,6 +7,7 @@ use secrets::SigningKey;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::installations::{Account, Installation};
 use crate::request::{Call, if_found};
 use crate::{Error, ForgeApi, ForgeClient, now_seconds};
 
@@ -39,22 +40,6 @@ pub struct AppSettings {
 #[derive(Deserialize)]
 struct Token {
     token: String,
-}
-
-#[derive(Debug, Clone, Deserialize)]
-pub(crate) struct Installation {
-    pub id: u64,
-    account: Option<Account>,
-    /// The permissions that the owner has granted to the App.
-    #[serde(default)]
-    pub permissions: Permissions,
-}
-
-#[derive(Debug, Clone, Deserialize)]
-struct Account {
-    id: Option<u64>,
-    /// An enterprise has none, and its id may equal that of a user or an organization.
-    login: Option<String>,
 }
 
 impl App {

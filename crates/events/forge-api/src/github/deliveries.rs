@@ -4,7 +4,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::app::App;
-use super::unix_seconds;
+use super::timestamps::unix_seconds;
 use crate::Error;
 use crate::request::{Call, if_found};
 

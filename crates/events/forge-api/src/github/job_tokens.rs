@@ -1,6 +1,5 @@
 //! Creates an App's tokens for jobs: for one repository, and with no more permissions than the job wants.
 
-use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use forge::github::Permissions;
@@ -8,9 +7,10 @@ use forge::status::encode_path;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::app::{App, Installation, tokens_path};
-use super::unix_seconds;
-use crate::job_tokens::denied_writes;
+use super::app::{App, tokens_path};
+use super::installations::Installation;
+use super::timestamps::unix_seconds;
+use crate::model::denied_writes;
 use crate::request::Call;
 use crate::{Error, FailedCall, ForgeApi, JobToken, now_seconds};
 
@@ -19,9 +19,6 @@ const LIFETIME_SECONDS: u64 = 3600;
 
 /// How long an owner's new permissions may go unnoticed.
 const INSTALLATION_LIFETIME: Duration = Duration::from_secs(300);
-
-/// Each installation with the time when it was read, by the App's server and id and the owner.
-pub(crate) type KnownInstallations = HashMap<[String; 3], (Installation, Instant)>;
 
 #[derive(Deserialize)]
 struct Created {

@@ -9,6 +9,7 @@ use reqwest::Url;
 use serde::{Deserialize, Deserializer};
 use serde_json::{Map, Value, json};
 
+use super::conventions::API_URL;
 use crate::request::Call;
 use crate::{Error, ForgeApi, ForgeClient};
 
@@ -107,7 +108,7 @@ pub fn manifest(
 pub fn accepted_webhook_url(api_url: &str, own_url: &str) -> String {
     let Ok(url) = Url::parse(own_url) else { return own_url.to_owned() };
     let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
-    let is_outside = api_url == super::API_URL;
+    let is_outside = api_url == API_URL;
     let is_useless = match host.parse::<IpAddr>() {
         Ok(address) if address.is_loopback() || address.is_unspecified() => true,
         Ok(IpAddr::V4(address)) => is_outside && address.is_private(),

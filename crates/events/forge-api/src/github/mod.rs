@@ -2,81 +2,47 @@
 
 mod app;
 mod check_runs;
+pub(crate) mod conventions;
 mod deliveries;
 mod deployments;
 mod events;
+pub(crate) mod installations;
 mod job_tokens;
 mod manifest;
 pub(crate) mod rate_limits;
 pub(crate) mod status_checks;
+mod timestamps;
 
 use forge::Person;
 use forge::status::{State, encode_segment};
-use serde::{Deserialize, Deserializer};
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 pub use self::app::{App, AppSettings};
 pub use self::check_runs::{AnnotationLevel, CheckAnnotation, CheckRun, KnownCheck};
+use self::conventions::API_URL;
 pub use self::deliveries::AppDelivery;
 pub use self::events::{RerunRequest, RerunTarget, repository_id, rerun_request};
-pub(crate) use self::job_tokens::KnownInstallations;
 pub use self::manifest::{
     AccountKind, CreatedApp, accepted_webhook_url, account_kind, app_name, convert_manifest, manifest,
     manifest_form_url, missing_events, missing_permissions,
 };
 use crate::github_format::{self, Repository};
-use crate::missed_webhooks::DeliveryEndpoints;
-use crate::platform::{ApiFuture, Conventions, OAuthEndpoints, OwnCi, Platform};
+use crate::platform::{ApiFuture, Platform};
 use crate::request::{Call, if_permitted};
 use crate::{Deployment, Error, FailedCall, ForgeApi, ForgeRepo};
-
-const API_URL: &str = "https://api.github.com";
-const DELIVERIES: DeliveryEndpoints =
-    DeliveryEndpoints { list: "deliveries", page_size: 100, resend: "attempts" };
-
-const CONVENTIONS: Conventions = Conventions {
-    default_web_url: Some("https://github.com"),
-    api_path: "/api/v3",
-    accept: "application/vnd.github+json",
-    token_scheme: "Bearer",
-    page_size_parameter: "per_page",
-    first_page: "",
-    repos_by_id: "/repositories",
-    branches: "branches",
-    tags: None,
-    dead_account_messages: &["account was suspended", "account is suspended"],
-    own_ci: OwnCi::GitHubActions,
-    oauth: OAuthEndpoints {
-        authorize_path: "login/oauth/authorize",
-        token_path: "login/oauth/access_token",
-        scope: None,
-    },
-    deliveries: Some(DELIVERIES),
-};
 
 pub(crate) struct GitHub;
 
 impl Platform for GitHub {
-    fn title(&self) -> &'static str {
-        "GitHub"
-    }
-
-    fn conventions(&self) -> &'static Conventions {
-        &CONVENTIONS
-    }
-
-    fn default_api_url(&self, web_url: &str) -> String {
+    fn separate_api_url(&self, web_url: &str) -> Option<String> {
         let host = web_url.split_once("://").map_or(web_url, |(_, host)| host).to_ascii_lowercase();
         match host.as_str() {
-            "github.com" | "www.github.com" => API_URL.to_owned(),
+            "github.com" | "www.github.com" => Some(API_URL.to_owned()),
             // GitHub's cloud with data residency.
-            _ if host.ends_with(".ghe.com") => format!("https://api.{host}"),
-            _ => format!("{web_url}{}", CONVENTIONS.api_path),
+            _ if host.ends_with(".ghe.com") => Some(format!("https://api.{host}")),
+            _ => None,
         }
-    }
-
-    fn repo_path(&self, full_name: &str) -> Option<String> {
-        github_format::repo_path(full_name)
     }
 
     fn branch_path(&self, repo_path: &str, branch: &str) -> String {
@@ -224,9 +190,4 @@ async fn pusher(
     let latest: Vec<Value> = api.json(Call::get("find out who has pushed", &path)).await?;
     let push = latest.iter().find(|one| one["after"] == commit);
     Ok(push.and_then(|push| push["actor"]["login"].as_str()).map(|login| Person::new(login, "")))
-}
-
-fn unix_seconds<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
-    let time = chrono::DateTime::parse_from_rfc3339(&String::deserialize(deserializer)?);
-    u64::try_from(time.map_err(serde::de::Error::custom)?.timestamp()).map_err(serde::de::Error::custom)
 }

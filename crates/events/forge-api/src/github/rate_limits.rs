@@ -11,7 +11,7 @@ use serde::de::IgnoredAny;
 use tokio::time::Instant;
 
 use crate::ForgeResponse;
-use crate::request::PAGE_SIZE;
+use crate::conventions::PAGE_SIZE;
 
 /// Leaves out long lists, which would displace many small answers.
 const MAX_ANSWER_BYTES: usize = 64 << 10;

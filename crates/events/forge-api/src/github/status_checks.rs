@@ -3,8 +3,18 @@
 use domain::Annotation;
 use forge::status::{RetryDecision, Status};
 
-use super::{AnnotationLevel, CheckAnnotation, CheckRun};
-use crate::{CheckDetails, Error, FailedCall, ForgeApi, ForgeClient, ForgeResponse};
+use super::{AnnotationLevel, CheckAnnotation, CheckRun, KnownCheck};
+use crate::{Error, FailedCall, ForgeApi, ForgeClient, ForgeResponse};
+
+/// What a check has beyond a commit status.
+#[derive(Debug)]
+pub struct CheckDetails<'a> {
+    /// The id of the run or job. The forge sends it back when somebody presses the check's rerun button.
+    pub external_id: &'a str,
+    pub annotations: &'a [Annotation],
+    /// What earlier calls have learnt about this check on GitHub. The call updates it.
+    pub known: &'a mut KnownCheck,
+}
 
 pub(crate) async fn send(
     client: &ForgeClient,

@@ -5,7 +5,7 @@ use forge::status::encode_segment;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::DEVELOPER;
+use super::roles::DEVELOPER;
 use crate::request::Call;
 use crate::{Error, ForgeApi, ForgeRepo, OpenPullRequest};
 

@@ -4,8 +4,8 @@ use chrono::{Days, Utc};
 use serde::Deserialize;
 use serde_json::json;
 
-use super::{DEVELOPER, REPORTER};
-use crate::job_tokens::denied_writes;
+use super::roles::{DEVELOPER, REPORTER};
+use crate::model::denied_writes;
 use crate::request::Call;
 use crate::{Error, ForgeApi, JobToken, JobTokenRequest};
 

@@ -4,8 +4,10 @@
 //! from a parent group. The filter `min_access_level` counts all of them, so roles are found by listing.
 
 mod activity;
+pub(crate) mod conventions;
 mod deployments;
 mod job_tokens;
+mod roles;
 
 use std::collections::BTreeMap;
 
@@ -15,66 +17,23 @@ use forge::status::{State, encode_segment};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::missed_webhooks::DeliveryEndpoints;
-use crate::platform::{ApiFuture, Conventions, OAuthEndpoints, OwnCi, Platform};
+use self::roles::{ACCESS_LEVELS, GUEST, REPORTER};
+use crate::platform::{ApiFuture, Platform};
 use crate::request::{Call, Reply};
 use crate::{
     Deployment, Error, FailedCall, ForgeApi, ForgeRepo, JobAccount, JobToken, JobTokenRequest,
     OpenPullRequest,
 };
 
-const GUEST: u8 = 10;
-const REPORTER: u8 = 20;
-const DEVELOPER: u8 = 30;
-/// Reporter, Developer and Maintainer, in ascending order. Guests and Planners cannot read private code.
-const ACCESS_LEVELS: [(u8, Right); 3] =
-    [(REPORTER, Right::Read), (DEVELOPER, Right::Submit), (40, Right::Admin)];
 /// The default order, newest first, would shift the pages when a project is created meanwhile.
 const ORDER: &str = "order_by=id&sort=asc";
 /// Confidential issues and comments are left out, because everyone who sees a run sees its event.
 const WEBHOOK_EVENTS: [&str; 8] =
     ["push", "tag_push", "merge_requests", "issues", "note", "releases", "wiki_page", "milestone"];
 
-const CONVENTIONS: Conventions = Conventions {
-    default_web_url: None,
-    api_path: "/api/v4",
-    accept: "application/json",
-    token_scheme: "Bearer",
-    page_size_parameter: "per_page",
-    first_page: "",
-    repos_by_id: "/projects",
-    branches: "repository/branches",
-    tags: Some("repository/tags"),
-    dead_account_messages: &[
-        "account has been blocked",
-        "account has been deactivated",
-        "account is pending approval",
-        "password expired",
-    ],
-    own_ci: OwnCi::Other,
-    oauth: OAuthEndpoints {
-        authorize_path: "oauth/authorize",
-        token_path: "oauth/token",
-        scope: Some("read_api"),
-    },
-    deliveries: Some(DeliveryEndpoints { list: "events", page_size: 20, resend: "resend" }),
-};
-
 pub(crate) struct GitLab;
 
 impl Platform for GitLab {
-    fn title(&self) -> &'static str {
-        "GitLab"
-    }
-
-    fn conventions(&self) -> &'static Conventions {
-        &CONVENTIONS
-    }
-
-    fn repo_path(&self, full_name: &str) -> Option<String> {
-        full_name.contains('/').then(|| format!("/projects/{}", encode_segment(full_name)))
-    }
-
     fn branch_path(&self, repo_path: &str, branch: &str) -> String {
         format!("{repo_path}/repository/branches/{}", encode_segment(branch))
     }
