@@ -11,6 +11,7 @@ mod cleanup;
 mod devices;
 mod dockerfile;
 mod engine;
+mod engine_state;
 mod evict;
 mod examination;
 mod firewall;
@@ -70,9 +71,8 @@ pub use self::cleanup::RemovalError;
 use self::engine::Engine;
 pub use self::examination::EngineFacts;
 use self::guard_helper::GuardHelper;
-pub use self::options::DockerOptions;
+pub use self::options::{DockerOptions, OwnFolders};
 pub use self::registries::Registry;
-pub use self::selinux::OwnFolders;
 use super::{
     ContainerEngine, ContainerId, ContainerSpec, Error, Exit, Footprint, ListedContainer, PreparingEngine,
     SidecarEngine,
@@ -155,7 +155,7 @@ impl ContainerEngine for DockerEngine {
     }
 
     fn start(&self, spec: ContainerSpec) -> BoxFuture<'_, Result<ContainerId, Error>> {
-        async move { self.engine()?.create(spec).await }.boxed()
+        async move { self.engine()?.start_job_container(spec).await }.boxed()
     }
 
     fn wait(&self, id: &ContainerId) -> BoxFuture<'_, Result<Exit, Error>> {

@@ -13,16 +13,14 @@ use network_guard::NetworkGuard;
 use tokio::sync::{Mutex, OnceCell, RwLock};
 use tokio_util::task::TaskTracker;
 
-use super::evict::Evictor;
+use super::address;
+use super::engine_state::{Evictor, FirewallStatus, MemoryGroups, Selinux};
 use super::images::Images;
 use super::labels::NODE;
 use super::ledger::Ledger;
-use super::memory_groups::MemoryGroups;
-use super::options::DockerOptions;
+use super::options::{DockerOptions, OwnFolders};
 use super::registry_relay::RegistryRelay;
 use super::running_builds::RunningBuilds;
-use super::selinux::{OwnFolders, Selinux};
-use super::{address, firewall};
 use crate::eviction::Budget;
 use crate::{ContainerExtras, Reachable};
 
@@ -37,7 +35,8 @@ pub(super) struct Engine {
     pub(super) ledger: Arc<Ledger>,
     pub(super) budget: Budget,
     pub(super) evictor: Mutex<Evictor>,
-    pub(super) answer: Duration,
+    /// How long to wait for the engine to begin a response.
+    pub(super) answer_timeout: Duration,
     pub(super) user: Option<String>,
     pub(super) reachable: Option<Vec<Reachable>>,
     pub(super) guard: Option<NetworkGuard>,
@@ -50,7 +49,7 @@ pub(super) struct Engine {
     pub(super) suitable: OnceCell<()>,
     /// Whether the engine has failed to lift a container's limit for locked memory.
     pub(super) limits_locked_memory: AtomicBool,
-    pub(super) guarded: Mutex<Option<firewall::FirewallAttempt>>,
+    pub(super) firewall: Mutex<Option<FirewallStatus>>,
     /// A lock for each network by its name. Whoever creates or replaces the network holds it for writing.
     pub(super) network_locks: parking_lot::Mutex<HashMap<String, Arc<RwLock<()>>>>,
     /// Held while a network in a shared range is created.
@@ -89,7 +88,7 @@ impl Engine {
             ledger,
             budget: options.budget,
             evictor: Mutex::default(),
-            answer: *answer,
+            answer_timeout: *answer,
             user: user.clone(),
             reachable: reachable.clone(),
             guard: guard.cloned(),
@@ -99,7 +98,7 @@ impl Engine {
             suitable: OnceCell::new(),
             directories: OnceCell::new(),
             limits_locked_memory: AtomicBool::default(),
-            guarded: Mutex::default(),
+            firewall: Mutex::default(),
             network_locks: parking_lot::Mutex::default(),
             shared_ranges: Mutex::default(),
             may_have_firewall_helper: AtomicBool::default(),

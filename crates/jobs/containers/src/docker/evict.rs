@@ -16,20 +16,11 @@ use super::super::Error;
 use super::classify_error::{is_in_use, request_error, status};
 use super::engine::Engine;
 use super::images::{image_names, real_names};
-use super::labels::NODE;
+use super::labels::{NODE, REPO};
 use super::registries::BUILT_IMAGE_PREFIX;
 use super::responses::parse_leniently;
-use super::sidecars::REPO;
-use super::{body, ledger, volume_sizes};
+use super::{body, ledger};
 use crate::eviction::{self, DiskSpace, Eviction, EvictionPass, Item, Kind, Usage};
-
-/// State kept between eviction passes.
-#[derive(Debug, Default)]
-pub(super) struct Evictor {
-    /// Whether the engine has been scanned for images and volumes left from before a restart.
-    has_searched: bool,
-    volumes: volume_sizes::MeasurementSchedule,
-}
 
 impl Engine {
     pub(super) async fn evict(&self, pass: EvictionPass<'_>) -> Result<Usage, Error> {

@@ -14,6 +14,7 @@ use network_guard::{BRIDGE_PREFIX, RESTRICTED_PREFIX};
 
 use super::super::reachable::Reachable;
 use super::engine::Engine;
+use super::engine_state::FirewallStatus;
 use crate::Error;
 use egress::{METADATA_V4, METADATA_V6};
 
@@ -129,28 +130,12 @@ fn rules(allowed: &[Reachable], closed: &[String], is_of_family: fn(&IpAddr) -> 
     text + "COMMIT\n"
 }
 
-/// The result of the last try to set the rules, and when the next try is due.
-#[derive(Debug)]
-pub(super) struct FirewallAttempt {
-    next: Instant,
-    /// The reason for the failure, or `None` if the rules are set.
-    refusal: Option<String>,
-}
-
-impl FirewallAttempt {
-    fn result(&self) -> Result<(), Error> {
-        self.refusal
-            .clone()
-            .map_or(Ok(()), |why| Err(Error::Machine { action: "set firewall rules", why: why.into() }))
-    }
-}
-
 impl Engine {
     /// Sets the firewall rules if a refresh or retry is due, and otherwise returns the last result. No job
     /// may start while this fails.
     pub(super) async fn ensure_firewall_rules(&self) -> Result<(), Error> {
         let Some(allowed) = &self.reachable else { return Ok(()) };
-        let mut last = self.guarded.lock().await;
+        let mut last = self.firewall.lock().await;
         if let Some(last) = last.as_ref().filter(|last| Instant::now() < last.next) {
             return last.result();
         }
@@ -175,7 +160,7 @@ impl Engine {
             Err(Error::Refused { why, .. }) => (RETRY_DELAY, Some(why)),
             Err(error) => (RETRY_DELAY, Some(error.to_string())),
         };
-        last.insert(FirewallAttempt { next: Instant::now() + pause, refusal }).result()
+        last.insert(FirewallStatus { next: Instant::now() + pause, refusal }).result()
     }
 
     async fn set_rules(&self, allowed: &[Reachable]) -> Result<(), Error> {
@@ -202,7 +187,7 @@ impl Engine {
     }
 
     pub(super) async fn remove_firewall_helper(&self) -> Result<(), Error> {
-        let mut last = self.guarded.lock().await;
+        let mut last = self.firewall.lock().await;
         // No refresh may begin during the rest of the node's stop.
         if let Some(last) = &mut *last {
             last.next = last.next.max(Instant::now() + RETRY_DELAY);

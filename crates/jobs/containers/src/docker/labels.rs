@@ -14,6 +14,8 @@ pub(super) const SLOT: &str = "troupe.slot";
 /// The container's role in its attempt: job, service, step or engine. Containers from release 0.1 lack this
 /// label.
 pub(super) const PART: &str = "troupe.part";
+/// The volume label that holds the owning repository's id.
+pub(super) const REPO: &str = "troupe.repo";
 
 /// Marks a container that was started before its job was known. Labels cannot change, so its name says which attempt
 /// has claimed it.

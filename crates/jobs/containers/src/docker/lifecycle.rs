@@ -1,4 +1,8 @@
 //! Creates, starts, pauses, stops and removes containers.
+//!
+//! A node may crash at any point and then ask for the same container again. So a container's name follows from its
+//! attempt and its role, and one that exists already is adopted. A container that was started once is never started
+//! again, because that would run the attempt twice.
 
 use std::time::Duration;
 
@@ -19,102 +23,119 @@ use super::responses::parse_leniently;
 use super::{body, podman};
 use crate::{ContainerId, ContainerRole, ContainerSpec, Error, Exit, Lease, ListedContainer};
 
-pub(super) fn container_name(attempt: AttemptId, part: &ContainerRole) -> String {
-    let name = match part {
+/// A container that was just created, or adopted from an earlier request.
+pub(super) struct CreatedContainer {
+    pub(super) id: ContainerId,
+    /// Only an adopted container can have been started. It may have exited since.
+    pub(super) was_started: bool,
+}
+
+pub(super) fn container_name(attempt: AttemptId, role: &ContainerRole) -> String {
+    let name = match role {
         ContainerRole::Job => format!("troupe-{attempt}"),
-        part => format!("troupe-{attempt}-{part}"),
+        _ => format!("troupe-{attempt}-{role}"),
     };
     name.replace(['/', ':'], "-")
 }
 
 impl Engine {
-    pub(super) async fn create(&self, mut spec: ContainerSpec) -> Result<ContainerId, Error> {
+    /// Creates or adopts the job's own container, and starts it unless it was started before.
+    pub(super) async fn start_job_container(&self, mut spec: ContainerSpec) -> Result<ContainerId, Error> {
+        let ContainerSpec { attempt, fence, slot, .. } = spec;
+        let lease = spec.lease.clone();
+
         self.apply_default_user(&mut spec.extras);
-        let slot = spec.slot;
         let network = match &spec.engine {
-            Some(engine) => format!("container:{}", engine.0),
-            None => self.slot_network(spec.attempt, slot).await?,
+            // A job with its own Docker engine shares the network of that engine's container.
+            Some(job_engine) => format!("container:{}", job_engine.0),
+            None => self.slot_network(attempt, slot).await?,
         };
         self.create_volumes(&spec.extras).await?;
-        let by_name = faults::is_enabled(Bug::AdoptByName);
-        let name = match by_name {
-            true => format!("troupe-{}", spec.attempt.job).replace('/', "-"),
-            false => container_name(spec.attempt, &ContainerRole::Job),
+
+        // Tests plant this bug to prove that they find it: all attempts of a job then share one container.
+        let has_planted_bug = faults::is_enabled(Bug::AdoptByName);
+        let name = if has_planted_bug {
+            format!("troupe-{}", attempt.job).replace('/', "-")
+        } else {
+            container_name(attempt, &ContainerRole::Job)
         };
-        let attempt = spec.attempt;
-        let fence = spec.fence;
-        let lease = spec.lease.clone();
+
         let body = body::job_container(spec, &self.init, network)?;
-        let (id, was_started) =
+        let container =
             match self.create_or_adopt(&name, attempt, fence, ContainerRole::Job, slot, body).await {
-                Err(Error::Unreachable(_)) if by_name => return Ok(ContainerId(name)),
+                Err(Error::Unreachable(_)) if has_planted_bug => return Ok(ContainerId(name)),
                 created => created?,
             };
-        if was_started {
-            return Ok(id);
+
+        if !container.was_started {
+            // Tests can crash or stall the node here, between creation and start.
+            faults::at(Point::Created).await;
+            self.start_created(&container.id, &lease).await?;
         }
-        faults::at(Point::Created).await;
-        self.start_created(&id, &lease).await?;
-        Ok(id)
+        Ok(container.id)
     }
 
-    /// Creates a container, or adopts an existing one with the same attempt, fence and role. Returns its id
-    /// and whether it was ever started.
+    /// Creates a container, or adopts an existing one with the same attempt, fence and role.
     pub(super) async fn create_or_adopt(
         &self,
         name: &str,
         attempt: AttemptId,
         fence: Fence,
-        part: ContainerRole,
+        role: ContainerRole,
         slot: u16,
         mut body: ContainerCreateBody,
-    ) -> Result<(ContainerId, bool), Error> {
-        body.host_config.get_or_insert_default().cgroup_parent = self.memory_group_for(attempt, &part).await;
+    ) -> Result<CreatedContainer, Error> {
+        body.host_config.get_or_insert_default().cgroup_parent = self.memory_group_for(attempt, &role).await;
         self.adapt(&mut body, Some(slot)).await?;
+
         let options = query::CreateContainerOptions { name: Some(name.to_owned()), ..Default::default() };
-        match self.docker.create_container(Some(options), body).await {
-            Ok(created) => Ok((ContainerId(created.id), false)),
-            Err(e) if status(&e) == Some(409) || error_text(&e).contains("already in use") => {
-                let found = self.list_containers().await?;
-                let same =
-                    found.into_iter().find(|f| f.attempt == attempt && f.fence == fence && f.part == part);
-                let id = same.ok_or_else(|| start_error("create the container", &e))?.id;
-                let was_started = self.was_started(&id).await?;
-                Ok((id, was_started))
-            }
-            Err(e) => Err(start_error("create the container", &e)),
-        }
+        let name_conflict = match self.docker.create_container(Some(options), body).await {
+            Ok(created) => return Ok(CreatedContainer { id: ContainerId(created.id), was_started: false }),
+            Err(error) if is_name_taken(&error) => error,
+            Err(error) => return Err(start_error("create the container", &error)),
+        };
+
+        let is_wanted = |listed: &ListedContainer| {
+            listed.attempt == attempt && listed.fence == fence && listed.part == role
+        };
+        let Some(existing) = self.list_containers().await?.into_iter().find(is_wanted) else {
+            return Err(start_error("create the container", &name_conflict));
+        };
+        let was_started = self.was_started(&existing.id).await?;
+        Ok(CreatedContainer { id: existing.id, was_started })
     }
 
-    /// Adapts a create request to this engine: resolves the image's local name and applies the Podman
-    /// workarounds.
+    /// Adapts a create request to this engine: resolves the image's local name, adds the node's restrictions, and
+    /// applies the Podman workarounds.
     pub(super) async fn adapt(&self, body: &mut ContainerCreateBody, slot: Option<u16>) -> Result<(), Error> {
         if let Some(image) = &mut body.image {
             *image = self.images.local_name(image).await?;
         }
-        restrict_lookups(body.host_config.get_or_insert_default());
-        self.restrict_raw_sockets(body.host_config.get_or_insert_default());
-        self.add_selinux_labels(body.host_config.get_or_insert_default(), slot).await?;
-        if !self.images.is_podman().await? {
-            return Ok(());
+
+        let host_config = body.host_config.get_or_insert_default();
+        restrict_lookups(host_config);
+        self.restrict_raw_sockets(host_config);
+        self.add_selinux_labels(host_config, slot).await?;
+
+        if self.images.is_podman().await? {
+            self.complete_health_check(body).await?;
+            podman::adapt(body)?;
         }
-        self.complete_health_check(body).await?;
-        podman::adapt(body)
+        Ok(())
     }
 
     pub(super) async fn start_created(&self, id: &ContainerId, lease: &Lease) -> Result<(), Error> {
         if !lease.holds() {
             return Err(Error::NoLease);
         }
-        match self.docker.start_container(&id.0, None).await {
-            Ok(()) => Ok(()),
-            Err(e) => {
-                if status(&e) == Some(404) {
-                    self.discard(id).await;
-                }
-                Err(start_error("start the container", &e))
+
+        if let Err(error) = self.docker.start_container(&id.0, None).await {
+            if is_not_found(&error) {
+                self.discard(id).await;
             }
+            return Err(start_error("start the container", &error));
         }
+        Ok(())
     }
 
     /// Removes a container that cannot start because its network or another dependency is gone, so that the
@@ -125,56 +146,65 @@ impl Engine {
         }
     }
 
-    /// Returns whether a container was ever started, even if it has exited since. Starting it again would run
-    /// the attempt twice. The answer waits for a start in progress, because the engine locks the container
-    /// meanwhile.
+    /// Returns whether a container was ever started, even if it has exited since. The answer waits for a start in
+    /// progress, because the engine locks the container meanwhile.
     pub(super) async fn was_started(&self, id: &ContainerId) -> Result<bool, Error> {
-        let inspected = parse_leniently(self.docker.inspect_container(&id.0, None).await);
-        let inspected = inspected.map_err(|e| request_error("inspect the container", &e))?;
-        Ok(inspected.state.and_then(|state| state.status) != Some(ContainerStateStatusEnum::CREATED))
+        let answer = parse_leniently(self.docker.inspect_container(&id.0, None).await);
+        let container = answer.map_err(|error| request_error("inspect the container", &error))?;
+
+        Ok(container.state.and_then(|state| state.status) != Some(ContainerStateStatusEnum::CREATED))
     }
 
     pub(super) async fn wait_for_exit(&self, id: String) -> Result<Exit, Error> {
-        let mut ends = self.docker.wait_container(&id, None::<query::WaitContainerOptions>).boxed();
-        let (code, error) = match ends.next().await {
+        let mut exits = self.docker.wait_container(&id, None::<query::WaitContainerOptions>).boxed();
+        let (code, engine_message) = match exits.next().await {
             Some(Ok(exit)) => (exit.status_code, None),
+            // bollard reports an exit code above 0 as an error.
             Some(Err(Bollard::DockerContainerWaitError { error, code })) => (code, Some(error)),
-            Some(Err(e)) if status(&e) == Some(404) => return Err(Error::Gone(id)),
-            Some(Err(e)) => return Err(request_error("wait for the container", &e)),
+            Some(Err(error)) if is_not_found(&error) => return Err(Error::Gone(id)),
+            Some(Err(error)) => return Err(request_error("wait for the container", &error)),
             None => {
                 return Err(Error::Unreachable("lost the connection while waiting for the container".into()));
             }
         };
-        let inspected = parse_leniently(self.docker.inspect_container(&id, None).await);
-        let state = match inspected {
-            Ok(inspected) => inspected.state,
-            Err(e) if status(&e) == Some(404) => None,
-            Err(e) => return Err(request_error("inspect the container", &e)),
-        };
-        let oom_killed = state.and_then(|s| s.oom_killed).unwrap_or(false);
-        Ok(Exit { code, oom_killed, error: error.filter(|e| !e.is_empty()) })
+
+        let oom_killed = self.was_oom_killed(&id).await?;
+        Ok(Exit { code, oom_killed, error: engine_message.filter(|message| !message.is_empty()) })
     }
 
+    /// Returns false for a container that has been removed.
+    async fn was_oom_killed(&self, id: &str) -> Result<bool, Error> {
+        match parse_leniently(self.docker.inspect_container(id, None).await) {
+            Ok(container) => Ok(container.state.and_then(|state| state.oom_killed).unwrap_or(false)),
+            Err(error) if is_not_found(&error) => Ok(false),
+            Err(error) => Err(request_error("inspect the container", &error)),
+        }
+    }
+
+    /// Lists this node's containers, including stopped ones.
     pub(super) async fn list_containers(&self) -> Result<Vec<ListedContainer>, Error> {
         let options = query::ListContainersOptions {
             all: true,
             filters: Some(self.node_label_filter()),
             ..Default::default()
         };
-        let all = parse_leniently(self.docker.list_containers(Some(options)).await);
-        let all = all.map_err(|e| request_error("list containers", &e))?;
-        Ok(all.into_iter().filter_map(parse_container).collect())
+        let answer = parse_leniently(self.docker.list_containers(Some(options)).await);
+        let summaries = answer.map_err(|error| request_error("list containers", &error))?;
+
+        Ok(summaries.into_iter().filter_map(parse_container).collect())
     }
 
+    /// Sends TERM, and KILL after the grace period.
     pub(super) async fn stop(&self, id: &str, grace: Duration) -> Result<(), Error> {
         // The engine takes whole seconds: round up, so that the grace period is never shortened.
         let seconds = i32::try_from(grace.as_millis().div_ceil(1000)).unwrap_or(i32::MAX);
         let options = query::StopContainerOptions { t: Some(seconds), ..Default::default() };
-        // The engine answers only when the container has ended.
-        let docker = self.docker.clone().with_timeout(self.answer.saturating_add(grace));
+
+        // The engine answers only when the container has ended, so the timeout includes the grace period.
+        let docker = self.docker.clone().with_timeout(self.answer_timeout.saturating_add(grace));
         let stopped = match docker.stop_container(id, Some(options.clone())).await {
             // Podman refuses to stop a paused container.
-            Err(e) if error_text(&e).contains("state improper") => {
+            Err(error) if error_text(&error).contains("state improper") => {
                 ignore_already_done(docker.unpause_container(id).await, "unpause the container")?;
                 docker.stop_container(id, Some(options)).await
             }
@@ -183,51 +213,69 @@ impl Engine {
         ignore_missing(stopped, "stop the container")
     }
 
-    /// Pauses the job's container, then its services and steps.
+    /// Pauses the job's container, then its sidecars.
     pub(super) async fn pause(&self, id: &ContainerId) -> Result<(), Error> {
         ignore_already_done(self.docker.pause_container(&id.0).await, "pause the container")?;
-        for beside in self.sidecar_ids(id).await? {
-            ignore_already_done(self.docker.pause_container(&beside.0).await, "pause the container")?;
+
+        for sidecar in self.sidecar_ids(id).await? {
+            ignore_already_done(self.docker.pause_container(&sidecar.0).await, "pause the container")?;
         }
         Ok(())
     }
 
-    /// Unpauses the services first, so that they are ready when the job's container resumes.
+    /// Unpauses the sidecars first, so that the services are ready when the job's container resumes.
     pub(super) async fn unpause(&self, id: &ContainerId) -> Result<(), Error> {
-        for beside in self.sidecar_ids(id).await? {
-            ignore_already_done(self.docker.unpause_container(&beside.0).await, "unpause the container")?;
+        for sidecar in self.sidecar_ids(id).await? {
+            ignore_already_done(self.docker.unpause_container(&sidecar.0).await, "unpause the container")?;
         }
+
         ignore_already_done(self.docker.unpause_container(&id.0).await, "unpause the container")
     }
 
-    async fn sidecar_ids(&self, id: &ContainerId) -> Result<Vec<ContainerId>, Error> {
+    /// Returns the other containers of the job's attempt, such as its services and container steps.
+    async fn sidecar_ids(&self, job_id: &ContainerId) -> Result<Vec<ContainerId>, Error> {
         let all = self.list_containers().await?;
-        let Some(own) = all.iter().find(|found| found.id == *id) else { return Ok(Vec::new()) };
-        let same = |found: &&ListedContainer| {
-            found.attempt == own.attempt && found.fence == own.fence && found.id != *id
+        let Some(job) = all.iter().find(|listed| listed.id == *job_id) else { return Ok(Vec::new()) };
+
+        let is_sidecar = |listed: &&ListedContainer| {
+            listed.attempt == job.attempt && listed.fence == job.fence && listed.id != *job_id
         };
-        Ok(all.iter().filter(same).map(|found| found.id.clone()).collect())
+        Ok(all.iter().filter(is_sidecar).map(|listed| listed.id.clone()).collect())
     }
 
+    /// Removes a container by force, with its anonymous volumes.
     pub(super) async fn remove(&self, id: &str) -> Result<(), Error> {
         let options = query::RemoveContainerOptions { force: true, v: true, ..Default::default() };
-        let remove = || self.docker.remove_container(id, Some(options.clone()));
-        let mut removed = remove().await;
+        let request_removal = || self.docker.remove_container(id, Some(options.clone()));
+        let mut removed = request_removal().await;
+
+        // Podman refuses while other containers share this one's network, and its error names them.
         let refusal = removed.as_ref().err().map(error_text).unwrap_or_default();
         let dependents = Vec::from_iter(podman::dependents(&refusal));
         if !dependents.is_empty() {
             for dependent in dependents {
                 Box::pin(self.remove(dependent)).await?;
             }
-            removed = remove().await;
+            removed = request_removal().await;
         }
-        // Deleting a large workspace takes a while, and goes on after its request was abandoned.
+
+        // An earlier request may have been abandoned while the engine is still deleting a large workspace.
         if removed.as_ref().is_err_and(|error| error_text(error).contains("is already in progress")) {
             let until_gone = query::WaitContainerOptions { condition: "removed".to_owned() };
             let mut gone = self.docker.wait_container(id, Some(until_gone)).boxed();
-            let _ended = tokio::time::timeout(self.answer, gone.next()).await;
-            removed = remove().await;
+            // However the wait ends, the next request tells whether the container is gone.
+            let _ended = tokio::time::timeout(self.answer_timeout, gone.next()).await;
+            removed = request_removal().await;
         }
+
         ignore_missing(removed, "remove the container")
     }
+}
+
+fn is_not_found(error: &Bollard) -> bool {
+    status(error) == Some(404)
+}
+
+fn is_name_taken(error: &Bollard) -> bool {
+    status(error) == Some(409) || error_text(error).contains("already in use")
 }

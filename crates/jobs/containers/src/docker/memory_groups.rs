@@ -25,9 +25,6 @@ use crate::{ContainerRole, Error, MemoryEngine};
 const SCRIPT: &str = include_str!("memory_group.sh");
 const ACTION: &str = "change the control group of a job";
 
-/// The engine's name for each attempt's group. None for a group that may be half made.
-pub(super) type MemoryGroups = tokio::sync::Mutex<HashMap<AttemptId, Option<String>>>;
-
 impl Engine {
     /// The name has no dash, which systemd would read as a further level.
     pub(super) fn memory_group_name(&self, attempt: AttemptId) -> String {
@@ -128,7 +125,7 @@ impl Engine {
         host.pid_mode = Some("host".to_owned());
         host.security_opt = Some(vec!["apparmor=unconfined".to_owned()]);
         let script = Box::pin(self.run_host_script(name, ACTION, body));
-        match tokio::time::timeout(self.answer, script).await {
+        match tokio::time::timeout(self.answer_timeout, script).await {
             Ok(output) => output,
             Err(_) => {
                 self.remove(name).await?;

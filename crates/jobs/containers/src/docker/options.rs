@@ -5,7 +5,6 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::registries::Registry;
-use super::selinux::OwnFolders;
 use crate::Reachable;
 use crate::eviction::Budget;
 
@@ -44,6 +43,14 @@ pub struct DockerOptions {
     pub engine_capabilities: Vec<String>,
     /// What may be labelled for SELinux. `None` labels nothing.
     pub own_folders: Option<OwnFolders>,
+}
+
+/// The folders that belong to the node. No others are ever relabelled, because that can break other programs.
+#[derive(Debug, Clone)]
+pub struct OwnFolders {
+    pub data: PathBuf,
+    /// Where the node makes files that it later moves into the mounts of running containers.
+    pub attempts: PathBuf,
 }
 
 impl Default for DockerOptions {

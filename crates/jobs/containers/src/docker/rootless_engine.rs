@@ -12,7 +12,7 @@ use super::body::{self, INIT};
 use super::classify_error::is_about_rlimit;
 use super::engine::Engine;
 use super::job_engine::{OLDEST_API, unconfined};
-use super::lifecycle::container_name;
+use super::lifecycle::{CreatedContainer, container_name};
 use crate::sidecar::Volume;
 use crate::{ContainerId, Device, Error, SidecarSpec};
 
@@ -69,7 +69,7 @@ impl Engine {
         body: ContainerCreateBody,
     ) -> Result<ContainerId, Error> {
         let name = container_name(spec.attempt, &spec.part);
-        let (id, was_started) =
+        let CreatedContainer { id, was_started } =
             self.create_or_adopt(&name, spec.attempt, spec.fence, spec.part.clone(), spec.slot, body).await?;
         if !was_started {
             self.start_created(&id, &spec.lease).await?;

@@ -1,13 +1,12 @@
 //! Labels containers and their mounts, if the engine confines containers with SELinux.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::{fs, io};
 
 use bollard::models::HostConfig;
 use domain::NodeId;
 use rustix::fs::{XattrFlags, setxattr};
 use sha2::{Digest, Sha256};
-use tokio::sync::OnceCell;
 
 use super::classify_error::{request_error, status};
 use super::engine::Engine;
@@ -17,20 +16,6 @@ use crate::Error;
 const SHARED_LABEL: &str = "system_u:object_r:container_file_t:s0";
 /// The number of categories in the policies of all distributions.
 const CATEGORIES: u16 = 1024;
-
-/// The folders that belong to the node. No others are ever relabelled, because that can break other programs.
-#[derive(Debug, Clone)]
-pub struct OwnFolders {
-    pub data: PathBuf,
-    /// Where the node makes files that it later moves into the mounts of running containers.
-    pub attempts: PathBuf,
-}
-
-#[derive(Debug, Default)]
-pub(super) struct Selinux {
-    is_used: OnceCell<bool>,
-    has_labelled_attempts: OnceCell<()>,
-}
 
 impl Engine {
     pub(super) async fn add_selinux_labels(

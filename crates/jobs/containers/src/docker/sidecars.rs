@@ -26,17 +26,14 @@ use super::super::{ContainerExtras, ContainerId, ContainerRole, Error, Exit};
 use super::classify_error::{error_text, excerpt, ignore_missing, request_error, start_error, status};
 use super::engine::Engine;
 use super::images::lacks_metadata;
-use super::labels::NODE;
-use super::lifecycle::container_name;
+use super::labels::{NODE, REPO};
+use super::lifecycle::{CreatedContainer, container_name};
 use super::networks::{bridge_for, network_name};
 use super::registries::Registries;
 use super::responses::parse_leniently;
 use super::{DockerEngine, body, job_engine, job_requests};
 use crate::job_client::JobClient;
 use crate::sidecar::ImageIdentity;
-
-/// The volume label that holds the owning repository's id.
-pub(super) const REPO: &str = "troupe.repo";
 
 impl Engine {
     pub(super) async fn create_volumes(&self, extras: &ContainerExtras) -> Result<(), Error> {
@@ -112,13 +109,14 @@ impl Engine {
                 &self.engine_capabilities,
             );
         }
-        let (id, ran) = self.create_or_adopt(&name, attempt, fence, part, slot, body).await?;
-        let output = match (attach, ran) {
+        let CreatedContainer { id, was_started } =
+            self.create_or_adopt(&name, attempt, fence, part, slot, body).await?;
+        let output = match (attach, was_started) {
             (false, _) => futures::stream::empty().boxed(),
             (true, false) => self.attach_output(&id).await?,
             (true, true) => self.replay_output(&id),
         };
-        if !ran {
+        if !was_started {
             self.start_created(&id, &lease).await?;
         }
         Ok((id, output))

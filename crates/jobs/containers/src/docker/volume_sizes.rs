@@ -8,19 +8,13 @@ use bollard::query_parameters as query;
 use common::tasks::{Task, TaskBoard};
 
 use super::engine::Engine;
+use super::engine_state::MeasurementSchedule;
 use super::ledger;
 use crate::eviction::{Item, Kind};
 
 /// The pause after a measurement, as a multiple of how long the measurement took.
 const PAUSE_FACTOR: u32 = 20;
 const SUBJECT: &str = "sizes of volumes";
-
-#[derive(Debug, Default)]
-pub(super) struct MeasurementSchedule {
-    /// Volumes used at or after this time need measuring again. In microseconds since 1970.
-    measured: u64,
-    not_before: Option<Instant>,
-}
 
 impl Engine {
     /// Updates the volume sizes in the ledger if a volume may have changed. Keeps the old sizes on failure.
