@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use actors::providers::Provider;
 use cluster_state::ClusterState;
+use common::shell::quote_if_needed;
 use domain::NodeName;
 use serde::Serialize;
 
@@ -65,11 +66,11 @@ impl LeftMachines {
         }
         let describe = |(pool, provider, name): (String, String, NodeName)| {
             let variables =
-                format!("TROUPE_CLUSTER={cluster} TROUPE_POOL={} TROUPE_MACHINE={name}", quote(&pool));
+                format!("TROUPE_CLUSTER={cluster} TROUPE_POOL={} TROUPE_MACHINE={name}", quote_if_needed(&pool));
             let delete = match providers.by_name.get(&provider) {
                 Some(Provider::Command { program, arguments }) => {
                     let words =
-                        Vec::from_iter([program].into_iter().chain(arguments).map(|word| quote(word)));
+                        Vec::from_iter([program].into_iter().chain(arguments).map(|word| quote_if_needed(word)));
                     Some(format!("{variables} {} delete", words.join(" ")))
                 }
                 Some(Provider::Webhook { .. }) | None => None,
@@ -100,9 +101,4 @@ impl LeftMachines {
         ));
         Ok(())
     }
-}
-
-fn quote(word: &str) -> String {
-    let is_plain = !word.is_empty() && word.chars().all(|c| c.is_ascii_alphanumeric() || "-_./:".contains(c));
-    if is_plain { word.to_owned() } else { format!("'{}'", word.replace('\'', r"'\''")) }
 }

@@ -105,7 +105,7 @@ fn print(view: &MigrationView, is_done: bool) -> Result<(), Failure> {
 }
 
 fn secret_command(repo: &str, secret: &MissingSecretView) -> String {
-    let quoted = |name: &String| format!(" --environment '{}'", name.replace('\'', r"'\''"));
+    let quoted = |name: &String| format!(" --environment {}", common::shell::quote(name));
     let environment = secret.environment.as_ref().map(quoted).unwrap_or_default();
     let owner = repo.split('/').next().unwrap_or_default();
     let hint = if secret.shared {

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use common::shell::quote_if_needed;
 use serde::{Deserialize, Serialize};
 
 use super::host_rule::HostRule;
@@ -48,23 +49,18 @@ impl NetworkRuleSource {
     /// Says who can allow the host, and how. `host` is the text of a rule.
     #[must_use]
     pub fn remedy(&self, host: &str) -> String {
-        let host = shell_word(host);
+        let host = quote_if_needed(host);
         let arguments = match self {
             Self::Prefix(prefix) => format!("'{prefix}' {host}"),
             Self::Repo(repo) => format!("{repo} {host}"),
             Self::Environment { repo, name } => {
-                format!("{} {host} --environment {}", shell_word(repo), shell_word(name))
+                format!("{} {host} --environment {}", quote_if_needed(repo), quote_if_needed(name))
             }
             Self::PrivateAddresses(repo) => format!("{repo} {host} --outsiders"),
             Self::Workflow(_) => return format!("whoever may push can add {host} to x-troupe.network there"),
         };
         format!("an administrator can run `troupe network allow {arguments}`")
     }
-}
-
-fn shell_word(text: &str) -> String {
-    let is_plain = text.chars().all(|c| c.is_ascii_alphanumeric() || "._-/:".contains(c));
-    if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }
 
 impl fmt::Display for NetworkRuleSource {
