@@ -198,38 +198,11 @@ impl ClusterState {
 
 /// Evaluates a condition against the outcomes of a job's ancestors. Like GitHub's status functions, this
 /// considers indirect dependencies too.
-fn is_condition_met(condition: Condition, mut ancestors: impl Iterator<Item = Outcome>) -> bool {
+pub fn is_condition_met(condition: Condition, mut ancestors: impl Iterator<Item = Outcome>) -> bool {
     match condition {
         Condition::Always => true,
         Condition::Never => false,
         Condition::Success => ancestors.all(|outcome| outcome == Outcome::Succeeded),
         Condition::Failure => ancestors.any(Outcome::is_failure),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use Outcome::{Cancelled, Failed, Lost, Skipped, Succeeded, TimedOut};
-
-    /// The cases in GitHub's documentation of `success()`, `failure()` and `always()` for jobs.
-    #[test]
-    fn conditions_look_at_all_ancestors() {
-        let cases: [(&[Outcome], bool, bool); 8] = [
-            (&[], true, false),
-            (&[Succeeded, Succeeded], true, false),
-            (&[Succeeded, Failed], false, true),
-            (&[Skipped], false, false),
-            (&[Cancelled], false, false),
-            (&[TimedOut], false, true),
-            (&[Lost], false, true),
-            (&[Failed, Skipped], false, true),
-        ];
-        for (ancestors, success, failure) in cases {
-            let holds = |condition| is_condition_met(condition, ancestors.iter().copied());
-            assert_eq!(holds(Condition::Success), success, "success() after {ancestors:?}");
-            assert_eq!(holds(Condition::Failure), failure, "failure() after {ancestors:?}");
-            assert!(holds(Condition::Always), "always() after {ancestors:?}");
-        }
     }
 }

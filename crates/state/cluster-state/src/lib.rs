@@ -81,7 +81,7 @@ pub use copies::*;
 pub use disk_pressure::*;
 pub use domain::StatusResult;
 pub use environments::*;
-pub use holds::*;
+pub use holds::HoldReason;
 pub use job_view::*;
 pub use jobs::*;
 pub use members::*;
@@ -115,3 +115,11 @@ pub use value_scopes::*;
 pub use verdict::*;
 pub use warm_ups::WarmUpRequest;
 pub use waste::*;
+
+/// Private items that this crate's tests use. No other crate may use them.
+#[doc(hidden)]
+pub mod internals {
+    pub use crate::holds::is_condition_met;
+    pub use crate::queue::publishing::{IMAGE_ACTION, Signs};
+    pub use crate::stated::parse_permissions;
+}

@@ -30,7 +30,7 @@ impl JobView {
 }
 
 /// Permissions of an unexpected form grant nothing.
-fn parse_permissions(contexts: &str) -> Option<BTreeMap<String, String>> {
+pub fn parse_permissions(contexts: &str) -> Option<BTreeMap<String, String>> {
     let Contexts { permissions } = serde_json::from_str(contexts).ok()?;
     Some(serde_json::from_value(permissions?).unwrap_or_default())
 }
@@ -41,19 +41,4 @@ fn parse_permissions(contexts: &str) -> Option<BTreeMap<String, String>> {
 /// answer would let nodes reach different states from one log.
 pub(crate) fn mentions_identity(view: &JobView, job: JobId) -> bool {
     view.contexts().get(&job).is_some_and(|json| json.contains(r#""id-token""#))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use domain::IDENTITY_PERMISSION;
-
-    #[test]
-    fn only_the_key_permissions_states_permissions() {
-        assert_eq!(parse_permissions(""), None);
-        assert_eq!(parse_permissions(r#"{"matrix":{"id-token":"write"}}"#), None);
-        assert_eq!(parse_permissions(r#"{"permissions":{}}"#), Some(BTreeMap::new()));
-        let write = BTreeMap::from([(IDENTITY_PERMISSION.to_owned(), "write".to_owned())]);
-        assert_eq!(parse_permissions(r#"{"matrix":{},"permissions":{"id-token":"write"}}"#), Some(write));
-    }
 }

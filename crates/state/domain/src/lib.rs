@@ -62,3 +62,9 @@ pub use warm_up::*;
 
 /// The log index at which a command is applied.
 pub type LogIndex = u64;
+
+/// Private items that this crate's tests use. No other crate may use them.
+#[doc(hidden)]
+pub mod internals {
+    pub use crate::model::own_caches::tool_of_action;
+}

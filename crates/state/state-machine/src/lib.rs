@@ -16,3 +16,15 @@ pub use authorization::*;
 pub use command::*;
 pub use effect::*;
 pub use history_expiry::*;
+
+/// Private items that this crate's tests use. No other crate may use them.
+#[doc(hidden)]
+pub mod internals {
+    use std::borrow::Cow;
+
+    use crate::Command;
+
+    pub fn in_current_form(command: &Command) -> Cow<'_, Command> {
+        command.in_current_form()
+    }
+}

@@ -9,7 +9,7 @@ mod host;
 mod limiting;
 mod order;
 mod pool_offer;
-mod publishing;
+pub(crate) mod publishing;
 mod reason;
 mod run_order;
 mod shares;

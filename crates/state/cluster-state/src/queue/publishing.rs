@@ -50,11 +50,11 @@ const SETTINGS: &[&str] = &["environment:", "concurrency:", "retry:", "write-all
 /// Signs that a job looks only at the changes of its own push, so that the next push does not cover it.
 const OWN_FILTERS: &[&str] = &["event.before", "changed-files", "paths-filter", "head^", "head~"];
 /// Many workflows use this action only to build an image.
-const IMAGE_ACTION: &str = "docker/build-push-action";
+pub const IMAGE_ACTION: &str = "docker/build-push-action";
 
 /// What the names, texts and permissions of a run's jobs show.
 #[derive(Debug, Default, Clone, Copy)]
-pub(super) struct Signs {
+pub struct Signs {
     has_clear: bool,
     /// Those that tests have too, such as secrets and permissions, or "release" as a type of build.
     has_weak: bool,
@@ -62,7 +62,7 @@ pub(super) struct Signs {
 }
 
 impl Signs {
-    pub(super) fn from_run(event: &Event, run: &NewRun) -> Self {
+    pub fn from_run(event: &Event, run: &NewRun) -> Self {
         let mut signs = Self::default();
         let jobs = Vec::from_iter(run.jobs.iter().filter(|job| job.condition != Condition::Never));
         for name in jobs.iter().flat_map(|job| [&job.key, &job.name]).chain([&run.name, &run.path]) {
@@ -82,12 +82,12 @@ impl Signs {
         signs
     }
 
-    pub(super) fn is_empty(self) -> bool {
+    pub fn is_empty(self) -> bool {
         !self.has_clear && !self.has_weak
     }
 
     /// Returns whether the signs count for a change under review too.
-    pub(super) fn is_clear(self) -> bool {
+    pub fn is_clear(self) -> bool {
         self.has_clear || self.names_preview
     }
 
@@ -186,67 +186,5 @@ fn may_push_image(step: &StepSpec) -> bool {
             repository.is_some_and(|name| name.ends_with(IMAGE_ACTION)) && program.inputs.iter().any(may_push)
         }
         _ => false,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use domain::{ActionSource, NewJob, Program, RunId, Runtime};
-
-    use super::*;
-
-    fn signs(action: Action, contexts: &str) -> (bool, bool) {
-        let spec = JobSpec { steps: vec![StepSpec { action, ..StepSpec::default() }], ..JobSpec::default() };
-        let job = NewJob { contexts: contexts.to_owned(), ..NewJob::named("test") };
-        let specs = vec![SpecBytes(codec::encode(&spec).unwrap().into())];
-        let signs =
-            Signs::from_run(&Event::new(EventKind::Push), &NewRun::new(RunId(1), "CI", vec![job], specs));
-        (!signs.is_empty(), signs.is_clear())
-    }
-
-    fn image_action(name: &str, value: &str) -> Action {
-        let source = ActionSource {
-            repository: IMAGE_ACTION.to_owned(),
-            git_ref: "v6".to_owned(),
-            clone_url: format!("https://forge.example/{IMAGE_ACTION}"),
-            commit: "a".repeat(40),
-        };
-        Action::Program(Box::new(Program {
-            source: Some(source),
-            path: String::new(),
-            inputs: vec![(name.to_owned(), value.to_owned())],
-            runtime: Runtime::Node { version: 20 },
-            pre: Default::default(),
-            main: "dist/index.js".to_owned(),
-            post: Default::default(),
-        }))
-    }
-
-    #[test]
-    fn image_action_counts_only_if_it_may_push() {
-        for (name, value, counts) in [
-            ("push", "false", false),
-            ("push", "true", true),
-            ("push", "${{ inputs.push }}", true),
-            ("outputs", "type=docker,dest=image.tar", false),
-            ("outputs", "type=image,push=true", true),
-            ("cache-to", "type=gha,mode=max", false),
-            ("cache-to", "team/app:cache", true),
-            ("cache-to", "${{ inputs.cache || 'type=gha' }}", true),
-        ] {
-            assert_eq!(signs(image_action(name, value), ""), (counts, counts), "{name}: {value}");
-        }
-    }
-
-    #[test]
-    fn contexts_show_commands_and_permissions() {
-        for (contexts, expected) in [
-            (r#"{"permissions":{"deployments":"read"}}"#, (false, false)),
-            (r#"{"permissions":{"packages":"write"}}"#, (true, false)),
-            (r#"{"matrix":{"run":["npm publish"]}}"#, (true, true)),
-            (r#"{"inputs":{"deploy":true}}"#, (true, true)),
-        ] {
-            assert_eq!(signs(Action::default(), contexts), expected, "{contexts}");
-        }
     }
 }

@@ -25,7 +25,7 @@ mod new_run;
 mod node;
 mod notification;
 mod outcome;
-mod own_caches;
+pub(crate) mod own_caches;
 mod person;
 mod rebuild;
 mod ref_history;

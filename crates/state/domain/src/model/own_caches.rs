@@ -38,29 +38,12 @@ fn tool_of_path(path: &str) -> Option<&'static str> {
 }
 
 /// `cache` is the input of that name, with the action's default filled in.
-fn tool_of_action(repository: &str, cache: &str) -> Option<&'static str> {
+pub fn tool_of_action(repository: &str, cache: &str) -> Option<&'static str> {
     match repository.rsplit('/').next()?.to_ascii_lowercase().as_str() {
         "rust-cache" => Some("cargo"),
         "setup-go" if !cache.is_empty() && !cache.eq_ignore_ascii_case("false") => Some("go"),
         "setup-java" if cache == "maven" => Some("maven-downloads"),
         "setup-java" if cache == "gradle" => Some("gradle-downloads"),
         _ => None,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn cache_of_the_job_is_recognised() {
-        let go = ["true", "${{ matrix.cache }}", "false", ""]
-            .map(|cache| tool_of_action("actions/setup-go", cache));
-        assert_eq!(go, [Some("go"), Some("go"), None, None]);
-        assert_eq!(tool_of_action("Swatinem/rust-cache", ""), Some("cargo"));
-        assert_eq!(tool_of_action("actions/setup-java", "maven"), Some("maven-downloads"));
-        let with = vec![("path".to_owned(), "app/target/\n~/.cache/pip\ntargets\n~/.cache/**".to_owned())];
-        let action = Action::Native { what: BuiltinAction::Cache, with, version: 4_u16.into() };
-        assert_eq!(action.cached_tools(), ["cargo", "go"]);
     }
 }

@@ -50,20 +50,3 @@ replacements! {
     StoreVariable: PutVariable, PutEnvironmentVariable, PutPrefixVariable;
     DeleteVariable: RemoveVariable, RemoveEnvironmentVariable, RemovePrefixVariable;
 }
-
-#[cfg(test)]
-mod tests {
-    use domain::Release;
-
-    use crate::Command;
-
-    /// Checks that release 0.3 can read the released form of a command, and that it translates back to the command.
-    pub(super) fn assert_same_meaning<C: Clone + Into<Command>>(
-        command: C,
-        for_release: fn(C, Release) -> Command,
-    ) {
-        let released = for_release(command.clone(), Release::THIRD);
-        assert!(released.since() <= Release::THIRD, "{released:?}");
-        assert_eq!(*released.in_current_form(), command.into());
-    }
-}

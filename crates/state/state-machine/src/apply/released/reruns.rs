@@ -103,29 +103,3 @@ impl StartRerun {
         }
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::apply::released::tests::assert_same_meaning;
-
-    #[test]
-    fn every_rerun_means_the_same_in_its_released_form() {
-        let plain =
-            StartRerun::from(Rerun { id: RunId(2), of: RunId(1), sender: "ada".into(), key: "k".into() });
-        for scope in [None, Some(RerunScope::Failed), Some(RerunScope::Job(3))] {
-            let mut all = vec![StartRerun { scope, is_from_forge: true, ..plain.clone() }];
-            for (is_fresh, debug_seconds) in [(false, None), (true, None), (false, Some(9)), (true, Some(9))]
-            {
-                all.push(StartRerun {
-                    scope,
-                    options: RerunOptions { is_fresh, debug_seconds },
-                    ..plain.clone()
-                });
-            }
-            for rerun in all {
-                assert_same_meaning(rerun, StartRerun::for_release);
-            }
-        }
-    }
-}

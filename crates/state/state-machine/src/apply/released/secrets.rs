@@ -173,31 +173,3 @@ impl DeleteSecret {
         }
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::apply::released::tests::assert_same_meaning;
-
-    #[test]
-    fn every_change_of_a_secret_means_the_same_in_its_released_form() {
-        let value = Some(Sealed([1].into()));
-        let limits = Some(SecretLimits { refs: vec!["main".into()], ..SecretLimits::default() });
-        for scope in [
-            ValueScope::Prefix("acme/".into()),
-            ValueScope::Repo(RepoId(1)),
-            ValueScope::Environment(RepoId(1), "Live".into()),
-        ] {
-            for (value, limits) in [(&value, &None), (&None, &limits), (&value, &limits)] {
-                let store = StoreSecret {
-                    scope: scope.clone(),
-                    name: "A".into(),
-                    value: value.clone(),
-                    limits: limits.clone(),
-                };
-                assert_same_meaning(store, StoreSecret::for_release);
-            }
-            assert_same_meaning(DeleteSecret { scope, name: "A".into() }, DeleteSecret::for_release);
-        }
-    }
-}

@@ -122,22 +122,3 @@ impl DeleteVariable {
         }
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::apply::released::tests::assert_same_meaning;
-
-    #[test]
-    fn every_change_of_a_variable_means_the_same_in_its_released_form() {
-        for scope in [
-            ValueScope::Prefix("acme/".into()),
-            ValueScope::Repo(RepoId(1)),
-            ValueScope::Environment(RepoId(1), "Live".into()),
-        ] {
-            let store = StoreVariable { scope: scope.clone(), name: "A".into(), value: "1".into() };
-            assert_same_meaning(store, StoreVariable::for_release);
-            assert_same_meaning(DeleteVariable { scope, name: "A".into() }, DeleteVariable::for_release);
-        }
-    }
-}
