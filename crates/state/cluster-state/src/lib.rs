@@ -95,6 +95,7 @@ pub use rebuilds::*;
 pub use record::*;
 pub use ref_verdicts::*;
 pub use refs::*;
+pub use repeats::*;
 pub use replicas::*;
 pub use repo_status::*;
 pub use repos::*;

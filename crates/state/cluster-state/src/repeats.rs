@@ -3,13 +3,28 @@
 use domain::planted_bugs::{Rule, is_lifted};
 use domain::{Job, JobForm, JobId, Outcome, RepoId, Timestamp};
 
-use crate::{ClusterState, RefMove};
+use crate::ClusterState;
+
+/// A repository has this name in `seen_refs` from a restore until its refs have been compared with the forge's.
+/// It is no ref, and sorts before all refs.
+pub const CATCHING_UP_MARKER: &str = "(restored)";
+
+/// Names the values of the table `possible_repeats`, which stores a `bool` for each run.
+pub struct RepeatApproval;
+
+impl RepeatApproval {
+    /// The run's unsafe jobs wait for a person.
+    pub const PENDING: bool = false;
+    /// A person has approved the whole run. That does not cover the runs that follow it.
+    pub const GIVEN: bool = true;
+}
 
 impl ClusterState {
     /// Returns whether a job needs a person's approval, because it may have run already.
     #[must_use]
     pub fn is_risky_repeat(&self, id: JobId) -> bool {
-        self.possible_repeats.get(&id.run) == Some(&false) && self.needs_person_to_repeat(id)
+        self.possible_repeats.get(&id.run) == Some(&RepeatApproval::PENDING)
+            && self.needs_person_to_repeat(id)
     }
 
     /// Returns the open jobs that a restore of this state would leave to a person. Cost: O(jobs).
@@ -47,7 +62,7 @@ impl ClusterState {
     /// Returns whether the changes that comparing finds may be from before the restore.
     #[must_use]
     pub fn is_catching_up(&self, repo: RepoId) -> bool {
-        self.seen_refs.contains(&(repo, RefMove::end_of_catching_up().git_ref))
+        self.seen_refs.contains(&(repo, CATCHING_UP_MARKER.into()))
     }
 
     #[must_use]

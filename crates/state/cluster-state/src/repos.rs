@@ -133,10 +133,10 @@ impl RefMove {
         Self { git_ref: Arc::default(), from: None, to: Some(Arc::default()) }
     }
 
-    /// Returns the move that ends a repository's first comparison after a restore. Its name sorts before all refs.
+    /// Returns the move that ends a repository's first comparison after a restore.
     #[must_use]
     pub fn end_of_catching_up() -> Self {
-        Self { git_ref: "(restored)".into(), from: Some(Arc::default()), to: None }
+        Self { git_ref: crate::CATCHING_UP_MARKER.into(), from: Some(Arc::default()), to: None }
     }
 }
 

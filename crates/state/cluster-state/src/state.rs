@@ -254,7 +254,7 @@ macro_rules! tables {
             /// The forge's id behind each group that lets people sign in or has a role, by connection and name.
             group_ids: ForgeGroup((::std::sync::Arc<str>, ::std::string::String) => u64) of Cluster,
             /// Marks a complete first list with the empty name, and a comparison that a restore has made due with
-            /// `(restored)`. Before `Capability::RefHistory`, it also has the commit of each ref in the last list.
+            /// `CATCHING_UP_MARKER`. Before `Capability::RefHistory`, it also has the commit of each ref in the last list.
             seen_refs: SeenRef((::domain::RepoId, ::std::sync::Arc<str>) => ::std::sync::Arc<str>) of Repo,
             shadow_repos: ShadowRepo(::domain::RepoId => ::domain::Shadow) of Repo,
             /// Attempts whose log is gone. No node may serve or seal a copy that it still has.
@@ -278,8 +278,8 @@ macro_rules! tables {
             unlisted_backups: UnlistedBackup(::domain::LogIndex => ::domain::Timestamp) of Cluster,
             disk_pressure: DiskPressure(::domain::NodeId => ::domain::DiskPressure) of Node,
             restore: Restore(() => ::domain::Restore) of Cluster,
-            /// Open runs that the old cluster may have run before a restore or a recovery. True once a person has
-            /// approved the whole run, which does not cover the runs that follow it.
+            /// Open runs that the old cluster may have run before a restore or a recovery. The values are those of
+            /// `RepeatApproval`.
             possible_repeats: PossibleRepeat(::domain::RunId => bool) of Run,
             /// Statements that somebody has deleted, and that segments may still hold. No segment before this entry does.
             deleted_statements: DeletedStatement(::domain::StatementScope => ::domain::LogIndex) of Cluster,

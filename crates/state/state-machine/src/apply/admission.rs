@@ -1,7 +1,6 @@
-//! Decides whether a job whose needs are finished may begin, or is held for one of the reasons in
-//! [`HoldReason`].
+//! Decides whether a ready job may begin. A job is ready once the jobs that it needs have finished.
 //!
-//! The reason is not stored, but computed from the rest of the state.
+//! A job that may not begin is held. Its [`HoldReason`] is not stored, but computed from the rest of the state.
 
 use cluster_state::HoldReason;
 use domain::{JobForm, JobId, JobState};
@@ -9,35 +8,46 @@ use domain::{JobForm, JobId, JobState};
 use super::ApplyContext;
 
 impl ApplyContext<'_> {
-    /// Moves a ready job to `Queued`, or a ready group to `Open`, unless there is a reason to hold it. Ends
-    /// the job instead if the policy lists its labels as missing, or its environment does not allow its ref.
+    /// Moves a ready job to `Queued`, or a ready group to `Open`, unless there is a reason to hold it.
     pub(super) fn admit(&mut self, id: JobId) {
-        if self.skip_deployment_in_shadow(id)
-            || self.end_if_labels_missing(id)
-            || self.fail_unless_ref_is_listed(id)
-            || self.fail_if_environment_is_removed(id)
-        {
+        if self.end_if_it_must_not_run(id) {
             return;
         }
-        if !self.state.unapproved.contains(&id.run) && !self.state.waits_in_concurrency_group(id.run) {
+
+        // An environment's wait timer starts only once the run as a whole may go on.
+        let is_run_held =
+            self.state.unapproved.contains(&id.run) || self.state.waits_in_concurrency_group(id.run);
+        if !is_run_held {
             self.start_wait_timer(id);
         }
-        let hold = self.state.hold_reason(id);
-        let held = hold.is_some() || !self.join_job_group(id);
+
+        // The job joins its concurrency group only when nothing else holds it.
+        let hold_reason = self.state.hold_reason(id);
+        let may_begin = hold_reason.is_none() && self.join_job_group(id);
+
         let Some(job) = self.state.jobs.get(&id) else { return };
-        let to = match (held, job.form) {
-            (true, _) => JobState::Held,
-            (false, JobForm::Group { .. }) => JobState::Open,
-            (false, _) => JobState::Queued,
+        let next_state = match job.form {
+            _ if !may_begin => JobState::Held,
+            JobForm::Group { .. } => JobState::Open,
+            _ => JobState::Queued,
         };
         // Joining a concurrency group can cancel the job's own run, and so finish this job.
-        if job.state != to && !matches!(job.state, JobState::Finished(_)) {
-            self.move_job(id, to);
+        if job.state != next_state && !matches!(job.state, JobState::Finished(_)) {
+            self.move_job(id, next_state);
         }
-        match hold {
+
+        match hold_reason {
             Some(HoldReason::Review) => self.ask_for_review(id),
             Some(_) => {}
             None => self.end_review(id),
         }
+    }
+
+    /// Ends a job that waiting would not help. Returns whether it did.
+    fn end_if_it_must_not_run(&mut self, id: JobId) -> bool {
+        self.skip_deployment_in_shadow(id)
+            || self.end_if_labels_missing(id)
+            || self.fail_unless_ref_is_listed(id)
+            || self.fail_if_environment_is_removed(id)
     }
 }

@@ -2,7 +2,8 @@
 
 use cluster_state::{ClusterState, Permissions};
 use domain::{
-    Capability, Change, Fence, JobId, Refusal, Release, Reply, Right, RunId, Subject, TokenId, wrong_state,
+    Capability, Change, Fence, JobId, Refusal, Release, Reply, Right, RunId, Subject, TokenId, invalid,
+    wrong_state,
 };
 
 use crate::{Authority, Effect};
@@ -76,4 +77,13 @@ pub(super) fn changed_meanwhile(what: impl std::fmt::Display) -> Refusal {
 /// Cuts a reason to the 2,000 characters that are kept.
 pub(super) fn truncate_reason(reason: &str) -> std::sync::Arc<str> {
     domain::shared_str(&reason.chars().take(2000).collect::<String>())
+}
+
+/// Refuses a field that is over its limit. `unit` says what was counted, and may be empty.
+pub(super) fn check_limit(field: &str, found: usize, unit: &str, limit: usize) -> Result<(), Refusal> {
+    if found > limit {
+        let space = if unit.is_empty() { "" } else { " " };
+        return Err(invalid(field, format!("{found}{space}{unit}, the limit is {limit}")));
+    }
+    Ok(())
 }

@@ -1,4 +1,8 @@
-//! Accepts and deduplicates deliveries, and removes deliveries that started no run.
+//! Accepts deliveries, and removes those that started no run.
+//!
+//! A delivery is an event that waits to be expanded into runs. The same event can arrive several times: a
+//! forge resends webhooks, and Troupe also recovers missed pushes from the forge's API. So a new delivery is
+//! compared with the earlier ones by its id, by its body, and by the way in which it moves its ref.
 
 use std::fmt::Write as _;
 use std::sync::Arc;
@@ -13,17 +17,15 @@ use domain::{
 use serde::{Deserialize, Serialize};
 
 use super::repeats::mark_as_possible_repeat;
-use super::{ApplyCommand, ApplyContext, ApplyResult};
+use super::{ApplyCommand, ApplyContext, ApplyResult, check_limit};
 use crate::{Authority, Effect};
 
-/// How long after a push was recovered its late webhook counts as a duplicate, before release 0.4.
-const LATE_WEBHOOK_MILLIS: u64 = 10 * 60 * 1000;
-
-const RETURNED: &str =
+/// Why a push gets no runs if it restores a deleted ref.
+const RETURNED_REF_REASON: &str =
     "the ref is back at the commit where it was deleted; rerun or dispatch a workflow to build it again";
 
-/// Accepts a verified webhook or a dispatch. If `key` or `digest` is known, the reply names the earlier
-/// delivery.
+/// Accepts a verified webhook or a dispatch. If `key` or `digest` was seen before, the reply names the
+/// earlier delivery.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AcceptDelivery {
     /// Used only if the delivery is new.
@@ -41,6 +43,7 @@ pub struct AcceptDelivery {
 impl ApplyCommand for AcceptDelivery {
     const ADDS_WORK: bool = true;
 
+    /// Depends on the newest field of the event that is set.
     fn since(&self) -> Release {
         if self.event.ref_move.is_some() {
             Capability::RefHistory.release()
@@ -66,117 +69,165 @@ impl ApplyCommand for AcceptDelivery {
     }
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
-        let source = if is_recovered_delivery(&self.key) {
-            MoveSource::Feed
-        } else {
-            MoveSource::from_digest(&self.digest)
-        };
+        let source =
+            if self.is_recovered() { MoveSource::Feed } else { MoveSource::from_digest(&self.digest) };
         self.accept(context, source)
     }
 }
 
-impl AcceptDelivery {
-    fn check_event(&self) -> Result<(), Refusal> {
-        let Self { key, event, .. } = self;
-        if event.is_trial() {
-            return Err(invalid("event", "a trial needs its changes"));
-        }
-        if key.len() > limits::MAX_KEY_BYTES {
-            return Err(invalid(
-                "delivery key",
-                format!("{} bytes, the limit is {}", key.len(), limits::MAX_KEY_BYTES),
-            ));
-        }
-        if event.payload.len() > limits::MAX_PAYLOAD_BYTES {
-            let found = event.payload.len();
-            return Err(invalid(
-                "payload",
-                format!("{found} bytes, the limit is {}", limits::MAX_PAYLOAD_BYTES),
-            ));
-        }
-        if event.whole.len() > limits::MAX_COMPRESSED_PAYLOAD_BYTES {
-            let found = event.whole.len();
-            let why = format!(
-                "{found} bytes when compressed, the limit is {}",
-                limits::MAX_COMPRESSED_PAYLOAD_BYTES
-            );
-            return Err(invalid("payload", why));
-        }
-        Ok(())
-    }
+/// The keys under which the state remembers a delivery, in order to recognise its duplicates.
+pub(super) struct DeliveryKeys {
+    /// From the forge's id of the delivery. None if the forge sent no id.
+    by_id: Option<Arc<str>>,
+    by_body: Arc<str>,
+    /// Leads to the ref's last push. Used only before [`Capability::RefHistory`].
+    pub(super) by_ref: Arc<str>,
+    /// Leads to a recovered push of the commit. Used only before [`Capability::RefHistory`].
+    pub(super) by_commit: Arc<str>,
+}
 
+impl AcceptDelivery {
+    /// Stores the delivery, unless it is a duplicate.
     pub(super) fn accept(&self, context: &mut ApplyContext<'_>, source: MoveSource) -> ApplyResult {
-        let Self { id, repo, ref key, digest, ref event, ref only_path } = *self;
+        let Self { id, repo, ref event, ref only_path, .. } = *self;
         if !context.state.repos.contains(&repo) {
             return Err(not_found("repository", repo));
         }
         context.state.check_active(Some(repo), "a new run")?;
         self.check_event()?;
-        let by_id: Arc<str> = format!("delivery:{repo}:{key}").into();
-        let by_body: Arc<str> = format!("body:{repo}:{}", hex(&digest)).into();
-        let by_ref: Arc<str> = format!("ref:{repo}:{}", event.git_ref).into();
-        if let Some((known, of)) = context.find_delivery_by_key(&by_id).filter(|_| !key.is_empty()) {
+
+        let keys = self.keys();
+        let duplicate_of = |earlier| Ok(Reply::Delivery { id: earlier, duplicate: true });
+
+        // The same id.
+        if let Some(by_id) = &keys.by_id
+            && let Some((earlier, earlier_digest)) = context.find_delivery_by_key(by_id)
+        {
             // An API client that reuses a key claims to repeat the same request.
-            if event.kind.is_dispatch() && of != digest {
-                return Err(Refusal::KeyConflict { key: key.to_owned() });
+            if event.kind.is_dispatch() && earlier_digest != self.digest {
+                return Err(Refusal::KeyConflict { key: self.key.clone() });
             }
-            return Ok(Reply::Delivery { id: known, duplicate: true });
+            return duplicate_of(earlier);
         }
-        let has_histories = context.has(Capability::RefHistory);
-        if let Some((known, _)) = context.find_delivery_by_key(&by_body) {
-            let is_new = match has_histories {
-                true => {
-                    source == MoveSource::List
-                        || context
-                            .state
-                            .ref_history(repo, &event.git_ref)
-                            .is_some_and(|one| event.kind == EventKind::Push && one.is_continued_by(event))
-                }
-                false => context.continues_last_push(known, &by_ref, event),
-            };
-            if !is_new {
-                return Ok(Reply::Delivery { id: known, duplicate: true });
+
+        // The same body.
+        if let Some((earlier, _)) = context.find_delivery_by_key(&keys.by_body) {
+            if !self.moves_ref_again(context, earlier, &keys, source) {
+                return duplicate_of(earlier);
             }
-            context.release_key(&by_body, known);
+            context.release_key(&keys.by_body, earlier);
         }
-        let is_recovered = is_recovered_delivery(&self.key);
-        let news = (has_histories && event.moves_ref() && announces_commit(event, only_path))
-            .then(|| context.state.classify_move(repo, event, source));
-        if let Some(MoveNews::Repeat { step, delivery }) = news {
-            context.record_repeat(repo, event, step, source);
-            return Ok(Reply::Delivery { id: delivery, duplicate: true });
+
+        // The same move of the ref, reported in another way.
+        let has_ref_histories = context.has(Capability::RefHistory);
+        let belongs_in_history = has_ref_histories && event.moves_ref() && announces_commit(event, only_path);
+        let news = belongs_in_history.then(|| context.state.classify_move(repo, event, source));
+        if let Some(MoveNews::Repeat { step, delivery: earlier }) = news {
+            context.complete_known_move(repo, event, step, source);
+            return duplicate_of(earlier);
         }
-        let by_commit = found_key(repo, &event.git_ref, &event.commit);
-        if !has_histories && let Some(known) = context.find_push_by_keys(self, &by_ref, &by_commit) {
-            return Ok(Reply::Delivery { id: known, duplicate: true });
+        if !has_ref_histories && let Some(earlier) = context.find_push_by_keys(self, &keys) {
+            return duplicate_of(earlier);
         }
+
         if context.state.deliveries.contains(&id) {
             return Err(Refusal::AlreadyDone { what: format!("accepting the delivery {id}") });
         }
-        let by_id = Some(by_id).filter(|_| !key.is_empty());
-        let by_ref = Some(by_ref).filter(|_| !has_histories && event.kind == EventKind::Push);
-        let by_commit = Some(by_commit)
-            .filter(|_| !has_histories && is_recovered && context.has(Capability::RecoveredPushes));
-        for key in [Some(by_body), by_id, by_ref, by_commit].into_iter().flatten() {
-            context.remember_key(key, KeyTarget::Delivery(id), digest);
-        }
+        self.remember_keys(context, keys);
         context.put_delivery(id, repo, context.token, event.clone(), only_path);
-        if is_recovered && context.state.is_catching_up(repo) {
+
+        if self.is_recovered() && context.state.is_catching_up(repo) {
             mark_as_possible_repeat(context.state, id);
         }
         if let Some(news) = news {
-            context.record_news(id, news, source);
+            context.record_new_move(id, news, source);
         }
-        let is_webhook = self.authority() == Authority::Member
-            && !(is_recovered && context.has(Capability::RefComparison));
-        if is_webhook && only_path.is_empty() {
+        if self.shows_that_webhooks_arrive(context) {
             context.record_contact(repo, ContactKind::Webhook, None);
         }
         Ok(Reply::Delivery { id, duplicate: false })
     }
+
+    fn check_event(&self) -> Result<(), Refusal> {
+        if self.event.is_trial() {
+            return Err(invalid("event", "a trial needs its changes"));
+        }
+
+        check_limit("delivery key", self.key.len(), "bytes", limits::MAX_KEY_BYTES)?;
+        check_limit("payload", self.event.payload.len(), "bytes", limits::MAX_PAYLOAD_BYTES)?;
+
+        let compressed_bytes = self.event.whole.len();
+        check_limit(
+            "payload",
+            compressed_bytes,
+            "bytes when compressed",
+            limits::MAX_COMPRESSED_PAYLOAD_BYTES,
+        )
+    }
+
+    fn keys(&self) -> DeliveryKeys {
+        let Self { repo, key, digest, event, .. } = self;
+        DeliveryKeys {
+            by_id: (!key.is_empty()).then(|| format!("delivery:{repo}:{key}").into()),
+            by_body: format!("body:{repo}:{}", hex(digest)).into(),
+            by_ref: format!("ref:{repo}:{}", event.git_ref).into(),
+            by_commit: found_key(*repo, &event.git_ref, &event.commit),
+        }
+    }
+
+    fn remember_keys(&self, context: &mut ApplyContext<'_>, keys: DeliveryKeys) {
+        let mut wanted = vec![keys.by_body];
+        wanted.extend(keys.by_id);
+
+        if !context.has(Capability::RefHistory) {
+            if self.event.kind == EventKind::Push {
+                wanted.push(keys.by_ref);
+            }
+            if self.is_recovered() && context.has(Capability::RecoveredPushes) {
+                wanted.push(keys.by_commit);
+            }
+        }
+
+        for key in wanted {
+            context.remember_key(key, KeyTarget::Delivery(self.id), self.digest);
+        }
+    }
+
+    /// Returns whether this is a new move of the ref, although the delivery `earlier` had the same body. That
+    /// happens when someone moves a branch back and forth.
+    fn moves_ref_again(
+        &self,
+        context: &ApplyContext<'_>,
+        earlier: DeliveryId,
+        keys: &DeliveryKeys,
+        source: MoveSource,
+    ) -> bool {
+        let event = &self.event;
+        if !context.has(Capability::RefHistory) {
+            return context.continues_last_push(earlier, keys, event);
+        }
+        // A list shows the refs as they are now, so it cannot be a resent report.
+        if source == MoveSource::List {
+            return true;
+        }
+
+        let history = context.state.ref_history(self.repo, &event.git_ref);
+        history.is_some_and(|history| event.kind == EventKind::Push && history.is_continued_by(event))
+    }
+
+    /// Returns whether Troupe built this delivery itself, for a push whose webhook was missing.
+    pub(super) fn is_recovered(&self) -> bool {
+        is_recovered_delivery(&self.key)
+    }
+
+    fn shows_that_webhooks_arrive(&self, context: &ApplyContext<'_>) -> bool {
+        // Releases without this capability count a recovered push as a webhook.
+        let replaces_webhook = self.is_recovered() && context.has(Capability::RefComparison);
+        self.authority() == Authority::Member && !replaces_webhook && self.only_path.is_empty()
+    }
 }
 
-/// Accepts a dispatch that a verified webhook has brought. The forge has checked that its sender may dispatch.
+/// Accepts a dispatch that arrived as a verified webhook. The forge has checked that its sender may dispatch.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AcceptForgeDispatch(pub Box<AcceptDelivery>);
 
@@ -196,78 +247,40 @@ impl ApplyCommand for AcceptForgeDispatch {
 }
 
 impl ApplyContext<'_> {
-    /// Takes from another report of a known move what the first one has lacked.
-    fn record_repeat(&mut self, repo: RepoId, event: &Event, index: usize, source: MoveSource) {
+    /// Adds what a second report tells about a move that is already in the ref's history: its webhook and its
+    /// pusher. `index` is the move's position in the history.
+    fn complete_known_move(&mut self, repo: RepoId, event: &Event, index: usize, source: MoveSource) {
         self.update_ref(repo, &event.git_ref, |history| {
             let step = &mut history.steps[index];
             step.webhook = step.webhook.or(source.webhook());
         });
+
         self.learn_pusher(repo, &event.git_ref, index, &event.sender);
         self.share_pusher(repo, event);
     }
 
-    fn record_news(&mut self, id: DeliveryId, news: MoveNews, source: MoveSource) {
+    /// Adds a delivery's move to its ref's history. If the move only restores a deleted ref, the delivery ends
+    /// without runs.
+    fn record_new_move(&mut self, id: DeliveryId, news: MoveNews, source: MoveSource) {
         let Some(delivery) = self.state.deliveries.get(&id).cloned() else { return };
         let Delivery { repo, ref event, .. } = delivery;
+
         if news == MoveNews::Return && self.state.repo_has(repo, NewDefault::QuietReturningRefs) {
             self.update_ref(repo, &event.git_ref, |history| history.set_presence(RefPresence::Returned));
-            self.end_delivery(id, &delivery, Arc::new([]), shared_str(RETURNED));
+            self.end_delivery(id, &delivery, Arc::new([]), shared_str(RETURNED_REF_REASON));
         } else {
             self.record_move(id, &delivery, source);
             self.share_pusher(repo, event);
         }
     }
 
-    /// Finds the delivery of the same push as releases without [`Capability::RefHistory`] do.
-    fn find_push_by_keys(
-        &self,
-        new: &AcceptDelivery,
-        by_ref: &Arc<str>,
-        by_commit: &Arc<str>,
-    ) -> Option<DeliveryId> {
-        let event = &new.event;
-        // The webhook may have arrived since the proposer looked.
-        let arrived = self
-            .last_push_if_same(by_ref, event)
-            .filter(|_| is_recovered_delivery(&new.key) && self.has(Capability::RefComparison));
-        let is_same = |known: &DeliveryId| {
-            event.kind == EventKind::Push && !self.continues_last_push(*known, by_ref, event)
-        };
-        arrived.or_else(|| self.find_recovered_push(by_commit).filter(is_same))
-    }
-
-    fn find_recovered_push(&self, by_commit: &Arc<str>) -> Option<DeliveryId> {
-        let at = self.state.keys.get(by_commit)?.at;
-        self.find_delivery_by_key(by_commit)
-            .filter(|_| {
-                self.has(Capability::RefComparison) || self.state.now.millis_since(at) < LATE_WEBHOOK_MILLIS
-            })
-            .map(|(id, _)| id)
-    }
-
-    /// Returns the ref's last push, if the event is a push of the same commit.
-    fn last_push_if_same(&self, by_ref: &Arc<str>, event: &Event) -> Option<DeliveryId> {
-        let (last, _) = self.find_delivery_by_key(by_ref).filter(|_| event.kind == EventKind::Push)?;
-        let known = self.state.deliveries.get(&last)?;
-        (known.announces_commit() && known.event.commit == event.commit).then_some(last)
-    }
-
-    /// Returns whether a push whose body was seen before is still a new push. It is new if it starts at the
-    /// commit where the ref's last push ended, as when someone moves a branch back and forth.
-    fn continues_last_push(&self, known: DeliveryId, by_ref: &Arc<str>, event: &Event) -> bool {
-        let last = self.find_delivery_by_key(by_ref).filter(|(last, _)| *last != known);
-        let ended = last.and_then(|(last, _)| Some(&self.state.deliveries.get(&last)?.event.commit));
-        event.kind == EventKind::Push
-            && !event.before.is_empty()
-            && ended.is_some_and(|commit| *commit == event.before)
-    }
-
     /// Removes the pending deliveries of a removed or disabled repository, because they cannot be expanded any more.
     pub(super) fn forget_pending_deliveries(&mut self, repo: RepoId) {
-        let of_repo = |id: &DeliveryId| self.state.deliveries.get(id).is_some_and(|one| one.repo == repo);
-        let gone: Vec<DeliveryId> =
-            self.state.pending_deliveries.iter().map(|(id, ())| *id).filter(of_repo).collect();
-        for id in gone {
+        let is_of_repo = |id: &DeliveryId| self.state.deliveries.get(id).is_some_and(|one| one.repo == repo);
+        let pending: Vec<DeliveryId> =
+            self.state.pending_deliveries.iter().map(|(id, ())| *id).filter(is_of_repo).collect();
+
+        for id in pending {
             // The commit's combined status would otherwise wait for this delivery forever.
             if let Some(delivery) = self.state.deliveries.get(&id).cloned() {
                 self.add_to_verdict(&delivery, &delivery.event, ExpansionSummary::new(Coverage::Cancelled));
@@ -285,33 +298,31 @@ impl ApplyContext<'_> {
         event: Event,
         only_path: &str,
     ) {
+        let may_repeat = event.cause.is_some_and(|run| self.state.possible_repeats.contains(&run));
+        let log_index =
+            if self.has(Capability::DeliveryOrder) { self.fence.0.into() } else { SinceFormat::default() };
         let delivery = Delivery {
-            may_repeat: event.cause.is_some_and(|cause| self.state.possible_repeats.contains(&cause)).into(),
+            may_repeat: may_repeat.into(),
             repo,
             event: Arc::new(event),
             only_path: shared_str(only_path),
             accepted_at: self.state.now,
             tries: 0,
             state: DeliveryState::Pending { not_before: self.state.now, reason: shared_str("") },
-            accepted: if self.has(Capability::DeliveryOrder) {
-                self.fence.0.into()
-            } else {
-                SinceFormat::default()
-            },
+            accepted: log_index,
             by: by.filter(|_| self.has(Capability::ForwardedTokens)).into(),
         };
         self.state.deliveries.insert(id, delivery);
         self.state.pending_deliveries.insert(id, ());
+
         self.queue_status_of_delivery(id);
         self.effects.push(Effect::WakeExpansion);
     }
 
     /// Removes a delivery if its expansion created no runs. Other deliveries are removed with their last run.
     pub(super) fn forget_delivery_without_runs(&mut self, id: DeliveryId) {
-        let delivery = self.state.deliveries.get(&id);
-        if delivery
-            .is_some_and(|d| matches!(&d.state, DeliveryState::Expanded { runs, .. } if runs.is_empty()))
-        {
+        let Some(delivery) = self.state.deliveries.get(&id) else { return };
+        if matches!(&delivery.state, DeliveryState::Expanded { runs, .. } if runs.is_empty()) {
             self.state.remove_records_of(Owner::Delivery(id));
         }
     }

@@ -65,6 +65,7 @@ mod policy;
 mod pools;
 mod propagation;
 mod provenance_keys;
+mod push_keys;
 mod pushers;
 mod rebuilds;
 mod ref_histories;
@@ -197,7 +198,7 @@ pub use workers::*;
 pub use workflow_policies::*;
 
 pub(crate) use context::{ApplyCommand, ApplyContext, ApplyResult};
-use context::{changed_meanwhile, truncate_reason};
+use context::{changed_meanwhile, check_limit, truncate_reason};
 
 use cluster_state::ClusterState;
 use domain::{Change, Fence, LogIndex, Reply};

@@ -1,4 +1,8 @@
-//! Places jobs on nodes. A plan may be based on an outdated state, so each placement is checked again here.
+//! Places jobs on nodes, and takes placements back.
+//!
+//! A plan may be based on an outdated state, so each placement is checked again here. A placement creates an
+//! attempt with a fence: the index of the log entry. Reports must name the job's current fence, so a node that
+//! has lost the job can no longer change it.
 
 use std::sync::Arc;
 
@@ -11,11 +15,10 @@ use serde::{Deserialize, Serialize};
 
 use super::jobs::dequeue;
 use super::occupancy::occupy;
-use super::{ApplyCommand, ApplyContext, ApplyResult};
+use super::{ApplyCommand, ApplyContext, ApplyResult, check_limit};
 use crate::{Authority, Effect};
 
-/// Places the jobs of a plan. Each placement is verified again. The entry's index becomes the fence of
-/// the new attempts.
+/// Places the jobs of a plan. A placement that is refused does not affect the others.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Place {
     /// At most [`domain::limits::MAX_BATCH`].
@@ -38,27 +41,25 @@ impl ApplyCommand for Place {
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         let placements = &self.placements;
-        if placements.len() > limits::MAX_BATCH {
-            return Err(invalid(
-                "placements",
-                format!("{}, the limit is {}", placements.len(), limits::MAX_BATCH),
-            ));
-        }
-        let mut placed = 0;
-        let mut refused = Vec::new();
-        // Each lookup misses the CPU cache. A separate loop lets the CPU overlap the misses.
+        check_limit("placements", placements.len(), "", limits::MAX_BATCH)?;
+
+        // Each lookup of a repository misses the CPU cache. A separate loop lets the CPU overlap the misses.
         let repos: Vec<_> =
             placements.iter().map(|placement| context.state.repo_of(placement.job.run)).collect();
+
+        let mut placed = 0;
+        let mut refused = Vec::new();
         for (placement, repo) in placements.iter().zip(repos) {
             let tenant = context.state.tenant(repo);
-            match context.check(placement, &tenant) {
+            match context.check_placement(placement, &tenant) {
                 Ok(()) => {
-                    context.place_one(placement, &tenant);
+                    context.place_job(placement, &tenant);
                     placed += 1;
                 }
                 Err(refusal) => refused.push((placement.job, refusal)),
             }
         }
+
         Ok(Reply::Placed { placed, refused })
     }
 }
@@ -89,11 +90,14 @@ impl ApplyCommand for Unplace {
                 "taking its placement back",
             ));
         }
-        let cancelled = job.cancel_requested;
-        let fence = context.fence;
+        let is_cancelled = job.cancel_requested;
+
+        // The new fence makes the node's later reports about this attempt stale.
+        let new_fence = context.fence;
         context.end_attempt(attempt.job, Outcome::Lost, reason);
-        context.state.jobs.update(&attempt.job, |job| job.fence = fence);
-        if cancelled {
+        context.state.jobs.update(&attempt.job, |job| job.fence = new_fence);
+
+        if is_cancelled {
             context.move_job(attempt.job, JobState::Finished(Outcome::Cancelled));
         } else {
             context.admit(attempt.job);
@@ -104,7 +108,8 @@ impl ApplyCommand for Unplace {
 }
 
 impl ApplyContext<'_> {
-    fn check(&self, placement: &Placement, tenant: &Tenant) -> Result<(), Refusal> {
+    /// Checks that the job is still queued, that it fits on the node, and that its tenant may start a job.
+    fn check_placement(&self, placement: &Placement, tenant: &Tenant) -> Result<(), Refusal> {
         let job = self.state.jobs.get(&placement.job).ok_or_else(|| not_found("job", placement.job))?;
         if job.state != JobState::Queued {
             return Err(wrong_state(format!("job {}", placement.job), job.state.as_str(), "placing it"));
@@ -113,46 +118,65 @@ impl ApplyContext<'_> {
             let found = format!("at attempt {}", job.attempts);
             return Err(wrong_state(format!("job {}", placement.job), found, "placing it by an older plan"));
         }
+
         let unfit = |why: String| Refusal::NodeUnfit { node: placement.node, why };
         let node = self.state.nodes.get(&placement.node).ok_or_else(|| unfit("it is unknown".to_owned()))?;
-        let host = NodeProfile::from_state(self.state, placement.node, node);
+        let profile = NodeProfile::from_state(self.state, placement.node, node);
         let wanted = Amount::required_by(job);
-        let full =
-            || host.total.minus(self.state.tally.used(placement.node)).shortage(&wanted).map(Mismatch::Full);
-        if let Some(why) = host.mismatch(job, &wanted).or_else(full) {
-            return Err(unfit(why.to_string()));
+        if let Some(mismatch) = profile.mismatch(job, &wanted) {
+            return Err(unfit(mismatch.to_string()));
         }
+
+        let free = profile.total.minus(self.state.tally.used(placement.node));
+        if let Some(shortage) = free.shortage(&wanted) {
+            return Err(unfit(Mismatch::Full(shortage).to_string()));
+        }
+
         match self.state.reached_limit(tenant, &job.labels, &PlannedUsage::default(), self.state.now) {
             Some(limit) => Err(invalid("placement", format!("the limit of {limit} is reached"))),
             None => Ok(()),
         }
     }
 
-    fn place_one(&mut self, placement: &Placement, tenant: &Tenant) {
+    /// Moves the job from the queue to its node, and has the leader start the attempt there.
+    fn place_job(&mut self, placement: &Placement, tenant: &Tenant) {
+        let Placement { job: id, number, node } = *placement;
         let now = self.state.now;
         let fence = self.fence;
-        let node = placement.node;
-        let Some((key, job)) = self.state.jobs.update(&placement.job, |job| {
+
+        let updated = self.state.jobs.update(&id, |job| {
             // The key depends on the fields that change below.
-            let key = job.queue_key(placement.job);
+            let queue_key = job.queue_key(id);
             job.state = JobState::Placed;
-            job.attempts = placement.number;
+            job.attempts = number;
             job.node = node;
             job.fence = fence;
             job.placed_at = now;
             job.started_at = Timestamp(0);
-            (key, job.clone())
-        }) else {
-            return;
-        };
-        dequeue(self.state, &key);
-        occupy(self.state, placement.job, &job, tenant);
-        self.record_change(job.to_change(placement.job, JobChange::State));
-        let attempt = AttemptId { job: placement.job, number: placement.number };
+            (queue_key, job.clone())
+        });
+        let Some((queue_key, job)) = updated else { return };
+        dequeue(self.state, &queue_key);
+        occupy(self.state, id, &job, tenant);
+        self.record_change(job.to_change(id, JobChange::State));
+
+        let attempt = AttemptId { job: id, number };
+        self.create_attempt(attempt, node);
+        self.effects.push(Effect::StartAttempt { node, attempt, fence });
+
+        self.count_placement(node);
+        let is_first_attempt = number == 1;
+        if is_first_attempt {
+            super::run_order::count_start(self.state, id.run);
+        }
+    }
+
+    /// Creates the records of an attempt that has not started yet.
+    fn create_attempt(&mut self, id: AttemptId, node: NodeId) {
         let record = Attempt {
             node,
-            fence,
-            placed_at: now,
+            fence: self.fence,
+            placed_at: self.state.now,
             started_at: Timestamp(0),
             finished_at: Timestamp(0),
             outcome: None,
@@ -163,15 +187,12 @@ impl ApplyContext<'_> {
             annotations: Arc::default(),
             details: None.into(),
         };
-        self.state.attempts.insert(attempt, record);
-        self.add_influences(attempt, self.state.inherited_influences(placement.job));
+        self.state.attempts.insert(id, record);
+        self.add_influences(id, self.state.inherited_influences(id.job));
+
+        // A second node copies the log while it grows.
         if self.state.replicates_blobs() {
-            self.state.open_logs.insert(attempt, self.state.log_follower(node));
-        }
-        self.effects.push(Effect::StartAttempt { node, attempt, fence });
-        self.count_placement(node);
-        if placement.number == 1 {
-            super::run_order::count_start(self.state, placement.job.run);
+            self.state.open_logs.insert(id, self.state.log_follower(node));
         }
     }
 }

@@ -1,7 +1,9 @@
-//! Holds the jobs that the old cluster may have run before a restore or a recovery, unless they are safe to run twice
-//! (docs/adr/0077).
+//! Holds the jobs that may already have run before a restore or a recovery (docs/adr/0077).
+//!
+//! A restored state is older than the cluster that it replaces, so its open runs are "possible repeats". Jobs
+//! that are safe to run twice go on. The others wait until a person approves them.
 
-use cluster_state::{ClusterState, RefMove};
+use cluster_state::{CATCHING_UP_MARKER, ClusterState, RepeatApproval};
 use domain::{DeliveryId, GroupMember, JobState, Reply, RunId};
 use serde::{Deserialize, Serialize};
 
@@ -33,22 +35,28 @@ pub(super) fn mark_as_possible_repeat(state: &mut ClusterState, id: DeliveryId) 
 }
 
 impl ApplyContext<'_> {
-    /// Marks all open work, and what the next comparison of each repository finds.
+    /// Marks all open work as a possible repeat, and holds its unsafe jobs.
     pub(super) fn hold_possible_repeats(&mut self) {
         let before = self.state.clone();
+
         for (id, _) in before.runs.iter().filter(|(_, run)| run.outcome.is_none()) {
-            self.state.possible_repeats.insert(*id, false);
+            self.state.possible_repeats.insert(*id, RepeatApproval::PENDING);
         }
-        before.pending_deliveries.iter().for_each(|(id, ())| mark_as_possible_repeat(self.state, *id));
-        for (id, _) in before
-            .repos
-            .iter()
-            .filter(|(id, repo)| *repo.poll_seconds > 0 || before.repo_status(**id).link.is_some())
-        {
-            self.state.seen_refs.insert((*id, RefMove::end_of_catching_up().git_ref), "".into());
+        for (id, ()) in before.pending_deliveries.iter() {
+            mark_as_possible_repeat(self.state, *id);
         }
+
+        // The next comparison of a repository's refs finds pushes that the old cluster may have built.
+        for (id, repo) in before.repos.iter() {
+            let is_compared = *repo.poll_seconds > 0 || before.repo_status(*id).link.is_some();
+            if is_compared {
+                self.state.seen_refs.insert((*id, CATCHING_UP_MARKER.into()), "".into());
+            }
+        }
+
         for id in before.open_unsafe_jobs() {
             let Some(job) = before.jobs.get(&id) else { continue };
+
             // The old cluster may have used the approval.
             if before.approval_of(id).is_some() {
                 self.state.reviews.remove(&id);
@@ -74,13 +82,15 @@ impl ApplyContext<'_> {
     /// Returns false if the run needs no such approval.
     pub(super) fn approve_repeats(&mut self, id: RunId) -> bool {
         let before = self.state.clone();
-        let Some(run) = before.runs.get(&id).filter(|_| before.possible_repeats.get(&id) == Some(&false))
-        else {
+        let Some(run) = before.runs.get(&id) else { return false };
+        if before.possible_repeats.get(&id) != Some(&RepeatApproval::PENDING) {
             return false;
-        };
-        self.state.possible_repeats.insert(id, true);
+        }
+
+        self.state.possible_repeats.insert(id, RepeatApproval::GIVEN);
         for (job_id, job) in before.jobs_of(id) {
-            if before.environment_of(job, run).is_none_or(|environment| !environment.approval) {
+            let needs_own_approval = before.environment_of(job, run).is_some_and(|rules| rules.approval);
+            if !needs_own_approval {
                 self.end_review(job_id);
             }
         }

@@ -1,23 +1,26 @@
-//! Applies the reports of runners. Reports are fenced and idempotent, and never change a finished state.
+//! Applies what a runner reports about its attempt: the start, the steps, pauses and the end.
+//!
+//! A report must name the job's current fence, so a node that has lost the job cannot change it. A report may
+//! arrive twice, and never changes a job that has finished.
 
 use std::sync::Arc;
 
 use domain::{
-    Annotation, Artifact, Attempt, AttemptDetails, AttemptId, FailureExcerpt, Fence, JobChange, JobState,
-    NodeId, Outcome, Refusal, Reply, ResourceUse, SinceFormat, StepResult, TestFingerprints, Timestamp,
-    invalid, limits, not_found, planted_bugs, shared_list, wrong_state,
+    Annotation, Artifact, Attempt, AttemptDetails, AttemptId, FailureExcerpt, Fence, Job, JobChange,
+    JobState, NodeId, Outcome, Refusal, Reply, ResourceUse, SinceFormat, StepResult, TestFingerprints,
+    Timestamp, invalid, limits, not_found, planted_bugs, shared_list, wrong_state,
 };
 use serde::{Deserialize, Serialize};
 
 use super::copies::use_blob;
 use super::machine_lessons::note_work;
 use super::statements::queue_statements;
-use super::{ApplyCommand, ApplyContext, ApplyResult, truncate_reason};
+use super::{ApplyCommand, ApplyContext, ApplyResult, check_limit, truncate_reason};
 use crate::Authority;
 
-/// Each attempt has this much room for contacts, so that no job can crowd out the record of another.
+/// Each attempt may use this much room to record the hosts that it contacted, whatever the other attempts use.
 const OWN_CONTACT_BYTES: usize = 2 * 1024;
-/// The attempts of a run share this much more.
+/// The attempts of one run share this much room in addition.
 const SHARED_CONTACT_BYTES: usize = 64 * 1024;
 
 /// A runner's report about its attempt.
@@ -93,16 +96,16 @@ impl ApplyContext<'_> {
     pub(super) fn report(&mut self, report: &AttemptReport) -> ApplyResult {
         let id = report.attempt.job;
         let job = self.state.jobs.get(&id).ok_or_else(|| not_found("job", id))?;
-        let present = job.fence;
-        let is_present =
-            present == report.fence && job.attempts == report.attempt.number && job.node == report.node;
-        if !is_present && !planted_bugs::unfenced() {
-            return Err(Refusal::StaleFence { given: report.fence, present });
+
+        // The `planted_bugs` are false except in tests, which switch them on to prove that they would be found.
+        if !is_current_attempt(job, report.attempt, report.fence, report.node) && !planted_bugs::unfenced() {
+            return Err(Refusal::StaleFence { given: report.fence, present: job.fence });
         }
+
         match job.state {
             JobState::Placed | JobState::Running => self.apply_progress(report),
-            JobState::Finished(_) if !planted_bugs::again() => self.check_duplicate_report(report),
-            JobState::Finished(_) => self.apply_progress(report),
+            JobState::Finished(_) if planted_bugs::again() => self.apply_progress(report),
+            JobState::Finished(_) => self.check_duplicate_report(report),
             other => Err(wrong_state(format!("job {id}"), other.as_str(), "reporting about it")),
         }
     }
@@ -110,9 +113,10 @@ impl ApplyContext<'_> {
     /// Checks that an attempt is open, and belongs to this node with this fence.
     pub(super) fn check_open(&self, id: AttemptId, fence: Fence, node: NodeId) -> Result<(), Refusal> {
         let job = self.state.jobs.get(&id.job).ok_or_else(|| not_found("job", id.job))?;
-        if (job.fence, job.attempts, job.node) != (fence, id.number, node) {
+        if !is_current_attempt(job, id, fence, node) {
             return Err(Refusal::StaleFence { given: fence, present: job.fence });
         }
+
         match job.state {
             JobState::Placed | JobState::Running => Ok(()),
             other => Err(wrong_state(format!("job {}", id.job), other.as_str(), "reporting about it")),
@@ -124,8 +128,7 @@ impl ApplyContext<'_> {
         match &report.what {
             Progress::Started { at } => {
                 if self.state.jobs.get(&id).is_some_and(|job| job.state == JobState::Placed) {
-                    self.state.jobs.update(&id, |job| job.started_at = *at);
-                    self.state.attempts.update(&report.attempt, |attempt| attempt.started_at = *at);
+                    self.set_start_time(report.attempt, *at);
                     self.move_job(id, JobState::Running);
                     note_work(self.state, report.node);
                 }
@@ -150,12 +153,14 @@ impl ApplyContext<'_> {
                 details,
             } => {
                 check_steps(steps)?;
-                check_outputs_and_annotations(outputs, annotations)?;
+                check_outputs(outputs)?;
+                check_annotations(annotations)?;
                 check_details(details.as_deref())?;
                 if *outcome == Outcome::Skipped {
                     return Err(invalid("outcome", "an attempt cannot be skipped"));
                 }
-                self.backfill_start_time(report, steps);
+
+                self.backfill_start_time(report.attempt, steps);
                 for file in artifacts {
                     use_blob(self.state, file.blob(), report.node);
                 }
@@ -168,125 +173,149 @@ impl ApplyContext<'_> {
                 });
                 self.limit_network_record(report.attempt);
                 queue_statements(self.state, report.attempt);
-                if *outcome == Outcome::Lost {
-                    self.lose_attempt(id, reason);
-                } else if self.requeue_preempted(id, *outcome) || self.schedule_retry(id, *outcome, reason) {
-                    self.settle(id.run);
-                } else {
-                    self.end_attempt(id, *outcome, reason);
-                    if !outputs.is_empty() {
-                        self.state.outputs.insert(id, outputs.as_slice().into());
-                    }
-                    self.move_job(id, JobState::Finished(*outcome));
-                    self.settle(id.run);
-                    self.request_warm_ups(report.attempt);
-                    self.queue_snapshot_builder(report.attempt);
-                    self.queue_rebuild(report.attempt);
-                }
+
+                self.advance_job_after(report.attempt, *outcome, reason, outputs);
             }
         }
         Ok(Reply::Done)
     }
 
-    /// Every peer has the records of recent runs in memory, and an ordinary job such as a link checker can fill one.
+    /// Ends an attempt. Its job either gets another attempt, or finishes with the same outcome.
+    fn advance_job_after(
+        &mut self,
+        attempt: AttemptId,
+        outcome: Outcome,
+        reason: &str,
+        outputs: &[(String, String)],
+    ) {
+        let id = attempt.job;
+        if outcome == Outcome::Lost {
+            self.lose_attempt(id, reason);
+            return;
+        }
+
+        let runs_again = self.requeue_preempted(id, outcome) || self.schedule_retry(id, outcome, reason);
+        if runs_again {
+            self.settle(id.run);
+            return;
+        }
+
+        self.end_attempt(id, outcome, reason);
+        if !outputs.is_empty() {
+            self.state.outputs.insert(id, outputs.into());
+        }
+        self.move_job(id, JobState::Finished(outcome));
+        self.settle(id.run);
+
+        // A finished job can give the cluster work of its own.
+        self.request_warm_ups(attempt);
+        self.queue_snapshot_builder(attempt);
+        self.queue_rebuild(attempt);
+    }
+
+    /// Shrinks an attempt's network record to the room that its run has left. Every peer holds the records of
+    /// recent runs in memory, and an ordinary job such as a link checker can contact very many hosts.
     fn limit_network_record(&mut self, id: AttemptId) {
         let state = &*self.state;
-        let excess = |id: AttemptId| {
+        let shared_bytes_of = |id: AttemptId| {
             let record = state.attempts.get(&id).and_then(Attempt::network_record);
             record.map_or(0, |record| record.contact_bytes().saturating_sub(OWN_CONTACT_BYTES))
         };
-        if excess(id) == 0 {
+        let wanted = shared_bytes_of(id);
+        if wanted == 0 {
             return;
         }
-        let used: usize = state.attempts_of_run(id.job.run).filter(|other| *other != id).map(excess).sum();
-        let left = SHARED_CONTACT_BYTES.saturating_sub(used);
-        if excess(id) > left {
-            self.state.attempts.update(&id, |attempt| {
-                let details = attempt.details.as_mut().map(Arc::make_mut);
-                if let Some(record) = details.and_then(|details| details.network.as_deref_mut()) {
-                    record.shrink(OWN_CONTACT_BYTES + left);
-                }
-            });
+
+        let others = state.attempts_of_run(id.job.run).filter(|other| *other != id);
+        let used_by_others: usize = others.map(shared_bytes_of).sum();
+        let left = SHARED_CONTACT_BYTES.saturating_sub(used_by_others);
+        if wanted <= left {
+            return;
         }
+
+        self.state.attempts.update(&id, |attempt| {
+            let details = attempt.details.as_mut().map(Arc::make_mut);
+            if let Some(record) = details.and_then(|details| details.network.as_deref_mut()) {
+                record.shrink(OWN_CONTACT_BYTES + left);
+            }
+        });
     }
 
     /// Fills in a missing start time from the first step. A short job's `Finished` report may arrive before
     /// its `Started` report, or without it.
-    fn backfill_start_time(&mut self, report: &AttemptReport, steps: &[StepResult]) {
-        let id = report.attempt.job;
-        let first = steps.iter().map(|step| step.started_at).find(|at| at.0 > 0);
-        let is_missing = self.state.jobs.get(&id).is_some_and(|job| job.started_at.0 == 0);
-        if let Some(at) = first.filter(|_| is_missing) {
-            self.state.jobs.update(&id, |job| job.started_at = at);
-            self.state.attempts.update(&report.attempt, |attempt| attempt.started_at = at);
+    fn backfill_start_time(&mut self, id: AttemptId, steps: &[StepResult]) {
+        const UNSET: Timestamp = Timestamp(0);
+
+        let is_missing = self.state.jobs.get(&id.job).is_some_and(|job| job.started_at == UNSET);
+        let first_start = steps.iter().map(|step| step.started_at).find(|at| *at != UNSET);
+        if is_missing && let Some(at) = first_start {
+            self.set_start_time(id, at);
         }
+    }
+
+    fn set_start_time(&mut self, id: AttemptId, at: Timestamp) {
+        self.state.jobs.update(&id.job, |job| job.started_at = at);
+        self.state.attempts.update(&id, |attempt| attempt.started_at = at);
     }
 
     /// Handles a report about a finished job. Accepts a duplicate of the final report, and refuses any other
     /// report.
     fn check_duplicate_report(&self, report: &AttemptReport) -> ApplyResult {
-        let attempt = self.state.attempts.get(&report.attempt);
-        match (&report.what, attempt) {
-            (Progress::Finished { outcome, reason, .. }, Some(attempt))
-                if attempt.outcome == Some(*outcome) && attempt.reason == truncate_reason(reason) =>
-            {
-                Ok(Reply::Done)
-            }
-            _ => Err(wrong_state(
-                format!("attempt {}", report.attempt),
-                "finished",
-                "reporting something else",
-            )),
+        if let Progress::Finished { outcome, reason, .. } = &report.what
+            && let Some(attempt) = self.state.attempts.get(&report.attempt)
+            && attempt.outcome == Some(*outcome)
+            && attempt.reason == truncate_reason(reason)
+        {
+            return Ok(Reply::Done);
         }
+
+        Err(wrong_state(format!("attempt {}", report.attempt), "finished", "reporting something else"))
     }
 }
 
-fn check_outputs_and_annotations(
-    outputs: &[(String, String)],
-    annotations: &[Annotation],
-) -> Result<(), Refusal> {
-    let bytes: usize = outputs.iter().map(|(name, value)| name.len() + value.len()).sum();
-    if bytes > limits::MAX_OUTPUT_BYTES {
-        return Err(invalid("outputs", format!("{bytes} bytes, the limit is {}", limits::MAX_OUTPUT_BYTES)));
-    }
-    let count = annotations.len();
-    if count > limits::MAX_ANNOTATIONS {
-        return Err(invalid("annotations", format!("{count}, the limit is {}", limits::MAX_ANNOTATIONS)));
-    }
-    let texts = annotations.iter().map(|one| one.message.len() + one.title.len() + one.file.len());
-    let bytes: usize = texts.sum();
-    if bytes > limits::MAX_ANNOTATION_BYTES {
-        let limit = limits::MAX_ANNOTATION_BYTES;
-        return Err(invalid("annotations", format!("{bytes} bytes of text, the limit is {limit}")));
-    }
-    Ok(())
-}
-
-fn check_details(details: Option<&AttemptDetails>) -> Result<(), Refusal> {
-    let excerpt = details.and_then(|details| details.failure.as_deref());
-    if excerpt.is_some_and(|excerpt| excerpt.bytes() > FailureExcerpt::MAX_BYTES) {
-        return Err(invalid("details", format!("more than {} bytes of errors", FailureExcerpt::MAX_BYTES)));
-    }
-    let tests = details.and_then(|details| details.tests.as_ref()?.fingerprints.as_deref());
-    let longest_list = |tests: &TestFingerprints| {
-        tests.failed.len().max(tests.flaky.len()).max(tests.near_change.as_ref().map_or(0, Vec::len))
-    };
-    if tests.is_some_and(|tests| longest_list(tests) > TestFingerprints::MAX_TESTS) {
-        return Err(invalid("details", format!("more than {} tests", TestFingerprints::MAX_TESTS)));
-    }
-    let used = details.and_then(|details| details.resources.as_deref());
-    if used.is_some_and(|used| used.samples.len() > ResourceUse::MAX_SAMPLES) {
-        return Err(invalid("details", format!("more than {} samples", ResourceUse::MAX_SAMPLES)));
-    }
-    if details.and_then(|details| details.network.as_deref()).is_some_and(|record| !record.is_valid()) {
-        return Err(invalid("details", "a network record that is malformed or too large"));
-    }
-    Ok(())
+fn is_current_attempt(job: &Job, id: AttemptId, fence: Fence, node: NodeId) -> bool {
+    job.fence == fence && job.attempts == id.number && job.node == node
 }
 
 fn check_steps(steps: &[StepResult]) -> Result<(), Refusal> {
-    if steps.len() > limits::MAX_STEPS {
-        return Err(invalid("steps", format!("{}, the limit is {}", steps.len(), limits::MAX_STEPS)));
+    check_limit("steps", steps.len(), "", limits::MAX_STEPS)
+}
+
+fn check_outputs(outputs: &[(String, String)]) -> Result<(), Refusal> {
+    let bytes = outputs.iter().map(|(name, value)| name.len() + value.len()).sum();
+    check_limit("outputs", bytes, "bytes", limits::MAX_OUTPUT_BYTES)
+}
+
+fn check_annotations(annotations: &[Annotation]) -> Result<(), Refusal> {
+    check_limit("annotations", annotations.len(), "", limits::MAX_ANNOTATIONS)?;
+
+    let bytes = annotations.iter().map(|one| one.message.len() + one.title.len() + one.file.len()).sum();
+    check_limit("annotations", bytes, "bytes of text", limits::MAX_ANNOTATION_BYTES)
+}
+
+fn check_details(details: Option<&AttemptDetails>) -> Result<(), Refusal> {
+    let Some(details) = details else { return Ok(()) };
+
+    let excerpt = details.failure.as_deref();
+    if excerpt.is_some_and(|excerpt| excerpt.bytes() > FailureExcerpt::MAX_BYTES) {
+        return Err(invalid("details", format!("more than {} bytes of errors", FailureExcerpt::MAX_BYTES)));
+    }
+
+    if let Some(tests) = details.tests.as_ref().and_then(|summary| summary.fingerprints.as_deref()) {
+        let near_change = tests.near_change.as_ref().map_or(0, Vec::len);
+        let longest_list = tests.failed.len().max(tests.flaky.len()).max(near_change);
+        if longest_list > TestFingerprints::MAX_TESTS {
+            return Err(invalid("details", format!("more than {} tests", TestFingerprints::MAX_TESTS)));
+        }
+    }
+
+    let resources = details.resources.as_deref();
+    if resources.is_some_and(|used| used.samples.len() > ResourceUse::MAX_SAMPLES) {
+        return Err(invalid("details", format!("more than {} samples", ResourceUse::MAX_SAMPLES)));
+    }
+
+    if details.network.as_deref().is_some_and(|record| !record.is_valid()) {
+        return Err(invalid("details", "a network record that is malformed or too large"));
     }
     Ok(())
 }

@@ -1,8 +1,10 @@
-//! Submits ad hoc runs, and creates the records of all runs.
+//! Creates the records of a new run and its jobs.
+//!
+//! Every run begins in `create_run`, whether it comes from a delivery, a rerun or [`SubmitRun`].
 
 use std::sync::Arc;
 
-use cluster_state::RerunAction;
+use cluster_state::{RepeatApproval, RerunAction};
 use domain::{
     Capability, ChangeSubject, DeliveryId, Event, EventKind, JobChange, JobId, KeyTarget, NewJob, NewRun,
     Refusal, Release, Reply, RepoId, Right, Run, RunChange, RunId, RunKind, SpecBytes, Subject, TokenId,
@@ -11,10 +13,10 @@ use domain::{
 use serde::{Deserialize, Serialize};
 
 use super::jobs::add_open_jobs;
-use super::{ApplyCommand, ApplyContext, ApplyResult, truncate_reason};
+use super::{ApplyCommand, ApplyContext, ApplyResult, check_limit, truncate_reason};
 use crate::Authority;
 
-/// Submits an ad hoc run.
+/// Submits an ad hoc run: a single job that belongs to no repository or workflow.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SubmitRun {
     /// `Idempotency-Key`, scoped by the token's id. Empty if there is none.
@@ -32,7 +34,8 @@ impl ApplyCommand for SubmitRun {
     const ADDS_WORK: bool = true;
 
     fn since(&self) -> Release {
-        if self.run.jobs.iter().any(|job| job.requirements.is_some() || job.image.is_some()) {
+        let guides_placement = |job: &NewJob| job.requirements.is_some() || job.image.is_some();
+        if self.run.jobs.iter().any(guides_placement) {
             Capability::Placement.release()
         } else {
             Release::FIRST
@@ -45,18 +48,16 @@ impl ApplyCommand for SubmitRun {
 
     fn apply(&self, context: &mut ApplyContext<'_>) -> ApplyResult {
         let Self { ref key, digest, ref sender, ref run, max_open_jobs } = *self;
-        if key.len() > limits::MAX_KEY_BYTES {
-            return Err(invalid(
-                "Idempotency-Key",
-                format!("{} bytes, the limit is {}", key.len(), limits::MAX_KEY_BYTES),
-            ));
-        }
+        check_limit("Idempotency-Key", key.len(), "bytes", limits::MAX_KEY_BYTES)?;
+
+        // A repeated request gets the reply of the first one.
         let stored_key: Arc<str> = ["submit:", key].concat().into();
         if !key.is_empty()
             && let Some(reply) = context.find_run_by_key(&stored_key, key, digest)?
         {
             return Ok(reply);
         }
+
         if context.state.open_jobs >= max_open_jobs {
             return Err(Refusal::QueueFull { open: context.state.open_jobs, limit: max_open_jobs });
         }
@@ -68,15 +69,15 @@ impl ApplyCommand for SubmitRun {
             return Err(Refusal::AlreadyDone { what: format!("making the run {}", run.id) });
         }
         context.state.check_open_limits(None, 1)?;
+
         if !key.is_empty() {
             context.remember_key(stored_key, KeyTarget::Run(run.id), digest);
         }
         let number = context.take_number(None);
         let event = Arc::new(Event { sender: sender.to_owned(), ..Event::new(EventKind::AdHoc) });
-        context.create_run(
-            run,
-            RunOrigin { repo: None, number, delivery: None, rerun_of: None, event, by: None },
-        );
+        let origin = RunOrigin { repo: None, number, delivery: None, rerun_of: None, event, by: None };
+        context.create_run(run, origin);
+
         Ok(Reply::Run { id: run.id, number, duplicate: false })
     }
 }
@@ -98,94 +99,136 @@ pub(super) struct RunOrigin<'a> {
 pub(super) struct RerunSource<'a> {
     pub(super) run: RunId,
     pub(super) sender: &'a str,
+    /// How many jobs the old run began with. Deciding a job may have added more.
     pub(super) declared: u16,
     /// For each job of the new run, the matching job of the old run and what the rerun does with it.
     pub(super) jobs: &'a [(JobId, RerunAction)],
 }
 
 impl ApplyContext<'_> {
-    /// Creates the records of a valid run.
+    /// Creates the records of a valid run, and queues the jobs that may begin.
     pub(super) fn create_run(&mut self, new: &NewRun, origin: RunOrigin<'_>) {
-        let now = self.state.now;
-        let approves_forks =
-            origin.repo.and_then(|repo| self.state.repos.get(&repo)).is_some_and(|repo| repo.approve_forks);
-        let needs_approval = approves_forks && origin.event.needs_approval()
-            || origin.event.ends_long_chain()
-            || origin.event.is_among_many_tags();
-        let has_github_id_and_paths = match origin.rerun_of.and_then(|of| self.state.runs.get(&of.run)) {
+        let id = new.id;
+        let has_jobs = !new.jobs.is_empty();
+        let needs_approval = has_jobs && self.needs_approval(&origin);
+
+        let run = self.new_run_record(new, &origin);
+        self.state.put_run(id, run);
+        self.record_change(ChangeSubject::Run { run: id, repo: origin.repo, how: RunChange::Created });
+        if !self.state.purpose(id).is_side_run() {
+            self.assign_workflow_run_number(id);
+        }
+        self.put_run_details(new, &origin);
+
+        self.create_jobs(new, &origin);
+        if origin.repo.is_some()
+            && let Some(hints) = new.hints.0.clone()
+        {
+            self.enter_order(id, hints);
+        }
+
+        if needs_approval {
+            self.evict_oldest_unapproved(id);
+            self.state.unapproved.insert(id, ());
+            self.run_changed(id, RunChange::AwaitsApproval);
+        }
+        if has_jobs && !self.state.unapproved.contains(&id) {
+            self.join_run_group(id);
+        }
+
+        self.queue_run_status(id, None);
+        self.queue_replaced_statuses(id);
+        self.trigger_workflow_runs(id, None);
+        self.settle(id);
+    }
+
+    /// Returns whether a person must approve the new run before any of its jobs begins.
+    fn needs_approval(&self, origin: &RunOrigin<'_>) -> bool {
+        // A rerun counts as approved, because a person asked for it.
+        if origin.rerun_of.is_some() {
+            return false;
+        }
+
+        let event = &origin.event;
+        let repo = origin.repo.and_then(|id| self.state.repos.get(&id));
+        let is_held_fork = repo.is_some_and(|repo| repo.approve_forks) && event.needs_approval();
+        is_held_fork || event.ends_long_chain() || event.is_among_many_tags()
+    }
+
+    fn new_run_record(&self, new: &NewRun, origin: &RunOrigin<'_>) -> Run {
+        let rerun_of = origin.rerun_of;
+        let job_count = new.jobs.len() as u16;
+
+        // A rerun's jobs see the same form of id and paths as those of the run that it repeats.
+        let has_github_id_and_paths = match rerun_of.and_then(|source| self.state.runs.get(&source.run)) {
             Some(old) => *old.has_github_id_and_paths,
             None => origin.repo.is_some() && self.has(Capability::GitHubRunIds),
         };
-        let jobs = new.jobs.len() as u16;
+
         let kind = RunKind {
             repo: origin.repo,
             delivery: origin.delivery,
-            rerun_of: origin.rerun_of.map(|of| of.run),
-            rerun_by: origin.rerun_of.map(|of| shared_str(of.sender)),
+            rerun_of: rerun_of.map(|source| source.run),
+            rerun_by: rerun_of.map(|source| shared_str(source.sender)),
             name: shared_str(&new.name),
             title: shared_str(&new.title),
             path: shared_str(&new.path),
-            event: origin.event,
-            jobs,
-            declared: origin.rerun_of.map_or(jobs, |of| of.declared),
+            event: Arc::clone(&origin.event),
+            jobs: job_count,
+            declared: rerun_of.map_or(job_count, |source| source.declared),
             concurrency: new.concurrency.clone().map(Arc::new),
             error: new.error.as_deref().map(shared_str),
             has_github_id_and_paths: has_github_id_and_paths.into(),
         };
-        let run = Run { number: origin.number, open_jobs: jobs, created_at: now, ..Run::new(kind) };
-        self.state.put_run(new.id, run);
-        self.record_change(ChangeSubject::Run { run: new.id, repo: origin.repo, how: RunChange::Created });
-        if !self.state.purpose(new.id).is_side_run() {
-            self.assign_workflow_run_number(new.id);
-        }
+        Run { number: origin.number, open_jobs: job_count, created_at: self.state.now, ..Run::new(kind) }
+    }
+
+    /// Stores the facts about a run that have tables of their own.
+    fn put_run_details(&mut self, new: &NewRun, origin: &RunOrigin<'_>) {
+        // The cluster may have run this delivery already, before it was restored from a backup.
         let delivery = origin.delivery.and_then(|id| self.state.deliveries.get(&id));
         if origin.rerun_of.is_none() && delivery.is_some_and(|delivery| *delivery.may_repeat) {
-            self.state.possible_repeats.insert(new.id, false);
+            self.state.possible_repeats.insert(new.id, RepeatApproval::PENDING);
         }
-        if let Some(by) = origin.by.filter(|_| self.has(Capability::ForwardedTokens)) {
-            self.state.askers.insert(new.id, by);
+
+        if let Some(token) = origin.by
+            && self.has(Capability::ForwardedTokens)
+        {
+            self.state.askers.insert(new.id, token);
         }
+
         if !new.warnings.is_empty() && self.has(Capability::RunWarnings) {
             let kept = new.warnings.iter().take(limits::MAX_WARNINGS).map(|warning| truncate_reason(warning));
             self.state.warnings.insert(new.id, kept.collect());
         }
+
         if !new.actions.is_empty() && self.has(Capability::ExternalActions) {
             let kept = new.actions.iter().take(limits::MAX_PINNED_ACTIONS).cloned();
             self.state.actions.insert(new.id, kept.collect());
         }
-        add_open_jobs(self.state, origin.repo, jobs);
+    }
+
+    fn create_jobs(&mut self, new: &NewRun, origin: &RunOrigin<'_>) {
+        add_open_jobs(self.state, origin.repo, new.jobs.len() as u16);
+
         for (index, job) in new.jobs.iter().enumerate() {
             let id = JobId { run: new.id, index: index as u16 };
             self.put_spec(id, job, &new.specs);
+
             let record = self.state.limit_pools(new.id, self.state.new_job_record(job, origin.repo));
-            match origin.rerun_of.and_then(|of| of.jobs.get(index)) {
-                Some(&(old, action)) => self.add_rerun_job(id, record, old, action),
+            match origin.rerun_of.and_then(|source| source.jobs.get(index)) {
+                Some(&(old_job, action)) => self.add_rerun_job(id, record, old_job, action),
                 None => self.add_job(id, record, JobChange::State),
             }
             self.record_reason(id, &job.skipped);
         }
-        if let Some(hints) = new.hints.0.clone().filter(|_| origin.repo.is_some()) {
-            self.enter_order(new.id, hints);
-        }
-        // A rerun counts as approved, because a person asked for it.
-        if needs_approval && origin.rerun_of.is_none() && jobs > 0 {
-            self.evict_oldest_unapproved(new.id);
-            self.state.unapproved.insert(new.id, ());
-            self.run_changed(new.id, RunChange::AwaitsApproval);
-        }
-        if jobs > 0 && !self.state.unapproved.contains(&new.id) {
-            self.join_run_group(new.id);
-        }
-        self.queue_run_status(new.id, None);
-        self.queue_replaced_statuses(new.id);
-        self.trigger_workflow_runs(new.id, None);
-        self.settle(new.id);
     }
 
     /// Stores a job's specification and its `matrix`, `strategy` and `inputs` contexts.
     pub(super) fn put_spec(&mut self, id: JobId, job: &NewJob, specs: &[SpecBytes]) {
         let spec = specs.get(usize::from(job.spec)).cloned().unwrap_or_else(|| SpecBytes(Arc::new([])));
         self.state.specs.insert(id, spec);
+
         if job.contexts.is_empty() {
             self.state.contexts.remove(&id);
         } else {
