@@ -1,5 +1,15 @@
-//! Builds one plan. Serves jobs with reservations first, then starving jobs, then all others in fair-share
-//! order.
+//! Builds one plan: decides which queued jobs go to which nodes.
+//!
+//! Jobs with a reservation come first, then starving jobs, then all others in fair-share order.
+//!
+//! - A *share* is a group of jobs that the queue treats fairly against other such groups.
+//! - A *shape* is what a job requires of a node.
+//! - A *line* has the queued jobs of one repository and one shape. Only its first job is considered.
+//! - A job is *due* once it has waited so long that newer jobs of its share may not overtake it.
+//! - A *reservation* keeps a node's capacity for a job that does not fit yet. It may name *victims*: running
+//!   jobs of lower priority, which are preempted to make room.
+//!
+//! In this file, `node` is a position in the [`NodeIndex`], and `line` is one in the [`TurnOrder`].
 
 use std::collections::BTreeMap;
 
@@ -23,6 +33,7 @@ const MIN_WAIT_TO_RESERVE_MILLIS: u64 = 60_000;
 /// A plan stops at this many reservations, because each is a separate log entry that delays the placements.
 const RESERVATIONS_PER_PLAN: usize = 16;
 
+/// The state of a plan while it is built.
 struct Round<'a> {
     state: &'a ClusterState,
     now: Timestamp,
@@ -30,16 +41,28 @@ struct Round<'a> {
     shapes: &'a mut Shapes,
     turns: TurnOrder<'a>,
     chooser: NodeChooser<'a>,
+    /// What this plan's placements and reservations count against the tenants' limits.
     planned: PlannedUsage,
     /// The nodes that have a reservation.
     reserved: NodeSet,
-    /// Lines whose first job fitted on no node, and has waited long enough to reserve a node.
-    passed: Vec<usize>,
+    /// Lines whose first job fits on no node, and has waited long enough to reserve one.
+    skipped_lines: Vec<usize>,
     /// For each shape, the highest priority at which the search for jobs to preempt has failed.
     no_victims: BTreeMap<ShapeId, i8>,
-    victims: usize,
+    /// How many jobs this plan preempts.
+    victim_count: usize,
+    /// The placed jobs, each with the line that it comes from.
     placed_from: Vec<(JobId, LineId)>,
     plan: Plan,
+}
+
+enum ReservationKind {
+    /// The job waits for running jobs to end, and later jobs must not take the room.
+    InTurn,
+    /// Like `InTurn`, but the job is starving and goes ahead of all shares.
+    OutOfTurn,
+    /// These jobs are preempted to make room.
+    Preempting(Vec<JobId>),
 }
 
 pub(super) fn plan(planner: &mut Planner, state: &ClusterState, now: Timestamp) -> Plan {
@@ -53,20 +76,22 @@ pub(super) fn plan(planner: &mut Planner, state: &ClusterState, now: Timestamp) 
         chooser: NodeChooser::new(state, locality),
         planned: PlannedUsage::default(),
         reserved: NodeSet::default(),
-        passed: Vec::new(),
+        skipped_lines: Vec::new(),
         no_victims: BTreeMap::new(),
-        victims: 0,
+        victim_count: 0,
         placed_from: Vec::new(),
         plan: Plan::default(),
     };
+
     round.serve_reservations();
     round.serve_out_of_turn();
     while !round.is_full()
         && (round.nodes.has_a_free_slot() || round.may_preempt())
         && let Some(line) = round.turns.first()
     {
-        round.serve(line);
+        round.serve_line(line);
     }
+
     let Round { placed_from, plan, .. } = round;
     planner.lines.planned = placed_from;
     plan
@@ -79,40 +104,60 @@ impl<'a> Round<'a> {
 
     fn serve_reservations(&mut self) {
         let state = self.state;
-        let all = state.reservations.iter().filter_map(|(id, node)| {
-            let repo = state.repo_of(id.run);
-            let shape = self.shapes.id_of(&state.jobs.get(id)?.kind);
-            let job = QueuedJob { turn: state.turn_of(*id)?, repo, shape, tenant: state.tenant(repo) };
-            Some((job, self.nodes.position(*node)?))
-        });
-        let mut all: Vec<_> = all.collect();
-        all.sort_unstable_by_key(|(job, _)| job.turn);
-        for (job, at) in &all {
-            self.turns.charge(&job.tenant.share, size_of_job(&self.shapes.get(job.shape).example));
-            self.set_reserved(job, *at, true);
+        let mut reservations = Vec::new();
+        for (id, node_id) in state.reservations.iter() {
+            if let Some(job) = self.queued_job(*id)
+                && let Some(node) = self.nodes.position(*node_id)
+            {
+                reservations.push((job, node));
+            }
         }
-        for (job, at) in &all {
-            self.serve_reserved(job, *at);
+        reservations.sort_unstable_by_key(|(job, _)| job.turn);
+
+        // Count all reservations before serving any, so that no job takes the room of a later one.
+        for (job, node) in &reservations {
+            let size = size_of_job(&self.shapes.get(job.shape).example);
+            self.turns.charge(&job.tenant.share, size);
+            self.hold_capacity(job, *node);
         }
+
+        for (job, node) in &reservations {
+            self.serve_reserved(job, *node);
+        }
+    }
+
+    fn queued_job(&mut self, id: JobId) -> Option<QueuedJob> {
+        let state = self.state;
+        let repo = state.repo_of(id.run);
+        let shape = self.shapes.id_of(&state.jobs.get(&id)?.kind);
+        Some(QueuedJob { turn: state.turn_of(id)?, repo, shape, tenant: state.tenant(repo) })
     }
 
     /// Tries to place a job that has a reservation, on any node, or else to preempt jobs for it. If neither
     /// works, the reservation stays.
-    fn serve_reserved(&mut self, job: &QueuedJob, at: usize) {
-        self.set_reserved(job, at, false);
+    fn serve_reserved(&mut self, job: &QueuedJob, reserved_node: usize) {
+        // The job's own reservation must not stand in its way.
+        self.release_capacity(job, reserved_node);
+
         if self.is_within_limits(job) {
-            if let Some((at, record)) = self.choose(job) {
-                return self.place(job, at, record);
+            if let Some((node, record)) = self.choose_node(job) {
+                return self.place(job, node, record);
             }
             if self.may_preempt()
-                && self.state.preempted.iter().all(|(_, by)| *by != job.turn.job)
-                && let Some((at, victims)) = self.victims_for(job, Some(at))
+                && !self.waits_for_victims(job)
+                && let Some((node, victims)) = self.victims_for(job, Some(reserved_node))
                 && !victims.is_empty()
             {
-                return self.reserve(job, at, victims, false);
+                return self.reserve(job, node, ReservationKind::Preempting(victims));
             }
         }
-        self.set_reserved(job, at, true);
+
+        self.hold_capacity(job, reserved_node);
+    }
+
+    /// Returns whether jobs that were preempted for this one are still stopping.
+    fn waits_for_victims(&self, job: &QueuedJob) -> bool {
+        self.state.preempted.iter().any(|(_, preempted_for)| *preempted_for == job.turn.job)
     }
 
     /// Prevents starvation: once an hour, a share's long-waiting first job may go ahead of all shares.
@@ -120,108 +165,125 @@ impl<'a> Round<'a> {
     fn serve_out_of_turn(&mut self) {
         let state = self.state;
         let now = self.now;
-        let is_long_ago = |at| now.millis_since(at) >= OUT_OF_TURN_MILLIS;
-        let may_go =
-            |share: &Scope| state.accounts.get(share).is_none_or(|it| is_long_ago(it.out_of_turn_at));
-        for (_, line) in self.turns.due_lines(now, may_go) {
+        let may_go_ahead = |share: &Scope| {
+            let account = state.accounts.get(share);
+            account.is_none_or(|account| now.millis_since(account.out_of_turn_at) >= OUT_OF_TURN_MILLIS)
+        };
+
+        for (_, line) in self.turns.due_lines(now, may_go_ahead) {
             let job = self.turns.head(line).clone();
             if self.has_waited(&job, OUT_OF_TURN_MILLIS)
                 && self.is_within_limits(&job)
-                && let Some(at) = self.node_to_reserve(&job)
+                && let Some(node) = self.node_to_reserve(&job)
             {
-                self.reserve(&job, at, Vec::new(), true);
+                self.reserve(&job, node, ReservationKind::OutOfTurn);
                 self.turns.advance(line);
-                self.serve_reserved(&job, at);
+                self.serve_reserved(&job, node);
             }
         }
     }
 
     fn has_waited(&self, job: &QueuedJob, millis: u64) -> bool {
-        self.state.jobs.get(&job.turn.job).is_some_and(|job| self.now.millis_since(job.queued_at) >= millis)
+        let record = self.state.jobs.get(&job.turn.job);
+        record.is_some_and(|record| self.now.millis_since(record.queued_at) >= millis)
     }
 
-    /// Handles the line's first job: places it, reserves a node for it, or skips the line for this plan.
-    fn serve(&mut self, line: usize) {
+    fn is_due(&self, job: &QueuedJob) -> bool {
+        job.turn.due <= self.now
+    }
+
+    /// Handles the line's first job: places it, preempts jobs for it, or skips the line for this plan.
+    fn serve_line(&mut self, line: usize) {
         let job = self.turns.head(line).clone();
         if !self.is_within_limits(&job) {
             self.turns.block(line);
-        } else if let Some((at, record)) = self.choose(&job) {
-            if !self.reserve_for_skipped_job(at, &job.tenant.share) {
-                self.place(&job, at, record);
+            return;
+        }
+
+        if let Some((node, record)) = self.choose_node(&job) {
+            // If a skipped job gets the node instead, this job keeps its turn and is served again.
+            if !self.reserve_for_skipped_job(node, &job.tenant.share) {
+                self.place(&job, node, record);
                 self.turns.advance(line);
             }
-        } else if let Some((at, victims)) = self.victims_for(&job, None) {
-            self.reserve(&job, at, victims, false);
-            self.turns.advance(line);
-        } else {
-            if job.turn.due <= self.now || self.has_waited(&job, MIN_WAIT_TO_RESERVE_MILLIS) {
-                self.passed.push(line);
-            }
-            self.turns.block(line);
+            return;
         }
+
+        if let Some((node, victims)) = self.victims_for(&job, None) {
+            self.reserve(&job, node, ReservationKind::Preempting(victims));
+            self.turns.advance(line);
+            return;
+        }
+
+        if self.is_due(&job) || self.has_waited(&job, MIN_WAIT_TO_RESERVE_MILLIS) {
+            self.skipped_lines.push(line);
+        }
+        self.turns.block(line);
     }
 
-    /// Called before a job of the share `taker` is placed on the node `at`. Reserves the node instead for an
-    /// earlier job that suits it but did not fit, and returns whether it did. Otherwise small jobs could
-    /// starve a large job. Jobs of the same share may overtake the large job until it is due.
-    fn reserve_for_skipped_job(&mut self, at: usize, taker: &Scope) -> bool {
-        if self.reserved.contains(at) || !self.may_reserve() {
+    /// Keeps small jobs from starving a large one. Before a job of `overtaking_share` is placed on a node, this
+    /// reserves the node for an earlier job that suits it but did not fit. Returns whether there was such a job.
+    fn reserve_for_skipped_job(&mut self, node: usize, overtaking_share: &Scope) -> bool {
+        if self.reserved.contains(node) || !self.may_reserve() {
             return false;
         }
-        while let Some(found) = self.passed.iter().map(|line| self.turns.head(*line)).position(|job| {
-            self.shapes.get(job.shape).suitable.contains(at)
-                && (job.turn.due <= self.now || job.tenant.share != *taker)
-        }) {
-            let line = self.passed.remove(found);
+
+        while let Some(line) = self.take_skipped_line(node, overtaking_share) {
             let job = self.turns.head(line).clone();
             if self.is_within_limits(&job) {
-                self.reserve(&job, at, Vec::new(), false);
+                self.reserve(&job, node, ReservationKind::InTurn);
                 self.turns.advance(line);
                 // Reconsider the share's skipped lines: its rank has changed, and this line's next job may
                 // come first.
-                self.turns.unblock_share_of(line, &mut self.passed);
+                self.turns.unblock_share_of(line, &mut self.skipped_lines);
                 return true;
             }
         }
         false
     }
 
-    /// Finds a node and the jobs to preempt there. Tries `own`, the node that the job has reserved, first.
-    fn victims_for(&mut self, job: &QueuedJob, own: Option<usize>) -> Option<(usize, Vec<JobId>)> {
+    /// Removes and returns the first skipped line whose job has a claim on the node. Jobs of its own share may
+    /// overtake a skipped job until it is due.
+    fn take_skipped_line(&mut self, node: usize, overtaking_share: &Scope) -> Option<usize> {
+        let position = self.skipped_lines.iter().position(|line| {
+            let job = self.turns.head(*line);
+            let suits_node = self.shapes.get(job.shape).suitable.contains(node);
+            suits_node && (self.is_due(job) || job.tenant.share != *overtaking_share)
+        })?;
+        Some(self.skipped_lines.remove(position))
+    }
+
+    /// Finds a node and the jobs to preempt there. Tries the node that the job has reserved first.
+    fn victims_for(&mut self, job: &QueuedJob, reserved_node: Option<usize>) -> Option<(usize, Vec<JobId>)> {
         if !self.may_preempt() {
             return None;
         }
-        let shape = self.shapes.get(job.shape);
-        let priority = self.state.jobs.get(&job.turn.job)?.priority;
+
         let state = self.state;
         let nodes = &*self.nodes;
+        let shape = self.shapes.get(job.shape);
         let wanted = &shape.amount;
-        let is_usable =
-            |at| shape.suitable.contains(at) && nodes.offered.contains(at) && !self.reserved.contains(at);
-        let is_affordable = |jobs| state.may_preempt(self.victims + jobs, self.now);
-        let found = own.and_then(|at| {
-            find_victims(
-                state,
-                nodes,
-                wanted,
-                priority,
-                preemptible_on_node(state, priority, nodes.id(at)),
-                is_usable,
-                is_affordable,
-            )
-        });
-        if found.is_some() || self.no_victims.get(&job.shape) >= Some(&priority) {
-            return found;
+        let priority = state.jobs.get(&job.turn.job)?.priority;
+        let is_usable = |node| {
+            shape.suitable.contains(node) && nodes.offered.contains(node) && !self.reserved.contains(node)
+        };
+        let is_affordable = |more_victims| state.may_preempt(self.victim_count + more_victims, self.now);
+
+        if let Some(node) = reserved_node {
+            let candidates = preemptible_on_node(state, priority, nodes.id(node));
+            let found = find_victims(state, nodes, wanted, priority, candidates, is_usable, is_affordable);
+            if found.is_some() {
+                return found;
+            }
         }
-        let found = find_victims(
-            state,
-            nodes,
-            wanted,
-            priority,
-            preemptible_below(state, priority),
-            is_usable,
-            is_affordable,
-        );
+
+        // A search that failed for this shape would also fail at the same or a lower priority.
+        if self.no_victims.get(&job.shape).is_some_and(|failed_at| *failed_at >= priority) {
+            return None;
+        }
+
+        let candidates = preemptible_below(state, priority);
+        let found = find_victims(state, nodes, wanted, priority, candidates, is_usable, is_affordable);
         if found.is_none() {
             self.no_victims.insert(job.shape, priority);
         }
@@ -231,7 +293,7 @@ impl<'a> Round<'a> {
     fn may_preempt(&self) -> bool {
         !self.state.tally.preemptible.is_empty()
             && self.may_reserve()
-            && self.state.may_preempt(self.victims + 1, self.now)
+            && self.state.may_preempt(self.victim_count + 1, self.now)
     }
 
     fn may_reserve(&self) -> bool {
@@ -245,7 +307,8 @@ impl<'a> Round<'a> {
         self.state.reached_limit(&job.tenant, labels, &self.planned, self.now).is_none()
     }
 
-    fn choose(&mut self, job: &QueuedJob) -> Option<(usize, &'a Job)> {
+    /// Chooses a node that has room for the job now. Also returns the job's record.
+    fn choose_node(&mut self, job: &QueuedJob) -> Option<(usize, &'a Job)> {
         self.chooser.choose(job.turn.job, job.repo, self.shapes.current(job.shape, self.nodes), self.nodes)
     }
 
@@ -254,42 +317,61 @@ impl<'a> Round<'a> {
         if !self.may_reserve() {
             return None;
         }
+
         let suitable = self.shapes.current(job.shape, self.nodes).suitable.iter();
-        let usable = suitable.filter(|at| self.nodes.offered.contains(*at) && !self.reserved.contains(*at));
-        usable.min_by_key(|at| self.nodes.load(*at))
+        let usable =
+            suitable.filter(|node| self.nodes.offered.contains(*node) && !self.reserved.contains(*node));
+        usable.min_by_key(|node| self.nodes.load(*node))
     }
 
-    fn place(&mut self, job: &QueuedJob, at: usize, record: &Job) {
+    fn place(&mut self, job: &QueuedJob, node: usize, record: &Job) {
+        let id = job.turn.job;
         let shape = self.shapes.get(job.shape);
-        self.nodes.adjust_free(at, Sign::Minus, &shape.amount);
-        self.planned.add(self.state.start_limits(&job.tenant, &shape.example.labels), 1, 1);
-        self.placed_from.push((job.turn.job, (job.repo, job.shape)));
-        self.chooser.note_placement(job.turn.job.run, at);
+        self.nodes.adjust_free(node, Sign::Minus, &shape.amount);
+
+        // A placement counts as one running job and as one start.
+        let limits = self.state.start_limits(&job.tenant, &shape.example.labels);
+        self.planned.add(limits, 1, 1);
+
+        self.placed_from.push((id, (job.repo, job.shape)));
+        self.chooser.note_placement(id.run, node);
         self.plan.placements.push(Placement {
-            job: job.turn.job,
+            job: id,
             number: record.attempts + 1,
-            node: self.nodes.id(at),
+            node: self.nodes.id(node),
         });
     }
 
-    fn reserve(&mut self, job: &QueuedJob, at: usize, victims: Vec<JobId>, out_of_turn: bool) {
-        self.set_reserved(job, at, true);
-        self.victims += victims.len();
+    fn reserve(&mut self, job: &QueuedJob, node: usize, kind: ReservationKind) {
+        self.hold_capacity(job, node);
+
+        let out_of_turn = matches!(kind, ReservationKind::OutOfTurn);
+        let victims = match kind {
+            ReservationKind::Preempting(victims) => victims,
+            ReservationKind::InTurn | ReservationKind::OutOfTurn => Vec::new(),
+        };
+        self.victim_count += victims.len();
         self.plan.reservations.push(Reserve {
             job: job.turn.job,
-            node: self.nodes.id(at),
+            node: self.nodes.id(node),
             victims,
             out_of_turn,
         });
     }
 
-    /// Charges a reserved job to its node and its limits as if it were running. Undoes that if `is_kept` is
-    /// false.
-    fn set_reserved(&mut self, job: &QueuedJob, at: usize, is_kept: bool) {
+    /// Charges a reserved job to its node and its limits, as one running job but no start.
+    fn hold_capacity(&mut self, job: &QueuedJob, node: usize) {
         let shape = self.shapes.get(job.shape);
-        let (sign, jobs) = if is_kept { (Sign::Minus, 1) } else { (Sign::Plus, -1) };
-        self.nodes.adjust_free(at, sign, &shape.amount);
-        self.planned.add(self.state.start_limits(&job.tenant, &shape.example.labels), jobs, 0);
-        self.reserved.set(at, is_kept);
+        self.nodes.adjust_free(node, Sign::Minus, &shape.amount);
+        self.planned.add(self.state.start_limits(&job.tenant, &shape.example.labels), 1, 0);
+        self.reserved.set(node, true);
+    }
+
+    /// Undoes [`Self::hold_capacity`].
+    fn release_capacity(&mut self, job: &QueuedJob, node: usize) {
+        let shape = self.shapes.get(job.shape);
+        self.nodes.adjust_free(node, Sign::Plus, &shape.amount);
+        self.planned.add(self.state.start_limits(&job.tenant, &shape.example.labels), -1, 0);
+        self.reserved.set(node, false);
     }
 }
