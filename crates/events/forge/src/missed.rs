@@ -64,58 +64,69 @@ pub fn next_page(link: &str) -> Option<String> {
 /// An event that was never delivered.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MissedEvent {
-    /// The id that all delivery attempts of the event share.
+    /// The id that all tries of the event share.
     pub event: String,
-    /// The id of the latest attempt.
+    /// The id of the latest try.
     pub attempt: u64,
     pub tries: u32,
 }
 
-/// The delivery attempts that a forge reported, grouped by event id. Each attempt is an (id, HTTP status)
-/// pair, and the newest comes first.
+/// A forge's tries to deliver webhooks, grouped by event id. The newest try comes first.
 #[derive(Debug, Default)]
-pub struct DeliveryHistory(BTreeMap<String, Vec<(u64, u16)>>);
+pub struct DeliveryHistory(BTreeMap<String, Vec<DeliveryTry>>);
+
+#[derive(Debug)]
+struct DeliveryTry {
+    id: u64,
+    /// The HTTP status that the forge received, or 0 if it got no response.
+    code: u16,
+}
 
 impl DeliveryHistory {
-    /// Adds the attempts from one page of the forge's response.
+    /// Adds the tries from one page of the forge's response.
     pub fn add_page(&mut self, page: &[u8]) {
-        for attempt in parse_object_list::<DeliveryAttempt>(page) {
-            let (Some(id), code) = (attempt.id.0, attempt.code()) else { continue };
-            let event = attempt.event().unwrap_or_else(|| id.to_string());
-            self.0.entry(event).or_default().push((id, code));
+        for listed in parse_object_list::<ListedTry>(page) {
+            let Some(id) = listed.id.0 else { continue };
+            let code = listed.code();
+            let event = listed.event().unwrap_or_else(|| id.to_string());
+            self.0.entry(event).or_default().push(DeliveryTry { id, code });
         }
     }
 
-    /// Returns the ids of the oldest and the newest attempt.
+    /// Returns the ids of the oldest and the newest try.
     #[must_use]
     pub fn attempt_id_range(&self) -> Option<(u64, u64)> {
-        let ids = || self.0.values().flatten().map(|(id, _)| *id);
+        let ids = || self.0.values().flatten().map(|one| one.id);
         Some((ids().min()?, ids().max()?))
     }
 
-    /// Returns whether an attempt of the event got an answer that sending it again would not change.
+    /// Returns whether a try of the event got an answer that sending it again would not change.
     #[must_use]
     pub fn has_arrived(&self, event: &str) -> bool {
-        self.0.get(event).is_some_and(|tries| tries.iter().any(|(_, code)| !is_transient(*code)))
+        self.0.get(event).is_some_and(|tries| tries.iter().any(|one| !is_transient(one.code)))
     }
 
-    /// Returns the events whose delivery attempts all failed with a transient error, oldest first.
+    /// Returns the events whose tries all failed with a transient error, oldest first.
     #[must_use]
     pub fn missed(self) -> Vec<MissedEvent> {
-        let of = |(event, tries): (String, Vec<(u64, u16)>)| {
-            let all_may_pass = tries.iter().all(|(_, code)| is_transient(*code));
-            let attempt = tries.first().filter(|_| all_may_pass)?.0;
-            Some(MissedEvent { event, attempt, tries: tries.len() as u32 })
-        };
-        let mut missed: Vec<_> = self.0.into_iter().filter_map(of).collect();
+        let mut missed = Vec::new();
+        for (event, tries) in self.0 {
+            if let Some(last) = tries.first()
+                && tries.iter().all(|one| is_transient(one.code))
+            {
+                missed.push(MissedEvent { event, attempt: last.id, tries: tries.len() as u32 });
+            }
+        }
+
         missed.sort_by_key(|one| one.attempt);
         missed
     }
 }
 
+/// A try as the forge's API lists it.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct DeliveryAttempt {
+struct ListedTry {
     id: Number,
     guid: Text,
     request_headers: Object<RequestHeaders>,
@@ -130,8 +141,8 @@ struct RequestHeaders {
     idempotency_key: Text,
 }
 
-impl DeliveryAttempt {
-    /// Returns the id that all attempts of an event share.
+impl ListedTry {
+    /// Returns the id that all tries of an event share.
     fn event(self) -> Option<String> {
         let id = self.guid.or(self.request_headers.or_empty().idempotency_key);
         Some(id.into_string()).filter(|id| !id.is_empty())
@@ -161,10 +172,10 @@ mod tests {
             {"id": 5, "guid": "b", "status_code": 502}, {"id": 4, "guid": "a", "status_code": 0}, {"id": 3, "guid": "a", "status_code": 404}
         ]"#;
         let found = |pages: &[&[u8]]| {
-            let mut attempts = DeliveryHistory::default();
-            pages.iter().for_each(|page| attempts.add_page(page));
-            let range = attempts.attempt_id_range();
-            let missed = attempts.missed().into_iter().map(|one| (one.attempt, one.tries));
+            let mut history = DeliveryHistory::default();
+            pages.iter().for_each(|page| history.add_page(page));
+            let range = history.attempt_id_range();
+            let missed = history.missed().into_iter().map(|one| (one.attempt, one.tries));
             (range, missed.collect::<Vec<_>>())
         };
         assert_eq!(found(&[github]), (Some((3, 9)), vec![(4, 2), (9, 1)]));
@@ -174,7 +185,7 @@ mod tests {
             {"id": 1, "response_status": "500", "request_headers": {"Idempotency-Key": "a"}}
         ]"#;
         assert_eq!(found(&[gitlab]), (Some((1, 3)), vec![(3, 1)]));
-        // The second attempt succeeded. It is on the page before.
+        // The second try succeeded. It is on the page before.
         let pages: [&[u8]; 2] = [
             br#"[{"id": 2, "guid": "a", "status_code": 200}]"#,
             br#"[{"id": 1, "guid": "a", "status_code": 500}]"#,

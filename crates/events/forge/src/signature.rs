@@ -1,4 +1,7 @@
-//! Checks the signatures of webhooks: HMAC-SHA256 over the raw bytes, or a token, compared in constant time.
+//! Checks that a webhook comes from someone who knows the repository's secret.
+//!
+//! Forges prove that in three ways: an HMAC-SHA256 of the body, the secret itself as a token, or a signature in
+//! the format of the Standard Webhooks specification. All comparisons take constant time.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -23,25 +26,25 @@ pub(crate) struct SignedRequest<'a> {
 }
 
 impl<'a> SignedRequest<'a> {
-    /// Returns a header, or refuses the webhook with the message `missing`.
-    pub(crate) fn header(&self, name: &str, missing: &'static str) -> Result<&'a str, WebhookError> {
-        self.headers.get(name).ok_or(unauthorized(missing))
+    /// Returns a header, or refuses the webhook with the message `if_missing`.
+    pub(crate) fn header(&self, name: &str, if_missing: &'static str) -> Result<&'a str, WebhookError> {
+        self.headers.get(name).ok_or(unauthorized(if_missing))
     }
 
     /// Checks an HMAC-SHA256 of the body, given in hexadecimal.
     pub(crate) fn check_hex(&self, provided: &str) -> Result<(), WebhookError> {
-        let provided = hex::decode(provided.trim()).map_err(|_| unauthorized("it is not hexadecimal"))?;
-        mac(self.secret.as_bytes(), &[self.body])?
-            .verify_slice(&provided)
-            .map_err(|_| unauthorized("it does not match the body"))
+        let signature = hex::decode(provided.trim()).map_err(|_| unauthorized("it is not hexadecimal"))?;
+        let expected = mac(self.secret.as_bytes(), &[self.body])?;
+        expected.verify_slice(&signature).map_err(|_| unauthorized("it does not match the body"))
     }
 
     /// Checks a token that is sent as plain text. Compares HMACs of both values, so that timing reveals neither
     /// the length nor a prefix of the secret.
-    pub(crate) fn check_token(&self, provided: &str, mismatch: &'static str) -> Result<(), WebhookError> {
+    pub(crate) fn check_token(&self, provided: &str, if_wrong: &'static str) -> Result<(), WebhookError> {
         let secret = self.secret.as_bytes();
-        let provided = mac(secret, &[provided.as_bytes()])?.finalize().into_bytes();
-        mac(secret, &[secret])?.verify_slice(&provided).map_err(|_| unauthorized(mismatch))
+        let provided_mac = mac(secret, &[provided.as_bytes()])?.finalize().into_bytes();
+        let expected = mac(secret, &[secret])?;
+        expected.verify_slice(&provided_mac).map_err(|_| unauthorized(if_wrong))
     }
 
     /// Whether the secret is a key for Standard Webhooks signatures.
@@ -52,39 +55,62 @@ impl<'a> SignedRequest<'a> {
     /// Verifies a Standard Webhooks signature. The header has space-separated `v1,<base64>` signatures over
     /// `id.timestamp.body`, and one match is enough. Returns the id.
     pub(crate) fn check_standard(&self) -> Result<&'a str, WebhookError> {
-        let Self { body, secret, now, .. } = *self;
         let id = self.header("webhook-id", "webhook-id is missing")?;
         let timestamp = self.header("webhook-timestamp", "webhook-timestamp is missing")?;
-        let provided = self.header("webhook-signature", "webhook-signature is missing")?;
-        // A secret without the `whsec_` prefix may be a base64 key or a plain password. Try both readings.
-        let bare = STANDARD.decode(secret).ok().filter(|key| !key.is_empty());
-        let keys = [Some(signing_key(secret).map_err(unauthorized)?), bare];
+        let signatures = self.header("webhook-signature", "webhook-signature is missing")?;
+        let keys = self.possible_keys()?;
+        self.check_timestamp(timestamp)?;
+
+        let signed_parts = [id.as_bytes(), b".", timestamp.as_bytes(), b".", self.body];
+        let mut expected_macs = Vec::new();
+        for key in keys {
+            expected_macs.push(mac(&key, &signed_parts)?);
+        }
+
+        for signature in signatures.split(' ').filter_map(decode_v1_signature) {
+            if expected_macs.iter().any(|expected| expected.clone().verify_slice(&signature).is_ok()) {
+                return Ok(id);
+            }
+        }
+        Err(unauthorized("no v1 signature matches the body"))
+    }
+
+    /// Returns the keys that the secret may stand for. A secret without the `whsec_` prefix may be a plain
+    /// password or a key in base64.
+    fn possible_keys(&self) -> Result<Vec<Vec<u8>>, WebhookError> {
+        let mut keys = vec![signing_key(self.secret).map_err(unauthorized)?];
+        if let Ok(decoded) = STANDARD.decode(self.secret)
+            && !decoded.is_empty()
+        {
+            keys.push(decoded);
+        }
+        Ok(keys)
+    }
+
+    /// Refuses a signed time that is far from now, so that a recorded request cannot be replayed later.
+    fn check_timestamp(&self, timestamp: &str) -> Result<(), WebhookError> {
         let seconds: u64 =
             timestamp.parse().map_err(|_| unauthorized("webhook-timestamp is not a number"))?;
-        if seconds.abs_diff(now) > TOLERANCE_SECONDS {
+        if seconds.abs_diff(self.now) > TOLERANCE_SECONDS {
             return Err(unauthorized("webhook-timestamp is more than five minutes from this node's time"));
         }
-        let of_key = |key: Vec<u8>| mac(&key, &[id.as_bytes(), b".", timestamp.as_bytes(), b".", body]);
-        let right: Vec<_> = keys.into_iter().flatten().map(of_key).collect::<Result<_, _>>()?;
-        let matches = |one: &str| {
-            let decoded = one.strip_prefix("v1,").and_then(|encoded| STANDARD.decode(encoded).ok());
-            decoded.is_some_and(|bytes| right.iter().any(|right| right.clone().verify_slice(&bytes).is_ok()))
-        };
-        if provided.split(' ').any(matches) {
-            Ok(id)
-        } else {
-            Err(unauthorized("no v1 signature matches the body"))
-        }
+        Ok(())
     }
+}
+
+fn decode_v1_signature(signature: &str) -> Option<Vec<u8>> {
+    STANDARD.decode(signature.strip_prefix("v1,")?).ok()
 }
 
 pub(crate) fn unauthorized(why: &'static str) -> WebhookError {
     WebhookError::Unauthorized { why }
 }
 
+/// Feeds the parts, in order, to an HMAC-SHA256.
 fn mac(key: &[u8], parts: &[&[u8]]) -> Result<Hmac<Sha256>, WebhookError> {
     let mut mac = Hmac::<Sha256>::new_from_slice(key)
         .map_err(|_| unauthorized("the secret cannot be used as a key"))?;
+
     for part in parts {
         mac.update(part);
     }
@@ -97,6 +123,7 @@ pub fn check_secret(secret: &str) -> Result<(), &'static str> {
     signing_key(secret).map(drop)
 }
 
+/// Decodes a secret that has the prefix `whsec_`. Any other secret is the key as it stands.
 fn signing_key(secret: &str) -> Result<Vec<u8>, &'static str> {
     match secret.strip_prefix(SIGNING_KEY_PREFIX) {
         Some(encoded) => match STANDARD.decode(encoded) {

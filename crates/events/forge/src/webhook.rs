@@ -1,4 +1,6 @@
 //! Verifies a webhook and passes it to the parser of its forge.
+//!
+//! A forge's `dialect` knows its headers, its signatures and the format of its payloads.
 
 use sha2::{Digest, Sha256};
 
@@ -36,33 +38,36 @@ pub struct Webhook {
 /// The signature is checked over the raw bytes, in constant time, before anything is parsed. `now` is in
 /// seconds since 1970 and is used for signatures that carry a time.
 pub fn receive(headers: &dyn Headers, body: &[u8], secret: &str, now: u64) -> Result<Webhook, WebhookError> {
-    let (forge, event_name) = detect(headers).ok_or(WebhookError::UnknownForge)?;
+    let (forge, event_name) = detect_forge(headers).ok_or(WebhookError::UnknownForge)?;
     if secret.is_empty() {
         return Err(unauthorized("the repository has no secret to check it with"));
     }
+    // Some signatures also cover the delivery id.
     let signed_id = forge.dialect().check_signature(&SignedRequest { headers, body, secret, now })?;
+
     let digest = match signed_id {
-        Some(id) => digest("webhook-id", id.as_bytes()),
-        None => digest(&event_name, body),
+        Some(id) => labelled_digest("webhook-id", id.as_bytes()),
+        None => labelled_digest(&event_name, body),
     };
-    let id = match signed_id {
+    let delivery_id = match signed_id {
         Some(id) => valid_delivery_id(id),
         None => forge.dialect().delivery_id(headers, &digest),
     };
-    let json =
-        json::repair_surrogates(body::extract_json(headers.get("content-type").unwrap_or_default(), body)?);
-    parse(forge, id, digest, event_name, json.into_owned())
+
+    let content_type = headers.get("content-type").unwrap_or_default();
+    let json = json::repair_surrogates(body::extract_json(content_type, body)?);
+    parse(forge, delivery_id, digest, event_name, json.into_owned())
 }
 
-/// Parses a body that was rebuilt from the forge's API in place of a webhook, and so has no signature. The key
-/// and the digest depend only on `id`.
+/// Parses a body that Troupe has built from the forge's API, in place of a webhook that never arrived. It has
+/// no signature. The key and the digest depend only on `id`.
 pub fn recover(forge: Forge, id: &str, event_name: &str, json: &[u8]) -> Result<Webhook, WebhookError> {
-    let digest = digest("recovered-id", id.as_bytes());
+    let digest = labelled_digest("recovered-id", id.as_bytes());
     parse(forge, valid_delivery_id(id), digest, event_name.to_owned(), json.to_vec())
 }
 
 /// Identifies the forge from the headers. Returns the forge and the event name that it sent.
-fn detect(headers: &dyn Headers) -> Option<(Forge, String)> {
+fn detect_forge(headers: &dyn Headers) -> Option<(Forge, String)> {
     Forge::ALL.into_iter().find_map(|forge| {
         let name = forge.dialect().event_name(headers)?;
         Some((forge, name.chars().take(MAX_EVENT_NAME_CHARS).collect()))
@@ -71,29 +76,32 @@ fn detect(headers: &dyn Headers) -> Option<(Forge, String)> {
 
 fn parse(
     forge: Forge,
-    id: Option<String>,
+    delivery_id: Option<String>,
     digest: [u8; 32],
     event_name: String,
     json: Vec<u8>,
 ) -> Result<Webhook, WebhookError> {
-    let read = forge.dialect().parse_webhook(&event_name, &json)?;
+    let parsed = forge.dialect().parse_webhook(&event_name, &json)?;
+    let key = delivery_id.map(|id| format!("{}:{id}", forge.as_str())).unwrap_or_default();
+
     Ok(Webhook {
         forge,
-        key: id.map(|id| format!("{}:{id}", forge.as_str())).unwrap_or_default(),
+        key,
         digest,
         event_name,
-        repository: read.repository,
-        sender: read.sender,
-        events: read.events,
+        repository: parsed.repository,
+        sender: parsed.sender,
+        events: parsed.events,
         json,
     })
 }
 
-fn digest(event_name: &str, body: &[u8]) -> [u8; 32] {
+/// Hashes a label together with some bytes.
+fn labelled_digest(label: &str, bytes: &[u8]) -> [u8; 32] {
     let mut hasher = Sha256::new();
-    // Include the length, so that no other pair of name and body gives the same bytes.
-    hasher.update((event_name.len() as u64).to_le_bytes());
-    hasher.update(event_name);
-    hasher.update(body);
+    // Include the label's length, so that no other label and bytes give the same input.
+    hasher.update((label.len() as u64).to_le_bytes());
+    hasher.update(label);
+    hasher.update(bytes);
     hasher.finalize().into()
 }

@@ -1,4 +1,7 @@
 //! Reads everything that the runs of a delivery are created from: its commit, workflow files and triggers.
+//!
+//! [`DeliveryReader::read`] shows the steps. It completes a copy of the event on the way, because a webhook
+//! may name only a branch, and what it claims must be checked against the node's mirror of the repository.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -6,14 +9,17 @@ use std::time::Instant;
 use cluster_state::{Ancestry, Arrival, ClusterState};
 use common::text::shorten;
 use domain::{
-    Capability, Delivery, Event, EventKind, MAX_CHAIN_LENGTH, MAX_TAGS_AT_ONCE, ONLY_TRIGGERS, Repo,
-    Triggers, VerifiedFacts,
+    Capability, Delivery, Event, EventKind, MAX_CHAIN_LENGTH, MAX_TAGS_AT_ONCE, NewDefault, ONLY_TRIGGERS,
+    Repo, Triggers, VerifiedFacts,
 };
 use git::{CloneUrl, Error, Mirrors, Source};
+use job_context::contexts::{self, needs};
 use serde_json::json;
+use storage::traced::spawn_blocking;
 use workflow::NoFiles;
 use workflow::contexts::RunFacts;
 
+use super::capacity::Reservation;
 use super::commit_files::CommitFiles;
 use super::failure::{ExpansionError, failed_run};
 use super::filter_range::FilterRanges;
@@ -24,8 +30,6 @@ use super::subject::{self, EventCommit};
 use super::{merging, out_of_order, payloads, skip, trust, warm_up, workflow_run};
 use crate::isolation::tasks::{Expand, FillInputs, ReadTriggers, WorkflowFiles};
 use crate::published;
-use job_context::contexts::{self, needs};
-use storage::traced::spawn_blocking;
 
 const MAX_MESSAGE_CHARS: usize = 4096;
 const MAX_TITLE_CHARS: usize = 200;
@@ -38,9 +42,11 @@ pub(super) async fn read(
     // Removing a repository also removes its deliveries, so treat a missing repository as temporary.
     let gone = || ExpansionError::Unavailable("its repository was removed".into());
     let repo = state.repos.get(&delivery.repo).ok_or_else(gone)?;
+
     let mirrors = &sources.mirrors;
     let url = mirrors.clone_url(repo)?;
     let reader = DeliveryReader { state, sources, mirrors, delivery, repo, url, since: Instant::now() };
+
     if delivery.event.warm_up.is_some() { Box::pin(reader.read_warm_up()).await } else { reader.read().await }
 }
 
@@ -64,6 +70,12 @@ struct WorkflowOrigin {
     conflict: Option<String>,
 }
 
+/// The workflow files that were read, and their place in the node's limited memory for such files.
+struct LoadedFiles {
+    files: WorkflowFiles,
+    reservation: Reservation,
+}
+
 impl Ancestry for DeliveryReader<'_> {
     async fn is_ancestor(&self, earlier: &str, later: &str) -> bool {
         self.mirrors.history_contains(self.delivery.repo, later, earlier).await
@@ -72,151 +84,73 @@ impl Ancestry for DeliveryReader<'_> {
 
 impl DeliveryReader<'_> {
     async fn read(&self) -> Result<ExpansionInputs, ExpansionError> {
-        let Self { state, sources, mirrors, delivery, repo, since, .. } = *self;
-        let source = |git_ref: &str, commit: &str| self.source(git_ref, commit);
-        let mut event = (*delivery.event).clone();
-        if self.dispatches_main().await? {
-            event.git_ref = "main".to_owned();
-        }
-        if self.builds_merge() {
-            event.merge = merging::find_merge_on_base(mirrors, &event, source).await?.map(Arc::new).into();
-        }
-        let EventCommit { git_ref, commit, is_own } = match event.is_trial() {
-            true => subject::resolve_trial(state, mirrors, &event, source("", "")).await?,
-            false => subject::resolve(mirrors, &event, source, since).await?,
-        };
+        // Find the commit, and drop the event if a newer one has overtaken it.
+        let mut event = (*self.delivery.event).clone();
+        let EventCommit { git_ref, commit, is_own } = self.resolve_commit(&mut event).await?;
         event.commit = commit;
+
         let arrival = self.check_order(&event).await?;
         let is_late = !matches!(arrival, Arrival::InOrder);
+        let skipped = |event, why, triggers| {
+            Ok(ExpansionInputs { event, workflows: Workflows::Skipped(why), triggers, is_late })
+        };
         if let Some(why) = arrival.skip_reason(&event.git_ref) {
-            return Ok(ExpansionInputs {
-                event,
-                workflows: Workflows::Skipped(why),
-                triggers: None,
-                is_late,
-            });
+            return skipped(event, why, None);
         }
-        let warning = self.complete_ref_and_payload(&mut event, git_ref);
+
+        // Complete the event with what git knows.
+        let ref_warning = self.complete_ref_and_payload(&mut event, git_ref);
         self.add_head_commit(&mut event).await?;
-        let WorkflowOrigin { commit, head, conflict } = self.resolve_origin(&mut event, is_own).await?;
-        let default_ref = mirrors.default_branch(delivery.repo).await?;
-        if state.release.has(Capability::TrustLevels) {
-            let verified = trust::verify(
-                state,
-                mirrors,
-                repo,
-                &event,
-                source("", ""),
-                default_ref.clone(),
-                conflict.is_some(),
-            )
-            .await?;
-            let chain_length = state.chain_length(delivery).into();
-            let has_committed_actions = repo.edition().has(domain::NewDefault::CommittedActions).into();
-            let workflow_commit =
-                if state.release.has(Capability::CommitFeatures) { commit.clone() } else { String::new() }
-                    .into();
-            event.verified = Some(Arc::new(VerifiedFacts {
-                chain_length,
-                workflow_commit,
-                has_committed_actions,
-                has_token_aliases: repo.edition().has(domain::NewDefault::TokenAliases).into(),
-                is_private: trust::is_private(state, delivery.repo, &event).into(),
-                ..verified
-            }))
-            .into();
+        let origin = self.resolve_origin(&mut event, is_own).await?;
+        let default_ref = self.mirrors.default_branch(self.delivery.repo).await?;
+        if self.state.release.has(Capability::TrustLevels) {
+            let facts = self.verify(&event, &origin, &default_ref).await?;
+            event.verified = Some(Arc::new(facts)).into();
         }
-        let (files, reservation) = match sources.read_workflows(delivery.repo, &commit).await {
+
+        // Read the files.
+        let loaded = match self.load_files(&origin.commit).await {
+            Ok(loaded) => loaded,
             // Trying again would not help, so create a failed run that the person who pushed can see.
             Err(Error::TooLarge { path, why }) => {
                 let workflows = Workflows::Unusable(failed_run(&path, &why).into());
                 return Ok(ExpansionInputs { event, workflows, triggers: None, is_late });
             }
-            read => read?,
+            Err(error) => return Err(error.into()),
         };
-        let triggers = match event.kind {
-            EventKind::Push if event.git_ref == default_ref && !event.is_trial() => {
-                self.read_triggers(&event, &files).await?
-            }
-            _ => None,
-        };
-        if *delivery.only_path == *ONLY_TRIGGERS {
-            let why = "it only read the workflows: the repository was enabled, or a job's token has pushed"
-                .to_owned();
-            return Ok(ExpansionInputs { event, workflows: Workflows::Skipped(why), triggers, is_late });
-        }
+        let pushes_default_branch =
+            event.kind == EventKind::Push && event.git_ref == default_ref && !event.is_trial();
+        let triggers =
+            if pushes_default_branch { self.read_triggers(&event, &loaded.files).await? } else { None };
+
+        // Decide whether the event starts workflows at all.
         if let Some(why) = self.why_skipped(&event).await? {
-            return Ok(ExpansionInputs { event, workflows: Workflows::Skipped(why), triggers, is_late });
+            return skipped(event, why, triggers);
         }
-        // A wrong name or input says nothing about the commit, so it gets neither a run nor a status.
-        let event = match self.fill_inputs(&event, &files).await? {
-            Ok(event) => event,
-            Err(why) => {
-                return Ok(ExpansionInputs { event, workflows: Workflows::Skipped(why), triggers, is_late });
-            }
+        let event = match self.fill_inputs(&event, &loaded.files).await? {
+            Ok(with_inputs) => with_inputs,
+            // A wrong name or input says nothing about the commit, so it gets neither a run nor a status.
+            Err(why) => return skipped(event, why, triggers),
         };
-        let ranges = FilterRanges::find(state, mirrors, delivery, &event).await;
-        let task = self.expand_task(event, files, &default_ref, &ranges);
-        let event = task.event.clone();
-        let shared = published::shared_repositories(state, mirrors, &repo.name, &event);
-        let pins =
-            ActionPins::new(mirrors.clone(), Arc::new(sources.rules.with_cluster_settings(state)), shared);
-        let commit_files = CommitFiles::new(
-            mirrors.clone(),
-            pins,
-            delivery.repo,
-            commit,
-            Arc::clone(&task.files),
-            event.clone(),
-            head,
-        );
-        let settings = repo.trust.clone();
-        let searched = Arc::clone(&task.files);
-        let unknown_ids =
-            spawn_blocking(move || trust::unknown_id_warnings(&settings, &searched)).await.unwrap_or_else(
-                |error| vec![(None, format!("could not search the files for the forge's ids: {error}"))],
-            );
-        let of_chain = event.ends_long_chain().then(|| {
-            format!(
-                "this run waits for approval, because runs seem to start each other: {MAX_CHAIN_LENGTH} in a row had the \
-                 same sender, and each began while the one before it had credentials"
-            )
-        });
-        let of_tags = event.is_among_many_tags().then(|| {
-            format!(
-                "this run waits for approval, because more than {MAX_TAGS_AT_ONCE} tags were pushed at once"
-            )
-        });
-        let of_all = warning.into_iter().chain(of_chain).chain(of_tags).map(|text| (None, text));
-        let warnings = of_all.chain(unknown_ids).collect();
-        let commit_files = Arc::new(commit_files.with_ranges(ranges));
-        let isolation = sources.isolation.clone();
-        let files =
-            WorkflowSet { task, commit_files, isolation, conflict, warnings, _reservation: reservation };
-        Ok(ExpansionInputs { event, workflows: Workflows::Files(files.into()), triggers, is_late })
+
+        let set = self.workflow_set(event, origin, loaded, &default_ref, ref_warning).await;
+        let event = set.task.event.clone();
+        Ok(ExpansionInputs { event, workflows: Workflows::Files(set.into()), triggers, is_late })
     }
 
-    /// Reads the newest commit of the base, and nothing of the run that has caused the warm-up.
+    /// Reads the files for a warm-up, which is a run that only prepares a branch's caches or set-up for later
+    /// runs. It uses the base branch's newest commit, and nothing of the run that asked for it.
     async fn read_warm_up(&self) -> Result<ExpansionInputs, ExpansionError> {
-        let Self { state, sources, mirrors, delivery, repo, .. } = *self;
+        let Self { sources, mirrors, delivery, repo, .. } = *self;
         let commit = self.current_commit(&delivery.event.git_ref).await?;
         let default_ref = mirrors.default_branch(delivery.repo).await?;
+
         let mut event = Event { commit: commit.clone(), ..(*delivery.event).clone() };
         event.verified = Some(Arc::new(warm_up::verify(&event, repo, &default_ref))).into();
         warm_up::complete(&mut event, &contexts::repository_facts(delivery.repo, repo), &default_ref);
-        let (files, reservation) = sources.read_workflows(delivery.repo, &commit).await?;
-        let shared = published::shared_repositories(state, mirrors, &repo.name, &event);
-        let pins =
-            ActionPins::new(mirrors.clone(), Arc::new(sources.rules.with_cluster_settings(state)), shared);
-        let commit_files = CommitFiles::new(
-            mirrors.clone(),
-            pins,
-            delivery.repo,
-            commit,
-            Arc::clone(&files),
-            event.clone(),
-            None,
-        );
+
+        let LoadedFiles { files, reservation } = self.load_files(&commit).await?;
+        let commit_files = self.commit_files(&event, &files, commit, None);
         let set = WorkflowSet {
             task: self.expand_task(event.clone(), files, &default_ref, &FilterRanges::default()),
             commit_files: Arc::new(commit_files),
@@ -228,6 +162,117 @@ impl DeliveryReader<'_> {
         Ok(ExpansionInputs { event, workflows: Workflows::Files(set.into()), triggers: None, is_late: false })
     }
 
+    /// Finds the event's commit, and fetches it into the mirror.
+    async fn resolve_commit(&self, event: &mut Event) -> Result<EventCommit, ExpansionError> {
+        let source = |git_ref: &str, commit: &str| self.source(git_ref, commit);
+
+        if self.dispatches_main().await? {
+            event.git_ref = "main".to_owned();
+        }
+        if self.builds_merge() {
+            event.merge =
+                merging::find_merge_on_base(self.mirrors, event, source).await?.map(Arc::new).into();
+        }
+
+        // A trial is a run of somebody's local changes. Its commit comes with the delivery.
+        if event.is_trial() {
+            subject::resolve_trial(self.state, self.mirrors, event, self.repo_source()).await
+        } else {
+            subject::resolve(self.mirrors, event, source, self.since).await
+        }
+    }
+
+    /// Establishes how far the event's runs are trusted, and the other facts that jobs may rely on.
+    async fn verify(
+        &self,
+        event: &Event,
+        origin: &WorkflowOrigin,
+        default_ref: &str,
+    ) -> Result<VerifiedFacts, Error> {
+        let Self { state, mirrors, delivery, repo, .. } = *self;
+        let source = self.repo_source();
+        let has_conflict = origin.conflict.is_some();
+        let verified =
+            trust::verify(state, mirrors, repo, event, source, default_ref.to_owned(), has_conflict).await?;
+
+        let workflow_commit =
+            if state.release.has(Capability::CommitFeatures) { origin.commit.clone() } else { String::new() };
+        Ok(VerifiedFacts {
+            chain_length: state.chain_length(delivery).into(),
+            workflow_commit: workflow_commit.into(),
+            has_committed_actions: repo.edition().has(NewDefault::CommittedActions).into(),
+            has_token_aliases: repo.edition().has(NewDefault::TokenAliases).into(),
+            is_private: trust::is_private(state, delivery.repo, event).into(),
+            ..verified
+        })
+    }
+
+    async fn load_files(&self, commit: &str) -> Result<LoadedFiles, Error> {
+        let (files, reservation) = self.sources.read_workflows(self.delivery.repo, commit).await?;
+        Ok(LoadedFiles { files, reservation })
+    }
+
+    /// Gathers all that is needed to expand the files.
+    async fn workflow_set(
+        &self,
+        event: Event,
+        origin: WorkflowOrigin,
+        loaded: LoadedFiles,
+        default_ref: &str,
+        ref_warning: Option<String>,
+    ) -> WorkflowSet {
+        let ranges = FilterRanges::find(self.state, self.mirrors, self.delivery, &event).await;
+        let task = self.expand_task(event, loaded.files, default_ref, &ranges);
+        let commit_files = self.commit_files(&task.event, &task.files, origin.commit, origin.head);
+
+        // A warning without a path applies to all runs.
+        let for_all_runs = ref_warning.into_iter().chain(approval_warnings(&task.event));
+        let mut warnings = Vec::from_iter(for_all_runs.map(|text| (None, text)));
+        warnings.extend(self.unknown_id_warnings(&task.files).await);
+
+        WorkflowSet {
+            task,
+            commit_files: Arc::new(commit_files.with_ranges(ranges)),
+            isolation: self.sources.isolation.clone(),
+            conflict: origin.conflict,
+            warnings,
+            _reservation: loaded.reservation,
+        }
+    }
+
+    /// Gives the expansion access to the commit's other files, and to actions in other repositories.
+    fn commit_files(
+        &self,
+        event: &Event,
+        files: &WorkflowFiles,
+        commit: String,
+        head: Option<Source>,
+    ) -> CommitFiles {
+        let Self { state, sources, mirrors, delivery, repo, .. } = *self;
+        let shared = published::shared_repositories(state, mirrors, &repo.name, event);
+        let rules = Arc::new(sources.rules.with_cluster_settings(state));
+        let pins = ActionPins::new(mirrors.clone(), rules, shared);
+
+        CommitFiles::new(mirrors.clone(), pins, delivery.repo, commit, Arc::clone(files), event.clone(), head)
+    }
+
+    /// Warns about files that use the forge's id of the repository or its owner, if Troupe does not know that id.
+    async fn unknown_id_warnings(&self, files: &WorkflowFiles) -> Vec<(Option<String>, String)> {
+        let settings = self.repo.trust.clone();
+        let files = Arc::clone(files);
+
+        match spawn_blocking(move || trust::unknown_id_warnings(&settings, &files)).await {
+            Ok(warnings) => warnings,
+            Err(error) => vec![(None, format!("could not search the files for the forge's ids: {error}"))],
+        }
+    }
+
+    /// Names the repository, without a ref or a commit.
+    fn repo_source(&self) -> Source {
+        self.source("", "")
+    }
+
+    /// Says where to fetch a ref or a commit. Either may be empty.
     fn source(&self, git_ref: &str, commit: &str) -> Source {
         Source {
             repo: self.delivery.repo,
@@ -247,13 +292,14 @@ impl DeliveryReader<'_> {
 
     /// Asks git whether a later move of the same ref was reported or built before this event.
     async fn check_order(&self, event: &Event) -> Result<Arrival, Error> {
+        // The ref's history, if the state has one, shows which moves may be newer.
         if let Some(steps) = self.state.possibly_newer_steps(self.delivery) {
-            return if steps.is_empty() {
-                Ok(Arrival::InOrder)
-            } else {
-                self.compare_with_steps(event).await
-            };
+            if steps.is_empty() {
+                return Ok(Arrival::InOrder);
+            }
+            return self.compare_with_history(event).await;
         }
+
         let Event { git_ref, commit, .. } = event;
         for later in out_of_order::possibly_newer_commits(self.state, self.delivery, commit) {
             // The event is not outdated if a force push has moved the branch back to this commit.
@@ -266,7 +312,7 @@ impl DeliveryReader<'_> {
         Ok(Arrival::InOrder)
     }
 
-    async fn compare_with_steps(&self, event: &Event) -> Result<Arrival, Error> {
+    async fn compare_with_history(&self, event: &Event) -> Result<Arrival, Error> {
         // This fetch also brings the newer commits into a mirror that lacks them.
         let tip = match self.current_commit(&event.git_ref).await {
             Ok(tip) => Some(tip),
@@ -274,64 +320,78 @@ impl DeliveryReader<'_> {
             Err(Error::NoSuchCommit { .. }) => None,
             Err(error) => return Err(error),
         };
+
         Ok(self.state.arrival(self.delivery, &event.commit, tip.as_deref(), self).await)
     }
 
-    /// Returns a skip reason if the commit message contains a marker such as `[skip ci]`.
+    /// Returns why the delivery starts no workflows: it only asks for the triggers, or its commit message has a
+    /// marker such as `[skip ci]`.
     async fn why_skipped(&self, event: &Event) -> Result<Option<String>, Error> {
+        if *self.delivery.only_path == *ONLY_TRIGGERS {
+            let why = "it only read the workflows: the repository was enabled, or a job's token has pushed";
+            return Ok(Some(why.to_owned()));
+        }
+
         // Do not read the message of a merged pull request, because its head commit may be gone.
         let is_merged = event.merge.as_ref().is_some_and(|merge| merge.object.is_empty());
         if is_merged || event.is_trial() || !matches!(event.kind, EventKind::Push | EventKind::PullRequest) {
             return Ok(None);
         }
+
         let message = self.mirrors.commit_message(self.delivery.repo, &event.commit).await?;
         Ok(skip::find_marker(&message).map(|marker| format!("the message of {} says {marker}", event.commit)))
     }
 
-    /// Completes a push that a comparison has found. A list of refs has no commit messages.
+    /// Adds the commit's message to a push that Troupe found by comparing refs, and so has no webhook's payload.
     async fn add_head_commit(&self, event: &mut Event) -> Result<(), Error> {
-        if let Some(mut payload) = payloads::of_found_push(event) {
-            let message = self.mirrors.commit_message(self.delivery.repo, &event.commit).await?;
-            let message = shorten(message.trim_end(), MAX_MESSAGE_CHARS);
-            event.title = shorten(message.lines().next().unwrap_or_default(), MAX_TITLE_CHARS);
-            payload["head_commit"] = json!({ "id": event.commit, "message": message });
-            event.payload = payload.to_string();
-        }
+        let Some(mut payload) = payloads::of_found_push(event) else { return Ok(()) };
+
+        let whole_message = self.mirrors.commit_message(self.delivery.repo, &event.commit).await?;
+        let message = shorten(whole_message.trim_end(), MAX_MESSAGE_CHARS);
+        event.title = shorten(message.lines().next().unwrap_or_default(), MAX_TITLE_CHARS);
+
+        payload["head_commit"] = json!({ "id": event.commit, "message": message });
+        event.payload = payload.to_string();
         Ok(())
     }
 
-    /// Returns whether this is a dispatch without a ref, for which the repository's edition takes the branch `main`.
+    /// Returns whether this is a dispatch without a ref that goes to the branch `main`. Repositories that keep
+    /// the older default prefer that branch to their default branch, if it exists.
     async fn dispatches_main(&self) -> Result<bool, ExpansionError> {
         let event = &self.delivery.event;
         let lacks_ref = event.kind == EventKind::WorkflowDispatch && event.git_ref.is_empty();
         // During an upgrade, the branch must not depend on which node expands the event.
         let prefers_main = self.state.release.has(Capability::StrictEditions)
-            && !self.state.has_default(self.repo, domain::NewDefault::DefaultBranchDispatch);
+            && !self.state.has_default(self.repo, NewDefault::DefaultBranchDispatch);
         if !lacks_ref || !prefers_main {
             return Ok(false);
         }
+
         match self.mirrors.resolve_ref(&self.source("refs/heads/main", ""), self.since).await {
             Ok(_) => Ok(true),
-            Err(git::Error::NoSuchCommit { .. }) => Ok(false),
+            Err(Error::NoSuchCommit { .. }) => Ok(false),
             Err(error) => Err(error.into()),
         }
     }
 
     /// Sets the event's full ref name, and builds the payload of a `workflow_run` event. Returns a warning if
     /// the event's ref does not contain its commit.
-    fn complete_ref_and_payload(&self, event: &mut Event, git_ref: String) -> Option<String> {
-        let warning = (git_ref.is_empty() && !event.git_ref.is_empty()).then(|| {
+    fn complete_ref_and_payload(&self, event: &mut Event, full_ref: String) -> Option<String> {
+        let has_wrong_ref = full_ref.is_empty() && !event.git_ref.is_empty();
+        let warning = has_wrong_ref.then(|| {
             format!(
                 "this run has no ref: the event names {}, which does not contain its commit",
                 event.git_ref
             )
         });
+
         if !event.git_ref.starts_with("refs/") {
             if event.kind == EventKind::WorkflowDispatch {
-                event.payload = payloads::with_ref(&event.payload, &git_ref);
+                event.payload = payloads::with_ref(&event.payload, &full_ref);
             }
-            event.git_ref = git_ref;
+            event.git_ref = full_ref;
         }
+
         if let Some(cause) = event.cause {
             event.payload = workflow_run::payload(self.state, cause, &event.payload);
         }
@@ -339,12 +399,13 @@ impl DeliveryReader<'_> {
     }
 
     /// Finds the commit to read workflow files from. Also merges a pull request, if the repository builds
-    /// merges.
+    /// merges. `is_own` says whether the event's commit belongs to the repository.
     async fn resolve_origin(&self, event: &mut Event, is_own: bool) -> Result<WorkflowOrigin, Error> {
         let source = |git_ref: &str, commit: &str| self.source(git_ref, commit);
         // Outsiders must not control what runs, so a pull request from a fork uses its target branch's
         // workflows.
         let is_untrusted = (event.has_foreign_head() || !is_own) && event.merge.is_none();
+
         let mut conflict = None;
         if self.builds_merge() && is_own && event.merge.is_none() {
             match merging::try_merge(self.mirrors, event, source, self.since).await? {
@@ -352,9 +413,12 @@ impl DeliveryReader<'_> {
                 Err(unmergeable) => conflict = Some(unmergeable.to_string()),
             }
         }
-        let commit = match is_untrusted {
-            true => self.current_commit(&event.base_ref).await?,
-            false => event.ref_and_commit().1.to_owned(),
+
+        let commit = if is_untrusted {
+            self.current_commit(&event.base_ref).await?
+        } else {
+            let (_, checked_out) = event.ref_and_commit();
+            checked_out.to_owned()
         };
         let head = subject::pull_request_source(event, source, is_own);
         if !is_own {
@@ -375,14 +439,17 @@ impl DeliveryReader<'_> {
             Err(Error::NoSuchCommit { .. }) => return Ok(None),
             found => found?,
         };
-        let files = match head == event.commit {
-            true => Arc::clone(pushed),
-            false => match self.mirrors.read_workflows(self.delivery.repo, &head).await {
+
+        let files = if head == event.commit {
+            Arc::clone(pushed)
+        } else {
+            match self.mirrors.read_workflows(self.delivery.repo, &head).await {
                 // Keep the previous triggers. The push that made the files too large gets its own failed run.
                 Err(Error::TooLarge { .. }) => return Ok(None),
                 read => read?.into(),
-            },
+            }
         };
+
         let task = ReadTriggers { files, git_ref: event.git_ref.clone() };
         Ok(Some(self.sources.isolation.run(task, Arc::new(NoFiles)).await?))
     }
@@ -396,12 +463,15 @@ impl DeliveryReader<'_> {
         if event.kind != EventKind::WorkflowDispatch || self.delivery.only_path.is_empty() {
             return Ok(Ok(event.clone()));
         }
+
         let (path, bytes) = match workflow::find_workflow(files, &self.delivery.only_path) {
             Ok(found) => found,
             Err(error) => return Ok(Err(error.to_string())),
         };
+
         let task = FillInputs { event: event.clone(), workflow: bytes.clone() };
-        Ok(self.sources.isolation.run(task, Arc::new(NoFiles)).await?.map_err(|why| format!("{path}: {why}")))
+        let filled = self.sources.isolation.run(task, Arc::new(NoFiles)).await?;
+        Ok(filled.map_err(|why| format!("{path}: {why}")))
     }
 
     /// Builds the task for the child process. Fills in the event's `repository` field, as a forge would.
@@ -420,13 +490,17 @@ impl DeliveryReader<'_> {
             sender_name: contexts::actor_name(state, Some(repo), &event.sender),
             ..contexts::repository_facts(delivery.repo, repo)
         };
-        if matches!(event.kind, RepositoryDispatch | Schedule | WorkflowDispatch | WorkflowRun)
-            || event.is_trial()
-            || payloads::of_found_push(&event).is_some()
+
+        let may_lack_repository =
+            matches!(event.kind, RepositoryDispatch | Schedule | WorkflowDispatch | WorkflowRun)
+                || event.is_trial()
+                || payloads::of_found_push(&event).is_some();
+        if may_lack_repository
+            && let Some(payload) = payloads::with_repository(&event.payload, &facts, default_ref)
         {
-            event.payload =
-                payloads::with_repository(&event.payload, &facts, default_ref).unwrap_or(event.payload);
+            event.payload = payload;
         }
+
         Expand {
             files,
             event,
@@ -436,4 +510,21 @@ impl DeliveryReader<'_> {
             release: state.release,
         }
     }
+}
+
+/// Explains why the event's runs wait for approval, where the reason is not obvious.
+fn approval_warnings(event: &Event) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if event.ends_long_chain() {
+        warnings.push(format!(
+            "this run waits for approval, because runs seem to start each other: {MAX_CHAIN_LENGTH} in a row had the \
+             same sender, and each began while the one before it had credentials"
+        ));
+    }
+    if event.is_among_many_tags() {
+        warnings.push(format!(
+            "this run waits for approval, because more than {MAX_TAGS_AT_ONCE} tags were pushed at once"
+        ));
+    }
+    warnings
 }

@@ -1,4 +1,7 @@
-//! Finds out which workflows listen for the events that check a commit.
+//! Describes which pushes, pull requests and merge groups each workflow listens for.
+//!
+//! Only the child process parses workflow files, so it returns these facts along with the runs. The node uses
+//! them to sum up a delivery: which workflows did not run, and whether another event will still test the commit.
 
 use common::text::shorten;
 use domain::EventKind::{self, MergeGroup, PullRequest, PullRequestTarget, Push};
@@ -14,51 +17,59 @@ const MAX_NAME_CHARS: usize = 255;
 pub struct Listener {
     pub path: String,
     pub name: String,
-    /// Whether the event starts the workflow, unless a filter on paths prevents that.
+    /// Whether the event starts the workflow, if filters on paths are ignored.
     pub accepts_event: bool,
     /// Whether the workflow runs when a pull request is opened, or gets a new commit.
     pub tests_pull_requests: bool,
-    /// Whether it runs for a pull request's new commits, but not when that is reopened.
+    /// Whether it runs for a pull request's new commits, but not when a pull request is reopened.
     pub ignores_reopening: bool,
     /// Whether it listens for `pull_request_target` with the event's activity type.
     pub accepts_target_event: bool,
     /// Whether it listens for pushes to the branch of the event's pull request.
     pub tests_head_branch: bool,
+    /// Whether it runs when a merge queue asks for checks.
     pub tests_merge_groups: bool,
 }
 
-/// Returns a function that describes a workflow, given its path.
+/// Returns a function that takes a path and its workflow, and relates the workflow to the event.
 pub fn listener_for_event(input: ExpansionInput<'_>) -> impl Fn(&str, &Workflow) -> Listener {
     let payload = contexts::payload(input.event);
     let action = contexts::text_at(&payload, &["action"]);
-    let head_ref = format!("refs/heads/{}", contexts::text_at(&payload, &["pull_request", "head", "ref"]));
+    let head_branch = contexts::text_at(&payload, &["pull_request", "head", "ref"]);
+    let head_ref = format!("refs/heads/{head_branch}");
+
     move |path: &str, workflow: &Workflow| {
-        let head_push = TriggerEvent { event: Push.as_str(), git_ref: &head_ref, ..TriggerEvent::default() };
-        let any_paths = ExpansionInput { changed: &|_| None, ..input };
         let name = workflow.name.as_ref().map(|name| name.value.as_str()).filter(|name| !name.is_empty());
+        // Every filter on paths matches if the changed paths are unknown.
+        let ignoring_paths = ExpansionInput { changed: &|_| None, ..input };
         let runs_for = |action: &str| {
-            [PullRequest, PullRequestTarget].into_iter().any(|kind| listens(workflow, kind, action))
+            listens(workflow, PullRequest, action) || listens(workflow, PullRequestTarget, action)
         };
+
         Listener {
             path: path.to_owned(),
             name: shorten(name.unwrap_or(path), MAX_NAME_CHARS),
-            accepts_event: workflow::skip_reason(path, workflow, &any_paths).is_none(),
+            accepts_event: workflow::skip_reason(path, workflow, &ignoring_paths).is_none(),
             tests_pull_requests: runs_for("opened") || runs_for("synchronize"),
             ignores_reopening: runs_for("synchronize") && !runs_for("reopened"),
             accepts_target_event: listens(workflow, PullRequestTarget, &action),
-            tests_head_branch: workflow
-                .on
-                .iter()
-                .any(|trigger| matches_trigger(trigger, &head_push).unwrap_or(true)),
+            tests_head_branch: listens_for_push(workflow, &head_ref),
             tests_merge_groups: listens(workflow, MergeGroup, "checks_requested"),
         }
     }
 }
 
+/// Returns whether the workflow has a trigger for this kind of event and this activity type, such as `opened`.
 fn listens(workflow: &Workflow, kind: EventKind, action: &str) -> bool {
     let event = TriggerEvent { event: kind.as_str(), action, ..TriggerEvent::default() };
     workflow
         .on
         .iter()
         .any(|trigger| trigger.event.value == event.event && matches_activity_type(trigger, &event))
+}
+
+/// A filter with an invalid pattern counts as a match.
+fn listens_for_push(workflow: &Workflow, git_ref: &str) -> bool {
+    let push = TriggerEvent { event: Push.as_str(), git_ref, ..TriggerEvent::default() };
+    workflow.on.iter().any(|trigger| matches_trigger(trigger, &push).unwrap_or(true))
 }

@@ -9,7 +9,15 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use workflow::Remote;
 
-use super::tasks::Repository;
+use super::tasks::{AnyTask, Repository};
+
+/// The first message from the node to the child.
+#[derive(Serialize, Deserialize)]
+pub(super) struct TaskMessage {
+    /// Run ids contain the time, so the child must correct the machine's clock as the node does.
+    pub(super) clock_error_millis: i64,
+    pub(super) task: AnyTask,
+}
 
 /// A message from the child to the node.
 #[derive(Serialize, Deserialize)]
@@ -53,23 +61,27 @@ pub(super) type Header = [u8; 4];
 
 /// Returns a value's encoded size if it is too large for a frame, and otherwise None.
 pub(super) fn size_if_too_large<T: Serialize>(value: &T) -> Option<u64> {
-    Some(codec::size_of(value)).filter(|bytes| *bytes > codec::MAX_BYTES as u64)
+    let bytes = codec::size_of(value);
+    (bytes > codec::MAX_BYTES as u64).then_some(bytes)
 }
 
 pub(super) fn encode_frame<T: Serialize>(value: &T) -> io::Result<Vec<u8>> {
-    let mut bytes = Header::default().to_vec();
-    codec::encode_into(value, &mut bytes)?;
-    let (header, value) = bytes.split_at_mut(size_of::<Header>());
-    header.copy_from_slice(&(value.len() as u32).to_le_bytes());
-    Ok(bytes)
+    // Leave room for the header, which is filled in once the length is known.
+    let mut frame = Header::default().to_vec();
+    codec::encode_into(value, &mut frame)?;
+
+    let (header, encoded) = frame.split_at_mut(size_of::<Header>());
+    header.copy_from_slice(&(encoded.len() as u32).to_le_bytes());
+    Ok(frame)
 }
 
 /// Allocates a buffer for the value that follows this header.
 pub(super) fn allocate_buffer(header: Header) -> io::Result<Vec<u8>> {
-    match u32::from_le_bytes(header) as usize {
-        length if length <= codec::MAX_BYTES => Ok(vec![0; length]),
-        length => Err(io::Error::new(io::ErrorKind::InvalidData, format!("a frame of {length} bytes"))),
+    let length = u32::from_le_bytes(header) as usize;
+    if length > codec::MAX_BYTES {
+        return Err(io::Error::new(io::ErrorKind::InvalidData, format!("a frame of {length} bytes")));
     }
+    Ok(vec![0; length])
 }
 
 pub(super) fn decode_value<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {

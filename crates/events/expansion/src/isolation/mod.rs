@@ -1,5 +1,9 @@
 //! Reads workflow files in a child process with limits. A bug that exhausts memory, stack or time then ends
 //! only that process (docs/adr/0031).
+//!
+//! [`Isolation::run`] starts a new child for each [`Task`]. The child opens no repository: it asks the node for
+//! every file that it needs, in a *lookup*. `process` is the node's side, `child` is the child's, and
+//! `messages` is the protocol between them.
 
 mod child;
 pub mod listeners;
@@ -11,10 +15,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use storage::traced::spawn_blocking;
 use tokio::sync::Semaphore;
 
+use messages::TaskMessage;
 use process::{ChildOutcome, TaskSession};
-use storage::traced::spawn_blocking;
 use tasks::{AnyTask, Repository, Task};
 
 pub use child::serve;
@@ -35,12 +40,14 @@ type SharedRepository = Arc<dyn Repository + Send + Sync>;
 /// tests.
 #[derive(Debug, Clone, Default)]
 pub struct Isolation {
+    /// None if tasks run on a thread.
     children: Option<Arc<Children>>,
 }
 
 #[derive(Debug)]
 struct Children {
     program: PathBuf,
+    /// One permit for each child that may run.
     permits: Semaphore,
 }
 
@@ -57,6 +64,7 @@ pub enum Error {
     TooLarge(u64),
 }
 
+/// Why a child ended without an output.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Crash {
     #[error("ran out of memory (the limit is {MAX_MEMORY_MIB} MiB)")]
@@ -77,6 +85,7 @@ impl Crash {
     const fn retry_delays(self) -> &'static [Duration] {
         const KILLED: &[Duration] =
             &[Duration::from_secs(1), Duration::from_secs(10), Duration::from_secs(60)];
+
         match self {
             Self::Time => &[],
             Self::Killed => KILLED,
@@ -100,17 +109,21 @@ impl Isolation {
             let output = spawn_blocking(move || task.perform(&*repository));
             return output.await.map_err(|_| Error::Crashed(Crash::Unexpected));
         };
+
         let mut session = TaskSession::new(encode_task(task.into()).await?, repository);
         let mut crashes = 0;
         loop {
             let permit = children.permits.acquire().await;
             let outcome = session.run_in_new_child(&children.program).await;
             drop(permit);
+
             match outcome {
                 Ok(ChildOutcome::Output(output)) => return Ok(output),
+                // The next child starts over, and gets this answer at once.
                 Ok(ChildOutcome::SlowLookup(lookup)) => session.await_slow_lookup(lookup).await?,
-                Err(Error::Crashed(crash)) if crashes < crash.retry_delays().len() => {
-                    tokio::time::sleep(crash.retry_delays()[crashes]).await;
+                Err(Error::Crashed(crash)) => {
+                    let delay = crash.retry_delays().get(crashes).ok_or(Error::Crashed(crash))?;
+                    tokio::time::sleep(*delay).await;
                     crashes += 1;
                 }
                 Err(error) => return Err(error),
@@ -121,11 +134,11 @@ impl Isolation {
 
 /// Encodes a task on a blocking thread, because a task can be several megabytes in size.
 async fn encode_task(task: AnyTask) -> Result<Vec<u8>, Error> {
-    // Run ids contain the time, so the child must correct the machine's clock as the node does.
-    let task = (clock::error_millis(), task);
-    let frame = spawn_blocking(move || match messages::size_if_too_large(&task) {
+    let message = TaskMessage { clock_error_millis: clock::error_millis(), task };
+    let frame = spawn_blocking(move || match messages::size_if_too_large(&message) {
         Some(bytes) => Err(Error::TooLarge(bytes)),
-        None => messages::encode_frame(&task).map_err(Error::Start),
+        None => messages::encode_frame(&message).map_err(Error::Start),
     });
+
     frame.await.map_err(|_| Error::Crashed(Crash::Unexpected))?
 }

@@ -1,4 +1,4 @@
-//! The node's side: starts a child, answers its lookups, and finds out why it ended.
+//! The node's side of a task: starts a child, answers its lookups, and finds out why it ended.
 
 use std::io;
 use std::os::unix::process::ExitStatusExt;
@@ -9,14 +9,14 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 use serde::de::DeserializeOwned;
+use storage::traced::spawn_blocking;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::process::Command;
+use tokio::process::{Child, Command};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
 use super::messages::{self, Header, Lookup, Request};
 use super::{CHILD_ARGUMENT, Crash, Error, SharedRepository};
-use storage::traced::spawn_blocking;
 
 /// How long a child may wait for one lookup. After that the child is killed, and restarted once the answer
 /// has arrived. This keeps a slow git server from blocking other tasks.
@@ -38,8 +38,10 @@ pub(super) struct TaskSession {
     answers: Vec<(Lookup, Vec<u8>)>,
 }
 
+/// How a child ended, if it did not crash.
 pub(super) enum ChildOutcome<T> {
     Output(T),
+    /// The child was killed while it waited for this lookup.
     SlowLookup(SlowLookup),
 }
 
@@ -59,43 +61,41 @@ impl TaskSession {
         &self,
         program: &Path,
     ) -> Result<ChildOutcome<T>, Error> {
-        let mut command = Command::new(program);
-        command.arg0("troupe").arg(CHILD_ARGUMENT).kill_on_drop(true);
-        // Use a separate process group, so that a Ctrl-C meant for the node does not reach the child.
-        command.process_group(0).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut child = command.spawn().map_err(Error::Start)?;
-        let (Some(input), Some(output), Some(errors)) =
+        let mut child = spawn_child(program).map_err(Error::Start)?;
+        let (Some(stdin), Some(stdout), Some(stderr)) =
             (child.stdin.take(), child.stdout.take(), child.stderr.take())
         else {
             return Err(Error::Start(io::ErrorKind::BrokenPipe.into()));
         };
-        let exchange = async {
-            let outcome = timeout(CHILD_TIMEOUT, self.exchange_frames(input, output)).await;
+
+        let run_and_reap = async {
+            let exchanged = timeout(CHILD_TIMEOUT, self.exchange_frames(stdin, stdout)).await;
             // Killing fails if the child has already exited. Its exit status is then unchanged.
             drop(child.start_kill());
-            (outcome, child.wait().await)
+            (exchanged, child.wait().await)
         };
-        let ((outcome, status), errors) = tokio::join!(exchange, read_stderr_start(errors));
-        let (crash, error) = match outcome {
+        let ((exchanged, exit), errors) = tokio::join!(run_and_reap, read_stderr_start(stderr));
+
+        let (crash, error) = match exchanged {
             Ok(Ok(outcome)) => return outcome,
-            Ok(Err(error)) => (
-                classify_crash(status.as_ref().ok().filter(|_| child_exited_by_itself(&error)), &errors),
-                error,
-            ),
-            Err(elapsed) => (Crash::Time, elapsed.into()),
+            Ok(Err(pipe_error)) => {
+                let own_exit = if child_exited_by_itself(&pipe_error) { exit.as_ref().ok() } else { None };
+                (classify_crash(own_exit, &errors), pipe_error)
+            }
+            Err(timed_out) => (Crash::Time, timed_out.into()),
         };
-        let status = status.map_or_else(|error| error.to_string(), |status| status.to_string());
+
+        let status = exit.map_or_else(|error| error.to_string(), |status| status.to_string());
         tracing::warn!(%crash, status, errors, %error, "a process that read workflow files has crashed");
         Err(Error::Crashed(crash))
     }
 
     /// Waits for a slow lookup and caches its answer for the next child. Git's own timeout bounds the wait.
-    pub(super) async fn await_slow_lookup(
-        &mut self,
-        SlowLookup { lookup, answer }: SlowLookup,
-    ) -> Result<(), Error> {
-        let answer = answer.await.map_err(|_| Error::Crashed(Crash::Unexpected))?;
-        self.answers.push((lookup, answer.map_err(Error::Start)?));
+    pub(super) async fn await_slow_lookup(&mut self, slow: SlowLookup) -> Result<(), Error> {
+        let answered = slow.answer.await.map_err(|_| Error::Crashed(Crash::Unexpected))?;
+        let frame = answered.map_err(Error::Start)?;
+
+        self.answers.push((slow.lookup, frame));
         Ok(())
     }
 
@@ -103,40 +103,62 @@ impl TaskSession {
     /// communication with the child failed.
     async fn exchange_frames<T: DeserializeOwned>(
         &self,
-        mut input: impl AsyncWrite + Unpin,
-        mut output: impl AsyncRead + Unpin,
+        mut to_child: impl AsyncWrite + Unpin,
+        mut from_child: impl AsyncRead + Unpin,
     ) -> io::Result<Result<ChildOutcome<T>, Error>> {
-        input.write_all(&self.task).await?;
-        let mut left = TOTAL_LOOKUP_TIMEOUT;
+        to_child.write_all(&self.task).await?;
+
+        let mut lookup_time_left = TOTAL_LOOKUP_TIMEOUT;
         loop {
-            let lookup = match receive(&mut output).await? {
+            let lookup = match receive(&mut from_child).await? {
                 Request::Lookup(lookup) => lookup,
-                Request::Done => return Ok(Ok(ChildOutcome::Output(receive(&mut output).await?))),
+                Request::Done => {
+                    let output = receive(&mut from_child).await?;
+                    return Ok(Ok(ChildOutcome::Output(output)));
+                }
                 Request::TooLarge(bytes) => return Ok(Err(Error::TooLarge(bytes))),
             };
-            if let Some((_, answer)) = self.answers.iter().find(|(known, _)| *known == lookup) {
-                input.write_all(answer).await?;
+
+            if let Some((_, frame)) = self.answers.iter().find(|(known, _)| *known == lookup) {
+                to_child.write_all(frame).await?;
                 continue;
             }
-            let asked = lookup.clone();
-            let repository = Arc::clone(&self.repository);
-            let mut answer = spawn_blocking(move || asked.answer(&*repository));
+
+            let mut answer = self.start_lookup(lookup.clone());
             let began = Instant::now();
-            let answered = timeout(LOOKUP_TIMEOUT.min(left), &mut answer).await;
-            left = left.saturating_sub(began.elapsed());
-            match answered {
-                Ok(answer) => input.write_all(&answer??).await?,
-                Err(_) => return Ok(Ok(ChildOutcome::SlowLookup(SlowLookup { lookup, answer }))),
-            }
+            let in_time = timeout(LOOKUP_TIMEOUT.min(lookup_time_left), &mut answer).await;
+            lookup_time_left = lookup_time_left.saturating_sub(began.elapsed());
+
+            let Ok(joined) = in_time else {
+                return Ok(Ok(ChildOutcome::SlowLookup(SlowLookup { lookup, answer })));
+            };
+            let frame = joined??;
+            to_child.write_all(&frame).await?;
         }
+    }
+
+    /// Answers a lookup on a blocking thread.
+    fn start_lookup(&self, lookup: Lookup) -> JoinHandle<io::Result<Vec<u8>>> {
+        let repository = Arc::clone(&self.repository);
+        spawn_blocking(move || lookup.answer(&*repository))
     }
 }
 
-async fn receive<T: DeserializeOwned>(output: &mut (impl AsyncRead + Unpin)) -> io::Result<T> {
+fn spawn_child(program: &Path) -> io::Result<Child> {
+    let mut command = Command::new(program);
+    command.arg0("troupe").arg(CHILD_ARGUMENT).kill_on_drop(true);
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+
+    // Use a separate process group, so that a Ctrl-C meant for the node does not reach the child.
+    command.process_group(0).spawn()
+}
+
+async fn receive<T: DeserializeOwned>(from_child: &mut (impl AsyncRead + Unpin)) -> io::Result<T> {
     let mut header = Header::default();
-    output.read_exact(&mut header).await?;
+    from_child.read_exact(&mut header).await?;
+
     let mut bytes = messages::allocate_buffer(header)?;
-    output.read_exact(&mut bytes).await?;
+    from_child.read_exact(&mut bytes).await?;
     messages::decode_value(&bytes)
 }
 
@@ -147,6 +169,7 @@ async fn read_stderr_start(mut errors: impl AsyncRead + Unpin) -> String {
     // Ignore read errors, because partial output is still useful.
     drop((&mut errors).take(MAX_STDERR_BYTES).read_to_end(&mut prefix).await);
     drop(tokio::io::copy(&mut errors, &mut tokio::io::sink()).await);
+
     String::from_utf8_lossy(&prefix).trim().to_owned()
 }
 
@@ -159,13 +182,15 @@ fn child_exited_by_itself(error: &io::Error) -> bool {
 /// Determines why a child crashed. Rust aborts on both allocation failure and stack overflow, so only the
 /// error output tells them apart.
 fn classify_crash(status: Option<&ExitStatus>, errors: &str) -> Crash {
+    let signal = status.and_then(ExitStatus::signal);
+
     if errors.contains("memory allocation of") {
         Crash::Memory
     } else if errors.contains("has overflowed its stack") {
         Crash::Stack
-    } else if status.and_then(ExitStatus::signal) == Some(Signal::XCPU.as_raw()) {
+    } else if signal == Some(Signal::XCPU.as_raw()) {
         Crash::Time
-    } else if status.and_then(ExitStatus::signal) == Some(Signal::KILL.as_raw()) {
+    } else if signal == Some(Signal::KILL.as_raw()) {
         Crash::Killed
     } else {
         Crash::Unexpected

@@ -1,5 +1,7 @@
-//! The tasks that parse user-written workflow files. Each task carries all its input, so it needs no cluster
-//! state.
+//! The tasks that a child process can run. All of them read what users wrote in workflow files.
+//!
+//! Each task carries all its input, so it needs no cluster state. The calls of `faults` do nothing, unless a
+//! test uses them to crash the child.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -8,6 +10,7 @@ use std::sync::Arc;
 use domain::{
     Action, DeferredAction, Event, JobDecision, NewRun, Release, Triggers, UndecidedSpec, Variables,
 };
+use job_context::contexts::needs::Needs;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use workflow::contexts::RunFacts;
@@ -18,7 +21,6 @@ use workflow::{DecisionInput, ExpansionInput, FileHooks, NoFiles};
 
 use super::listeners::{Listener, listener_for_event};
 use crate::run_factory::RunFactory;
-use job_context::contexts::needs::Needs;
 
 /// The path and contents of each workflow file in a commit.
 pub type WorkflowFiles = Arc<[(String, Vec<u8>)]>;
@@ -40,6 +42,7 @@ impl Repository for NoFiles {
     }
 }
 
+/// Work that is sent to a child process, which sends the output back.
 pub trait Task: Into<AnyTask> + Send + 'static {
     type Output: Serialize + DeserializeOwned + Send + 'static;
 
@@ -58,7 +61,7 @@ pub enum AnyTask {
     Survey(Box<Survey>),
 }
 
-macro_rules! any_task {
+macro_rules! impl_into_any_task {
     ($($name:ident),*) => {
         $(impl From<$name> for AnyTask {
             fn from(task: $name) -> Self {
@@ -68,15 +71,17 @@ macro_rules! any_task {
     };
 }
 
-any_task!(Expand, ReadTriggers, FillInputs, Decide, ReadAction, Survey);
+impl_into_any_task!(Expand, ReadTriggers, FillInputs, Decide, ReadAction, Survey);
 
 /// Creates the runs of an event.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Expand {
     pub files: WorkflowFiles,
     pub event: Event,
+    /// The one workflow that was asked for. If empty, all are considered.
     pub only_path: Arc<str>,
-    /// The workflow files whose path filters were last asked before those of the others.
+    /// The workflow files whose path filters see a longer range of commits than the others, because these files
+    /// were invalid at earlier pushes.
     pub with_own_range: BTreeSet<String>,
     pub facts: RunFacts,
     pub release: Release,
@@ -87,8 +92,9 @@ pub struct Expanded {
     pub runs: Vec<NewRun>,
     /// One for each file that can be parsed, if the event checks a commit.
     pub listeners: Vec<Listener>,
-    /// The workflow files that have asked for the changed paths.
+    /// The workflow files whose path filters were evaluated.
     pub filtered: Vec<String>,
+    /// The workflow files that have errors.
     pub invalid: Vec<String>,
 }
 
@@ -98,13 +104,15 @@ impl Task for Expand {
     fn perform(self, repository: &dyn Repository) -> Expanded {
         faults::exhaust_memory();
         let Self { files, event, only_path, with_own_range, facts, release } = &self;
+
         let filtered = RefCell::new(Vec::new());
         let changed = |path: &str| {
             filtered.borrow_mut().push(path.to_owned());
             if with_own_range.contains(path) { repository.changed_for(path) } else { repository.changed() }
         };
-        let occasion = ExpansionInput { event, only_path, facts, files: repository, changed: &changed };
-        let describe = listener_for_event(occasion);
+        let input = ExpansionInput { event, only_path, facts, files: repository, changed: &changed };
+
+        let describe = listener_for_event(input);
         let listeners = RefCell::new(Vec::new());
         let invalid = RefCell::new(Vec::new());
         let hooks = FileHooks {
@@ -115,24 +123,34 @@ impl Task for Expand {
             },
             on_invalid: &|path| invalid.borrow_mut().push(path.to_owned()),
         };
-        let runs =
-            workflow::expand_with_hooks(files, hooks, &occasion, &mut RunFactory { release: *release });
-        // Until all nodes run release 0.3, the size limit is lower. Fail an oversized run by itself, so that
-        // it does not make the whole delivery's command too large.
-        let limit = domain::limits::spec_bytes(*release);
-        let small_enough = |run: NewRun| match run.specs.iter().map(|spec| spec.0.len()).sum::<usize>() {
-            bytes if bytes > limit => {
-                let why = format!(
-                    "{}: the run takes {bytes} bytes, the limit is {limit} until all nodes have release 0.3",
-                    run.path
-                );
-                NewRun::failed(run.id, run.path, why)
-            }
-            _ => run,
-        };
-        let runs = runs.into_iter().map(|run| small_enough(run).for_release(*release)).collect();
-        Expanded { runs, listeners: listeners.take(), filtered: filtered.take(), invalid: invalid.take() }
+
+        let runs = workflow::expand_with_hooks(files, hooks, &input, &mut RunFactory { release: *release });
+        Expanded {
+            runs: runs
+                .into_iter()
+                .map(|run| fail_if_too_large(run, *release).for_release(*release))
+                .collect(),
+            listeners: listeners.take(),
+            filtered: filtered.take(),
+            invalid: invalid.take(),
+        }
     }
+}
+
+/// Applies the lower size limit that holds until all nodes run release 0.3. An oversized run fails by itself, so
+/// that it does not make the whole delivery's command too large.
+fn fail_if_too_large(run: NewRun, release: Release) -> NewRun {
+    let limit = domain::limits::spec_bytes(release);
+    let bytes: usize = run.specs.iter().map(|spec| spec.0.len()).sum();
+    if bytes <= limit {
+        return run;
+    }
+
+    let why = format!(
+        "{}: the run takes {bytes} bytes, the limit is {limit} until all nodes have release 0.3",
+        run.path
+    );
+    NewRun::failed(run.id, run.path, why)
 }
 
 /// Extracts the triggers and schedules from a branch's workflow files.
@@ -176,7 +194,9 @@ pub struct Decide {
     pub contexts: String,
     pub event: Arc<Event>,
     pub facts: RunFacts,
+    /// The names and outcomes of the jobs that this job depends on.
     pub before: Vec<(String, Outcome)>,
+    /// Whether the run was cancelled.
     pub cancelled: bool,
     pub needs: Needs,
     pub release: Release,
@@ -188,14 +208,24 @@ impl Task for Decide {
     fn perform(self, _: &dyn Repository) -> JobDecision {
         faults::overflow_stack();
         let Self { undecided, key, contexts, event, facts, before, cancelled, needs, release } = &self;
-        let needs = match needs.evaluate(event, facts).map_err(|error| error.to_string()) {
-            Ok(needs) => needs,
-            Err(reason) => return JobDecision::Fail { reason },
+
+        let needs_context = match needs.evaluate(event, facts) {
+            Ok(context) => context,
+            Err(error) => return JobDecision::Fail { reason: error.to_string() },
         };
         let jobs = before.iter().map(|(name, outcome)| (name.as_str(), *outcome)).collect();
-        let before = &UpstreamJobs { jobs, cancelled: *cancelled };
-        let asked = DecisionInput { undecided, key, contexts, event, facts, before, needs: &needs };
-        workflow::decide(&asked, &RunFactory { release: *release }).for_release(*release)
+        let upstream = UpstreamJobs { jobs, cancelled: *cancelled };
+
+        let input = DecisionInput {
+            undecided,
+            key,
+            contexts,
+            event,
+            facts,
+            before: &upstream,
+            needs: &needs_context,
+        };
+        workflow::decide(&input, &RunFactory { release: *release }).for_release(*release)
     }
 }
 
@@ -226,7 +256,7 @@ pub struct Survey {
 pub struct SurveyedWorkflow {
     pub path: String,
     pub errors: Vec<String>,
-    /// Each with the command, action or expression that has it.
+    /// What the workflow needs of a cluster, each with the command, action or expression that needs it.
     pub prerequisites: Vec<(Prerequisite, String)>,
 }
 
@@ -234,19 +264,18 @@ impl Task for Survey {
     type Output = Vec<SurveyedWorkflow>;
 
     fn perform(self, repository: &dyn Repository) -> Self::Output {
-        let survey = |(path, bytes): &(String, Vec<u8>)| {
-            let dialect = workflow::Dialect::from_path(path);
-            let errors = dialect.lint(bytes, repository).err().unwrap_or_default();
-            let usages = prerequisites::find_in_dialect(bytes, dialect, repository).into_iter();
-            SurveyedWorkflow {
-                path: path.clone(),
-                errors: errors
-                    .iter()
-                    .map(|error| format!("line {}: {}", error.line, error.message))
-                    .collect(),
-                prerequisites: usages.map(|usage| (usage.prerequisite, usage.cause)).collect(),
-            }
-        };
-        self.files.iter().map(survey).collect()
+        self.files.iter().map(|(path, bytes)| survey_file(path, bytes, repository)).collect()
+    }
+}
+
+fn survey_file(path: &str, bytes: &[u8], repository: &dyn Repository) -> SurveyedWorkflow {
+    let dialect = workflow::Dialect::from_path(path);
+    let errors = dialect.lint(bytes, repository).err().unwrap_or_default();
+    let usages = prerequisites::find_in_dialect(bytes, dialect, repository);
+
+    SurveyedWorkflow {
+        path: path.to_owned(),
+        errors: errors.iter().map(|error| format!("line {}: {}", error.line, error.message)).collect(),
+        prerequisites: usages.into_iter().map(|usage| (usage.prerequisite, usage.cause)).collect(),
     }
 }

@@ -4,7 +4,7 @@ use domain::{ActionSource, Event, JobDecision, UndecidedSpec};
 
 use super::RunIdsAndEncoding;
 use super::error::ExpandError;
-use super::jobs::{RunBuilder, WorkflowScope, condition_holds, false_condition_reason};
+use super::jobs::{BuiltJobs, RunBuilder, WorkflowScope, condition_holds, false_condition_reason};
 use crate::contexts::{self, RunFacts};
 use crate::dialect::{Dialect, TokenAliases};
 use crate::expression::{Object, Value};
@@ -66,11 +66,14 @@ impl Files for StoredFiles<'_> {
 
 /// Decides a deferred job. An error becomes a `Fail` decision, so that it is shown with the run.
 #[must_use]
-pub fn decide(input: &DecisionInput<'_>, mint: &dyn RunIdsAndEncoding) -> JobDecision {
-    try_decide(input, mint).unwrap_or_else(|error| JobDecision::Fail { reason: error.to_string() })
+pub fn decide(input: &DecisionInput<'_>, factory: &dyn RunIdsAndEncoding) -> JobDecision {
+    try_decide(input, factory).unwrap_or_else(|error| JobDecision::Fail { reason: error.to_string() })
 }
 
-fn try_decide(input: &DecisionInput<'_>, mint: &dyn RunIdsAndEncoding) -> Result<JobDecision, ExpandError> {
+fn try_decide(
+    input: &DecisionInput<'_>,
+    factory: &dyn RunIdsAndEncoding,
+) -> Result<JobDecision, ExpandError> {
     let UndecidedSpec { path, files } = input.undecided;
     let files = StoredFiles(files);
     let bytes =
@@ -115,7 +118,7 @@ fn try_decide(input: &DecisionInput<'_>, mint: &dyn RunIdsAndEncoding) -> Result
         .with_token_aliases(aliases);
     let used = FileTracker::new(&cache);
     let source = used.resolve_source(path);
-    let mut builder = RunBuilder::new(path, used, mint, &input.facts.labels);
+    let mut builder = RunBuilder::new(path, used, factory, &input.facts.labels);
     let scope = WorkflowScope {
         path,
         bytes: &bytes,
@@ -127,6 +130,6 @@ fn try_decide(input: &DecisionInput<'_>, mint: &dyn RunIdsAndEncoding) -> Result
         source: source.as_ref(),
     };
     builder.add_decided_job(job, &scope, survives_cancel)?;
-    let (jobs, specs, _) = builder.finish();
+    let BuiltJobs { jobs, specs, .. } = builder.finish();
     Ok(JobDecision::Become { jobs, specs })
 }

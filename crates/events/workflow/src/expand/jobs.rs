@@ -1,5 +1,13 @@
-//! Creates a run's jobs from a workflow's jobs. Evaluates conditions where it already can. Matrices and
-//! called workflows become groups. Jobs that depend on other jobs' results stay undecided.
+//! Creates a run's jobs from a workflow's jobs.
+//!
+//! A run has one flat list of jobs, which refer to each other by index. A job of the workflow becomes:
+//!
+//! - one job, if it has plain steps;
+//! - a *group* and its members, if it has a matrix or calls another workflow;
+//! - an *undecided* job, if its settings depend on what is not known yet, such as the outputs of other jobs.
+//!   It stores the workflow file, and `decide` expands it later.
+//!
+//! A job's steps are encoded apart from it, as a *specification* that equal jobs share.
 
 mod calls;
 mod steps;
@@ -18,9 +26,10 @@ use self::steps::ConvertedJob;
 use super::error::{ExpandError, MAX_CONTEXTS_BYTES, RunTooLarge};
 use super::needs::{depends_on_attempt, depends_on_needs};
 use super::permissions::{self, PERMISSIONS};
-use super::{RunIdsAndEncoding, Spec, cache_mode, evaluate_concurrency, size_of_job, warm_up};
+use super::run::{evaluate_concurrency, size_of_job};
+use super::{RunIdsAndEncoding, Spec, cache_mode, warm_up};
 use crate::compile::{ActionInliner, compile_job, network_rules};
-use crate::contexts::{CACHE_MODE, CALLED_WORKFLOW};
+use crate::contexts::{CACHE_MODE, CALLED_WORKFLOW, text_at};
 use crate::diagnostic::{Diagnostic, excerpt};
 use crate::diagnostic_list::Diagnostics;
 use crate::expression::{Environment, Object, Status, Value, to_json};
@@ -28,6 +37,13 @@ use crate::file_cache::{FileTracker, Origin};
 use crate::graph::{UpstreamJobs, job_runs};
 use crate::model::{Job, Work, Workflow};
 use crate::variants::{Variant, variants};
+
+/// Maximum length of a matrix job's key, apart from the number that makes it unique.
+const MAX_KEY_CHARS: usize = 200;
+
+/// The contexts that are stored with a job. The others can be built again from the run.
+const STORED_CONTEXTS: [&str; 7] =
+    ["matrix", "strategy", "inputs", "secrets", PERMISSIONS, CACHE_MODE, CALLED_WORKFLOW];
 
 /// A workflow being expanded, and the position of its jobs within the run.
 #[derive(Clone, Copy)]
@@ -41,6 +57,7 @@ pub(super) struct WorkflowScope<'a> {
     pub(super) prefix: &'a str,
     /// The index of the calling job, which is the group of this workflow's jobs. None at the top level.
     pub(super) group: Option<u16>,
+    /// 1 for the run's own workflow, and one more for each call.
     pub(super) depth: usize,
     /// The workflow's repository. None for the run's own repository.
     pub(super) source: Option<&'a ActionSource>,
@@ -50,6 +67,19 @@ impl<'a> WorkflowScope<'a> {
     fn origin(&self) -> Origin<'a> {
         Origin { path: self.path, source: self.source }
     }
+
+    fn is_called(&self) -> bool {
+        !self.prefix.is_empty()
+    }
+
+    fn key_of(&self, job: &Job) -> String {
+        format!("{}{}", self.prefix, job.id.value)
+    }
+
+    /// Adds the workflow's path to a diagnostic.
+    fn error(&self, diagnostic: Diagnostic) -> ExpandError {
+        ExpandError::in_file(self.path, diagnostic)
+    }
 }
 
 /// Collects the jobs and specifications of one run.
@@ -57,14 +87,15 @@ pub(super) struct RunBuilder<'a> {
     /// The path of the run's workflow file.
     path: &'a str,
     files: FileTracker<'a>,
-    mint: &'a dyn RunIdsAndEncoding,
+    factory: &'a dyn RunIdsAndEncoding,
     /// The labels of all nodes in the cluster.
     labels: &'a BTreeSet<String>,
     jobs: Vec<NewJob>,
+    /// The keys of `jobs`.
     keys: HashSet<String>,
     specs: Vec<SpecBytes>,
     /// The total size of `specs`.
-    bytes: usize,
+    spec_bytes: usize,
     /// The total size of the `jobs` that have been expanded so far.
     job_bytes: usize,
     /// Caches compiled jobs by workflow path and job id. A matrix's jobs share one entry, and so do repeated
@@ -76,22 +107,29 @@ pub(super) struct RunBuilder<'a> {
     pub(super) warm_up: Option<WarmUp>,
 }
 
+pub(super) struct BuiltJobs {
+    pub(super) jobs: Vec<NewJob>,
+    pub(super) specs: Vec<SpecBytes>,
+    /// The commits of the actions that the jobs use from other repositories.
+    pub(super) actions: Vec<PinnedAction>,
+}
+
 impl<'a> RunBuilder<'a> {
     pub(super) fn new(
         path: &'a str,
         files: FileTracker<'a>,
-        mint: &'a dyn RunIdsAndEncoding,
+        factory: &'a dyn RunIdsAndEncoding,
         labels: &'a BTreeSet<String>,
     ) -> Self {
         Self {
             path,
             files,
-            mint,
+            factory,
             labels,
             jobs: Vec::new(),
             keys: HashSet::new(),
             specs: Vec::new(),
-            bytes: 0,
+            spec_bytes: 0,
             job_bytes: 0,
             converted: HashMap::new(),
             called: HashMap::new(),
@@ -99,25 +137,31 @@ impl<'a> RunBuilder<'a> {
         }
     }
 
-    /// Returns the jobs, their specifications, and the commits of the actions used from other repositories.
-    pub(super) fn finish(self) -> (Vec<NewJob>, Vec<SpecBytes>, Vec<PinnedAction>) {
-        (self.jobs, self.specs, self.files.pinned())
+    pub(super) fn finish(self) -> BuiltJobs {
+        BuiltJobs { jobs: self.jobs, specs: self.specs, actions: self.files.pinned() }
     }
 
+    /// Adds and expands all jobs of a workflow.
     pub(super) fn add_workflow(&mut self, scope: &WorkflowScope<'_>) -> Result<(), ExpandError> {
-        let base = self.jobs.len();
-        for job in &scope.workflow.jobs {
-            let key = format!("{}{}", scope.prefix, job.id.value);
-            self.push(NewJob { group: scope.group, ..NewJob::named(&key) })?;
+        let jobs = &scope.workflow.jobs;
+
+        // Give all jobs their indices first. Expanding a group appends its members after them.
+        let first_index = self.jobs.len();
+        for job in jobs {
+            self.push(NewJob { group: scope.group, ..NewJob::named(&scope.key_of(job)) })?;
         }
-        let index = |id: &str| scope.workflow.jobs.iter().position(|job| job.id.value == id);
-        for (number, job) in scope.workflow.jobs.iter().enumerate() {
-            let needs = job.needs.iter().filter_map(|need| index(&need.value));
-            self.jobs[base + number].needs = needs.map(|need| (base + need) as u16).collect();
-            // A job that is decided later keeps these lists.
-            self.jobs[base + number].network = network_rules(scope.path, scope.workflow, job).stored();
-            self.expand_job(base + number, job, scope)?;
-            self.check_size(base + number)?;
+        let index_of = |id: &str| {
+            let position = jobs.iter().position(|job| job.id.value == id)?;
+            Some((first_index + position) as u16)
+        };
+
+        for (index, job) in (first_index..).zip(jobs) {
+            self.jobs[index].needs = job.needs.iter().filter_map(|need| index_of(&need.value)).collect();
+            // An undecided job keeps these rules when it is decided, so they are set here.
+            self.jobs[index].network = network_rules(scope.path, scope.workflow, job).stored();
+
+            self.expand_job(index, job, scope)?;
+            self.check_size(index)?;
         }
         Ok(())
     }
@@ -129,14 +173,16 @@ impl<'a> RunBuilder<'a> {
         scope: &WorkflowScope<'_>,
         survives_cancel: bool,
     ) -> Result<(), ExpandError> {
-        self.push(NewJob { survives_cancel, ..NewJob::named(&format!("{}{}", scope.prefix, job.id.value)) })?;
+        self.push(NewJob { survives_cancel, ..NewJob::named(&scope.key_of(job)) })?;
         self.expand_matrix(0, job, scope)
     }
 
+    /// Appends a job and returns its index.
     fn push(&mut self, job: NewJob) -> Result<usize, ExpandError> {
         if self.jobs.len() >= limits::MAX_JOBS_PER_RUN {
             return Err(ExpandError::too_large(self.path, RunTooLarge::Jobs));
         }
+
         self.keys.insert(job.key.clone());
         self.jobs.push(job);
         Ok(self.jobs.len() - 1)
@@ -146,15 +192,18 @@ impl<'a> RunBuilder<'a> {
     /// checked once the run is complete.
     fn check_size(&mut self, index: usize) -> Result<(), ExpandError> {
         let job = &self.jobs[index];
-        let group = job.concurrency.as_ref().map_or(0, |concurrency| concurrency.group.len());
-        self.job_bytes += size_of_job(job) + group + job.environment.as_ref().map_or(0, String::len);
+        let group_bytes = job.concurrency.as_ref().map_or(0, |concurrency| concurrency.group.len());
+        let environment_bytes = job.environment.as_ref().map_or(0, String::len);
+        self.job_bytes += size_of_job(job) + group_bytes + environment_bytes;
+
         if self.job_bytes > 4 * limits::MAX_SPEC_BYTES {
-            let bytes = self.bytes + self.job_bytes;
+            let bytes = self.spec_bytes + self.job_bytes;
             return Err(ExpandError::too_large(self.path, RunTooLarge::Bytes { bytes }));
         }
         Ok(())
     }
 
+    /// Fills in the job at `index`: defers it, skips it, or expands its matrix and steps.
     fn expand_job(&mut self, index: usize, job: &Job, scope: &WorkflowScope<'_>) -> Result<(), ExpandError> {
         if let Some(wanted) = &self.warm_up {
             if !warm_up::leads_to(&self.jobs[index].key, wanted) {
@@ -162,102 +211,109 @@ impl<'a> RunBuilder<'a> {
                 return Ok(());
             }
             let contexts = warm_up::admit(job, scope.workflow, scope.contexts, wanted.work)
-                .map_err(|found| ExpandError::in_file(scope.path, found))?;
+                .map_err(|diagnostic| scope.error(diagnostic))?;
             return self.expand_matrix(index, job, &WorkflowScope { contexts: &contexts, ..*scope });
         }
-        if !job.needs.is_empty() && depends_on_needs(job) || depends_on_attempt(job) {
+
+        let reads_needed_jobs = !job.needs.is_empty() && depends_on_needs(job);
+        if reads_needed_jobs || depends_on_attempt(job) {
             return self.defer_job(index, job, scope);
         }
-        let condition =
-            job.condition.as_ref().map(|found| found.expression.text().trim().to_ascii_lowercase());
-        self.jobs[index].condition = match condition.as_deref() {
-            None | Some("success()") => Condition::Success,
-            Some("failure()") => Condition::Failure,
-            Some("always()") => Condition::Always,
-            // The job has no `needs`, so its condition can be evaluated now.
-            Some(_) => match self.condition_holds_now(job, scope)? {
-                true => Condition::Always,
-                false => Condition::Never,
-            },
-        };
-        self.jobs[index].survives_cancel = self.runs_after_cancel(job, scope)?;
+
+        self.jobs[index].condition = stored_condition(job, scope)?;
+        self.jobs[index].survives_cancel = runs_after_cancel(job, scope)?;
         if self.jobs[index].condition == Condition::Never {
-            let written = job.condition.as_ref().map(|found| found.written.as_str()).unwrap_or_default();
-            self.jobs[index].skipped = false_condition_reason(written).into();
-            self.jobs[index].name = display_name(job);
-            self.jobs[index].spec = self.intern_spec(Spec::Job(&JobSpec::default()))?;
-            return Ok(());
+            return self.skip_job(index, job);
         }
+
         self.expand_matrix(index, job, scope)
     }
 
-    fn condition_holds_now(&self, job: &Job, scope: &WorkflowScope<'_>) -> Result<bool, ExpandError> {
-        condition_holds(job, &UpstreamJobs::default(), scope.contexts)
-            .map_err(|found| ExpandError::in_file(scope.path, found))
-    }
-
-    /// Returns true if the job's condition holds even when the run is cancelled.
-    fn runs_after_cancel(&self, job: &Job, scope: &WorkflowScope<'_>) -> Result<bool, ExpandError> {
-        let cancelled = UpstreamJobs { jobs: Vec::new(), cancelled: true };
-        condition_holds(job, &cancelled, scope.contexts)
-            .map_err(|found| ExpandError::in_file(scope.path, found))
-    }
-
-    fn defer_job(&mut self, index: usize, job: &Job, scope: &WorkflowScope<'_>) -> Result<(), ExpandError> {
-        let own = (format!("./{}", scope.path), String::from_utf8_lossy(scope.bytes).into_owned());
-        // Store only the files that this job uses, because a run's size is limited.
-        let used = self.files.fresh();
-        // The decision needs the commit of a workflow of another repository, for its lock and its `$/` actions.
-        scope.source.and_then(|_| used.resolve_source(scope.path));
-        match &job.work {
-            Work::Steps(work) => {
-                let mut inliner = ActionInliner::new(&used, scope.origin());
-                let spec = compile_job(scope.workflow, job, work, &mut inliner, &mut Diagnostics::default());
-                // Fail now if the cluster's oldest release, which the leader may run, cannot represent this
-                // job.
-                self.mint.encode(Spec::Job(&spec))?;
-            }
-            Work::Call(call) => calls::record_called_files(call, scope.source, &used, scope.depth),
-        }
-        self.files.merge_pins(&used);
-        let mut files = used.stored_entries();
-        files.retain(|(path, _)| *path != own.0);
-        files.insert(0, own);
-        let undecided = UndecidedSpec { path: scope.path.to_owned(), files };
-        let spec = self.intern_spec(Spec::Undecided(&undecided))?;
-        let contexts = encode_contexts(scope.contexts)?;
-        let name = display_name(job);
-        let new = &mut self.jobs[index];
-        (new.form, new.name, new.spec, new.contexts) = (JobForm::Undecided, name, spec, contexts);
+    /// Fills in a job whose condition is false. It gets a name and a reason, but no steps.
+    fn skip_job(&mut self, index: usize, job: &Job) -> Result<(), ExpandError> {
+        let condition =
+            job.condition.as_ref().map(|condition| condition.written.as_str()).unwrap_or_default();
+        self.jobs[index].skipped = false_condition_reason(condition).into();
+        self.jobs[index].name = display_name(job);
+        self.jobs[index].spec = self.intern_spec(Spec::Job(&JobSpec::default()))?;
         Ok(())
     }
 
+    /// Makes the job undecided, and stores what its later expansion needs.
+    fn defer_job(&mut self, index: usize, job: &Job, scope: &WorkflowScope<'_>) -> Result<(), ExpandError> {
+        let files = self.files_for_decision(job, scope)?;
+        let spec =
+            self.intern_spec(Spec::Undecided(&UndecidedSpec { path: scope.path.to_owned(), files }))?;
+        let contexts = encode_contexts(scope.contexts)?;
+
+        let deferred = &mut self.jobs[index];
+        deferred.form = JobForm::Undecided;
+        deferred.name = display_name(job);
+        deferred.spec = spec;
+        deferred.contexts = contexts;
+        Ok(())
+    }
+
+    /// Returns the names and texts of the workflow file and of all files that the job uses. A decision has no
+    /// access to the repository.
+    fn files_for_decision(
+        &self,
+        job: &Job,
+        scope: &WorkflowScope<'_>,
+    ) -> Result<Vec<(String, String)>, ExpandError> {
+        // A tracker records what is looked up through it. A run's size is limited, so this job gets its own.
+        let tracker = self.files.fresh();
+
+        // A workflow of another repository needs its commit recorded, for its lock file and its `$/` actions.
+        if scope.source.is_some() {
+            tracker.resolve_source(scope.path);
+        }
+        match &job.work {
+            Work::Steps(work) => {
+                let mut inliner = ActionInliner::new(&tracker, scope.origin());
+                let spec = compile_job(scope.workflow, job, work, &mut inliner, &mut Diagnostics::default());
+                // Fail now if the cluster's oldest release, which the leader may run, cannot represent this
+                // job.
+                self.factory.encode(Spec::Job(&spec))?;
+            }
+            Work::Call(call) => calls::record_called_files(call, scope.source, &tracker, scope.depth),
+        }
+        self.files.merge_pins(&tracker);
+
+        // The workflow file comes first, and only once.
+        let own_name = format!("./{}", scope.path);
+        let mut files = tracker.stored_entries();
+        files.retain(|(name, _)| *name != own_name);
+        files.insert(0, (own_name, String::from_utf8_lossy(scope.bytes).into_owned()));
+        Ok(files)
+    }
+
+    /// Makes a job with a matrix a group, with one member for each variant. A job without a matrix is its own
+    /// only variant.
     fn expand_matrix(
         &mut self,
         index: usize,
         job: &Job,
         scope: &WorkflowScope<'_>,
     ) -> Result<(), ExpandError> {
-        let at = |found: Diagnostic| ExpandError::in_file(scope.path, found);
-        let expanded = variants(job, scope.contexts).map_err(at)?;
-        let Some(first) = expanded.first() else {
+        let variants = variants(job, scope.contexts).map_err(|diagnostic| scope.error(diagnostic))?;
+        let Some(first) = variants.first() else {
             return Err(ExpandError::EmptyMatrix { path: scope.path.to_owned() });
         };
-        if !matches!(first.contexts.get("matrix"), Some(Value::Object(_))) {
+        let has_matrix = matches!(first.contexts.get("matrix"), Some(Value::Object(_)));
+        if !has_matrix {
             return self.expand_variant(index, job, scope, first);
         }
-        let strategy = first.contexts.get("strategy").cloned().unwrap_or(Value::Null);
-        let of = |name: &str| crate::contexts::text_at(&strategy, &[name]);
-        let max_parallel = of("max-parallel").parse::<u16>().unwrap_or(0);
-        // Store 0, which means unlimited, if the limit allows all jobs to run at once.
-        let max_parallel = if usize::from(max_parallel) >= expanded.len() { 0 } else { max_parallel };
+
         let spec = self.intern_spec(Spec::Group(&GroupSpec::default()))?;
-        let key = self.jobs[index].key.clone();
         let group = &mut self.jobs[index];
-        (group.name, group.spec) = (display_name(job), spec);
-        group.form = JobForm::Group { fail_fast: of("fail-fast") == "true", max_parallel };
-        for variant in &expanded {
-            let key = self.unique_key(&key, variant);
+        group.name = display_name(job);
+        group.spec = spec;
+        group.form = group_form(first, variants.len());
+        let group_key = group.key.clone();
+
+        for variant in &variants {
+            let key = self.unique_key(&group_key, variant);
             let member = self.push(NewJob { group: Some(index as u16), ..NewJob::named(&key) })?;
             self.expand_variant(member, job, scope, variant)?;
             self.check_size(member)?;
@@ -267,16 +323,23 @@ impl<'a> RunBuilder<'a> {
 
     /// Builds a matrix job's key from the group's key and the matrix values. Appends a number if the key is
     /// taken.
-    fn unique_key(&self, key: &str, variant: &Variant) -> String {
-        let shown = match variant.contexts.get("matrix") {
+    fn unique_key(&self, group_key: &str, variant: &Variant) -> String {
+        let values = match variant.contexts.get("matrix") {
             Some(Value::Object(matrix)) => crate::matrix::name_suffix(matrix),
             _ => String::new(),
         };
-        let wanted: String = format!("{key} {shown}").chars().take(200).collect();
-        let numbered = |n: usize| if n == 0 { wanted.clone() } else { format!("{wanted} #{n}") };
-        (0..).map(numbered).find(|key| !self.keys.contains(key)).unwrap_or(wanted.clone())
+        let wanted: String = format!("{group_key} {values}").chars().take(MAX_KEY_CHARS).collect();
+
+        let mut key = wanted.clone();
+        let mut number = 0_usize;
+        while self.keys.contains(&key) {
+            number += 1;
+            key = format!("{wanted} #{number}");
+        }
+        key
     }
 
+    /// Fills in the job at `index` for one combination of matrix values.
     fn expand_variant(
         &mut self,
         index: usize,
@@ -284,19 +347,18 @@ impl<'a> RunBuilder<'a> {
         scope: &WorkflowScope<'_>,
         variant: &Variant,
     ) -> Result<(), ExpandError> {
-        let at = |found: Diagnostic| ExpandError::in_file(scope.path, found);
         self.jobs[index].name.clone_from(&variant.name);
-        let permissions =
-            permissions::effective_levels(job, scope.workflow, scope.contexts, !scope.prefix.is_empty());
-        let cache_mode = cache_mode::effective_mode(job, scope.workflow, scope.contexts);
-        let called = called_workflow(scope, &self.files).map(|called| (CALLED_WORKFLOW, called));
-        let rights = [(PERMISSIONS, permissions), (CACHE_MODE, cache_mode)];
-        let rights = Vec::from_iter(rights.into_iter().filter_map(|(name, value)| Some((name, value?))));
-        self.jobs[index].contexts =
-            encode_contexts(&variant.contexts.with(Vec::from_iter(rights.iter().cloned().chain(called))))?;
-        if let Some(found) = &job.concurrency {
-            self.jobs[index].concurrency = evaluate_concurrency(found, &variant.contexts).map_err(at)?;
+
+        let rights = job_rights(job, scope);
+        let mut added_contexts = rights.clone();
+        added_contexts.extend(called_workflow(scope, &self.files).map(|called| (CALLED_WORKFLOW, called)));
+        self.jobs[index].contexts = encode_contexts(&variant.contexts.with(added_contexts))?;
+
+        if let Some(setting) = &job.concurrency {
+            let evaluated = evaluate_concurrency(setting, &variant.contexts);
+            self.jobs[index].concurrency = evaluated.map_err(|diagnostic| scope.error(diagnostic))?;
         }
+
         match &job.work {
             Work::Steps(work) => self.expand_steps(index, job, work, scope, variant),
             Work::Call(call) => self.expand_call(index, call, scope, variant, rights),
@@ -305,29 +367,83 @@ impl<'a> RunBuilder<'a> {
 
     /// Adds a specification and returns its index. Identical specifications are stored only once.
     fn intern_spec(&mut self, spec: Spec<'_>) -> Result<u16, ExpandError> {
-        let bytes = SpecBytes(self.mint.encode(spec)?.into());
+        let bytes = SpecBytes(self.factory.encode(spec)?.into());
         if let Some(known) = self.specs.iter().position(|other| *other == bytes) {
             return Ok(known as u16);
         }
-        self.bytes += bytes.0.len();
+
+        self.spec_bytes += bytes.0.len();
         // Fail before storing the specification, so that the size limit also bounds memory use.
-        if self.bytes > limits::MAX_SPEC_BYTES {
-            return Err(ExpandError::too_large(self.path, RunTooLarge::Bytes { bytes: self.bytes }));
+        if self.spec_bytes > limits::MAX_SPEC_BYTES {
+            return Err(ExpandError::too_large(self.path, RunTooLarge::Bytes { bytes: self.spec_bytes }));
         }
+
         self.specs.push(bytes);
         Ok((self.specs.len() - 1) as u16)
     }
 }
 
+/// Translates the `if` of a job that need not be deferred into one of the conditions that the state knows.
+fn stored_condition(job: &Job, scope: &WorkflowScope<'_>) -> Result<Condition, ExpandError> {
+    let text =
+        job.condition.as_ref().map(|condition| condition.expression.text().trim().to_ascii_lowercase());
+    match text.as_deref() {
+        None | Some("success()") => Ok(Condition::Success),
+        Some("failure()") => Ok(Condition::Failure),
+        Some("always()") => Ok(Condition::Always),
+        // A job with `needs` and any other condition is deferred. So this one can be evaluated now.
+        Some(_) => {
+            let holds = condition_holds(job, &UpstreamJobs::default(), scope.contexts)
+                .map_err(|diagnostic| scope.error(diagnostic))?;
+            Ok(if holds { Condition::Always } else { Condition::Never })
+        }
+    }
+}
+
+/// Returns true if the job's condition holds even when the run is cancelled.
+fn runs_after_cancel(job: &Job, scope: &WorkflowScope<'_>) -> Result<bool, ExpandError> {
+    let cancelled = UpstreamJobs { jobs: Vec::new(), cancelled: true };
+    condition_holds(job, &cancelled, scope.contexts).map_err(|diagnostic| scope.error(diagnostic))
+}
+
+/// Reads `fail-fast` and `max-parallel` from the strategy, which all variants of a matrix share.
+fn group_form(variant: &Variant, member_count: usize) -> JobForm {
+    const UNLIMITED: u16 = 0;
+
+    let strategy = variant.contexts.get("strategy").cloned().unwrap_or(Value::Null);
+    let fail_fast = text_at(&strategy, &["fail-fast"]) == "true";
+    let limit = text_at(&strategy, &["max-parallel"]).parse().unwrap_or(UNLIMITED);
+
+    let max_parallel = if usize::from(limit) >= member_count { UNLIMITED } else { limit };
+    JobForm::Group { fail_fast, max_parallel }
+}
+
+/// Returns the permissions of the job's token and its cache mode as contexts, as far as they are stated.
+fn job_rights(job: &Job, scope: &WorkflowScope<'_>) -> Vec<(&'static str, Value)> {
+    let mut rights = Vec::new();
+    if let Some(levels) =
+        permissions::effective_levels(job, scope.workflow, scope.contexts, scope.is_called())
+    {
+        rights.push((PERMISSIONS, levels));
+    }
+    if let Some(mode) = cache_mode::effective_mode(job, scope.workflow, scope.contexts) {
+        rights.push((CACHE_MODE, mode));
+    }
+    rights
+}
+
 /// Describes a called workflow, for the `job` context and the identity tokens of its jobs.
 fn called_workflow(scope: &WorkflowScope<'_>, files: &FileTracker<'_>) -> Option<Value> {
-    if scope.prefix.is_empty() {
+    if !scope.is_called() {
         return None;
     }
-    let commit = scope.source.map(|source| ("commit", Value::text(&source.commit)));
-    let git_ref =
-        scope.source.and_then(|source| files.full_ref(source)).map(|name| ("ref", Value::text(name)));
-    Some(Value::object([("path", Value::text(scope.path))].into_iter().chain(commit).chain(git_ref)))
+
+    let mut fields = vec![("path", Value::text(scope.path))];
+    if let Some(source) = scope.source {
+        fields.push(("commit", Value::text(&source.commit)));
+        fields.extend(files.full_ref(source).map(|git_ref| ("ref", Value::text(git_ref))));
+    }
+    Some(Value::object(fields))
 }
 
 /// Evaluates a job's `if` against the outcomes of the jobs before it. The default condition is `success()`.
@@ -356,23 +472,27 @@ pub(super) fn false_condition_reason(condition: &str) -> String {
     }
 }
 
-/// Encodes the job-specific contexts as JSON: `matrix`, `strategy`, `inputs`, `secrets`, the token's
-/// permissions, the cache mode and the called workflow. Returns an empty string if there is nothing to store.
+/// Encodes the [`STORED_CONTEXTS`] as JSON. Returns an empty string if there is nothing to store.
 fn encode_contexts(contexts: &Object) -> Result<String, ExpandError> {
     let mut stored = Object::default();
     for (name, value) in contexts.iter() {
-        let empty = matches!(value, Value::Null)
-            || matches!(value, Value::Object(object) if object.is_empty() && !matches!(name, "secrets" | PERMISSIONS));
-        if matches!(
-            name,
-            "matrix" | "strategy" | "inputs" | "secrets" | PERMISSIONS | CACHE_MODE | CALLED_WORKFLOW
-        ) && !empty
-        {
+        if STORED_CONTEXTS.contains(&name) && !can_be_left_out(name, value) {
             stored.insert(name, value.clone());
         }
     }
+
     if stored.is_empty() {
         return Ok(String::new());
     }
     to_json(&Value::Object(Arc::new(stored)), MAX_CONTEXTS_BYTES).ok_or(ExpandError::ContextsTooLarge)
+}
+
+/// Returns whether a context means the same as a missing one.
+fn can_be_left_out(name: &str, value: &Value) -> bool {
+    match value {
+        Value::Null => true,
+        // Empty secrets or permissions mean none at all, while missing ones mean the default.
+        Value::Object(object) => object.is_empty() && !matches!(name, "secrets" | PERMISSIONS),
+        _ => false,
+    }
 }

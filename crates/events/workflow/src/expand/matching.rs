@@ -1,0 +1,89 @@
+//! Decides whether an event starts a workflow, by the triggers under the workflow's key `on`.
+
+use domain::{Event, EventKind, WarmUpWork};
+
+use super::ExpansionInput;
+use crate::contexts;
+use crate::events::{self, TriggerEvent};
+use crate::expression::Value;
+use crate::filter::InvalidPattern;
+use crate::model::{Trigger, Workflow};
+
+/// Returns why the event does not start the workflow, or None if it does.
+#[must_use]
+pub fn skip_reason(path: &str, workflow: &Workflow, input: &ExpansionInput<'_>) -> Option<String> {
+    why_not_triggered(path, workflow, input, &contexts::payload(input.event))
+        .unwrap_or_else(|error| Some(error.to_string()))
+}
+
+/// Like [`skip_reason`], but tells an invalid filter apart from one that does not match.
+pub(super) fn why_not_triggered(
+    path: &str,
+    workflow: &Workflow,
+    input: &ExpansionInput<'_>,
+    payload: &Value,
+) -> Result<Option<String>, InvalidPattern> {
+    let event = input.event;
+    let event_name = event.kind.as_str();
+    let is_for_event = |trigger: &Trigger| trigger.event.value == event_name;
+
+    // Whoever tries a workflow wants it to run, whatever their branch and their changes are.
+    if event.is_trial() {
+        return Ok(None);
+    }
+    // The warm-up of a set-up only installs tools, so the filters need not hold for it.
+    if event.warm_up_work() == Some(WarmUpWork::Setup) && workflow.on.iter().any(is_for_event) {
+        return Ok(None);
+    }
+
+    // Finding the changed paths is expensive, so ask only if a filter needs them.
+    let filters_paths = workflow.on.iter().any(|trigger| is_for_event(trigger) && has_path_filter(trigger));
+    let changed = if filters_paths && event.warm_up.is_none() { (input.changed)(path) } else { None };
+
+    let action = contexts::text_at(payload, &["action"]);
+    let git_ref = ref_for_filters(event, payload);
+    let trigger_event = TriggerEvent {
+        event: event_name,
+        action: &action,
+        git_ref: &git_ref,
+        changed: changed.as_deref(),
+        workflow: if event.kind == EventKind::WorkflowRun { &event.title } else { "" },
+    };
+
+    // One matching trigger is enough. Otherwise only a trigger for this kind of event gives a useful reason.
+    let mut reason = None;
+    for trigger in &workflow.on {
+        match events::skip_reason(trigger, &trigger_event)? {
+            None => return Ok(None),
+            Some(why) if is_for_event(trigger) => reason = Some(why),
+            Some(_) => {}
+        }
+    }
+    Ok(Some(reason.unwrap_or_else(|| describe_missing_trigger(workflow, event_name))))
+}
+
+fn has_path_filter(trigger: &Trigger) -> bool {
+    trigger.paths.only.is_some() || trigger.paths.ignored.is_some()
+}
+
+/// Returns the ref that the filters for branches and tags see.
+fn ref_for_filters(event: &Event, payload: &Value) -> String {
+    match event.kind {
+        EventKind::PullRequest | EventKind::PullRequestTarget => event.base_ref.clone(),
+        EventKind::MergeGroup => contexts::text_at(payload, &["merge_group", "base_ref"]),
+        // Branch filters apply to the branch of the run that caused this event.
+        EventKind::WorkflowRun => {
+            format!("refs/heads/{}", contexts::text_at(payload, &["workflow_run", "head_branch"]))
+        }
+        _ if event.warm_up.is_some() => {
+            let (checked_out_ref, _) = event.ref_and_commit();
+            checked_out_ref.to_owned()
+        }
+        _ => event.git_ref.clone(),
+    }
+}
+
+fn describe_missing_trigger(workflow: &Workflow, event_name: &str) -> String {
+    let names = Vec::from_iter(workflow.on.iter().map(|trigger| trigger.event.value.as_str()));
+    format!("\"on\" has no {event_name}; it has: {}", names.join(", "))
+}
