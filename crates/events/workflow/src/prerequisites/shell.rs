@@ -1,4 +1,8 @@
 //! Finds the commands in a shell script. It never fails, and may miss a command that is built at run time.
+//!
+//! `setup/syntax.rs` reads scripts too, but must err the other way. It stops at the first construct that could hide a
+//! command, because a snapshot must not skip one. This scanner reads on, through `while`, functions, backticks and
+//! unclosed quotes, because a command after them is still a prerequisite.
 
 use std::iter::Peekable;
 use std::str::Chars;

@@ -1,7 +1,8 @@
 //! Reads the part of the shell's language whose commands can all be seen in the text. It stops at anything else, such as
 //! a function, `while`, `eval` of a string or a command in the background.
 //!
-//! It takes linear time and little stack, because it reads scripts from anybody.
+//! It takes linear time and little stack, because it reads scripts from anybody. `prerequisites/shell.rs` is the
+//! lenient counterpart, and says why there are two.
 
 use std::ops::Range;
 

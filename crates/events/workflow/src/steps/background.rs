@@ -53,9 +53,9 @@ impl StepSequencer {
     }
 
     fn join(&mut self, mut open: ActiveOrder, cancel: bool) -> NextAction {
-        self.count += 1;
+        self.order_count += 1;
         open.order.mode = Mode::Join { detached: open.order.number, cancel };
-        (open.order.number, open.order.stopping) = (self.count, self.stopped.is_some());
+        (open.order.number, open.order.stopping) = (self.order_count, self.stopped.is_some());
         NextAction::Order(self.active.insert(open).order.clone())
     }
 
@@ -72,7 +72,7 @@ impl StepSequencer {
     ) {
         let StepExit { exit_code, signal, outcome } = exit;
         let conclusion = self.levels[0].record(step.into(), outcome, may_fail, outputs);
-        self.notes.push(StepNotice::Finished { step, exit_code, signal, outcome });
+        self.notices.push(StepNotice::Finished { step, exit_code, signal, outcome });
         let is_meant = is_cancelled && conclusion == Outcome::Cancelled;
         if !matches!(conclusion, Outcome::Succeeded | Outcome::Skipped) && !is_meant {
             self.background.failures.insert(step, (conclusion, reason));

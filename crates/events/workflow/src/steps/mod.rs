@@ -7,6 +7,7 @@
 mod background;
 mod carry_over;
 pub mod commands;
+mod completion;
 mod conclude;
 mod containers;
 mod contexts;

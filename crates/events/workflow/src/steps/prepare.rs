@@ -39,7 +39,7 @@ impl StepSequencer {
         if self.levels.len() == 1 && step.name.contains("${{") && !default_name_mentions_secrets(step) {
             // If a name cannot be evaluated or would show a secret, keep it as written.
             let name = e.text("name", &step.name).ok().filter(|name| !self.contains_secret(name));
-            self.notes.extend(name.map(|name| StepNotice::Named { step: self.top_level_index(), name }));
+            self.notices.extend(name.map(|name| StepNotice::Named { step: self.top_level_index(), name }));
         }
         let status = self.levels[self.levels.len() - 1].status(self.stopped.is_some());
         if !e.condition(&step.condition, status)? {
