@@ -50,8 +50,8 @@ impl DetachedProcess {
             let is_in_time = shared.wait(deadline, |s| has_slot(s) || is_cancelled(s));
             let is_wanted = !is_cancelled(&shared.lock());
             let ended = match (is_in_time, is_wanted) {
-                (false, _) => Ok((None, None, Outcome::TimedOut)),
-                (_, false) => Ok((None, None, Outcome::Cancelled)),
+                (false, _) => Ok(ProcessExit::without_process(Outcome::TimedOut)),
+                (_, false) => Ok(ProcessExit::without_process(Outcome::Cancelled)),
                 _ => {
                     let until = shared.earlier(shared.deadline_after(timeout_ms), deadline);
                     job.process(id, &run, files.as_ref(), until, cancellable)

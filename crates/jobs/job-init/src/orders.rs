@@ -1,4 +1,10 @@
-//! Runs the node's orders one after the other, within their limits.
+//! Runs the node's orders one after the other, within their time limits.
+//!
+//! The node decides which step comes next. It writes each order to a numbered file in the control directory,
+//! and announces the number. The start, output and end of the order go to the spool, which the node reads.
+//!
+//! Once the job is cancelled or out of time, it is *stopping*. It then gets a grace period, in which only
+//! the orders run that the node issued knowing this, such as steps with `always()`.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -16,6 +22,7 @@ use crate::process::ProcessExit;
 use crate::spool::{OrderId, Spool};
 use crate::state::{Deadline, SharedState, State};
 
+/// What all orders of a job share.
 pub struct Job {
     pub plan: Plan,
     /// The control directory: orders are read from it, and scripts are written to it.
@@ -24,7 +31,7 @@ pub struct Job {
     pub shared: Arc<SharedState>,
     /// What each step gets in addition to this process's variables.
     pub variables: Vec<(String, String)>,
-    /// None in an agent.
+    /// None in an agent, which runs steps directly on its machine.
     pub container: Option<Arc<dyn ContainerFeatures>>,
 }
 
@@ -33,69 +40,101 @@ pub trait ContainerFeatures: Send + Sync {
     /// Prepares for a step. Returns the words that go before its program.
     fn prepare_step(&self, run: &Run) -> io::Result<Vec<OsString>>;
 
-    /// Keeps what a step that has succeeded leaves for later jobs.
+    /// Called after a step has succeeded. Saves what later jobs can reuse.
     fn finish_step(&self, run: &Run);
 
     /// Lets the compilers that a script runs use the build cache.
     fn connect_compilers(&self, command: &mut Command);
 }
 
-/// The current deadline and whether the job is stopping.
+/// What the loop over the orders remembers from one order to the next.
 struct RunState {
+    /// The end of the job's time, or of the grace period once it is stopping.
     deadline: Option<Deadline>,
-    /// The job is cancelled or out of time. Until the deadline, only orders with `stopping` are run.
     stopping: bool,
     /// Background processes that have not been joined yet, keyed by order number.
     detached: BTreeMap<u32, DetachedProcess>,
     artifacts: DeclaredArtifacts,
 }
 
+impl RunState {
+    /// A job that is already stopping cannot be cancelled again.
+    fn is_cancellable(&self) -> bool {
+        !self.stopping
+    }
+}
+
+/// How an order ended, including what became of the files that its step wrote.
+struct OrderEnd {
+    exit: ProcessExit,
+    /// A bit for each of the step's files, such as `GITHUB_OUTPUT`, that could not be read.
+    bad_files: u8,
+}
+
+impl OrderEnd {
+    fn without_files(exit: ProcessExit) -> Self {
+        Self { exit, bad_files: 0 }
+    }
+
+    fn to_frame(&self, order: u32) -> FrameKind {
+        let ProcessExit { exit_code, signal, outcome } = self.exit;
+        FrameKind::OrderOver { order, exit_code, signal, outcome, bad_files: self.bad_files }
+    }
+}
+
 impl Job {
     /// Runs all orders. Returns whether the job succeeded. An error means that the spool or the control
     /// directory failed, or that an order is invalid.
     pub fn run(self: &Arc<Self>) -> io::Result<bool> {
-        let deadline = self.shared.deadline_after(self.plan.timeout_ms);
         let mut run_state = RunState {
-            deadline,
+            deadline: self.shared.deadline_after(self.plan.timeout_ms),
             stopping: false,
             detached: BTreeMap::new(),
             artifacts: DeclaredArtifacts::default(),
         };
+
         for number in 1.. {
-            let order = self.next(number, &mut run_state)?;
-            match order.work {
-                Work::Finish { success } => return Ok(success),
-                Work::Host => self.execute(number, &order, None, &mut run_state)?,
-                Work::Detach(ref run) => self.execute(number, &order, Some(run), &mut run_state)?,
-                Work::Join { detached, cancel } => {
-                    self.join(number, order.step, detached, cancel, &mut run_state)?
+            self.wait_for_order(number, &mut run_state)?;
+            let order = self.take_order(number)?;
+            let id = OrderId { number, step: order.step };
+
+            match &order.work {
+                Work::Finish { success } => return Ok(*success),
+                Work::Join { detached, cancel } => self.join(id, *detached, *cancel, &mut run_state)?,
+                Work::Host | Work::Detach(_) => {
+                    self.execute(id, &order, &mut run_state)?;
                 }
-                Work::Run(ref run) => {
-                    let outcome = self.execute(number, &order, Some(run), &mut run_state)?;
+                Work::Run(run) => {
+                    let outcome = self.execute(id, &order, &mut run_state)?;
+                    // No `Finish` follows an order that the node has marked as the last.
                     if run.last && outcome != Outcome::Skipped {
                         return Ok(outcome == Outcome::Succeeded);
                     }
-                    outcome
                 }
-            };
+            }
         }
         Ok(false)
     }
 
-    /// Waits until the node announces order `number`, then reads it.
-    fn next(&self, number: u32, run_state: &mut RunState) -> io::Result<Order> {
+    /// Waits until the node announces the order. Wakes up meanwhile if the job must start stopping.
+    fn wait_for_order(&self, number: u32, run_state: &mut RunState) -> io::Result<()> {
+        let is_announced = |state: &State| state.announced >= number;
         loop {
             self.check_stopping(run_state)?;
-            let until = run_state.deadline.filter(|_| !run_state.stopping);
-            let cancellable = !run_state.stopping;
-            let announced = |s: &State| s.announced >= number;
-            self.shared.wait(until, |s| announced(s) || (cancellable && s.cancelled));
-            if announced(&self.shared.lock()) {
-                break;
+
+            let until = if run_state.stopping { None } else { run_state.deadline };
+            let cancellable = run_state.is_cancellable();
+            self.shared.wait(until, |state| is_announced(state) || (cancellable && state.cancelled));
+            if is_announced(&self.shared.lock()) {
+                return Ok(());
             }
         }
+    }
+
+    fn take_order(&self, number: u32) -> io::Result<Order> {
         let path = self.control.join(Order::file_name(number));
         let order = Order::decode(&std::fs::read(&path)?).map_err(io::Error::other)?;
+
         // The order may have secrets, which later steps must not find.
         std::fs::remove_file(&path)?;
         Ok(order)
@@ -106,6 +145,7 @@ impl Job {
         if run_state.stopping {
             return Ok(());
         }
+
         let outcome = if self.shared.lock().cancelled {
             Outcome::Cancelled
         } else if self.shared.has_passed(run_state.deadline) {
@@ -113,121 +153,138 @@ impl Job {
         } else {
             return Ok(());
         };
-        (run_state.deadline, run_state.stopping) =
-            (self.shared.deadline_after(self.plan.grace_ms.max(1)), true);
+
+        // A limit of 0 would mean no limit.
+        run_state.deadline = self.shared.deadline_after(self.plan.grace_ms.max(1));
+        run_state.stopping = true;
         self.spool.append(0, FrameKind::Stopping { outcome })
     }
 
-    /// Waits for a background process and reports its output and result. Runs even after the job's deadline,
-    /// because the output is still needed.
-    fn join(
-        &self,
-        number: u32,
-        step: u16,
-        target: u32,
-        cancel: bool,
-        run_state: &mut RunState,
-    ) -> io::Result<Outcome> {
-        let detached = run_state
-            .detached
-            .remove(&target)
-            .ok_or_else(|| io::Error::other(format!("order {target} is not detached")))?;
-        self.shared.change(|s| s.to_cancel.extend(cancel.then_some(target)));
-        self.spool.append_at(detached.began_ms, step, FrameKind::OrderStarted { order: number })?;
+    /// Waits for the background process of the order `target`, or stops it if `cancel` is set. Reports its output
+    /// and result as those of this order. Runs even after the job's deadline, because the output is still needed.
+    fn join(&self, id: OrderId, target: u32, cancel: bool, run_state: &mut RunState) -> io::Result<()> {
+        let Some(process) = run_state.detached.remove(&target) else {
+            return Err(io::Error::other(format!("order {target} is not detached")));
+        };
+        self.shared.change(|state| state.to_cancel.extend(cancel.then_some(target)));
+
+        // The frames get the times at which the process really began and ended.
+        self.spool.append_at(process.began_ms, id.step, FrameKind::OrderStarted { order: id.number })?;
         self.spool.release(target)?;
-        let (mut ended, files, ended_ms) = detached.join()?;
-        let bad_files = self.collect_files(files, step, &mut ended, run_state)?;
-        let (exit_code, signal, outcome) = ended;
+        let (exit, files, ended_ms) = process.join()?;
+        let end = self.collect_files(files, id.step, exit, run_state)?;
+
         self.check_stopping(run_state)?;
-        let over = FrameKind::OrderOver { order: number, exit_code, signal, outcome, bad_files };
-        self.spool.append_at(ended_ms, step, over)?;
-        Ok(outcome)
+        self.spool.append_at(ended_ms, id.step, end.to_frame(id.number))
     }
 
+    /// Performs an order and reports its start and end, or reports that it is skipped.
     fn execute(
         self: &Arc<Self>,
-        number: u32,
+        id: OrderId,
         order: &Order,
-        run: Option<&Run>,
         run_state: &mut RunState,
     ) -> io::Result<Outcome> {
         self.check_stopping(run_state)?;
-        let step = order.step;
-        let late = run_state.stopping && (!order.stopping || self.shared.has_passed(run_state.deadline));
-        if late {
-            let outcome = Outcome::Skipped;
-            let over =
-                FrameKind::OrderOver { order: number, exit_code: None, signal: None, outcome, bad_files: 0 };
-            self.spool.append(step, over)?;
-            return Ok(outcome);
+        let may_run = !run_state.stopping || (order.stopping && !self.shared.has_passed(run_state.deadline));
+        if !may_run {
+            let skipped = OrderEnd::without_files(ProcessExit::without_process(Outcome::Skipped));
+            self.spool.append(id.step, skipped.to_frame(id.number))?;
+            return Ok(Outcome::Skipped);
         }
-        self.spool.append(step, FrameKind::OrderStarted { order: number })?;
+
+        self.spool.append(id.step, FrameKind::OrderStarted { order: id.number })?;
         let until = self.shared.earlier(self.shared.deadline_after(order.timeout_ms), run_state.deadline);
-        let mut bad_files = 0;
-        let create_files = || StepFiles::create(&self.control, number, &run_state.artifacts);
-        let files = run.is_some_and(|run| run.files).then(create_files).transpose()?;
-        let (exit_code, signal, outcome) = match run {
-            None => self.wait_for_node_step(number, until, run_state),
-            Some(run) if matches!(order.work, Work::Detach(_)) => {
-                let id = OrderId { number, step };
-                let detached = DetachedProcess::start(
-                    self,
-                    id,
-                    run.clone(),
-                    files,
-                    order.timeout_ms,
-                    run_state.deadline,
-                    !run_state.stopping,
-                )?;
-                run_state.detached.insert(number, detached);
-                (None, None, Outcome::Succeeded)
-            }
-            Some(run) => {
-                let mut ended =
-                    self.process(OrderId { number, step }, run, files.as_ref(), until, !run_state.stopping)?;
-                bad_files = self.collect_files(files, step, &mut ended, run_state)?;
-                ended
-            }
+        let end = match &order.work {
+            Work::Run(run) => self.run_in_foreground(id, run, until, run_state)?,
+            Work::Detach(run) => self.start_in_background(id, run, order.timeout_ms, run_state)?,
+            _ => self.wait_for_node_step(id.number, until, run_state),
         };
+
         self.check_stopping(run_state)?;
-        self.spool
-            .append(step, FrameKind::OrderOver { order: number, exit_code, signal, outcome, bad_files })?;
-        Ok(outcome)
+        self.spool.append(id.step, end.to_frame(id.number))?;
+        Ok(end.exit.outcome)
     }
 
-    /// Takes what a step wrote to its files, and returns the mask of the bad ones. A wrong artifact fails the step.
+    fn run_in_foreground(
+        &self,
+        id: OrderId,
+        run: &Run,
+        until: Option<Deadline>,
+        run_state: &mut RunState,
+    ) -> io::Result<OrderEnd> {
+        let files = self.create_files(id, run, run_state)?;
+        let exit = self.process(id, run, files.as_ref(), until, run_state.is_cancellable())?;
+        self.collect_files(files, id.step, exit, run_state)
+    }
+
+    /// The order succeeds at once. The process's own result is reported when it is joined.
+    fn start_in_background(
+        self: &Arc<Self>,
+        id: OrderId,
+        run: &Run,
+        timeout_ms: u64,
+        run_state: &mut RunState,
+    ) -> io::Result<OrderEnd> {
+        let files = self.create_files(id, run, run_state)?;
+        let cancellable = run_state.is_cancellable();
+        let process = DetachedProcess::start(
+            self,
+            id,
+            run.clone(),
+            files,
+            timeout_ms,
+            run_state.deadline,
+            cancellable,
+        )?;
+        run_state.detached.insert(id.number, process);
+
+        Ok(OrderEnd::without_files(ProcessExit::without_process(Outcome::Succeeded)))
+    }
+
+    /// Waits while the node performs a step itself, such as a built-in action.
+    fn wait_for_node_step(&self, number: u32, until: Option<Deadline>, run_state: &RunState) -> OrderEnd {
+        let exit_code =
+            |state: &State| state.host.filter(|(order, _)| *order == number).map(|(_, code)| code);
+        let is_cancelled = |state: &State| run_state.is_cancellable() && state.cancelled;
+        self.shared.wait(until, |state| exit_code(state).is_some() || is_cancelled(state));
+
+        let state = self.shared.lock();
+        OrderEnd::without_files(match exit_code(&state) {
+            Some(code) => ProcessExit::from_code(code),
+            None if is_cancelled(&state) => ProcessExit::without_process(Outcome::Cancelled),
+            None => ProcessExit::without_process(Outcome::TimedOut),
+        })
+    }
+
+    /// Creates the files that a step can write, such as `GITHUB_OUTPUT`, if its order asks for them.
+    fn create_files(&self, id: OrderId, run: &Run, run_state: &RunState) -> io::Result<Option<StepFiles>> {
+        if !run.files {
+            return Ok(None);
+        }
+        StepFiles::create(&self.control, id.number, &run_state.artifacts).map(Some)
+    }
+
+    /// Copies what a step wrote to its files into the spool. An invalid entry in `GITHUB_ARTIFACTS` fails the step.
     fn collect_files(
         &self,
         files: Option<StepFiles>,
         step: u16,
-        ended: &mut ProcessExit,
+        mut exit: ProcessExit,
         run_state: &mut RunState,
-    ) -> io::Result<u8> {
-        let Some(files) = files else { return Ok(0) };
-        if let Err(error) =
-            run_state.artifacts.add(files.read_artifacts().as_deref(), self.plan.workspace.as_ref())
-        {
-            self.spool.append(
-                step,
-                FrameKind::Stderr(format!("troupe: GITHUB_ARTIFACTS: {error}\n").into_bytes()),
-            )?;
-            if ended.2 == Outcome::Succeeded {
-                *ended = (Some(1), None, Outcome::Failed);
+    ) -> io::Result<OrderEnd> {
+        let Some(files) = files else { return Ok(OrderEnd::without_files(exit)) };
+
+        let declared = files.read_artifacts();
+        if let Err(error) = run_state.artifacts.add(declared.as_deref(), self.plan.workspace.as_ref()) {
+            let message = format!("troupe: GITHUB_ARTIFACTS: {error}\n");
+            self.spool.append(step, FrameKind::Stderr(message.into_bytes()))?;
+            if exit.outcome == Outcome::Succeeded {
+                exit = ProcessExit::from_code(1);
             }
         }
-        files.write_to_spool(&self.spool, step)
-    }
 
-    fn wait_for_node_step(&self, number: u32, until: Option<Deadline>, run_state: &RunState) -> ProcessExit {
-        let cancellable = !run_state.stopping;
-        let answer = |s: &State| s.host.filter(|(order, _)| *order == number);
-        self.shared.wait(until, |s| answer(s).is_some() || (cancellable && s.cancelled));
-        let state = self.shared.lock();
-        match answer(&state) {
-            Some((_, 0)) => (Some(0), None, Outcome::Succeeded),
-            Some((_, code)) => (Some(code), None, Outcome::Failed),
-            None if cancellable && state.cancelled => (None, None, Outcome::Cancelled),
-            None => (None, None, Outcome::TimedOut),
-        }
+        let bad_files = files.write_to_spool(&self.spool, step)?;
+        Ok(OrderEnd { exit, bad_files })
     }
 }

@@ -16,8 +16,24 @@ use crate::spool::OrderId;
 use crate::state::{Deadline, State};
 use crate::sys::{self, ProcessGroup};
 
-/// Exit code, signal and outcome.
-pub type ProcessExit = (Option<i32>, Option<i32>, Outcome);
+/// How an order ended.
+#[derive(Debug, Clone, Copy)]
+pub struct ProcessExit {
+    pub exit_code: Option<i32>,
+    pub signal: Option<i32>,
+    pub outcome: Outcome,
+}
+
+impl ProcessExit {
+    pub fn without_process(outcome: Outcome) -> Self {
+        Self { exit_code: None, signal: None, outcome }
+    }
+
+    pub fn from_code(code: i32) -> Self {
+        let outcome = if code == 0 { Outcome::Succeeded } else { Outcome::Failed };
+        Self { exit_code: Some(code), signal: None, outcome }
+    }
+}
 
 impl Job {
     /// Runs an order's process until it exits or `until` passes. If `cancellable` is set, cancelling the job
@@ -52,8 +68,10 @@ impl Job {
         });
         match spawned {
             Ok((child, group)) => {
-                let exit @ (_, _, outcome) = self.supervise(id, child, &group, until, cancellable)?;
-                if let Some(container) = self.container.as_ref().filter(|_| outcome == Outcome::Succeeded) {
+                let exit = self.supervise(id, child, &group, until, cancellable)?;
+                if let Some(container) =
+                    self.container.as_ref().filter(|_| exit.outcome == Outcome::Succeeded)
+                {
                     container.finish_step(run);
                 }
                 Ok(exit)
@@ -62,7 +80,7 @@ impl Job {
                 let words =
                     format!("troupe: {}\n", self.describe_spawn_error(run, &argv[0], &folder, &error));
                 self.spool.append_output(id.number, id.step, FrameKind::Stderr(words.into_bytes()))?;
-                Ok((None, None, Outcome::Failed))
+                Ok(ProcessExit::without_process(Outcome::Failed))
             }
         }
     }
@@ -115,7 +133,7 @@ impl Job {
             (false, true) => Outcome::Cancelled,
             (false, false) => Outcome::TimedOut,
         };
-        Ok((status.code(), sys::exit_signal(status), outcome))
+        Ok(ProcessExit { exit_code: status.code(), signal: sys::exit_signal(status), outcome })
     }
 
     fn pump(&self, id: OrderId, pipe: impl io::Read + Send + 'static, kind: fn(Vec<u8>) -> FrameKind) {

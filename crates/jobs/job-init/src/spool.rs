@@ -1,4 +1,10 @@
-//! Writes frames to the spool. All threads share one writer, so frames are complete and in order.
+//! Writes the spool: the stream of frames in which the node reads a job's output and the ends of its orders.
+//!
+//! In a container, the spool is a file. An agent has no file in common with the node, and writes to a
+//! [`Backlog`] instead. All threads share one writer, so frames are complete and in order.
+//!
+//! The spool shows one order at a time. The output of a detached order, which runs in the background, is held
+//! in a file of its own until the order is joined.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -11,8 +17,16 @@ use job_protocol::wire::{Frame, FrameKind, MAX_CHUNK};
 use crate::backlog::Backlog;
 use crate::sys;
 
-/// A time of the node in milliseconds since 1970, and this machine's time since boot at that moment. Only an agent sets it.
-static NODE_TIME: OnceLock<(u64, u64)> = OnceLock::new();
+/// Relates the node's clock to this machine's. Only an agent sets it.
+static NODE_CLOCK: OnceLock<ClockReading> = OnceLock::new();
+
+/// One moment on two clocks.
+struct ClockReading {
+    /// Milliseconds since 1970, on the node.
+    node_ms: u64,
+    /// Milliseconds since this machine booted.
+    since_boot_ms: u64,
+}
 
 /// Limits the buffered output of one detached order, which stays on disk until the order is joined.
 const MAX_HELD_BYTES: u64 = 64 << 20;
@@ -26,39 +40,48 @@ pub struct OrderId {
 }
 
 pub struct Spool {
-    inner: Mutex<Inner>,
-    /// An agent writes here instead of a file.
+    writer: Mutex<Writer>,
+    /// In an agent, a second handle of the backlog that the writer writes to.
     backlog: Option<Backlog>,
 }
 
-struct Inner {
+struct Writer {
     file: Box<dyn Write + Send>,
     /// A FIFO that tells the node to read the spool. The node may not be there to read it.
     wakeup: Option<File>,
-    /// The current order. Output of other orders is dropped, unless they are in `held`.
-    open: Option<u32>,
-    /// For each detached order, the file that buffers its frames and the number of bytes buffered.
-    held: BTreeMap<u32, (File, u64)>,
+    /// The output of any other order is dropped, unless that order is in `held`.
+    current_order: Option<u32>,
+    /// The output of each detached order, by the order's number.
+    held: BTreeMap<u32, HeldOutput>,
     /// Error code of a failed write. The spool may end with a partial frame, so nothing more may be written.
     failed: Option<i32>,
+}
+
+/// The frames of a detached order that have not reached the spool yet.
+struct HeldOutput {
+    file: File,
+    bytes: u64,
 }
 
 impl Spool {
     /// `file` must be open for appending, `wakeup` must be non-blocking.
     pub fn new(file: impl Write + Send + 'static, wakeup: Option<File>) -> Self {
-        let inner = Inner { file: Box::new(file), wakeup, open: None, held: BTreeMap::new(), failed: None };
-        Self { inner: Mutex::new(inner), backlog: None }
+        let writer =
+            Writer { file: Box::new(file), wakeup, current_order: None, held: BTreeMap::new(), failed: None };
+        Self { writer: Mutex::new(writer), backlog: None }
     }
 
     pub fn with_backlog(backlog: &Backlog) -> Self {
         Self { backlog: Some(backlog.clone()), ..Self::new(backlog.clone(), None) }
     }
 
-    /// Call when a step's process has ended.
+    /// Lets a full backlog take the output that a step's process has left in its pipes. Call this when the
+    /// process has ended.
     pub fn admit_last_output(&self) {
         let Some(backlog) = &self.backlog else { return };
         backlog.admit_last_output();
-        // A `release` may be under way, which would use that room up.
+
+        // A `release` that is under way would use up that room. Wait for it, and make room again.
         let _no_writer = self.lock();
         backlog.admit_last_output();
     }
@@ -68,65 +91,65 @@ impl Spool {
         self.append_at(now_ms(), step, kind)
     }
 
+    /// Like [`Self::append`], with a given time in milliseconds since 1970.
     pub fn append_at(&self, at_ms: u64, step: u16, kind: FrameKind) -> io::Result<()> {
-        let mut inner = self.lock();
+        let mut writer = self.lock();
         match &kind {
-            FrameKind::OrderStarted { order } => inner.open = Some(*order),
+            FrameKind::OrderStarted { order } => writer.current_order = Some(*order),
             // Drop later output from the order's leftover processes, because no frame may follow the order's
             // end.
-            FrameKind::OrderOver { .. } => inner.open = None,
+            FrameKind::OrderOver { .. } => writer.current_order = None,
             _ => {}
         }
+
+        // The node needs a step's files only with the order's end, which follows them.
         let wakes_node = !matches!(kind, FrameKind::File { .. });
-        inner.write(|file| file.write_all(&Frame { at_ms, step, kind }.encode()))?;
-        if let Some(wakeup) = inner.wakeup.as_mut().filter(|_| wakes_node) {
+        writer.write(|file| file.write_all(&Frame { at_ms, step, kind }.encode()))?;
+        if wakes_node && let Some(wakeup) = &mut writer.wakeup {
             // An error means that the FIFO is full, so the node will still wake up.
             let _unheard = wakeup.write(&[0]);
         }
         Ok(())
     }
 
-    /// Appends output, unless its order has ended.
+    /// Appends output, or holds it if its order is detached. Drops it if its order has ended.
     pub fn append_output(&self, order: u32, step: u16, kind: FrameKind) -> io::Result<()> {
-        let mut inner = self.lock();
-        let frame = |kind| Frame { at_ms: now_ms(), step, kind }.encode();
-        if let Some((file, bytes)) = inner.held.get_mut(&order) {
-            let mut frames = frame(kind);
-            let was_full = *bytes >= MAX_HELD_BYTES;
-            // Keep `add-mask` commands even over the limit, because the step's outputs may contain those secrets.
-            if was_full && !frames.windows(ADD_MASK_COMMAND.len()).any(|part| part == ADD_MASK_COMMAND) {
-                return Ok(());
-            }
-            *bytes += frames.len() as u64;
-            if *bytes >= MAX_HELD_BYTES && !was_full {
-                frames.extend(frame(FrameKind::Stdout(b"\n".to_vec())));
-                let words = "troupe: further output is dropped until a step waits for this one";
-                frames.extend(frame(FrameKind::Stderr(format!("\n{words}\n").into_bytes())));
-            }
+        let mut writer = self.lock();
+
+        if let Some(held) = writer.held.get_mut(&order) {
+            let Some(frames) = held.admit(step, kind) else { return Ok(()) };
             // Treat a failed write as a spool failure, because a partial frame would make the rest of the
             // spool unreadable.
-            let written = file.write_all(&frames);
-            return inner.write(|_| written);
+            let written = held.file.write_all(&frames);
+            return writer.write(|_| written);
         }
-        if inner.open == Some(order) { inner.write(|file| file.write_all(&frame(kind))) } else { Ok(()) }
+
+        if writer.current_order != Some(order) {
+            return Ok(());
+        }
+        writer.write(|file| file.write_all(&encode_now(step, kind)))
     }
 
     /// Buffers an order's output in the empty `file` until `release` is called.
     pub fn hold(&self, order: u32, file: File) {
-        self.lock().held.insert(order, (file, 0));
+        self.lock().held.insert(order, HeldOutput { file, bytes: 0 });
     }
 
     /// Appends a detached order's buffered output to the spool. Its further output goes straight to the
     /// spool.
     pub fn release(&self, order: u32) -> io::Result<()> {
-        let mut inner = self.lock();
-        let Some((mut held, _)) = inner.held.remove(&order) else { return Ok(()) };
-        inner.open = Some(order);
-        inner.write(|file| held.rewind().and_then(|()| io::copy(&mut held, file)).map(drop))
+        let mut writer = self.lock();
+        let Some(mut held) = writer.held.remove(&order) else { return Ok(()) };
+        writer.current_order = Some(order);
+
+        writer.write(|file| {
+            held.file.rewind()?;
+            io::copy(&mut held.file, file).map(drop)
+        })
     }
 
-    fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, Writer> {
+        self.writer.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Copies a pipe to the spool until end of file. Keeps reading after the order has ended, so that no
@@ -136,34 +159,66 @@ impl Spool {
         loop {
             match pipe.read(&mut chunk) {
                 Ok(0) => return Ok(()),
-                Ok(n) => self.append_output(id.number, id.step, kind(chunk[..n].to_vec()))?,
-                Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
-                Err(e) => return Err(e),
+                Ok(length) => self.append_output(id.number, id.step, kind(chunk[..length].to_vec()))?,
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => return Err(error),
             }
         }
     }
 }
 
-impl Inner {
+impl HeldOutput {
+    /// Counts output against the limit. Returns the frames to hold for it, or None if it is dropped.
+    fn admit(&mut self, step: u16, kind: FrameKind) -> Option<Vec<u8>> {
+        let mut frames = encode_now(step, kind);
+        let was_full = self.bytes >= MAX_HELD_BYTES;
+
+        // Keep `add-mask` commands even over the limit, because the step's outputs may contain those secrets.
+        let may_add_mask = || frames.windows(ADD_MASK_COMMAND.len()).any(|part| part == ADD_MASK_COMMAND);
+        if was_full && !may_add_mask() {
+            return None;
+        }
+
+        self.bytes += frames.len() as u64;
+        if !was_full && self.bytes >= MAX_HELD_BYTES {
+            // End the open line of each stream before the notice.
+            let notice = "\ntroupe: further output is dropped until a step waits for this one\n";
+            frames.extend(encode_now(step, FrameKind::Stdout(b"\n".to_vec())));
+            frames.extend(encode_now(step, FrameKind::Stderr(notice.into())));
+        }
+        Some(frames)
+    }
+}
+
+impl Writer {
+    /// Calls `write` unless an earlier write has failed, and remembers a failure.
     fn write(&mut self, write: impl FnOnce(&mut dyn Write) -> io::Result<()>) -> io::Result<()> {
         if let Some(code) = self.failed {
             return Err(io::Error::from_raw_os_error(code));
         }
+
         let written = write(&mut self.file);
         self.failed = written.as_ref().err().map(|error| error.raw_os_error().unwrap_or_default());
         written
     }
 }
 
-/// Makes the times of frames follow the node's clock. A board or a new virtual machine may not know the time.
-pub fn follow_clock(node_ms: u64) {
-    NODE_TIME.get_or_init(|| (node_ms, sys::since_boot_ms()));
+fn encode_now(step: u16, kind: FrameKind) -> Vec<u8> {
+    Frame { at_ms: now_ms(), step, kind }.encode()
 }
 
+/// Makes the times of frames follow the node's clock. An agent's machine may not know the time, if it is a small
+/// board or has just booted.
+pub fn follow_clock(node_ms: u64) {
+    NODE_CLOCK.get_or_init(|| ClockReading { node_ms, since_boot_ms: sys::since_boot_ms() });
+}
+
+/// Returns the time in milliseconds since 1970.
 pub fn now_ms() -> u64 {
-    let of_node =
-        |(node_ms, at): &(u64, u64)| node_ms.saturating_add(sys::since_boot_ms().saturating_sub(*at));
-    NODE_TIME.get().map_or_else(|| millis_since_1970(SystemTime::now()), of_node)
+    let Some(reading) = NODE_CLOCK.get() else { return millis_since_1970(SystemTime::now()) };
+
+    let elapsed_ms = sys::since_boot_ms().saturating_sub(reading.since_boot_ms);
+    reading.node_ms.saturating_add(elapsed_ms)
 }
 
 pub fn millis_since_1970(time: SystemTime) -> u64 {

@@ -1,4 +1,10 @@
 //! Replicates an attempt's log, artifacts and caches before its result is reported.
+//!
+//! So the output of a job that has ended survives the loss of its node. If the copies take too long, the job
+//! ends anyway, with a warning.
+//!
+//! A worker is a node that only runs jobs, and replicates nothing itself. Its peer, the member of the cluster
+//! that it is connected to, takes the blobs from it and replicates them.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -24,128 +30,147 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 impl ClusterStorage {
     /// Seals an attempt's log and waits until all its output is replicated. Returns the command that reports
     /// the result, with a warning if copies are still missing after `copy_timeout`.
-    pub async fn finish(&self, end: AttemptReport) -> Command {
-        let Some(mut blobs) = self.output_blobs(&end) else { return Command::Report(end) };
+    pub async fn finish(&self, report: AttemptReport) -> Command {
+        let Some(mut blobs) = self.output_blobs(&report) else { return Command::Report(report) };
         let mut failures = BTreeSet::new();
-        let log = self.seal_own_log(end.attempt).await.unwrap_or_else(|error| {
+
+        let log = self.seal_own_log(report.attempt).await.unwrap_or_else(|error| {
             failures.insert(format!("cannot seal the log: {error}"));
             None
         });
         blobs.extend(log.map(|log| log.blob));
+
         let mut copies = Vec::new();
         if !self.is_worker() {
-            for (_, spread) in self.replicate_until_timeout(blobs).await {
-                copies.extend(spread.created);
-                failures.extend(spread.failures);
+            for (_, result) in self.replicate_until_timeout(blobs).await {
+                copies.extend(result.created);
+                failures.extend(result.failures);
             }
         }
-        let warning = self.warn_of_missing_copies(&end, failures);
-        FinishAttempt { report: Box::new(end), log, copies, warning }.into()
+
+        let warning = self.warn_of_missing_copies(&report, failures);
+        FinishAttempt { report: Box::new(report), log, copies, warning }.into()
     }
 
-    /// Fetches a blob from a worker, even if the cluster has it. A worker that only knows a digest must not get the
-    /// blob attached to its job, and so be allowed to read it.
+    /// Fetches a blob from a worker, even if the cluster has it already. The worker must prove that it has the
+    /// bytes: otherwise it could name any digest as its job's output, and would then be allowed to read that blob.
     pub async fn take_from_worker(&self, worker: NodeId, blob: Blob) -> Result<(), FetchError> {
-        let bytes =
-            self.parts.peers.fetch(worker, BulkRequest::Range { blob, start: 0, end: blob.size }).await?;
-        let bytes = stream::try_unfold(bytes, |mut bytes| async {
-            let piece = tokio::time::timeout(STALL_TIMEOUT, bytes.try_next()).await??;
-            io::Result::Ok(piece.map(|piece| (piece, bytes)))
+        let whole_blob = BulkRequest::Range { blob, start: 0, end: blob.size };
+        let upload = self.parts.peers.fetch(worker, whole_blob).await?;
+
+        let upload_with_timeout = stream::try_unfold(upload, |mut upload| async {
+            let piece = tokio::time::timeout(STALL_TIMEOUT, upload.try_next()).await??;
+            io::Result::Ok(piece.map(|piece| (piece, upload)))
         });
-        Ok(self.parts.blobs.receive(blob, bytes.boxed()).await?)
+        Ok(self.parts.blobs.receive(blob, upload_with_timeout.boxed()).await?)
     }
 
-    /// Returns the most that this node stores of one log of a worker, whose `runner.max_log_bytes` is its peer's.
+    /// Returns the largest log that this node accepts from a worker. A worker has the same `runner.max_log_bytes` as
+    /// its peer, so this is the node's own limit with a margin.
     #[must_use]
     pub fn max_log_bytes_of_worker(&self) -> u64 {
         self.parts.logs.max_file_bytes().saturating_mul(2)
     }
 
-    /// Replicates blobs that this node has taken. Returns all their copies, and why some are missing.
+    /// Replicates blobs that this node has taken from a worker. Returns their copies, including this node's, and
+    /// the reasons why any are missing.
     pub async fn replicate_taken(
         &self,
         blobs: BTreeSet<Blob>,
     ) -> (Vec<(Digest, CopyLocation)>, BTreeSet<String>) {
         let mut copies = Vec::new();
         let mut failures = BTreeSet::new();
-        for (blob, spread) in self.replicate_until_timeout(blobs).await {
-            copies.extend(spread.created.into_iter().chain([(blob.digest, self.local_place())]));
-            failures.extend(spread.failures);
+        for (blob, result) in self.replicate_until_timeout(blobs).await {
+            copies.extend(result.created);
+            copies.push((blob.digest, self.local_place()));
+            failures.extend(result.failures);
         }
         (copies, failures)
     }
 
+    /// Replicates several blobs at once. They share one `copy_timeout`.
     async fn replicate_until_timeout(&self, blobs: BTreeSet<Blob>) -> Vec<(Blob, ReplicationResult)> {
         let deadline = Instant::now() + self.copy_timeout();
-        let all =
+        let replications =
             stream::iter(blobs).map(|blob| async move { (blob, self.replicate_until(blob, deadline).await) });
-        all.buffer_unordered(MAX_CONCURRENT_COPIES).collect().await
+        replications.buffer_unordered(MAX_CONCURRENT_COPIES).collect().await
     }
 
-    /// Returns the blobs of an attempt's artifacts and caches. None if the report need not wait for
-    /// replication.
-    fn output_blobs(&self, end: &AttemptReport) -> Option<BTreeSet<Blob>> {
+    /// Returns the blobs of an attempt's artifacts and caches. None if the report can be sent as it is, without
+    /// even sealing the log.
+    fn output_blobs(&self, report: &AttemptReport) -> Option<BTreeSet<Blob>> {
         let state = self.parts.replica.state();
-        let Progress::Finished { artifacts: files, .. } = &end.what else { return None };
-        // A worker cannot seal a log later, so it sends it even if the attempt was declared lost.
+        let Progress::Finished { artifacts: reported_files, .. } = &report.what else { return None };
+
+        // A worker cannot seal a log later, so it seals and sends it now, even if the attempt was declared lost.
         if self.is_worker() {
             return Some(BTreeSet::new());
         }
-        let attempt = state
-            .attempts
-            .get(&end.attempt)
-            .filter(|one| state.replicates_blobs() && one.outcome.is_none())?;
-        let packs = state.artifacts_of(end.attempt).flat_map(|(_, entry)| entry.pack.blobs());
+
+        let attempt = state.attempts.get(&report.attempt)?;
+        let has_ended = attempt.outcome.is_some();
+        if has_ended || !state.replicates_blobs() {
+            return None;
+        }
+
+        let mut blobs = BTreeSet::from_iter(reported_files.iter().map(|file| file.blob()));
+        for (_, artifact) in state.artifacts_of(report.attempt) {
+            blobs.extend(artifact.pack.blobs());
+        }
+
         // Cache entries do not record their attempt, so this also includes caches that the repository's other
         // jobs saved on this node meanwhile.
-        let repo = state.runs.get(&end.attempt.job.run).and_then(|run| run.repo);
-        let caches = repo.into_iter().flat_map(|repo| state.caches_of(repo)).map(|(_, cache)| cache);
-        let caches = caches.filter(|cache| cache.node == end.node && cache.created_at >= attempt.placed_at);
-        Some(
-            files
-                .iter()
-                .map(|file| file.blob())
-                .chain(packs)
-                .chain(caches.map(|cache| cache.blob()))
-                .collect(),
-        )
+        if let Some(repo) = state.runs.get(&report.attempt.job.run).and_then(|run| run.repo) {
+            for (_, cache) in state.caches_of(repo) {
+                if cache.node == report.node && cache.created_at >= attempt.placed_at {
+                    blobs.insert(cache.blob());
+                }
+            }
+        }
+        Some(blobs)
     }
 
     /// Retries replicating a blob until it would survive the loss of a node, or until `deadline`. The result
     /// lists failures only if copies are still missing.
     async fn replicate_until(&self, blob: Blob, deadline: Instant) -> ReplicationResult {
-        let mut last = ReplicationResult::default();
-        loop {
-            let Ok(spread) = tokio::time::timeout_at(deadline, self.spread(blob)).await else { break };
+        let mut last_result = ReplicationResult::default();
+        while let Ok(result) = tokio::time::timeout_at(deadline, self.spread(blob)).await {
             let state = self.parts.replica.state();
-            if ReplicaPolicy::new(&state, self.replicas(&state)).survives_node_loss(&spread.places) {
-                return ReplicationResult { failures: Vec::new(), ..spread };
+            if ReplicaPolicy::new(&state, self.replicas(&state)).survives_node_loss(&result.places) {
+                return ReplicationResult { failures: Vec::new(), ..result };
             }
-            if !spread.is_transient && !spread.failures.is_empty() {
-                return spread;
+
+            let has_failed_for_good = !result.is_transient && !result.failures.is_empty();
+            if has_failed_for_good {
+                return result;
             }
-            last = spread;
+
+            last_result = result;
             if Instant::now() + RETRY_DELAY >= deadline {
                 break;
             }
             tokio::time::sleep(RETRY_DELAY).await;
         }
+
         let timeout = common::duration::format(self.copy_timeout().as_millis() as u64);
-        last.failures.push(format!("timed out after {timeout} (storage.copy_timeout_ms)"));
-        last
+        last_result.failures.push(format!("timed out after {timeout} (storage.copy_timeout_ms)"));
+        last_result
     }
 
-    /// Returns the warning for the run. Empty without failures.
+    /// Logs and counts that copies are missing, and returns the warning for the run. Returns an empty string if
+    /// there are no failures.
     #[must_use]
-    pub fn warn_of_missing_copies(&self, end: &AttemptReport, failures: BTreeSet<String>) -> String {
+    pub fn warn_of_missing_copies(&self, report: &AttemptReport, failures: BTreeSet<String>) -> String {
         if failures.is_empty() {
             return String::new();
         }
+
         let why = Vec::from_iter(failures).join("; ");
-        tracing::warn!(attempt = %end.attempt, why, "an attempt ends before its output has all copies");
+        tracing::warn!(attempt = %report.attempt, why, "an attempt ends before its output has all copies");
         counter!(FINISHED_WITHOUT_COPIES).increment(1);
+
         let state = self.parts.replica.state();
-        let job = state.jobs.get(&end.attempt.job).map_or("", |job| &job.name);
+        let job = state.jobs.get(&report.attempt.job).map_or("", |job| &job.name);
         format!("job {job} ended before its output was copied; copying continues in the background: {why}")
     }
 }

@@ -1,5 +1,10 @@
-//! The archives of Docker's API and of kept layers. Reads the formats ustar, pax and GNU. Writes the last, or pax for an
-//! entry that needs it.
+//! Reads and writes the tar archives of Docker's API and of kept layers. Reads the formats ustar, pax and GNU. Writes
+//! GNU, or pax for an entry that needs it.
+//!
+//! The `tar` crate (0.4.46) cannot replace this file. It splits pax records at line feeds instead of by their lengths,
+//! so it cannot read an extended attribute whose value has that byte, and values such as file capabilities are binary.
+//! It also reads long names and pax headers into memory without a limit. It would replace only the coding of single
+//! headers, and add two crates to an agent that is close to its size limit.
 
 use std::ffi::OsStr;
 use std::io::{self, Read, Write};

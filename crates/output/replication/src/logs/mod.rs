@@ -1,5 +1,9 @@
-//! Keeps attempt logs readable when a node fails. A second node replicates each log while it is written. When
-//! the attempt ends, the log is sealed into a blob and replicated like any other blob.
+//! Makes each attempt's log readable on any node, and keeps it readable when a node fails.
+//!
+//! - While the attempt runs, a second node copies its log as it grows (`pull`).
+//! - When the attempt ends, the log is *sealed*: it becomes a blob, which is replicated like any other. If the
+//!   attempt's runner could not do that, `seal` does it later.
+//! - A reader asks the log's `holders` in turn (`read`, `lines`), and each answers from its own file (`serve`).
 
 mod holders;
 mod lines;
@@ -18,10 +22,10 @@ use crate::ClusterStorage;
 impl ClusterStorage {
     /// Replicates growing logs and seals finished ones, until the future is dropped.
     pub async fn maintain_logs(&self) -> Infallible {
-        let pulling = pull::ActivePulls::default();
+        let active_pulls = pull::ActivePulls::default();
         tokio::select! {
-            never = self.pull_logs(&pulling) => never,
-            never = self.seal_logs(&pulling) => never,
+            never = self.pull_logs(&active_pulls) => never,
+            never = self.seal_logs(&active_pulls) => never,
         }
     }
 }

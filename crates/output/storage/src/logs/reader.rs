@@ -1,4 +1,8 @@
 //! Reads log files, and follows those that are being written.
+//!
+//! A log is a sequence of frames. An *output offset* counts only the bytes that the job printed, while a *file
+//! position* also counts the frames' headers. An index sums up the file in blocks, so that a reader who
+//! wants only a part of the log can skip the other blocks.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -26,28 +30,39 @@ const MAX_INDEXES: usize = 64;
 /// How often a follower checks for a writer, while the log has none but one is expected.
 const WRITER_POLL: Duration = Duration::from_millis(10);
 
+/// What is known about one log file. It grows with the file.
 #[derive(Debug, Default)]
 struct Index {
     blocks: Mutex<Vec<Block>>,
-    /// The outline so far, and the file position up to which it was built.
-    outliner: Mutex<(OutlineBuilder, u64)>,
+    outline: Mutex<PartialOutline>,
 }
 
-/// An LRU cache of log file indexes. Each lookup indexes only the frames written since the previous lookup.
+#[derive(Debug, Default)]
+struct PartialOutline {
+    builder: OutlineBuilder,
+    /// The file position up to which the builder has seen the frames.
+    end: u64,
+}
+
+/// An LRU cache of log file indexes, with the most recently used first.
 #[derive(Debug, Default)]
 pub(super) struct Indexes(Mutex<VecDeque<(AttemptId, Arc<Index>)>>);
 
 impl Indexes {
     pub(super) fn forget(&self, attempt: AttemptId) {
-        self.0.lock().retain(|(of, _)| *of != attempt);
+        self.0.lock().retain(|(cached, _)| *cached != attempt);
     }
 
     fn get_or_create(&self, attempt: AttemptId) -> Arc<Index> {
-        let mut all = self.0.lock();
-        let known = all.iter().position(|(of, _)| *of == attempt).and_then(|at| all.remove(at));
-        let index = known.map(|(_, index)| index).unwrap_or_default();
-        all.push_front((attempt, Arc::clone(&index)));
-        all.truncate(MAX_INDEXES);
+        let mut cache = self.0.lock();
+        let position = cache.iter().position(|(cached, _)| *cached == attempt);
+        let index = match position.and_then(|position| cache.remove(position)) {
+            Some((_, index)) => index,
+            None => Arc::default(),
+        };
+
+        cache.push_front((attempt, Arc::clone(&index)));
+        cache.truncate(MAX_INDEXES);
         index
     }
 }
@@ -56,11 +71,12 @@ impl LogStore {
     /// Streams the selected frames written so far. Fails with `NotFound` if this store does not have the log.
     pub async fn frames(&self, attempt: AttemptId, selection: Selection) -> io::Result<ByteStream> {
         let reader = Reader::open(self, attempt, selection).await?;
+
         let frames = async_stream::try_stream! {
             let mut reader = reader.catch_up().await?;
             while !reader.pending_ranges.is_empty() {
                 let frames;
-                (reader, frames) = reader.next().await?;
+                (reader, frames) = reader.read_next().await?;
                 yield frames.into();
             }
         };
@@ -77,22 +93,26 @@ impl LogStore {
     ) -> io::Result<ByteStream> {
         let store = self.clone();
         let mut reader = Reader::open(self, attempt, selection).await?;
+
         let frames = async_stream::try_stream! {
             loop {
                 // Check for a writer before reading, so that the final read includes everything that was
                 // written.
-                let is_expected = expects_writer();
-                let progress = store.progress(attempt);
+                let is_writer_expected = expects_writer();
+                let writer = store.progress(attempt);
+
                 reader = reader.catch_up().await?;
                 while !reader.pending_ranges.is_empty() {
                     let frames;
-                    (reader, frames) = reader.next().await?;
+                    (reader, frames) = reader.read_next().await?;
                     yield frames.into();
                 }
-                match progress {
-                    // An error means that the writer is gone. The next iteration detects that.
+
+                match writer {
+                    // Wait for the next write. An error means that the writer is gone.
+                    // The next iteration detects that.
                     Some(mut progress) => drop(progress.changed().await),
-                    None if !is_expected => break,
+                    None if !is_writer_expected => break,
                     None => while expects_writer() && !store.is_growing(attempt) {
                         tokio::time::sleep(WRITER_POLL).await;
                     },
@@ -113,6 +133,7 @@ impl LogStore {
                 reader.file.read_exact_at(&mut frames, block.stored.start)?;
                 tail.search(&frames);
             }
+
             Ok(tail.offset())
         })
         .await
@@ -123,22 +144,26 @@ impl LogStore {
         let reader = Reader::open(self, attempt, Selection::default()).await?;
         let index = self.indexes.get_or_create(attempt);
         blocking(move || {
-            let (outliner, read) = &mut *index.outliner.lock();
-            read_all_frames(&reader.file, *read..reader.size()?, |frame| {
-                outliner.push(frame);
-                *read += frame.encoded.len() as u64;
+            let mut outline = index.outline.lock();
+            read_all_frames(&reader.file, outline.end..reader.size()?, |frame| {
+                outline.builder.push(frame);
+                outline.end += frame.encoded.len() as u64;
                 Ok(())
             })?;
-            Ok(outliner.outline())
+
+            Ok(outline.builder.outline())
         })
         .await
     }
 }
 
+/// Reads the selected frames of one log file. Its methods take and return it by value, because they move it to a
+/// blocking thread.
 struct Reader {
     store: LogStore,
     attempt: AttemptId,
     file: File,
+    /// Selects frames, and knows which part of the selection is still to come.
     cursor: Cursor,
     /// The byte ranges of the file that are still to be read.
     pending_ranges: VecDeque<Range<u64>>,
@@ -153,6 +178,7 @@ impl Reader {
         let path = store.log_path(attempt);
         let cursor = Cursor::new(selection);
         let file = blocking(move || File::open(path)).await?;
+
         Ok(Self {
             store: store.clone(),
             attempt,
@@ -164,42 +190,55 @@ impl Reader {
         })
     }
 
-    fn written(&self) -> Option<u64> {
+    /// Returns the file's size as its writer reports it, or None if there is no writer.
+    fn committed_size(&self) -> Option<u64> {
         self.store.progress(self.attempt).map(|progress| progress.borrow().file_bytes)
     }
 
     /// Returns the log's size as reported by its writer, or the file size if there is no writer. Blocking.
     fn size(&self) -> io::Result<u64> {
-        self.written().map_or_else(|| Ok(self.file.metadata()?.len()), Ok)
+        match self.committed_size() {
+            Some(size) => Ok(size),
+            None => Ok(self.file.metadata()?.len()),
+        }
     }
 
     /// Indexes any new frames and returns the log's block summaries. Blocking.
     fn blocks(&self) -> io::Result<Vec<Block>> {
         let index = self.store.indexes.get_or_create(self.attempt);
         let mut blocks = index.blocks.lock();
-        let end = |blocks: &[Block]| blocks.last().map_or(0, |last| last.stored.end);
-        read_all_frames(&self.file, end(&blocks)..self.size()?, |frame| {
-            let open = blocks.pop_if(|last| last.stored_bytes() < BLOCK_BYTES);
-            let mut block = open.unwrap_or_else(|| Block::at(end(&blocks)));
+        let indexed_end = |blocks: &[Block]| blocks.last().map_or(0, |last| last.stored.end);
+
+        read_all_frames(&self.file, indexed_end(&blocks)..self.size()?, |frame| {
+            let unfilled = blocks.pop_if(|last| last.stored_bytes() < BLOCK_BYTES);
+            let mut block = unfilled.unwrap_or_else(|| Block::at(indexed_end(&blocks)));
             block.add(frame);
             blocks.push(block);
             Ok(())
         })?;
+
         Ok(blocks.clone())
     }
 
     /// Adds the data written since the last call to the pending ranges.
     async fn catch_up(mut self) -> io::Result<Self> {
-        self.committed_end = self.written().unwrap_or(0);
+        self.committed_end = self.committed_size().unwrap_or(0);
         blocking(move || {
             let selection = self.cursor.rest();
             let size = self.size()?;
-            if self.end == 0 && size > BLOCK_BYTES && selection != Selection::default() {
+
+            // The index is worth building only for the first read of a part of a large log.
+            let is_first_read = self.end == 0;
+            let wants_whole_log = selection == Selection::default();
+            if is_first_read && !wants_whole_log && size > BLOCK_BYTES {
                 for block in self.blocks()? {
                     self.end = block.stored.end;
-                    self.pending_ranges.extend(block.may_overlap(&selection).then_some(block.stored));
+                    if block.may_overlap(&selection) {
+                        self.pending_ranges.push_back(block.stored);
+                    }
                 }
             }
+
             if size > self.end {
                 self.pending_ranges.push_back(self.end..size);
                 self.end = size;
@@ -209,32 +248,41 @@ impl Reader {
         .await
     }
 
-    async fn next(mut self) -> io::Result<(Self, Vec<u8>)> {
+    /// Reads from the first pending range, and returns the selected frames in their encoded form.
+    async fn read_next(mut self) -> io::Result<(Self, Vec<u8>)> {
         blocking(move || {
-            let part = self.pending_ranges.pop_front().unwrap_or(self.end..self.end);
+            let range = self.pending_ranges.pop_front().unwrap_or(self.end..self.end);
             let mut frames = Vec::new();
-            let used = read_frames(&self.file, part.clone(), |frame| {
+            let bytes_read = read_frames(&self.file, range.clone(), |frame| {
                 self.cursor.select(frame, &mut frames);
                 Ok(())
             })?;
-            match used {
-                0 if part.start < self.committed_end || !self.pending_ranges.is_empty() => {
-                    return Err(damaged_frame());
-                }
-                // The frame is incomplete because its write was interrupted or is still in progress. Read it
-                // again later.
-                0 => self.end = part.start,
-                _ if part.start + used < part.end => {
-                    self.pending_ranges.push_front(part.start + used..part.end)
-                }
-                _ => {}
+
+            let rest = range.start + bytes_read..range.end;
+            if bytes_read == 0 {
+                self.stop_at_unreadable_frame(range.start)?;
+            } else if !rest.is_empty() {
+                self.pending_ranges.push_front(rest);
             }
             Ok((self, frames))
         })
         .await
     }
+
+    /// Only the file's last frame may be incomplete, because its write was interrupted or is still in progress.
+    /// That frame is read again later. Any other frame is damaged.
+    fn stop_at_unreadable_frame(&mut self, position: u64) -> io::Result<()> {
+        let must_be_complete = position < self.committed_end || !self.pending_ranges.is_empty();
+        if must_be_complete {
+            return Err(damaged_frame());
+        }
+
+        self.end = position;
+        Ok(())
+    }
 }
 
+/// A part of a log, decoded.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Page {
     /// The frames from the requested offset onwards. The first frame is trimmed if it spans that offset.
@@ -250,6 +298,7 @@ pub struct Page {
 pub async fn read(store: &LogStore, attempt: AttemptId, from: u64, max_bytes: u64) -> Result<Page, Error> {
     let failed = |source| read_error(store, attempt, source);
     let mut pieces = store.frames(attempt, Selection::from_offset(from)).await.map_err(failed)?;
+
     let mut page = Page { frames: Vec::new(), next: from };
     while page.next - from < max_bytes
         && let Some(piece) = pieces.try_next().await.map_err(failed)?

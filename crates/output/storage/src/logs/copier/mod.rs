@@ -1,9 +1,14 @@
 //! Copies output from a container's spool to the attempt's log, exactly once.
 //!
+//! The spool has two kinds of frames. Output passes a filter, which masks secrets and finds workflow commands,
+//! and goes to the log. Events, such as the end of an order, go to the replay log and to the caller, as do the
+//! commands.
+//!
 //! Each log frame records how far the spool has been read, so a restarted node learns from the log where to
-//! continue. The job can write to its spool directly, so both the output size and the number of step events
-//! are capped.
+//! continue. The job can write to its spool directly, so both the output size and the number of events are
+//! capped. Output over the limit is dropped, and a *drop marker* in the log says how much.
 
+mod batch;
 mod open;
 
 use std::fs::File;
@@ -15,15 +20,13 @@ use job_protocol::wire;
 use tokio::sync::watch;
 use workflow::steps::commands::Command;
 
-use super::filter::{Filter, Group, Piece, PositionedCommand};
-use super::frame::{Content, Frame, MAX_FRAME_BYTES, Stream};
+use super::filter::{Filter, Piece, PositionedCommand};
+use super::frame::{Content, MAX_FRAME_BYTES, Stream};
 use super::replay_log::{self, Event, ReplayLog};
 use super::spool::Spool;
 use super::{Error, Limits, WriteProgress};
+use batch::Batch;
 
-/// Once output is being dropped, a marker frame is written after this many spool bytes. The spool's disk
-/// space can only be freed up to the last marker.
-const MARKER_INTERVAL_BYTES: u64 = 64 * 1024 * 1024;
 /// A log file may grow to twice the output limit plus this many bytes, to leave room for frame headers.
 const FILE_OVERHEAD_BYTES: u64 = 1024 * 1024;
 /// Flag in a frame's spool position: the next frame belongs to the same group. The frames of a group must be
@@ -59,7 +62,7 @@ struct CopyProgress {
     /// Output bytes dropped since the last marker frame was written.
     dropped: u64,
     /// Whether the log already contains a marker for dropped output.
-    marked: bool,
+    has_drop_marker: bool,
     /// Number of events received from the container's init process.
     events: usize,
 }
@@ -75,21 +78,23 @@ pub struct SpoolCopier {
     filter: Option<Filter>,
     replay_log: ReplayLog,
     /// Number of step start and step end frames in the log.
-    notes: usize,
+    step_markers: usize,
+    /// Tells readers how much of the log is complete.
     written: watch::Sender<WriteProgress>,
     progress: CopyProgress,
     /// Time and step of the last frame. Markers for dropped output reuse them.
-    last: (Timestamp, u16),
+    last_time_and_step: (Timestamp, u16),
     correct_time: fn(Timestamp) -> Timestamp,
 }
 
 impl SpoolCopier {
-    /// Converts the times in the spool, which are those of the machine's clock.
+    /// Sets a function that corrects the times in the spool, which come from the machine's clock.
     #[must_use]
     pub fn with_corrected_times(self, correct_time: fn(Timestamp) -> Timestamp) -> Self {
         Self { correct_time, ..self }
     }
 
+    /// Fails once the job has exceeded the limits for masking, because its output could then show secrets.
     fn check_masking(&self) -> Result<(), Error> {
         match self.filter.as_ref().and_then(Filter::unmasked) {
             Some(why) => Err(Error::Unmasked { why: why.to_owned() }),
@@ -101,7 +106,7 @@ impl SpoolCopier {
     /// restart.
     #[must_use]
     pub fn step_marker_count(&self) -> usize {
-        self.notes
+        self.step_markers
     }
 
     #[must_use]
@@ -118,85 +123,123 @@ impl SpoolCopier {
     pub fn pump(&mut self) -> Result<PumpResult, Error> {
         self.check_masking()?;
         let bytes = self.spool.read(self.progress.read)?;
+
+        let mut batch = Batch::new(self.progress);
+        let mut events = Vec::new();
         let mut used = 0;
-        let mut out = Vec::new();
-        let mut pumped = PumpResult::default();
-        let mut progress = self.progress;
-        let mut found_commands = Vec::new();
         loop {
-            let (mut frame, len) = match self.decode_frame(&bytes[used..], &progress) {
-                Ok(Some(next)) => next,
+            let (mut frame, length) = match self.decode_frame(&bytes[used..], &batch.progress) {
+                Ok(Some(decoded)) => decoded,
                 Ok(None) => break,
                 Err(error) if used == 0 => return Err(error),
+                // Copy the valid frames first. The next call starts at this frame, and reports the error.
                 Err(_) => break,
             };
-            used += len;
-            progress.read += len as u64;
+            used += length;
+            batch.progress.read += length as u64;
             frame.at_ms = (self.correct_time)(Timestamp(frame.at_ms)).0;
+
             let at = Timestamp(frame.at_ms);
             let step = frame.step;
-            match into_output(frame) {
-                Ok((stream, bytes)) => {
-                    let piece = Piece { at, step, stream, spool_end: progress.read, bytes };
-                    let groups = self.filter_piece(piece, &mut found_commands)?;
-                    groups.into_iter().for_each(|group| self.encode_group(group, &mut progress, &mut out));
+            match frame.kind {
+                wire::FrameKind::Stdout(output) => {
+                    self.add_output(&mut batch, at, step, Stream::Stdout, output)?
                 }
-                Err(frame) => {
-                    let rest = self.filter.as_mut().and_then(|f| f.flush(progress.read, &mut found_commands));
-                    self.check_masking()?;
-                    self.filter.iter_mut().filter(|_| is_order_end(&frame.kind)).for_each(Filter::end_order);
-                    rest.into_iter().for_each(|group| self.encode_group(group, &mut progress, &mut out));
-                    self.last = (at, step);
-                    self.encode_drop_marker(&mut progress, &mut out);
-                    self.record_commands(&mut found_commands, &mut pumped.events)?;
-                    self.commit(&out, progress)?;
-                    out.clear();
-                    progress.spool = progress.read;
-                    progress.events += usize::from(!is_file_chunk(&frame.kind));
-                    let begins = matches!(frame.kind, wire::FrameKind::OrderStarted { .. });
-                    self.record_events(vec![(progress.spool, Event::InitFrame(frame))], &mut pumped.events)?;
-                    (progress.recorded, self.progress) = (progress.spool, progress);
-                    if begins {
-                        // Return early, so that the caller can report the step's start before its output is
-                        // copied.
-                        break;
-                    }
+                wire::FrameKind::Stderr(output) => {
+                    self.add_output(&mut batch, at, step, Stream::Stderr, output)?
                 }
+                wire::FrameKind::OrderStarted { .. } => {
+                    self.copy_event(&mut batch, frame, &mut events)?;
+                    // Return early, so that the caller can report the step's start before its output is copied.
+                    break;
+                }
+                _ => self.copy_event(&mut batch, frame, &mut events)?,
             }
         }
-        if used > 0 {
-            self.record_commands(&mut found_commands, &mut pumped.events)?;
-            self.commit(&out, progress)?;
+
+        let progressed = used > 0;
+        if progressed {
+            self.record_commands(&mut batch, &mut events)?;
+            self.commit(&mut batch)?;
             self.spool.free(self.progress.recorded);
-            pumped.progressed = true;
         }
-        Ok(pumped)
+        Ok(PumpResult { events, progressed })
     }
 
-    /// Passes a piece of output through the filter and returns what can be written now.
-    fn filter_piece(
+    /// Passes output through the filter, and adds to the batch what the filter does not hold back.
+    fn add_output(
         &mut self,
-        piece: Piece,
-        found_commands: &mut Vec<PositionedCommand>,
-    ) -> Result<Vec<Group>, Error> {
-        let Some(filter) = &mut self.filter else { return Ok(vec![vec![piece]]) };
-        filter.push(piece, found_commands);
+        batch: &mut Batch,
+        at: Timestamp,
+        step: u16,
+        stream: Stream,
+        bytes: Vec<u8>,
+    ) -> Result<(), Error> {
+        let piece = Piece { at, step, stream, spool_end: batch.progress.read, bytes };
+        let Some(filter) = &mut self.filter else {
+            self.encode_group(batch, vec![piece]);
+            return Ok(());
+        };
+
+        filter.push(piece, &mut batch.commands);
         let groups = filter.take_ready_groups();
         self.check_masking()?;
-        Ok(groups)
+
+        for group in groups {
+            self.encode_group(batch, group);
+        }
+        Ok(())
     }
 
-    /// Writes workflow commands to the replay log. Call this before writing the output that contained them.
-    fn record_commands(
+    /// Stores an event in the replay log. All output before it is written first, including what the filter holds
+    /// back, because a restarted node resumes after the last stored event.
+    fn copy_event(
         &mut self,
-        found_commands: &mut Vec<PositionedCommand>,
+        batch: &mut Batch,
+        frame: wire::Frame,
         events: &mut Vec<Event>,
     ) -> Result<(), Error> {
-        let found_commands: Vec<_> = found_commands
-            .drain(..)
-            .map(|(progress, command)| (progress, Event::Command(self.mask_annotation(command))))
-            .collect();
-        if found_commands.is_empty() { Ok(()) } else { self.record_events(found_commands, events) }
+        let held_back =
+            self.filter.as_mut().and_then(|filter| filter.flush(batch.progress.read, &mut batch.commands));
+        self.check_masking()?;
+        if is_order_end(&frame.kind)
+            && let Some(filter) = &mut self.filter
+        {
+            filter.end_order();
+        }
+
+        if let Some(group) = held_back {
+            self.encode_group(batch, group);
+        }
+        self.last_time_and_step = (Timestamp(frame.at_ms), frame.step);
+        self.encode_drop_marker(batch);
+        self.record_commands(batch, events)?;
+        self.commit(batch)?;
+
+        let progress = &mut batch.progress;
+        progress.spool = progress.read;
+        if !is_file_chunk(&frame.kind) {
+            progress.events += 1;
+        }
+        self.record_events(vec![(progress.spool, Event::InitFrame(frame))], events)?;
+
+        progress.recorded = progress.spool;
+        self.progress = *progress;
+        Ok(())
+    }
+
+    /// Writes the batch's workflow commands to the replay log. Call this before committing the output that
+    /// contained them.
+    fn record_commands(&mut self, batch: &mut Batch, events: &mut Vec<Event>) -> Result<(), Error> {
+        if batch.commands.is_empty() {
+            return Ok(());
+        }
+
+        let to_entry = |(position, command): PositionedCommand| {
+            (position, Event::Command(self.mask_annotation(command)))
+        };
+        let entries = batch.commands.drain(..).map(to_entry).collect();
+        self.record_events(entries, events)
     }
 
     /// Masks secrets in an annotation, because annotations are shown to users.
@@ -209,6 +252,7 @@ impl SpoolCopier {
         command
     }
 
+    /// Writes events, each with its position in the spool, to the replay log. Then adds them to `events`.
     fn record_events(&mut self, entries: Vec<(u64, Event)>, events: &mut Vec<Event>) -> Result<(), Error> {
         let added =
             self.replay_log.add(&entries).map_err(|source| self.log_error("write the journal of", source))?;
@@ -216,6 +260,7 @@ impl SpoolCopier {
             let limit = replay_log::MAX_BYTES;
             return Err(self.spool.bad(format!("events and commands exceed {limit} bytes in total")));
         }
+
         events.extend(entries.into_iter().map(|(_, event)| event));
         Ok(())
     }
@@ -238,9 +283,11 @@ impl SpoolCopier {
         let Some((frame, len)) = wire::Frame::decode(bytes).map_err(|error| self.spool.bad(error))? else {
             return Ok(None);
         };
-        let output = matches!(frame.kind, wire::FrameKind::Stdout(_) | wire::FrameKind::Stderr(_));
+
+        let is_output = matches!(frame.kind, wire::FrameKind::Stdout(_) | wire::FrameKind::Stderr(_));
+        let counts_as_event = !is_output && !is_file_chunk(&frame.kind);
         let max_events = self.limits.events;
-        if !output && !is_file_chunk(&frame.kind) && progress.events >= max_events {
+        if counts_as_event && progress.events >= max_events {
             return Err(self.spool.bad(format!("more than {max_events} events, the limit")));
         }
         Ok(Some((frame, len)))
@@ -248,7 +295,9 @@ impl SpoolCopier {
 
     /// Masks one more secret in all later output.
     pub fn add_secret(&mut self, secret: &str) {
-        self.filter.iter_mut().for_each(|filter| filter.add_own_mask(secret));
+        if let Some(filter) = &mut self.filter {
+            filter.add_own_mask(secret);
+        }
     }
 
     /// Replaces secrets in a text by `***`.
@@ -257,14 +306,15 @@ impl SpoolCopier {
         self.filter.as_ref().map_or_else(|| words.to_owned(), |filter| filter.mask_text(words))
     }
 
-    /// Returns the parts of a host name around its secrets. Programs change the case of names, so this ignores it.
+    /// Returns the parts of a host name that are not secrets. Ignores case, because programs change it in host
+    /// names.
     #[must_use]
     pub fn split_at_secrets(&self, host: &str) -> Vec<String> {
         self.filter.as_ref().map_or_else(|| vec![host.to_owned()], |filter| filter.split_at_secrets(host))
     }
 
     /// Appends a message from the node to a step's standard error, subject to the output limit. Then appends
-    /// the frame `note`, if there is one. Blocking.
+    /// `step_marker`, the frame for a step's start or end, if there is one. Blocking.
     ///
     /// # Errors
     /// [`Error::Io`] if the log cannot be written.
@@ -273,24 +323,26 @@ impl SpoolCopier {
         at: Timestamp,
         step: u16,
         words: &str,
-        note: Option<Content>,
+        step_marker: Option<Content>,
     ) -> Result<(), Error> {
-        let mut out = Vec::new();
-        let mut progress = self.progress;
-        self.last = (at, step);
-        self.encode_drop_marker(&mut progress, &mut out);
-        for piece in self.masked(words).as_bytes().chunks(MAX_FRAME_BYTES) {
-            let bytes = piece[..piece.len().min(self.remaining_output_bytes(&progress))].to_vec();
-            if !bytes.is_empty() {
-                self.encode_frame(Content::Output(Stream::Stderr, bytes), &mut progress, &mut out);
+        let mut batch = Batch::new(self.progress);
+        self.last_time_and_step = (at, step);
+        self.encode_drop_marker(&mut batch);
+
+        for chunk in self.masked(words).as_bytes().chunks(MAX_FRAME_BYTES) {
+            let kept = chunk.len().min(self.remaining_output_bytes(&batch));
+            if kept > 0 {
+                self.encode_frame(&mut batch, Content::Output(Stream::Stderr, chunk[..kept].to_vec()));
             }
         }
-        let added_notes = usize::from(note.is_some());
-        if let Some(note) = note {
-            self.encode_frame(note, &mut progress, &mut out);
+
+        let added_markers = usize::from(step_marker.is_some());
+        if let Some(marker) = step_marker {
+            self.encode_frame(&mut batch, marker);
         }
-        self.commit(&out, progress)?;
-        self.notes += added_notes;
+
+        self.commit(&mut batch)?;
+        self.step_markers += added_markers;
         Ok(())
     }
 
@@ -307,17 +359,14 @@ impl SpoolCopier {
         stream: Stream,
         bytes: Vec<u8>,
     ) -> Result<Vec<Event>, Error> {
-        let mut out = Vec::new();
-        let mut progress = self.progress;
-        let mut found_commands = Vec::new();
-        for bytes in bytes.chunks(MAX_FRAME_BYTES / 2).map(<[u8]>::to_vec) {
-            let piece = Piece { at, step, stream, spool_end: progress.read, bytes };
-            let groups = self.filter_piece(piece, &mut found_commands)?;
-            groups.into_iter().for_each(|group| self.encode_group(group, &mut progress, &mut out));
+        let mut batch = Batch::new(self.progress);
+        for chunk in bytes.chunks(MAX_FRAME_BYTES / 2) {
+            self.add_output(&mut batch, at, step, stream, chunk.to_vec())?;
         }
+
         let mut events = Vec::new();
-        self.record_commands(&mut found_commands, &mut events)?;
-        self.commit(&out, progress)?;
+        self.record_commands(&mut batch, &mut events)?;
+        self.commit(&mut batch)?;
         Ok(events)
     }
 
@@ -326,86 +375,33 @@ impl SpoolCopier {
     /// # Errors
     /// [`Error::Io`] if the log cannot be written or synced.
     pub fn sync(&mut self) -> Result<(), Error> {
-        let mut out = Vec::new();
-        let mut progress = self.progress;
-        self.encode_drop_marker(&mut progress, &mut out);
-        self.commit(&out, progress)?;
+        let mut batch = Batch::new(self.progress);
+        self.encode_drop_marker(&mut batch);
+        self.commit(&mut batch)?;
+
         self.log.sync_data().map_err(|source| self.log_error("sync", source))
     }
 
-    /// Encodes a group of output pieces as log frames, up to the output limit. Every frame but the last is
-    /// flagged as continued, so that an incomplete group is discarded after a restart.
-    fn encode_group(&mut self, group: Group, progress: &mut CopyProgress, out: &mut Vec<u8>) {
-        let end = group.last().map_or(progress.spool, |piece| piece.spool_end);
-        let shown = group.iter().rposition(|piece| !piece.bytes.is_empty());
-        for (at, piece) in group.into_iter().enumerate() {
-            self.last = (piece.at, piece.step);
-            let mut bytes = piece.bytes;
-            let kept = bytes.len().min(self.remaining_output_bytes(progress));
-            progress.dropped += (bytes.len() - kept) as u64;
-            bytes.truncate(kept);
-            // Split oversized pieces: replacing a very short secret with `***` makes the output longer.
-            while bytes.len() > MAX_FRAME_BYTES {
-                progress.spool = end | GROUP_CONTINUES;
-                self.encode_frame(
-                    Content::Output(piece.stream, bytes.drain(..MAX_FRAME_BYTES).collect()),
-                    progress,
-                    out,
-                );
-            }
-            progress.spool = if shown.is_some_and(|last| at < last) { end | GROUP_CONTINUES } else { end };
-            if !bytes.is_empty() {
-                self.encode_frame(Content::Output(piece.stream, bytes), progress, out);
-            }
-        }
-        progress.spool = end;
-        progress.recorded &= !GROUP_CONTINUES;
-        if !progress.marked || progress.spool - progress.recorded >= MARKER_INTERVAL_BYTES {
-            self.encode_drop_marker(progress, out);
-        }
-    }
-
-    /// Adds a marker with the number of bytes dropped since the last one.
-    fn encode_drop_marker(&self, progress: &mut CopyProgress, out: &mut Vec<u8>) {
-        if progress.dropped > 0 {
-            progress.marked = true;
-            let dropped = std::mem::take(&mut progress.dropped);
-            self.encode_frame(Content::Dropped(dropped), progress, out);
-        }
-    }
-
-    fn encode_frame(&self, content: Content, progress: &mut CopyProgress, out: &mut Vec<u8>) {
-        let (at, step) = self.last;
-        let before = out.len();
-        let frame = Frame { at, step, spool_end: progress.spool, offset: progress.output, content };
-        frame.encode(out);
-        progress.output += frame.output_len();
-        progress.file += (out.len() - before) as u64;
-        progress.recorded = progress.spool;
-    }
-
-    /// Returns how many more output bytes fit into the log.
-    fn remaining_output_bytes(&self, progress: &CopyProgress) -> usize {
-        if progress.file >= max_file_bytes(self.limits.output) {
-            return 0;
-        }
-        self.limits.output.saturating_sub(progress.output) as usize
-    }
-
-    /// Writes frames to the log and updates the progress.
-    fn commit(&mut self, out: &[u8], progress: CopyProgress) -> Result<(), Error> {
-        if !out.is_empty() {
-            if let Err(source) = self.log.write_all(out) {
-                // A partial frame would make everything after it unreadable.
-                if let Err(error) = self.log.set_len(self.progress.file) {
-                    tracing::warn!(path = %self.log_path.display(), %error, "cannot remove a partial frame from a log");
-                }
+    /// Moves the batch's frames to the log, and takes over its progress.
+    fn commit(&mut self, batch: &mut Batch) -> Result<(), Error> {
+        if !batch.frames.is_empty() {
+            if let Err(source) = self.log.write_all(&batch.frames) {
+                self.remove_partial_frame();
                 return Err(self.log_error("write", source));
             }
-            self.written.send_modify(|written| written.file_bytes = progress.file);
+            self.written.send_modify(|written| written.file_bytes = batch.progress.file);
+            batch.frames.clear();
         }
-        self.progress = progress;
+
+        self.progress = batch.progress;
         Ok(())
+    }
+
+    /// Undoes a failed write, because a partial frame would make everything after it unreadable.
+    fn remove_partial_frame(&self) {
+        if let Err(error) = self.log.set_len(self.progress.file) {
+            tracing::warn!(path = %self.log_path.display(), %error, "cannot remove a partial frame from a log");
+        }
     }
 
     fn log_error(&self, action: &'static str, source: io::Error) -> Error {
@@ -420,13 +416,4 @@ fn is_file_chunk(kind: &wire::FrameKind) -> bool {
 
 fn is_order_end(kind: &wire::FrameKind) -> bool {
     matches!(kind, wire::FrameKind::OrderOver { .. })
-}
-
-/// Extracts the stdout or stderr bytes from a spool frame. Returns any other frame unchanged, as `Err`.
-fn into_output(frame: wire::Frame) -> Result<(Stream, Vec<u8>), wire::Frame> {
-    match frame.kind {
-        wire::FrameKind::Stdout(bytes) => Ok((Stream::Stdout, bytes)),
-        wire::FrameKind::Stderr(bytes) => Ok((Stream::Stderr, bytes)),
-        _ => Err(frame),
-    }
 }

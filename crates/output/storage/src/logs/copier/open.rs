@@ -34,13 +34,13 @@ impl SpoolCopier {
         let failed = |source| Error::Io { path: replay_log_path.clone(), action: "open", source };
         let mut progress = CopyProgress::default();
         let mut within = [false; 2];
-        let mut notes = 0;
+        let mut step_markers = 0;
         let last = replay(&log, &log_path, &mut progress, &mut |frame| match &frame.content {
             Content::Output(stream, bytes) => {
                 within[usize::from(*stream == Stream::Stderr)] = bytes.last().is_some_and(|b| *b != b'\n');
             }
             Content::Dropped(_) => {}
-            _ => (within, notes) = ([false; 2], notes + 1),
+            _ => (within, step_markers) = ([false; 2], step_markers + 1),
         })?;
         written.send_modify(|written| written.file_bytes = progress.file);
         let (replay_log, events, resume_at) =
@@ -53,10 +53,10 @@ impl SpoolCopier {
             limits,
             filter,
             replay_log,
-            notes,
+            step_markers,
             written,
             progress,
-            last,
+            last_time_and_step: last,
             correct_time: |at| at,
         };
         if let Some(filter) = &mut copier.filter {
@@ -116,7 +116,7 @@ fn replay(
                 last = (frame.at, frame.step);
                 progress.output += frame.output_len();
                 progress.spool = frame.spool_end & !GROUP_CONTINUES;
-                progress.marked |= matches!(frame.content, Content::Dropped(_));
+                progress.has_drop_marker |= matches!(frame.content, Content::Dropped(_));
                 seen(&frame);
             }
         }
