@@ -91,25 +91,6 @@ fn changes<'a, K: Ord + Clone, V: PartialEq + Clone>(
 
 #[cfg(test)]
 mod tests {
-    macro_rules! table_names {
-        ($($table:ident: $row:ident($key:ty => $value:ty),)*) => { [$(stringify!($table)),*] };
-    }
-
-    /// Otherwise the table would have records on a peer, and none on a worker.
-    #[test]
-    fn records_are_chosen_for_each_table_of_the_view() {
-        let code = include_str!("select.rs").lines().filter(|line| !line.trim_start().starts_with("//"));
-        let words =
-            Vec::from_iter(code.flat_map(|line| line.split(|c: char| !c.is_alphanumeric() && c != '_')));
-        // A worker gets the variables of prefixes as those of its repositories.
-        for table in cluster_state::job_view_tables!(table_names)
-            .into_iter()
-            .filter(|name| *name != "prefix_variables")
-        {
-            assert!(words.contains(&table), "select.rs chooses no records of {table}");
-        }
-    }
-
     #[test]
     fn idle_worker_gets_the_kept_release_if_it_can_read_it() {
         use domain::{NodeId, Release};

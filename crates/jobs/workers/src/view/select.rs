@@ -1,5 +1,6 @@
 //! Chooses the records that a worker's jobs need, for each table of the [`cluster_state::JobView`].
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cluster_state::{ClusterState, ValueScope};
@@ -15,11 +16,27 @@ use super::{OtherRuns, View};
 /// The sections of the agreed settings that attempts read.
 const SECTIONS: [&str; 5] = ["actions.", "artifacts.", "caches.", "http.", "identity."];
 
+/// Defines a method for each table, through which this file adds records to the view.
+///
+/// An unused method fails the build. Otherwise a new table could have records on a peer, and none on a worker.
+macro_rules! table_accessors {
+    ($($table:ident: $row:ident($key:ty => $value:ty),)*) => {
+        #[deny(dead_code, reason = "choose the records that a worker gets of this table")]
+        impl View {
+            $(fn $table(&mut self) -> &mut BTreeMap<$key, $value> {
+                &mut self.$table
+            })*
+        }
+    };
+}
+
+cluster_state::job_view_tables!(table_accessors);
+
 /// Copies the record with this key from each of these tables that has one.
 macro_rules! copy {
     ($selector:ident, $key:expr => $($table:ident),+) => {{
         let key = &$key;
-        $($selector.view.$table.extend($selector.state.$table.get(key).map(|value| (Clone::clone(key), Clone::clone(value))));)+
+        $($selector.view.$table().extend($selector.state.$table.get(key).map(|value| (Clone::clone(key), Clone::clone(value))));)+
     }};
 }
 
@@ -49,10 +66,10 @@ impl View {
                 .settings
                 .iter()
                 .filter(|(name, _)| SECTIONS.iter().any(|section| name.starts_with(section)));
-            selector.view.settings.extend(settings.map(|(name, value)| (name.clone(), value.clone())));
+            selector.view.settings().extend(settings.map(|(name, value)| (name.clone(), value.clone())));
             selector
                 .view
-                .stored_policy
+                .stored_policy()
                 .insert((), Arc::new(state.policy().only_machines_of(repos.into_iter().flatten())));
         }
         selector.view
@@ -130,12 +147,12 @@ impl Selector<'_> {
                 owner: None.into(),
                 ..token.clone()
             };
-            self.view.tokens.extend(state.tokens.get(&id).map(|token| (id, name_only(token))));
+            self.view.tokens().extend(state.tokens.get(&id).map(|token| (id, name_only(token))));
         }
         if let Some((repo, environment)) = run.repo.zip(job.environment.as_deref()) {
             for (name, value) in state.variables_in(&ValueScope::Environment(repo, environment.to_owned())) {
                 self.view
-                    .environment_variables
+                    .environment_variables()
                     .insert((repo, environment.to_lowercase().into(), name.into()), value.into());
             }
         }
@@ -160,9 +177,11 @@ impl Selector<'_> {
             .repos
             .iter()
             .filter(|(other, record)| **other == id || record.shares_actions_with(&repo.name, &run.event));
-        self.view.repos.extend(visible.map(|(id, record)| (*id, without_credentials(record))));
-        // The `prefix_variables` are sent as the repository's own, because workers of release 0.3 lack that table.
-        self.view.variables.extend(
+        self.view.repos().extend(visible.map(|(id, record)| (*id, without_credentials(record))));
+        // The `prefix_variables` stay empty. They are sent as the repository's own, because workers of release 0.3
+        // lack that table.
+        let _left_empty = self.view.prefix_variables();
+        self.view.variables().extend(
             needs::variables(state, Some(id))
                 .into_iter()
                 .map(|(name, value)| ((id, name.into()), value.into())),
@@ -218,7 +237,7 @@ impl Selector<'_> {
             if self.view.may_read(&entry.digest)
                 || access.check_save().is_ok() && entry.scope == access.own_scope()
             {
-                self.view.caches.insert(id.clone(), entry.clone());
+                self.view.caches().insert(id.clone(), entry.clone());
             }
         }
     }
