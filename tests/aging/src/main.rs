@@ -130,7 +130,7 @@ async fn aged_cluster(args: &Args, jobs: u64, projects: &[Project], payloads: &P
     let store = Blobs::new(scratch.path().join("blobs"));
     let logs = Logs::new(scratch.path().join("attempts"), store.clone())?;
     let mut past = Past::new(backup.state().clone(), backup.contents().about.index, logs, store.clone())?;
-    past.live(projects, payloads, jobs, args.daily)?;
+    past.simulate(projects, payloads, jobs, args.daily)?;
     let (state, index) = past.finish();
     copy_blobs(&state, &store, &cluster)?;
     let now = state.now;

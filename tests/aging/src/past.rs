@@ -40,6 +40,7 @@ const TESTS: u32 = 2000;
 /// The share of events for which a filter skips one workflow.
 const FILTERED_EVENTS: f64 = 0.2;
 
+/// A cluster state that grows by simulated pushes and pull requests.
 pub struct Past {
     state: ClusterState,
     index: LogIndex,
@@ -83,56 +84,33 @@ impl Past {
         (self.state, self.index)
     }
 
-    /// Lets jobs finish one after the other. The second project has half as many events as the first, the third a third.
-    pub fn live(&mut self, projects: &[Project], payloads: &Payloads, jobs: u64, daily: u64) -> Result<()> {
+    /// Simulates changes to the projects until `jobs` jobs have finished, one after the other and `daily` each day.
+    pub fn simulate(
+        &mut self,
+        projects: &[Project],
+        payloads: &Payloads,
+        jobs: u64,
+        daily: u64,
+    ) -> Result<()> {
         self.millis_per_job = DAY_MILLIS / daily;
-        // The last event may have more jobs than are left.
+        // Begin early enough, although the last event may have more jobs than are left.
         self.state.now = Timestamp(self.today.0 - (jobs + 500) * self.millis_per_job);
-        let turns =
-            Vec::from_iter((0..projects.len()).flat_map(|at| std::iter::repeat_n(at, 120 / (at + 1))));
+
+        // The second project has half as many events as the first, the third a third.
+        let weighted_projects = Vec::from_iter(
+            (0..projects.len()).flat_map(|index| std::iter::repeat_n(index, 120 / (index + 1))),
+        );
+        let mut changes = vec![Changes::default(); projects.len()];
+
         let began = Instant::now();
         let mut upkeep_at = self.state.now;
         let mut reported = 0;
-        let mut changes = vec![Changes::default(); projects.len()];
         while self.finished_jobs < jobs {
-            let at = turns[self.random.random_range(0..turns.len())];
-            let repo = self.state.repos.iter().find(|(_, repo)| repo.name.to_string() == projects[at].name);
-            let repo = *repo.context("a repository is missing")?.0;
-            let change = changes[at].draw(&mut self.random);
-            let mut moves = Vec::new();
-            for target in change.targets {
-                let event = payloads.event(
-                    projects[at].default_branch(),
-                    target,
-                    &change.commit,
-                    &mut self.random,
-                )?;
-                let key = (at, discriminant(&target));
-                let mut runs = match self.known_runs.get(&key) {
-                    Some(runs) if !self.is_recent() => runs.clone(),
-                    _ => projects[at].expand(&event),
-                };
-                self.known_runs.entry(key).or_insert_with(|| runs.clone());
-                target.choose_environments(&mut runs);
-                let is_first_push = target == Target::DefaultBranch && !self.state.triggers.contains(&repo);
-                let triggers = is_first_push.then(|| projects[at].triggers());
-                let git_ref = event.git_ref.clone();
-                for run in self.deliver(repo, event, runs, triggers)? {
-                    self.execute(run)?;
-                }
-                if change.ends_refs {
-                    moves.push(
-                        self.state
-                            .end_of_ref(repo, &git_ref, &change.commit)
-                            .context("a ref has no history")?,
-                    );
-                }
-            }
-            if change.ends_refs {
-                self.apply(MoveRefs { repo, moves, deliveries: Vec::new() })?;
-            }
+            let index = weighted_projects[self.random.random_range(0..weighted_projects.len())];
+            self.simulate_change(index, &projects[index], &mut changes[index], payloads)?;
+
             if self.state.now >= upkeep_at {
-                self.keep_up()?;
+                self.apply_retention()?;
                 upkeep_at = self.state.now.plus_millis(UPKEEP_MILLIS);
             }
             if self.finished_jobs >= reported + jobs / 10 {
@@ -140,8 +118,52 @@ impl Past {
                 eprintln!("{reported} jobs after {:.0?}", began.elapsed());
             }
         }
-        self.keep_up()?;
+
+        self.apply_retention()?;
         self.print_counts();
+        Ok(())
+    }
+
+    /// Draws a project's next change, delivers its events, and executes their runs.
+    fn simulate_change(
+        &mut self,
+        project_index: usize,
+        project: &Project,
+        changes: &mut Changes,
+        payloads: &Payloads,
+    ) -> Result<()> {
+        let found = self.state.repos.iter().find(|(_, repo)| repo.name.to_string() == project.name);
+        let repo = *found.context("a repository is missing")?.0;
+        let change = changes.draw(&mut self.random);
+
+        let mut ref_ends = Vec::new();
+        for target in change.targets {
+            let event = payloads.event(project.default_branch(), target, &change.commit, &mut self.random)?;
+            let git_ref = event.git_ref.clone();
+
+            let key = (project_index, discriminant(&target));
+            let mut runs = match self.known_runs.get(&key) {
+                Some(runs) if !self.is_recent() => runs.clone(),
+                _ => project.expand(&event),
+            };
+            self.known_runs.entry(key).or_insert_with(|| runs.clone());
+            target.choose_environments(&mut runs);
+
+            let is_first_push = target == Target::DefaultBranch && !self.state.triggers.contains(&repo);
+            let triggers = is_first_push.then(|| project.triggers());
+            for run in self.deliver(repo, event, runs, triggers)? {
+                self.execute(run)?;
+            }
+
+            if change.ends_refs {
+                let end = self.state.end_of_ref(repo, &git_ref, &change.commit);
+                ref_ends.push(end.context("a ref has no history")?);
+            }
+        }
+
+        if change.ends_refs {
+            self.apply(MoveRefs { repo, moves: ref_ends, deliveries: Vec::new() })?;
+        }
         Ok(())
     }
 
@@ -196,16 +218,19 @@ impl Past {
             self.state.head_of(repo, &git_ref).unwrap_or_default().clone_into(&mut event.before);
             *event.ref_move = event.before.is_empty().then(Arc::default);
         }
+
         let mut summary = ExpansionSummary::new(Coverage::Complete);
         if self.random.random_bool(FILTERED_EVENTS) {
             summary
                 .skipped
                 .extend(runs.pop().map(|run| SkippedWorkflow::new(&run.path, &run.name, SkipCause::Paths)));
         }
+
         let key = format!("github:{id}");
         let digest = self.random.random();
         self.apply(AcceptDelivery { id, repo, key, digest, event, only_path: String::new() })?;
         let fence = self.apply(AssignExpansion { delivery: id, node: self.node })?;
+
         for run in &mut runs {
             self.last_run = RunId::from_parts(self.state.now, self.random.random()).after(self.last_run);
             run.id = self.last_run;
@@ -229,7 +254,7 @@ impl Past {
         Ok(ids)
     }
 
-    /// Skips the jobs that depend on the outputs of others.
+    /// Runs a run's jobs to their end. Skips the jobs that depend on the outputs of others.
     fn execute(&mut self, run: RunId) -> Result<()> {
         let failing = if self.random.random_bool(BROKEN_RUNS) { 1.0 } else { FAILING_JOBS };
         loop {
@@ -237,25 +262,28 @@ impl Past {
             let next =
                 self.state.jobs_of(run).find(|(_, job)| is_ready(job.state)).map(|(id, job)| (id, job.state));
             match next {
-                Some((job, JobState::Queued)) => self.attempt(job, failing)?,
+                Some((job, JobState::Queued)) => self.run_attempt(job, failing)?,
                 Some((job, _)) => drop(self.apply(DecideJob { job, decision: JobDecision::Skip })?),
                 None => break,
             }
         }
+
         let open = self.state.jobs_of(run).find(|(_, job)| job.outcome().is_none());
         ensure!(open.is_none(), "a job does not end: {open:?}");
         Ok(())
     }
 
-    /// `failing` is the chance that it fails.
-    fn attempt(&mut self, job: JobId, failing: f64) -> Result<()> {
+    /// Places a job and reports its attempt. `failing` is the chance that it fails.
+    fn run_attempt(&mut self, job: JobId, failing: f64) -> Result<()> {
         let attempt = AttemptId { job, number: 1 };
         let node = self.node;
         let began = self.state.now;
         self.apply(Place { placements: vec![Placement { job, number: 1, node }] })?;
         let fence = self.state.jobs.get(&job).context("a job is missing")?.fence;
+
         let report = |what| Command::Report(AttemptReport { attempt, fence, node, what });
         self.apply(report(Progress::Started { at: began }))?;
+
         self.state.now = began.plus_millis(self.millis_per_job);
         let outcome = if self.random.random_bool(failing) { Outcome::Failed } else { Outcome::Succeeded };
         let steps = self.steps(job, began, outcome)?;
@@ -264,6 +292,7 @@ impl Past {
         let failed = tests.as_ref().filter(|tests| tests.failed > 0);
         let failure = failed.map(|tests| Box::new(self.excerpt(&tests.first_failed))).into();
         let details = Some(Arc::new(AttemptDetails { tests, failure, ..self.details(job.run) })).into();
+
         self.apply(report(Progress::Finished {
             outcome,
             reason: String::new(),
@@ -274,6 +303,7 @@ impl Past {
             annotations: Vec::new(),
             details,
         }))?;
+
         self.apply(SealLogs { node, logs: vec![(attempt, Some(log))] })?;
         self.finished_jobs += 1;
         Ok(())
@@ -303,6 +333,7 @@ impl Past {
         if !has_failed && !self.random.random_bool(FLAKY_JOBS) {
             return None;
         }
+
         let name = format!("test_{}", self.random.random_range(0..TESTS));
         let mut fingerprints = TestFingerprints { are_only_cause: has_failed, ..TestFingerprints::default() };
         let list = if has_failed { &mut fingerprints.failed } else { &mut fingerprints.flaky };
@@ -336,6 +367,7 @@ impl Past {
             material(MaterialKind::Image, "troupe/runner:local", &"6".repeat(64)),
             material(MaterialKind::Action, "actions/setup@v5", &"5".repeat(40)),
         ]);
+
         let mut below = |limit| self.random.random_range(0..limit);
         let phases = [Phase::Preparation, Phase::Image, Phase::Container, Phase::Steps, Phase::Results];
         let phases = phases.map(|phase| (phase, below(5000))).into();
@@ -347,6 +379,7 @@ impl Past {
             processor_millis: self.millis_per_job / 2,
             limits: Resources { cpu_millis: 2000, memory_mib: 4096 },
         };
+
         AttemptDetails {
             phases,
             materials,
@@ -355,7 +388,7 @@ impl Past {
         }
     }
 
-    fn keep_up(&mut self) -> Result<()> {
+    fn apply_retention(&mut self) -> Result<()> {
         for day in self.state.runs_to_archive(self.state.now, self.memory_millis) {
             let mut builder = SegmentBuilder::default();
             for runs in day {
@@ -370,6 +403,7 @@ impl Past {
             }
             self.archive(builder)?;
         }
+
         let expired = state_machine::expired_history(
             &self.state,
             Retention::default().agreed_in(&self.state),

@@ -24,7 +24,15 @@ pub(crate) struct OidcFlow<'a> {
     pub(crate) extra_scopes: &'a [String],
 }
 
+/// A person's groups at sign-in, and where renewals must look for them.
+struct Groups {
+    names: Vec<String>,
+    /// If false, renewals ask the userinfo endpoint.
+    is_only_in_token: bool,
+}
+
 impl OidcFlow<'_> {
+    /// Checks that the provider can be reached, and accepts this client.
     pub(crate) async fn check(&self) -> Result<(), Error> {
         self.fetch_keys().await?;
         self.token_endpoint()?.check_client().await
@@ -34,6 +42,7 @@ impl OidcFlow<'_> {
         let scopes = self.scopes();
         let scope = scopes.join(" ");
         let mut extra = vec![("scope", scope.as_str()), ("nonce", &challenge.nonce)];
+
         // Providers may ignore this scope unless they are to ask for consent (OpenID Connect Core 1.0, 11).
         // Microsoft does not, and would then want an administrator's approval at every sign-in.
         if scopes.contains(&"offline_access") && !is_microsoft(&self.discovery.issuer) {
@@ -43,6 +52,7 @@ impl OidcFlow<'_> {
         if self.discovery.issuer == GOOGLE {
             extra.extend([("access_type", "offline"), ("prompt", "consent")]);
         }
+
         challenge.authorize_url(self.provider, &self.discovery.authorization_endpoint, &extra)
     }
 
@@ -52,6 +62,7 @@ impl OidcFlow<'_> {
             None => vec!["openid", "profile", "email"],
             Some(_) => vec!["openid"],
         };
+
         let wanted = ["profile", "email", "offline_access", self.groups_claim];
         let listed = wanted.into_iter().filter(|scope| self.discovery.lists_scope(scope));
         for scope in listed.chain(self.extra_scopes.iter().map(String::as_str)) {
@@ -62,55 +73,89 @@ impl OidcFlow<'_> {
         scopes
     }
 
+    /// Completes a sign-in when the provider has sent the browser back.
     pub(crate) async fn finish(
         &self,
         challenge: &Challenge,
         callback: &Callback<'_>,
     ) -> Result<(Identity, Credentials), Error> {
+        let (claims, credentials) = self.redeem_code(challenge, callback).await?;
+        let subject = claims.subject()?.to_owned();
+        let fetched_userinfo = self.fetch_userinfo(&credentials.access_token, &subject).await?;
+        let no_claims = Claims::default();
+        let userinfo = fetched_userinfo.as_ref().unwrap_or(&no_claims);
+
+        let mail = claims.verified_email().or_else(|| userinfo.verified_email());
+        let username = claims.username().or_else(|| userinfo.username());
+        let name = username
+            .or_else(|| mail.clone())
+            .or_else(|| clean_name(&subject))
+            .ok_or_else(|| Error::Invalid("the provider names nobody".into()))?;
+        let groups = self.choose_groups(&claims, fetched_userinfo.as_ref(), &credentials).await?;
+        let claim_names = Vec::from_iter(BTreeSet::from_iter(claims.names().chain(userinfo.names())));
+
+        let summary = IdTokenSummary {
+            subject: subject.clone(),
+            name: name.clone(),
+            groups: groups.is_only_in_token.then(|| groups.names.clone()),
+            received_at_seconds: now_seconds(),
+        };
+        let identity = Identity {
+            subject,
+            name,
+            groups: groups.names,
+            mail,
+            claims: claim_names,
+            ..Identity::default()
+        };
+        Ok((identity, Credentials { id_token: Some(summary), ..credentials }))
+    }
+
+    /// Exchanges the callback's code for tokens. Returns the verified claims of the ID token, and the other tokens.
+    async fn redeem_code(
+        &self,
+        challenge: &Challenge,
+        callback: &Callback<'_>,
+    ) -> Result<(Claims, Credentials), Error> {
         let code = callback.code(|issuer| issuer == self.discovery.issuer)?;
         if self.discovery.authorization_response_iss_parameter_supported && !callback.names_issuer() {
             return Err(Error::Rejected(
                 "the answer names no issuer, although this provider's always do".into(),
             ));
         }
+
         let Tokens { credentials, id_token } = self.token_endpoint()?.exchange(code, challenge).await?;
         let id_token = id_token.ok_or_else(|| Error::Invalid("the provider gave no ID token".into()))?;
+
         let claims = self.verify(&self.fetch_keys().await?, &id_token)?;
         if claims.text("nonce") != Some(&challenge.nonce) {
             return Err(refuse("does not have the nonce of the sign-in that this browser began"));
         }
-        let subject = claims.subject()?.to_owned();
-        let userinfo = self.fetch_userinfo(&credentials.access_token, &subject).await?;
-        let has_userinfo = userinfo.is_some();
-        let userinfo = userinfo.unwrap_or_default();
-
-        let name = (claims.username().or_else(|| userinfo.username()))
-            .or_else(|| claims.verified_email())
-            .or_else(|| userinfo.verified_email())
-            .or_else(|| clean_name(&subject))
-            .ok_or_else(|| Error::Invalid("the provider names nobody".into()))?;
-        let in_token = claims.groups(self.groups_claim)?;
-        let in_userinfo = userinfo.groups(self.groups_claim)?;
-        let in_token = match in_token {
-            None if in_userinfo.is_none() => self.left_out_groups(&claims, &credentials).await?,
-            listed => listed,
-        };
-        let is_only_in_token = !has_userinfo || (in_token.is_some() && in_userinfo.is_none());
-        let groups = in_token.or(in_userinfo).unwrap_or_default();
-        let names = Vec::from_iter(BTreeSet::from_iter(claims.names().chain(userinfo.names())));
-        let mail = claims.verified_email().or_else(|| userinfo.verified_email());
-        let summary = IdTokenSummary {
-            subject: subject.clone(),
-            name: name.clone(),
-            groups: is_only_in_token.then(|| groups.clone()),
-            received_at_seconds: now_seconds(),
-        };
-        Ok((
-            Identity { subject, name, groups, mail, claims: names, ..Identity::default() },
-            Credentials { id_token: Some(summary), ..credentials },
-        ))
+        Ok((claims, credentials))
     }
 
+    /// Prefers the groups in the ID token to those of the userinfo endpoint. `userinfo` is None if the provider
+    /// has no such endpoint.
+    async fn choose_groups(
+        &self,
+        token_claims: &Claims,
+        userinfo: Option<&Claims>,
+        credentials: &Credentials,
+    ) -> Result<Groups, Error> {
+        let mut in_token = token_claims.groups(self.groups_claim)?;
+        let in_userinfo = match userinfo {
+            Some(claims) => claims.groups(self.groups_claim)?,
+            None => None,
+        };
+        if in_token.is_none() && in_userinfo.is_none() {
+            in_token = self.left_out_groups(token_claims, credentials).await?;
+        }
+
+        let is_only_in_token = userinfo.is_none() || (in_token.is_some() && in_userinfo.is_none());
+        Ok(Groups { names: in_token.or(in_userinfo).unwrap_or_default(), is_only_in_token })
+    }
+
+    /// Renews the tokens. If the groups are only in ID tokens, also reads them from the new one.
     pub(crate) async fn refresh(
         &self,
         refresh_token: &str,
@@ -121,6 +166,7 @@ impl OidcFlow<'_> {
             Some(IdTokenSummary { groups: Some(_), .. }) => Some(self.fetch_keys().await?),
             _ => None,
         };
+
         let Tokens { mut credentials, id_token } = self.token_endpoint()?.refresh(refresh_token).await?;
         credentials.id_token = last.cloned();
         if let (Some(keys), Some(id_token), Some(last)) = (keys, id_token, last) {
@@ -146,6 +192,7 @@ impl OidcFlow<'_> {
             None => self.left_out_groups(&claims, credentials).await?,
             listed => listed,
         };
+
         Ok(IdTokenSummary {
             subject: claims.subject()?.to_owned(),
             name: claims.username().unwrap_or_else(|| last.name.clone()),
@@ -154,6 +201,7 @@ impl OidcFlow<'_> {
         })
     }
 
+    /// Returns the person's current name and groups, or None if their groups cannot be known.
     pub(crate) async fn identity(
         &self,
         credentials: &Credentials,
@@ -163,13 +211,15 @@ impl OidcFlow<'_> {
             return Err(Error::Rejected("the sign-in was not made with OpenID Connect".into()));
         };
         check_subject(&last.subject, subject)?;
-        // Even if it does not name the groups, it shows whether the person is still there.
+
+        // Even a userinfo without groups shows whether the person's account still exists.
         let userinfo = self.fetch_userinfo(&credentials.access_token, subject).await?;
         let groups = match (&last.groups, &userinfo) {
             (Some(groups), _) if last.is_current(now_seconds()) => groups.clone(),
             (None, Some(userinfo)) => userinfo.groups(self.groups_claim)?.unwrap_or_default(),
             _ => return Ok(None),
         };
+
         let name = userinfo.and_then(|userinfo| userinfo.username()).unwrap_or_else(|| last.name.clone());
         Ok(Some(Identity { subject: subject.to_owned(), name, groups, ..Identity::default() }))
     }
@@ -183,6 +233,7 @@ impl OidcFlow<'_> {
         if !claims.leaves_out(self.groups_claim) {
             return Ok(None);
         }
+
         let userinfo = self.discovery.userinfo_endpoint.as_deref();
         entra::groups(self.provider.client, userinfo, &credentials.access_token).await.map(Some)
     }
@@ -192,6 +243,7 @@ impl OidcFlow<'_> {
         let Some(url) = &self.discovery.userinfo_endpoint else { return Ok(None) };
         let response =
             http::send(self.provider.client, url, Some(format!("Bearer {access_token}")), None).await?;
+
         let claims: Claims = match response.code {
             401 => return Err(Error::Rejected("the sign-in has expired or was revoked".into())),
             403 => {
@@ -199,7 +251,7 @@ impl OidcFlow<'_> {
                     "the provider does not let this client read the profile".into(),
                 ));
             }
-            // Every JWT begins so.
+            // Every JWT begins with these characters.
             200 if response.body.starts_with(b"eyJ") => {
                 return Err(Error::Invalid(
                     "the provider sends userinfo as a JWT; set this client's userinfo to plain JSON there"
@@ -208,6 +260,7 @@ impl OidcFlow<'_> {
             }
             _ => response.parse("claims in JSON")?,
         };
+
         check_subject(claims.subject()?, subject)?;
         Ok(Some(claims))
     }

@@ -4,17 +4,18 @@ use domain::{JobId, Retry};
 
 use super::{Command, Move, REPO, Reply, Timestamp, World, pick};
 
-/// Random settings for retries.
+/// Derives settings for retries from random bits.
 pub(super) fn retry(bits: u64) -> Retry {
-    let backoff_seconds = (bits >> 9 & 3) as u32;
-    let failed = bits & 16 == 0;
-    let timed_out = bits & 32 == 0;
+    let field = |lowest_bit: u32, width: u32| (bits >> lowest_bit) & ((1 << width) - 1);
+    let attempts = 1 + (bits % 3) as u16;
+
     Retry {
-        backoff_seconds,
-        failed,
-        timed_out,
-        lost: bits & 448 != 0,
-        ..Retry::only_on_loss(1 + (bits % 3) as u16)
+        failed: field(4, 1) == 0,
+        timed_out: field(5, 1) == 0,
+        // Seven times in eight.
+        lost: field(6, 3) != 0,
+        backoff_seconds: field(9, 2) as u32,
+        ..Retry::only_on_loss(attempts)
     }
 }
 
@@ -22,10 +23,11 @@ impl World {
     pub(super) fn end_backoff(&mut self, one: Move) -> Result<(), String> {
         let open: Vec<_> = self.state.backoffs.iter().map(|(id, until)| (*id, *until)).collect();
         let Some((job, until)) = pick(&open, one.a).copied() else { return Ok(()) };
-        let early = self.state.now.max(Timestamp(self.clock)) < until;
+
+        let is_early = self.state.now.max(Timestamp(self.clock)) < until;
         match self.apply(state_machine::EndBackoff { job })? {
-            Reply::Refused(_) if early => Ok(()),
-            Reply::Done if !early => {
+            Reply::Refused(_) if is_early => Ok(()),
+            Reply::Done if !is_early => {
                 self.seen.tried_again += 1;
                 Ok(())
             }
@@ -37,7 +39,8 @@ impl World {
         let open: Vec<JobId> =
             self.state.reviews.iter().filter(|(_, review)| review.is_open()).map(|(id, _)| *id).collect();
         let Some(job) = pick(&open, one.a).copied() else { return Ok(()) };
-        let approve = one.b & 1 == 0;
+
+        let approve = one.b.is_multiple_of(2);
         let reply = self.apply(state_machine::ReviewJob::new(job, approve, "someone".to_owned()))?;
         self.seen.reviewed += u64::from(reply == Reply::Done);
         Ok(())
@@ -46,10 +49,14 @@ impl World {
     /// Changes whether an environment requires reviews, or removes it.
     pub(super) fn change_environment(&mut self, one: Move) -> Result<(), String> {
         let name = format!("env{}", one.a % 2);
-        let approval = one.b & 12 != 0;
-        let command = match one.b & 3 {
-            0 => Command::from(state_machine::RemoveEnvironment { repo: REPO, name }),
-            _ => Command::from(state_machine::PutEnvironment {
+        // One time in four the environment is removed. Otherwise it requires reviews three times in four.
+        let removes = one.b.is_multiple_of(4);
+        let approval = !(one.b / 4).is_multiple_of(4);
+
+        let command = if removes {
+            Command::from(state_machine::RemoveEnvironment { repo: REPO, name })
+        } else {
+            Command::from(state_machine::PutEnvironment {
                 repo: REPO,
                 name,
                 approval,
@@ -57,7 +64,7 @@ impl World {
                 refs: None.into(),
                 wait_seconds: None.into(),
                 reviewers: None.into(),
-            }),
+            })
         };
         self.apply(command).map(drop)
     }
@@ -67,6 +74,7 @@ impl World {
         for name in ["env0", "env1"] {
             self.apply(state_machine::RemoveEnvironment { repo: REPO, name: name.to_owned() })?;
         }
+
         if let Some(last) = self.state.backoffs.iter().map(|(_, until)| *until).max() {
             self.clock = self.clock.max(last.0);
         }
