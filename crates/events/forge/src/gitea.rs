@@ -6,7 +6,7 @@
 //!   since version 1.16.
 //! - A deleted ref is sent only as `delete`, without a push.
 //! - GitHub's `synchronize` is called `synchronized`, and the label actions also have different names.
-//! - Each review verdict is a separate event type, such as `pull_request_approved`.
+//! - Each kind of review is a separate event type, such as `pull_request_approved`.
 //! - Old versions write the secret into the body. That field is ignored.
 
 use domain::EventKind;
