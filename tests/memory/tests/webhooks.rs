@@ -106,8 +106,8 @@ fn answers_of_forges_stay_within_the_multiple() {
     rounds(|random| {
         let page =
             format!(r#"[{{"id":7,"request_data":[{}0]}}]"#, r#"{"a":0},"#.repeat(random.near(400_000)));
-        let mut attempts = forge::missed::DeliveryHistory::default();
-        BOUND.check("a page of attempts", page.len(), || attempts.add_page(page.as_bytes()));
-        assert_eq!(attempts.attempt_id_range(), Some((7, 7)));
+        let mut history = forge::missed::DeliveryHistory::default();
+        BOUND.check("a page of attempts", page.len(), || history.add_page(page.as_bytes()));
+        assert_eq!(history.try_id_range(), Some((7, 7)));
     });
 }

@@ -60,7 +60,7 @@ pub struct MissedWebhooks {
 }
 
 struct OpenEvent {
-    attempt: u64,
+    last_try: u64,
     tries: u32,
     due: Instant,
 }
@@ -80,12 +80,12 @@ impl MissedWebhooks {
         let now = Instant::now();
         self.update(history, now);
         let mut due: Vec<_> = self.open.iter_mut().filter(|(_, open)| open.due <= now).collect();
-        due.sort_by_key(|(_, open)| open.attempt);
+        due.sort_by_key(|(_, open)| open.last_try);
         let purpose = format!("resend a webhook of {}", log.owner);
         let mut resent = 0;
         let mut gone = Vec::new();
         for (event, open) in due.into_iter().take(MAX_REQUESTS) {
-            let path = format!("{}/{}/{}", log.path, open.attempt, log.endpoints.resend);
+            let path = format!("{}/{}/{}", log.path, open.last_try, log.endpoints.resend);
             match api.send_keeping_response(Call::post(&purpose, &path, &json!({}))).await {
                 Ok(_) => resent += 1,
                 // GitLab also refuses while it has disabled a webhook for a while.
@@ -121,7 +121,7 @@ impl MissedWebhooks {
             let reply = api.send_keeping_response(Call::get(&purpose, &path)).await?;
             history.add_page(&reply.body);
             let is_far_enough =
-                history.attempt_id_range().is_none_or(|(oldest, _)| oldest <= self.checked_up_to);
+                history.try_id_range().is_none_or(|(oldest, _)| oldest <= self.checked_up_to);
             match reply.head.link.as_deref().and_then(next_page) {
                 Some(next) if !is_far_enough => position = format!("&{next}"),
                 _ => break,
@@ -131,12 +131,13 @@ impl MissedWebhooks {
     }
 
     fn update(&mut self, history: DeliveryHistory, now: Instant) {
-        let newest = history.attempt_id_range().map_or(0, |(_, newest)| newest);
+        let newest = history.try_id_range().map_or(0, |(_, newest)| newest);
         self.open.retain(|event, _| !history.has_arrived(event));
-        for MissedEvent { event, attempt, tries } in history.missed() {
-            if attempt > self.checked_up_to {
+        for MissedEvent { event, last_try, tries } in history.missed() {
+            if last_try > self.checked_up_to {
                 // The forge forgets old deliveries first, so the newest is the one to resend.
-                self.open.entry(event).or_insert(OpenEvent { attempt, tries, due: now }).attempt = attempt;
+                let open = self.open.entry(event).or_insert(OpenEvent { last_try, tries, due: now });
+                open.last_try = last_try;
             }
         }
         self.checked_up_to = newest.max(self.checked_up_to);

@@ -67,7 +67,7 @@ pub struct MissedEvent {
     /// The id that all tries of the event share.
     pub event: String,
     /// The id of the latest try.
-    pub attempt: u64,
+    pub last_try: u64,
     pub tries: u32,
 }
 
@@ -95,7 +95,7 @@ impl DeliveryHistory {
 
     /// Returns the ids of the oldest and the newest try.
     #[must_use]
-    pub fn attempt_id_range(&self) -> Option<(u64, u64)> {
+    pub fn try_id_range(&self) -> Option<(u64, u64)> {
         let ids = || self.0.values().flatten().map(|one| one.id);
         Some((ids().min()?, ids().max()?))
     }
@@ -114,11 +114,11 @@ impl DeliveryHistory {
             if let Some(last) = tries.first()
                 && tries.iter().all(|one| is_transient(one.code))
             {
-                missed.push(MissedEvent { event, attempt: last.id, tries: tries.len() as u32 });
+                missed.push(MissedEvent { event, last_try: last.id, tries: tries.len() as u32 });
             }
         }
 
-        missed.sort_by_key(|one| one.attempt);
+        missed.sort_by_key(|one| one.last_try);
         missed
     }
 }
@@ -174,8 +174,8 @@ mod tests {
         let found = |pages: &[&[u8]]| {
             let mut history = DeliveryHistory::default();
             pages.iter().for_each(|page| history.add_page(page));
-            let range = history.attempt_id_range();
-            let missed = history.missed().into_iter().map(|one| (one.attempt, one.tries));
+            let range = history.try_id_range();
+            let missed = history.missed().into_iter().map(|one| (one.last_try, one.tries));
             (range, missed.collect::<Vec<_>>())
         };
         assert_eq!(found(&[github]), (Some((3, 9)), vec![(4, 2), (9, 1)]));
