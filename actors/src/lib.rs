@@ -5,9 +5,11 @@ pub mod announce;
 pub mod bulk;
 pub mod checkup;
 pub mod fitness;
+mod forges;
 pub mod gateway;
 pub mod health;
 pub mod keys;
+mod leader;
 pub mod mailbox;
 pub mod metrics;
 pub mod providers;
@@ -16,6 +18,7 @@ pub mod root;
 pub mod runner;
 pub mod shells;
 pub mod supervisor;
+mod upkeep;
 
 pub use raft_store::replica;
 

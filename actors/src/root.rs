@@ -15,6 +15,7 @@ use tokio::task::JoinHandle;
 
 use crate::gateway::{self, Gateway, Handler, Outcome, PeerLinks, Request, WorkerHeartbeat};
 use crate::health::StatusBoard;
+use crate::leader;
 use crate::queue::{self, HeartbeatReceiver};
 use crate::replica::{ProposeError, SharedReplica};
 use crate::runner::{self, Runners, WorkflowSources};
@@ -121,7 +122,7 @@ async fn start_tree(parts: ActorDependencies, peer: Option<Handler>) -> Result<H
     let mut children: Vec<Child> = sessions.into_iter().chain(bulk).collect();
     if !is_worker {
         children.extend(replication_tasks(storage.clone()));
-        children.push(queue::child(
+        children.push(leader::child(
             replica,
             storage,
             gateway.clone(),

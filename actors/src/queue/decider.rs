@@ -23,7 +23,7 @@ use tokio_util::sync::CancellationToken;
 use workflow::NoFiles;
 use workflow::contexts::RunFacts;
 
-use super::QueueContext;
+use crate::leader::LeaderContext;
 use crate::replica::ProposeError;
 
 /// Maximum number of a repository's jobs that are decided in one round.
@@ -31,7 +31,7 @@ const MAX_BATCH: usize = 64;
 /// Maximum number of repositories whose jobs are evaluated concurrently.
 const MAX_REPOS: usize = 16;
 
-pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
+pub(crate) async fn run(queue: LeaderContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
     let mut effects = queue.replica.effects();
     let mut tick = tokio::time::interval(queue.options.reconcile);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -85,7 +85,7 @@ fn batches(state: &ClusterState, busy: &HashSet<Option<RepoId>>) -> BTreeMap<Opt
 }
 
 /// Evaluates a job and proposes the decision. Returns whether the cluster accepted the decision.
-async fn decide(queue: &QueueContext, job: JobId) -> bool {
+async fn decide(queue: &LeaderContext, job: JobId) -> bool {
     let decision = match build_decide_task(&queue.replica.state(), job) {
         Ok(task) => queue.options.isolation.run(task, Arc::new(NoFiles)).await,
         Err(error) => Ok(JobDecision::Fail { reason: error.to_string() }),

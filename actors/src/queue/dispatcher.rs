@@ -15,9 +15,9 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
-use super::QueueContext;
 use super::intents::{Intent, Intents};
 use crate::gateway::Request;
+use crate::leader::LeaderContext;
 use crate::metrics::{INTENT_SECONDS, PLACED_SECONDS, QUEUED_SECONDS, RUN_SECONDS};
 use faults::Point;
 
@@ -25,7 +25,7 @@ use faults::Point;
 /// cancel.
 type InFlight = HashSet<(NodeId, AttemptId, bool)>;
 
-pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
+pub(crate) async fn run(queue: LeaderContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
     let mut effects = queue.replica.effects();
     let mut tick = tokio::time::interval(queue.options.reconcile);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -62,7 +62,7 @@ pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<
 }
 
 fn send_correction(
-    queue: &QueueContext,
+    queue: &LeaderContext,
     calls: &mut JoinSet<(NodeId, AttemptId, bool)>,
     in_flight: &mut InFlight,
     node: NodeId,
@@ -89,7 +89,11 @@ fn send_correction(
 }
 
 /// Compares each node's last heartbeat with the replicated state, and sends the missing starts and cancels.
-fn reconcile(queue: &QueueContext, calls: &mut JoinSet<(NodeId, AttemptId, bool)>, in_flight: &mut InFlight) {
+fn reconcile(
+    queue: &LeaderContext,
+    calls: &mut JoinSet<(NodeId, AttemptId, bool)>,
+    in_flight: &mut InFlight,
+) {
     let state = queue.replica.state();
     for heartbeat in queue.leases.heartbeats().iter().filter(|heartbeat| state.is_peer(heartbeat.node)) {
         for correction in heartbeat.corrections(&state) {
@@ -99,7 +103,7 @@ fn reconcile(queue: &QueueContext, calls: &mut JoinSet<(NodeId, AttemptId, bool)
 }
 
 /// Updates the timing metrics from an effect, and starts a cooldown for a node that failed an attempt.
-fn handle_effect(queue: &QueueContext, intents: &mut Intents, effect: &Effect) {
+fn handle_effect(queue: &LeaderContext, intents: &mut Intents, effect: &Effect) {
     let now = Instant::now();
     let mut done = |job, intent: Intent| {
         if let Some(took) = intents.complete(job, intent, now) {

@@ -16,8 +16,8 @@ use tokio::task::JoinSet;
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
-use super::QueueContext;
 use crate::gateway::Request;
+use crate::leader::LeaderContext;
 use expansion::delivery::retry_delay;
 use faults::Point;
 
@@ -27,7 +27,7 @@ const MAX_ACTIONS: usize = 1024;
 /// the repository may be large or its server may not answer.
 const MAX_BLOCKING: Duration = Duration::from_secs(30);
 
-pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
+pub(crate) async fn run(queue: LeaderContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
     let mut effects = queue.replica.effects();
     let mut tick = tokio::time::interval(queue.options.reconcile);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -95,7 +95,7 @@ enum Action {
 fn plan_actions(
     state: &ClusterState,
     live: &[NodeId],
-    options: &super::Options,
+    options: &crate::leader::Options,
     in_flight: &HashSet<DeliveryId>,
 ) -> Vec<Action> {
     // The deliveries' timestamps are in cluster time, which may be ahead of this node's clock.
@@ -230,7 +230,7 @@ mod tests {
 
     /// The deliveries that are assigned to a node now.
     fn given(state: &ClusterState, in_flight: &HashSet<DeliveryId>) -> Vec<u128> {
-        let actions = plan_actions(state, &[NODE], &super::super::Options::default(), in_flight);
+        let actions = plan_actions(state, &[NODE], &crate::leader::Options::default(), in_flight);
         let given = |action: Action| match action {
             Action::Propose(command) => match *command {
                 Command::AssignExpansion(state_machine::AssignExpansion { delivery, .. }) => delivery.0,

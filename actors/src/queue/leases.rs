@@ -16,12 +16,12 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
-use super::QueueContext;
+use crate::leader::LeaderContext;
 use crate::metrics::NODES_LOST;
 use faults::Point;
 
 /// The node leases that this leader has granted in one Raft term.
-pub(super) struct Leases {
+pub(crate) struct Leases {
     pub term: u64,
     /// The instant from which all times in the table are measured.
     pub began: Instant,
@@ -32,19 +32,19 @@ pub(super) struct Leases {
 
 impl Leases {
     /// `confirmed` is when this node began the quorum check that confirmed its leadership for `term`.
-    pub(super) fn new(term: u64, table: LeaseTable, confirmed: Instant) -> Self {
+    pub(crate) fn new(term: u64, table: LeaseTable, confirmed: Instant) -> Self {
         Self { term, began: confirmed, table: Mutex::new(table), changed: Notify::new() }
     }
 
     /// Calls `decide` with the locked table and the current time. The clock is read under the lock; otherwise
     /// a heartbeat with an earlier timestamp could renew a lease that was already found expired.
-    pub(super) fn with_table<R>(&self, decide: impl FnOnce(&mut LeaseTable, Duration) -> R) -> R {
+    pub(crate) fn with_table<R>(&self, decide: impl FnOnce(&mut LeaseTable, Duration) -> R) -> R {
         let mut table = self.table.lock();
         decide(&mut table, self.began.elapsed())
     }
 
     /// Renews a node's lease and returns the granted duration.
-    pub(super) fn renew(
+    pub(crate) fn renew(
         &self,
         node: NodeId,
         boot: BootId,
@@ -58,13 +58,13 @@ impl Leases {
         Ok(granted)
     }
 
-    pub(super) fn live(&self) -> BTreeSet<NodeId> {
+    pub(crate) fn live(&self) -> BTreeSet<NodeId> {
         self.with_table(|table, now| table.live(now))
     }
 
     /// Returns a snapshot of the latest heartbeats, so that callers can examine them without holding the
     /// lock.
-    pub(super) fn heartbeats(&self) -> Vec<Arc<Heartbeat>> {
+    pub(crate) fn heartbeats(&self) -> Vec<Arc<Heartbeat>> {
         self.with_table(|table, _| table.heartbeats())
     }
 
@@ -73,7 +73,7 @@ impl Leases {
     }
 }
 
-pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
+pub(crate) async fn run(queue: LeaderContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
     let mut tick = tokio::time::interval(queue.options.reconcile);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut unheld = UnacknowledgedPlacements::default();
@@ -101,7 +101,7 @@ pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<
     }
 }
 
-async fn mark_expired_nodes_lost(queue: &QueueContext, stop: &CancellationToken) {
+async fn mark_expired_nodes_lost(queue: &LeaderContext, stop: &CancellationToken) {
     let state = queue.replica.state();
     for (node, boot) in queue.leases.with_table(|table, now| table.expire(&state, now)) {
         tracing::warn!(%node, "lease of a node expired");
@@ -121,7 +121,7 @@ async fn mark_expired_nodes_lost(queue: &QueueContext, stop: &CancellationToken)
 
 /// Revokes placements that their node's heartbeats have not acknowledged in time.
 async fn revoke_unacknowledged(
-    queue: &QueueContext,
+    queue: &LeaderContext,
     unheld: &mut UnacknowledgedPlacements,
     stop: &CancellationToken,
 ) {
@@ -143,7 +143,7 @@ async fn revoke_unacknowledged(
     }
 }
 
-async fn end_stranded_reservations(queue: &QueueContext, stop: &CancellationToken) {
+async fn end_stranded_reservations(queue: &LeaderContext, stop: &CancellationToken) {
     let state = queue.replica.state();
     for end in queue.leases.with_table(|table, now| table.stranded_reservations(&state, now)) {
         let job = end.job;

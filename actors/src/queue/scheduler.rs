@@ -13,7 +13,7 @@ use ractor::{Actor, ActorProcessingErr, ActorRef};
 use state_machine::{Command, Placement, Reserve};
 use tokio::time::Instant;
 
-use super::QueueContext;
+use crate::leader::LeaderContext;
 use crate::mailbox::{Address, Backlog, Mail, Tasks};
 use crate::metrics::{
     PLACEMENTS, PLAN_SECONDS, PREEMPTIONS, QUEUE_BOUND, QUEUE_OLDEST, QUEUE_OVERDUE, RESERVATIONS,
@@ -30,9 +30,9 @@ const MAX_PAUSE_DEBOUNCES: u32 = 50;
 /// separate task.
 const COUNT_INTERVAL: Duration = Duration::from_secs(5);
 
-pub(super) struct Scheduler;
+pub(crate) struct Scheduler;
 
-pub(super) enum Message {
+pub(crate) enum Message {
     /// Jobs, nodes or leases may have changed, or the reconcile interval has passed.
     Changed,
     /// A planning round has ended. `applied` is the last log entry that the plan is known to cover.
@@ -41,8 +41,8 @@ pub(super) enum Message {
     Counted,
 }
 
-pub(super) struct State {
-    queue: QueueContext,
+pub(crate) struct State {
+    queue: LeaderContext,
     tasks: Tasks<Message>,
     /// The log index that the last plan covered. A later entry triggers the next plan.
     applied: LogIndex,
@@ -57,7 +57,7 @@ pub(super) struct State {
 impl Actor for Scheduler {
     type Msg = Mail<Message>;
     type State = State;
-    type Arguments = (QueueContext, Backlog);
+    type Arguments = (LeaderContext, Backlog);
 
     async fn pre_start(
         &self,
@@ -178,7 +178,7 @@ impl State {
 
 /// Proposes a plan's reservations and placements, and returns whether any was accepted. The next plan covers
 /// whatever fails.
-async fn propose_plan(queue: &QueueContext, Plan { reservations, placements }: Plan) -> bool {
+async fn propose_plan(queue: &LeaderContext, Plan { reservations, placements }: Plan) -> bool {
     let mut has_reserved = false;
     for reservation in reservations {
         if propose(queue, reservation.clone().into()).await.is_some() {
@@ -204,7 +204,7 @@ async fn propose_plan(queue: &QueueContext, Plan { reservations, placements }: P
     has_reserved || placed > 0
 }
 
-async fn propose(queue: &QueueContext, command: Command) -> Option<Reply> {
+async fn propose(queue: &LeaderContext, command: Command) -> Option<Reply> {
     match queue.propose(Task::Scheduling, command).await {
         Ok(Reply::Refused(refusal)) => tracing::debug!(%refusal, "part of a plan was refused"),
         Ok(reply) => return Some(reply),

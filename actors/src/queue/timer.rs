@@ -21,7 +21,7 @@ use tokio::sync::broadcast::error::RecvError;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::QueueContext;
+use crate::leader::LeaderContext;
 use faults::Point;
 
 /// The longest sleep. A change of the system clock takes effect within this time.
@@ -47,7 +47,7 @@ struct ScheduleScan {
     invalid: BTreeSet<(RepoId, String, String, String)>,
 }
 
-pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
+pub(crate) async fn run(queue: LeaderContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
     let mut effects = queue.replica.effects();
     let mut logged = BTreeSet::new();
     let mut swept = None;
@@ -109,7 +109,7 @@ pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<
     }
 }
 
-async fn expire_jobs(queue: &QueueContext, now: Timestamp) {
+async fn expire_jobs(queue: &LeaderContext, now: Timestamp) {
     let state = queue.replica.state();
     // Scan on a blocking thread, because the queue may hold a million jobs.
     let jobs = tokio::task::spawn_blocking(move || state.expired_jobs(now)).await.unwrap_or_default();

@@ -14,9 +14,9 @@ use storage::traced::blocking;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use super::QueueContext;
+use crate::leader::LeaderContext;
 
-pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
+pub(crate) async fn run(queue: LeaderContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
     tokio::select! {
         () = stop.cancelled() => Ok(()),
         never = faults::poll_faults_at(Point::Retention) => match never {},
@@ -25,7 +25,7 @@ pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<
     }
 }
 
-async fn delete_regularly(queue: &QueueContext) -> Infallible {
+async fn delete_regularly(queue: &LeaderContext) -> Infallible {
     loop {
         let state = queue.replica.state();
         let now = clock::now();
@@ -58,7 +58,7 @@ async fn delete_regularly(queue: &QueueContext) -> Infallible {
     }
 }
 
-async fn archive_regularly(queue: &QueueContext) -> Infallible {
+async fn archive_regularly(queue: &LeaderContext) -> Infallible {
     loop {
         let agreed = queue.replica.state().agreed_setting(&MEMORY_SECONDS);
         let memory = agreed.map_or(queue.options.memory, Duration::from_secs);
@@ -70,7 +70,7 @@ async fn archive_regularly(queue: &QueueContext) -> Infallible {
 }
 
 /// Goes on after a day that fails, and returns the first error.
-async fn archive(queue: &QueueContext, memory: Duration) -> io::Result<()> {
+async fn archive(queue: &LeaderContext, memory: Duration) -> io::Result<()> {
     let state = queue.replica.state();
     if !state.release.has(Capability::OldRuns) {
         return Ok(());

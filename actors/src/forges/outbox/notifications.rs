@@ -13,8 +13,8 @@ use notify::DeliveredAddresses;
 use state_machine::{Effect, ReportNotification, SendResult};
 
 use super::{Failure, Lanes, MessageKind, Queued, QueuedMessage, SendOutcome, Sending, run_details};
+use crate::leader::LeaderContext;
 use crate::metrics::{NOTIFICATIONS_OLDEST, NOTIFICATIONS_PENDING, NOTIFICATIONS_SENT, age_seconds};
-use crate::queue::QueueContext;
 
 /// Retry period for a mail that some recipients already have. It is shorter than [`NOTIFICATION_MILLIS`],
 /// because their later mails wait behind this one, but long enough for greylisting.
@@ -24,7 +24,7 @@ const PARTLY_SENT_MILLIS: u64 = 30 * 60 * 1000;
 const PERSONAL_MAIL: &str = "personal mail";
 
 pub(super) struct Notifications {
-    queue: QueueContext,
+    queue: LeaderContext,
     /// The target of each rule, to which the backoff of its lane applies.
     targets: HashMap<Arc<str>, NotificationTarget>,
     /// The recipients that already have a notification which is to be tried again.
@@ -32,7 +32,7 @@ pub(super) struct Notifications {
 }
 
 impl Notifications {
-    pub(super) fn new(queue: QueueContext) -> Self {
+    pub(super) fn new(queue: LeaderContext) -> Self {
         Self { queue, targets: HashMap::new(), reached: HashMap::new() }
     }
 }
@@ -115,7 +115,7 @@ impl MessageKind for Notifications {
 
 /// Tries once to send a notification, and records the result in the replicated state.
 async fn send(
-    queue: QueueContext,
+    queue: LeaderContext,
     id: NotificationId,
     message: Arc<Notification>,
     target: NotificationTarget,

@@ -16,13 +16,13 @@ use state_machine::CreateProvenanceKey;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::{Options, QueueContext};
+use crate::leader::{LeaderContext, Options};
 
 const MAX_BATCH: usize = 256;
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 const COMPACTION_INTERVAL: Duration = Duration::from_secs(5);
 
-pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
+pub(crate) async fn run(queue: LeaderContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
     tokio::select! {
         () = stop.cancelled() => Ok(()),
         never = sign_regularly(&queue) => match never {},
@@ -30,7 +30,7 @@ pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<
     }
 }
 
-async fn sign_regularly(queue: &QueueContext) -> Infallible {
+async fn sign_regularly(queue: &LeaderContext) -> Infallible {
     // When each attempt last failed. Those that never did go first, so that a lost node holds up no others.
     let mut failures = BTreeMap::<AttemptId, Instant>::new();
     loop {
@@ -56,7 +56,7 @@ async fn sign_regularly(queue: &QueueContext) -> Infallible {
 }
 
 async fn sign(
-    queue: &QueueContext,
+    queue: &LeaderContext,
     batch: &[AttemptId],
     failures: &mut BTreeMap<AttemptId, Instant>,
 ) -> io::Result<()> {
@@ -82,7 +82,7 @@ async fn sign(
     signer.commit().await.inspect(|()| queue.tasks().record_success(Task::Signing, ""))
 }
 
-async fn compact_regularly(queue: &QueueContext) -> Infallible {
+async fn compact_regularly(queue: &LeaderContext) -> Infallible {
     loop {
         let keep = statement_retention(&queue.replica.state(), &queue.options);
         let step = queue

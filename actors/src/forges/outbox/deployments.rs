@@ -19,15 +19,15 @@ use super::{
     Failure, Lanes, MessageKind, Queued, QueuedMessage, SEALED_TOKEN_DELAY, SendOutcome, Sending,
     report_delay,
 };
-use crate::queue::QueueContext;
+use crate::leader::LeaderContext;
 
 pub(super) struct Deployments {
-    queue: QueueContext,
+    queue: LeaderContext,
     client: ForgeClient,
 }
 
 impl Deployments {
-    pub(super) async fn new(queue: QueueContext) -> Result<Self, ActorProcessingErr> {
+    pub(super) async fn new(queue: LeaderContext) -> Result<Self, ActorProcessingErr> {
         Ok(Self { client: queue.connector.client().await?, queue })
     }
 }
@@ -141,7 +141,7 @@ impl Message {
     /// Fails only if the message is to be tried again.
     async fn send(
         self,
-        queue: &QueueContext,
+        queue: &LeaderContext,
         client: &ForgeClient,
     ) -> Result<DeploymentResult, (Failure, String)> {
         let opened =

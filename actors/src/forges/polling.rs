@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
-use super::QueueContext;
+use crate::leader::LeaderContext;
 
 /// Each poll is a git process. Several run at once, so that a slow server delays no other.
 const MAX_POLLS: usize = 16;
@@ -23,7 +23,7 @@ struct EndedPoll {
     result: Result<(), Error>,
 }
 
-pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
+pub(crate) async fn run(queue: LeaderContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
     let Some(mirrors) = queue.options.mirrors.clone() else {
         stop.cancelled().await;
         return Ok(());
@@ -75,7 +75,7 @@ pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<
     }
 }
 
-fn record(queue: &QueueContext, poll: &EndedPoll, failed: &mut HashMap<RepoId, Fence>) {
+fn record(queue: &LeaderContext, poll: &EndedPoll, failed: &mut HashMap<RepoId, Fence>) {
     let earlier_failure = match poll.result {
         Ok(()) => failed.remove(&poll.repo),
         Err(_) => failed.insert(poll.repo, poll.version),

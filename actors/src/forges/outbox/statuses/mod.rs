@@ -32,8 +32,8 @@ use super::{
     Failure, Lanes, MessageKind, Queued, QueuedMessage, SEALED_TOKEN_DELAY, SendOutcome, Sending,
     report_delay,
 };
+use crate::leader::LeaderContext;
 use crate::metrics::{OUTBOX_NOTICES, OUTBOX_OLDEST, OUTBOX_SENT, age_seconds};
-use crate::queue::QueueContext;
 
 /// Maximum number of obsolete notices removed in one round.
 const MAX_OBSOLETE_PER_ROUND: usize = 64;
@@ -48,7 +48,7 @@ const NEW_TOKEN_DELAYS: [Duration; 3] =
     [Duration::from_secs(1), Duration::from_secs(2), Duration::from_secs(3)];
 
 pub(super) struct Statuses {
-    queue: QueueContext,
+    queue: LeaderContext,
     client: ForgeClient,
     /// The runs whose start is still to be reported. A start leaves no notice in the state.
     started: BTreeSet<RunId>,
@@ -67,7 +67,7 @@ pub(super) enum Receipt {
 }
 
 impl Statuses {
-    pub(super) async fn new(queue: QueueContext) -> Result<Self, ActorProcessingErr> {
+    pub(super) async fn new(queue: LeaderContext) -> Result<Self, ActorProcessingErr> {
         let client = queue.connector.client().await?;
         let checks = Arc::new(Mutex::new(KnownChecks::new(&queue.replica.state())));
         Ok(Self { queue, client, started: BTreeSet::new(), checks })
@@ -188,7 +188,7 @@ fn commands_for_obsolete_notices(state: &ClusterState) -> Vec<Command> {
     obsolete.filter_map(|notice| Some(notice.sent_command(notice.fence(state)?, false))).collect()
 }
 
-async fn remove_obsolete_notices(queue: &QueueContext, state: &ClusterState) {
+async fn remove_obsolete_notices(queue: &LeaderContext, state: &ClusterState) {
     for command in commands_for_obsolete_notices(state) {
         if let Err(error) = queue.replica.propose(command).await {
             return tracing::debug!(%error, "failed to remove obsolete notices");
@@ -199,7 +199,7 @@ async fn remove_obsolete_notices(queue: &QueueContext, state: &ClusterState) {
 /// Sends one commit status, and removes its outbox entry once the forge has accepted or permanently refused
 /// it.
 async fn send(
-    queue: QueueContext,
+    queue: LeaderContext,
     client: ForgeClient,
     queued: QueuedMessage<Statuses>,
     message: Message,
@@ -329,7 +329,7 @@ async fn send_check(
 }
 
 /// Records that a forge refuses statuses, or accepts them again.
-async fn report_refusal(queue: &QueueContext, report: ReportStatus) {
+async fn report_refusal(queue: &LeaderContext, report: ReportStatus) {
     if report.refusal.is_none() && !queue.replica.state().refused_statuses.contains(&report.repo) {
         return;
     }

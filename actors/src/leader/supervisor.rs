@@ -11,16 +11,17 @@ use replication::ClusterStorage;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::leases::Leases;
-use super::scheduler::Scheduler;
-use super::{
-    HeartbeatReceiver, Options, QueueContext, connection_watchers, decider, dispatcher, expansions, leases,
-    missed_webhooks, outbox, polling, pools, resealing, retention, statements, timer,
-};
+use super::context::LeaderContext;
+use super::options::Options;
+use crate::forges::{connection_watchers, missed_webhooks, outbox, polling};
 use crate::gateway::Gateway;
 use crate::mailbox::{Address, Backlog, Mail, Tasks};
+use crate::queue::leases::Leases;
+use crate::queue::scheduler::Scheduler;
+use crate::queue::{HeartbeatReceiver, decider, dispatcher, expansions, leases, timer};
 use crate::replica::{Leadership, SharedReplica};
 use crate::supervisor::{self, Child, Failure, Policy, Supervisor};
+use crate::upkeep::{pools, resealing, retention, statements};
 use faults::Point;
 
 pub(super) struct QueueSupervisor;
@@ -67,7 +68,7 @@ impl Drop for RunningQueue {
 
 /// Builds the supervised actor that runs the job queue while this node is the leader.
 #[must_use]
-pub fn child(
+pub(crate) fn child(
     replica: SharedReplica,
     storage: ClusterStorage,
     gateway: Gateway,
@@ -177,7 +178,7 @@ impl State {
         let arguments = &self.arguments;
         let table =
             LeaseTable::new(arguments.options.lease).with_safe_job_time(arguments.options.safe_job_time);
-        let queue = QueueContext {
+        let queue = LeaderContext {
             replica: Arc::clone(&arguments.replica),
             storage: arguments.storage.clone(),
             gateway: arguments.gateway.clone(),
@@ -230,8 +231,8 @@ async fn confirm(replica: &SharedReplica, pause: std::time::Duration) -> Instant
 
 type Work = BoxFuture<'static, Result<(), ActorProcessingErr>>;
 
-fn children(queue: &QueueContext) -> Vec<Child> {
-    let task = |name, run: fn(QueueContext, CancellationToken) -> Work| {
+fn children(queue: &LeaderContext) -> Vec<Child> {
+    let task = |name, run: fn(LeaderContext, CancellationToken) -> Work| {
         let queue = queue.clone();
         Child::task(name, move |stop| run(queue.clone(), stop))
     };

@@ -10,7 +10,7 @@ use super::message::{self, Message};
 
 /// Says which status has changed.
 #[derive(Debug, Clone)]
-pub(in crate::queue::outbox) enum Notice {
+pub(in crate::forges::outbox) enum Notice {
     Run(RunId),
     Job(JobId),
     /// The combined status, or that of a removed run.

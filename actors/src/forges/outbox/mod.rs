@@ -28,7 +28,7 @@ use self::deployments::Deployments;
 use self::lanes::{Failure, Lanes, Queued};
 use self::notifications::Notifications;
 use self::statuses::Statuses;
-use super::QueueContext;
+use crate::leader::LeaderContext;
 
 /// Retry delay for a repository whose token cannot be decrypted. An operator has to fix the key file first.
 const SEALED_TOKEN_DELAY: Duration = Duration::from_secs(60);
@@ -77,8 +77,8 @@ struct SendOutcome<R> {
     receipt: R,
 }
 
-pub(super) async fn send_statuses(
-    queue: QueueContext,
+pub(crate) async fn send_statuses(
+    queue: LeaderContext,
     stop: CancellationToken,
 ) -> Result<(), ActorProcessingErr> {
     let statuses = Statuses::new(queue.clone()).await?;
@@ -88,15 +88,15 @@ pub(super) async fn send_statuses(
     }
 }
 
-pub(super) async fn send_deployments(
-    queue: QueueContext,
+pub(crate) async fn send_deployments(
+    queue: LeaderContext,
     stop: CancellationToken,
 ) -> Result<(), ActorProcessingErr> {
     run(Deployments::new(queue.clone()).await?, &queue, &stop).await
 }
 
-pub(super) async fn send_notifications(
-    queue: QueueContext,
+pub(crate) async fn send_notifications(
+    queue: LeaderContext,
     stop: CancellationToken,
 ) -> Result<(), ActorProcessingErr> {
     run(Notifications::new(queue.clone()), &queue, &stop).await
@@ -104,7 +104,7 @@ pub(super) async fn send_notifications(
 
 async fn run<M: MessageKind>(
     kind: M,
-    queue: &QueueContext,
+    queue: &LeaderContext,
     stop: &CancellationToken,
 ) -> Result<(), ActorProcessingErr> {
     let ended = stop.run_until_cancelled(drain(kind, queue)).await;
@@ -113,7 +113,7 @@ async fn run<M: MessageKind>(
     ended.unwrap_or(Ok(()))
 }
 
-async fn drain<M: MessageKind>(mut kind: M, queue: &QueueContext) -> Result<(), ActorProcessingErr> {
+async fn drain<M: MessageKind>(mut kind: M, queue: &LeaderContext) -> Result<(), ActorProcessingErr> {
     let mut lanes = Lanes::<M::Lane, M::Key>::default();
     let mut tries = JoinSet::<(M::Lane, M::Key, SendOutcome<M::Receipt>)>::new();
     let mut effects = queue.replica.effects();
@@ -163,7 +163,7 @@ fn record_try<M: MessageKind>(
 }
 
 /// Shows on the repository's page why messages to its forge wait.
-async fn report_delay(queue: &QueueContext, repo: RepoId, kind: ContactKind, why: &str) {
+async fn report_delay(queue: &LeaderContext, repo: RepoId, kind: ContactKind, why: &str) {
     let report =
         ReportContact { repo, kind, error: Some(format!("{why}; trying again")), is_of_connection: false };
     if report.should_record(&queue.replica.state(), clock::now())

@@ -18,7 +18,7 @@ use secrets::Purpose;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 use tokio_util::sync::CancellationToken;
 
-use super::QueueContext;
+use crate::leader::LeaderContext;
 
 /// How long to wait after a refusal, which means that the token may not manage webhooks.
 const REFUSED_DELAY: Duration = Duration::from_secs(24 * 3600);
@@ -37,7 +37,7 @@ struct RepoCheck {
     version: Fence,
 }
 
-pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
+pub(crate) async fn run(queue: LeaderContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
     let client = queue.connector.client().await?;
     let interval = queue.options.missed_every;
     // Tick often enough to honour short retry delays, such as GitLab's after five requests in a minute.
@@ -135,7 +135,7 @@ impl CheckError {
 
 /// Asks the forge to resend a repository's missed webhooks. Returns how many requests the forge accepted.
 async fn resend_missed(
-    queue: &QueueContext,
+    queue: &LeaderContext,
     client: &ForgeClient,
     id: RepoId,
     repo: &Repo,

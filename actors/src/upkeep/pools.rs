@@ -19,9 +19,9 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::QueueContext;
 use crate::fitness::Obstacle;
 use crate::gateway::{Answer, Request};
+use crate::leader::LeaderContext;
 use crate::metrics::{
     POOL_MACHINES_ADDED, POOL_MACHINES_UNUSED, POOL_NODES, POOL_PROVIDER_FAILURES, POOL_UNMET_JOBS,
     POOL_WANTED_NODES, start_pool_at_zero,
@@ -44,7 +44,7 @@ enum Finished {
 }
 
 struct Pools {
-    queue: QueueContext,
+    queue: LeaderContext,
     scaler: Scaler,
     calls: JoinSet<Finished>,
     /// Machines with a call under way. A deletion must not overtake the creation.
@@ -56,7 +56,7 @@ struct Pools {
     gauges: Gauges,
 }
 
-pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
+pub(crate) async fn run(queue: LeaderContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
     let (scaler, calls, busy, created_at, listed_at, permits, gauges) = Default::default();
     let pools = Pools { queue, scaler, calls, busy, created_at, listed_at, permits, gauges };
     stop.run_until_cancelled(pools.run()).await.unwrap_or(Ok(()))
@@ -223,7 +223,7 @@ impl Pools {
     fn call<F: Future<Output = Finished> + Send + 'static>(
         &mut self,
         pool: &Arc<PoolSettings>,
-        call: impl FnOnce(QueueContext, PoolProvider) -> F,
+        call: impl FnOnce(LeaderContext, PoolProvider) -> F,
     ) {
         let providers = self.queue.options.providers.clone();
         let cluster = self.queue.replica.state().cluster;
@@ -249,7 +249,7 @@ fn count_failure(provider: &PoolProvider) {
 }
 
 /// Commits one of the scaler's commands.
-async fn shrink(queue: &QueueContext, mut command: Command) {
+async fn shrink(queue: &LeaderContext, mut command: Command) {
     let state = queue.replica.state();
     let mut unused_in = None;
     if let Command::RetireMachine(RetireMachine { name, failure }) = &mut command
@@ -273,7 +273,7 @@ async fn shrink(queue: &QueueContext, mut command: Command) {
 }
 
 /// Asks a worker's peer why the worker cannot work. None if it can, or the peer does not answer.
-async fn obstacle_of(queue: &QueueContext, worker: NodeId) -> Option<Obstacle> {
+async fn obstacle_of(queue: &LeaderContext, worker: NodeId) -> Option<Obstacle> {
     let peer = queue.replica.state().peer_of(worker)?;
     let Ok(Answer::Checkup(checkup)) = queue.gateway.call(peer, Request::Checkup).await else { return None };
     checkup
@@ -285,7 +285,7 @@ async fn obstacle_of(queue: &QueueContext, worker: NodeId) -> Option<Obstacle> {
 }
 
 /// Returns whether the command is known to be applied. A later round decides again whatever fails.
-async fn commit(queue: &QueueContext, command: Command) -> bool {
+async fn commit(queue: &LeaderContext, command: Command) -> bool {
     match &command {
         Command::RetireMachine(RetireMachine { name, failure: Some(why) }) => {
             tracing::warn!(machine = %name, why, "a machine has failed")

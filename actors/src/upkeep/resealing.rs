@@ -13,7 +13,7 @@ use state_machine::{Command, Reseal, ResealShared};
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
-use super::QueueContext;
+use crate::leader::LeaderContext;
 use crate::replica::ProposeError;
 use job_context::job_secrets::stored_secrets;
 use secrets::{Vault, sealing_key_id};
@@ -40,7 +40,7 @@ impl UnreadableSecrets {
     }
 }
 
-pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
+pub(crate) async fn run(queue: LeaderContext, stop: CancellationToken) -> Result<(), ActorProcessingErr> {
     let mut unreadable = UnreadableSecrets::default();
     let mut tick = tokio::time::interval(CHECK_INTERVAL);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -67,7 +67,7 @@ pub(super) async fn run(queue: QueueContext, stop: CancellationToken) -> Result<
 }
 
 /// Reseals every readable secret that still uses an old key. Returns the number of resealed secrets.
-async fn reseal(queue: &QueueContext, unreadable: &mut UnreadableSecrets) -> Result<usize, ProposeError> {
+async fn reseal(queue: &LeaderContext, unreadable: &mut UnreadableSecrets) -> Result<usize, ProposeError> {
     let mut count = 0;
     loop {
         let commands = reseal_commands(&queue.options.outbox.vault, &queue.replica.state(), unreadable);

@@ -1,0 +1,54 @@
+//! What the leader's children share during one term.
+
+use std::sync::Arc;
+
+use cluster_state::ClusterState;
+use common::tasks::{Task, TaskBoard};
+use domain::{Reply, Repo, RepoId};
+use forge_sync::Connector;
+use replication::ClusterStorage;
+use state_machine::Command;
+
+use super::options::Options;
+use crate::gateway::Gateway;
+use crate::queue::leases::Leases;
+use crate::replica::{ProposeError, SharedReplica};
+
+/// The handles and options that all of the leader's children share.
+#[derive(Clone)]
+pub(crate) struct LeaderContext {
+    pub(crate) replica: SharedReplica,
+    pub(crate) storage: ClusterStorage,
+    pub(crate) gateway: Gateway,
+    pub(crate) options: Options,
+    pub(crate) leases: Arc<Leases>,
+    /// Shared, so that a forge's rate limit holds for all of them.
+    pub(crate) connector: Connector,
+}
+
+impl LeaderContext {
+    pub(crate) fn tasks(&self) -> &TaskBoard {
+        &self.storage.parts().tasks
+    }
+
+    /// Proposes a command as one try of `task`. A refusal is no failure: it means that the state has moved on.
+    pub(crate) async fn propose(&self, task: Task, command: Command) -> Result<Reply, ProposeError> {
+        let proposed = self.replica.propose(command).await;
+        self.tasks().record(task, &proposed);
+        proposed
+    }
+
+    /// For a task whose subjects are names of repositories: forgets the failures of those that it no longer serves.
+    pub(crate) fn retain_repos(&self, task: Task, is_served: impl Fn(&ClusterState, RepoId, &Repo) -> bool) {
+        let state = self.replica.state();
+        self.tasks().retain_subjects(task, |name| {
+            let found = name.parse().ok().and_then(|name| state.find_repo(&name));
+            found.is_some_and(|(id, repo)| is_served(&state, id, repo))
+        });
+    }
+
+    /// Returns the settings for commit statuses and notifications, including the cluster's public URL.
+    pub(crate) fn notify_settings(&self) -> notify::Settings {
+        self.options.outbox.with_cluster_settings(&self.replica.state())
+    }
+}
