@@ -63,13 +63,14 @@ pub enum ActorProblem {
 }
 
 #[derive(Debug, Clone)]
-pub(crate) struct ChildInfo {
+#[doc(hidden)]
+pub struct ChildInfo {
     /// Unique within a node.
-    pub(crate) name: &'static str,
+    pub name: &'static str,
     /// The type of the actor. `Task` for a task owned by an actor.
-    pub(crate) kind: &'static str,
+    pub kind: &'static str,
     /// Counts the messages in the actor's mailbox. None if they are not counted.
-    pub(crate) backlog: Option<Backlog>,
+    pub backlog: Option<Backlog>,
 }
 
 /// A snapshot of one of this node's actors, for display to operators.
@@ -134,14 +135,16 @@ impl fmt::Debug for StatusBoard {
 }
 
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct RestartLimit {
-    pub(crate) max_restarts: usize,
-    pub(crate) window: Duration,
+#[doc(hidden)]
+pub struct RestartLimit {
+    pub max_restarts: usize,
+    pub window: Duration,
 }
 
 impl StatusBoard {
     /// Records that a child has started or restarted.
-    pub(crate) fn record_started(&self, child: &ChildInfo, limit: RestartLimit) {
+    #[doc(hidden)]
+    pub fn record_started(&self, child: &ChildInfo, limit: RestartLimit) {
         let mut inner = self.0.lock();
         let record = inner.children.entry(child.name).or_insert_with(|| ChildRecord::new(child, limit));
         let again = u64::from(!record.up);
@@ -154,7 +157,8 @@ impl StatusBoard {
 
     /// Records that a child ended and will be restarted. `restarts` holds the restart times within the
     /// window, including the pending restart.
-    pub(crate) fn record_failed(
+    #[doc(hidden)]
+    pub fn record_failed(
         &self,
         child: &ChildInfo,
         limit: RestartLimit,
@@ -169,7 +173,8 @@ impl StatusBoard {
     }
 
     /// Records that a child ended and will not be restarted.
-    pub(crate) fn record_given_up(&self, child: &'static str, why: String) {
+    #[doc(hidden)]
+    pub fn record_given_up(&self, child: &'static str, why: String) {
         let mut inner = self.0.lock();
         if let Some(record) = inner.children.get_mut(child) {
             (record.up, record.given_up, record.last_failure) = (false, true, why.clone());
@@ -213,7 +218,8 @@ impl StatusBoard {
         self.problem_at(Instant::now())
     }
 
-    fn problem_at(&self, now: Instant) -> Option<ActorProblem> {
+    #[doc(hidden)]
+    pub fn problem_at(&self, now: Instant) -> Option<ActorProblem> {
         let inner = self.0.lock();
         let problem = |(child, record): (&&'static str, &ChildRecord)| record.problem(child, now);
         let first =
@@ -259,41 +265,5 @@ impl ChildRecord {
             false => Some(ActorProblem::Down { child, restarts, window, last }),
             true => self.is_storm(restarts).then_some(ActorProblem::Storm { child, restarts, window, last }),
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const LIMIT: RestartLimit = RestartLimit { max_restarts: 4, window: Duration::from_secs(60) };
-
-    #[test]
-    fn trouble_names_down_children_first_and_ends_with_the_window() {
-        let board = StatusBoard::default();
-        let now = Instant::now();
-        let [a, b] = ["a", "b"].map(|name| ChildInfo { name, kind: "Task", backlog: None });
-        for child in [&a, &b] {
-            board.record_started(child, LIMIT);
-        }
-        let fails =
-            |child, times| board.record_failed(child, LIMIT, vec![now; times].into(), "words".to_owned());
-        fails(&a, 2);
-        board.record_started(&a, LIMIT);
-        assert_eq!(board.problem_at(now), None, "half of what it may");
-        fails(&a, 3);
-        board.record_started(&a, LIMIT);
-        let storm = board.problem_at(now + LIMIT.window);
-        assert!(matches!(storm, Some(ActorProblem::Storm { child: "a", restarts: 3, .. })), "{storm:?}");
-        fails(&b, 1);
-        let down = board.problem_at(now);
-        assert!(matches!(down, Some(ActorProblem::Down { child: "b", restarts: 1, .. })), "{down:?}");
-        board.record_started(&b, LIMIT);
-        let later = now + LIMIT.window + Duration::from_millis(1);
-        assert_eq!(board.problem_at(later), None);
-        board.record_given_up("a", "first".to_owned());
-        board.record_given_up("b", "of it".to_owned());
-        assert_eq!(board.fatal_failure().as_deref(), Some("first"));
-        assert_eq!(board.problem_at(later).map(|trouble| trouble.to_string()).as_deref(), Some("first"));
     }
 }

@@ -23,3 +23,20 @@ mod upkeep;
 pub use raft_store::replica;
 
 pub use faults::enable_state_machine_bugs as plant_faults;
+
+/// Private items that this crate's tests use. No other crate may use them.
+#[doc(hidden)]
+pub mod internals {
+    pub use crate::forges::outbox::lanes::{
+        BACKOFF, Failure, Lanes, MAX_REQUESTS, MAX_REQUESTS_PER_SERVER, Queued,
+    };
+    pub use crate::gateway::envelope::{decode, encode};
+    pub use crate::health::{ChildInfo, RestartLimit};
+    pub use crate::queue::expansions::{Action, plan_actions};
+    pub use crate::queue::intents::{Intent, Intents};
+    pub use crate::queue::leases::Leases;
+    pub use crate::queue::timer::missed_and_next_times;
+    pub use crate::runner::margin::{ClockReading, HALF_LIFE, Margin};
+    pub use crate::runner::reaper::parse_directory_name;
+    pub use crate::upkeep::resealing::{UnreadableSecrets, reseal_commands};
+}

@@ -21,3 +21,4 @@ mod store_node;
 mod supervisor;
 mod support;
 mod trust;
+mod unit;

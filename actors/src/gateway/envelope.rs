@@ -139,7 +139,7 @@ pub enum Rejection {
 pub type Outcome = Result<Answer, Rejection>;
 
 #[derive(Debug, thiserror::Error)]
-pub(super) enum EnvelopeError {
+pub enum EnvelopeError {
     #[error(transparent)]
     Codec(#[from] codec::Error),
     #[error("{bytes} bytes, the limit is {MAX_ENVELOPE_BYTES}")]
@@ -147,7 +147,7 @@ pub(super) enum EnvelopeError {
 }
 
 /// Encodes a message. Fails if the result exceeds the size limit.
-pub(super) fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, EnvelopeError> {
+pub fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, EnvelopeError> {
     let bytes = codec::encode(value)?;
     if bytes.len() > MAX_ENVELOPE_BYTES {
         return Err(EnvelopeError::TooLarge { bytes: bytes.len() });
@@ -156,18 +156,6 @@ pub(super) fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, EnvelopeError> 
 }
 
 /// Decodes a message. Fails if it is malformed or exceeds the size limit.
-pub(super) fn decode<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Result<T, EnvelopeError> {
+pub fn decode<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Result<T, EnvelopeError> {
     Ok(codec::decode(bytes, MAX_ENVELOPE_BYTES)?)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_envelope_over_the_cap_is_neither_sent_nor_read() {
-        assert!(encode(&vec![1u8; MAX_ENVELOPE_BYTES + 1]).is_err());
-        assert!(decode::<Vec<u8>>(&vec![1u8; MAX_ENVELOPE_BYTES + 1]).is_err());
-        assert_eq!(encode(&Request::Ping).and_then(|bytes| decode(&bytes)).ok(), Some(Request::Ping));
-    }
 }

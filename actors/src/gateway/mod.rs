@@ -6,7 +6,7 @@
 //! switched off. It is bound to the loopback address, and every session that arrives there is killed before
 //! it can send anything.
 
-mod envelope;
+pub(crate) mod envelope;
 mod inbox;
 mod sessions;
 mod tickets;

@@ -9,7 +9,7 @@ use domain::JobId;
 use tokio::time::Instant;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) enum Intent {
+pub enum Intent {
     Cancel,
     Pause,
     Resume,
@@ -28,12 +28,12 @@ impl Intent {
 
 /// Each job's pending cancel, pause or resume, with the time at which it was committed.
 #[derive(Debug, Default)]
-pub(super) struct Intents(HashMap<JobId, (Intent, Instant)>);
+pub struct Intents(HashMap<JobId, (Intent, Instant)>);
 
 impl Intents {
     /// Records a committed intent. Repeating an intent keeps its original time; a different intent replaces
     /// it.
-    pub(super) fn record(&mut self, job: JobId, intent: Intent, now: Instant) {
+    pub fn record(&mut self, job: JobId, intent: Intent, now: Instant) {
         match self.0.get(&job) {
             Some((present, _)) if *present == intent => {}
             _ => {
@@ -43,7 +43,7 @@ impl Intents {
     }
 
     /// Marks an intent as carried out. Returns how long it took, or None if it was not recorded.
-    pub(super) fn complete(&mut self, job: JobId, intent: Intent, now: Instant) -> Option<Duration> {
+    pub fn complete(&mut self, job: JobId, intent: Intent, now: Instant) -> Option<Duration> {
         let (present, since) = *self.0.get(&job)?;
         (present == intent).then(|| {
             self.0.remove(&job);
@@ -52,31 +52,7 @@ impl Intents {
     }
 
     /// Drops a job's pending intent without measuring it.
-    pub(super) fn forget(&mut self, job: JobId) {
+    pub fn forget(&mut self, job: JobId) {
         self.0.remove(&job);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn intent_is_measured_once_and_replaced_by_a_different_one() {
-        let mut intents = Intents::default();
-        let begin = Instant::now();
-        let job = JobId { run: domain::RunId(1), index: 0 };
-        let at = |seconds| begin + Duration::from_secs(seconds);
-        intents.record(job, Intent::Pause, at(0));
-        intents.record(job, Intent::Pause, at(1));
-        assert_eq!(intents.complete(job, Intent::Resume, at(2)), None);
-        assert_eq!(intents.complete(job, Intent::Pause, at(2)), Some(Duration::from_secs(2)));
-        assert_eq!(intents.complete(job, Intent::Pause, at(3)), None);
-        intents.record(job, Intent::Pause, at(4));
-        intents.record(job, Intent::Cancel, at(5));
-        assert_eq!(intents.complete(job, Intent::Cancel, at(7)), Some(Duration::from_secs(2)));
-        intents.record(job, Intent::Cancel, at(8));
-        intents.forget(job);
-        assert_eq!(intents.complete(job, Intent::Cancel, at(9)), None);
     }
 }

@@ -21,7 +21,7 @@ use crate::metrics::NODES_LOST;
 use faults::Point;
 
 /// The node leases that this leader has granted in one Raft term.
-pub(crate) struct Leases {
+pub struct Leases {
     pub term: u64,
     /// The instant from which all times in the table are measured.
     pub began: Instant,
@@ -32,7 +32,7 @@ pub(crate) struct Leases {
 
 impl Leases {
     /// `confirmed` is when this node began the quorum check that confirmed its leadership for `term`.
-    pub(crate) fn new(term: u64, table: LeaseTable, confirmed: Instant) -> Self {
+    pub fn new(term: u64, table: LeaseTable, confirmed: Instant) -> Self {
         Self { term, began: confirmed, table: Mutex::new(table), changed: Notify::new() }
     }
 
@@ -44,7 +44,7 @@ impl Leases {
     }
 
     /// Renews a node's lease and returns the granted duration.
-    pub(crate) fn renew(
+    pub fn renew(
         &self,
         node: NodeId,
         boot: BootId,
@@ -68,7 +68,7 @@ impl Leases {
         self.with_table(|table, _| table.heartbeats())
     }
 
-    fn confirm(&self, began: Instant) {
+    pub fn confirm(&self, began: Instant) {
         self.with_table(|table, _| table.confirm(began.duration_since(self.began)));
     }
 }
@@ -155,28 +155,5 @@ async fn end_stranded_reservations(queue: &LeaderContext, stop: &CancellationTok
             Some(Err(_)) => {}
             None => return,
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const NODE: NodeId = NodeId(1);
-    const BOOT: BootId = BootId(5);
-    const LEASE: Duration = Duration::from_secs(600);
-
-    #[test]
-    fn leases_are_limited_by_the_last_quorum_confirmation() -> Result<(), &'static str> {
-        let ago = Duration::from_secs(1);
-        let confirmed = Instant::now().checked_sub(ago).ok_or("this machine has only just started")?;
-        // This leader has led for longer than a lease without another confirmation.
-        let leases = Leases::new(1, LeaseTable::new(ago), confirmed);
-        assert_eq!(leases.renew(NODE, BOOT, Vec::new(), 1), Err(RenewError::NotLeader));
-        leases.confirm(Instant::now() + LEASE);
-        assert!(leases.renew(NODE, BOOT, Vec::new(), 1).is_ok());
-        let granted = Leases::new(1, LeaseTable::new(LEASE), confirmed).renew(NODE, BOOT, Vec::new(), 1);
-        assert!(granted.is_ok_and(|granted| granted <= LEASE - ago), "{granted:?}");
-        Ok(())
     }
 }

@@ -19,7 +19,7 @@ use crate::metrics::{CLOCK_LAG, LEASE_MARGIN, STALL};
 /// Length of each sleep that is measured to detect stalls.
 const PROBE_SLEEP: Duration = Duration::from_millis(50);
 /// A measured stall loses half of its weight in this time.
-const HALF_LIFE: Duration = Duration::from_secs(5);
+pub const HALF_LIFE: Duration = Duration::from_secs(5);
 /// Clocks are compared over at least this time. Over a shorter time, network delay would hide the difference.
 const BASELINE_MIN: Duration = Duration::from_secs(10);
 /// Clocks are compared over at most this time, because clock rates change with temperature and time
@@ -28,17 +28,17 @@ const BASELINE_MAX: Duration = Duration::from_secs(600);
 
 /// The leader's clock value from one heartbeat reply, with the local times of the request and the reply.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct ClockReading {
-    pub(super) term: u64,
-    pub(super) leader: Duration,
-    pub(super) sent: Instant,
-    pub(super) received: Instant,
+pub struct ClockReading {
+    pub term: u64,
+    pub leader: Duration,
+    pub sent: Instant,
+    pub received: Instant,
 }
 
 /// Calculates the lease safety margin from its configured minimum and from measured stalls and clock drift.
 /// Clones share the measurements.
 #[derive(Debug, Clone)]
-pub(super) struct Margin {
+pub struct Margin {
     configured: Duration,
     measurements: Arc<Mutex<Measurements>>,
 }
@@ -55,12 +55,12 @@ struct Measurements {
 }
 
 impl Margin {
-    pub(super) fn new(configured: Duration) -> Self {
+    pub fn new(configured: Duration) -> Self {
         Self { configured, measurements: Arc::default() }
     }
 
     /// Returns the safety margin for a lease of this length.
-    pub(super) fn for_lease(&self, lease: Duration, now: Instant) -> Duration {
+    pub fn for_lease(&self, lease: Duration, now: Instant) -> Duration {
         let needed = {
             let measurements = self.measurements.lock();
             measurements.decayed_stall(now) + lease.mul_f64(measurements.lag)
@@ -72,12 +72,12 @@ impl Margin {
 
     /// Returns whether at least half of a lease remains after the margin, or the margin is at its configured
     /// minimum. With less time, attempts would have to stop soon after they start.
-    pub(super) fn leaves_half_of_lease(&self, lease: Duration, now: Instant) -> bool {
+    pub fn leaves_half_of_lease(&self, lease: Duration, now: Instant) -> bool {
         self.for_lease(lease, now) <= self.configured.max(lease / 2)
     }
 
     /// Records that a probe sleep woke up `late` after its deadline.
-    fn record_stall(&self, late: Duration, now: Instant) {
+    pub fn record_stall(&self, late: Duration, now: Instant) {
         let mut measurements = self.measurements.lock();
         let longest = measurements.decayed_stall(now).max(late);
         measurements.stall = Some((longest, now));
@@ -85,7 +85,7 @@ impl Margin {
     }
 
     /// Updates the clock drift estimate with a reading of the leader's clock.
-    pub(super) fn record_reading(&self, reading: ClockReading) {
+    pub fn record_reading(&self, reading: ClockReading) {
         let mut measurements = self.measurements.lock();
         match measurements.first {
             Some(first) if first.term == reading.term => {
@@ -105,7 +105,7 @@ impl Margin {
 
     /// Starts a new clock comparison. Called after a registration, because readings from before it cannot be
     /// compared with later ones.
-    pub(super) fn restart_comparison(&self) {
+    pub fn restart_comparison(&self) {
         let mut measurements = self.measurements.lock();
         (measurements.first, measurements.lag) = (None, 0.0);
     }
@@ -139,61 +139,5 @@ pub(super) async fn measure_stalls(
         }
         let now = Instant::now();
         margin.record_stall(now.duration_since(began).saturating_sub(PROBE_SLEEP), now);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const LEASE: Duration = Duration::from_secs(30);
-    const CONFIGURED: Duration = Duration::from_secs(10);
-
-    #[test]
-    fn long_stall_extends_the_margin_and_decays() {
-        let margin = Margin::new(CONFIGURED);
-        let now = Instant::now();
-        margin.record_stall(Duration::from_secs(3), now);
-        assert_eq!(margin.for_lease(LEASE, now), CONFIGURED);
-        margin.record_stall(Duration::from_secs(24), now);
-        margin.record_stall(Duration::from_millis(1), now);
-        assert_eq!(margin.for_lease(LEASE, now), Duration::from_secs(24));
-        assert!(
-            !margin.leaves_half_of_lease(LEASE, now) && margin.leaves_half_of_lease(LEASE, now + HALF_LIFE)
-        );
-        assert_eq!(margin.for_lease(LEASE, now + HALF_LIFE), Duration::from_secs(12));
-        assert_eq!(margin.for_lease(LEASE, now + HALF_LIFE * 2), CONFIGURED);
-    }
-
-    #[test]
-    fn faster_leader_clock_extends_the_margin_by_the_proven_difference() {
-        let margin = Margin::new(CONFIGURED);
-        let begin = Instant::now();
-        let reading = |term, at: u64, leader: f64| {
-            let sent = begin + Duration::from_secs(at);
-            let leader = Duration::from_secs_f64(leader);
-            ClockReading { term, leader, sent, received: sent + Duration::from_millis(100) }
-        };
-        margin.record_reading(reading(1, 0, 5.0));
-        // The readings are too close together.
-        margin.record_reading(reading(1, 5, 20.0));
-        assert_eq!(margin.for_lease(LEASE, begin), CONFIGURED);
-        // A leader's clock that is as fast as this node's, or slower, is harmless.
-        for leader in [105.0, 80.0] {
-            margin.record_reading(reading(1, 100, leader));
-            assert_eq!(margin.for_lease(LEASE, begin), CONFIGURED);
-        }
-        // The leader's clock is twice as fast: while 30 s pass there, only 15 s pass here. Network delay
-        // lowers the result a little.
-        margin.record_reading(reading(1, 100, 205.0));
-        let found = margin.for_lease(LEASE, begin).as_secs_f64();
-        assert!((29.9..30.0).contains(&found), "{found}");
-        // A new leader and a new registration each start a new comparison.
-        margin.record_reading(reading(2, 200, 0.0));
-        assert_eq!(margin.for_lease(LEASE, begin), CONFIGURED);
-        margin.record_reading(reading(2, 300, 500.0));
-        assert_ne!(margin.for_lease(LEASE, begin), CONFIGURED);
-        margin.restart_comparison();
-        assert_eq!(margin.for_lease(LEASE, begin), CONFIGURED);
     }
 }

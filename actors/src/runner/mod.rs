@@ -7,7 +7,7 @@ mod context;
 mod execution;
 mod handle;
 mod heartbeat;
-mod margin;
+pub(crate) mod margin;
 mod messages;
 mod options;
 mod properties;

@@ -153,7 +153,8 @@ fn find_old_files(attempts: &Path, store: &Blobs, options: &Options) -> io::Resu
 }
 
 /// Parses an attempt directory's name, `JOB-NUMBER`.
-fn parse_directory_name(name: &str) -> Option<AttemptId> {
+#[doc(hidden)]
+pub fn parse_directory_name(name: &str) -> Option<AttemptId> {
     let (job, number) = name.rsplit_once('-')?;
     Some(AttemptId { job: job.parse().ok()?, number: number.parse().ok()? })
 }
@@ -187,19 +188,4 @@ async fn blocking<T: Send + 'static>(
 ) -> Result<T, Error> {
     let done = tokio::task::spawn_blocking(work).await;
     done.unwrap_or_else(|join| Err(io::Error::other(join))).map_err(|source| Error::Io { action, source })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn directory_names_of_attempts_are_parsed_and_others_are_ignored() {
-        let attempt = AttemptId { job: domain::JobId { run: domain::RunId(77), index: 3 }, number: 12 };
-        let named = report::attempt_directory(Path::new("x"), attempt);
-        assert_eq!(named.file_name().and_then(|name| parse_directory_name(name.to_str()?)), Some(attempt));
-        for other in ["", "lost+found", ".tmpx", "01J9ZC3V5W6X7Y8Z9A0B1C2D3E.0", "a-1", "-"] {
-            assert_eq!(parse_directory_name(other), None, "{other}");
-        }
-    }
 }

@@ -5,7 +5,7 @@
 //! kind says what waits and how to send it, and [`Lanes`] decides when.
 
 mod deployments;
-mod lanes;
+pub(crate) mod lanes;
 mod notifications;
 mod run_details;
 mod statuses;
